@@ -13,7 +13,7 @@ class Shared(Generic[T]):
 
     def __init__(self, work: Callable[[], Coroutine[Any, Any, T]], fresh_s: float) -> None:
         self._work = work
-        self._fresh_s = fresh_s
+        self.fresh_s = fresh_s
         self._task: asyncio.Task[T] | None = None
         self._stale_at = 0.0
 
@@ -26,4 +26,4 @@ class Shared(Generic[T]):
         try:
             return await self._work()
         finally:
-            self._stale_at = time.monotonic() + self._fresh_s
+            self._stale_at = time.monotonic() + self.fresh_s

@@ -152,6 +152,7 @@ async def serve(
     watch = BackupWatch(server, node, is_playground=config.local is not None)
     examined = ExaminedMember(
         agent=agent,
+        node=node,
         server=server,
         access=access,
         backups=watch,

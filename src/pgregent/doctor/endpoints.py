@@ -13,16 +13,23 @@ from pgregent.ports.keyring import Key
 
 FACTS_FRESH_S = 0.5
 """Seconds for which all requests get the same facts."""
+REGULAR_FRESH_S = 10.0
+"""The same for the regular checks, so that agents share them although their clocks differ."""
 
 
 def routes(key: Key, member: ExaminedMember) -> list[web.RouteDef]:
     facts = Shared(member.current_facts, FACTS_FRESH_S)
     probes = Shared(member.run_probes, 0.0)
     regular = Shared(member.regular_facts, FACTS_FRESH_S)
+
+    async def respond_regularly(_: GatherRegularFacts) -> web.Response:
+        regular.fresh_s = min(REGULAR_FRESH_S, member.settings.interval / 2)
+        return await _respond(regular)
+
     return [
         signed_route(key, Served(GatherFacts, lambda _: _respond(facts))),
         signed_route(key, Served(RunProbes, lambda _: _respond(probes))),
-        signed_route(key, Served(GatherRegularFacts, lambda _: _respond(regular))),
+        signed_route(key, Served(GatherRegularFacts, respond_regularly)),
     ]
 
 

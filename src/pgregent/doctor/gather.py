@@ -6,6 +6,8 @@ import threading
 import time
 from collections.abc import Awaitable, Callable, Mapping
 from dataclasses import replace
+from functools import lru_cache
+from pathlib import Path
 from typing import TypeVar
 
 from pgregent.adapters.certificates import expiry_times
@@ -28,6 +30,7 @@ from pgregent.doctor.facts import AccessFacts, CertificateFile, Facts, ServerFac
 from pgregent.doctor.queries import server_facts
 from pgregent.ports.time_limits import time_limit
 from pgregent.ports.unchecked import Unchecked
+from pgregent.utilities.atomic_files import Owner
 from pgregent.utilities.threads import start_thread
 
 SERVER_S = 3.0
@@ -182,6 +185,22 @@ async def in_own_thread(work: Callable[[], T], name: str) -> T:
     return await start_thread(work, name)
 
 
+def _installed_version(server: ServerConfig) -> int:
+    """Blocks. Raises Refused."""
+    try:
+        file = (server.bin_dir / "postgres").stat()
+    except OSError as error:
+        raise Refused(f"{error.filename}: {error.strerror}") from error
+    return _version_number(server.bin_dir, server.owner, (file.st_ino, file.st_ctime_ns))
+
+
+@lru_cache(maxsize=1)
+def _version_number(bin_dir: Path, owner: Owner | None, _file: tuple[int, int]) -> int:
+    """Ask the program only once for each `_file`: that takes more CPU time than any other fact."""
+    version = postgres_version(bin_dir, owner)
+    return version.major * 10000 + version.minor
+
+
 def _read_files(
     config: AgentConfig,
     server: ServerConfig,
@@ -199,8 +218,7 @@ def _read_files(
     except OSError as error:
         unchecked.append(Unchecked(what="disk space", why=f"{error.filename}: {error.strerror}"))
     try:
-        version = postgres_version(server.bin_dir, server.owner)
-        facts = replace(facts, installed_version=version.major * 10000 + version.minor)
+        facts = replace(facts, installed_version=_installed_version(server))
     except Refused as error:
         unchecked.append(Unchecked(what="the installed PostgreSQL", why=str(error)))
     certificates: list[CertificateFile] = []

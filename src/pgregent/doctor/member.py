@@ -17,11 +17,13 @@ from pgregent.agent.loop import Agent
 from pgregent.agent.reload import Reload
 from pgregent.agent.unapplied import find_unapplied
 from pgregent.api.access import Access
+from pgregent.api.node import Node
 from pgregent.api.shared import Shared
 from pgregent.backups.watch import BackupWatch
 from pgregent.config.load import Loaded
 from pgregent.config.schema import AgentConfig
 from pgregent.config.sections.doctor import Doctor
+from pgregent.core.types.backup_status import BackupStatus
 from pgregent.doctor.dcs_health import DcsHealth
 from pgregent.doctor.facts import Facts
 from pgregent.doctor.probe_results import Probes
@@ -39,6 +41,7 @@ class ExaminedMember:
     """The parts of the running agent from which the facts and the probes' results come."""
 
     agent: Agent
+    node: Node
     server: LocalServer
     access: Access
     backups: BackupWatch
@@ -68,8 +71,7 @@ class ExaminedMember:
 
     async def regular_facts(self) -> Facts:
         """Return the facts with the last probes. The backup repository is read only seldom."""
-        max_age = BACKUPS_EVERY * self.settings.interval
-        facts, backups = await asyncio.gather(self._gathering.get(), self.backups.refresh(max_age))
+        facts, backups = await asyncio.gather(self._gathering.get(), self._recent_backups())
         unchecked = list(facts.unchecked)
         pause = 0.0 if self.latest_probes is None else self.settings.probe_interval
         if time.monotonic() - self._probed_at > pause + OVERDUE_S:
@@ -77,6 +79,13 @@ class ExaminedMember:
         return replace(
             facts, backups=backups, probes=self.latest_probes, unchecked=tuple(unchecked)
         )
+
+    async def _recent_backups(self) -> BackupStatus:
+        """With the default interval, the watch's own readings are recent enough."""
+        interval = self.settings.interval
+        if 0 <= time.time() - self.node.backups.at < interval * 0.75:
+            return self.node.backups
+        return await self.backups.refresh(BACKUPS_EVERY * interval)
 
     async def _gather(self) -> Facts:
         await asyncio.to_thread(importlib.import_module, "pgregent.doctor.gather")
