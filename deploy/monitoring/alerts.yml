@@ -474,22 +474,10 @@ groups:
           runbook: docs/monitoring.md#doctor
 
       # The remaining rules are generated from the kinds of findings.
-      - alert: PgregentNoAgent
-        expr: >-
-          max by (scope, member, severity) (pgregent_finding{kind="no_agent",severity!="note"})
-          unless on (scope) ALERTS{alertname="PgregentNoAgent",kind=""}
-          unless on (scope) ALERTS{alertname=~"PgregentNoPrimary"}
-        for: 5m
-        labels: {severity: "{{ $labels.severity }}", kind: no_agent}
-        annotations:
-          summary: "{{ $labels.scope }}{{ with $labels.member }}, {{ . }}{{ end }}: no agent answers"
-          remedy: "start the agents, or check the way to their REST ports"
-          runbook: docs/monitoring.md#what-silence-means
-
       - alert: PgregentNoPrimary
         expr: >-
           max by (scope, member, severity) (pgregent_finding{kind="no_primary",severity!="note"})
-          unless on (scope) ALERTS{alertname="PgregentNoPrimary",kind=""}
+          unless on (scope) ALERTS{alertname="PgregentNoPrimary",kind="",alertstate="firing"}
         for: 5m
         labels: {severity: "{{ $labels.severity }}", kind: no_primary}
         annotations:
@@ -500,7 +488,7 @@ groups:
       - alert: PgregentCommitsWait
         expr: >-
           max by (scope, member, severity) (pgregent_finding{kind="commits_blocked",severity!="note"})
-          unless on (scope) ALERTS{alertname="PgregentCommitsWait",kind=""}
+          unless on (scope) ALERTS{alertname="PgregentCommitsWait",kind="",alertstate="firing"}
         for: 5m
         labels: {severity: "{{ $labels.severity }}", kind: commits_blocked}
         annotations:
@@ -508,22 +496,11 @@ groups:
           remedy: "bring a standby back; see docs/troubleshooting.md#commits-hang"
           runbook: docs/troubleshooting.md#commits-hang
 
-      - alert: PgregentNoCandidate
-        expr: >-
-          max by (scope, member, severity) (pgregent_finding{kind="no_candidate",severity!="note"})
-          unless on (scope) ALERTS{alertname=~"PgregentNoSecondCopy|PgregentPaused|PgregentFailoverLag|PgregentCommitsWait"}
-        for: 5m
-        labels: {severity: "{{ $labels.severity }}", kind: no_candidate}
-        annotations:
-          summary: "{{ $labels.scope }}{{ with $labels.member }}, {{ . }}{{ end }}: no standby could take over"
-          remedy: "resolve the other findings, or add a standby that may be promoted"
-          runbook: docs/monitoring.md#doctor
-
       - alert: PgregentPaused
         expr: >-
           max by (scope, member) (pgregent_finding{kind="paused",severity!="note"})
-          unless on (scope) ALERTS{alertname="PgregentPaused",kind=""}
-        for: 5m
+          unless on (scope) ALERTS{alertname="PgregentPaused",kind="",alertstate="firing"}
+        for: 60m
         labels: {severity: warning, kind: paused}
         annotations:
           summary: "{{ $labels.scope }}{{ with $labels.member }}, {{ . }}{{ end }}: automatic failover is paused"
@@ -533,7 +510,7 @@ groups:
       - alert: PgregentAgentDown
         expr: >-
           max by (scope, member) (pgregent_finding{kind="agent_unreachable",severity!="note"})
-          unless on (scope) ALERTS{alertname="PgregentAgentDown",kind=""}
+          unless on (scope) ALERTS{alertname="PgregentAgentDown",kind="",alertstate="firing"}
           unless on (scope) (last_over_time(pgregent_up[1d]) and on (job, instance) up{job="pgregent"} == 0)
         for: 5m
         labels: {severity: warning, kind: agent_unreachable}
@@ -545,7 +522,7 @@ groups:
       - alert: PgregentPostgresDown
         expr: >-
           max by (scope, member) (pgregent_finding{kind="postgres_down",severity!="note"})
-          unless on (scope) ALERTS{alertname="PgregentPostgresDown",kind=""}
+          unless on (scope) ALERTS{alertname="PgregentPostgresDown",kind="",alertstate="firing"}
         for: 5m
         labels: {severity: warning, kind: postgres_down}
         annotations:
@@ -553,22 +530,10 @@ groups:
           remedy: "see docs/troubleshooting.md#a-standby-does-not-come-back"
           runbook: docs/troubleshooting.md#a-standby-does-not-come-back
 
-      - alert: PgregentStandbyDoesNotStream
-        expr: >-
-          max by (scope, member) (pgregent_finding{kind="not_streaming",severity!="note"})
-          unless on (scope) ALERTS{alertname="PgregentStandbyDoesNotStream",kind=""}
-          unless on (scope) ALERTS{alertname=~"PgregentStandbyStuck"}
-        for: 5m
-        labels: {severity: warning, kind: not_streaming}
-        annotations:
-          summary: "{{ $labels.scope }}{{ with $labels.member }}, {{ . }}{{ end }}: a standby does not stream"
-          remedy: "see docs/troubleshooting.md#a-standby-does-not-come-back"
-          runbook: docs/troubleshooting.md#a-standby-does-not-come-back
-
       - alert: PgregentMemberUnfit
         expr: >-
           max by (scope, member) (pgregent_finding{kind="member_unfit",severity!="note"})
-          unless on (scope) ALERTS{alertname="PgregentMemberUnfit",kind=""}
+          unless on (scope) ALERTS{alertname="PgregentMemberUnfit",kind="",alertstate="firing"}
         for: 5m
         labels: {severity: warning, kind: member_unfit}
         annotations:
@@ -579,7 +544,7 @@ groups:
       - alert: PgregentStandbyStuck
         expr: >-
           max by (scope, member) (pgregent_finding{kind="standby_stuck",severity!="note"})
-          unless on (scope) ALERTS{alertname="PgregentStandbyStuck",kind=""}
+          unless on (scope) ALERTS{alertname="PgregentStandbyStuck",kind="",alertstate="firing"}
         for: 5m
         labels: {severity: warning, kind: standby_stuck}
         annotations:
@@ -590,7 +555,7 @@ groups:
       - alert: PgregentWorkFailing
         expr: >-
           max by (scope, member) (pgregent_finding{kind="work_failing",severity!="note"})
-          unless on (scope) ALERTS{alertname="PgregentWorkFailing",kind=""}
+          unless on (scope) ALERTS{alertname="PgregentWorkFailing",kind="",alertstate="firing"}
         for: 5m
         labels: {severity: warning, kind: work_failing}
         annotations:
@@ -608,32 +573,10 @@ groups:
           remedy: "docs/design.md#the-short-lease lists the causes"
           runbook: docs/design.md#the-short-lease
 
-      - alert: PgregentHostCritical
-        expr: >-
-          max by (scope, member) (pgregent_finding{kind="host_critical",severity!="note"})
-          unless on (scope) ALERTS{alertname=~"PgregentDcsServerDown|PgregentDcsNotRedundant"}
-        for: 5m
-        labels: {severity: warning, kind: host_critical}
-        annotations:
-          summary: "{{ $labels.scope }}{{ with $labels.member }}, {{ . }}{{ end }}: the loss of one host would cost the DCS its majority"
-          remedy: "start the DCS's servers that are down, and run at least three on separate hosts"
-          runbook: docs/monitoring.md#doctor
-
-      - alert: PgregentSiteCritical
-        expr: >-
-          max by (scope, member) (pgregent_finding{kind="site_critical",severity!="note"})
-          unless on (scope) ALERTS{alertname=~"PgregentSiteUnprotected|PgregentDcsServerDown"}
-        for: 5m
-        labels: {severity: warning, kind: site_critical}
-        annotations:
-          summary: "{{ $labels.scope }}{{ with $labels.member }}, {{ . }}{{ end }}: the loss of one site would lose commits, or stop writes or the DCS"
-          remedy: "see docs/sites.md"
-          runbook: docs/monitoring.md#doctor
-
       - alert: PgregentSiteUnknown
         expr: >-
           max by (scope, member) (pgregent_finding{kind="site_unknown",severity!="note"})
-          unless on (scope) ALERTS{alertname="PgregentSiteUnknown",kind=""}
+          unless on (scope) ALERTS{alertname="PgregentSiteUnknown",kind="",alertstate="firing"}
         for: 5m
         labels: {severity: warning, kind: site_unknown}
         annotations:
@@ -644,7 +587,7 @@ groups:
       - alert: PgregentSiteUnprotected
         expr: >-
           max by (scope, member) (pgregent_finding{kind="site_unprotected",severity!="note"})
-          unless on (scope) ALERTS{alertname="PgregentSiteUnprotected",kind=""}
+          unless on (scope) ALERTS{alertname="PgregentSiteUnprotected",kind="",alertstate="firing"}
         for: 5m
         labels: {severity: warning, kind: site_unprotected}
         annotations:
@@ -672,23 +615,11 @@ groups:
           remedy: "to lose none, run `pgregent edit-config --set synchronous_mode=quorum`"
           runbook: docs/monitoring.md#doctor
 
-      - alert: PgregentStandbyBehind
-        expr: >-
-          max by (scope, member) (pgregent_finding{kind="replay_lag",severity!="note"})
-          unless on (scope) ALERTS{alertname="PgregentStandbyBehind",kind=""}
-          unless on (scope) ALERTS{alertname=~"PgregentReplayPaused"}
-        for: 5m
-        labels: {severity: warning, kind: replay_lag}
-        annotations:
-          summary: "{{ $labels.scope }}{{ with $labels.member }}, {{ . }}{{ end }}: replay lags"
-          remedy: "end long queries on it, and check its disk and network; see docs/troubleshooting.md#replication-lags"
-          runbook: docs/troubleshooting.md#replication-lags
-
       - alert: PgregentReplayPaused
         expr: >-
           max by (scope, member) (pgregent_finding{kind="replay_paused",severity!="note"})
-          unless on (scope) ALERTS{alertname="PgregentReplayPaused",kind=""}
-        for: 5m
+          unless on (scope) ALERTS{alertname="PgregentReplayPaused",kind="",alertstate="firing"}
+        for: 10m
         labels: {severity: warning, kind: replay_paused}
         annotations:
           summary: "{{ $labels.scope }}{{ with $labels.member }}, {{ . }}{{ end }}: replay is paused"
@@ -698,7 +629,7 @@ groups:
       - alert: PgregentFailoverLag
         expr: >-
           max by (scope, member) (pgregent_finding{kind="failover_lag",severity!="note"})
-          unless on (scope) ALERTS{alertname="PgregentFailoverLag",kind=""}
+          unless on (scope) ALERTS{alertname="PgregentFailoverLag",kind="",alertstate="firing"}
         for: 5m
         labels: {severity: warning, kind: failover_lag}
         annotations:
@@ -709,7 +640,7 @@ groups:
       - alert: PgregentCatalogLocked
         expr: >-
           max by (scope, member) (pgregent_finding{kind="catalog_locked",severity!="note"})
-          unless on (scope) ALERTS{alertname="PgregentCatalogLocked",kind=""}
+          unless on (scope) ALERTS{alertname="PgregentCatalogLocked",kind="",alertstate="firing"}
         for: 5m
         labels: {severity: warning, kind: catalog_locked}
         annotations:
@@ -720,7 +651,7 @@ groups:
       - alert: PgregentCpuThrottled
         expr: >-
           max by (scope, member) (pgregent_finding{kind="cpu_throttled",severity!="note"})
-          unless on (scope) ALERTS{alertname="PgregentCpuThrottled",kind=""}
+          unless on (scope) ALERTS{alertname="PgregentCpuThrottled",kind="",alertstate="firing"}
         for: 5m
         labels: {severity: warning, kind: cpu_throttled}
         annotations:
@@ -731,7 +662,7 @@ groups:
       - alert: PgregentArchiveGap
         expr: >-
           max by (scope, member, severity) (pgregent_finding{kind="archive_gap",severity!="note"})
-          unless on (scope) ALERTS{alertname="PgregentArchiveGap",kind=""}
+          unless on (scope) ALERTS{alertname="PgregentArchiveGap",kind="",alertstate="firing"}
         for: 5m
         labels: {severity: "{{ $labels.severity }}", kind: archive_gap}
         annotations:
@@ -762,23 +693,12 @@ groups:
       - alert: PgregentArchiveFailing
         expr: >-
           max by (scope, member) (pgregent_finding{kind="archive_failing",severity!="note"})
-          unless on (scope) ALERTS{alertname="PgregentArchiveFailing",kind=""}
+          unless on (scope) ALERTS{alertname="PgregentArchiveFailing",kind="",alertstate="firing"}
         for: 5m
         labels: {severity: warning, kind: archive_failing}
         annotations:
           summary: "{{ $labels.scope }}{{ with $labels.member }}, {{ . }}{{ end }}: WAL is waiting to be archived, and archiving fails"
           remedy: "see docs/troubleshooting.md#archiving-fails"
-          runbook: docs/troubleshooting.md#archiving-fails
-
-      - alert: PgregentArchiveBacklog
-        expr: >-
-          max by (scope, member) (pgregent_finding{kind="archive_backlog",severity!="note"})
-          unless on (scope) ALERTS{alertname=~"PgregentArchiveFailing"}
-        for: 5m
-        labels: {severity: warning, kind: archive_backlog}
-        annotations:
-          summary: "{{ $labels.scope }}{{ with $labels.member }}, {{ . }}{{ end }}: archiving does not keep up with the WAL"
-          remedy: "repair archive_command, or make it faster; see docs/troubleshooting.md#archiving-fails"
           runbook: docs/troubleshooting.md#archiving-fails
 
       - alert: PgregentArchiveDiscarded
@@ -834,8 +754,8 @@ groups:
       - alert: PgregentNoBackup
         expr: >-
           max by (scope, member) (pgregent_finding{kind="no_backup",severity!="note"})
-          unless on (scope) ALERTS{alertname="PgregentNoBackup",kind=""}
-        for: 5m
+          unless on (scope) ALERTS{alertname="PgregentNoBackup",kind="",alertstate="firing"}
+        for: 60m
         labels: {severity: warning, kind: no_backup}
         annotations:
           summary: "{{ $labels.scope }}{{ with $labels.member }}, {{ . }}{{ end }}: a usable backup is missing"
@@ -845,8 +765,8 @@ groups:
       - alert: PgregentBackupOld
         expr: >-
           max by (scope, member) (pgregent_finding{kind="backup_old",severity!="note"})
-          unless on (scope) ALERTS{alertname="PgregentBackupOld",kind=""}
-        for: 5m
+          unless on (scope) ALERTS{alertname="PgregentBackupOld",kind="",alertstate="firing"}
+        for: 10m
         labels: {severity: warning, kind: backup_old}
         annotations:
           summary: "{{ $labels.scope }}{{ with $labels.member }}, {{ . }}{{ end }}: the last backup is too old"
@@ -856,7 +776,7 @@ groups:
       - alert: PgregentBackupTestFailed
         expr: >-
           max by (scope, member) (pgregent_finding{kind="backup_test_failed",severity!="note"})
-          unless on (scope) ALERTS{alertname="PgregentBackupTestFailed",kind=""}
+          unless on (scope) ALERTS{alertname="PgregentBackupTestFailed",kind="",alertstate="firing"}
         for: 5m
         labels: {severity: warning, kind: backup_test_failed}
         annotations:
@@ -867,8 +787,8 @@ groups:
       - alert: PgregentRepositoryUnreadable
         expr: >-
           max by (scope, member) (pgregent_finding{kind="repository_unreadable",severity!="note"})
-          unless on (scope) ALERTS{alertname="PgregentRepositoryUnreadable",kind=""}
-        for: 5m
+          unless on (scope) ALERTS{alertname="PgregentRepositoryUnreadable",kind="",alertstate="firing"}
+        for: 15m
         labels: {severity: warning, kind: repository_unreadable}
         annotations:
           summary: "{{ $labels.scope }}{{ with $labels.member }}, {{ . }}{{ end }}: a backup repository cannot be read"
@@ -898,7 +818,7 @@ groups:
       - alert: PgregentSlotLost
         expr: >-
           max by (scope, member, severity) (pgregent_finding{kind="slot_lost",severity!="note"})
-          unless on (scope) ALERTS{alertname="PgregentSlotLost",kind=""}
+          unless on (scope) ALERTS{alertname="PgregentSlotLost",kind="",alertstate="firing"}
         for: 5m
         labels: {severity: "{{ $labels.severity }}", kind: slot_lost}
         annotations:
@@ -929,8 +849,8 @@ groups:
       - alert: PgregentSlotMissing
         expr: >-
           max by (scope, member) (pgregent_finding{kind="slot_missing",severity!="note"})
-          unless on (scope) ALERTS{alertname="PgregentSlotMissing",kind=""}
-        for: 5m
+          unless on (scope) ALERTS{alertname="PgregentSlotMissing",kind="",alertstate="firing"}
+        for: 10m
         labels: {severity: warning, kind: slot_missing}
         annotations:
           summary: "{{ $labels.scope }}{{ with $labels.member }}, {{ . }}{{ end }}: a standby has no usable copy of a logical slot"
@@ -940,8 +860,8 @@ groups:
       - alert: PgregentSlotUnprotected
         expr: >-
           max by (scope, member) (pgregent_finding{kind="slot_unprotected",severity!="note"})
-          unless on (scope) ALERTS{alertname="PgregentSlotUnprotected",kind=""}
-        for: 5m
+          unless on (scope) ALERTS{alertname="PgregentSlotUnprotected",kind="",alertstate="firing"}
+        for: 10m
         labels: {severity: warning, kind: slot_unprotected}
         annotations:
           summary: "{{ $labels.scope }}{{ with $labels.member }}, {{ . }}{{ end }}: a logical consumer can receive commits that no standby has"
@@ -951,7 +871,7 @@ groups:
       - alert: PgregentStorageMissing
         expr: >-
           max by (scope, member, severity) (pgregent_finding{kind="storage_missing",severity!="note"})
-          unless on (scope) ALERTS{alertname="PgregentStorageMissing",kind=""}
+          unless on (scope) ALERTS{alertname="PgregentStorageMissing",kind="",alertstate="firing"}
         for: 5m
         labels: {severity: "{{ $labels.severity }}", kind: storage_missing}
         annotations:
@@ -962,7 +882,7 @@ groups:
       - alert: PgregentChecksumFailure
         expr: >-
           max by (scope, member, severity) (pgregent_finding{kind="checksum_failure",severity!="note"})
-          unless on (scope) ALERTS{alertname="PgregentChecksumFailure",kind=""}
+          unless on (scope) ALERTS{alertname="PgregentChecksumFailure",kind="",alertstate="firing"}
         for: 5m
         labels: {severity: "{{ $labels.severity }}", kind: checksum_failure}
         annotations:
@@ -973,7 +893,7 @@ groups:
       - alert: PgregentStorageIncomplete
         expr: >-
           max by (scope, member, severity) (pgregent_finding{kind="storage_incomplete",severity!="note"})
-          unless on (scope) ALERTS{alertname="PgregentStorageIncomplete",kind=""}
+          unless on (scope) ALERTS{alertname="PgregentStorageIncomplete",kind="",alertstate="firing"}
         for: 5m
         labels: {severity: "{{ $labels.severity }}", kind: storage_incomplete}
         annotations:
@@ -984,7 +904,7 @@ groups:
       - alert: PgregentDiskFillsUp
         expr: >-
           max by (scope, member) (pgregent_finding{kind="disk_space",severity!="note"})
-          unless on (scope) ALERTS{alertname="PgregentDiskFillsUp",kind=""}
+          unless on (scope) ALERTS{alertname="PgregentDiskFillsUp",kind="",alertstate="firing"}
         for: 5m
         labels: {severity: warning, kind: disk_space}
         annotations:
@@ -995,7 +915,7 @@ groups:
       - alert: PgregentTablespaceStalled
         expr: >-
           max by (scope, member) (pgregent_finding{kind="tablespace_stalled",severity!="note"})
-          unless on (scope) ALERTS{alertname="PgregentTablespaceStalled",kind=""}
+          unless on (scope) ALERTS{alertname="PgregentTablespaceStalled",kind="",alertstate="firing"}
         for: 5m
         labels: {severity: warning, kind: tablespace_stalled}
         annotations:
@@ -1006,7 +926,7 @@ groups:
       - alert: PgregentWraparound
         expr: >-
           max by (scope, member) (pgregent_finding{kind="wraparound",severity!="note"})
-          unless on (scope) ALERTS{alertname="PgregentWraparound",kind=""}
+          unless on (scope) ALERTS{alertname="PgregentWraparound",kind="",alertstate="firing"}
         for: 5m
         labels: {severity: warning, kind: wraparound}
         annotations:
@@ -1017,7 +937,7 @@ groups:
       - alert: PgregentCertificateExpires
         expr: >-
           max by (scope, member) (pgregent_finding{kind="certificate_expiry",severity!="note"})
-          unless on (scope) ALERTS{alertname="PgregentCertificateExpires",kind=""}
+          unless on (scope) ALERTS{alertname="PgregentCertificateExpires",kind="",alertstate="firing"}
         for: 5m
         labels: {severity: warning, kind: certificate_expiry}
         annotations:
@@ -1038,24 +958,13 @@ groups:
       - alert: PgregentDcsUnreachable
         expr: >-
           max by (scope, member, severity) (pgregent_finding{kind="dcs_unreachable",severity!="note"})
-          unless on (scope) ALERTS{alertname="PgregentDcsUnreachable",kind=""}
+          unless on (scope) ALERTS{alertname="PgregentDcsUnreachable",kind="",alertstate="firing"}
         for: 5m
         labels: {severity: "{{ $labels.severity }}", kind: dcs_unreachable}
         annotations:
           summary: "{{ $labels.scope }}{{ with $labels.member }}, {{ . }}{{ end }}: an agent cannot use the DCS"
           remedy: "see docs/troubleshooting.md#the-dcs-is-unreachable"
           runbook: docs/troubleshooting.md#the-dcs-is-unreachable
-
-      - alert: PgregentDcsLost
-        expr: >-
-          max by (scope, member, severity) (pgregent_finding{kind="dcs_lost",severity!="note"})
-          unless on (scope) ALERTS{alertname=~"PgregentDcsUnreachable"}
-        for: 5m
-        labels: {severity: "{{ $labels.severity }}", kind: dcs_lost}
-        annotations:
-          summary: "{{ $labels.scope }}{{ with $labels.member }}, {{ . }}{{ end }}: the DCS has lost the register"
-          remedy: "see docs/troubleshooting.md#the-dcs-was-wiped"
-          runbook: docs/troubleshooting.md#the-dcs-was-wiped
 
       - alert: PgregentDcsAlarm
         expr: >-
@@ -1076,17 +985,6 @@ groups:
           summary: "{{ $labels.scope }}{{ with $labels.member }}, {{ . }}{{ end }}: etcd has nearly used up its quota"
           remedy: "compact and defragment etcd, or raise its quota; see docs/troubleshooting.md#the-dcs-refuses-writes"
           runbook: docs/troubleshooting.md#the-dcs-refuses-writes
-
-      - alert: PgregentDcsServerDown
-        expr: >-
-          max by (scope, member) (pgregent_finding{kind="dcs_server_down",severity!="note"})
-          unless on (scope) ALERTS{alertname=~"PgregentDcsUnreachable"}
-        for: 5m
-        labels: {severity: warning, kind: dcs_server_down}
-        annotations:
-          summary: "{{ $labels.scope }}{{ with $labels.member }}, {{ . }}{{ end }}: a server of the DCS does not serve"
-          remedy: "start it, or check the way to it; see docs/troubleshooting.md#the-dcs-is-unreachable"
-          runbook: docs/troubleshooting.md#the-dcs-is-unreachable
 
       - alert: PgregentDcsNotRedundant
         expr: >-
@@ -1116,28 +1014,6 @@ groups:
         annotations:
           summary: "{{ $labels.scope }}{{ with $labels.member }}, {{ . }}{{ end }}: PostgreSQL's versions differ"
           remedy: "install the same version on all members, then run `pgregent upgrade --to`"
-          runbook: docs/monitoring.md#doctor
-
-      - alert: PgregentPostgresOutdated
-        expr: >-
-          max by (scope, member) (pgregent_finding{kind="postgres_outdated",severity!="note"})
-          unless on (scope) ALERTS{alertname=~"PgregentPostgresVersionSkew"}
-        for: 60m
-        labels: {severity: warning, kind: postgres_outdated}
-        annotations:
-          summary: "{{ $labels.scope }}{{ with $labels.member }}, {{ . }}{{ end }}: another version of PostgreSQL is installed than is running"
-          remedy: "run `pgregent upgrade --to BIN_DIR`"
-          runbook: docs/monitoring.md#doctor
-
-      - alert: PgregentMemberKept
-        expr: >-
-          max by (scope, member) (pgregent_finding{kind="member_kept",severity!="note"})
-          unless on (scope) ALERTS{alertname=~"PgregentPostgresDown"}
-        for: 5m
-        labels: {severity: warning, kind: member_kept}
-        annotations:
-          summary: "{{ $labels.scope }}{{ with $labels.member }}, {{ . }}{{ end }}: a member is kept stopped for a rollback"
-          remedy: "once you no longer need a rollback, run `pgregent upgrade --finish`"
           runbook: docs/monitoring.md#doctor
 
       - alert: PgregentUpgradeUnfinished
@@ -1173,8 +1049,8 @@ groups:
       - alert: PgregentRestartPending
         expr: >-
           max by (scope, member) (pgregent_finding{kind="pending_restart",severity!="note"})
-          unless on (scope) ALERTS{alertname="PgregentRestartPending",kind=""}
-        for: 5m
+          unless on (scope) ALERTS{alertname="PgregentRestartPending",kind="",alertstate="firing"}
+        for: 1440m
         labels: {severity: warning, kind: pending_restart}
         annotations:
           summary: "{{ $labels.scope }}{{ with $labels.member }}, {{ . }}{{ end }}: changed parameters need a restart"
@@ -1191,17 +1067,6 @@ groups:
           remedy: "run `pgregent config check` on this member's file"
           runbook: docs/monitoring.md#doctor
 
-      - alert: PgregentHbaInvalid
-        expr: >-
-          max by (scope, member) (pgregent_finding{kind="hba_invalid",severity!="note"})
-          unless on (scope) ALERTS{alertname=~"PgregentStartWouldFail"}
-        for: 5m
-        labels: {severity: warning, kind: hba_invalid}
-        annotations:
-          summary: "{{ $labels.scope }}{{ with $labels.member }}, {{ . }}{{ end }}: pg_hba.conf is invalid"
-          remedy: "correct the line, then run `pgregent reload`"
-          runbook: docs/monitoring.md#doctor
-
       - alert: PgregentUnsafeSetting
         expr: >-
           max by (scope, member) (pgregent_finding{kind="unsafe_setting",severity!="note"})
@@ -1215,7 +1080,7 @@ groups:
       - alert: PgregentDurabilityReduced
         expr: >-
           max by (scope, member) (pgregent_finding{kind="durability_reduced",severity!="note"})
-          unless on (scope) ALERTS{alertname="PgregentDurabilityReduced",kind=""}
+          unless on (scope) ALERTS{alertname="PgregentDurabilityReduced",kind="",alertstate="firing"}
         for: 5m
         labels: {severity: warning, kind: durability_reduced}
         annotations:
@@ -1273,39 +1138,6 @@ groups:
           remedy: "correct this before PostgreSQL stops"
           runbook: docs/monitoring.md#doctor
 
-      - alert: PgregentTablespaceMissing
-        expr: >-
-          max by (scope, member, severity) (pgregent_finding{kind="tablespace_missing",severity!="note"})
-          unless on (scope) ALERTS{alertname=~"PgregentStorageMissing"}
-        for: 5m
-        labels: {severity: "{{ $labels.severity }}", kind: tablespace_missing}
-        annotations:
-          summary: "{{ $labels.scope }}{{ with $labels.member }}, {{ . }}{{ end }}: the files of a tablespace are missing"
-          remedy: "check that its disk is mounted; only if its data is lost, `pgregent reinit` the member"
-          runbook: docs/monitoring.md#doctor
-
-      - alert: PgregentReloadWouldFail
-        expr: >-
-          max by (scope, member) (pgregent_finding{kind="reload_would_fail",severity!="note"})
-          unless on (scope) ALERTS{alertname=~"PgregentStartWouldFail"}
-        for: 5m
-        labels: {severity: warning, kind: reload_would_fail}
-        annotations:
-          summary: "{{ $labels.scope }}{{ with $labels.member }}, {{ . }}{{ end }}: a reload of PostgreSQL's configuration would fail"
-          remedy: "correct the line, then run `pgregent reload`"
-          runbook: docs/monitoring.md#doctor
-
-      - alert: PgregentFileNotLoaded
-        expr: >-
-          max by (scope, member) (pgregent_finding{kind="file_not_loaded",severity!="note"})
-          unless on (scope) ALERTS{alertname=~"PgregentStartWouldFail|PgregentHbaInvalid|PgregentReloadWouldFail"}
-        for: 5m
-        labels: {severity: warning, kind: file_not_loaded}
-        annotations:
-          summary: "{{ $labels.scope }}{{ with $labels.member }}, {{ . }}{{ end }}: a changed file takes effect at the next reload or failover"
-          remedy: "run `pgregent reload`, then `pgregent doctor` again"
-          runbook: docs/monitoring.md#doctor
-
       - alert: PgregentLoginFailed
         expr: >-
           max by (scope, member, severity) (pgregent_finding{kind="login_failed",severity!="note"})
@@ -1314,17 +1146,6 @@ groups:
         annotations:
           summary: "{{ $labels.scope }}{{ with $labels.member }}, {{ . }}{{ end }}: a role of the agent cannot log in"
           remedy: "correct the role, pg_hba or postgresql.authentication, while connections last"
-          runbook: docs/monitoring.md#doctor
-
-      - alert: PgregentDatabaseUnusable
-        expr: >-
-          max by (scope, member, severity) (pgregent_finding{kind="database_unusable",severity!="note"})
-          unless on (scope) ALERTS{alertname=~"PgregentLocaleMissing"}
-        for: 5m
-        labels: {severity: "{{ $labels.severity }}", kind: database_unusable}
-        annotations:
-          summary: "{{ $labels.scope }}{{ with $labels.member }}, {{ . }}{{ end }}: new sessions fail in a database"
-          remedy: "install what is missing, or correct the setting"
           runbook: docs/monitoring.md#doctor
 
       - alert: PgregentPoolerBlocked
@@ -1370,7 +1191,7 @@ groups:
       - alert: PgregentLocaleMissing
         expr: >-
           max by (scope, member) (pgregent_finding{kind="locale_missing",severity!="note"})
-          unless on (scope) ALERTS{alertname="PgregentLocaleMissing",kind=""}
+          unless on (scope) ALERTS{alertname="PgregentLocaleMissing",kind="",alertstate="firing"}
         for: 5m
         labels: {severity: warning, kind: locale_missing}
         annotations:
@@ -1418,17 +1239,6 @@ groups:
           remedy: "use the same C and ICU libraries on all members; REINDEX, then run `ALTER DATABASE … REFRESH COLLATION VERSION` or `ALTER COLLATION … REFRESH VERSION`"
           runbook: docs/monitoring.md#doctor
 
-      - alert: PgregentNotChecked
-        expr: >-
-          max by (scope, member) (pgregent_finding{kind="not_checked",severity!="note"})
-          unless on (scope) ALERTS{alertname=~"PgregentPostgresDown|PgregentAgentDown|PgregentAgentVersionSkew|PgregentRepositoryUnreadable"}
-        for: 15m
-        labels: {severity: warning, kind: not_checked}
-        annotations:
-          summary: "{{ $labels.scope }}{{ with $labels.member }}, {{ . }}{{ end }}: a check could not run"
-          remedy: "remove the cause, or check this manually"
-          runbook: docs/monitoring.md#doctor
-
       - alert: PgregentInternalError
         expr: >-
           max by (scope, member) (pgregent_finding{kind="internal_error",severity!="note"})
@@ -1437,6 +1247,206 @@ groups:
         annotations:
           summary: "{{ $labels.scope }}{{ with $labels.member }}, {{ . }}{{ end }}: a check failed because of a bug in pgregent"
           remedy: "report this in pgregent's issue tracker, with the output of `pgregent --version`"
+          runbook: docs/monitoring.md#doctor
+
+      - alert: PgregentNoAgent
+        expr: >-
+          max by (scope, member, severity) (pgregent_finding{kind="no_agent",severity!="note"})
+          unless on (scope) ALERTS{alertname="PgregentNoAgent",kind="",alertstate="firing"}
+          unless on (scope) ALERTS{alertname="PgregentNoPrimary",alertstate="firing"}
+        for: 5m
+        labels: {severity: "{{ $labels.severity }}", kind: no_agent}
+        annotations:
+          summary: "{{ $labels.scope }}{{ with $labels.member }}, {{ . }}{{ end }}: no agent answers"
+          remedy: "start the agents, or check the way to their REST ports"
+          runbook: docs/monitoring.md#what-silence-means
+
+      - alert: PgregentStandbyDoesNotStream
+        expr: >-
+          max by (scope, member) (pgregent_finding{kind="not_streaming",severity!="note"})
+          unless on (scope) ALERTS{alertname="PgregentStandbyDoesNotStream",kind="",alertstate="firing"}
+          unless on (scope) ALERTS{alertname="PgregentStandbyStuck",alertstate="firing"}
+        for: 5m
+        labels: {severity: warning, kind: not_streaming}
+        annotations:
+          summary: "{{ $labels.scope }}{{ with $labels.member }}, {{ . }}{{ end }}: a standby does not stream"
+          remedy: "see docs/troubleshooting.md#a-standby-does-not-come-back"
+          runbook: docs/troubleshooting.md#a-standby-does-not-come-back
+
+      - alert: PgregentStandbyBehind
+        expr: >-
+          max by (scope, member) (pgregent_finding{kind="replay_lag",severity!="note"})
+          unless on (scope) ALERTS{alertname="PgregentStandbyBehind",kind="",alertstate="firing"}
+          unless on (scope) ALERTS{alertname="PgregentReplayPaused"}
+        for: 5m
+        labels: {severity: warning, kind: replay_lag}
+        annotations:
+          summary: "{{ $labels.scope }}{{ with $labels.member }}, {{ . }}{{ end }}: replay lags"
+          remedy: "end long queries on it, and check its disk and network; see docs/troubleshooting.md#replication-lags"
+          runbook: docs/troubleshooting.md#replication-lags
+
+      - alert: PgregentArchiveBacklog
+        expr: >-
+          max by (scope, member) (pgregent_finding{kind="archive_backlog",severity!="note"})
+          unless on (scope) ALERTS{alertname="PgregentArchiveFailing",alertstate="firing"}
+        for: 5m
+        labels: {severity: warning, kind: archive_backlog}
+        annotations:
+          summary: "{{ $labels.scope }}{{ with $labels.member }}, {{ . }}{{ end }}: archiving does not keep up with the WAL"
+          remedy: "repair archive_command, or make it faster; see docs/troubleshooting.md#archiving-fails"
+          runbook: docs/troubleshooting.md#archiving-fails
+
+      - alert: PgregentDcsLost
+        expr: >-
+          max by (scope, member, severity) (pgregent_finding{kind="dcs_lost",severity!="note"})
+          unless on (scope) ALERTS{alertname="PgregentDcsUnreachable",alertstate="firing"}
+        for: 5m
+        labels: {severity: "{{ $labels.severity }}", kind: dcs_lost}
+        annotations:
+          summary: "{{ $labels.scope }}{{ with $labels.member }}, {{ . }}{{ end }}: the DCS has lost the register"
+          remedy: "see docs/troubleshooting.md#the-dcs-was-wiped"
+          runbook: docs/troubleshooting.md#the-dcs-was-wiped
+
+      - alert: PgregentDcsServerDown
+        expr: >-
+          max by (scope, member) (pgregent_finding{kind="dcs_server_down",severity!="note"})
+          unless on (scope) ALERTS{alertname="PgregentDcsUnreachable",alertstate="firing"}
+        for: 5m
+        labels: {severity: warning, kind: dcs_server_down}
+        annotations:
+          summary: "{{ $labels.scope }}{{ with $labels.member }}, {{ . }}{{ end }}: a server of the DCS does not serve"
+          remedy: "start it, or check the way to it; see docs/troubleshooting.md#the-dcs-is-unreachable"
+          runbook: docs/troubleshooting.md#the-dcs-is-unreachable
+
+      - alert: PgregentPostgresOutdated
+        expr: >-
+          max by (scope, member) (pgregent_finding{kind="postgres_outdated",severity!="note"})
+          unless on (scope) ALERTS{alertname="PgregentPostgresVersionSkew",alertstate="firing"}
+        for: 60m
+        labels: {severity: warning, kind: postgres_outdated}
+        annotations:
+          summary: "{{ $labels.scope }}{{ with $labels.member }}, {{ . }}{{ end }}: another version of PostgreSQL is installed than is running"
+          remedy: "run `pgregent upgrade --to BIN_DIR`"
+          runbook: docs/monitoring.md#doctor
+
+      - alert: PgregentMemberKept
+        expr: >-
+          max by (scope, member) (pgregent_finding{kind="member_kept",severity!="note"})
+          unless on (scope) ALERTS{alertname="PgregentPostgresDown",alertstate="firing"}
+        for: 5m
+        labels: {severity: warning, kind: member_kept}
+        annotations:
+          summary: "{{ $labels.scope }}{{ with $labels.member }}, {{ . }}{{ end }}: a member is kept stopped for a rollback"
+          remedy: "once you no longer need a rollback, run `pgregent upgrade --finish`"
+          runbook: docs/monitoring.md#doctor
+
+      - alert: PgregentHbaInvalid
+        expr: >-
+          max by (scope, member) (pgregent_finding{kind="hba_invalid",severity!="note"})
+          unless on (scope) ALERTS{alertname="PgregentStartWouldFail",alertstate="firing"}
+        for: 5m
+        labels: {severity: warning, kind: hba_invalid}
+        annotations:
+          summary: "{{ $labels.scope }}{{ with $labels.member }}, {{ . }}{{ end }}: pg_hba.conf is invalid"
+          remedy: "correct the line, then run `pgregent reload`"
+          runbook: docs/monitoring.md#doctor
+
+      - alert: PgregentTablespaceMissing
+        expr: >-
+          max by (scope, member, severity) (pgregent_finding{kind="tablespace_missing",severity!="note"})
+          unless on (scope) ALERTS{alertname="PgregentStorageMissing",alertstate="firing"}
+        for: 5m
+        labels: {severity: "{{ $labels.severity }}", kind: tablespace_missing}
+        annotations:
+          summary: "{{ $labels.scope }}{{ with $labels.member }}, {{ . }}{{ end }}: the files of a tablespace are missing"
+          remedy: "check that its disk is mounted; only if its data is lost, `pgregent reinit` the member"
+          runbook: docs/monitoring.md#doctor
+
+      - alert: PgregentReloadWouldFail
+        expr: >-
+          max by (scope, member) (pgregent_finding{kind="reload_would_fail",severity!="note"})
+          unless on (scope) ALERTS{alertname="PgregentStartWouldFail",alertstate="firing"}
+        for: 5m
+        labels: {severity: warning, kind: reload_would_fail}
+        annotations:
+          summary: "{{ $labels.scope }}{{ with $labels.member }}, {{ . }}{{ end }}: a reload of PostgreSQL's configuration would fail"
+          remedy: "correct the line, then run `pgregent reload`"
+          runbook: docs/monitoring.md#doctor
+
+      - alert: PgregentDatabaseUnusable
+        expr: >-
+          max by (scope, member, severity) (pgregent_finding{kind="database_unusable",severity!="note"})
+          unless on (scope) ALERTS{alertname="PgregentLocaleMissing",alertstate="firing"}
+        for: 5m
+        labels: {severity: "{{ $labels.severity }}", kind: database_unusable}
+        annotations:
+          summary: "{{ $labels.scope }}{{ with $labels.member }}, {{ . }}{{ end }}: new sessions fail in a database"
+          remedy: "install what is missing, or correct the setting"
+          runbook: docs/monitoring.md#doctor
+
+      - alert: PgregentHostCritical
+        expr: >-
+          max by (scope, member) (pgregent_finding{kind="host_critical",severity!="note"})
+          unless on (scope) ALERTS{alertname="PgregentDcsServerDown",alertstate="firing"}
+          unless on (scope) ALERTS{alertname="PgregentDcsNotRedundant",alertstate="firing"}
+        for: 5m
+        labels: {severity: warning, kind: host_critical}
+        annotations:
+          summary: "{{ $labels.scope }}{{ with $labels.member }}, {{ . }}{{ end }}: the loss of one host would cost the DCS its majority"
+          remedy: "start the DCS's servers that are down, and run at least three on separate hosts"
+          runbook: docs/monitoring.md#doctor
+
+      - alert: PgregentSiteCritical
+        expr: >-
+          max by (scope, member) (pgregent_finding{kind="site_critical",severity!="note"})
+          unless on (scope) ALERTS{alertname="PgregentSiteUnprotected",alertstate="firing"}
+          unless on (scope) ALERTS{alertname="PgregentDcsServerDown",alertstate="firing"}
+        for: 5m
+        labels: {severity: warning, kind: site_critical}
+        annotations:
+          summary: "{{ $labels.scope }}{{ with $labels.member }}, {{ . }}{{ end }}: the loss of one site would lose commits, or stop writes or the DCS"
+          remedy: "see docs/sites.md"
+          runbook: docs/monitoring.md#doctor
+
+      - alert: PgregentFileNotLoaded
+        expr: >-
+          max by (scope, member) (pgregent_finding{kind="file_not_loaded",severity!="note"})
+          unless on (scope) ALERTS{alertname="PgregentStartWouldFail",alertstate="firing"}
+          unless on (scope) ALERTS{alertname="PgregentHbaInvalid",alertstate="firing"}
+          unless on (scope) ALERTS{alertname="PgregentReloadWouldFail",alertstate="firing"}
+        for: 5m
+        labels: {severity: warning, kind: file_not_loaded}
+        annotations:
+          summary: "{{ $labels.scope }}{{ with $labels.member }}, {{ . }}{{ end }}: a changed file takes effect at the next reload or failover"
+          remedy: "run `pgregent reload`, then `pgregent doctor` again"
+          runbook: docs/monitoring.md#doctor
+
+      - alert: PgregentNoCandidate
+        expr: >-
+          max by (scope, member, severity) (pgregent_finding{kind="no_candidate",severity!="note"})
+          unless on (scope) ALERTS{alertname="PgregentNoSecondCopy",alertstate="firing"}
+          unless on (scope) ALERTS{alertname="PgregentPaused"}
+          unless on (scope) ALERTS{alertname="PgregentFailoverLag",alertstate="firing"}
+          unless on (scope) ALERTS{alertname="PgregentCommitsWait",alertstate="firing"}
+        for: 5m
+        labels: {severity: "{{ $labels.severity }}", kind: no_candidate}
+        annotations:
+          summary: "{{ $labels.scope }}{{ with $labels.member }}, {{ . }}{{ end }}: no standby could take over"
+          remedy: "resolve the other findings, or add a standby that may be promoted"
+          runbook: docs/monitoring.md#doctor
+
+      - alert: PgregentNotChecked
+        expr: >-
+          max by (scope, member) (pgregent_finding{kind="not_checked",severity!="note"})
+          unless on (scope) ALERTS{alertname="PgregentPostgresDown",alertstate="firing"}
+          unless on (scope) ALERTS{alertname="PgregentAgentDown",alertstate="firing"}
+          unless on (scope) ALERTS{alertname="PgregentAgentVersionSkew"}
+          unless on (scope) ALERTS{alertname="PgregentRepositoryUnreadable",alertstate="firing"}
+        for: 15m
+        labels: {severity: warning, kind: not_checked}
+        annotations:
+          summary: "{{ $labels.scope }}{{ with $labels.member }}, {{ . }}{{ end }}: a check could not run"
+          remedy: "remove the cause, or check this manually"
           runbook: docs/monitoring.md#doctor
 
       - alert: PgregentFinding

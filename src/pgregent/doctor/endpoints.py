@@ -1,5 +1,6 @@
 """An agent's answers to the requests of `pgregent doctor`, and of the agents' regular checks."""
 
+from functools import partial
 from typing import Any
 
 from aiohttp import web
@@ -18,9 +19,9 @@ REGULAR_FRESH_S = 10.0
 
 
 def routes(key: Key, member: ExaminedMember) -> list[web.RouteDef]:
-    facts = Shared(member.current_facts, FACTS_FRESH_S)
-    probes = Shared(member.run_probes, 0.0)
-    regular = Shared(member.regular_facts, FACTS_FRESH_S)
+    facts = Shared(partial(ExaminedMember.current_facts, member), FACTS_FRESH_S)
+    probes = Shared(partial(ExaminedMember.run_probes, member), 0.0)
+    regular = Shared(partial(ExaminedMember.regular_facts, member), FACTS_FRESH_S)
 
     async def respond_regularly(_: GatherRegularFacts) -> web.Response:
         regular.fresh_s = min(REGULAR_FRESH_S, member.settings.interval / 2)

@@ -37,7 +37,6 @@ from pgregent.doctor.examine import examine
 from pgregent.doctor.facts import Cluster, Facts, OldestId, ServerFacts
 from pgregent.doctor.findings import finding
 from pgregent.doctor.gather import access_facts
-from pgregent.doctor.member import ExaminedMember
 from pgregent.doctor.report import SUBJECTS, build_report, run_checks
 from pgregent.ports.health import Disk
 from pgregent.ports.keyring import Keyring
@@ -143,7 +142,7 @@ def test_an_exception_in_a_check_is_a_defect_and_the_other_checks_run() -> None:
 
 
 async def test_an_exception_in_an_agent_is_a_defect() -> None:
-    broken = endpoints.routes(b"key", ExaminedMember.__new__(ExaminedMember))
+    broken = endpoints.routes(b"key", cast(Any, None))
     async with TestServer(application([*status_routes(node(primary()), dict), *broken])) as agent:
         assert agent.port is not None
         found, _ = await examine({"n1": (agent.host, agent.port)}, b"key", None)

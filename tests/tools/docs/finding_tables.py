@@ -3,7 +3,8 @@
 
 Every kind gets a rule, even if a rule on a gauge already has its name. That rule is quicker and
 works for older agents, but it may not see every case, such as a gap in only one repository. The
-generated rule waits while the other is pending or firing, so one cause raises one alert.
+generated rule is silent while the other fires, so one cause raises one alert. A rule that is only
+pending does not count: it may never fire, if its condition comes and goes.
 """
 
 import json
@@ -22,6 +23,8 @@ ALERTS = ROOT / "deploy/monitoring/alerts.yml"
 PAGE = ROOT / "docs/monitoring.md"
 MARKER = "      # The remaining rules are generated from the kinds of findings.\n"
 _RUNBOOK = "docs/monitoring.md#doctor"
+_MINUTES = {"s": 0, "m": 1, "h": 60, "d": 1440}
+_FIRING = 'alertstate="firing"'
 _SEVERITY_OF_FINDING = "{{ $labels.severity }}"
 
 
@@ -41,9 +44,10 @@ def files() -> Mapping[Path, str]:
     """Return what each of the two files should contain."""
     written = written_rules()
     (group,) = yaml.safe_load(written)["groups"]
-    runbooks = {rule["alert"]: rule["annotations"]["runbook"] for rule in group["rules"]}
     return {
-        ALERTS: written + MARKER + "\n".join(_rules(runbooks)),
+        ALERTS: written
+        + MARKER
+        + "\n".join(_rules({rule["alert"]: rule for rule in group["rules"]})),
         PAGE: fill_page(
             PAGE.read_text(encoding="utf-8"),
             {"kinds": _table(), "alerts": _urgent_alerts(group["rules"])},
@@ -51,15 +55,21 @@ def files() -> Mapping[Path, str]:
     }
 
 
-def _rules(runbooks: Mapping[str, str]) -> Iterator[str]:
+def _rules(written: Mapping[str, Any]) -> Iterator[str]:
     public = {name: kind for name, kind in KINDS.items() if not kind.private}
-    for name, kind in public.items():
+    delays = {alert_name(name): kind.minutes for name, kind in public.items()}
+    for alert, rule in written.items():
+        delay = rule.get("for", "0m")
+        delays[alert] = max(delays.get(alert, 0), int(delay[:-1]) * _MINUTES[delay[-1]])
+    # Prometheus evaluates the rules in this order, so causes come before their effects.
+    for name, kind in sorted(public.items(), key=lambda item: len(item[1].explained_by)):
         alert = alert_name(name)
         link = re.search(r"docs/[\w-]+\.md#[\w-]+", kind.remedy)
+        runbook = link[0] if link else _RUNBOOK
         yield _rule(
             alert,
-            _conditions(name, kind, has_namesake=alert in runbooks),
-            minutes=kind.minutes,
+            _conditions(name, kind, delays, has_namesake=alert in written),
+            minutes=delays[alert],
             # A warning that becomes critical keeps its labels, or its alert would begin anew.
             labels={
                 "severity": _SEVERITY_OF_FINDING if kind.severity == CRITICAL else "warning",
@@ -67,7 +77,7 @@ def _rules(runbooks: Mapping[str, str]) -> Iterator[str]:
             },
             summary=kind.summary,
             remedy=kind.remedy,
-            runbook=runbooks.get(alert) or (link[0] if link else _RUNBOOK),
+            runbook=written[alert]["annotations"]["runbook"] if alert in written else runbook,
         )
     known = "|".join((*public, PRIVATE))
     yield _rule(
@@ -90,14 +100,18 @@ def _rules(runbooks: Mapping[str, str]) -> Iterator[str]:
     )
 
 
-def _conditions(name: str, kind: Kind, *, has_namesake: bool) -> list[str]:
+def _conditions(
+    name: str, kind: Kind, delays: Mapping[str, int], *, has_namesake: bool
+) -> list[str]:
     by = "scope, member, severity" if kind.severity == CRITICAL else "scope, member"
     found = [f'max by ({by}) (pgregent_finding{{kind="{name}",severity!="note"}})']
+    alert = alert_name(name)
     if has_namesake:
-        found.append(f'unless on (scope) ALERTS{{alertname="{alert_name(name)}",kind=""}}')
-    if kind.explained_by:
-        others = "|".join(f"Pgregent{other}" for other in kind.explained_by)
-        found.append(f'unless on (scope) ALERTS{{alertname=~"{others}"}}')
+        found.append(f'unless on (scope) ALERTS{{alertname="{alert}",kind="",{_FIRING}}}')
+    for other in (f"Pgregent{cause}" for cause in kind.explained_by):
+        # An alert that waits longer, such as that of a pause, also grants its effects that time.
+        state = "" if delays[other] > delays[alert] else f",{_FIRING}"
+        found.append(f'unless on (scope) ALERTS{{alertname="{other}"{state}}}')
     if name == "agent_unreachable":
         # A target that is down has no scope, unless its earlier samples tell.
         down = 'up{job="pgregent"} == 0'

@@ -43,10 +43,11 @@ class Kind:
     alert: str = ""
     """The alert's name after "Pgregent", if that is not the kind in CamelCase."""
     explained_by: tuple[str, ...] = ()
-    """Other alerts that report the usual cause. This one waits while they are pending or firing."""
+    """Other alerts that report the usual cause. This one is silent while they fire."""
     minutes: int = 5
     """How long the finding must last before its alert fires. That must exceed what a switchover or
-    a restart causes, plus two intervals of the checks."""
+    a restart causes, plus two intervals of the checks. A hand-written rule of the same name may
+    raise it."""
 
 
 def _see(section: str) -> str:
