@@ -13,7 +13,11 @@ from typing import Any
 import pytest
 
 from pgregent.adapters.postgres.archive import spool
+from pgregent.adapters.postgres.process.installation import service_owner
 from pgregent.hosts import pgbackrest_defaults
+from pgregent.utilities.atomic_files import write_file
+from pgregent.utilities.timeline_history import history_name
+from pgregent.utilities.wal_names import segment_name, segment_number
 from tests.restore.archive.test_archive_at_stop import write
 from tests.rigs.cluster.configured import ConfiguredCluster
 from tests.rigs.cluster.plain import as_servers_user, own
@@ -22,6 +26,7 @@ from tests.rigs.waiting import LIMIT_S, until
 pytestmark = [pytest.mark.postgresql(15), pytest.mark.needs("pgbackrest")]
 
 BACKLOG = 6
+SEGMENT_SIZE = 1 << 20
 LONG_S = 400
 
 
@@ -33,8 +38,13 @@ class Asynchronous(ConfiguredCluster):
         self.repository = self.base / "repository"
         self.repository.mkdir()
         own(self.repository)
-        self.untuned: set[str] = set()
-        """The members that still have the file of an earlier release."""
+        self._untuned = set(self.names)
+
+    def use_defaults(self, *names: str) -> None:
+        """Give these members the options of `init`, and the others those of earlier releases."""
+        self._untuned = set(self.names) - set(names)
+        for name in self.names:
+            self.write_file(name)
 
     def call(self, name: str) -> list[str]:
         return ["pgbackrest", f"--config={self.base / name}/pgbackrest.conf", "--stanza=main"]
@@ -46,9 +56,10 @@ class Asynchronous(ConfiguredCluster):
             f"[main]\npg1-user=postgres\npg1-path={place}/data\n"
             f"pg1-socket-path={place}\npg1-port={self.ports[name]}\n"
         )
-        if name not in self.untuned:
+        if name not in self._untuned:
             text = pgbackrest_defaults.prepend(text, "main", place / "data")
-        (place / "pgbackrest.conf").write_text(text)
+        # An archiver may be reading the file.
+        write_file(place / "pgbackrest.conf", text, service_owner(), durably=False)
         hosts = (f"host {what} all 127.0.0.1/32 scram-sha-256" for what in ("all", "replication"))
         self.postgresql = {
             "pg_hba": ["local all all trust", *hosts],
@@ -103,26 +114,24 @@ class Asynchronous(ConfiguredCluster):
 def cluster(bin_dir: Path) -> Iterator[Asynchronous]:
     """Its first backup and WAL are compressed with gzip."""
     with Asynchronous(bin_dir) as found:
-        found.untuned = set(found.names)
         primary = found.start().wait_healthy()
         found.sql(primary, "CREATE TABLE rows (i serial)")
         found.as_postgres(*found.call(primary), "stanza-create")
         found.as_postgres(*found.call(primary), "--compress-level=1", "backup")
+        found.use_defaults(*found.names)
         yield found
 
 
 def test_a_rolling_change_of_the_options(cluster: Asynchronous) -> None:
     """Both members archive the backlog of the switchover, each with its own compression."""
     old = cluster.settle()
-    cluster.untuned = {old}
     [new] = cluster.standbys()
-    cluster.write_file(new)
+    cluster.use_defaults(new)
     with cluster.repository_away():
         write(cluster, old, BACKLOG)
         cluster.run("switchover", "--force")
-    cluster.untuned = set()
     cluster.settle()
-    cluster.write_file(old)
+    cluster.use_defaults(old, new)
     last = write(cluster, new, BACKLOG)
     cluster.as_postgres(*cluster.call(new), "--type=diff", "backup")
     assert {".gz", ".zst"} <= {file.suffix for file in cluster.repository.glob("archive/**/0*")}
@@ -152,11 +161,17 @@ def test_the_spool_of_earlier_data_is_not_believed(cluster: Asynchronous) -> Non
     """The standby's host was once the primary of another cluster, which had the same names."""
     old = cluster.settle()
     [new] = cluster.standbys()
-    [(timeline,)] = cluster.sql(old, "SELECT left(pg_walfile_name(pg_current_wal_lsn()), 8)")
+    [(current,)] = cluster.sql(old, "SELECT pg_walfile_name(pg_current_wal_lsn())")
+    timeline = int(current[:8], 16)
+    first = segment_number(current, SEGMENT_SIZE)
+    # The first file without a .ok would make pgBackRest remove the others.
+    names = [history_name(timeline + 1)]
+    for number in range(first, first + 30):
+        before = segment_name(timeline, number, SEGMENT_SIZE)
+        names += (before, f"{before}.partial", segment_name(timeline + 1, number, SEGMENT_SIZE))
     stale = spool.directory(cluster.base / new / "data") / "archive/main/out"
-    names = (stale / f"{int(timeline, 16) + ahead:08X}.history.ok" for ahead in range(1, 9))
     cluster.as_postgres("mkdir", "-p", stale)
-    cluster.as_postgres("touch", *names)
+    cluster.as_postgres("touch", *(stale / f"{name}.ok" for name in names))
     cluster.run("reinit", new, "--force", "--wait")
     cluster.settle()
     cluster.run("switchover", "--force")
