@@ -9,7 +9,6 @@ import asyncio
 import contextlib
 import os
 import shlex
-from bisect import bisect_left
 from collections.abc import AsyncGenerator, Sequence
 from pathlib import Path
 
@@ -17,7 +16,7 @@ from pgregent.adapters.postgres.wal import layout
 from pgregent.backups.decisions.route import Segment
 from pgregent.backups.restore import new_tablespaces
 from pgregent.backups.restore.archive import Archive
-from pgregent.backups.restore.wal_search import WalSearch
+from pgregent.backups.restore.wal_search import WalSearch, index_from
 from pgregent.core.errors import Refused, Unavailable
 from pgregent.utilities.atomic_files import Owner, make_dir, set_owner
 from pgregent.utilities.wal_names import SEGMENT_NAME, segment_number
@@ -138,7 +137,7 @@ class CopyWal:
 
     def _archived(self, number: int) -> Segment | None:
         """Return the segment with this number if it is whole."""
-        at = bisect_left(self._segments, number, key=lambda segment: segment.number)
+        at = index_from(self._segments, number)
         found = self._segments[at : at + 1]
         return next((s for s in found if s.number == number and s.is_whole), None)
 

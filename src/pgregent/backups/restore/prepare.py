@@ -261,11 +261,18 @@ class Source:
     ) -> AsyncGenerator[str]:
         """Yield a restore_command for the route's segments. PostgreSQL would also take a parent
         timeline's file, and replay it beyond the fork."""
-        listed = (segment.name for segment in route.segments if segment.is_whole)
-        write_file(place / _PLANNED, "".join(f"{name}\n" for name in listed), config.owner)
+        await asyncio.to_thread(_write_planned, config, place, route)
         fetch = self.repository.restore_command(self.backup)
         yield f"grep -qxF %f {_PLANNED} || exit $?; {fetch} || exit 2"
         remove_file(place / _PLANNED)
+
+
+def _write_planned(config: ServerConfig, place: Path, route: Route) -> None:
+    names = bytearray()
+    for segment in route.segments:
+        if segment.is_whole:
+            names += f"{segment.name}\n".encode()
+    write_file(place / _PLANNED, bytes(names), config.owner)
 
 
 def _judge_databases(plan: RestorePlan, errors: Mapping[str, str]) -> Warnings:
@@ -296,7 +303,7 @@ def _route(archive: Archive, backup: Backup, plan: RestorePlan) -> tuple[int, Ro
 
 async def _fetch_partial(config: ServerConfig, place: Path, archive: Archive, route: Route) -> None:
     """Put a partial segment into pg_wal, since recovery cannot fetch it."""
-    for segment in (segment for segment in route.segments if not segment.is_whole):
+    for segment in (segment for segment in route.segments[-1:] if not segment.is_whole):
         path = place / "pg_wal" / segment.name[:24]
         await archive.fetch(segment, path)
         # Otherwise the promotion would archive this file, as another version of the original.

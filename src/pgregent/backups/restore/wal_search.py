@@ -2,6 +2,7 @@
 
 import asyncio
 import re
+from bisect import bisect_left
 from collections.abc import AsyncGenerator, Mapping, Sequence
 from contextlib import suppress
 from datetime import UTC, datetime
@@ -47,7 +48,7 @@ class WalSearch:
     async def last_commit(self, segments: Sequence[Segment], before: int) -> datetime | None:
         """Return when the last transaction before an LSN ended. A rollback counts, as it does for a
         recovery target."""
-        earlier = [segment for segment in segments if segment.number * self._size < before]
+        earlier = segments[: index_from(segments, -(-before // self._size))]
         async for records in self._backwards(earlier, "Transaction", "the last commit"):
             if times := [time for lsn, time in _commits(records) if lsn < before]:
                 return max(times)
@@ -55,7 +56,7 @@ class WalSearch:
 
     async def first_commit(self, segments: Sequence[Segment], start: int) -> datetime | None:
         """Return when the first transaction from an LSN on ended."""
-        for index in (n for n, s in enumerate(segments) if s.number >= start // self._size):
+        for index in range(index_from(segments, start // self._size), len(segments)):
             if times := [t for lsn, t in await self._commits_in(segments, index) if lsn >= start]:
                 return times[0]
         return None
@@ -83,8 +84,8 @@ class WalSearch:
                 high = index
                 within = last
         found = within or below
-        for segment in segments[:high]:
-            if segment.number >= found // self._size and segment in self._unread:
+        for segment in segments[index_from(segments, found // self._size) : high]:
+            if segment in self._unread:
                 raise Refused(
                     f"{segment.name} is damaged, and may have commits from before the target: "
                     f"{self._unread[segment]}; replace that segment, or use --lsn"
@@ -141,7 +142,7 @@ class WalSearch:
 
     async def has_record_from(self, segments: Sequence[Segment], lsn: int) -> bool:
         """True if a complete record begins at or after `lsn`."""
-        later = [segment for segment in segments if segment.number >= lsn // self._size]
+        later = segments[index_from(segments, lsn // self._size) :]
         if len(later) > 2:
             return True
         for segment in reversed(later):
@@ -219,6 +220,11 @@ class WalSearch:
             if not (last := _LAST_READ.search(str(error))) or parse_lsn(last[1]) < end:
                 self._unread[segment] = str(error).removeprefix(f"{failure}: ")
         return await asyncio.to_thread(_records, output, end)
+
+
+def index_from(segments: Sequence[Segment], number: int) -> int:
+    """Return the index of the first segment from `number` on. There may be millions."""
+    return bisect_left(segments, number, key=lambda segment: segment.number)
 
 
 def _commits(records: Records) -> list[tuple[int, datetime]]:
