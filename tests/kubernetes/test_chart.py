@@ -182,9 +182,9 @@ def test_values_reach_the_agent_as_they_are(cluster: Cluster, tmp_path: Path) ->
     text, time = "a: 'b' \"c\" #d {{ e }} $(F) <&>", "2026-12-18 16:52:00+00"
     restore = {"restore": {"from": "old", "time": time}, "options": {"buffer-size": 4194304}}
     parameters = {"log_line_prefix": text, "temp_file_limit": 10_000_000, "jit": False}
-    data = rendered(cluster, *BACKUP, parameters=parameters, backup=restore)["ConfigMap/pg-files"][
-        "data"
-    ]
+    agent = {"doctor": {"ignore": ["archive_backlog"]}}
+    objects = rendered(cluster, *BACKUP, parameters=parameters, backup=restore, agent=agent)
+    data = objects["ConfigMap/pg-files"]["data"]
     for name, content in data.items():
         (tmp_path / name).write_text(content)
     variables = {"NAME": "pg-0", "RESTAPI_PASSWORD": "a", "KEY": "b"}
@@ -195,6 +195,7 @@ def test_values_reach_the_agent_as_they_are(cluster: Cluster, tmp_path: Path) ->
     config = load(tmp_path, {f"PGREGENT_{name}": value for name, value in variables.items()}).config
     expected = {"log_line_prefix": text, "temp_file_limit": "10000000", "jit": "off"}
     assert expected.items() <= config.bootstrap.dcs.postgresql.parameters.items()
+    assert [*config.pgregent.doctor.ignore] == ["archive_backlog"]
     assert "\nbuffer-size=4194304\n" in data["pgbackrest.conf"]
 
 
