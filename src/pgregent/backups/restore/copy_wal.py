@@ -9,14 +9,14 @@ import asyncio
 import contextlib
 import os
 import shlex
-from collections.abc import AsyncGenerator, Sequence
+from collections.abc import AsyncGenerator
 from pathlib import Path
 
 from pgregent.adapters.postgres.wal import layout
-from pgregent.backups.decisions.route import Segment
+from pgregent.backups.decisions.segments import Segment, Segments
 from pgregent.backups.restore import new_tablespaces
 from pgregent.backups.restore.archive import Archive
-from pgregent.backups.restore.wal_search import WalSearch, index_from
+from pgregent.backups.restore.wal_search import WalSearch
 from pgregent.core.errors import Refused, Unavailable
 from pgregent.utilities.atomic_files import Owner, make_dir, set_owner
 from pgregent.utilities.wal_names import SEGMENT_NAME, segment_number
@@ -39,7 +39,7 @@ class CopyWal:
         place: Path,
         folder: Path,
         archive: Archive,
-        segments: Sequence[Segment],
+        segments: Segments,
         search: WalSearch,
     ) -> None:
         self._place = place
@@ -131,15 +131,14 @@ class CopyWal:
         with contextlib.suppress(Refused, Unavailable):
             if following := await self._file(number + 1):
                 files[number + 1] = following
-        for lsn, location in await self._search.new_tablespaces(number, files):
+        for lsn, location in await self._search.new_tablespaces_in(number, files):
             self._changed |= {number, (lsn + layout.PAGE) // self._size}
             new_tablespaces.empty_location(files, self._size, lsn, os.fsencode(location))
 
     def _archived(self, number: int) -> Segment | None:
         """Return the segment with this number if it is whole."""
-        at = index_from(self._segments, number)
-        found = self._segments[at : at + 1]
-        return next((s for s in found if s.number == number and s.is_whole), None)
+        segment = self._segments.find(number)
+        return segment if segment is not None and segment.is_whole else None
 
     async def _file(self, number: int) -> Path | None:
         segment = self._archived(number)

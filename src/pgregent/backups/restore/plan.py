@@ -231,7 +231,7 @@ class _Planner:
         present = {link.name for link in all_links(self.config)} - {"pg_wal"}
         if present <= {space.oid for space in spaces}:
             return
-        for created, location in await self.search.new_tablespaces(route.segments, {}):
+        for created, location in await self.search.new_tablespaces(route.segments):
             if created < backup.start_lsn or (lsn is not None and created >= lsn):
                 continue
             if any(Path(location).glob(f"PG_{backup.major}_*")):

@@ -2,8 +2,7 @@
 
 import asyncio
 import re
-from bisect import bisect_left
-from collections.abc import AsyncGenerator, Mapping, Sequence
+from collections.abc import AsyncGenerator, Mapping
 from contextlib import suppress
 from datetime import UTC, datetime
 from pathlib import Path
@@ -12,7 +11,7 @@ from pgregent.adapters.postgres.datadir.recovery import Progress
 from pgregent.adapters.postgres.process.tools import CommandFailed
 from pgregent.adapters.postgres.server_config import ServerConfig
 from pgregent.adapters.postgres.wal import layout
-from pgregent.backups.decisions.route import Segment
+from pgregent.backups.decisions.segments import Segment, Segments
 from pgregent.backups.repositories.repository import READ_TIMEOUT_S, run
 from pgregent.backups.restore.archive import Archive
 from pgregent.core.errors import Refused
@@ -45,23 +44,24 @@ class WalSearch:
         self._unread: dict[Segment, str] = {}
         """The segments whose last search stopped before their end, with the reason."""
 
-    async def last_commit(self, segments: Sequence[Segment], before: int) -> datetime | None:
+    async def last_commit(self, segments: Segments, before: int) -> datetime | None:
         """Return when the last transaction before an LSN ended. A rollback counts, as it does for a
         recovery target."""
-        earlier = segments[: index_from(segments, -(-before // self._size))]
+        earlier = segments.between(stop=-(-before // self._size))
         async for records in self._backwards(earlier, "Transaction", "the last commit"):
             if times := [time for lsn, time in _commits(records) if lsn < before]:
                 return max(times)
         return None
 
-    async def first_commit(self, segments: Sequence[Segment], start: int) -> datetime | None:
+    async def first_commit(self, segments: Segments, start: int) -> datetime | None:
         """Return when the first transaction from an LSN on ended."""
-        for index in range(index_from(segments, start // self._size), len(segments)):
-            if times := [t for lsn, t in await self._commits_in(segments, index) if lsn >= start]:
+        later = segments.between(start // self._size)
+        for index in range(len(later)):
+            if times := [t for lsn, t in await self._commits_in(later, index) if lsn >= start]:
                 return times[0]
         return None
 
-    async def commit_before(self, segments: Sequence[Segment], at: datetime) -> int:
+    async def commit_before(self, segments: Segments, at: datetime) -> int:
         """Return the LSN of the commit that precedes the first one after `at`; 0 if there is none.
         This is a binary search, so it reads few segments even of a large archive."""
         low = 0
@@ -84,7 +84,7 @@ class WalSearch:
                 high = index
                 within = last
         found = within or below
-        for segment in segments[index_from(segments, found // self._size) : high]:
+        for segment in segments[:high].between(found // self._size):
             if segment in self._unread:
                 raise Refused(
                     f"{segment.name} is damaged, and may have commits from before the target: "
@@ -92,9 +92,7 @@ class WalSearch:
                 )
         return found
 
-    async def _commits_in(
-        self, segments: Sequence[Segment], index: int
-    ) -> list[tuple[int, datetime]]:
+    async def _commits_in(self, segments: Segments, index: int) -> list[tuple[int, datetime]]:
         """An unreadable segment has none: it does no harm if it comes after the target."""
         segment = segments[index]
         with suppress(Refused, IndexError):
@@ -106,7 +104,7 @@ class WalSearch:
             self._unread[segment] = str(error)
             return []
 
-    async def restore_point(self, segments: Sequence[Segment], name: str) -> int | None:
+    async def restore_point(self, segments: Segments, name: str) -> int | None:
         """Return the LSN of the last restore point with this name."""
         async for records in self._backwards(segments, "XLOG", f"the restore point {name}"):
             if found := [lsn for lsn, text in records if text == f"RESTORE_POINT {name}"]:
@@ -120,16 +118,22 @@ class WalSearch:
         self._fetched.clear()
         self._local = files
 
-    async def new_tablespaces(self, number: int, files: Mapping[int, Path]) -> Records:
-        """Return the LSN and location of each CREATE TABLESPACE that begins in a segment. `files`
-        has that segment and, if there is one, the next."""
+    async def new_tablespaces(self, segments: Segments) -> Records:
+        """Return the LSN and location of each CREATE TABLESPACE."""
+        found: Records = []
+        async for records in self._backwards(segments, "Tablespace", "new tablespaces"):
+            found += _new_tablespaces(records)
+        return found
+
+    async def new_tablespaces_in(self, number: int, files: Mapping[int, Path]) -> Records:
+        """Likewise for the records that begin in one segment. `files` has that segment and, if
+        there is one, the next."""
         self.use_files(files)
         if number + 1 in files:
             await self._fetch(Segment(number=number + 1, name=files[number + 1].name))
         segment = Segment(number=number, name=files[number].name)
         records = await self._dump(segment, number * self._size, "--rmgr=Tablespace")
-        matches = ((lsn, _NEW_TABLESPACE.match(text)) for lsn, text in records)
-        return [(lsn, match[1].removesuffix('"')) for lsn, match in matches if match]
+        return _new_tablespaces(records)
 
     def check(self, segment: Segment, path: Path) -> None:
         """Raise Refused unless the file's size and header are those of this segment."""
@@ -140,9 +144,9 @@ class WalSearch:
                 text = str(error).replace(file.name, segment.name)
                 raise Refused(f"in the archive, {text}") from error
 
-    async def has_record_from(self, segments: Sequence[Segment], lsn: int) -> bool:
+    async def has_record_from(self, segments: Segments, lsn: int) -> bool:
         """True if a complete record begins at or after `lsn`."""
-        later = segments[index_from(segments, lsn // self._size) :]
+        later = segments.between(lsn // self._size)
         if len(later) > 2:
             return True
         for segment in reversed(later):
@@ -174,7 +178,7 @@ class WalSearch:
         return False
 
     async def _backwards(
-        self, segments: Sequence[Segment], manager: str, sought: str
+        self, segments: Segments, manager: str, sought: str
     ) -> AsyncGenerator[Records]:
         for count, segment in enumerate(reversed(segments)):
             if count % 16 == 1:
@@ -222,9 +226,9 @@ class WalSearch:
         return await asyncio.to_thread(_records, output, end)
 
 
-def index_from(segments: Sequence[Segment], number: int) -> int:
-    """Return the index of the first segment from `number` on. There may be millions."""
-    return bisect_left(segments, number, key=lambda segment: segment.number)
+def _new_tablespaces(records: Records) -> Records:
+    matches = ((lsn, _NEW_TABLESPACE.match(text)) for lsn, text in records)
+    return [(lsn, match[1].removesuffix('"')) for lsn, match in matches if match]
 
 
 def _commits(records: Records) -> list[tuple[int, datetime]]:
