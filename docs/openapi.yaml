@@ -685,6 +685,28 @@ paths:
         "408": {$ref: "#/components/responses/Error"}
         "409": {$ref: "#/components/responses/Error"}
         "503": {$ref: "#/components/responses/Error"}
+  /pgregent/claim-archive:
+    post:
+      tags: [signed]
+      summary: record this primary's cluster as the owner of its stanza; sent by `pgregent claim-archive`
+      security: [{signature: []}]
+      requestBody:
+        required: true
+        content:
+          application/json:
+            schema:
+              type: object
+              required: [started_at]
+              properties:
+                started_at: {type: string, description: as in /pgregent/status}
+      responses:
+        "200": {description: the cluster owns the stanza in every readable repository}
+        "400": {$ref: "#/components/responses/Error"}
+        "401": {$ref: "#/components/responses/Error"}
+        "403": {$ref: "#/components/responses/Forbidden"}
+        "408": {$ref: "#/components/responses/Error"}
+        "409": {$ref: "#/components/responses/Error"}
+        "503": {$ref: "#/components/responses/Error"}
   /pgregent/schedule:
     post:
       tags: [signed]

@@ -53,6 +53,10 @@ COMMANDS = {
     "restart": ("restart", "Restart PostgreSQL on all or some members, now or later."),
     "upgrade": ("upgrade", "Upgrade PostgreSQL on all members, to a new major or minor version."),
     "backup": ("backup", "List, take and test backups."),
+    "claim-archive": (
+        "claim_archive",
+        "Take pgBackRest's stanza over from a cluster that is permanently gone.",
+    ),
     "restore": ("restore", "Bring the whole cluster back to an earlier state, from a backup."),
     "reinit": ("reinit", "Reclone standbys: rebuild them from a new base backup."),
     "disks": ("disks", "List the members that lack a disk, or have run without one."),

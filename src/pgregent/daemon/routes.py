@@ -11,6 +11,8 @@ from pgregent.api.signed import drill, passwords, storage, wal
 from pgregent.api.signed.config import SignedConfig
 from pgregent.api.signed.operations import SignedOperations
 from pgregent.backups.endpoints import SignedBackup
+from pgregent.backups.ownership import endpoints as ownership
+from pgregent.backups.ownership.guard import ArchiveGuard
 from pgregent.backups.restore.endpoints import SignedRestore
 from pgregent.doctor import endpoints as doctor
 from pgregent.doctor.member import ExaminedMember
@@ -26,6 +28,7 @@ def routes(
     upgrade: SignedUpgrade,
     *,
     backup: SignedBackup,
+    archive_guard: ArchiveGuard,
     restore: SignedRestore,
     gates: RouteStream,
     tls: ssl.SSLContext | None,
@@ -56,6 +59,7 @@ def routes(
         *passwords.routes(key, configured_passwords),
         *upgrade.routes(),
         *backup.routes(),
+        *ownership.routes(node, key, archive_guard),
         *restore.routes(),
         *gates.routes(),
         *site.routes(),

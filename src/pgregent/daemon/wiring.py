@@ -47,6 +47,7 @@ from pgregent.api.signed.wal import fetch_wal
 from pgregent.api.switchover import SwitchoverService
 from pgregent.api.tls import client_context, server_context
 from pgregent.backups.endpoints import SignedBackup
+from pgregent.backups.ownership.guard import ArchiveGuard
 from pgregent.backups.restore import cut_over
 from pgregent.backups.restore.endpoints import SignedRestore
 from pgregent.backups.saved_config import BackupConfig
@@ -68,6 +69,7 @@ from pgregent.doctor.probes.start import find_obstacle
 from pgregent.doctor.regular import RegularChecks
 from pgregent.messages.status import ProcessIds
 from pgregent.ports import dcs as port
+from pgregent.ports.keyring import Key
 from pgregent.ports.peers import Introduction
 from pgregent.upgrade.endpoints import SignedUpgrade, fetch_bundle
 from pgregent.upgrade.steps.upgrader import Upgrader
@@ -112,12 +114,7 @@ async def serve(
         check_unused=partial(check_scope_unused, config, dcs),
     )
     channel = PeerChannel(config.name, key, agent.on_peer, tls=tls)
-    agent.introducer = Introducer(
-        Introduction(member=config.name, api_url=state.settings.api_url), key, tls
-    )
-    agent.set_configured_peers(
-        {n: (a.host, a.port) for n, a in config.pgregent.peers.items() if n != config.name}
-    )
+    introducer = _introduce_to_peers(config, agent, key, tls)
     node = Node(
         state=state,
         scope=config.scope,
@@ -150,6 +147,8 @@ async def serve(
     )
     switchovers = SwitchoverService(state, agent.post, forward.switchover, failover)
     watch = BackupWatch(server, node, is_playground=config.local is not None)
+    backup_jobs = SignedBackup(node, server, forward)
+    archive_guard = ArchiveGuard.attach(node, server, backup_jobs.service, dcs, config.dcs_path)
     examined = ExaminedMember(
         agent=agent,
         node=node,
@@ -173,7 +172,8 @@ async def serve(
         ),
         site := Site(node, Events(node, events.recent, tls), forward),
         SignedUpgrade(node, key, server, upgrader, agent.post),
-        backup=(backup_jobs := SignedBackup(node, server, forward)),
+        backup=backup_jobs,
+        archive_guard=archive_guard,
         restore=SignedRestore(node, key, server, agent.post),
         gates=(gates := RouteStream(node)),
         tls=tls,
@@ -197,7 +197,7 @@ async def serve(
         _start_task(work)
         for work in (
             dynamic_config.watch(reload.apply_dynamic),
-            agent.introducer.run(),
+            introducer.run(),
             reload.run(),
             callbacks.run(agent.unsettled),
             restarts.run(),
@@ -209,6 +209,7 @@ async def serve(
             keep_key_saved(key, server_config.state_dir, state, tls),
             watch_certificates(config, server, node),
             watch.run(),
+            archive_guard.run(),
             RegularChecks(examined, node, key, tls).run(),
             dns.prefetch_forever(access.members),
             *([keep_etcd_compact(config.etcd3)] if config.etcd3 and config.etcd3.compact else []),
@@ -219,17 +220,25 @@ async def serve(
         await agent.run()
         await agent.dcs.flush_member_key()
     finally:
-        for task in tasks:
-            task.remove_done_callback(_report_end)
-            task.cancel()
         # A task that is still writing could recreate a key that keeper.remove_keys() removes.
-        await asyncio.wait(tasks, timeout=0.5)
+        await _end_tasks(tasks)
         if keeper is not None:
             await keeper.remove_keys()
         await channel.close()
         await runner.cleanup()
         await callbacks.close()
         await agent.close()
+
+
+def _introduce_to_peers(
+    config: AgentConfig, agent: Agent, key: Key, tls: ssl.SSLContext | None
+) -> Introducer:
+    introduction = Introduction(member=config.name, api_url=agent.state.settings.api_url)
+    introducer = agent.introducer = Introducer(introduction, key, tls)
+    agent.set_configured_peers(
+        {n: (a.host, a.port) for n, a in config.pgregent.peers.items() if n != config.name}
+    )
+    return introducer
 
 
 def _processes(server: LocalServer) -> ProcessIds:
@@ -247,6 +256,13 @@ def _start_task(work: Coroutine[None, None, None]) -> asyncio.Task[None]:
     task = asyncio.create_task(work)
     task.add_done_callback(_report_end)
     return task
+
+
+async def _end_tasks(tasks: list[asyncio.Task[None]]) -> None:
+    for task in tasks:
+        task.remove_done_callback(_report_end)
+        task.cancel()
+    await asyncio.wait(tasks, timeout=0.5)
 
 
 def _report_end(task: asyncio.Task[None]) -> None:

@@ -17,6 +17,7 @@ REMOVE = "/pgregent/remove"
 RECREATE_REGISTER = "/pgregent/restore-dcs"
 RESTORE = "/pgregent/restore"
 BACKUP = "/pgregent/backup"
+CLAIM_ARCHIVE = "/pgregent/claim-archive"
 SHOW_CONFIG = "/pgregent/show-config"
 EDIT_CONFIG = "/pgregent/edit-config"
 RELOAD = "/pgregent/reload"
@@ -40,7 +41,7 @@ SIGNED = frozenset(
     {SWITCHOVER, ACCEPT_LOSS, REMOVE, RECREATE_REGISTER, SHOW_CONFIG, EDIT_CONFIG, RELOAD, RESTART}
     | {REINITIALIZE, SCHEDULE, WAL, DRILL, FACTS, PROBES, UNLOGGED_TABLES, HAS_PASSWORD}
     | {UPGRADE, UPGRADE_CHECK, UPGRADE_FILES, BIN_DIR, RESET_DAMPING, RESTORE, BACKUP, UNAPPLIED}
-    | {ACCEPT_STORAGE, REGULAR_FACTS}
+    | {ACCEPT_STORAGE, REGULAR_FACTS, CLAIM_ARCHIVE}
 )
 """The paths of all signed requests."""
 

@@ -73,6 +73,11 @@ def takeover_time(history: bytes, timeline: int) -> datetime | None:
     return next((datetime.fromisoformat(time.decode()) for time in times), None)
 
 
+def restored_timeline(history: bytes) -> int:
+    """Return the last timeline in `history` that a restore has begun; 0 if there is none."""
+    return max((int(number) for number, _ in _NOTE.findall(history)), default=0)
+
+
 def live_timeline(histories: Mapping[int, bytes], at: datetime | None, first: int = 1) -> int:
     """Return the timeline whose history leads through the time `at`; None means now. `first` is a
     timeline that is known to exist."""

@@ -72,6 +72,7 @@ def test_the_document_lists_the_agents_routes(document: Any) -> None:
         Site(subject, Events(subject, tuple, None), SignedClient(b"key", None)),
         SignedUpgrade(subject, b"key", cast(Any, None), cast(Any, None), lambda _: None),
         backup=SignedBackup(subject, cast(Any, None), SignedClient(b"key", None)),
+        archive_guard=cast(Any, None),
         restore=SignedRestore(subject, b"key", cast(Any, None), lambda _: None),
         gates=RouteStream(subject),
         tls=None,

@@ -60,7 +60,7 @@ from pgregent.core.errors import Bug, Refused, Unavailable
 from pgregent.core.events import LossesFound, Promoted, Sealed, SuspensionChanged
 from pgregent.core.synchronous.sync_sets import placeholder_names
 from pgregent.core.types.large_value import updated
-from pgregent.core.types.observation import PgState, Postgres
+from pgregent.core.types.observation import PgState, Postgres, Problem
 from pgregent.core.types.register import Position, Restore
 from pgregent.core.wal.divergence import diverged_at
 from pgregent.ports.postgres import FOLLOWED, Answer, Donor, OnExit, Upstream
@@ -89,6 +89,10 @@ def _no_cut_over(config: ServerConfig, restore: Restore, install: bool) -> Path 
     raise Bug("a restore was requested, but LocalServer.cut_over is not set")
 
 
+async def _never_hold(config: ServerConfig) -> bool:
+    return False
+
+
 class LocalServer:
     """Implements ports.postgres.PostgresServer, which documents the methods."""
 
@@ -102,6 +106,9 @@ class LocalServer:
         """Called with `ServerConfig.running_address` when a server is started or found running."""
         self.before_start: Callable[[bool], Awaitable[None]] | None = None
         """Called before each start, with True for a standby's. It may change `config`."""
+        self.must_hold_wal: Callable[[ServerConfig], Awaitable[bool]] = _never_hold
+        """Decides `ServerConfig.holds_wal` before each start and reload."""
+        self.archive_problems: Callable[[], tuple[Problem, ...]] = tuple
         self.fetch_wal: FetchWal = _no_peer_client
         """Fetches WAL from another agent, given its URL, a segment number, and a byte range."""
         self.cut_over: CutOver = _no_cut_over
@@ -198,6 +205,7 @@ class LocalServer:
         else:
             self._password_tried_at = time.monotonic()
         observed = await asyncio.to_thread(self._with_slots_and_problems, observed)
+        observed = updated(observed, problems=(*self.archive_problems(), *observed.problems))
         observed = await self.storage.with_finding(observed)
         return self._replay.with_findings(await self._stuck.with_finding(observed))
 
@@ -262,7 +270,10 @@ class LocalServer:
             await self._supervisor.watchdog.require(guard, self.config.watchdog)
         custom = await current_custom_conf(self.config)
         config = replace(
-            self.config, config_dir=self._config_dir, running_address=None, custom_conf=custom
+            await self._with_hold(),
+            config_dir=self._config_dir,
+            running_address=None,
+            custom_conf=custom,
         )
         self._use_start_config(config)
         self._live.commit_release.forbid()
@@ -378,9 +389,23 @@ class LocalServer:
 
     async def reconfigure(self, config: ServerConfig) -> None:
         """Adopt the reloadable parts of `config`, and reload. Raises Refused, Unavailable."""
-        self.config = self._observer.config = self.config.with_reloadable(config)
+        holds_wal = await self.must_hold_wal(self.config.with_reloadable(config))
+        self.config = self.config.with_reloadable(config)
+        await self.hold_wal(holds_wal)
+
+    async def hold_wal(self, holds_wal: bool) -> None:
+        """Set `ServerConfig.holds_wal`, and reload. Raises Refused, Unavailable."""
+        self.config = self._observer.config = replace(self.config, holds_wal=holds_wal)
         if self._observer.postmaster is not None:
             await self._live.apply()
+
+    async def _with_hold(self) -> ServerConfig:
+        """Return the configuration for a start. A reload may change it during the check."""
+        while True:
+            parameters = self.config.parameters
+            holds_wal = await self.must_hold_wal(self.config)
+            if self.config.parameters == parameters:
+                return replace(self.config, holds_wal=holds_wal)
 
     async def use_bin_dir(self, bin_dir: Path) -> None:
         """Use other programs from the next start on, also under later agents. Raises Refused."""

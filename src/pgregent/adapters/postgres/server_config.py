@@ -72,6 +72,11 @@ DEFAULT_HBA = ("local all all scram-sha-256", *REMOTE_HBA)
 ARCHIVE_SLOT = "pgregent_archive"
 """The physical slot that retains WAL until it is archived."""
 
+HOLD_COMMAND = (
+    "echo pgregent: this archive may belong to another cluster, see pgregent why >&2; false"
+)
+"""Replaces an archive_command that must not run. It fails, so that PostgreSQL keeps the WAL."""
+
 _WILDCARD_TO_LOOPBACK = {"": "127.0.0.1", "*": "127.0.0.1", "0.0.0.0": "127.0.0.1", "::": "::1"}
 """The address to connect to for each wildcard listen address."""
 
@@ -165,6 +170,8 @@ class ServerConfig:
     """The upstream cluster; None unless this member is in a standby cluster."""
     configured_bin_dir: Path | None = None
     """The agent's file has this; `pgregent upgrade` may have chosen another `bin_dir`."""
+    holds_wal: bool = False
+    """True if PostgreSQL gets HOLD_COMMAND in place of the configured archive_command."""
     running_address: Server | None = None
     """The running server's address, if it differs from the configured one."""
 
@@ -371,6 +378,7 @@ class ServerConfig:
             **CLUSTER_PARAMETERS,
             **self.parameters,
             **FIXED_PARAMETERS,
+            **({"archive_command": HOLD_COMMAND} if self.holds_wal else {}),
             "listen_addresses": self.listen_host,
             "port": self.port,
             "cluster_name": cluster_name,

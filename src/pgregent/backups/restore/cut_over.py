@@ -11,6 +11,7 @@ from pgregent.adapters.postgres.archive import saved_state
 from pgregent.adapters.postgres.conf import access_files, own_archive, tls_files
 from pgregent.adapters.postgres.datadir import dynamic_copy
 from pgregent.adapters.postgres.server_config import ServerConfig
+from pgregent.backups.ownership.admission import Admission, save_admission
 from pgregent.backups.restore import ownership
 from pgregent.backups.restore.prepare import record_cut_over
 from pgregent.backups.restore.workspace import Prepared, prepared
@@ -66,6 +67,8 @@ def _complete(config: ServerConfig, restore: Restore, new: Prepared) -> None:
     access_files.append_bootstrap_hba(config)
     if new.own_archive_lines is not None:
         own_archive.write_own_lines(config, new.path, new.own_archive_lines)
+    if new.original_is_gone:
+        save_admission(config.state_dir, Admission(original_is_gone=True))
     is_other = new.system_id != restore.old_system_id
     if new.dynamic_config is not None and (is_other or new.original_is_gone):
         text = ownership.inherited(

@@ -1,0 +1,341 @@
+"""Checks whose stanza archive_command names: before PostgreSQL gets the command, before each
+backup, and regularly. The primary keeps the owner's record up to date."""
+
+import asyncio
+import logging
+import time
+from contextlib import suppress
+from dataclasses import dataclass, replace
+from functools import partial
+from typing import Self
+
+from pgregent.adapters.postgres.own_thread import in_own_loop
+from pgregent.adapters.postgres.server import LocalServer
+from pgregent.adapters.postgres.server_config import ServerConfig
+from pgregent.adapters.postgres.wal.timelines import newest_timeline
+from pgregent.api.node import Node
+from pgregent.backups.decisions.archive_claim import (
+    Claimant,
+    OwnerRecord,
+    Ownership,
+    fingerprint,
+    must_hold_wal,
+    overall,
+)
+from pgregent.backups.ownership.admission import Admission, load_admission, save_admission
+from pgregent.backups.ownership.identity import fetch_identity
+from pgregent.backups.ownership.records import StanzaOwners, read_owners, write_owner
+from pgregent.backups.repositories.stanza import require_call, uses_pgbackrest
+from pgregent.backups.restore.own_files import system_id_of
+from pgregent.backups.service import BackupService
+from pgregent.core.backoff import Backoff
+from pgregent.core.errors import Refused, Unavailable
+from pgregent.core.types.observation import Problem
+from pgregent.core.types.problem_kinds import FOREIGN_ARCHIVE
+from pgregent.ports.dcs import Dcs
+from pgregent.ports.time_limits import time_limit
+from pgregent.utilities.repeated_work import Attempts
+from pgregent.utilities.timeline_history import restored_timeline
+
+log = logging.getLogger("pgregent")
+
+START_WAIT_S = 5.0
+"""Seconds for which a start or a reload waits for the check of a new command."""
+LOOK_S = 2.0
+"""Seconds between looks at whether a check is due."""
+OWNER_EVERY_S = 300.0
+"""Seconds between the checks of a primary that owns its stanza."""
+PAUSES = Backoff(first=LOOK_S, limit=30.0)
+"""After a check that has found no stanza of this cluster, or could not write the record."""
+_ADVICE = (
+    "give this cluster its own stanza; only if the other cluster is permanently gone, run "
+    "`pgregent claim-archive`"
+)
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class _Check:
+    """The result of one check. `why` describes a foreign or unknown owner."""
+
+    member: Claimant
+    ownership: Ownership
+    why: str = ""
+    owners: StanzaOwners | None = None
+
+
+class ArchiveGuard:
+    """Create it before the agent's loop runs."""
+
+    def __init__(self, node: Node, server: LocalServer, dcs: Dcs, dcs_path: str) -> None:
+        self._node = node
+        self._server = server
+        self._fetch_identity = partial(fetch_identity, dcs, dcs_path)
+        self._one_at_a_time = asyncio.Lock()
+        self._first_check: asyncio.Task[_Check] | None = None
+        self._last: tuple[str, _Check] | None = None
+        """The last check, with the key of the command that it concerned."""
+        self._checks = Attempts(PAUSES)
+        self._writes = Attempts(PAUSES)
+        self._is_applied = False
+        """False while the server's files may still be those of an earlier agent."""
+        self._admission = load_admission(server.config.state_dir) or self._first_admission()
+
+    @classmethod
+    def attach(
+        cls, node: Node, server: LocalServer, backups: BackupService, dcs: Dcs, dcs_path: str
+    ) -> Self:
+        """Return one that is asked before each start, reload and backup."""
+        made = cls(node, server, dcs, dcs_path)
+        server.must_hold_wal = made.must_hold
+        server.archive_problems = lambda: made.problems
+        backups.require_own_archive = made.require_own
+        return made
+
+    def _first_admission(self) -> Admission:
+        """A member that an older release or Patroni has run keeps archiving as before."""
+        config = self._server.config
+        is_new = self._node.state.register is None
+        admission = Admission(key="" if is_new else self._key(config))
+        with suppress(Refused):
+            save_admission(config.state_dir, admission)
+        return admission
+
+    @property
+    def problems(self) -> tuple[Problem, ...]:
+        config = self._server.config
+        found = self._last_check(config)
+        if found is None or not _archives(config) or self._is_standby_cluster:
+            return ()
+        if config.holds_wal:
+            text = f"{found.why}, so WAL is kept in pg_wal instead of being archived"
+        elif found.ownership is Ownership.FOREIGN:
+            text = f"{found.why}, so this cluster takes no backups; it still archives its WAL there"
+        else:
+            return self._writes.problems("recording the owner of pgBackRest's stanza", after=60.0)
+        return (Problem(kind=FOREIGN_ARCHIVE, text=text),)
+
+    async def must_hold(self, config: ServerConfig) -> bool:
+        """True if PostgreSQL must not get the archive_command of `config`."""
+        self._is_applied = True
+        if not uses_pgbackrest(config):
+            return False
+        # A restore's cut-over may have recorded the operator's statement.
+        saved = await asyncio.to_thread(load_admission, config.state_dir)
+        if saved is not None and saved.original_is_gone:
+            self._admission = saved
+        if self._is_admitted(config):
+            return False
+        member = await self._claimant(config, identity="")
+        found = self._last_check(config)
+        if found is None or found.member.system_id != member.system_id:
+            found = await self._check_briefly(config)
+        return must_hold_wal(found.ownership if found else Ownership.UNKNOWN, member)
+
+    async def _check_briefly(self, config: ServerConfig) -> _Check | None:
+        """A check that hangs in a lost mount cannot be cancelled, and no second one is started."""
+        if self._first_check is not None and not self._first_check.done():
+            return None
+        self._first_check = asyncio.create_task(self._check(config))
+        await asyncio.wait({self._first_check}, timeout=time_limit(START_WAIT_S))
+        return self._first_check.result() if self._first_check.done() else None
+
+    async def require_own(self) -> None:
+        """Raise Refused or Unavailable unless this cluster may back up and expire now."""
+        require_call(self._server.config)
+        found = await self._refresh()
+        if found.ownership is Ownership.FOREIGN:
+            raise Refused(f"{found.why}: {_ADVICE}", "foreign_archive")
+        # If only the repository is unreadable, the backup itself fails with a better message.
+        has_doubt = self._server.config.holds_wal or not found.member.identity
+        if found.ownership is Ownership.UNKNOWN and has_doubt:
+            raise Unavailable("pgBackRest's repository", found.why)
+
+    async def claim(self) -> None:
+        """Take the stanza over, whoever owns it. Raises Refused, Unavailable."""
+        config = self._server.config
+        require_call(config)
+        if not _archives(config):
+            raise Refused("archive_mode is off, so this cluster needs no stanza")
+        async with self._one_at_a_time:
+            await self._record(config, await self._check(config), original_is_gone=True)
+        found = await self._refresh()
+        if found.ownership is Ownership.UNUSED:
+            raise Refused(
+                "there is nothing to claim: the stanza is missing, or has another system "
+                "identifier; see `pgbackrest info`"
+            )
+        if found.ownership is not Ownership.OWN:
+            why = found.why or self._writes.error or "the DCS is unreachable"
+            raise Unavailable("could not claim the stanza", why)
+
+    async def run(self) -> None:
+        """Until cancelled, repeat the check when it is due."""
+        seen = None
+        due_at = 0.0
+        while True:
+            await asyncio.sleep(LOOK_S)
+            config = self._server.config
+            node = self._node
+            if not uses_pgbackrest(config) or not node.state.running:
+                continue
+            leads = node.serving or node.is_standby_leader
+            is_saved = self._admission.key == self._key(config)
+            if is_saved and not leads and not self.problems:
+                continue
+            situation = (self._key(config), leads, node.serving, self._fingerprints())
+            if situation == seen and time.monotonic() < due_at:
+                continue
+            seen = situation
+            found = await self._refresh()
+            if found.ownership is Ownership.OWN and not self._writes.error:
+                self._checks.reset()
+            else:
+                self._checks.note_failure(found.ownership)
+            due_at = time.monotonic() + (self._checks.pause_left or OWNER_EVERY_S)
+
+    async def _refresh(self) -> _Check:
+        """Check, bring the record up to date, and hold or release the server's WAL."""
+        async with self._one_at_a_time:
+            config = self._server.config
+            found = await self._check(config)
+            try:
+                is_gone = self._admission.original_is_gone
+                if await self._record(config, found, original_is_gone=is_gone):
+                    found = await self._check(config)
+                self._writes.reset()
+            except (Refused, Unavailable, OSError) as error:
+                self._writes.note_failure(error)
+            if self._key(config) == self._key(self._server.config):
+                try:
+                    await self._apply(config, found)
+                except (Refused, Unavailable) as error:
+                    self._writes.note_failure(error)
+            return found
+
+    async def _apply(self, config: ServerConfig, found: _Check) -> None:
+        is_held = must_hold_wal(found.ownership, found.member)
+        was_held = self._server.config.holds_wal
+        may_be_held = not self._is_applied and self._admission.key != self._key(config)
+        if is_held != was_held or may_be_held:
+            self._is_applied = False
+            await self._server.hold_wal(is_held)
+        self._is_applied = True
+        if found.ownership is Ownership.OWN:
+            await self._save(Admission(key=self._key(config)))
+        elif found.ownership is Ownership.UNCLAIMED or self._is_standby_cluster:
+            await self._save(replace(self._admission, key=self._key(config)))
+
+    async def _check(self, config: ServerConfig) -> _Check:
+        member = await self._claimant(config, identity=await self._fetch_identity())
+        try:
+            owners = await in_own_loop(config.data_dir, partial(read_owners, config))
+        except (Refused, Unavailable, OSError):
+            owners = None  # The finding repository_unreadable has the cause.
+        ownership = overall(owners.verdicts(member).values() if owners else ())
+        why = _describe(ownership, owners, member)
+        before = self._last_check(config)
+        is_news = before is None or before.why != why
+        if is_news and ownership is Ownership.FOREIGN and not self._is_standby_cluster:
+            log.warning("%s: %s", why, _ADVICE)
+        found = _Check(member=member, ownership=ownership, why=why, owners=owners)
+        self._last = self._key(config), found
+        return found
+
+    async def _record(self, config: ServerConfig, found: _Check, *, original_is_gone: bool) -> bool:
+        """Write the records that are missing or outdated. Return True if there was any."""
+        owners = found.owners
+        member = found.member
+        leads = self._node.serving or self._node.is_standby_leader
+        if owners is None or not leads or not member.identity or not _archives(config):
+            return False
+        replaceable = {Ownership.OWN}
+        if self._node.serving and original_is_gone:
+            replaceable |= {Ownership.UNCLAIMED, Ownership.FOREIGN}
+        elif self._node.serving and found.ownership is not Ownership.FOREIGN:
+            replaceable |= {Ownership.UNCLAIMED}
+        record = OwnerRecord(
+            scope=self._node.scope,
+            system_id=member.system_id,
+            identity=member.identity,
+            members=self._fingerprints(),
+            is_released=self._is_standby_cluster,
+        )
+        outdated = [
+            repository
+            for repository, ownership in owners.verdicts(member).items()
+            if ownership in replaceable and owners.records[repository] != record
+        ]
+        for repository in outdated:
+            write = partial(write_owner, config, owners.stanza, repository, record)
+            await in_own_loop(config.data_dir, write)
+        return bool(outdated)
+
+    async def _claimant(self, config: ServerConfig, *, identity: str) -> Claimant:
+        system_id, timeline = await asyncio.to_thread(_read_origin, config)
+        return Claimant(
+            system_id=system_id,
+            identity=identity,
+            fingerprint=self._own_fingerprint,
+            restored_timeline=timeline,
+            is_admitted=self._is_admitted(config),
+        )
+
+    async def _save(self, admission: Admission) -> None:
+        if admission != self._admission:
+            await asyncio.to_thread(save_admission, self._server.config.state_dir, admission)
+            self._admission = admission
+
+    def _last_check(self, config: ServerConfig) -> _Check | None:
+        if self._last is None or self._last[0] != self._key(config):
+            return None
+        return self._last[1]
+
+    def _is_admitted(self, config: ServerConfig) -> bool:
+        """A standby cluster is admitted, because it archives only its upstream's own WAL."""
+        is_saved = self._admission.key == self._key(config)
+        return is_saved or self._admission.original_is_gone or self._is_standby_cluster
+
+    @property
+    def _is_standby_cluster(self) -> bool:
+        register = self._node.state.register
+        return register is not None and register.is_standby_cluster
+
+    @property
+    def _own_fingerprint(self) -> str:
+        state = self._node.state
+        return fingerprint(self._node.scope, state.me.base, state.settings.api_url)
+
+    def _fingerprints(self) -> tuple[str, ...]:
+        scope = self._node.scope
+        peers = (fingerprint(scope, r.incarnation.base, r.api_url) for r in self._node.peer_records)
+        return tuple(sorted({self._own_fingerprint, *peers}))
+
+    def _key(self, config: ServerConfig) -> str:
+        return fingerprint(self._own_fingerprint, config.parameters.get("archive_command", ""))
+
+
+def _archives(config: ServerConfig) -> bool:
+    """The command is held even if this is False, because only a restart turns archiving off."""
+    return config.parameters.get("archive_mode", "on").lower() not in ("off", "false", "no", "0")
+
+
+def _read_origin(config: ServerConfig) -> tuple[str, int]:
+    """Return the data's system identifier, and the timeline of its last restore. Blocks."""
+    timeline = 0
+    with suppress(Refused, OSError):
+        timeline = restored_timeline(newest_timeline(config.data_dir)[1])
+    return str(system_id_of(config.data_dir) or ""), timeline
+
+
+def _describe(ownership: Ownership, owners: StanzaOwners | None, member: Claimant) -> str:
+    if ownership is Ownership.UNKNOWN or owners is None:
+        cause = "see `pgbackrest info`" if member.identity else "the DCS is unreachable"
+        return f"could not find out which cluster owns pgBackRest's stanza ({cause})"
+    if ownership is not Ownership.FOREIGN:
+        return ""
+    verdicts = owners.verdicts(member)
+    foreign = next(key for key, verdict in verdicts.items() if verdict is Ownership.FOREIGN)
+    stanza = f"the stanza {owners.stanza.name} in repo{foreign}"
+    if (record := owners.records[foreign]) is None or record.system_id != member.system_id:
+        return f"{stanza} seems to belong to the cluster from whose backup this one was made"
+    return f"{stanza} belongs to another cluster with the same data, named {record.scope!r}"
