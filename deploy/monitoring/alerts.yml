@@ -1384,18 +1384,6 @@ groups:
           remedy: "install what is missing, or correct the setting"
           runbook: docs/monitoring.md#doctor
 
-      - alert: PgregentHostCritical
-        expr: >-
-          max by (scope, member) (pgregent_finding{kind="host_critical",severity!="note"})
-          unless on (scope) ALERTS{alertname="PgregentDcsServerDown",alertstate="firing"}
-          unless on (scope) ALERTS{alertname="PgregentDcsNotRedundant",alertstate="firing"}
-        for: 5m
-        labels: {severity: warning, kind: host_critical}
-        annotations:
-          summary: "{{ $labels.scope }}{{ with $labels.member }}, {{ . }}{{ end }}: the loss of one host would cost the DCS its majority"
-          remedy: "start the DCS's servers that are down, and run at least three on separate hosts"
-          runbook: docs/monitoring.md#doctor
-
       - alert: PgregentSiteCritical
         expr: >-
           max by (scope, member) (pgregent_finding{kind="site_critical",severity!="note"})
@@ -1406,6 +1394,19 @@ groups:
         annotations:
           summary: "{{ $labels.scope }}{{ with $labels.member }}, {{ . }}{{ end }}: the loss of one site would lose commits, or stop writes or the DCS"
           remedy: "see docs/sites.md"
+          runbook: docs/monitoring.md#doctor
+
+      - alert: PgregentHostCritical
+        expr: >-
+          max by (scope, member) (pgregent_finding{kind="host_critical",severity!="note"})
+          unless on (scope) ALERTS{alertname="PgregentDcsServerDown",alertstate="firing"}
+          unless on (scope) ALERTS{alertname="PgregentDcsNotRedundant",alertstate="firing"}
+          unless on (scope) ALERTS{alertname="PgregentPostgresDown",alertstate="firing"}
+        for: 5m
+        labels: {severity: warning, kind: host_critical}
+        annotations:
+          summary: "{{ $labels.scope }}{{ with $labels.member }}, {{ . }}{{ end }}: the loss of one host would lose commits, or stop writes or the DCS"
+          remedy: "run the members and at least three servers of the DCS on separate hosts, and start those that are down"
           runbook: docs/monitoring.md#doctor
 
       - alert: PgregentFileNotLoaded

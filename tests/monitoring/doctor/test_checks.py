@@ -102,6 +102,12 @@ def test_redundancy() -> None:
     }
 
 
+def test_a_primary_that_shares_its_host_with_its_synchronous_standby() -> None:
+    state = primary()
+    state.peers["n3"].record = replace(record(N3, STANDBY), host="192.0.2.3")
+    assert kinds(state) == {("host_critical", "n1"), ("host_critical", "n2")}
+
+
 def test_a_kept_member_is_not_down_until_the_upgrade_is_finished() -> None:
     state = primary()
     state.peers["n2"].record = record(N2, replace(STANDBY, state=PgState.STOPPED, streaming=False))

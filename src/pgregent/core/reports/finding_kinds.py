@@ -126,10 +126,10 @@ BY_SUBJECT = {
         ),
         "host_critical": Kind(
             severity=WARNING,
-            summary="the loss of one host would cost the DCS its majority",
-            remedy="start the DCS's servers that are down, and run at least three on "
-            "separate hosts",
-            explained_by=("DcsServerDown", "DcsNotRedundant"),
+            summary="the loss of one host would lose commits, or stop writes or the DCS",
+            remedy="run the members and at least three servers of the DCS on separate hosts, and "
+            "start those that are down",
+            explained_by=("DcsServerDown", "DcsNotRedundant", "PostgresDown"),
         ),
         "site_critical": Kind(
             severity=WARNING,

@@ -34,9 +34,18 @@ def check_leader(cluster: Cluster) -> Iterator[Finding]:
 
 
 def check_hosts(cluster: Cluster) -> Iterator[Finding]:
+    """Report the hosts that the cluster cannot do without. Other findings say if no standby could
+    take over at all, or if replication is asynchronous."""
+    register = cluster.register
+    is_synchronous = bool(register and register.sync_sets and not register.sync_set.asynchronous)
     for name, loss in (cluster.status.get("hosts") or {}).items():
+        text = f"if its host failed now: {loss['text']}"
+        is_harmful = loss["stops_writes"] or (is_synchronous and loss["loses_commits"])
         if loss["stops_dcs"]:
-            yield finding("host_critical", name, f"if its host failed now: {loss['text']}")
+            yield finding("host_critical", name, text)
+        elif is_harmful and has_candidate(cluster.status):
+            remedy = "start the members that are down, or add a standby on another host"
+            yield finding("host_critical", name, text, remedy=remedy)
 
 
 def check_commits(cluster: Cluster) -> Iterator[Finding]:
