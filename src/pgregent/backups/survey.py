@@ -2,7 +2,7 @@
 
 import time
 from collections.abc import Sequence
-from dataclasses import replace
+from dataclasses import dataclass, replace
 
 from pgregent.adapters.postgres.archive import saved_state
 from pgregent.adapters.postgres.conf import wal_sizes
@@ -60,6 +60,13 @@ async def whole_contents(
     return Contents(backups=backups, lost=lost, names=await call.archived(stanza.name, clusters))
 
 
+@dataclass(frozen=True, slots=True, kw_only=True)
+class _Survey:
+    facts: object
+    at: float
+    found: list[Assessment]
+
+
 class Surveyor:
     """Lists only the WAL that follows the newest backups. It remembers the directories that were
     complete, because a busy database fills a thousand in a day. Run one survey at a time."""
@@ -67,14 +74,23 @@ class Surveyor:
     def __init__(self) -> None:
         self._complete: dict[tuple[int, str], list[str]] = {}
         """For each repository and archive; the one that was listed longest ago comes first."""
+        self._last: _Survey | None = None
         self.progress_at = 0.0
         """When a call last returned, on the monotonic clock."""
 
     async def survey(
-        self, config: ServerConfig, stanza: Stanza, own: OwnHistory
+        self, config: ServerConfig, stanza: Stanza, own: OwnHistory, *, max_age: float = 0.0
     ) -> list[Assessment]:
-        """Raises Refused unless the member archives with pgBackRest."""
-        call = require_call(config)
+        """The last result serves for `max_age` seconds, unless there is a new backup or new WAL.
+        Raises Refused unless the member archives with pgBackRest."""
+        facts = (stanza, own.system_id, own.lineage.timeline, own.archived_below)
+        now = time.monotonic()
+        if self._last is None or self._last.facts != facts or now - self._last.at >= max_age:
+            found = await self._assess(require_call(config), stanza, own)
+            self._last = _Survey(facts=facts, at=now, found=found)
+        return self._last.found
+
+    async def _assess(self, call: Call, stanza: Stanza, own: OwnHistory) -> list[Assessment]:
         found: list[Assessment] = []
         for repository in stanza.repositories:
             key = repository.key

@@ -29,6 +29,8 @@ from pgregent.ports.time_limits import time_limit
 FIRST_AFTER_S = 10.0
 ARCHIVER_EVERY_S = 60.0
 REPOSITORY_EVERY_S = 300.0
+IDLE_EVERY_S = 850.0
+"""While nothing is archived, only every third regular reading lists files, to save CPU time."""
 WAIT_S = 4.0
 """Seconds after which the repository's previous answer is used."""
 _SOONER_IN_TROUBLE = 6
@@ -107,19 +109,20 @@ class BackupWatch:
         is_due = situation != self._situation or time.monotonic() - self._began >= max_age
         if self._reading is None or (self._reading.done() and is_due):
             self._began = time.monotonic()
-            self._reading = asyncio.create_task(self._read(config, situation))
+            idle_age = IDLE_EVERY_S if max_age >= REPOSITORY_EVERY_S else 0.0
+            self._reading = asyncio.create_task(self._read(config, situation, idle_age))
         # A reading that hangs in a lost mount cannot be cancelled, and no second one is started.
         _, hangs = await asyncio.wait({self._reading}, timeout=time_limit(WAIT_S))
         if hangs and time.monotonic() - max(self._began, self._surveyor.progress_at) > TIMEOUT_S:
             self._found = _unreadable(self._found, "it does not answer")
         return replace(self._found, uses_pgbackrest=True)
 
-    async def _read(self, config: ServerConfig, situation: _Situation) -> None:
+    async def _read(self, config: ServerConfig, situation: _Situation, idle_age: float) -> None:
         is_new = situation != self._situation or not self._found.last_backup
         self._situation = situation
         try:
             found, assessments = await in_own_loop(
-                config.data_dir, lambda: self._status(config, situation, is_new=is_new)
+                config.data_dir, lambda: self._status(config, situation, idle_age, is_new=is_new)
             )
         except (OSError, Refused, Unavailable) as error:
             self._found = _unreadable(self._found, str(error))
@@ -135,7 +138,7 @@ class BackupWatch:
         self._found = found
 
     async def _status(
-        self, config: ServerConfig, situation: _Situation, *, is_new: bool
+        self, config: ServerConfig, situation: _Situation, idle_age: float, *, is_new: bool
     ) -> tuple[BackupStatus, list[Assessment]]:
         """Runs in a thread of its own. Raises OSError, Refused, Unavailable."""
         system_id = situation.system_id
@@ -155,7 +158,7 @@ class BackupWatch:
             # The server is stopping, or the data is being replaced. The repository is readable.
             times = (backup.finished_at for backup in stanza.backups_of(system_id))
             return replace(found, last_backup=max(times, default=0.0)), []
-        assessments = await self._surveyor.survey(config, stanza, own)
+        assessments = await self._surveyor.survey(config, stanza, own, max_age=idle_age)
         errors = (f"repo{one.key}: {one.error}" for one in assessments if one.error)
         times = (_last_backup(one) for one in assessments if not one.error)
         found = replace(found, last_backup=min(times, default=None), error="; ".join(errors))
