@@ -31,7 +31,7 @@ _FAILED = 2
 
 
 class CopyWal:
-    """Serves the recovery of `place` from `segments`. If the last is not whole, it must be in
+    """Serves the recovery of `place` from `segments`. If the last is partial, it must be in
     pg_wal already. `folder` is created for the fetched ones."""
 
     def __init__(
@@ -136,7 +136,7 @@ class CopyWal:
             new_tablespaces.empty_location(files, self._size, lsn, os.fsencode(location))
 
     def _archived(self, number: int) -> Segment | None:
-        """Return the segment with this number if it is whole."""
+        """Return the segment with this number, unless it is partial."""
         segment = self._segments.find(number)
         return segment if segment is not None and segment.is_whole else None
 
