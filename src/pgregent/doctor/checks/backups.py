@@ -107,7 +107,8 @@ def _check_configured(readers: Mapping[str, BackupStatus]) -> Iterator[Finding]:
 def _check_repository(repository: RepositoryStatus, now: float) -> Iterator[Finding]:
     name = f"repo{repository.key}"
     if repository.foreign_timeline:
-        text = f"another server has written timeline {repository.foreign_timeline} to {name}"
+        timeline = repository.foreign_timeline
+        text = f"another server has written timeline {timeline} to the archive in {name}"
         yield finding("foreign_timeline", None, text)
     if repository.damaged:
         text = f"the backup {repository.damaged} in {name} has damaged pages, so nothing expires"
