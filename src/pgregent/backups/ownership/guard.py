@@ -14,6 +14,7 @@ from pgregent.adapters.postgres.server import LocalServer
 from pgregent.adapters.postgres.server_config import ServerConfig
 from pgregent.adapters.postgres.wal.timelines import newest_timeline
 from pgregent.api.node import Node
+from pgregent.backups.admission import Admission, load_admission, save_admission
 from pgregent.backups.decisions.archive_claim import (
     Claimant,
     OwnerRecord,
@@ -22,7 +23,6 @@ from pgregent.backups.decisions.archive_claim import (
     must_hold_wal,
     overall,
 )
-from pgregent.backups.ownership.admission import Admission, load_admission, save_admission
 from pgregent.backups.ownership.identity import fetch_identity
 from pgregent.backups.ownership.records import StanzaOwners, read_owners, write_owner
 from pgregent.backups.repositories.stanza import require_call, uses_pgbackrest

@@ -11,7 +11,7 @@ from pgregent.adapters.postgres.archive import saved_state
 from pgregent.adapters.postgres.conf import access_files, own_archive, tls_files
 from pgregent.adapters.postgres.datadir import dynamic_copy
 from pgregent.adapters.postgres.server_config import ServerConfig
-from pgregent.backups.ownership.admission import Admission, save_admission
+from pgregent.backups.admission import Admission, save_admission
 from pgregent.backups.restore import ownership
 from pgregent.backups.restore.prepare import record_cut_over
 from pgregent.backups.restore.workspace import Prepared, prepared

@@ -1,4 +1,4 @@
-"""What a member remembers about its right to archive. Functions block."""
+"""What a member remembers about its right to archive; see `ownership`. Functions block."""
 
 from dataclasses import dataclass
 from pathlib import Path
