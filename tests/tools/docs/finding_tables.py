@@ -1,10 +1,10 @@
 """Generates the findings' alerts and the manual's tables from the definition of the kinds:
 `python -m tests.tools.docs.finding_tables`.
 
-Every kind gets a rule, even if a rule on a gauge already has its name. That rule is quicker and
-works for older agents, but it may not see every case, such as a gap in only one repository. The
-generated rule is silent while the other fires, so one cause raises one alert. A rule that is only
-pending does not count: it may never fire, if its condition comes and goes.
+Every kind gets an alert, even if a hand-written one on a gauge already has its name. That one is
+quicker and works for older agents, but it may not see every case, such as a gap in one repository.
+The generated alert is silent while the other fires, so one cause raises one alert. An alert that is
+only pending does not count: it may never fire, if its condition comes and goes.
 """
 
 import json
@@ -70,7 +70,7 @@ def _rules(written: Mapping[str, Any]) -> Iterator[str]:
             alert,
             _conditions(name, kind, delays, has_namesake=alert in written),
             minutes=delays[alert],
-            # A warning that becomes critical keeps its labels, or its alert would begin anew.
+            # A warning that becomes critical keeps its labels, or its alert would begin again.
             labels={
                 "severity": _SEVERITY_OF_FINDING if kind.severity == CRITICAL else "warning",
                 "kind": name,
