@@ -17,6 +17,7 @@ from pgregent.adapters.postgres.storage import monitor as monitor_module
 from pgregent.adapters.postgres.storage.inspection import Inspection
 from pgregent.adapters.postgres.storage.monitor import StorageMonitor
 from pgregent.core.errors import Refused
+from pgregent.core.storage.parts import Marker
 from pgregent.core.types.observation import PgState, Postgres, StorageCondition
 from pgregent.core.types.problem_kinds import WORK_FAILING
 from pgregent.core.types.register import Position
@@ -66,7 +67,7 @@ async def wait_warning(monitor: StorageMonitor, text: str | None) -> None:
     await eventually(f"the warning is {text}", is_as_expected)
 
 
-@pytest.mark.parametrize("pattern", ["data/global/pg_control", "wal/pgsql_tmp*"])
+@pytest.mark.parametrize("pattern", ["data/global/pg_control", "wal/pgsql_tmp*[0-9a-f]"])
 async def test_an_inspection_that_keeps_failing_is_reported(
     monitor: StorageMonitor, tmp_path: Path, pattern: str
 ) -> None:
@@ -111,33 +112,46 @@ def test_a_fresh_copy_under_a_running_server_is_noticed(config: ServerConfig, wa
     assert inspection.run(config, running=True, marks=True) is None
 
 
+@pytest.mark.parametrize("position", [None, Position(1, 100)])
+async def test_a_copy_of_pg_wal_is_refused_although_no_new_wal_was_observed(
+    monitor: StorageMonitor, config: ServerConfig, wal: Path, position: Position | None
+) -> None:
+    """A server that is out of connections commits, while its agent sees an old position or none."""
+    await monitor.with_finding(Postgres(PgState.PRIMARY, position=position))
+    await monitor.require_for_vote()  # This waits for the first inspection.
+    snapshot = shutil.copytree(wal, wal.with_name("snapshot"))
+    copied = markers.read_list(config)["pg_wal"].wal_counter
+
+    async def has_advanced() -> bool:
+        return markers.read_list(config)["pg_wal"].wal_counter > copied + 1
+
+    await eventually("the counter has advanced", has_advanced)
+    assert markers.check(markers.read_list(config)["pg_wal"], str(snapshot)) is Marker.OUTDATED
+
+
 def test_pg_wal_may_be_newer_than_the_data_directory(config: ServerConfig) -> None:
     inspection = Inspection()
     inspection.run(config, running=True, marks=True)
     older = markers.read_list(config)
-    for lsn in (100, 200, 300):
-        inspection.wal_end = Position(1, lsn)
+    for _ in range(3):
         inspection.run(config, running=True, marks=True)
     markers.write_list(config, older)
     assert Inspection().prepare_start(config) is None
 
 
-def after_new_wal(config: ServerConfig) -> markers.KnownPart:
-    inspection = Inspection()
-    inspection.wal_end = Position(1, 100)
-    assert inspection.run(config, running=True, marks=True) is None
+def with_wal_counter(config: ServerConfig) -> markers.KnownPart:
     known = markers.read_list(config)["pg_wal"]
     assert known.wal_counter
     return known
 
 
-def test_new_wal_leaves_the_marker_as_older_agents_expect(config: ServerConfig, wal: Path) -> None:
-    known = after_new_wal(config)
+def test_the_marker_stays_as_older_agents_expect(config: ServerConfig, wal: Path) -> None:
+    known = with_wal_counter(config)
     assert (wal / known.marker).read_text() == f"{known.counter:020}\n"
 
 
 def test_recreated_markers_fit_a_list_that_was_not_saved(config: ServerConfig, wal: Path) -> None:
-    known = after_new_wal(config)
+    known = with_wal_counter(config)
     for file in wal.glob("pgsql_tmp*"):
         file.unlink()
     markers.create(config, known)

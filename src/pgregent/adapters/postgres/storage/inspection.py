@@ -26,7 +26,6 @@ from pgregent.core.storage.parts import (
     why_missing,
 )
 from pgregent.core.types.observation import Storage, StorageCondition
-from pgregent.core.types.register import Position
 from pgregent.utilities import state_files
 from pgregent.utilities.atomic_files import exists, file_errors
 from pgregent.utilities.failure_log import warn_once
@@ -52,8 +51,6 @@ class Inspection:
     def __init__(self) -> None:
         self.has_other_disks = True
         """False only once an inspection has shown that there are none."""
-        self.wal_end: Position | None = None
-        """The end of the WAL when the server was last observed."""
         self.read_error = ""
         """Why the last inspection had to skip a part of the running server, if it had to."""
         self.read_only: tuple[str, ...] = ()
@@ -86,9 +83,7 @@ class Inspection:
         if running or self._start_at > -math.inf:
             self._keep_open(config, parts)
         if marks or self._seen_away:
-            self._upkeep.record(
-                config, known, parts, running=running, marks=marks, wal_end=self.wal_end
-            )
+            self._upkeep.record(config, known, parts, running=running, marks=marks)
         if marks and (fault is None or fault.allows_start):
             self._record_data_disk(config)
         return fault

@@ -38,7 +38,7 @@ class KnownPart:
     """The marker's file name; empty if the location has none."""
     counter: int = 0
     wal_counter: int = 0
-    """A second counter for pg_wal, which advances whenever the WAL has grown; 0 if none exists."""
+    """A second counter for pg_wal, which advances about every second; 0 if none exists."""
     doubt: str = ""
     """The value of a `StorageCondition` if the server has run without this part."""
 

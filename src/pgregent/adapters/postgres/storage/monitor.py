@@ -81,7 +81,6 @@ class StorageMonitor:
     async def with_finding(self, seen: Postgres) -> Postgres:
         """Return `seen` with the fault that the last inspection has found."""
         is_stopped = seen.state in (PgState.STOPPED, PgState.ABSENT)
-        self._inspection.wal_end = seen.position
         if not self._is_inspected:
             self._is_inspected = True
             await self._try(self._inspect, HANGS_AFTER if is_stopped else 0.0)

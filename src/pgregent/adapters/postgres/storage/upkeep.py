@@ -18,7 +18,6 @@ from pgregent.core.storage.parts import (
     Part,
     why_missing,
 )
-from pgregent.core.types.register import Position
 from pgregent.utilities.atomic_files import exists, file_errors, fsync_dir, make_dir
 from pgregent.utilities.failure_log import warn_once
 
@@ -29,7 +28,6 @@ class Upkeep:
     def __init__(self) -> None:
         self._marked_control_file = 0
         """The modification time that pg_control had when the markers were last advanced."""
-        self._marked_wal_end: Position | None = None
 
     def record(
         self,
@@ -39,11 +37,11 @@ class Upkeep:
         *,
         running: bool,
         marks: bool,
-        wal_end: Position | None,
     ) -> None:
         """Save what was found. The markers advance whenever pg_control has changed, so a copy of a
         disk from before the last checkpoint is recognized. Recovery repairs a later copy of a
-        tablespace, but not of pg_wal, whose marker therefore also advances with `wal_end`."""
+        tablespace, but not of pg_wal, whose second counter therefore advances every time. The
+        observed end of WAL is no guide: a server can commit while its agent has no session."""
         changed_at = (config.data_dir / "global" / "pg_control").stat().st_mtime_ns
         advances = changed_at != self._marked_control_file
         existing = contents.locations(config.data_dir)
@@ -52,7 +50,7 @@ class Upkeep:
             doubt = part.doubt.value if part.doubt else ""
             if marks and not why_missing(part):
                 marked = _marked(config, part, known.get(key), advances=advances)
-                if part.is_wal and marked.marker and wal_end != self._marked_wal_end:
+                if part.is_wal and marked.marker:
                     with suppress(OSError):
                         marked = replace(marked, wal_counter=markers.advance_wal(config, marked))
                 new[key] = replace(marked, doubt=doubt)
@@ -69,7 +67,6 @@ class Upkeep:
         _remove_markers([*known.values()], kept=new)
         if marks:
             self._marked_control_file = changed_at
-            self._marked_wal_end = wal_end
 
 
 def _marked(
