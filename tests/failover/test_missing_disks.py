@@ -252,6 +252,19 @@ def test_a_copy_of_pg_wal_from_after_the_last_checkpoint_is_refused(cluster: Dis
     wait_rows(cluster, 2000, "a")
 
 
+def test_a_primary_is_stopped_when_its_pg_wal_vanishes(cluster: DiskCluster) -> None:
+    """New sessions would write their commits to a second, incomplete file in the mount point."""
+    start_with_link(cluster, "data/pg_wal")
+    cluster.sql("a", "CREATE TABLE orders AS SELECT generate_series(1, 1000) AS i")
+    cluster.unmount("a")
+    assert_waits(cluster, "a", cluster.volume)
+    cluster.mount("a")
+    cluster.wait_problem("a", STORAGE_INCOMPLETE)
+    done = cluster.cli("disks", "--accept-loss", "--force")
+    assert done.code == 0, done.message
+    wait_rows(cluster, 1000, "a")
+
+
 @pytest.mark.parametrize("part", ["data/pg_wal", "data"])
 def test_a_primary_that_boots_without_a_linked_directory(cluster: DiskCluster, part: str) -> None:
     """The primary has committed alone, so the cluster has to wait for its disk."""

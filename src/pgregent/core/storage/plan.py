@@ -1,8 +1,9 @@
 """What a member does while its storage is incomplete.
 
 `requests.request` refuses every action that would use such storage, so each role waits wherever it
-is. A standby is stopped. A primary that still runs asks for a failover, as after any fault of its
-disk. `standby/when_to_clone.py` replaces data that may lack changes.
+is. A standby is stopped, and so is a primary without its WAL. A primary that lacks only a
+tablespace asks for a failover, as after any fault of its disk. `standby/when_to_clone.py` replaces
+data that may lack changes.
 
 Changes: server.
 """
@@ -18,16 +19,19 @@ from pgregent.core.types.observation import PgState, StorageCondition
 
 
 def stop_without_storage(state: State) -> bool:
-    """Stop a server that replays WAL on incomplete storage; returns whether it is being stopped.
-    The stop is immediate, because a restartpoint would declare the replayed changes written."""
+    """Stop a server that replays WAL on incomplete storage, or writes WAL without its disk; returns
+    whether it is being stopped. The stop is immediate, because a checkpoint or restartpoint would
+    declare those changes written."""
     storage = state.postgres.storage
     if storage is None or storage.allows_start:
         return False
     if state.postgres.state is not PgState.PRIMARY:
         end_restart(state, Reason("storage_missing", storage.text))
     replays = state.postgres.state in (PgState.STANDBY, PgState.STARTING)
+    # Its processes write to different files of one name, and the standbys confirm the gaps.
+    splits_wal = state.postgres.state is PgState.PRIMARY and not storage.has_wal
     # A promotion that is under way has checked the storage, and ends as a primary.
-    if not replays or isinstance(state.running_effect, Promote):
+    if not (replays or splits_wal) or isinstance(state.running_effect, Promote):
         return False
     state.explain("storage_missing", f"{storage.text}; stopping PostgreSQL")
     state.server.vote = None

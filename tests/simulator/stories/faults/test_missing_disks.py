@@ -96,6 +96,18 @@ def test_a_standby_that_has_replayed_without_a_disk_is_cloned() -> None:
     assert not story["n2"].disk.lacks_changes
 
 
+@pytest.mark.parametrize(("part", "is_stopped"), [(WAL, True), (TABLESPACE, False)])
+def test_a_primary_without_a_successor_is_stopped_only_for_its_wal(
+    part: str, is_stopped: bool
+) -> None:
+    story = Story(2)
+    story["n2"].kill()
+    story.run(3.0)
+    unmount(story["n1"], part)
+    story.run(0.5)
+    assert (story["n1"].server is None) == is_stopped
+
+
 def test_a_standby_is_stopped_at_once_although_the_primary_is_gone() -> None:
     story = Story(2)
     unmount(story["n2"], TABLESPACE)
