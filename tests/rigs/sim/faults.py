@@ -310,6 +310,8 @@ def _restore(chaos: Chaos, node: Node, snapshot: Snapshot) -> None:
     shown = any(proved is not None and disk.position < proved for proved in told)
     same = durable.incarnation == node.store.incarnation and durable.stage is Stage.NONE
     if chaos.on and known and shown and same and chaos.whole(node) and chaos.holds_all(others):
+        # An upgrade may have given it a later timeline, on which its server has not run yet.
+        chaos.cluster.checker.note_end(node)
         node.restore(snapshot)
         chaos.world.hit("restored from a snapshot")
         chaos.come_back(node, 3.0)

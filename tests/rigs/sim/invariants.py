@@ -212,7 +212,7 @@ class Checker:
         if self._by_hand(node, record) or self._of_another_cluster(node):
             return
         self._sealed(node, "wrote")
-        self._note_end(node)
+        self.note_end(node)
         who = (node.name, node.store.incarnation)
         # A member that creates a cluster may die before anybody hears of it.
         first = self.writers.setdefault((node.disk.system_id, record.timeline), who)
@@ -293,12 +293,12 @@ class Checker:
     def received(self, node: "Node") -> None:
         """Check that a standby which has flushed WAL has not voted in the running election (S4). A
         voter may only catch up from another voter."""
-        self._note_end(node)
+        self.note_end(node)
         receiver = node.server.receiver if node.server is not None else None
         if receiver is None or receiver.label != CATCH_UP:
             self._sealed(node, "received")
 
-    def _note_end(self, node: "Node") -> None:
+    def note_end(self, node: "Node") -> None:
         member, end = node.store.incarnation, node.disk.position
         self.reached[member] = max(end, self.reached.get(member, end))
 
