@@ -189,7 +189,10 @@ class Checker:
 
     def gives_up(self, node: "Node") -> None:
         """Accept the loss of the commits that this member lacks, and of no others."""
-        self.given_up += self._forget_lost(node)
+        # The undo of a restore brings back what the restore had given up.
+        log = node.disk.log
+        still_lost = [record for record in self.given_up if not holds(log, len(log), record)]
+        self.given_up = still_lost + self._forget_lost(node)
 
     def _forget_lost(self, node: "Node") -> list[Wal]:
         """Stop expecting the commits that this member lacks, and return the newest of them."""
