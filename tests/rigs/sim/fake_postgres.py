@@ -53,6 +53,7 @@ class Server:
         self.senders: list[Link] = []
         self.receiver: Link | None = None
         self.waiting: list[tuple[Wal, Callable[[], None]]] = []
+        self._waited: Wal | None = None
         self.released = self.reload_lsn = 0
         self.replayed = START_LSN
         self.paused = False
@@ -479,6 +480,13 @@ class Server:
 
     # --- looking -------------------------------------------------------------------------------
 
+    def _has_waiting_commit(self) -> bool:
+        """Return whether the oldest waiting commit already waited at the previous look, which is
+        what the real agent reports."""
+        before = self._waited
+        self._waited = self.waiting[0][0] if self.waiting else None
+        return self._waited is not None and self._waited == before
+
     def look(self, answered_at: float) -> Postgres:
         """Return what the agent's queries would show on a connection that is already open."""
         disk = self.disk
@@ -488,8 +496,7 @@ class Server:
                 Position(self.timeline, disk.end),
                 disk.end,
                 standby_names=self.names_text,
-                # With names, the core also sees from the walsenders that commits wait.
-                commit_waits=bool(self.waiting) and not self.names_text,
+                commit_waits=self._has_waiting_commit(),
                 walsenders=tuple(
                     Walsender(application_name=s.label, streaming=True, flush_lsn=s.flush)
                     for s in self.senders
