@@ -116,14 +116,14 @@ class BackupRuns:
         await self._require_right_to_write()
         config = self._server.config
         work = partial(take.take_backup, config, self._system_id, found, kind, progress)
-        backup = await self._while_primary(work)
+        backup, retention = await self._while_primary(work)
         log.info("took the backup %s in repo%d", backup.label, found.key)
         # The survey also checks that this member still has the right to write.
         now = next((one for one in await self._survey(progress) if one.key == found.key), found)
         if backup_plan.may_expire(now, backup.label):
             progress(f"expiring old backups in repo{found.key}")
             await self._require_right_to_write()
-            await self._while_primary(partial(take.expire, config, now))
+            await self._while_primary(partial(take.expire, config, now, retention))
         else:
             log.warning("nothing expires after the backup %s: see `pgregent doctor`", backup.label)
         return backup

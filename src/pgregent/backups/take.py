@@ -13,6 +13,7 @@ A host that stalls in the midst of writing backup.info, or of expiring, can stil
 successor's backup. The next survey notices that, and the schedule replaces the backup.
 """
 
+from collections.abc import Mapping
 from contextlib import suppress
 
 from pgregent.adapters.postgres.datadir.recovery import Progress
@@ -25,6 +26,9 @@ from pgregent.backups.repositories.mounts import remember_directory, require_new
 from pgregent.backups.repositories.stanza import read_own_stanza, read_stanza, require_call
 from pgregent.core.errors import Refused, Unavailable
 from pgregent.utilities import state_files
+
+_MAX_RETENTION = 9999999
+"""pgBackRest accepts no higher count, and recommends this one to keep all backups."""
 
 
 async def prepare_stanza(config: ServerConfig, system_id: str, progress: Progress) -> Stanza:
@@ -48,8 +52,9 @@ async def prepare_stanza(config: ServerConfig, system_id: str, progress: Progres
 
 async def take_backup(
     config: ServerConfig, system_id: str, found: Assessment, kind: str, progress: Progress
-) -> StoredBackup:
-    """Back up into the repository that `found` describes, and expire nothing."""
+) -> tuple[StoredBackup, Mapping[str, str]]:
+    """Back up into the repository that `found` describes, and expire nothing. Return the backup,
+    and the retention for `expire`."""
     async with config.local_session() as conn:
         # No other member has been the primary for as long as the timeline is the same.
         reign = f"{system_id}/{(await archive_queries.status(conn)).timeline}"
@@ -68,19 +73,19 @@ async def take_backup(
     before = (await read_stanza(config)).backups
     progress("waiting for the checkpoint with which the backup starts")
     kind = backup_plan.effective_type(found, kind)
-    await require_call(config).backup(found.key, kind, on_copied, may_resume=may_resume)
+    retention = await require_call(config).backup(found.key, kind, on_copied, may_resume=may_resume)
     after = (await read_stanza(config)).listed_in(found.key)
     if not (new := [backup.stored for backup in after if backup.stored not in before]):
         raise Unavailable("pgBackRest", "the repository does not list the new backup")
-    return new[-1]
+    return new[-1], retention
 
 
-async def expire(config: ServerConfig, found: Assessment) -> None:
+async def expire(config: ServerConfig, found: Assessment, retention: Mapping[str, str]) -> None:
     """Apply the repository's retention, unless the operator has turned expire-auto off."""
     call = require_call(config)
     if not await call.expires_automatically():
         return
-    keep = None
-    if backup_plan.unsound_fulls(found) and (count := await call.retention_count(found.key)):
-        keep = backup_plan.retention(found, count)
-    await call.expire(found.key, full_backups=keep)
+    if "full" in retention and retention.get("full-type") != "time":
+        count = min(backup_plan.retention(found, int(retention["full"])), _MAX_RETENTION)
+        retention = {**retention, "full": str(count)}
+    await call.expire(found.key, retention)

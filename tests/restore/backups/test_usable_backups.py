@@ -150,6 +150,21 @@ def test_damaged_backups_expire_nothing_and_do_not_count(cluster: TwoRepositorie
     assert cluster.backups(1) == cluster.backups(2) == [("full", ""), ("full", "")]
 
 
+def test_the_retention_is_that_of_the_backup_command(cluster: TwoRepositories) -> None:
+    """pgBackRest's own expiry after a backup reads no section of the command `expire` either."""
+    before = len(cluster.backups(1))
+    cluster.further = (
+        "[main:backup]\nrepo1-retention-full=30\nrepo2-retention-full=1\n"
+        "[main:expire]\nrepo1-retention-full=1\n[global]"
+    )
+    cluster.write_file("a")
+    cluster.run("backup", "run", "--type=full")
+    cluster.further = ""
+    cluster.write_file("a")
+    assert len(cluster.backups(1)) == before + 1, "expired too early"
+    assert cluster.backups(2) == [("full", "")]
+
+
 def test_the_backup_of_each_repository_is_tested(cluster: TwoRepositories) -> None:
     cluster.run("backup", "test", "--member=a")
     cluster.expect()

@@ -57,6 +57,7 @@ _ONLY_INTO_THE_NEW_DIRECTORY = (
     "--archive-mode=preserve",
 )
 """Overrides pgBackRest's configuration, which is written for the member's own data directory."""
+_RETENTION_OPTIONS = ("full", "full-type", "diff", "archive", "archive-type", "history")
 _TABLESPACE = re.compile(r"pg_tblspc/(\d+)(/.*?)?=(\{.*\})")
 _COPIED = re.compile(r"DETAIL: .*, (\d+)[.\d]*%\)")
 _NOT_DECRYPTED = re.compile("CryptoError|key/value found outside of section")
@@ -215,12 +216,20 @@ class Call:
 
     async def backup(
         self, repository: int, kind: str, on_copied: Callable[[int], None], *, may_resume: bool
-    ) -> None:
-        """Take a backup of this type, and expire none. `on_copied` gets the percentage."""
+    ) -> dict[str, str]:
+        """Take a backup of this type, and expire none. `on_copied` gets the percentage.
+
+        Return the retention that pgBackRest would have applied, such as {"full": "2"}. It may come
+        from a section like [global:backup], which no other command reads. Only the first line of
+        the log has the options of every repository.
+        """
+        retention: dict[str, str] = {}
 
         def on_line(line: str) -> None:
             if copied := _COPIED.search(line):
                 on_copied(int(copied[1]))
+            elif "INFO: backup command begin" in line:
+                retention.update(re.findall(rf" --repo{repository}-retention-(\S+)=(\S+)", line))
 
         options = [f"--repo={repository}", f"--type={kind}", "--no-expire-auto"]
         options += [] if may_resume else ["--no-resume"]
@@ -239,25 +248,22 @@ class Call:
             raise Unavailable(
                 "pgBackRest", f"the backup failed with exit code {ended.code}: {errors}"
             )
+        return retention
 
     async def expires_automatically(self) -> bool:
         text = await self._read(["help", "backup", "expire-auto"], Path.read_bytes)
         return re.search(rb"^current: (false|n)$", text, re.MULTILINE) is None
 
-    async def retention_count(self, repository: int) -> int | None:
-        """Return how many full backups are kept; None if all are, or those of a span of time. Only
-        the first line of a command's log has the options of every repository."""
-        arguments = ["expire", f"--repo={repository}", "--dry-run"]
-        log = await self._read(arguments, Path.read_bytes, log_level="info")
-        options = dict(re.findall(rf"--repo{repository}-(retention-\S+)=(\S+)", os.fsdecode(log)))
-        if "retention-full" not in options or options.get("retention-full-type") == "time":
-            return None
-        return int(options["retention-full"])
-
-    async def expire(self, repository: int, *, full_backups: int | None) -> None:
-        """`full_backups` replaces the configured count."""
-        count = [f"--repo{repository}-retention-full={full_backups}"] if full_backups else []
-        argv = self._argv(f"--repo={repository}", *count, "expire")
+    async def expire(self, repository: int, retention: Mapping[str, str]) -> None:
+        """Apply `retention`, a result of `backup`, instead of that of the command `expire`."""
+        prefix = f"repo{repository}-retention"
+        options = (
+            f"--{prefix}-{name}={retention[name]}"
+            if name in retention
+            else f"--reset-{prefix}-{name}"
+            for name in _RETENTION_OPTIONS
+        )
+        argv = self._argv(f"--repo={repository}", *options, "expire")
         await run(self.config, argv, "the backup is complete, but `pgbackrest expire` failed")
 
     async def archive_get(self, name: str, path: Path, *, data_dir: Path) -> None:
