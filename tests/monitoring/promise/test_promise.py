@@ -1,0 +1,164 @@
+"""While no shipped alert fires, the cluster survives the loss of any one host, and each repository
+can restore it up to its last archived commit.
+
+Each test makes changes from the catalogue. If an alert is raised, the repair has to end it. If none
+is raised, the hosts are destroyed, and the rows are counted. The tests share a cluster until it is
+destroyed, so each destruction also tests the repairs before it.
+
+The agents check every few seconds here, and a steadily pending alert counts as raised:
+`prometheus.py` says why. So these tests show that an alert follows, but not how soon.
+"""
+
+import itertools
+import random
+import time
+from collections.abc import Callable, Iterator, Sequence
+from contextlib import ExitStack, suppress
+from pathlib import Path
+
+import pytest
+
+from tests.monitoring.promise import catalogue
+from tests.monitoring.promise.catalogue import CATALOGUE, Change, Course, Turn
+from tests.monitoring.promise.disaster import BrokenPromise, destroy_and_count
+from tests.monitoring.promise.production import CHECKED_S, ENDED_S, Production
+from tests.monitoring.promise.prometheus import Prometheus
+from tests.rigs.waiting import LIMIT_S, until
+
+pytestmark = [
+    pytest.mark.needs("root", "etcd", "openssl", "pgbackrest", "prometheus"),
+    pytest.mark.timeout(1200),
+]
+ROUTINE = (catalogue.switchover, catalogue.backup, catalogue.rolling_restart)
+SEED, PAIRS, WIDER_PAIRS = 1, 3, 40
+
+
+class Clusters:
+    """Keeps one cluster for the tests of this file, and replaces it once it is destroyed."""
+
+    def __init__(self, bin_dir: Path) -> None:
+        self._bin_dir = bin_dir
+        self._stack = ExitStack()
+        self._cluster: Production | None = None
+
+    def suitable_for(self, changes: Sequence[Change]) -> Production:
+        """A fault that heals gets a new cluster, because the schedule waits for many minutes before
+        it replaces a second backup."""
+        heals = any(change.course is Course.HEALS for change in changes)
+        if self._cluster is None or self._cluster.is_destroyed or heals:
+            self.close()
+            self._cluster = self._stack.enter_context(Production(self._bin_dir))
+        return self._cluster
+
+    def close(self) -> None:
+        self._stack.close()
+
+
+@pytest.fixture(scope="module")
+def clusters(bin_dir: Path) -> Iterator[Clusters]:
+    found = Clusters(bin_dir)
+    yield found
+    found.close()
+
+
+def check_promise(clusters: Clusters, *changes: Change) -> None:
+    cluster = clusters.suitable_for(changes)
+    try:
+        with ExitStack() as repairs:
+            began = time.time()
+            for change in changes:
+                repairs.enter_context(change.applied(cluster))
+                cluster.commit()
+            if not is_alert_raised(cluster.prometheus, changes, began):
+                repairs.pop_all()
+                destroy_and_count(cluster)
+                expected = [change.alert for change in changes if change.alert]
+                assert not expected, f"no row was lost, but {expected} was not raised"
+                return
+        cluster.commit()
+        cluster.prometheus.wait_silent(ENDED_S)
+    except Exception as error:
+        error.add_note(cluster.tail())
+        raise
+
+
+def is_alert_raised(prometheus: Prometheus, changes: Sequence[Change], began: float) -> bool:
+    """Wait for the consequences of changes. A fault gets ample time to be noticed."""
+    courses = {change.course for change in changes}
+    if Course.LASTS in courses:
+        expected = {change.alert for change in changes}
+        if wait_for_any(lambda: prometheus.raised() & expected):
+            return True
+        assert not (others := prometheus.raised()), f"{others} instead of {expected}"
+        return False
+    if Course.HEALS in courses:
+        wait_for_any(lambda: prometheus.active(began))
+    prometheus.wait_silent(CHECKED_S)
+    if courses == {Course.HARMLESS}:
+        assert not prometheus.fired(began), "a false alarm"
+    return False
+
+
+def wait_for_any(alerts: Callable[[], set[str]]) -> set[str]:
+    """Return the first alerts that appear, or none if the time limit passes first."""
+    found = set[str]()
+    with suppress(AssertionError):
+        found = until("an alert", alerts, timeout=2 * LIMIT_S, every=0.5)
+    print("alerts:", ", ".join(sorted(found)) or "none")
+    return found
+
+
+def draw_pairs() -> list[object]:
+    """Return random pairs of changes, each in an order in which it can be made."""
+    in_turn = sorted(CATALOGUE.values(), key=lambda change: (change.turn, change.name))
+    possible = [
+        (one, other)
+        for one, other in itertools.combinations(in_turn, 2)
+        if one.turn != other.turn or one.turn in (Turn.HARMLESS, Turn.ANY)
+    ]
+    drawn = random.Random(SEED).sample(possible, PAIRS + WIDER_PAIRS)
+    return [
+        pytest.param(
+            pair,
+            id="+".join(change.name for change in pair),
+            marks=[] if number < PAIRS else [pytest.mark.exhaustive],
+        )
+        for number, pair in enumerate(drawn)
+    ]
+
+
+def named(course: Course) -> list[str]:
+    return [n for n, one in CATALOGUE.items() if one.course is course and one not in ROUTINE]
+
+
+@pytest.mark.parametrize("name", named(Course.LASTS))
+def test_a_lasting_fault(clusters: Clusters, name: str) -> None:
+    check_promise(clusters, CATALOGUE[name])
+
+
+@pytest.mark.parametrize("pair", draw_pairs())
+def test_two_changes(clusters: Clusters, pair: tuple[Change, Change]) -> None:
+    check_promise(clusters, *pair)
+
+
+def test_routine_work_raises_no_warning(clusters: Clusters) -> None:
+    check_promise(clusters, *ROUTINE)
+
+
+@pytest.mark.parametrize("name", named(Course.HARMLESS))
+def test_a_harmless_change(clusters: Clusters, name: str) -> None:
+    check_promise(clusters, CATALOGUE[name])
+
+
+@pytest.mark.parametrize("name", named(Course.HEALS))
+def test_a_fault_that_heals(clusters: Clusters, name: str) -> None:
+    check_promise(clusters, CATALOGUE[name])
+
+
+@pytest.mark.exhaustive
+def test_without_its_alerts_a_fault_breaks_the_promise(clusters: Clusters) -> None:
+    """This shows that the other tests can fail."""
+    about_a_pause = {"PgregentPaused", "PgregentNoCandidate", "PgregentHostCritical"}
+    clusters.suitable_for([]).prometheus.remove_alerts(about_a_pause)
+    with pytest.raises(BrokenPromise):
+        check_promise(clusters, catalogue.pause_forgotten)
