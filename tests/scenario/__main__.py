@@ -86,6 +86,7 @@ def main() -> int:
             *options,
             sites,
             given.wal_segment_size,
+            findings=not given.release,
         )
         preloaded.enabled = True
         try:

@@ -122,6 +122,19 @@ class PgBackRest(Backups):
             self._machine.run(host, ["pgbackrest", *words], variables)
         self._label = max(path.name for path in self._archive.glob("backup/main/*F"))
 
+    def newest_backup(self) -> str:
+        """Return the label of the newest complete backup."""
+        return max(
+            path.parent.name for path in self._archive.glob("backup/main/2*/backup.manifest")
+        )
+
+    def restore_newest_from_now_on(self) -> None:
+        self._label = self.newest_backup()
+
+    def delete(self, segment: str) -> None:
+        (file,) = self._archive.rglob(f"{segment}-*")
+        file.unlink()
+
     def _unpack(self, host: Path) -> None:
         # Without --set, pgBackRest refuses a backup from before an upgrade.
         words = ["pgbackrest", "restore", f"--set={self._label}"]

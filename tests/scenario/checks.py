@@ -10,6 +10,7 @@ import psycopg
 
 from pgregent.drill.verdict import LOST, lost_or_repeated
 from pgregent.drill.writers import Writers
+from tests.scenario import findings
 from tests.scenario.consumers import TABLE, Consumers, Decoder, Subscriber, segment_number
 from tests.scenario.contents import INTACT_KEYS, amcheck, stored_keys
 from tests.scenario.system import WITHIN_S, System, say, wait_through_errors
@@ -53,6 +54,8 @@ class Checks:
         """Acknowledged rows whose loss was excused."""
         self._excuses: dict[str, set[str]] = {}
         """For each consumer: the warnings that apply to changes which it has not read yet."""
+        self._excused: set[str] = set()
+        """The kinds of findings that report damage which was excused."""
         self._primary, self._timeline, self._stirred = "", "", 0.0
 
     def run(self, restore: bool, last: bool = False) -> None:
@@ -94,6 +97,24 @@ class Checks:
         if restore:
             self._restore(mark)
         self._marks.append(mark)
+
+    def check_findings(self) -> None:
+        """Check that the agents export no warning but those that this system deserves."""
+        unexpected: dict[str, set[str]] = {}
+
+        def is_silent() -> bool:
+            for cluster in self._system.clusters:
+                unexpected[cluster.scope] = findings.warnings(cluster) - self._deserved_warnings()
+            return not any(unexpected.values())
+
+        try:
+            self._until("the metrics show no unexpected warning", is_silent)
+        except AssertionError as error:
+            raise AssertionError(f"{error}: {unexpected}") from None
+
+    def _deserved_warnings(self) -> set[str]:
+        """The DCS has one server. Reports of excused damage stay for a day."""
+        return {"dcs_not_redundant"} | self._excused
 
     def _is_healthy_for_doctor(self) -> bool:
         """Return whether `doctor` finds nothing critical. Archive gaps and lost slots are ignored,
@@ -215,6 +236,7 @@ class Checks:
         if missing or extra:
             counts = f"{len(missing)} missing and {len(extra)} extra rows"
             say(f"    {consumer.slot}: {counts}, excused by {sorted(excuses)}")
+            self._excused.add("slot_lost")
             consumer.repair(missing, extra)
 
     def _not_on_primary(self, keys: set[int]) -> set[int]:
@@ -281,6 +303,7 @@ class Checks:
             self._stir()
         if missing and any("archive_gap" in kinds for kinds in self._system.warned.values()):
             say(f"    the restore lacks {_some(missing)}, excused by archive_gap")
+            self._excused.add("archive_gap")
             return
         assert not missing, f"the restore of the oldest backup lacks {_some(missing)}"
         extra = self._not_on_primary(got)

@@ -18,7 +18,7 @@ from tests.rigs import timeouts
 from tests.rigs.cluster import sickness
 from tests.rigs.cluster.processes import belonging_to, send, working_in
 from tests.rigs.waiting import until
-from tests.scenario import cluster_stop, copies
+from tests.scenario import cluster_stop, copies, findings
 from tests.scenario.backups import PgBackRest
 from tests.scenario.consumers import TABLE, Consumers
 from tests.scenario.contents import stored_keys
@@ -556,6 +556,10 @@ class Operations:
         member = () if self._standbys(system.active) else ("--member", system.primary())
         copies.backup(system, "last_successful_test", "test", *member)
 
+    def archive_gap(self) -> None:
+        self._start_absent()
+        findings.heal_archive_gap(self._system)
+
     def swap(self) -> None:
         """Exchange the roles of the active and the standby cluster, as docs/operations.md
         describes."""
@@ -669,6 +673,7 @@ OPERATIONS: dict[str, tuple[Callable[[Operations], None], int]] = {
     "restore-copy": (Operations.restore_copy, 1),
     "backup-run": (Operations.backup_run, 1),
     "backup-test": (Operations.backup_test, 1),
+    "archive-gap": (Operations.archive_gap, 0),
     "swap": (Operations.swap, 2),
     "patroni": (Operations.patroni, 1),
     "minor": (Operations.minor, 1),
@@ -684,7 +689,7 @@ WITH_SITES = frozenset(
     {"cross-site", "site-switchover", "lose-primary-site", "lose-other-site", "failback"}
 )
 """The operations that need a release with sites."""
-USING_BACKUPS = ("backup-run", "staging", "restore-copy", "backup-test")
+USING_BACKUPS = ("backup-run", "staging", "restore-copy", "backup-test", "archive-gap")
 """After each of these, the archive is checked by a restore."""
 WITH_PGBACKREST = ("restore", *USING_BACKUPS)
 NOT_IN_RELEASES = (

@@ -15,7 +15,7 @@ from tests.rigs.cluster.plain import reap
 from tests.rigs.cluster.processes import kill_all_of
 from tests.rigs.places import make_directory
 from tests.rigs.postgresql.versions import LAST_FOR_PGBACKREST
-from tests.scenario import contents
+from tests.scenario import contents, findings
 from tests.scenario.backups import BaseBackup, PgBackRest
 from tests.scenario.checks import Checks
 from tests.scenario.consumers import TABLE, Consumers
@@ -57,6 +57,9 @@ class Plan:
     sites: bool = True
     """Whether the first cluster's members have sites."""
     segment_megabytes: int = 16
+    findings: bool = False
+    """Whether the agents check often, and their findings are checked. Earlier releases export
+    none."""
 
 
 def draw(seed: int, count: int, names: Sequence[str]) -> list[str]:
@@ -104,6 +107,8 @@ def run(plan: Plan) -> None:
             for names in (("a1", "a2", "a3", "a4"), ("b1", "b2"))
         )
         first.sites = SITES if plan.sites else {}
+        if plan.findings:
+            first.pgregent = second.pgregent = {"doctor": findings.INTERVALS}
         stack.enter_context(first)
         stack.enter_context(second)
         system = System(first, second, plan.seed % 2 == 0, backups, dcs)
@@ -223,6 +228,8 @@ def _operate(
     say("the last check")
     operations.finish()
     checks.run(restore=True, last=True)
+    if plan.findings:
+        checks.check_findings()
     say("passed")
 
 

@@ -67,12 +67,16 @@ class Cluster(ConfiguredCluster):
         """Each member's site."""
         self.machine, self._backups = machine, backups
         self.scope = f"cluster-{names[0][0]}"
+        self.pgregent: Mapping[str, Any] = {}
+        """The section `pgregent` of the members' files."""
         self._in_why: dict[str, set[str]] = {}
         """The last result of `warnings`: `why` is run only for what is new."""
 
     def _document(self, name: str, place: Path) -> dict[str, Any]:
         document = super()._document(name, place)
         document["scope"] = self.scope
+        if self.pgregent:
+            document["pgregent"] = {**self.pgregent}
         if self.sites:
             document["site"] = self.sites[name]
         document["restapi"]["connect_address"] = document["restapi"]["listen"]
@@ -111,6 +115,14 @@ class Cluster(ConfiguredCluster):
     def use_backups(self, backups: Backups) -> None:
         """Change the archive's commands in the files, and reload them."""
         self._backups = backups
+        self._reload()
+
+    def use_schedule(self, schedule: Mapping[str, str]) -> None:
+        """Change the schedule of backups in the files, and reload them."""
+        self.pgregent = {**self.pgregent, "backup": {**schedule}}
+        self._reload()
+
+    def _reload(self) -> None:
         for name in self.names:
             self.write_file(name)
         self.insist("reload")
@@ -162,7 +174,8 @@ class Cluster(ConfiguredCluster):
         url = f"http://{HOST}:{self.rest[name]}/metrics"
         with suppress(OSError), urllib.request.urlopen(url, timeout=5) as answer:
             raised = (kind for kind, n in _GAUGE.findall(answer.read().decode()) if float(n) == 1)
-            return {kind for kind in raised if f"expr: pgregent_{kind} == 1\n" in _ALERTS}
+            alerting = {kind for kind in raised if f" pgregent_{kind} == 1\n" in _ALERTS}
+            return alerting - {"checks_stale"}  # This is no problem that `why` would show.
         return set()
 
 

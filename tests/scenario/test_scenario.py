@@ -13,9 +13,14 @@ pytestmark = [
 ]
 
 
-def play(operations: list[str], majors: list[int], folder: Path) -> None:
+def play(operations: list[str], majors: list[int], folder: Path, findings: bool = False) -> None:
     versions = [bin_dir_of(major) for major in majors]
-    run(Plan(versions, synchronous=True, seed=1, operations=operations, logs=folder / "logs"))
+    logs = folder / "logs"
+    run(
+        Plan(
+            versions, synchronous=True, seed=1, operations=operations, logs=logs, findings=findings
+        )
+    )
 
 
 def test_backup_and_consumers_survive_a_switchover(tmp_path: Path) -> None:
@@ -28,6 +33,10 @@ def test_backup_and_consumers_survive_changes_of_primary_and_cluster(tmp_path: P
 
 def test_copies_and_backup_tests_leave_the_archive_intact(tmp_path: Path) -> None:
     play(["backup-run", "staging", "restore-copy", "backup-test", "restore"], [15], tmp_path)
+
+
+def test_a_gap_in_the_archive_is_reported_and_healed(tmp_path: Path) -> None:
+    play(["archive-gap"], [15], tmp_path, findings=True)
 
 
 @pytest.mark.timing
