@@ -41,11 +41,16 @@ class BackupRuns:
         self._before_writing = before_writing
         self._surveyor = Surveyor()
         self._running = asyncio.Lock()
+        self._is_backing_up = False
 
     async def take(self, kind: str, progress: Progress) -> StoredBackup:
         """Back up into every repository. Return the last backup, or else a damaged one."""
-        if self._running.locked():
-            raise Unavailable("backup", f"another one is running on {self._server.config.name}")
+        # The schedule also holds the lock while it only looks at what is due.
+        while self._running.locked():
+            if self._is_backing_up:
+                name = self._server.config.name
+                raise Unavailable("backup", f"another one is running on {name}")
+            await asyncio.sleep(_ROLE_EVERY_S)
         async with self._running:
             taken: list[StoredBackup] = []
             errors: list[str] = []
@@ -100,6 +105,7 @@ class BackupRuns:
         if found.error:
             # Not noted: the repository may have the backup already.
             raise Unavailable("pgBackRest", f"repo{found.key}: {found.error}")
+        self._is_backing_up = True
         try:
             backup = await self._back_up(found, kind, progress)
         except (Refused, Unavailable, OSError) as error:
@@ -109,6 +115,8 @@ class BackupRuns:
             failure = FailedBackup(repository=found.key, type=kind, at=time.time(), error=why)
             self._note(found.key, (kind,), failure)
             raise Unavailable("pgBackRest", f"repo{found.key}: {why}") from error
+        finally:
+            self._is_backing_up = False
         self._note(found.key, TYPES[TYPES.index(backup.type) :])
         return backup
 
