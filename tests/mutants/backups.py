@@ -6,6 +6,7 @@ BACKUP = "tests/restore/decisions/test_backup_choice.py::"
 TIMELINE = "tests/restore/decisions/test_timeline_choice.py::"
 USABLE = "tests/restore/decisions/test_usable.py::"
 OWNER = "tests/restore/decisions/test_archive_owner.py::"
+CLAIM = "tests/restore/decisions/test_archive_claim.py::"
 
 BACKUP_MUTANTS: tuple[Mutant, ...] = (
     # The choice of a backup
@@ -236,5 +237,24 @@ BACKUP_MUTANTS: tuple[Mutant, ...] = (
         why="A cluster backs up into another cluster's stanza.",
         caught_by=OWNER + "test_only_the_newest_cluster_of_a_stanza_backs_up",
         says="not True",
+    ),
+    # The owner of a stanza
+    Mutant(
+        name="hold the WAL of a member that has been archiving",
+        file="backups/decisions/archive_claim.py",
+        old="    if member.is_admitted:\n        return False\n",
+        new="",
+        why="A copy's claim fills the disk of production.",
+        caught_by=CLAIM + "test_who_may_archive",
+        says="displaced owner",
+    ),
+    Mutant(
+        name="let any copy take a released stanza",
+        file="backups/decisions/archive_claim.py",
+        old="record.is_released and member.is_admitted",
+        new="record.is_released",
+        why="A copy expires the backups of a cluster whose sites are changing places.",
+        caught_by=CLAIM + "test_who_may_archive",
+        says="copy of a demoted cluster",
     ),
 )
