@@ -246,7 +246,7 @@ BACKUP_MUTANTS: tuple[Mutant, ...] = (
         new="",
         why="A copy's claim fills the disk of production.",
         caught_by=CLAIM + "test_who_may_archive",
-        says="displaced owner",
+        says="True != False",
     ),
     Mutant(
         name="let any copy take a released stanza",
@@ -255,6 +255,6 @@ BACKUP_MUTANTS: tuple[Mutant, ...] = (
         new="record.is_released",
         why="A copy expires the backups of a cluster whose sites are changing places.",
         caught_by=CLAIM + "test_who_may_archive",
-        says="copy of a demoted cluster",
+        says="Ownership.UNCLAIMED",
     ),
 )
