@@ -116,7 +116,7 @@ def production(bin_dir: Path) -> Iterator[Site]:
     repository = make_directory("pgregent-repository-")
     own(repository)
     with Site(bin_dir, repository) as site:
-        site.start().wait_healthy()
+        site.start().wait_passing("/primary")
         site.run("backup", "run")
         until("the owner is recorded", record(site).exists)
         yield site
@@ -138,10 +138,10 @@ def test_a_copy_by_bootstrap_method_writes_nothing(
         record(production).unlink()
     before = files(production)
     copy.from_backup = True
-    copy.start().wait_healthy()
+    copy.start().wait_passing("/primary")
     copy.assert_holds_its_wal()
     copy.stop("a")
-    copy.start().wait_healthy()
+    copy.start().wait_passing("/primary")
     copy.assert_holds_its_wal()
     assert files(production) == before
 
@@ -149,7 +149,7 @@ def test_a_copy_by_bootstrap_method_writes_nothing(
 def test_a_copied_setting_writes_nothing(production: Site, copy: Site) -> None:
     copy.from_backup = True
     copy.archives = False
-    copy.start().wait_healthy()
+    copy.start().wait_passing("/primary")
     before = files(production)
     copy.archives = True
     copy.write_file("a")
@@ -163,15 +163,18 @@ def test_a_cloned_machine_writes_nothing(production: Site, copy: Site) -> None:
     production.stop("a")
     subprocess.run(["cp", "-a", production.base / "a", copy.base], check=True)
     before = files(production)
-    copy.start().wait_healthy()
+    copy.start().wait_passing("/primary")
     copy.assert_holds_its_wal()
+    # A check that fails must not end the hold.
+    record(production).chmod(0)
+    copy.cli("backup", "run", "--type", "full", timeout=LONG_S)
     assert files(production) == before
 
 
 def test_a_claim_moves_the_backups_to_the_successor(production: Site, copy: Site) -> None:
     original = production.backups()
     copy.from_backup = True
-    copy.start().wait_healthy()
+    copy.start().wait_passing("/primary")
     copy.run("claim-archive", "--force")
     copy.assert_archives()
     copy.run("backup", "run", "--type", "full")
@@ -180,7 +183,7 @@ def test_a_claim_moves_the_backups_to_the_successor(production: Site, copy: Site
     assert taken != original
     # The operator was wrong, and the original still runs. Its disk must not fill up.
     production.run("backup", "run", "--type", "full", code=2)
-    assert "foreign_archive" in production.findings()
+    until("the finding", lambda: "foreign_archive" in production.findings())
     production.assert_archives()
     assert production.backups() == taken
 
@@ -189,12 +192,12 @@ def test_the_owner_survives_a_new_address_and_a_lost_dcs(production: Site) -> No
     before = record(production).read_text()
     production.stop("a")
     production.move()
-    production.start().wait_healthy()
+    production.start().wait_passing("/primary")
     production.assert_archives()
     until("the new address is recorded", lambda: record(production).read_text() != before)
     production.stop("a")
     for file in production.base.glob("dcs.sqlite*"):
         file.unlink()
-    production.start().wait_healthy()
+    production.start().wait_passing("/primary")
     production.run("backup", "run")
     assert "foreign_archive" not in production.findings()

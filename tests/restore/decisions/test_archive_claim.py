@@ -20,6 +20,7 @@ COPY = Claimant(
 )
 ADMITTED = replace(COPY, is_admitted=True)
 NEVER_RESTORED = replace(COPY, restored_timeline=0)
+KNOWN_CLONE = replace(NEVER_RESTORED, was_foreign=True)
 RELEASED = replace(RECORD, is_released=True)
 
 
@@ -44,6 +45,12 @@ RELEASED = replace(RECORD, is_released=True)
             replace(RECORD, system_id="0"), ADMITTED, Ownership.UNCLAIMED, False, id="major upgrade"
         ),
         pytest.param(RECORD, replace(COPY, system_id="2"), Ownership.UNUSED, False, id="initdb"),
+        pytest.param(
+            RECORD, replace(KNOWN_CLONE, identity=""), Ownership.UNKNOWN, True, id="failed check"
+        ),
+        pytest.param(
+            RECORD, replace(KNOWN_CLONE, system_id="2"), Ownership.UNUSED, True, id="stanza is gone"
+        ),
     ],
 )
 def test_who_may_archive(

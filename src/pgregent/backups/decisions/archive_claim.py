@@ -40,6 +40,8 @@ class Claimant:
     """The last timeline in its history that a restore has begun; 0 if there is none."""
     is_admitted: bool
     """True if this member has been allowed to archive with its present command and address."""
+    was_foreign: bool = False
+    """True if another cluster owned the stanza when a check could last tell."""
 
 
 class Ownership(Enum):
@@ -91,8 +93,12 @@ def must_hold_wal(ownership: Ownership, member: Claimant) -> bool:
 
     An admitted member never does: it may be production, whose disk would fill up. It only takes no
     more backups. Without a verdict, only restored data is suspected of being a copy.
+
+    A known copy stays one if a check fails, or if the repository is unmounted for a while.
     """
     if member.is_admitted:
         return False
+    if member.was_foreign and ownership in (Ownership.UNKNOWN, Ownership.UNUSED):
+        return True
     is_suspect = ownership is Ownership.UNKNOWN and member.restored_timeline > 0
     return ownership is Ownership.FOREIGN or is_suspect

@@ -74,6 +74,8 @@ class ArchiveGuard:
         self._first_check: asyncio.Task[_Check] | None = None
         self._last: tuple[str, _Check] | None = None
         """The last check, with the key of the command that it concerned."""
+        self._foreign_key = ""
+        """The key of a command whose stanza was last known to be another cluster's."""
         self._checks = Attempts(PAUSES)
         self._writes = Attempts(PAUSES)
         self._is_applied = False
@@ -232,6 +234,8 @@ class ArchiveGuard:
         except (Refused, Unavailable, OSError):
             owners = None  # The finding repository_unreadable has the cause.
         ownership = overall(owners.verdicts(member).values() if owners else ())
+        if ownership not in (Ownership.UNKNOWN, Ownership.UNUSED):
+            self._foreign_key = self._key(config) if ownership is Ownership.FOREIGN else ""
         why = _describe(ownership, owners, member)
         before = self._last_check(config)
         is_news = before is None or before.why != why
@@ -278,6 +282,7 @@ class ArchiveGuard:
             fingerprint=self._own_fingerprint,
             restored_timeline=timeline,
             is_admitted=self._is_admitted(config),
+            was_foreign=self._foreign_key == self._key(config),
         )
 
     async def _save(self, admission: Admission) -> None:
@@ -331,6 +336,8 @@ def _describe(ownership: Ownership, owners: StanzaOwners | None, member: Claiman
     if ownership is Ownership.UNKNOWN or owners is None:
         cause = "see `pgbackrest info`" if member.identity else "the DCS is unreachable"
         return f"could not find out which cluster owns pgBackRest's stanza ({cause})"
+    if ownership is Ownership.UNUSED and member.was_foreign:
+        return f"the stanza {owners.stanza.name} belonged to another cluster when it was last seen"
     if ownership is not Ownership.FOREIGN:
         return ""
     verdicts = owners.verdicts(member)
