@@ -28,6 +28,7 @@ def test_the_check_names_each_obstacle_and_changes_nothing(bin_dir: Path) -> Non
         assert "a, b, c: /nowhere does not exist" in refusal("/nowhere")
 
         cluster.sql(primary, "SELECT pg_create_logical_replication_slot('idle', 'pgoutput')")
+        cluster.wait_slot_copies("idle")
         cluster.sql(primary, "SELECT pg_replication_origin_create('copier')")
         cluster.sql("b", "ALTER SYSTEM SET vacuum_defer_cleanup_age = 1")
         (taken := cluster.base / "c" / "data.upgrade-new").mkdir()

@@ -65,6 +65,7 @@ def test_nothing_is_cloned_and_nothing_is_kept_from_the_operator(bin_dir: Path) 
         standby = next(name for name in cluster.names if name != primary)
         for statement in _CONTENT:
             cluster.sql(primary, statement)
+        cluster.wait_slot_copies("feed")
         cluster.wait_sql(standby, "SELECT count(*) FROM later", [(10,)])
         report = psycopg.connect(cluster.superuser(standby))
         try:

@@ -281,6 +281,7 @@ def test_what_a_standby_lacks_as_a_primary(cluster: Cluster) -> None:
     assert done.code == 0, done.message
     assert cluster.wait_healthy() == primary
     run(cluster, primary, "SELECT pg_create_logical_replication_slot('feed', 'test_decoding')")
+    cluster.wait_slot_copies("feed")
     slot = {"type": "logical", "database": "postgres", "plugin": "absent"}
     configure(cluster, "--set", f"slots={json.dumps({'planned': slot})}")
 

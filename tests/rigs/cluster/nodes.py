@@ -258,6 +258,13 @@ class Nodes(ABC):
             f"{query} returns {expected} on {name}", check, ignoring=(AssertionError, psycopg.Error)
         )
 
+    def wait_slot_copies(self, slot: str) -> None:
+        """Wait until every member has this new logical slot. A standby may restart to copy it."""
+        query = f"SELECT count(*) FROM pg_replication_slots WHERE slot_name = '{slot}'"
+        for name in self.members:
+            self.wait_sql(name, query, [(1,)])
+        self.wait_healthy()
+
     def primary(self) -> str:
         """Return the member that is not in recovery. Assert that there is exactly one."""
         writable = self.writable(self.members)
