@@ -58,6 +58,15 @@ class WithRepository(ConfiguredCluster):
         return [row for (row,) in self.sql(self.wait_healthy(), "SELECT i FROM t ORDER BY i")]
 
 
+def without_new_fields(newer: Any, earlier: Any) -> Any:
+    """Return the JSON `newer` with only the keys that `earlier` has too."""
+    if isinstance(earlier, dict):
+        return {key: without_new_fields(newer[key], value) for key, value in earlier.items()}
+    if isinstance(earlier, list):
+        return [without_new_fields(*pair) for pair in zip(newer, earlier, strict=True)]
+    return newer
+
+
 @pytest.mark.parametrize("older", ["commands", "agents"])
 def test_jobs_work_between_releases(bin_dir: Path, tmp_path: Path, older: str) -> None:
     old = source_of(RELEASE_0_4, tmp_path)
@@ -79,7 +88,9 @@ def test_jobs_work_between_releases(bin_dir: Path, tmp_path: Path, older: str) -
         cluster.run(commands, "backup", "test")
         assert len(list(cluster.base.glob("*/*/backup-tests.json"))) == 2
         listing = json.loads(cluster.run(commands, "backup", "list", "-f", "json"))
-        assert listing == json.loads(cluster.run(agents, "backup", "list", "-f", "json"))
+        other = json.loads(cluster.run(agents, "backup", "list", "-f", "json"))
+        newer, earlier = (listing, other) if older == "agents" else (other, listing)
+        assert without_new_fields(newer, earlier) == earlier
         (backup,) = listing["backups"]
 
         wanted = ("--name", "one row", "--set", backup["label"])
