@@ -36,6 +36,9 @@ class Server:
     """The checkpointer runs a CHECKPOINT until this time, even if its client has gone. It reloads
     no configuration meanwhile, and other checkpoints and a shutdown wait."""
 
+    _waited: Wal | None = None
+    """This is the oldest commit that waited for a standby at the previous look."""
+
     def __init__(self, node: "Node", number: int) -> None:
         self.node, self.world = node, node.world
         self.disk: Disk = node.disk
@@ -53,7 +56,6 @@ class Server:
         self.senders: list[Link] = []
         self.receiver: Link | None = None
         self.waiting: list[tuple[Wal, Callable[[], None]]] = []
-        self._waited: Wal | None = None
         self.released = self.reload_lsn = 0
         self.replayed = START_LSN
         self.paused = False
