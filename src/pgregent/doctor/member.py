@@ -73,7 +73,9 @@ class ExaminedMember:
         """Return the facts with the last probes. The backup repository is read only seldom."""
         facts, backups = await asyncio.gather(self._gathering.get(), self._recent_backups())
         unchecked = list(facts.unchecked)
-        pause = 0.0 if self.latest_probes is None else self.settings.probe_interval
+        settings = self.settings
+        # The first probes begin at the third turn of the regular checks.
+        pause = 3 * settings.interval if self.latest_probes is None else settings.probe_interval
         if time.monotonic() - self._probed_at > pause + OVERDUE_S:
             unchecked.append(Unchecked(what="starts and logins", why="the probes are overdue"))
         return replace(

@@ -25,6 +25,8 @@ from pgregent.ports.time_limits import time_limit
 
 FIRST_AFTER_S = 15.0
 """An agent that has just started has more urgent work, and has not yet heard from its peers."""
+FIRST_PROBES_AFTER_TURNS = 2
+"""A member that has just started is still busy with recovery, and its start needs no trial."""
 CHECKS_S = 30.0
 """More seconds than the time limits of one examination add up to."""
 
@@ -95,9 +97,10 @@ class RegularChecks:
 
         state = self._node.state
         is_probing = self._probing is not None and not self._probing.done()
-        if is_probing or not probe_schedule.may_probe(state, cluster):
-            return
         settings = self._member.settings
+        is_new = state.now - state.started_at < FIRST_PROBES_AFTER_TURNS * settings.interval
+        if is_probing or is_new or not probe_schedule.may_probe(state, cluster):
+            return
         name = state.me.name
         if (own := self._member.latest_probes) is not None:
             cluster = replace(cluster, probes={**cluster.probes, name: own})

@@ -162,4 +162,5 @@ class Trials(Generic[C]):
         patterns = ("*/PG_VERSION", "*/*/PG_VERSION")
         versions = [p for data in live for pattern in patterns for p in data.parent.glob(pattern)]
         found = {p.parent.resolve() for p in versions if p.parent.parent.name != "base"}
-        return sorted(found - live - named)
+        # The agents' regular probes make a trial start in a directory that they remove again.
+        return sorted(path for path in found - live - named if ".trial-" not in path.name)
