@@ -141,6 +141,7 @@ def test_a_copy_by_bootstrap_method_writes_nothing(
     copy.start().wait_passing("/primary")
     copy.assert_holds_its_wal()
     copy.stop("a")
+    (copy.base / "a/data.pgregent/archive-admission.json").write_text("damaged")
     copy.start().wait_passing("/primary")
     copy.assert_holds_its_wal()
     assert files(production) == before

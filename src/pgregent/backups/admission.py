@@ -1,5 +1,6 @@
 """What a member remembers about its right to archive; see `ownership`. Functions block."""
 
+import os
 from dataclasses import dataclass
 from pathlib import Path
 
@@ -18,7 +19,9 @@ class Admission:
 
 
 def load_admission(state_dir: Path) -> Admission | None:
-    return state_files.load(state_dir / _FILE, Admission)
+    """Return None only if no agent has saved one. A damaged file admits nothing."""
+    path = state_dir / _FILE
+    return state_files.load(path, Admission) or (Admission() if os.path.lexists(path) else None)
 
 
 def save_admission(state_dir: Path, admission: Admission) -> None:
