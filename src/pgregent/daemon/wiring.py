@@ -1,11 +1,10 @@
 """Connects an agent's loop, adapters and REST endpoints, and runs them until the agent ends."""
 
 import asyncio
-import logging
 import os
 import signal
 import ssl
-from collections.abc import Callable, Coroutine
+from collections.abc import Callable
 from functools import partial
 
 from aiohttp import web
@@ -62,6 +61,7 @@ from pgregent.core.synchronous.site_problems import settings_refusal
 from pgregent.core.types.observation import PgState
 from pgregent.daemon import routes as app
 from pgregent.daemon.apply_config import RunningMember
+from pgregent.daemon.background import BackgroundTasks
 from pgregent.daemon.start_checks import check_scope_unused
 from pgregent.doctor.dcs_health import DcsHealth
 from pgregent.doctor.member import ExaminedMember
@@ -74,8 +74,6 @@ from pgregent.ports.peers import Introduction
 from pgregent.upgrade.endpoints import SignedUpgrade, fetch_bundle
 from pgregent.upgrade.steps.upgrader import Upgrader
 from pgregent.web_page.site import Site
-
-log = logging.getLogger("pgregent")
 
 STARTED_AFTER_S = 5.0
 """Seconds after which the memory that only the start needed is free."""
@@ -193,35 +191,34 @@ async def serve(
     agent.on_heartbeat = gates.on_heartbeat
     agent.peers = channel
     _handle_signals(agent, reload)
-    tasks = [asyncio.create_task(_finish_start(backup_config))] + [
-        _start_task(work)
-        for work in (
-            dynamic_config.watch(reload.apply_dynamic),
-            introducer.run(),
-            reload.run(),
-            callbacks.run(agent.unsettled),
-            restarts.run(),
-            failover.watch(),
-            failover.run(),
-            site.run(),
-            gates.run(),
-            BackupScheduler(node, server, backup_jobs, lambda: reload.config.pgregent.backup).run(),
-            keep_key_saved(key, server_config.state_dir, state, tls),
-            watch_certificates(config, server, node),
-            watch.run(),
-            archive_guard.run(),
-            RegularChecks(examined, node, key, tls).run(),
-            dns.prefetch_forever(access.members),
-            *([keep_etcd_compact(config.etcd3)] if config.etcd3 and config.etcd3.compact else []),
-            *([keeper.run(agent.unsettled)] if keeper is not None else []),
-        )
-    ]
+    tasks = BackgroundTasks(
+        dynamic_config.watch(reload.apply_dynamic),
+        introducer.run(),
+        reload.run(),
+        callbacks.run(agent.unsettled),
+        restarts.run(),
+        failover.watch(),
+        failover.run(),
+        site.run(),
+        gates.run(),
+        BackupScheduler(node, server, backup_jobs, lambda: reload.config.pgregent.backup).run(),
+        keep_key_saved(key, server_config.state_dir, state, tls),
+        watch_certificates(config, server, node),
+        watch.run(),
+        archive_guard.run(),
+        RegularChecks(examined, node, key, tls).run(),
+        dns.prefetch_forever(access.members),
+        *([keep_etcd_compact(config.etcd3)] if config.etcd3 and config.etcd3.compact else []),
+        *([keeper.run(agent.unsettled)] if keeper is not None else []),
+        once=_finish_start(backup_config),
+    )
+    server.agent_problems = lambda: (*archive_guard.problems, *tasks.problems)
     try:
         await agent.run()
         await agent.dcs.flush_member_key()
     finally:
         # A task that is still writing could recreate a key that keeper.remove_keys() removes.
-        await _end_tasks(tasks)
+        await tasks.end()
         if keeper is not None:
             await keeper.remove_keys()
         await channel.close()
@@ -250,29 +247,6 @@ async def _finish_start(backup_config: BackupConfig) -> None:
     await asyncio.sleep(STARTED_AFTER_S)
     await backup_config.save()  # This agent may have taken over a running server.
     release_free_memory()
-
-
-def _start_task(work: Coroutine[None, None, None]) -> asyncio.Task[None]:
-    task = asyncio.create_task(work)
-    task.add_done_callback(_report_end)
-    return task
-
-
-async def _end_tasks(tasks: list[asyncio.Task[None]]) -> None:
-    for task in tasks:
-        task.remove_done_callback(_report_end)
-        task.cancel()
-    await asyncio.wait(tasks, timeout=0.5)
-
-
-def _report_end(task: asyncio.Task[None]) -> None:
-    """Log a background task that ends before the agent does, which would otherwise go unnoticed."""
-    error = None if task.cancelled() else task.exception()
-    log.error(
-        "background task %r ended unexpectedly; restart the agent (SIGUSR1)",
-        task.get_coro(),
-        exc_info=error,
-    )
 
 
 async def _listen(

@@ -108,7 +108,8 @@ class LocalServer:
         """Called before each start, with True for a standby's. It may change `config`."""
         self.must_hold_wal: Callable[[ServerConfig], Awaitable[bool]] = _never_hold
         """Decides `ServerConfig.holds_wal` before each start and reload."""
-        self.archive_problems: Callable[[], tuple[Problem, ...]] = tuple
+        self.agent_problems: Callable[[], tuple[Problem, ...]] = tuple
+        """What the agent's other parts want to report with each observation."""
         self.fetch_wal: FetchWal = _no_peer_client
         """Fetches WAL from another agent, given its URL, a segment number, and a byte range."""
         self.cut_over: CutOver = _no_cut_over
@@ -205,7 +206,7 @@ class LocalServer:
         else:
             self._password_tried_at = time.monotonic()
         observed = await asyncio.to_thread(self._with_slots_and_problems, observed)
-        observed = updated(observed, problems=(*self.archive_problems(), *observed.problems))
+        observed = updated(observed, problems=(*self.agent_problems(), *observed.problems))
         observed = await self.storage.with_finding(observed)
         return self._replay.with_findings(await self._stuck.with_finding(observed))
 
