@@ -688,7 +688,7 @@ paths:
   /pgregent/claim-archive:
     post:
       tags: [signed]
-      summary: record this primary's cluster as the owner of its stanza; sent by `pgregent claim-archive`
+      summary: record this primary's cluster as the owner of its archive; sent by `pgregent claim-archive`
       security: [{signature: []}]
       requestBody:
         required: true

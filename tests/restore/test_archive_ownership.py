@@ -11,10 +11,12 @@ from typing import Any
 
 import pytest
 
+from tests.restore.archive.test_wal_archive import write_program
 from tests.rigs.cluster.configured import ConfiguredCluster
 from tests.rigs.cluster.plain import as_servers_user, own
 from tests.rigs.places import make_directory
 from tests.rigs.ports import free_ports
+from tests.rigs.postgresql.pg import Servers
 from tests.rigs.waiting import until
 
 pytestmark = [pytest.mark.postgresql(15), pytest.mark.needs("pgbackrest")]
@@ -28,7 +30,7 @@ class Site(ConfiguredCluster):
         super().__init__(bin_dir, ("a",))
         self.repository = repository
         self.from_backup = False
-        self.archives = True
+        self.archive_command = f"{self.call} archive-push %p"
 
     @property
     def call(self) -> str:
@@ -47,7 +49,7 @@ class Site(ConfiguredCluster):
             "parameters": {
                 "unix_socket_directories": str(place),
                 "archive_mode": "on",
-                "archive_command": f"{self.call} archive-push %p" if self.archives else "false",
+                "archive_command": self.archive_command,
             },
         }
         document = super()._document(name, place)
@@ -78,13 +80,18 @@ class Site(ConfiguredCluster):
         until("the segment is archived", lambda: self.is_done(segment), timeout=LONG_S)
         assert any(self.repository.glob(f"archive/main/*/*/{segment}-*"))
 
-    def assert_holds_its_wal(self) -> None:
+    def assert_keeps_a_segment(self) -> str:
+        """Return the name of that segment."""
         failures = "SELECT failed_count FROM pg_stat_archiver"
         before = self.sql("a", failures)
         segment = self.complete_segment()
         until("the archiver has tried", lambda: self.sql("a", failures) != before, timeout=LONG_S)
         assert not self.is_done(segment)
         until("the finding", lambda: "foreign_archive" in self.findings())
+        return segment
+
+    def assert_holds_its_wal(self) -> None:
+        self.assert_keeps_a_segment()
         self.run("backup", "run", "--type", "full", code=2)
 
     def findings(self) -> set[str]:
@@ -149,10 +156,11 @@ def test_a_copy_by_bootstrap_method_writes_nothing(
 
 def test_a_copied_setting_writes_nothing(production: Site, copy: Site) -> None:
     copy.from_backup = True
-    copy.archives = False
+    command = copy.archive_command
+    copy.archive_command = "false"
     copy.start().wait_passing("/primary")
     before = files(production)
-    copy.archives = True
+    copy.archive_command = command
     copy.write_file("a")
     copy.cli("reload", "--force")
     until("the finding", lambda: "foreign_archive" in copy.findings())
@@ -170,6 +178,50 @@ def test_a_cloned_machine_writes_nothing(production: Site, copy: Site) -> None:
     record(production).chmod(0)
     copy.cli("backup", "run", "--type", "full", timeout=LONG_S)
     assert files(production) == before
+
+
+@pytest.mark.parametrize("fault", ["unreadable", "damaged"])
+def test_a_cloned_machine_that_cannot_read_the_record_writes_nothing(
+    production: Site, copy: Site, fault: str
+) -> None:
+    production.run("backup", "run")
+    production.stop("a")
+    subprocess.run(["cp", "-a", production.base / "a", copy.base], check=True)
+    if fault == "damaged":
+        record(production).write_text("{")
+    else:
+        record(production).chmod(0)
+    before = files(production)
+    copy.start().wait_passing("/primary")
+    copy.assert_keeps_a_segment()
+    assert copy.cli("backup", "run", "--type", "full", timeout=LONG_S).code != 0
+    assert files(production) == before
+
+
+def test_a_cloned_machine_leaves_the_directory_of_wal_archive_alone(
+    production: Site, copy: Site, servers: Servers
+) -> None:
+    def is_archived(segment: str) -> bool:
+        return any(archive.glob(f"*/{segment}"))
+
+    archive = production.repository / "wal"
+    archive.mkdir()
+    own(archive)
+    push = f"{write_program(servers)} wal-archive push --archive {archive} %p"
+    production.archive_command = copy.archive_command = push
+    production.stop("a")
+    production.start().wait_passing("/primary")
+    segment = production.complete_segment()
+    until("the original archives", lambda: is_archived(segment))
+    until("the owner is recorded", lambda: any(archive.glob("*/pgregent-owner.json")))
+    production.stop("a")
+    subprocess.run(["cp", "-a", production.base / "a", copy.base], check=True)
+    before = files(production)
+    copy.start().wait_passing("/primary")
+    segment = copy.assert_keeps_a_segment()
+    assert files(production) == before
+    copy.run("claim-archive", "--force")
+    until("the successor archives", lambda: is_archived(segment), timeout=LONG_S)
 
 
 def test_a_claim_moves_the_backups_to_the_successor(production: Site, copy: Site) -> None:

@@ -1,5 +1,6 @@
 """Archives WAL, takes the scenario's base backup, and restores it with standard tools."""
 
+import json
 import shutil
 from abc import ABC, abstractmethod
 from pathlib import Path
@@ -134,6 +135,12 @@ class PgBackRest(Backups):
     def delete(self, segment: str) -> None:
         (file,) = self._archive.rglob(f"{segment}-*")
         file.unlink()
+
+    def give_to_another_cluster(self) -> None:
+        """Change the owner's record as a copy's mistaken `claim-archive` would."""
+        file = self._archive / "pgregent/main.json"
+        other = {"scope": "staging", "identity": "another", "members": []}
+        file.write_text(json.dumps(json.loads(file.read_text()) | other))
 
     def _unpack(self, host: Path) -> None:
         # Without --set, pgBackRest refuses a backup from before an upgrade.

@@ -9,6 +9,7 @@ from typing import Any
 import psycopg
 
 from tests.rigs.cluster.command import COMMAND
+from tests.scenario.backups import PgBackRest
 from tests.scenario.consumers import TABLE
 from tests.scenario.contents import INTACT_KEYS, stored_keys
 from tests.scenario.system import WITHIN_S, Cluster, System, say, wait_through_errors
@@ -54,6 +55,17 @@ def staging(system: System) -> None:
         cluster.sql("s1", f"TRUNCATE {TABLE}; INSERT INTO {TABLE} VALUES (0, 'staging')")
         cluster.sql("s1", "SELECT pg_switch_wal()")
         cluster.stop("s1")  # A clean shutdown lets an archiver finish.
+
+
+def claim_archive(system: System) -> None:
+    """Lose the archive to another cluster, and take it back. No backup may succeed in between."""
+    assert isinstance(system.backups, PgBackRest)
+    _succeed(system.active, "backup", "run")
+    system.backups.give_to_another_cluster()
+    refused = system.active.cli("backup", "run", timeout=4 * WITHIN_S)
+    assert refused.code == 2, f"a backup into a foreign archive: {refused.message}"
+    _succeed(system.active, "claim-archive", "--force")
+    backup(system, "last_backup", "run")
 
 
 def restore_copy(system: System, name: str) -> None:

@@ -560,6 +560,9 @@ class Operations:
         self._start_absent()
         findings.heal_archive_gap(self._system)
 
+    def claim_archive(self) -> None:
+        copies.claim_archive(self._system)
+
     def swap(self) -> None:
         """Exchange the roles of the active and the standby cluster, as docs/operations.md
         describes."""
@@ -674,6 +677,7 @@ OPERATIONS: dict[str, tuple[Callable[[Operations], None], int]] = {
     "backup-run": (Operations.backup_run, 1),
     "backup-test": (Operations.backup_test, 1),
     "archive-gap": (Operations.archive_gap, 0),
+    "claim-archive": (Operations.claim_archive, 0),
     "swap": (Operations.swap, 2),
     "patroni": (Operations.patroni, 1),
     "minor": (Operations.minor, 1),
@@ -689,7 +693,14 @@ WITH_SITES = frozenset(
     {"cross-site", "site-switchover", "lose-primary-site", "lose-other-site", "failback"}
 )
 """The operations that need a release with sites."""
-USING_BACKUPS = ("backup-run", "staging", "restore-copy", "backup-test", "archive-gap")
+USING_BACKUPS = (
+    "backup-run",
+    "staging",
+    "restore-copy",
+    "backup-test",
+    "archive-gap",
+    "claim-archive",
+)
 """After each of these, the archive is checked by a restore."""
 WITH_PGBACKREST = ("restore", *USING_BACKUPS)
 NOT_IN_RELEASES = (

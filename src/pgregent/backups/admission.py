@@ -15,7 +15,11 @@ class Admission:
     """A fingerprint of the member and of the archive_command with which it may archive. It does
     not fit on a cloned machine, which has another address."""
     original_is_gone: bool = False
-    """True from the operator's statement that the owner is gone, until the stanza is taken over."""
+    """True from the operator's statement that the owner is gone, until the archive is claimed."""
+    owner_at: str = ""
+    """The member's fingerprint at the last check that found its cluster to be the owner."""
+    foreign_key: str = ""
+    """The `key` of a command whose archive was last known to be another cluster's."""
 
 
 def load_admission(state_dir: Path) -> Admission | None:

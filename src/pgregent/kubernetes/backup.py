@@ -6,6 +6,7 @@ from collections.abc import Mapping
 from pgregent.backups.decisions.archive_owner import may_back_up
 from pgregent.backups.decisions.stanzas import Stanza
 from pgregent.backups.repositories import pgbackrest
+from pgregent.backups.repositories.pgbackrest_output import parse_info
 from pgregent.backups.repositories.stanza import readable_stanza
 from pgregent.config.cron import last_due
 from pgregent.core.errors import Refused
@@ -50,7 +51,7 @@ def _identify(release: Release, members: Members) -> tuple[str, bool]:
 def _read_stanza(release: Release) -> Stanza:
     argv = pgbackrest.pod_info_argv(release.name)
     info = release.wait_for(lambda found: release.api.output(found.leader_status()["name"], argv))
-    return readable_stanza(pgbackrest.parse_info(info))
+    return readable_stanza(parse_info(info))
 
 
 def run_job(release: Release, kind: str, schedules: Mapping[str, str]) -> None:

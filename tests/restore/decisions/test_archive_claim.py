@@ -1,4 +1,4 @@
-"""The pure rules that tell a cluster's own stanza from that of another copy of its data."""
+"""The pure rules that tell a cluster's own archive from that of another copy of its data."""
 
 from dataclasses import replace
 
@@ -8,11 +8,12 @@ from pgregent.backups.decisions.archive_claim import (
     Claimant,
     OwnerRecord,
     Ownership,
+    Repository,
     judge,
     must_hold_wal,
+    outdated_records,
     overall,
 )
-from tests.restore.decisions.facts import listed, stanza_of
 
 RECORD = OwnerRecord(scope="main", system_id="1", identity="original", members=("a", "b"))
 COPY = Claimant(
@@ -21,6 +22,8 @@ COPY = Claimant(
 ADMITTED = replace(COPY, is_admitted=True)
 NEVER_RESTORED = replace(COPY, restored_timeline=0)
 KNOWN_CLONE = replace(NEVER_RESTORED, was_foreign=True)
+MOVED = replace(NEVER_RESTORED, has_moved=True)
+USED = Repository(description="repo1", path="", system_id="1", first_timeline=1)
 RELEASED = replace(RECORD, is_released=True)
 
 
@@ -39,6 +42,8 @@ RELEASED = replace(RECORD, is_released=True)
         pytest.param(RELEASED, ADMITTED, Ownership.UNCLAIMED, False, id="sites change places"),
         pytest.param(RELEASED, COPY, Ownership.FOREIGN, True, id="copy of a demoted cluster"),
         pytest.param(None, COPY, Ownership.FOREIGN, True, id="copy of an older release"),
+        pytest.param(None, MOVED, Ownership.FOREIGN, True, id="clone that finds no record"),
+        pytest.param(RECORD, replace(MOVED, identity=""), Ownership.UNKNOWN, True, id="clone"),
         pytest.param(None, ADMITTED, Ownership.UNCLAIMED, False, id="upgraded agent"),
         pytest.param(None, NEVER_RESTORED, Ownership.UNCLAIMED, False, id="new member"),
         pytest.param(
@@ -56,10 +61,21 @@ RELEASED = replace(RECORD, is_released=True)
 def test_who_may_archive(
     record: OwnerRecord | None, member: Claimant, expected: Ownership, holds: bool
 ) -> None:
-    stanza = stanza_of(["1"])
-    stanza = replace(stanza, listed=(listed(stanza.clusters[0], "full", 0.0),))
-    found = judge(stanza, stanza.repositories[0], record, member)
+    found = judge(replace(USED, record=record), member)
     assert (found, must_hold_wal(found, member)) == (expected, holds)
+
+
+@pytest.mark.parametrize("member", [COPY, MOVED], ids=["copy", "clone"])
+def test_a_copy_claims_a_new_archive_unless_it_also_names_the_originals(member: Claimant) -> None:
+    def claimed(*repositories: Repository) -> list[Repository]:
+        record = replace(RECORD, identity="copy", members=("c",))
+        return outdated_records(
+            repositories, member, record, is_primary=True, original_is_gone=False
+        )
+
+    new = replace(USED, first_timeline=0)
+    assert claimed(new) == [new]
+    assert claimed(new, replace(USED, record=RECORD)) == []
 
 
 def test_one_foreign_repository_decides() -> None:

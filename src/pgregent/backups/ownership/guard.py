@@ -1,4 +1,4 @@
-"""Checks whose stanza archive_command names: before PostgreSQL gets the command, before each
+"""Checks to whose archive a member would write: before PostgreSQL gets archive_command, before each
 backup, and regularly. The primary keeps the owner's record up to date."""
 
 import asyncio
@@ -19,13 +19,17 @@ from pgregent.backups.decisions.archive_claim import (
     Claimant,
     OwnerRecord,
     Ownership,
+    Repository,
+    describe,
     fingerprint,
+    judge,
     must_hold_wal,
+    outdated_records,
     overall,
 )
 from pgregent.backups.ownership.identity import fetch_identity
-from pgregent.backups.ownership.records import StanzaOwners, read_owners, write_owner
-from pgregent.backups.repositories.stanza import require_call, uses_pgbackrest
+from pgregent.backups.ownership.records import has_records, read_repositories, write_owner
+from pgregent.backups.repositories.stanza import require_call
 from pgregent.backups.restore.own_files import system_id_of
 from pgregent.backups.service import BackupService
 from pgregent.core.backoff import Backoff
@@ -44,11 +48,11 @@ START_WAIT_S = 5.0
 LOOK_S = 2.0
 """Seconds between looks at whether a check is due."""
 OWNER_EVERY_S = 300.0
-"""Seconds between the checks of a primary that owns its stanza."""
+"""Seconds between the checks of a primary that owns its archive."""
 PAUSES = Backoff(first=LOOK_S, limit=30.0)
-"""After a check that has found no stanza of this cluster, or could not write the record."""
+"""After a check that has found no archive of this cluster, or could not write the record."""
 _ADVICE = (
-    "give this cluster its own stanza; only if the other cluster is permanently gone, run "
+    "give this cluster its own archive; only if the other cluster is permanently gone, run "
     "`pgregent claim-archive`"
 )
 
@@ -59,8 +63,8 @@ class _Check:
 
     member: Claimant
     ownership: Ownership
-    why: str = ""
-    owners: StanzaOwners | None = None
+    why: str
+    repositories: list[Repository]
 
 
 class ArchiveGuard:
@@ -74,8 +78,6 @@ class ArchiveGuard:
         self._first_check: asyncio.Task[_Check] | None = None
         self._last: tuple[str, _Check] | None = None
         """The last check, with the key of the command that it concerned."""
-        self._foreign_key = ""
-        """The key of a command whose stanza was last known to be another cluster's."""
         self._checks = Attempts(PAUSES)
         self._writes = Attempts(PAUSES)
         self._is_applied = False
@@ -89,7 +91,6 @@ class ArchiveGuard:
         """Return one that is asked before each start, reload and backup."""
         made = cls(node, server, dcs, dcs_path)
         server.must_hold_wal = made.must_hold
-        server.archive_problems = lambda: made.problems
         backups.require_own_archive = made.require_own
         return made
 
@@ -111,15 +112,15 @@ class ArchiveGuard:
         if config.holds_wal:
             text = f"{found.why}, so WAL is kept in pg_wal instead of being archived"
         elif found.ownership is Ownership.FOREIGN:
-            text = f"{found.why}, so this cluster takes no backups; it still archives its WAL there"
+            text = f"{found.why}; this cluster still archives its WAL there, but takes no backups"
         else:
-            return self._writes.problems("recording the owner of pgBackRest's stanza", after=60.0)
+            return self._writes.problems("recording the owner of the archive", after=60.0)
         return (Problem(kind=FOREIGN_ARCHIVE, text=text),)
 
     async def must_hold(self, config: ServerConfig) -> bool:
         """True if PostgreSQL must not get the archive_command of `config`."""
         self._is_applied = True
-        if not uses_pgbackrest(config):
+        if not has_records(config):
             return False
         # A restore's cut-over may have recorded the operator's statement.
         saved = await asyncio.to_thread(load_admission, config.state_dir)
@@ -153,22 +154,26 @@ class ArchiveGuard:
             raise Unavailable("pgBackRest's repository", found.why)
 
     async def claim(self) -> None:
-        """Take the stanza over, whoever owns it. Raises Refused, Unavailable."""
+        """Take the archive over, whoever owns it. Raises Refused, Unavailable."""
         config = self._server.config
-        require_call(config)
+        if not has_records(config):
+            raise Refused(
+                "there is nothing to claim: archive_command is no plain call of pgBackRest, and "
+                "does not call `pgregent wal-archive`"
+            )
         if not _archives(config):
-            raise Refused("archive_mode is off, so this cluster needs no stanza")
+            raise Refused("archive_mode is off, so this cluster needs no archive")
         async with self._one_at_a_time:
             await self._record(config, await self._check(config), original_is_gone=True)
         found = await self._refresh()
         if found.ownership is Ownership.UNUSED:
             raise Refused(
-                "there is nothing to claim: the stanza is missing, or has another system "
-                "identifier; see `pgbackrest info`"
+                "there is nothing to claim: the archive is missing, or has another system "
+                "identifier"
             )
         if found.ownership is not Ownership.OWN:
             why = found.why or self._writes.error or "the DCS is unreachable"
-            raise Unavailable("could not claim the stanza", why)
+            raise Unavailable("could not claim the archive", why)
 
     async def run(self) -> None:
         """Until cancelled, repeat the check when it is due."""
@@ -178,7 +183,7 @@ class ArchiveGuard:
             await asyncio.sleep(LOOK_S)
             config = self._server.config
             node = self._node
-            if not uses_pgbackrest(config) or not node.state.running:
+            if not has_records(config) or not node.state.running:
                 continue
             leads = node.serving or node.is_standby_leader
             is_saved = self._admission.key == self._key(config)
@@ -222,41 +227,37 @@ class ArchiveGuard:
             self._is_applied = False
             await self._server.hold_wal(is_held)
         self._is_applied = True
+        key = self._key(config)
         if found.ownership is Ownership.OWN:
-            await self._save(Admission(key=self._key(config)))
+            await self._save(Admission(key=key, owner_at=self._own_fingerprint))
         elif found.ownership is Ownership.UNCLAIMED or self._is_standby_cluster:
-            await self._save(replace(self._admission, key=self._key(config)))
+            await self._save(replace(self._admission, key=key, foreign_key=""))
+        elif found.ownership is Ownership.FOREIGN or found.member.was_foreign:
+            await self._save(replace(self._admission, foreign_key=key))
 
     async def _check(self, config: ServerConfig) -> _Check:
         member = await self._claimant(config, identity=await self._fetch_identity())
         try:
-            owners = await in_own_loop(config.data_dir, partial(read_owners, config))
+            read = partial(read_repositories, config, member.system_id)
+            repositories = await in_own_loop(config.data_dir, read)
         except (Refused, Unavailable, OSError):
-            owners = None  # The finding repository_unreadable has the cause.
-        ownership = overall(owners.verdicts(member).values() if owners else ())
-        if ownership not in (Ownership.UNKNOWN, Ownership.UNUSED):
-            self._foreign_key = self._key(config) if ownership is Ownership.FOREIGN else ""
-        why = _describe(ownership, owners, member)
+            repositories = []  # The finding repository_unreadable or archive_failing has the cause.
+        ownership = overall(judge(repository, member) for repository in repositories)
+        why = describe(repositories, member)
         before = self._last_check(config)
         is_news = before is None or before.why != why
         if is_news and ownership is Ownership.FOREIGN and not self._is_standby_cluster:
             log.warning("%s: %s", why, _ADVICE)
-        found = _Check(member=member, ownership=ownership, why=why, owners=owners)
+        found = _Check(member=member, ownership=ownership, why=why, repositories=repositories)
         self._last = self._key(config), found
         return found
 
     async def _record(self, config: ServerConfig, found: _Check, *, original_is_gone: bool) -> bool:
         """Write the records that are missing or outdated. Return True if there was any."""
-        owners = found.owners
         member = found.member
         leads = self._node.serving or self._node.is_standby_leader
-        if owners is None or not leads or not member.identity or not _archives(config):
+        if not leads or not member.identity or not _archives(config):
             return False
-        replaceable = {Ownership.OWN}
-        if self._node.serving and original_is_gone:
-            replaceable |= {Ownership.UNCLAIMED, Ownership.FOREIGN}
-        elif self._node.serving and found.ownership is not Ownership.FOREIGN:
-            replaceable |= {Ownership.UNCLAIMED}
         record = OwnerRecord(
             scope=self._node.scope,
             system_id=member.system_id,
@@ -264,14 +265,15 @@ class ArchiveGuard:
             members=self._fingerprints(),
             is_released=self._is_standby_cluster,
         )
-        outdated = [
-            repository
-            for repository, ownership in owners.verdicts(member).items()
-            if ownership in replaceable and owners.records[repository] != record
-        ]
+        outdated = outdated_records(
+            found.repositories,
+            member,
+            record,
+            is_primary=self._node.serving,
+            original_is_gone=original_is_gone,
+        )
         for repository in outdated:
-            write = partial(write_owner, config, owners.stanza, repository, record)
-            await in_own_loop(config.data_dir, write)
+            await in_own_loop(config.data_dir, partial(write_owner, config, repository, record))
         return bool(outdated)
 
     async def _claimant(self, config: ServerConfig, *, identity: str) -> Claimant:
@@ -282,8 +284,16 @@ class ArchiveGuard:
             fingerprint=self._own_fingerprint,
             restored_timeline=timeline,
             is_admitted=self._is_admitted(config),
-            was_foreign=self._foreign_key == self._key(config),
+            has_moved=self._admission.owner_at not in ("", self._own_fingerprint),
+            was_foreign=self._was_foreign(config),
         )
+
+    def _was_foreign(self, config: ServerConfig) -> bool:
+        """The last check counts too, because its result may not be saved yet."""
+        last = self._last_check(config)
+        if last is not None and last.ownership is Ownership.FOREIGN:
+            return True
+        return self._admission.foreign_key == self._key(config)
 
     async def _save(self, admission: Admission) -> None:
         if admission != self._admission:
@@ -330,19 +340,3 @@ def _read_origin(config: ServerConfig) -> tuple[str, int]:
     with suppress(Refused, OSError):
         timeline = restored_timeline(newest_timeline(config.data_dir)[1])
     return str(system_id_of(config.data_dir) or ""), timeline
-
-
-def _describe(ownership: Ownership, owners: StanzaOwners | None, member: Claimant) -> str:
-    if ownership is Ownership.UNKNOWN or owners is None:
-        cause = "see `pgbackrest info`" if member.identity else "the DCS is unreachable"
-        return f"could not find out which cluster owns pgBackRest's stanza ({cause})"
-    if ownership is Ownership.UNUSED and member.was_foreign:
-        return f"the stanza {owners.stanza.name} belonged to another cluster when it was last seen"
-    if ownership is not Ownership.FOREIGN:
-        return ""
-    verdicts = owners.verdicts(member)
-    foreign = next(key for key, verdict in verdicts.items() if verdict is Ownership.FOREIGN)
-    stanza = f"the stanza {owners.stanza.name} in repo{foreign}"
-    if (record := owners.records[foreign]) is None or record.system_id != member.system_id:
-        return f"{stanza} seems to belong to the cluster from whose backup this one was made"
-    return f"{stanza} belongs to another cluster with the same data, named {record.scope!r}"

@@ -13,7 +13,7 @@ class ArchiveClaimed:
 
 @dataclass(frozen=True, kw_only=True)
 class ClaimArchive(Request[ArchiveClaimed]):
-    """The primary records its cluster as the owner of its stanza."""
+    """The primary records its cluster as the owner of its archive."""
 
     path = signing.CLAIM_ARCHIVE
 

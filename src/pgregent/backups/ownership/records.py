@@ -1,54 +1,85 @@
-"""Reads and writes the owner's record in pgBackRest's repositories.
-
-The record lies outside the stanza's directories, which pgBackRest lists and verifies. Functions
-block, and raise Refused, Unavailable.
-"""
+"""Reads and writes the owner's record in pgBackRest's repositories, and in the directory of
+`pgregent wal-archive`. Functions block, and raise Refused, Unavailable, OSError."""
 
 import json
-from collections.abc import Mapping
-from dataclasses import asdict, dataclass
+from dataclasses import asdict, replace
+from pathlib import Path
 
 from pydantic import TypeAdapter
 
+from pgregent.adapters.postgres.archive.lookup import archive_directory
 from pgregent.adapters.postgres.server_config import ServerConfig
-from pgregent.backups.decisions.archive_claim import Claimant, OwnerRecord, Ownership, judge
-from pgregent.backups.decisions.stanzas import Stanza
-from pgregent.backups.repositories.stanza import require_call
+from pgregent.backups.decisions.archive_claim import OwnerRecord, Repository
+from pgregent.backups.decisions.stanzas import Stanza, StanzaRepository
+from pgregent.backups.repositories.stanza import require_call, uses_pgbackrest
 from pgregent.core.errors import Refused
+from pgregent.utilities.atomic_files import make_dir, write_file
 
 TIMEOUT_S = 60.0
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
-class StanzaOwners:
-    """`records` has the record of each readable repository, by its number; None if it has none."""
-
-    stanza: Stanza
-    records: Mapping[int, OwnerRecord | None]
-
-    def verdicts(self, member: Claimant) -> dict[int, Ownership]:
-        return {
-            repository.key: judge(self.stanza, repository, self.records.get(repository.key), member)
-            for repository in self.stanza.repositories
-        }
+def has_records(config: ServerConfig) -> bool:
+    """True if archive_command writes to an archive that can have a record."""
+    return uses_pgbackrest(config) or bool(_directory(config))
 
 
-def _path(stanza: Stanza) -> str:
-    return f"pgregent/{stanza.name}.json"
-
-
-async def read_owners(config: ServerConfig) -> StanzaOwners:
-    call = require_call(config)
-    stanzas = await call.info(timeout=TIMEOUT_S)
+async def read_repositories(config: ServerConfig, system_id: str) -> list[Repository]:
+    if directory := _directory(config):
+        return [_read_directory(Path(directory), system_id)]
+    stanzas = await require_call(config).info(timeout=TIMEOUT_S)
     if len(stanzas) != 1:
         raise Refused(f"`pgbackrest info` lists {len(stanzas)} stanzas, expected one")
-    stanza = stanzas[0]
-    records = dict[int, OwnerRecord | None]()
-    for repository in stanza.repositories:
-        if repository.clusters:
-            content = await call.read_file(repository.key, _path(stanza), timeout=TIMEOUT_S)
-            records[repository.key] = _parse(content)
-    return StanzaOwners(stanza=stanza, records=records)
+    return [await _read_stanza(config, stanzas[0], one) for one in stanzas[0].repositories]
+
+
+async def write_owner(config: ServerConfig, repository: Repository, record: OwnerRecord) -> None:
+    text = json.dumps(asdict(record))
+    if not _directory(config):
+        call = require_call(config)
+        await call.write_file(repository.key, repository.path, text, timeout=TIMEOUT_S)
+        return
+    path = Path(repository.path)
+    if not path.parent.exists():
+        make_dir(path.parent, config.owner, 0o750)
+    write_file(path, text, config.owner, mode=0o640)
+
+
+def _directory(config: ServerConfig) -> str:
+    return archive_directory(config.parameters.get("archive_command", ""))
+
+
+def _read_directory(archive: Path, system_id: str) -> Repository:
+    """The record lies beside the WAL, so that it moves with it. The directory may have millions of
+    files, so it is not listed: if it exists, it is taken to have WAL of the first timeline."""
+    path = archive / system_id / "pgregent-owner.json"
+    return Repository(
+        description=f"the archive {path.parent}",
+        path=str(path),
+        system_id=system_id if archive.is_dir() else "",
+        first_timeline=1 if path.parent.exists() else 0,
+        record=_parse(path.read_bytes() if path.exists() else None),
+    )
+
+
+async def _read_stanza(config: ServerConfig, stanza: Stanza, found: StanzaRepository) -> Repository:
+    """The record lies outside the stanza's directories, which pgBackRest lists and verifies."""
+    repository = Repository(
+        description=f"the stanza {stanza.name} in repo{found.key}",
+        path=f"pgregent/{stanza.name}.json",
+        key=found.key,
+        is_readable=found.error is None,
+    )
+    if not found.clusters:
+        return repository
+    system_id = found.clusters[-1].system_id
+    timelines = (backup.timeline for backup in stanza.backups_of(system_id))
+    content = await require_call(config).read_file(found.key, repository.path, timeout=TIMEOUT_S)
+    return replace(
+        repository,
+        system_id=system_id,
+        first_timeline=min(filter(None, timelines), default=0),
+        record=_parse(content),
+    )
 
 
 def _parse(content: bytes | None) -> OwnerRecord | None:
@@ -57,10 +88,3 @@ def _parse(content: bytes | None) -> OwnerRecord | None:
         return TypeAdapter(OwnerRecord).validate_json(content) if content else None
     except ValueError:
         return None
-
-
-async def write_owner(
-    config: ServerConfig, stanza: Stanza, repository: int, record: OwnerRecord
-) -> None:
-    text = json.dumps(asdict(record))
-    await require_call(config).write_file(repository, _path(stanza), text, timeout=TIMEOUT_S)

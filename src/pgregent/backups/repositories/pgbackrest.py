@@ -1,20 +1,18 @@
-"""Runs pgBackRest and parses its output. No other module knows its output's format.
+"""Runs pgBackRest. Only this module and `pgbackrest_output.py` know its options and output.
 
 The program and its options come from one of the member's commands, usually archive_command.
 Functions that run it raise Refused, Unavailable.
 """
 
 import asyncio
-import json
 import os
 import re
 import shlex
-from collections import Counter
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import dataclass
 from itertools import pairwise
 from pathlib import Path
-from typing import Any, TypeVar
+from typing import TypeVar
 
 from pgregent.adapters.postgres.process import tools
 from pgregent.adapters.postgres.process.environment import script_environment
@@ -24,11 +22,9 @@ from pgregent.backups.decisions.stanzas import (
     ListedBackup,
     Stanza,
     StanzaCluster,
-    StanzaRepository,
-    StoredBackup,
-    WalRange,
 )
 from pgregent.backups.repositories.listing import read_names
+from pgregent.backups.repositories.pgbackrest_output import parse_info, read_tablespaces
 from pgregent.backups.repositories.repository import (
     READ_TIMEOUT_S,
     Tablespace,
@@ -36,7 +32,6 @@ from pgregent.backups.repositories.repository import (
     scratch_dir,
 )
 from pgregent.core.errors import Refused, Unavailable
-from pgregent.utilities.wal_names import parse_lsn
 
 _SHARED_OPTIONS = ("stanza", "config", r"repo\d*-", "log-path", "log-level-file")
 """The beginnings of the options that all commands accept."""
@@ -45,8 +40,6 @@ _STANZA_UPGRADE_OPTIONS = (*_SHARED_OPTIONS, r"pg\d", "log-", "lock-path")
 _STANZA_UPGRADE_TIMEOUT_S = 300.0
 _IS_MISSING = 1
 """The exit code of `repo-get --ignore-missing`."""
-_UNREADABLE = 99
-"""The status of a repository that pgBackRest could not read."""
 _ONLY_INTO_THE_NEW_DIRECTORY = (
     "--no-delta",
     "--no-link-all",
@@ -58,19 +51,11 @@ _ONLY_INTO_THE_NEW_DIRECTORY = (
 )
 """Overrides pgBackRest's configuration, which is written for the member's own data directory."""
 _RETENTION_OPTIONS = ("full", "full-type", "diff", "archive", "archive-type", "history")
-_TABLESPACE = re.compile(r"pg_tblspc/(\d+)(/.*?)?=(\{.*\})")
 _COPIED = re.compile(r"DETAIL: .*, (\d+)[.\d]*%\)")
-_NOT_DECRYPTED = re.compile("CryptoError|key/value found outside of section")
-"""The errors for an info file that was read with the wrong passphrase. One quotes its bytes."""
 _VALUE = re.compile(r"^(?:current|default):(?: |\n +repo1: )(.+)$", re.MULTILINE)
 """With several repositories, pgBackRest 2.55 has a line for each that does not use the default."""
 
 T = TypeVar("T")
-
-
-class UnparsableInfo(Refused):
-    def __init__(self, why: str) -> None:
-        super().__init__(f"could not parse the output of `pgbackrest info`: {why}")
 
 
 def call_in(command: str) -> list[str] | None:
@@ -147,7 +132,8 @@ class Call:
 
     async def tablespaces(self, stanza: str, backup: ListedBackup) -> list[Tablespace]:
         manifest = f"backup/{stanza}/{backup.stored.label}/backup.manifest"
-        return await self._read(["repo-get", f"--repo={backup.repository}", manifest], _tablespaces)
+        arguments = ["repo-get", f"--repo={backup.repository}", manifest]
+        return await self._read(arguments, read_tablespaces)
 
     async def archived(self, stanza: str, clusters: Iterable[StanzaCluster]) -> ArchivedNames:
         """Return the names of the WAL files that these clusters have archived."""
@@ -373,96 +359,3 @@ def pod_info_argv(stanza: str) -> list[str]:
     """Return a call for a pod of the Helm chart, which prints only the input of `parse_info`."""
     quiet = ("--log-level-console=off", "--log-level-stderr=off")
     return ["pgbackrest", f"--stanza={stanza}", *quiet, "--output=json", "info"]
-
-
-def parse_info(output: bytes) -> list[Stanza]:
-    """Parse the output of `pgbackrest info --output=json`. Raises UnparsableInfo."""
-    try:
-        text = output.decode(errors="replace")  # An error may quote an encrypted file.
-        return [_stanza(info) for info in json.loads(text, strict=False)]
-    except (ValueError, LookupError, TypeError) as error:
-        raise UnparsableInfo(repr(error)) from error
-
-
-def _stanza(info: Any) -> Stanza:
-    clusters = {
-        _key(db): StanzaCluster(
-            number=db["id"],
-            repository=db["repo-key"],
-            system_id=str(db["system-id"]),
-            major=int(float(db["version"])),
-            archives=tuple(a["id"] for a in info["archive"] if _key(a["database"]) == _key(db)),
-        )
-        for db in sorted(info["db"], key=_key)
-    }
-    return Stanza(
-        name=info["name"],
-        repositories=tuple(_repository(repo, clusters.values()) for repo in info["repo"]),
-        listed=tuple(_backup(found, clusters[_key(found["database"])]) for found in info["backup"]),
-        status=info["status"]["message"],
-        is_locked=info["status"].get("lock", {}).get("backup", {}).get("held", False),
-    )
-
-
-def _key(database: Any) -> tuple[int, int]:
-    """Identify a cluster. Each repository numbers its clusters by itself."""
-    return database["id"], database["repo-key"]
-
-
-def _repository(repo: Any, clusters: Iterable[StanzaCluster]) -> StanzaRepository:
-    status = repo["status"]
-    return StanzaRepository(
-        key=repo["key"],
-        clusters=tuple(cluster for cluster in clusters if cluster.repository == repo["key"]),
-        error=_error(repo["key"], status["message"]) if status["code"] == _UNREADABLE else None,
-    )
-
-
-def _error(key: int, message: str) -> str:
-    if _NOT_DECRYPTED.search(message):
-        return (
-            "could not decrypt the stanza, so the passphrase is wrong or its info files are "
-            f"damaged: check repo{key}-cipher-pass and repo{key}-cipher-type"
-        )
-    # The further lines of an object store's error are the headers of the request.
-    return " ".join(message.partition("***")[0].split())
-
-
-def _backup(found: Any, cluster: StanzaCluster) -> ListedBackup:
-    stored = StoredBackup(
-        label=found["label"],
-        type=found["type"],
-        system_id=cluster.system_id,
-        timeline=int((found["archive"]["stop"] or "0")[:8], 16),
-        started_at=found["timestamp"]["start"],
-        finished_at=found["timestamp"]["stop"],
-        size=found["info"]["size"],
-        has_checksum_errors=bool(found.get("error")),
-        repository=cluster.repository,
-    )
-    wal = None
-    if "lsn" in found and found["archive"]["stop"]:
-        wal = WalRange(
-            start_lsn=parse_lsn(found["lsn"]["start"]),
-            start_segment=found["archive"]["start"],
-            end_lsn=parse_lsn(found["lsn"]["stop"]),
-            end_segment=found["archive"]["stop"],
-        )
-    references = tuple(found.get("reference") or ())
-    return ListedBackup(stored=stored, cluster=cluster, wal=wal, references=references)
-
-
-def _tablespaces(manifest: Path) -> list[Tablespace]:
-    locations = dict[str, str]()
-    sizes = Counter[str]()
-    with manifest.open(errors="surrogateescape") as lines:
-        for match in filter(None, map(_TABLESPACE.match, lines)):
-            entry = json.loads(match[3])
-            if match[2]:
-                sizes[match[1]] += entry.get("size", 0)
-            elif "path" in entry:
-                locations[match[1]] = entry["path"]
-    return [
-        Tablespace(oid=oid, location=location, size=sizes[oid])
-        for oid, location in locations.items()
-    ]

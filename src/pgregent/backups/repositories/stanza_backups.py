@@ -19,7 +19,8 @@ from pgregent.backups.decisions.stanzas import (
     StanzaCluster,
     infer_segment_size,
 )
-from pgregent.backups.repositories.pgbackrest import Call, UnparsableInfo
+from pgregent.backups.repositories.pgbackrest import Call
+from pgregent.backups.repositories.pgbackrest_output import UnparsableInfo
 from pgregent.backups.repositories.repository import Tablespace
 from pgregent.core.errors import Refused
 from pgregent.utilities.atomic_files import set_owner, write_file

@@ -12,7 +12,8 @@ from pgregent.adapters.postgres.server_config import ServerConfig
 from pgregent.backups.decisions import archive_owner
 from pgregent.backups.decisions.archive_owner import archiver
 from pgregent.backups.decisions.stanzas import Stanza
-from pgregent.backups.repositories.pgbackrest import Call, UnparsableInfo, call_in
+from pgregent.backups.repositories.pgbackrest import Call, call_in
+from pgregent.backups.repositories.pgbackrest_output import UnparsableInfo
 from pgregent.core.errors import Refused
 from pgregent.core.types.register import Restore
 from pgregent.utilities.atomic_files import list_dir
