@@ -149,7 +149,7 @@ BACKUP_MUTANTS: tuple[Mutant, ...] = (
     Mutant(
         name="unusable backup is not replaced",
         file="backups/decisions/backup_plan.py",
-        old="now >= replacement_time(found, due_times)",
+        old="now >= replacement_time(found, due_times, replaced_at)",
         new="False",
         why="Nothing can be restored until the next scheduled backup.",
         caught_by=USABLE + "test_an_unusable_backup_is_replaced_but_ever_more_seldom",

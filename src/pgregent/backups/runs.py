@@ -4,6 +4,7 @@ import asyncio
 import logging
 import math
 import time
+from collections import defaultdict
 from collections.abc import Awaitable, Callable, Coroutine, Mapping
 from dataclasses import replace
 from functools import partial
@@ -15,7 +16,7 @@ from pgregent.adapters.postgres.server import LocalServer
 from pgregent.api.node import Node
 from pgregent.backups import take
 from pgregent.backups.decisions import backup_plan
-from pgregent.backups.decisions.stanzas import TYPES, StoredBackup
+from pgregent.backups.decisions.stanzas import TYPES, StoredBackup, due_types
 from pgregent.backups.decisions.usable import Assessment
 from pgregent.backups.survey import Surveyor, own_history
 from pgregent.core.errors import Refused, Unavailable
@@ -42,6 +43,8 @@ class BackupRuns:
         self._surveyor = Surveyor()
         self._running = asyncio.Lock()
         self._is_backing_up = False
+        self._replaced_at: defaultdict[int, list[float]] = defaultdict(list)
+        """For each repository, when this agent took backups because none was usable."""
 
     async def take(self, kind: str, progress: Progress) -> StoredBackup:
         """Back up into every repository. Return the last backup, or else a damaged one."""
@@ -70,12 +73,16 @@ class BackupRuns:
             errors: list[str] = []
             again_at = math.inf
             for found in await self._survey(lambda _: None):
-                types = backup_plan.types_to_try(found, due_times, time.time())
+                replaced_at = self._replaced_at[found.key]
+                types = backup_plan.types_to_try(found, due_times, time.time(), replaced_at)
                 if not types:
-                    again_at = min(again_at, backup_plan.replacement_time(found, due_times))
+                    due_at = backup_plan.replacement_time(found, due_times, replaced_at)
+                    again_at = min(again_at, due_at)
                 for kind in types:
                     try:
                         await self._attempt(found, kind, lambda _: None)
+                        if not due_types(found.own, due_times):
+                            replaced_at.append(time.time())
                         break
                     except Unavailable as error:
                         errors.append(error.reason)

@@ -1,6 +1,6 @@
 """Decides which backup a repository gets, and how many it keeps."""
 
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 
 from pgregent.backups.decisions.stanzas import TYPES, StoredBackup, due_types
 from pgregent.backups.decisions.usable import Assessment
@@ -8,25 +8,30 @@ from pgregent.backups.decisions.usable import Assessment
 _FIRST_PAUSE_S = 600.0
 
 
-def types_to_try(found: Assessment, due_times: Mapping[str, float], now: float) -> list[str]:
+def types_to_try(
+    found: Assessment, due_times: Mapping[str, float], now: float, replaced_at: Sequence[float] = ()
+) -> list[str]:
     """Return the types of backup that are due. The next is tried only if one fails, so that a full
     backup that keeps failing does not prevent the differential ones."""
     types = due_types(found.own, due_times)
-    if now >= replacement_time(found, due_times) and "diff" not in types:
+    if now >= replacement_time(found, due_times, replaced_at) and "diff" not in types:
         types = sorted([*types, "diff"], key=TYPES.index)
     # Without a full backup, pgBackRest takes one whatever the type.
     has_base = any(backup.type == "full" for backup in found.own)
     return types if has_base and effective_type(found, "diff") == "diff" else types[:1]
 
 
-def replacement_time(found: Assessment, due_times: Mapping[str, float]) -> float:
+def replacement_time(
+    found: Assessment, due_times: Mapping[str, float], replaced_at: Sequence[float]
+) -> float:
     """Return when to take a backup outside of the schedule, because none is usable. The cause may
-    last, so the pause doubles with each such backup until the next scheduled one."""
+    last, so the pause doubles with each such backup until the next scheduled one. `replaced_at` has
+    the times at which they ended. An operator's own backups do not lengthen the pause."""
     if found.usable is not None:
         return float("inf")
     since = max(due_times.values())
-    tried = [backup.finished_at for backup in found.own if backup.finished_at >= since]
-    return max(tried) + _FIRST_PAUSE_S * 2 ** min(len(tried) - 2, 16) if len(tried) > 1 else 0.0
+    tried = [at for at in replaced_at if at >= since]
+    return max(tried) + _FIRST_PAUSE_S * 2 ** min(len(tried) - 1, 16) if tried else 0.0
 
 
 def effective_type(found: Assessment, wanted: str) -> str:
