@@ -44,7 +44,12 @@ async def own_history(config: ServerConfig, system_id: str, *, is_primary: bool)
         size = wal_sizes.segment_size(config)
         timeline, history = timelines.newest_timeline(config.data_dir)
     lineage = Lineage(timeline=timeline, history=history, size=size)
-    return OwnHistory(system_id=system_id, lineage=lineage, archived_below=below)
+    return OwnHistory(
+        system_id=system_id,
+        lineage=lineage,
+        archived_below=below,
+        has_archived_histories=notes.history == timeline,
+    )
 
 
 async def whole_contents(

@@ -11,7 +11,7 @@ from pgregent.adapters.postgres.queries.archive import last_archived_time
 from pgregent.adapters.postgres.server import LocalServer
 from pgregent.adapters.postgres.server_config import ServerConfig
 from pgregent.api.node import Node
-from pgregent.backups.decisions.stanzas import TYPES
+from pgregent.backups.decisions.stanzas import TYPES, Stanza
 from pgregent.backups.decisions.usable import Assessment
 from pgregent.backups.repositories.mounts import remember_directory
 from pgregent.backups.repositories.stanza import read_stanza, uses_pgbackrest
@@ -23,6 +23,7 @@ from pgregent.core.types.backup_status import (
     BackupWork,
     FailedBackup,
     RepositoryStatus,
+    RepositoryView,
 )
 from pgregent.ports.time_limits import time_limit
 
@@ -145,13 +146,15 @@ class BackupWatch:
         tests = load_tests(config, system_id)
         last, success = (t.finished_at if t else 0.0 for t in (tests.last, tests.last_success))
         found = BackupStatus(last_test=last, last_successful_test=success)
+        began = time.time()
         try:
             stanza = await read_stanza(config, TIMEOUT_S)
         except (Refused, Unavailable) as error:
             return replace(found, error=str(error)), []
         if is_new and stanza.system_id:
             await remember_directory(config, stanza)
-        found = replace(found, configured=tuple(one.key for one in stanza.repositories))
+        configured = tuple(one.key for one in stanza.repositories)
+        found = replace(found, configured=configured, views=_views(stanza, system_id, began))
         try:
             own = await own_history(config, system_id, is_primary=situation.is_primary)
         except (Refused, Unavailable):
@@ -166,7 +169,19 @@ class BackupWatch:
 
 
 def _unreadable(found: BackupStatus, error: str) -> BackupStatus:
-    return replace(found, last_backup=None, error=error, repositories=())
+    return replace(found, last_backup=None, error=error, repositories=(), views=())
+
+
+def _views(stanza: Stanza, system_id: str, listed_at: float) -> tuple[RepositoryView, ...]:
+    def newest(key: int) -> float:
+        ends = (one.finished_at for one in stanza.backups_of(system_id) if one.repository == key)
+        return max(ends, default=0.0)
+
+    return tuple(
+        RepositoryView(key=one.key, listed_at=listed_at, newest_backup=newest(one.key))
+        for one in stanza.repositories
+        if one.clusters
+    )
 
 
 def _last_backup(found: Assessment) -> float:

@@ -21,7 +21,8 @@ SELECT CASE WHEN pg_is_in_recovery() THEN pg_is_wal_replay_paused() ELSE false E
            - coalesce(current_setting('reserved_connections', true)::int, 0) AS connection_limit,
        count(*) AS unarchived_files,
        coalesce(extract(epoch FROM now() - min(modification)), 0)::float8 AS unarchived_for,
-       current_setting('archive_command') ~ '^\\s*((/usr)?(/bin/)?true|:|exit 0|cd \\.)\\s*(#.*)?$'
+       current_setting('archive_command')
+           ~ '(^|\\|\\||^[^;]*%p[^;]*;)\\s*((/usr)?(/bin/)?true|:|exit 0|cd \\.)\\s*(#.*)?$'
            AS discards_wal,
        extract(epoch FROM now() - pg_conf_load_time())::float8 AS loaded_ago
 FROM pg_ls_archive_statusdir() WHERE name ~ '\\.ready$'

@@ -357,9 +357,11 @@ def segment_lost_off_site(cluster: Production) -> Steps:
 
 @heals
 def timeline_history_lost(cluster: Production) -> Steps:
-    """Recovery would end on the old timeline, without an error."""
+    """Recovery would end on the timeline before that file's, without an error."""
     _switch_over(cluster)
     timeline = cluster.commit_and_archive()[:8]
+    _switch_over(cluster)
+    cluster.commit_and_archive()
     pattern = f"archive/main/*/{timeline}.history"
     for repository in cluster.repositories:
         until("the history file", lambda r=repository: [*r.glob(pattern)])[0].unlink()
@@ -424,6 +426,25 @@ def primary_lacks_a_repository(cluster: Production) -> Steps:
     with _rewritten(_pgbackrest_files(cluster, [cluster.primary()]), _without_far):
         yield
     _back_up(cluster)
+
+
+@lasts("PgregentRepositoryNotShared", Turn.FIRST)
+def standbys_have_another_repository(cluster: Production) -> Steps:
+    """They have a local copy of the repository, in place of the mount."""
+    near, local = cluster.repositories[0], cluster.base / "local"
+    cluster.run_on(cluster.base, "cp", "-a", near, local)
+    files = _pgbackrest_files(cluster, cluster.standbys())
+    with _rewritten(files, lambda text: text.replace(str(near), str(local))):
+        _back_up(cluster)
+        yield
+    shutil.rmtree(local)
+
+
+@lasts("PgregentArchiveDiscarded")
+def archiving_ignores_failures(cluster: Production) -> Steps:
+    command = "pgbackrest --stanza=main archive-push %p || true"
+    with _edited(cluster, cluster.standbys(), _parameters(archive_command=command)):
+        yield
 
 
 @lasts("PgregentFileUnreadable")

@@ -1,5 +1,6 @@
 """What the primary knows of each repository becomes findings. These tests need no server."""
 
+from dataclasses import replace
 from typing import Any, cast
 
 import pytest
@@ -7,7 +8,7 @@ import pytest
 from pgregent.adapters.postgres.process.tools import CommandFailed
 from pgregent.backups.repositories.repository import DamagedBackup, reading
 from pgregent.core.errors import Refused
-from pgregent.core.types.backup_status import BackupStatus, RepositoryStatus
+from pgregent.core.types.backup_status import BackupStatus, RepositoryStatus, RepositoryView
 from pgregent.doctor.checks.backups import check_backups
 from pgregent.doctor.facts import Cluster, Facts
 from pgregent.doctor.findings import DAY
@@ -43,6 +44,18 @@ def test_a_new_backup_in_one_repository_does_not_hide_an_old_one_in_another() ->
 def test_a_member_that_lacks_a_repository_is_reported() -> None:
     assert kinds(status(DAY, configured=(1,)), status()) == [("repository_unreadable", "n1")]
     assert kinds(status(DAY, DAY), status(configured=())) == [], "an agent of release 0.4"
+
+
+def test_a_repository_that_only_the_primary_has_is_reported() -> None:
+    def seeing(newest_backup: float, listed_at: float = NOW) -> BackupStatus:
+        view = RepositoryView(key=1, listed_at=listed_at, newest_backup=newest_backup)
+        return replace(status(DAY, DAY), views=(view,))
+
+    primary = seeing(NOW - DAY)
+    assert kinds(primary, seeing(0)) == [("repository_not_shared", "n2")]
+    assert kinds(primary, seeing(NOW - 2 * DAY)) == [("repository_not_shared", "n2")]
+    assert kinds(primary, primary) == []
+    assert kinds(primary, seeing(0, listed_at=NOW - DAY)) == [], "it looked before the backup"
 
 
 def test_the_lock_of_another_restore_is_no_damage() -> None:

@@ -86,6 +86,15 @@ def test_a_failover_is_no_gap_unless_its_files_are_missing() -> None:
     assert gap(5, {1: [1, 2], 2: [3, 4]}) == history, "history overlooked"
 
 
+def test_the_history_of_every_timeline_since_the_backup_is_needed() -> None:
+    found = contents([taken(1)], {1: [1, 2], 3: [3, 4]}, "00000003.history")
+    own = cluster(5, timeline=3, fork=3)
+    assert assess(1, own, found).gap == "", "the earlier files may still be waiting"
+    own = replace(own, has_archived_histories=True)
+    assert assess(1, own, found).gap == "00000002.history", "history overlooked"
+    assert assess(1, own, replace(found, backups=[taken(4, timeline=3)])).gap == ""
+
+
 def test_a_copys_timeline_is_foreign_but_an_abandoned_one_is_not() -> None:
     own = cluster(2)
     found = contents([taken(1)], {1: [1]})
@@ -132,6 +141,7 @@ def test_an_unusable_backup_is_replaced_but_ever_more_seldom() -> None:
     due = {"full": 10}
     assert backup_plan.types_to_try(healthy(taken(11)), due, 1e9) == []
     assert backup_plan.types_to_try(after_gap(11), due, 12) == ["diff"], "not replaced"
-    assert backup_plan.types_to_try(after_gap(11, 12), due, 600) == [], "endless"
-    assert backup_plan.types_to_try(after_gap(11, 12), due, 612) == ["diff"]
-    assert backup_plan.replacement_time(after_gap(1, 11, 12, 13), due) == 1213
+    assert backup_plan.types_to_try(after_gap(11, 12), due, 13) == ["diff"], "an operator's backup"
+    assert backup_plan.types_to_try(after_gap(11, 12), due, 600, [12]) == [], "endless"
+    assert backup_plan.types_to_try(after_gap(11, 12), due, 612, [12]) == ["diff"]
+    assert backup_plan.replacement_time(after_gap(1, 11, 12, 13), due, [1, 12, 13]) == 1213

@@ -29,6 +29,8 @@ class OwnHistory:
     archived_below: int
     """PostgreSQL takes all segments with a lower number for archived. Later ones may be missing or
     arrive out of order, as after a failover or with asynchronous archiving."""
+    has_archived_histories: bool = False
+    """True once the primary has archived the history files of all earlier timelines too."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -94,12 +96,17 @@ def _first_missing(backup: ListedBackup, own: OwnHistory, names: ArchivedNames) 
     missing = lineage.whole_segments(names).first_missing(backup.wal.start_lsn // lineage.size)
     if missing < own.archived_below or missing * lineage.size < backup.wal.end_lsn:
         return lineage.name(missing)
-    # Without this file, recovery would end on the earlier timeline, and report no error.
-    history = history_name(lineage.timeline)
-    has_switched = backup.stored.timeline != lineage.timeline
-    if has_switched and own.archived_below > lineage.forks[-1] and history not in names:
-        return history
-    return ""
+    return next((name for name in _needed_histories(backup, own) if name not in names), "")
+
+
+def _needed_histories(backup: ListedBackup, own: OwnHistory) -> list[str]:
+    """Recovery looks for each later timeline in turn, also for those that are no ancestors. At the
+    first missing history file, it stays on the timeline before, and reports no error."""
+    lineage = own.lineage
+    later = [history_name(n) for n in range(backup.stored.timeline + 1, lineage.timeline + 1)]
+    if not later or own.archived_below <= lineage.forks[-1]:
+        return []
+    return later if own.has_archived_histories else later[-1:]
 
 
 def newest_candidate(own: OwnHistory, contents: Contents) -> ListedBackup | None:

@@ -276,6 +276,12 @@ BY_SUBJECT = {
             quotes_errors=True,
             remedy="run `pgbackrest info` on this member's host",
         ),
+        "repository_not_shared": Kind(
+            severity=WARNING,
+            summary="the members do not see the same backup repository",
+            remedy="mount the same storage on all hosts, or use an object store",
+            minutes=15,
+        ),
         "backup_untested": Kind(
             severity=NOTE, summary="no backup has been tested", remedy="run `pgregent backup test`"
         ),

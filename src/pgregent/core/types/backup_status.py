@@ -19,6 +19,16 @@ class RepositoryStatus:
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
+class RepositoryView:
+    """What one member sees in a repository, whatever its role."""
+
+    key: int
+    listed_at: float
+    newest_backup: float
+    """When the cluster's newest backup there ended, usable or not; 0 if there is none."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
 class FailedBackup:
     """The last attempt at a backup of this type, which no later backup has made up for."""
 
@@ -60,4 +70,6 @@ class BackupStatus:
     """The keys of the repositories in this member's configuration of pgBackRest."""
     repositories: tuple[RepositoryStatus, ...] = ()
     """Only the primary reports these: a standby may not know the newest timeline."""
+    views: tuple[RepositoryView, ...] = ()
+    """One for each repository in which this member finds the stanza."""
     work: BackupWork = field(default_factory=BackupWork)

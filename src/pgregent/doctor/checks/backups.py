@@ -3,7 +3,7 @@
 from collections.abc import Iterator, Mapping
 from dataclasses import dataclass
 
-from pgregent.core.types.backup_status import BackupStatus, RepositoryStatus
+from pgregent.core.types.backup_status import BackupStatus, RepositoryStatus, RepositoryView
 from pgregent.core.types.problem_kinds import ARCHIVE_GAP
 from pgregent.doctor.facts import Cluster
 from pgregent.doctor.findings import DAY, Finding, finding, format_duration
@@ -11,6 +11,8 @@ from pgregent.doctor.findings import DAY, Finding, finding, format_duration
 MAX_BACKUP_AGE = 8 * DAY
 """The age in seconds above which the last backup is reported as too old. The value allows for
 weekly backups, and is the same in alerts.yml."""
+LISTED_WITHIN_S = 60.0
+"""The time from a backup's end until every host lists it. NFS caches attributes that long."""
 _SHOWN = {
     "last_backup": "last backup",
     "last_archived": "last archived WAL",
@@ -65,6 +67,7 @@ def check_backups(cluster: Cluster) -> Iterator[Finding]:
             yield finding("not_checked", name, "the backup repository has not answered yet")
     yield from _check_configured(readers)
     primary = _primarys(cluster)
+    yield from _check_shared(readers, primary)
     yield from _check_work(primary)
     last, age = _newest(cluster, "last_backup")
     if primary.repositories:
@@ -102,6 +105,20 @@ def _check_configured(readers: Mapping[str, BackupStatus]) -> Iterator[Finding]:
             text = f"its pgBackRest has no repo{lacking[0]}, which another member has"
             remedy = "give pgBackRest the same repositories on all members"
             yield finding("repository_unreadable", name, text, remedy=remedy)
+
+
+def _check_shared(readers: Mapping[str, BackupStatus], primary: BackupStatus) -> Iterator[Finding]:
+    """A repository that only the primary's host has would be lost with that host."""
+    known = {view.key: view for view in primary.views}
+    for name, status in readers.items():
+        for view in status.views:
+            if (other := known.get(view.key)) and _overlooks(view, other):
+                text = f"its repo{view.key} lacks the newest backup in the primary's repo{view.key}"
+                yield finding("repository_not_shared", name, text)
+
+
+def _overlooks(view: RepositoryView, primarys: RepositoryView) -> bool:
+    return view.newest_backup < primarys.newest_backup < view.listed_at - LISTED_WITHIN_S
 
 
 def _check_repository(repository: RepositoryStatus, now: float) -> Iterator[Finding]:

@@ -26,7 +26,8 @@ def check_archive(cluster: Cluster) -> Iterator[Finding]:
             text = "archive_mode is off only here, so a failover to this member would end archiving"
             yield finding("archive_discarded", name, text, remedy="set archive_mode on all members")
         elif server.discards_wal:
-            yield finding("archive_discarded", name, "archive_command discards the WAL")
+            text = "archive_command reports success even if the WAL is not archived"
+            yield finding("archive_discarded", name, text)
         elif server.unarchived_for > MAX_UNARCHIVED_FOR:
             text = (
                 f"WAL has been waiting for the archive for {server.unarchived_for / 60:.0f} min "
