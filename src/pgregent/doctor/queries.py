@@ -6,6 +6,7 @@ from typing import LiteralString
 from pgregent.adapters.postgres import sql
 from pgregent.adapters.postgres.queries.wraparound import oldest_ids
 from pgregent.adapters.postgres.server_config import ARCHIVE_SLOT, ServerConfig
+from pgregent.doctor.archive_command import discards_wal
 from pgregent.doctor.facts import HbaLine, ServerFacts, Slot
 
 TIMEOUT = 2.0
@@ -21,9 +22,7 @@ SELECT CASE WHEN pg_is_in_recovery() THEN pg_is_wal_replay_paused() ELSE false E
            - coalesce(current_setting('reserved_connections', true)::int, 0) AS connection_limit,
        count(*) AS unarchived_files,
        coalesce(extract(epoch FROM now() - min(modification)), 0)::float8 AS unarchived_for,
-       current_setting('archive_command')
-           ~ '(^|\\|\\||^[^;]*%p[^;]*;)\\s*((/usr)?(/bin/)?true|:|exit 0|cd \\.)\\s*(#.*)?$'
-           AS discards_wal,
+       current_setting('archive_command') AS archive_command,
        extract(epoch FROM now() - pg_conf_load_time())::float8 AS loaded_ago
 FROM pg_ls_archive_statusdir() WHERE name ~ '\\.ready$'
 """
@@ -51,8 +50,10 @@ async def server_facts(config: ServerConfig, parameters: Iterable[str]) -> Serve
         slots = await sql.fetch(conn, _SLOTS, (ARCHIVE_SLOT,), timeout=TIMEOUT)
         hba = await sql.fetch(conn, _HBA, timeout=TIMEOUT)
         oldest = await oldest_ids(conn)
+    command = server.pop("archive_command")  # It may contain a secret.
     return ServerFacts(
         **server,
+        discards_wal=discards_wal(command),
         warnings={},
         slots=tuple(Slot(**row) for row in slots),
         hba=tuple(HbaLine(**row) for row in hba),
