@@ -75,17 +75,18 @@ class BackupRuns:
             for found in await self._survey(lambda _: None):
                 replaced_at = self._replaced_at[found.key]
                 types = backup_plan.types_to_try(found, due_times, time.time(), replaced_at)
-                if not types:
-                    due_at = backup_plan.replacement_time(found, due_times, replaced_at)
-                    again_at = min(again_at, due_at)
+                is_scheduled = bool(due_types(found.own, due_times))
                 for kind in types:
                     try:
                         await self._attempt(found, kind, lambda _: None)
-                        if not due_types(found.own, due_times):
+                        if not is_scheduled:
                             replaced_at.append(time.time())
                         break
                     except Unavailable as error:
                         errors.append(error.reason)
+                if not is_scheduled:
+                    due_at = backup_plan.replacement_time(found, due_times, replaced_at)
+                    again_at = min(again_at, due_at)
             if errors:
                 raise Unavailable("pgBackRest", "; ".join(errors))
             return again_at
