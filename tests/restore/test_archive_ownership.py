@@ -213,7 +213,7 @@ def test_a_cloned_machine_leaves_the_directory_of_wal_archive_alone(
     production.start().wait_passing("/primary")
     segment = production.complete_segment()
     until("the original archives", lambda: is_archived(segment))
-    until("the owner is recorded", lambda: any(archive.glob("*/pgregent-owner.json")))
+    until("the owner is recorded", lambda: any(archive.glob("*/*.json")), timeout=LONG_S)
     production.stop("a")
     subprocess.run(["cp", "-a", production.base / "a", copy.base], check=True)
     before = files(production)
@@ -222,6 +222,21 @@ def test_a_cloned_machine_leaves_the_directory_of_wal_archive_alone(
     assert files(production) == before
     copy.run("claim-archive", "--force")
     until("the successor archives", lambda: is_archived(segment), timeout=LONG_S)
+
+
+def test_a_copy_archives_into_a_new_directory(copy: Site, servers: Servers) -> None:
+    copy.from_backup = True
+    copy.start().wait_passing("/primary")
+    segment = copy.assert_keeps_a_segment()
+    archive = copy.repository / "wal"
+    archive.mkdir()
+    own(archive)
+    copy.archive_command = f"{write_program(servers)} wal-archive push --archive {archive} %p"
+    copy.write_file("a")
+    copy.cli("reload", "--force")
+    until("the WAL is archived", lambda: any(archive.glob(f"*/{segment}")), timeout=LONG_S)
+    until("the owner is recorded", lambda: any(archive.glob("*/*.json")), timeout=LONG_S)
+    assert "foreign_archive" not in copy.findings()
 
 
 def test_a_claim_moves_the_backups_to_the_successor(production: Site, copy: Site) -> None:

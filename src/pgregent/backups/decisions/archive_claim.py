@@ -42,6 +42,8 @@ class Repository:
     """That of the cluster whose WAL it accepts; empty if it accepts none."""
     first_timeline: int = 0
     """The lowest timeline of which it has that cluster's data; 0 if it has none."""
+    may_be_unmounted: bool = False
+    """True for a directory with nothing of that cluster. It gets no record before its first WAL."""
     record: OwnerRecord | None = None
 
 
@@ -57,7 +59,7 @@ class Claimant:
     is_admitted: bool
     """True if this member has been allowed to archive with its present command and address."""
     has_moved: bool = False
-    """True if it had another address when it last found itself the owner: it may be a clone."""
+    """True if it was the owner with this command at another address: it may be a clone."""
     was_foreign: bool = False
     """True if another cluster owned the archive when a check could last tell."""
 
@@ -82,6 +84,9 @@ def judge(repository: Repository, member: Claimant) -> Ownership:
         return Ownership.UNKNOWN
     if not member.system_id or repository.system_id != member.system_id:
         return Ownership.UNUSED
+    is_suspect = not member.is_admitted and (member.was_foreign or member.has_moved)
+    if repository.may_be_unmounted and is_suspect:
+        return Ownership.UNKNOWN
     if (record := repository.record) is None or record.system_id != member.system_id:
         return Ownership.FOREIGN if _seems_a_copy(repository, member) else Ownership.UNCLAIMED
     if record.identity == member.identity or member.fingerprint in record.members:
@@ -135,14 +140,18 @@ def outdated_records(
         replaceable |= {Ownership.UNCLAIMED, Ownership.FOREIGN}
     elif is_primary and all(verdict is not Ownership.FOREIGN for _, verdict in verdicts):
         replaceable |= {Ownership.UNCLAIMED}
-    return [one for one, verdict in verdicts if verdict in replaceable and one.record != record]
+    return [
+        one
+        for one, verdict in verdicts
+        if verdict in replaceable and one.record != record and not one.may_be_unmounted
+    ]
 
 
 def describe(repositories: Sequence[Repository], member: Claimant) -> str:
     """Say why the member may have to leave the archive alone; empty if there is no reason."""
     ownership = overall(judge(repository, member) for repository in repositories)
     if ownership is Ownership.UNKNOWN:
-        cause = "it is unreadable" if member.identity else "the DCS is unreachable"
+        cause = "it is unreadable or empty" if member.identity else "the DCS is unreachable"
         return f"could not find out which cluster owns the archive ({cause})"
     if ownership is Ownership.UNUSED and member.was_foreign:
         return "the archive belonged to another cluster when it was last seen"

@@ -48,7 +48,7 @@ START_WAIT_S = 5.0
 LOOK_S = 2.0
 """Seconds between looks at whether a check is due."""
 OWNER_EVERY_S = 300.0
-"""Seconds between the checks of a primary that owns its archive."""
+"""Seconds between the checks of a primary that owns its archive, or of an admitted standby."""
 PAUSES = Backoff(first=LOOK_S, limit=30.0)
 """After a check that has found no archive of this cluster, or could not write the record."""
 _ADVICE = (
@@ -132,6 +132,10 @@ class ArchiveGuard:
         found = self._last_check(config)
         if found is None or found.member.system_id != member.system_id:
             found = await self._check_briefly(config)
+        if found is not None and found.ownership is Ownership.UNCLAIMED:
+            # Otherwise the member could take its own first WAL for that of another cluster.
+            with suppress(Refused):
+                await self._remember(config, found)
         return must_hold_wal(found.ownership if found else Ownership.UNKNOWN, member)
 
     async def _check_briefly(self, config: ServerConfig) -> _Check | None:
@@ -164,14 +168,18 @@ class ArchiveGuard:
         if not _archives(config):
             raise Refused("archive_mode is off, so this cluster needs no archive")
         async with self._one_at_a_time:
-            await self._record(config, await self._check(config), original_is_gone=True)
+            found = await self._check(config)
+            await self._record(config, found, original_is_gone=True)
+            is_empty = any(one.may_be_unmounted for one in found.repositories)
+            if is_empty and found.ownership is not Ownership.UNUSED:
+                await self._save(Admission(key=self._key(config)))
         found = await self._refresh()
         if found.ownership is Ownership.UNUSED:
             raise Refused(
                 "there is nothing to claim: the archive is missing, or has another system "
                 "identifier"
             )
-        if found.ownership is not Ownership.OWN:
+        if found.ownership is not Ownership.OWN and not is_empty:
             why = found.why or self._writes.error or "the DCS is unreachable"
             raise Unavailable("could not claim the archive", why)
 
@@ -186,15 +194,16 @@ class ArchiveGuard:
             if not has_records(config) or not node.state.running:
                 continue
             leads = node.serving or node.is_standby_leader
-            is_saved = self._admission.key == self._key(config)
-            if is_saved and not leads and not self.problems:
+            as_owner = Admission(key=self._key(config), owner_at=self._own_fingerprint)
+            if self._admission == as_owner and not leads and not self.problems:
                 continue
             situation = (self._key(config), leads, node.serving, self._fingerprints())
             if situation == seen and time.monotonic() < due_at:
                 continue
             seen = situation
             found = await self._refresh()
-            if found.ownership is Ownership.OWN and not self._writes.error:
+            is_settled = not leads and found.member.is_admitted and not self.problems
+            if is_settled or (found.ownership is Ownership.OWN and not self._writes.error):
                 self._checks.reset()
             else:
                 self._checks.note_failure(found.ownership)
@@ -227,6 +236,10 @@ class ArchiveGuard:
             self._is_applied = False
             await self._server.hold_wal(is_held)
         self._is_applied = True
+        await self._remember(config, found)
+
+    async def _remember(self, config: ServerConfig, found: _Check) -> None:
+        """Raises Refused."""
         key = self._key(config)
         if found.ownership is Ownership.OWN:
             await self._save(Admission(key=key, owner_at=self._own_fingerprint))
@@ -284,9 +297,13 @@ class ArchiveGuard:
             fingerprint=self._own_fingerprint,
             restored_timeline=timeline,
             is_admitted=self._is_admitted(config),
-            has_moved=self._admission.owner_at not in ("", self._own_fingerprint),
+            has_moved=self._has_moved(config),
             was_foreign=self._was_foreign(config),
         )
+
+    def _has_moved(self, config: ServerConfig) -> bool:
+        former = self._admission.owner_at
+        return former != self._own_fingerprint and self._admission.key == _key_at(former, config)
 
     def _was_foreign(self, config: ServerConfig) -> bool:
         """The last check counts too, because its result may not be saved yet."""
@@ -326,7 +343,11 @@ class ArchiveGuard:
         return tuple(sorted({self._own_fingerprint, *peers}))
 
     def _key(self, config: ServerConfig) -> str:
-        return fingerprint(self._own_fingerprint, config.parameters.get("archive_command", ""))
+        return _key_at(self._own_fingerprint, config)
+
+
+def _key_at(member: str, config: ServerConfig) -> str:
+    return fingerprint(member, config.parameters.get("archive_command", ""))
 
 
 def _archives(config: ServerConfig) -> bool:

@@ -13,7 +13,7 @@ from pgregent.backups.decisions.archive_claim import OwnerRecord, Repository
 from pgregent.backups.decisions.stanzas import Stanza, StanzaRepository
 from pgregent.backups.repositories.stanza import require_call, uses_pgbackrest
 from pgregent.core.errors import Refused
-from pgregent.utilities.atomic_files import make_dir, write_file
+from pgregent.utilities.atomic_files import write_file
 
 TIMEOUT_S = 60.0
 
@@ -38,10 +38,7 @@ async def write_owner(config: ServerConfig, repository: Repository, record: Owne
         call = require_call(config)
         await call.write_file(repository.key, repository.path, text, timeout=TIMEOUT_S)
         return
-    path = Path(repository.path)
-    if not path.parent.exists():
-        make_dir(path.parent, config.owner, 0o750)
-    write_file(path, text, config.owner, mode=0o640)
+    write_file(Path(repository.path), text, config.owner, mode=0o640)
 
 
 def _directory(config: ServerConfig) -> str:
@@ -52,11 +49,13 @@ def _read_directory(archive: Path, system_id: str) -> Repository:
     """The record lies beside the WAL, so that it moves with it. The directory may have millions of
     files, so it is not listed: if it exists, it is taken to have WAL of the first timeline."""
     path = archive / system_id / "pgregent-owner.json"
+    is_empty = not path.parent.exists()
     return Repository(
         description=f"the archive {path.parent}",
         path=str(path),
         system_id=system_id if archive.is_dir() else "",
-        first_timeline=1 if path.parent.exists() else 0,
+        first_timeline=0 if is_empty else 1,
+        may_be_unmounted=is_empty,
         record=_parse(path.read_bytes() if path.exists() else None),
     )
 
