@@ -85,7 +85,11 @@ class Site(ConfiguredCluster):
         failures = "SELECT failed_count FROM pg_stat_archiver"
         before = self.sql("a", failures)
         segment = self.complete_segment()
-        until("the archiver has tried", lambda: self.sql("a", failures) != before, timeout=LONG_S)
+        until(
+            "the archiver has tried",
+            lambda: self.sql("a", failures) != before or self.is_done(segment),
+            timeout=LONG_S,
+        )
         assert not self.is_done(segment)
         until("the finding", lambda: "foreign_archive" in self.findings())
         return segment

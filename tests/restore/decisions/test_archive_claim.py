@@ -80,8 +80,9 @@ def test_a_copy_claims_a_new_archive_unless_it_also_names_the_originals(member: 
 
 def test_an_empty_directory_releases_no_known_copy_and_no_clone() -> None:
     empty = replace(USED, first_timeline=0, may_be_unmounted=True)
-    members = (KNOWN_CLONE, MOVED, COPY)
-    assert [must_hold_wal(judge(empty, one), one) for one in members] == [True, True, False]
+    members = (KNOWN_CLONE, replace(MOVED, has_same_command=True), MOVED, COPY)
+    holds = [must_hold_wal(judge(empty, one), one) for one in members]
+    assert holds == [True, True, False, False]
     assert not outdated_records([empty], COPY, RECORD, is_primary=True, original_is_gone=True)
 
 

@@ -59,7 +59,9 @@ class Claimant:
     is_admitted: bool
     """True if this member has been allowed to archive with its present command and address."""
     has_moved: bool = False
-    """True if it was the owner with this command at another address: it may be a clone."""
+    """True if it had another address when it last found itself the owner: it may be a clone."""
+    has_same_command: bool = False
+    """True if its archive_command is that of that time."""
     was_foreign: bool = False
     """True if another cluster owned the archive when a check could last tell."""
 
@@ -84,8 +86,8 @@ def judge(repository: Repository, member: Claimant) -> Ownership:
         return Ownership.UNKNOWN
     if not member.system_id or repository.system_id != member.system_id:
         return Ownership.UNUSED
-    is_suspect = not member.is_admitted and (member.was_foreign or member.has_moved)
-    if repository.may_be_unmounted and is_suspect:
+    is_suspect = member.was_foreign or (member.has_moved and member.has_same_command)
+    if repository.may_be_unmounted and is_suspect and not member.is_admitted:
         return Ownership.UNKNOWN
     if (record := repository.record) is None or record.system_id != member.system_id:
         return Ownership.FOREIGN if _seems_a_copy(repository, member) else Ownership.UNCLAIMED

@@ -297,13 +297,10 @@ class ArchiveGuard:
             fingerprint=self._own_fingerprint,
             restored_timeline=timeline,
             is_admitted=self._is_admitted(config),
-            has_moved=self._has_moved(config),
+            has_moved=self._admission.owner_at not in ("", self._own_fingerprint),
+            has_same_command=self._admission.key == _key_at(self._admission.owner_at, config),
             was_foreign=self._was_foreign(config),
         )
-
-    def _has_moved(self, config: ServerConfig) -> bool:
-        former = self._admission.owner_at
-        return former != self._own_fingerprint and self._admission.key == _key_at(former, config)
 
     def _was_foreign(self, config: ServerConfig) -> bool:
         """The last check counts too, because its result may not be saved yet."""
