@@ -113,8 +113,9 @@ class Checks:
             raise AssertionError(f"{error}: {unexpected}") from None
 
     def _deserved_warnings(self) -> set[str]:
-        """The DCS has one server. Reports of excused damage stay for a day."""
-        return {"dcs_not_redundant"} | self._excused
+        """The DCS has one server, and the operations on sites check what the loss of one does.
+        Reports of excused damage stay for a day."""
+        return {"dcs_not_redundant", "site_critical"} | self._excused
 
     def _is_healthy_for_doctor(self) -> bool:
         """Return whether `doctor` finds nothing critical. Archive gaps and lost slots are ignored,
