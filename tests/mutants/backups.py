@@ -104,8 +104,8 @@ BACKUP_MUTANTS: tuple[Mutant, ...] = (
     Mutant(
         name="missing history file is overlooked",
         file="backups/decisions/usable.py",
-        old="history not in names",
-        new="False",
+        old="if name not in names",
+        new="if False",
         why="A restore ends at the last failover, without an error.",
         caught_by=USABLE + "test_a_failover_is_no_gap_unless_its_files_are_missing",
         says="history overlooked",
