@@ -431,8 +431,9 @@ def primary_lacks_a_repository(cluster: Production) -> Steps:
 @lasts("PgregentRepositoryNotShared", Turn.FIRST)
 def standbys_have_another_repository(cluster: Production) -> Steps:
     """They have a local copy of the repository, in place of the mount."""
-    near, local = cluster.repositories[0], cluster.base / "local"
-    cluster.run_on(cluster.base, "cp", "-a", near, local)
+    near, local = cluster.repositories[0], directory(cluster.base / "local")
+    done = cluster.run_on(cluster.base, "cp", "-a", f"{near}/.", local)
+    assert done.returncode == 0, done.stdout
     files = _pgbackrest_files(cluster, cluster.standbys())
     with _rewritten(files, lambda text: text.replace(str(near), str(local))):
         _back_up(cluster)
