@@ -282,4 +282,4 @@ def test_the_archive(cluster: Cluster) -> None:
             os.utime(ready, (ready.stat().st_mtime - 600,) * 2)
         expect(cluster, ("archive_backlog", primary, "for 10 min"))
     with altered(cluster, primary, archive_command="/bin/true"):
-        expect(cluster, ("archive_discarded", primary, "discards"))
+        expect(cluster, ("archive_discarded", primary, "not archived"))

@@ -80,6 +80,11 @@ def test_none_and_unknown_are_told_apart(bin_dir: Path) -> None:
         until("pgBackRest's error", lambda: "[029]" in cluster.cli("doctor").out)
         assert "s3cret" not in cluster.cli("doctor").out
         url = f"{cluster.members['n1'].api_url}/pgregent/doctor"
-        with urllib.request.urlopen(url, timeout=LIMIT_S) as got:
-            public = got.read().decode()
-        assert "repository_unreadable" in public and "[029]" not in public
+
+        def public() -> str:
+            with urllib.request.urlopen(url, timeout=LIMIT_S) as got:
+                return got.read().decode()
+
+        # The agents share the facts of their regular checks for some seconds.
+        until("the public report has the finding", lambda: "repository_unreadable" in public())
+        assert "[029]" not in public()
