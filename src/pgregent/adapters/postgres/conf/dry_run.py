@@ -25,6 +25,7 @@ from pgregent.adapters.postgres.process import installation, tools
 from pgregent.adapters.postgres.server_config import ServerConfig
 from pgregent.core.errors import Refused, Unavailable
 from pgregent.ports.time_limits import time_limit
+from pgregent.utilities import control_groups
 from pgregent.utilities.atomic_files import Owner, set_owner, write_file
 
 TIMEOUT_S = 10.0
@@ -266,12 +267,22 @@ def _summarize(output: tuple[str, ...], folder: Path) -> str:
 
 
 def _memory_problem(needed_mb: int, parameters: Mapping[str, str]) -> str:
-    """Return why the kernel would deny `needed_mb` of shared memory; empty if it would not."""
+    """Return why the kernel would deny `needed_mb` of shared memory, or kill the server once it
+    uses them; empty if it would not."""
     lines = (line.split() for line in Path("/proc/meminfo").read_text().splitlines())
     have = {line[0].rstrip(":"): int(line[1]) for line in lines}
     mode = Path("/proc/sys/vm/overcommit_memory").read_text().strip()
-    if parameters.get("huge_pages", "").lower() in ("on", "true", "yes", "1"):
-        limit = have["HugePages_Total"] * have["Hugepagesize"]
+    have_huge = have.get("HugePages_Total", 0) * have.get("Hugepagesize", 0)
+    huge_pages = parameters.get("huge_pages", "").lower()
+    # Huge pages do not count towards a control group's memory.
+    may_be_huge = huge_pages != "off" and needed_mb <= have_huge >> 10
+    if not may_be_huge and (allowed := control_groups.memory_limit()) and needed_mb > allowed >> 20:
+        return (
+            f"the server needs {needed_mb} MB of shared memory, and its container or control group "
+            f"may use {allowed >> 20} MB: lower shared_buffers, or raise that limit"
+        )
+    if huge_pages in ("on", "true", "yes", "1"):
+        limit = have_huge
         what = "in huge pages"
     elif mode == "0":
         limit = have["MemTotal"] + have["SwapTotal"]

@@ -6,10 +6,10 @@ The kernel does not count throttled processes as runnable, so the machine looks 
 import contextlib
 import os
 import time
-from functools import lru_cache
 from pathlib import Path
 
 from pgregent.adapters.postgres.postmaster import children_titled
+from pgregent.utilities import control_groups
 from pgregent.utilities.small_files import read_small_file
 
 SAMPLE_EVERY = 1.0
@@ -82,22 +82,10 @@ class CpuLimit:
 
     def _groups(self, pid: int) -> tuple[str, ...]:
         try:
-            return _directories(self._cgroups, read_small_file(f"{self._proc}/{pid}/cgroup"))
+            membership = read_small_file(f"{self._proc}/{pid}/cgroup")
+            return control_groups.directories(self._cgroups, membership, "cpu")
         except OSError:
             return ()
-
-
-@lru_cache(maxsize=4)
-def _directories(cgroups: Path, membership: bytes) -> tuple[str, ...]:
-    """Return a process's group and those above it. A container may see its own as the top."""
-    groups: list[str] = []
-    for line in membership.decode(errors="replace").splitlines():
-        controllers, _, name = line.partition(":")[2].partition(":")
-        if not controllers or "cpu" in controllers.split(","):
-            top = cgroups / ("cpu" if controllers else "")
-            path = Path(name.lstrip("/"))
-            groups += [str(top / group) for group in (path, *path.parents)]
-    return tuple(groups)
 
 
 def make_server_nicer(postmaster: int) -> None:
