@@ -111,7 +111,10 @@ class Server:
 
     @property
     def options(self) -> Mapping[str, str]:
-        """The libpq options that select the primary among several hosts."""
+        """The libpq options that select the primary among several hosts. A socket has no TLS, and
+        libpq ignores `sslmode` there, but would still insist on channel binding."""
+        if self.host.startswith(("/", "@")):
+            return {"channel_binding": "disable"}
         return {"target_session_attrs": "read-write"} if "," in self.host else {}
 
 
