@@ -8,7 +8,7 @@ import asyncio
 import logging
 import math
 import time
-from collections.abc import Awaitable, Callable, Mapping
+from collections.abc import Awaitable, Callable, Coroutine, Mapping
 from contextlib import suppress
 from dataclasses import dataclass, replace
 from functools import partial
@@ -18,7 +18,7 @@ from pgregent.adapters.postgres.server import LocalServer
 from pgregent.api.node import Node, is_silent
 from pgregent.backups.decisions.stanzas import TYPES
 from pgregent.backups.endpoints import SignedBackup
-from pgregent.backups.messages import VerifyBackup
+from pgregent.backups.messages import BackupTest, VerifyBackup
 from pgregent.backups.repositories.stanza import read_own_stanza, uses_pgbackrest
 from pgregent.backups.service import BackupService
 from pgregent.config.sections.backup import BackupSchedule
@@ -112,21 +112,27 @@ class BackupScheduler:
         read = partial(read_own_stanza, self.server.config, system_id)
         if not (await in_own_loop(self.server.config.data_dir, read)).backups_of(system_id):
             return time.time() + _FIRST_RETRY_S  # `doctor` reports that as no_backup.
-        standbys = [p for p in self.node.peer_records if not is_silent(self.node.state, p)]
-        if not standbys:
-            raise Refused("no standby answers")
-        tester = max(standbys, key=lambda p: p.incarnation.name)
+        name, work = self._test_on_a_member()
         began = time.time()
-        test = asyncio.create_task(self._service.run_on(tester.api_url, VerifyBackup))
+        test = asyncio.create_task(work)
         try:
             while not (await asyncio.wait({test}, timeout=_LAST_RETRY_S))[0]:
                 if self.schedule().due_times(time.time()).get("test", 0.0) > began:
-                    name = tester.incarnation.name
                     self._report_test(f"the previous one is still running on {name}")
             test.result()
         finally:
             test.cancel()
         return math.inf
+
+    def _test_on_a_member(self) -> tuple[str, Coroutine[None, None, BackupTest]]:
+        """The primary tests its own backups only if it is the only member. Raises Refused."""
+        peers = self.node.peer_records
+        if not self.node.state.peers:
+            return self.node.state.me.name, self._service.test(lambda _: None)
+        if not (standbys := [peer for peer in peers if not is_silent(self.node.state, peer)]):
+            raise Refused("no standby answers")
+        tester = max(standbys, key=lambda peer: peer.incarnation.name)
+        return tester.incarnation.name, self._service.run_on(tester.api_url, VerifyBackup)
 
     async def _supervise_tests(self) -> None:
         """End a test when its standby is promoted, and fetch what other members know of backups."""

@@ -2,6 +2,7 @@
 encrypted S3 bucket, with the options that `init` writes."""
 
 import json
+import os
 import re
 import signal
 import subprocess
@@ -13,9 +14,11 @@ from typing import Any
 import pytest
 import yaml
 
+from pgregent.adapters.faults import frozen
 from tests.restore.object_store import SECRET, object_store
 from tests.rigs.cluster.command import COMMAND, clean_environment, run_cli
 from tests.rigs.cluster.configured import ConfiguredCluster
+from tests.rigs.cluster.faults import some
 from tests.rigs.cluster.plain import as_servers_user
 from tests.rigs.waiting import until
 
@@ -100,6 +103,11 @@ def test_a_new_primary_runs_only_what_is_due(cluster: WithBackups) -> None:
     cluster.run("switchover", "--force")
     cluster.wait_healthy()
     cluster.schedule["test"] = YEARLY
+    primary, [standby] = cluster.primary(), cluster.standbys()
+    cluster.write_file(primary)
+    with frozen([some(cluster.node(standby).agent, "agent")]):
+        os.kill(some(cluster.node(primary).agent, "agent"), signal.SIGHUP)
+        until("the test is overdue", lambda: "backup_test_overdue" in cluster.cli("doctor").out)
     cluster.reload()
     until(
         "both members have saved the test's result",

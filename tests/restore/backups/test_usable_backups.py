@@ -117,11 +117,12 @@ def test_a_copys_timeline_is_reported(cluster: TwoRepositories) -> None:
     cluster.expect()
 
 
-def test_failing_and_overdue_work_is_reported(cluster: TwoRepositories) -> None:
+def test_failing_backups_are_reported_and_a_single_member_tests_itself(cluster: TwoRepositories) -> None:
     cluster.further = "backup-standby=y"
     cluster.set_schedule(test=YEARLY)
     cluster.run("backup", "run", code=1)
-    cluster.expect("backup_failing", "backup_failing", "backup_test_overdue")
+    cluster.expect("backup_failing", "backup_failing")
+    until("a test", lambda: cluster.listing()["tests"]["last_success"], timeout=LONG_S, every=2)
     cluster.further = ""
     cluster.set_schedule()
     cluster.run("backup", "run")
