@@ -146,6 +146,12 @@ def command(
     # Whether a method's command works on a standby is not known before it has run.
     is_chosen = member or undo or request.method
     name, plan = restore.plan(name, [] if is_chosen else standbys_to_prefer(statuses))
+    is_own = plan.system_id == restore.old_system_id and statuses.primary is not None
+    if original_is_gone and is_own and request == RestoreRequest() and not (undo or stopped):
+        raise Refused(
+            "--original-is-gone: the newest backup is of this cluster itself, which still runs; "
+            "name the lost cluster's backups, as with --stanza, or omit this option"
+        )
     restore.check_members(name, plan)
     restore_report.print_plan(name, request, plan, statuses, original_is_gone)
     if check:
