@@ -3,12 +3,17 @@
 ARG BASE=postgres:15
 FROM ${BASE}
 
+# The major versions to install unless BASE has them. A major upgrade needs the old and the new one.
+# A new cluster gets the newest, and an existing one keeps its own.
+ARG VERSIONS=15
 RUN apt-get update -y && \
-    if [ ! -x /usr/lib/postgresql/15/bin/postgres ]; then \
-        mkdir -p /etc/postgresql-common && \
-        echo 'create_main_cluster = false' > /etc/postgresql-common/createcluster.conf && \
-        apt-get install -y --no-install-recommends postgresql-15; \
-    fi && \
+    for version in ${VERSIONS}; do \
+        if [ ! -x /usr/lib/postgresql/$version/bin/postgres ]; then \
+            mkdir -p /etc/postgresql-common && \
+            echo 'create_main_cluster = false' > /etc/postgresql-common/createcluster.conf && \
+            apt-get install -y --no-install-recommends postgresql-$version || exit 1; \
+        fi; \
+    done && \
     apt-get install -y --no-install-recommends \
         netcat-openbsd curl python3-venv iputils-ping pgbouncer pgbackrest && \
     rm -rf /var/lib/apt/lists/* && \
