@@ -105,24 +105,30 @@ class Cluster:
         for _ in range(count):
             path = Path(tempfile.mkdtemp(prefix="volume-", dir=self.volumes))
             os.chown(path, _ROOT_UID, _ROOT_UID)
-            anywhere = {"matchExpressions": [{"key": "kubernetes.io/os", "operator": "Exists"}]}
-            spec = {
-                "capacity": {"storage": "1Ti"},
-                "storageClassName": "local",
-                "accessModes": ["ReadWriteOnce"],
-                "local": {"path": str(path)},
-                "nodeAffinity": {"required": {"nodeSelectorTerms": [anywhere]}},
-            }
-            metadata = {"generateName": "volume-"}
-            volumes.append(
-                {"apiVersion": "v1", "kind": "PersistentVolume", "metadata": metadata, "spec": spec}
-            )
+            volumes.append(_local_volume(path, "local"))
         self.create(*volumes)
 
-    def load_image(self) -> None:
+    def create_shared_claim(self, name: str, *namespaces: str) -> None:
+        """Give each namespace a claim on the same new directory, as on one bucket."""
+        path = Path(tempfile.mkdtemp(prefix="shared-", dir=self.volumes))
+        os.chown(path, _ROOT_UID, _ROOT_UID)
+        for namespace in namespaces:
+            volume = _local_volume(path, "")
+            volume["metadata"] = {"name": f"{namespace}-{name}"}
+            spec = {
+                "accessModes": ["ReadWriteOnce"],
+                "storageClassName": "",
+                "volumeName": volume["metadata"]["name"],
+                "resources": {"requests": {"storage": "1Gi"}},
+            }
+            metadata = {"name": name, "namespace": namespace}
+            claim = {"apiVersion": "v1", "kind": "PersistentVolumeClaim", "metadata": metadata}
+            self.create(volume, {**claim, "spec": spec})
+
+    def load_image(self, variant: image.Variant | None = None) -> None:
         """Build the image of the working tree, and give it to the node."""
         archive = self.directory / "image.tar"
-        image.write_archive(archive)
+        image.write_archive(archive, variant or image.Variant())
         until(
             "containerd listens",
             Path(f"/proc/{self.pid}/root/run/containerd/containerd.sock").exists,
@@ -204,6 +210,19 @@ def running(*, node: bool) -> Generator[Cluster]:
         except AssertionError as error:
             raise AssertionError(f"{error}\n{cluster.logs()}") from None
         yield cluster
+
+
+def _local_volume(path: Path, storage_class: str) -> dict[str, Any]:
+    anywhere = {"matchExpressions": [{"key": "kubernetes.io/os", "operator": "Exists"}]}
+    spec = {
+        "capacity": {"storage": "1Ti"},
+        "storageClassName": storage_class,
+        "accessModes": ["ReadWriteOnce"],
+        "local": {"path": str(path)},
+        "nodeAffinity": {"required": {"nodeSelectorTerms": [anywhere]}},
+    }
+    metadata = {"generateName": "volume-"}
+    return {"apiVersion": "v1", "kind": "PersistentVolume", "metadata": metadata, "spec": spec}
 
 
 def _environment(directory: Path, home: str) -> dict[str, str]:

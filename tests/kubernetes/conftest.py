@@ -1,7 +1,11 @@
-"""Leaves out the tests of a node if the kernel cannot run one. pytest's summary counts them."""
+"""Starts a Kubernetes with one node for each file of tests. Those tests are left out if the kernel
+cannot run one, and pytest's summary counts them."""
+
+from collections.abc import Iterator
 
 import pytest
 
+from tests.kubernetes.cluster import Cluster, running
 from tests.rigs.suites.needs import NEEDS
 
 _NODE = "kubernetes-node"
@@ -11,3 +15,12 @@ _NODE = "kubernetes-node"
 def pytest_collection_modifyitems(config: pytest.Config) -> None:
     if NEEDS[_NODE].problem():
         config.option.without = [*config.option.without, _NODE]
+
+
+@pytest.fixture(scope="module")
+def cluster() -> Iterator[Cluster]:
+    with running(node=True) as found:
+        try:
+            yield found
+        finally:
+            print(found.logs())  # pytest shows it after a failure.

@@ -5,6 +5,7 @@ import compileall
 import hashlib
 import io
 import json
+import os
 import platform
 import re
 import shutil
@@ -14,6 +15,7 @@ import sysconfig
 import tarfile
 import tempfile
 from collections.abc import Iterator
+from dataclasses import dataclass
 from importlib import metadata
 from pathlib import Path
 
@@ -35,11 +37,22 @@ _MODULES = ("amcheck.so", "dict_snowball.so", "libpqwalreceiver.so", "plpgsql.so
 _UNUSED = re.compile(r"/(site-packages|test|config-3[^/]*)/")
 
 
-def write_archive(file: Path) -> None:
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Variant:
+    """How an image differs from the usual one. `modules` are more of PostgreSQL's libraries,
+    `source` is another release's package, and `newer` the bin directory of a second PostgreSQL."""
+
+    tag: str = ""
+    modules: tuple[str, ...] = ()
+    source: Path = Path(pgregent.__file__).parent
+    newer: Path | None = None
+
+
+def write_archive(file: Path, variant: Variant) -> None:
     """Write the image as `docker save` would."""
     with tempfile.TemporaryDirectory() as name:
         layer = Path(name, "layer.tar")
-        _write_layer(layer, Path(name, "pgregent"))
+        _write_layer(layer, Path(name, "pgregent"), variant)
         with layer.open("rb") as content:
             digest = hashlib.file_digest(content, "sha256").hexdigest()
         postgres = servers.bin_dir_of(servers.DEBIAN)
@@ -55,7 +68,8 @@ def write_archive(file: Path) -> None:
             },
             "rootfs": {"type": "layers", "diff_ids": [f"sha256:{digest}"]},
         }
-        entry = {"Config": "config", "Layers": [layer.name], "RepoTags": [f"{REPOSITORY}:{TAG}"]}
+        tags = [f"{REPOSITORY}:{variant.tag or TAG}"]
+        entry = {"Config": "config", "Layers": [layer.name], "RepoTags": tags}
         with tarfile.open(file, "w") as archive:
             _add_text(archive, "manifest.json", json.dumps([entry]))
             _add_text(archive, "config", json.dumps(config))
@@ -69,20 +83,26 @@ def _stop_signal() -> str:
     return found[1] if found else "SIGINT"
 
 
-def _write_layer(file: Path, source: Path) -> None:
-    shutil.copytree(Path(pgregent.__file__).parent, source)
+def _write_layer(file: Path, source: Path, variant: Variant) -> None:
+    shutil.copytree(variant.source, source)
     # The pods' root file system is read-only, so each start would compile the source again.
     prefix, sys.pycache_prefix = sys.pycache_prefix, None
     compileall.compile_dir(source, ddir=_PACKAGES / "pgregent", quiet=1)
     sys.pycache_prefix = prefix
     python = Path(sys.executable).resolve()
-    files = {path: path for path in _machine_files(python)}
+    files = {path: path for path in _machine_files(python, variant.modules)}
+    files |= {path: path for path in _conda_files(variant.newer)} if variant.newer else {}
     files |= {_VENV / "bin/python": python, **dict(_dependencies("pgregent"))}
     files |= {path: path for path in _libraries(list(files.values()))}
     with tarfile.open(file, "w", dereference=True, format=tarfile.GNU_FORMAT) as layer:
         for inside, outside in files.items():
             layer.add(outside, inside, filter=_for_everyone)
         layer.add(source, _PACKAGES / "pgregent", filter=_for_everyone)
+        if variant.newer:
+            link = _for_everyone(tarfile.TarInfo("usr/lib/postgresql/18"))
+            link.type = tarfile.SYMTYPE
+            link.linkname = str(variant.newer.parent)
+            layer.addfile(link)
         main = f"#!{_VENV}/bin/python\nfrom pgregent.cli.main import main\nmain()\n"
         _add_text(layer, f"{_VENV}/bin/pgregent", main)
         _add_text(layer, f"{_VENV}/pyvenv.cfg", f"home = {python.parent}\n")
@@ -91,16 +111,26 @@ def _write_layer(file: Path, source: Path) -> None:
         _add_text(layer, "/etc/group", "root:x:0:\npostgres:x:999:\n")
 
 
-def _machine_files(python: Path) -> Iterator[Path]:
+def _machine_files(python: Path, modules: tuple[str, ...]) -> Iterator[Path]:
     postgres = servers.bin_dir_of(servers.DEBIAN)
     yield from (python, Path("/bin/sh"), Path("/usr/lib/ssl/openssl.cnf"))
     yield from (Path("/usr/bin", name) for name in _PROGRAMS)
-    yield from (postgres.parent / "lib" / name for name in _MODULES)
+    yield from (postgres.parent / "lib" / name for name in (*_MODULES, *modules))
     share = f"/usr/share/postgresql/{postgres.parent.name}"
     stdlib = sysconfig.get_path("stdlib")
     for tree in (postgres, share, stdlib, "/usr/lib/locale/C.utf8", "/usr/share/zoneinfo/Etc"):
         yield from (p for p in Path(tree).rglob("*") if p.is_file() and not _UNUSED.search(str(p)))
     yield from (Path("/usr/share/zoneinfo", name) for name in ("UTC", "GMT"))
+
+
+def _conda_files(bin_dir: Path) -> Iterator[Path]:
+    """Yield what a server from conda-forge needs, apart from the libraries that it links."""
+    prefix = bin_dir.parent
+    programs = servers.bin_dir_of(servers.DEBIAN).iterdir()
+    yield from filter(Path.exists, (bin_dir / program.name for program in programs))
+    yield from (prefix / "lib" / name for name in (*_MODULES, "pgoutput.so"))
+    for pattern in ("*.*", "extension/*", "timezonesets/*", "tsearch_data/*", "zoneinfo/**/*"):
+        yield from filter(Path.is_file, (prefix / "share").glob(pattern))
 
 
 def _dependencies(name: str, extras: frozenset[str] = frozenset()) -> Iterator[tuple[Path, Path]]:
@@ -118,7 +148,7 @@ def _libraries(files: list[Path]) -> set[Path]:
     programs = [file for file in files if file.suffix == ".so" or file.parent.name == "bin"]
     found = subprocess.run(["ldd", *programs], capture_output=True, text=True, check=False).stdout
     named = set(re.findall(r"(/\S+) \(0x", found))
-    return {Path(path) for path in named if "site-packages" not in path}
+    return {Path(os.path.normpath(path)) for path in named if "site-packages" not in path}
 
 
 def _for_everyone(entry: tarfile.TarInfo) -> tarfile.TarInfo:

@@ -17,7 +17,7 @@ from tests.kubernetes.release import ROWS, Release
 from tests.rigs.cluster.writers import TABLE
 from tests.rigs.waiting import until
 
-_NEW_CA = """
+NEW_CA = """
 openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:prime256v1 -nodes -days 30 \
     -subj "/CN=pgregent CA of pg" -keyout tls.key -out tls.crt
 """
@@ -36,7 +36,7 @@ def new_passwords() -> dict[str, str]:
     return {key: f"it's: \\{secrets.token_hex(8)}" for key in keys}
 
 
-def _make_ca(script: str, given: dict[str, str]) -> dict[str, str]:
+def make_ca(script: str, given: dict[str, str]) -> dict[str, str]:
     with tempfile.TemporaryDirectory() as directory:
         for name, text in given.items():
             Path(directory, name).write_text(text)
@@ -54,6 +54,7 @@ def replace_member(pg: Release) -> None:
     pg.delete_pods(name)
     pg.healthy()
     assert pg.get(claim)["spec"]["volumeName"] != old
+    assert len(set(pg.claims())) == 1, "the new claim has the size of the installation"
 
 
 def renew_ca(pg: Release) -> None:
@@ -62,7 +63,7 @@ def renew_ca(pg: Release) -> None:
     # Here the StatefulSet's own update would take two.
     if pg.healthy()["name"] != "pg-2":
         pg.pgregent("switchover", "--candidate", "pg-2", "--force")
-    ca, term, pods = _make_ca(_NEW_CA, {}), pg.healthy()["term"], pg.uids()
+    ca, term, pods = make_ca(NEW_CA, {}), pg.healthy()["term"], pg.uids()
     pg.other_roots = ca["ca.crt"]
     previous = pg.conninfo()
     pg.write_secret("own-ca", ca)
@@ -74,25 +75,30 @@ def renew_ca(pg: Release) -> None:
 
 
 def renew_expired_ca(pg: Release) -> None:
-    """Let the CA of `renew_ca` expire, and renew it. Replacing the Secret must change nothing until
-    `helm upgrade` runs."""
+    """Let the CA of `renew_ca` expire, and renew it with another key. Neither needs a command, and
+    a pod that starts meanwhile joins the others."""
+
+    def is_accepted() -> bool:
+        return all(_is_verified(pg, address) for address, _ in pg.agents()[0].values())
+
     present = {key: pg.secret("ca", key) for key in ("tls.crt", "tls.key")}
-    expired, pods = _make_ca(_EXPIRE, present), pg.uids()
-    pg.write_secret("own-ca", expired)
+    pg.write_secret("own-ca", make_ca(_EXPIRE, present))
     assert "certificate has expired" in pg.helm("upgrade", {}).stderr
-    pg.write_secret("pg-active-client", {"ca.crt": expired["ca.crt"]})
-    pg.write_secret("pg-active-ca", {"tls.crt": expired["tls.crt"]})
-    for name in pods:
-        read = ("exec", name, "--", "cat", "/run/pgregent/tls/ca.crt")
-        until(
-            "the CA has expired",
-            lambda read=read: pg.kubectl(*read) == expired["ca.crt"],
-            timeout=SLOW_S,
-        )
-    pg.write_secret("own-ca", _make_ca(_NEW_CA, {}))
-    pg.upgrade()
-    pg.conninfo()
+    pg.delete_pods(min(pg.pods().keys() - {pg.healthy()["name"]}))
+    pg.healthy()
+    pods = pg.uids()
+    pg.write_secret("own-ca", make_ca(NEW_CA, {}))
+    until("each member has a certificate of the new CA", is_accepted, timeout=SLOW_S)
     assert pg.uids() == pods
+
+
+def _is_verified(pg: Release, address: str) -> bool:
+    try:
+        psycopg.connect(pg.conninfo(), hostaddr=address).close()
+    except psycopg.OperationalError as error:
+        assert "SSL error" in str(error)
+        return False
+    return True
 
 
 def change_passwords(pg: Release) -> None:
@@ -111,10 +117,11 @@ def change_passwords(pg: Release) -> None:
 
 
 def change_both_secrets(pg: Release) -> None:
-    ca = _make_ca(_NEW_CA, {})
+    ca = make_ca(NEW_CA, {})
     pg.other_roots = ca["ca.crt"]
     pg.conninfo()
-    manual.create_secrets(pg, ca | new_passwords())
+    pg.write_secret("ca", ca)
+    manual.create_secrets(pg, new_passwords())
     manual.upgrade(pg, passwords={"existingSecret": "passwords"}, tls={"existingSecret": "ca"})
     pg.other_roots = ""
 
@@ -147,6 +154,15 @@ def restore_twice(pg: Release) -> None:
     check_archive(pg)
 
 
+def wait_for_backups(pg: Release) -> None:
+    """The agents take a backup by themselves if there is no usable one. Wait for that."""
+
+    def is_usable() -> bool:
+        return any(not backup["unusable"] for backup in list_backups(pg)["backups"])
+
+    until("there is a usable backup", is_usable, timeout=SLOW_S, every=2)
+
+
 def back_up(pg: Release, kind: str = "full", outcome: str = "Complete") -> None:
     """Run the Job of a CronJob now."""
 
@@ -167,7 +183,7 @@ def list_backups(pg: Release) -> Any:
 def archive_now(pg: Release) -> str:
     """Wait until all commits are in the archive. Return the primary's name."""
     primary = pg.healthy()["name"]
-    pg.kubectl("exec", primary, "--", "pgbackrest", f"--stanza={pg.name}", "check")
+    pg.kubectl("exec", primary, "--", "pgbackrest", f"--stanza={pg.stanza}", "check")
     return primary
 
 
@@ -176,5 +192,5 @@ def check_archive(pg: Release) -> None:
     pg.query(f"INSERT INTO {TABLE} SELECT min(key) - 1, 'newest' FROM {TABLE}")
     query = f"SELECT count(*) || ' rows from ' || min(key) FROM {TABLE}"
     [expected] = pg.query(query)
-    script = ("sh", "-ec", _READ_ARCHIVE, "sh", pg.name, query)
+    script = ("sh", "-ec", _READ_ARCHIVE, "sh", pg.stanza, query)
     assert f'"{expected}"' in pg.kubectl("exec", archive_now(pg), "--", *script)

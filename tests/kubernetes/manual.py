@@ -9,6 +9,8 @@ from collections.abc import Mapping
 from pathlib import Path
 from typing import Any
 
+import yaml
+
 from tests.kubernetes.release import CHART, ONE_NODE, Release
 from tests.rigs.hosts.page import recipe
 
@@ -47,13 +49,18 @@ def _require(done: subprocess.CompletedProcess[str]) -> None:
 def install(pg: Release, **values: Any) -> None:
     """Install the chart. Docker's commands are left out, because the node already has the image."""
     pg.values |= values
-    commands = re.sub(r"(?m)^docker .*", "", _named(pg, recipe(PAGE, "Install", "helm install")))
-    _require(_run(pg, re.sub("'image: .*'", lambda _: shlex.quote(_values_file(pg)), commands)))
+    commands = re.sub(
+        r"(?m)^docker (.*\\\n)*.*", "", _named(pg, recipe(PAGE, "Install", "helm install"))
+    )
+    _require(_run(pg, commands))
 
 
-def psql(pg: Release, sql: str) -> None:
+def psql(pg: Release, sql: str) -> str:
+    """Run a statement as the application of the manual's example, and return the output."""
     commands = _named(pg, recipe(PAGE, "Connect"))
-    _require(_run(pg, commands.replace(" &\n", _AWAIT_FORWARDING), sql))
+    done = _run(pg, commands.replace(" &\n", _AWAIT_FORWARDING), sql)
+    _require(done)
+    return done.stdout
 
 
 def upgrade(pg: Release, **values: Any) -> None:
@@ -62,7 +69,7 @@ def upgrade(pg: Release, **values: Any) -> None:
 
 
 def create_secrets(pg: Release, files: Mapping[str, str]) -> None:
-    _require(_run(pg, _named(pg, recipe(PAGE, "Change passwords or the CA")), files=files))
+    _require(_run(pg, _named(pg, recipe(PAGE, "Change passwords")), files=files))
 
 
 def apply(pg: Release, **values: Any) -> subprocess.CompletedProcess[str]:
@@ -76,8 +83,29 @@ def create_backup_job(pg: Release, name: str, kind: str) -> None:
 
 
 def restore(pg: Release, time: str, *options: str) -> None:
-    commands = _named(pg, recipe(PAGE, "Backups", "pgregent restore"))
+    commands = _named(pg, recipe(PAGE, "Backups", "restore --time"))
     _require(_run(pg, re.sub("'.*'", shlex.join((time, *options)), commands), "y\n"))
+
+
+def dump_from_copy(pg: Release, time: str) -> str:
+    """Return the dump of the table `orders` as of that time."""
+    commands = _named(pg, recipe(PAGE, "Backups", "restore --copy"))
+    commands = re.sub("'.*'", shlex.quote(time), commands).replace(" shop >", " postgres >")
+    commands = commands.replace("/18/", "/15/")
+    done = _run(pg, f"{commands}\ncat orders.sql")
+    _require(done)
+    return done.stdout
+
+
+def upgrade_postgresql(pg: Release) -> None:
+    commands = _named(pg, recipe(PAGE, "Upgrade PostgreSQL"))
+    _require(_run(pg, re.sub(r"(?m)^(.* pgregent upgrade .*)", r"\1 --force", commands)))
+
+
+def example() -> dict[str, Any]:
+    """Return the values of the manual's new cluster, without its image."""
+    values = yaml.safe_load(recipe(PAGE, "Install", "application:"))
+    return {key: value for key, value in values.items() if key != "image"}
 
 
 def delete_all(pg: Release) -> None:

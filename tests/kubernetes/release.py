@@ -3,6 +3,7 @@
 import asyncio
 import base64
 import json
+import re
 import ssl
 import subprocess
 import time
@@ -50,6 +51,7 @@ class Release:
     name: str
     values: dict[str, Any] = field(default_factory=dict[str, Any])
     other_roots: str = ""
+    chart: Path = CHART
 
     def helm(self, verb: str, values: Mapping[str, Any]) -> subprocess.CompletedProcess[str]:
         """Run `helm VERB`. `values` replace top-level keys of the last ones."""
@@ -57,7 +59,9 @@ class Release:
         base = self.cluster.directory / "values.json"
         base.write_text(json.dumps(ONE_NODE))
         options = ("--namespace", self.namespace, "--wait", "--timeout=240s", "-f", base, "-f", "-")
-        done = self.cluster.run("helm", verb, self.name, CHART, *options, text=json.dumps(wanted))
+        done = self.cluster.run(
+            "helm", verb, self.name, self.chart, *options, text=json.dumps(wanted)
+        )
         if done.returncode == 0:
             self.values = wanted
         return done
@@ -70,6 +74,23 @@ class Release:
     def upgrade(self, **values: Any) -> None:
         done = self.helm("upgrade", values)
         assert done.returncode == 0, done.stderr
+
+    @classmethod
+    def in_new_namespace(cls, cluster: Cluster, namespace: str, name: str = "pg") -> "Release":
+        """Return a release that is not installed yet, and has volumes for three members."""
+        cluster.create_namespace(namespace)
+        cluster.create_volumes(3)
+        return cls(cluster, namespace, name)
+
+    @property
+    def stanza(self) -> str:
+        return re.findall(r"--stanza=(\S+)", self.query("SHOW archive_command")[0])[0]
+
+    def claim_uids(self) -> dict[str, str]:
+        """Return the members' claims, without those that are being deleted."""
+        found = (claim["metadata"] for claim in self.get("persistentvolumeclaims")["items"])
+        own = (one for one in found if one["name"].startswith("data-"))
+        return {one["name"]: one["uid"] for one in own if "deletionTimestamp" not in one}
 
     def wait_for_job(self, component: str) -> None:
         """Wait until only one Job of this component is left, and it has succeeded."""
@@ -122,6 +143,11 @@ class Release:
         data = self.get(f"secrets/{given or f'{self.name}-{name}'}")["data"]
         return base64.b64decode(data[key]).decode()
 
+    def data(self, suffix: str) -> dict[str, str]:
+        """Return the content of a Secret whose name begins with the release's."""
+        found = self.get(f"secrets/{self.name}-{suffix}")["data"]
+        return {key: base64.b64decode(text).decode() for key, text in found.items()}
+
     def write_secret(self, name: str, data: Mapping[str, str]) -> None:
         """Create a Secret, or change some of its keys."""
         old = self.get(f"secrets/{name}").get("data", {})
@@ -139,7 +165,7 @@ class Release:
         """Return the agents' addresses, and the context that verifies them."""
         addresses = {name: pod["status"].get("podIP") for name, pod in self.pods().items()}
         tls = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
-        tls.load_verify_locations(cadata=self.secret("ca", "ca.crt"))
+        tls.load_verify_locations(cadata=self.data("active-client")["ca.crt"])
         return {name: (address, 8008) for name, address in addresses.items() if address}, tls
 
     def post(self, path: str, user: str, password: str) -> list[int]:

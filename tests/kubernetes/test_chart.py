@@ -31,6 +31,7 @@ ALERTS = CHART.parents[1] / "monitoring/alerts.yml"
 IMAGE = ("--set", "image.repository=registry.example/pgregent")
 BACKUP = ("--set", "backup.enabled=true,backup.existingClaim=backups,backup.existingSecret=s3")
 SITES = ("--set", "sites.enabled=true,sites.localReads=true")
+ARGO_CD = ("--api-versions", "apps/v1/StatefulSet")
 ZONE = "topology.kubernetes.io/zone"
 
 
@@ -62,16 +63,16 @@ def test_all_pods_are_admitted_as_restricted(cluster: Cluster) -> None:
     cluster.create_namespace("restricted")
     done = helm(cluster, "install", "restricted", *BACKUP)
     assert (done.returncode, done.stderr) == (0, "")
-    objects = rendered(cluster, *BACKUP)
+    objects = rendered(cluster, *BACKUP, *ARGO_CD, tls={"existingSecret": "ca"})
     specs = [
-        objects[name]["spec"] for name in ("Deployment/pg-gate", "Job/pg-update", "Job/pg-grow")
+        objects[name]["spec"] for name in ("Deployment/pg-gate", "Job/pg-update", "Job/pg-prepare")
     ]
     specs.append(objects["CronJob/pg-backup-full"]["spec"]["jobTemplate"]["spec"])
     specs.append(objects["StatefulSet/pg"]["spec"])
     pods = [spec["template"]["spec"] for spec in specs]
     pods[-1]["volumes"].append({"name": "data", "persistentVolumeClaim": {"claimName": "data"}})
     metadata = {"generateName": "pod-", "namespace": "restricted"}
-    for account in ("default", "pg-grow"):
+    for account in ("default", "pg-prepare"):
         cluster.output("kubectl", "create", "serviceaccount", account, "-n", "restricted")
     cluster.create(
         *({"apiVersion": "v1", "kind": "Pod", "metadata": metadata, "spec": p} for p in pods)
@@ -163,6 +164,15 @@ def test_an_install_over_half_of_an_earlier_cluster_is_refused(cluster: Cluster)
         (f"{BACKUP[1]},backup.restore.from=pg", "give it another name"),
         ("backup.options.repo1-s3-key-secret=a", "move it to backup.existingSecret"),
         ("backup.restore.time=yesterday", "time"),
+        ("backup.restore.follows=true", "set backup.enabled"),
+        ("backup.schedules.full=0 24 * * *", "backup.schedules.full"),
+        ("backup.schedules.full=0 1 * * sat-sun", "backup.schedules.full"),
+        ("application=postgres", "choose another one"),
+        ("application=a b", "application"),
+        ("sidecars[0].name=postgres", "choose another name"),
+        ("tls.serverSecret=a,tls.existingSecret=b", "only one certificate"),
+        ("parameters.shared_buffers=1GB,resources.limits.memory=512Mi", "limits.memory"),
+        ("parameters.shared_buffers=131072,resources.limits.memory=1.1G", "limits.memory"),
         ("monitoring.alerts=alerts.yml", "use --set-file"),
         ("sites.nodeLabel=a b", "nodeLabel"),
         ("settings.synchronous_cross_site=remote_only", "set sites.enabled"),
@@ -203,15 +213,14 @@ def test_values_reach_the_agent_as_they_are(cluster: Cluster, tmp_path: Path) ->
     "options", [{}, {"compress": False, "spool-path": "/a"}, {"archive-async": False}]
 )
 def test_pgbackrest_has_the_same_defaults_as_on_hosts(cluster: Cluster, options: Any) -> None:
-    objects = rendered(cluster, *BACKUP, backup={"options": options})
+    objects = rendered(cluster, *BACKUP, backup={"options": options, "stanza": "pg"})
     on_hosts = pgbackrest_defaults.prepend(
         "[global]\nlog-level-file=off\n" + "".join(f"{name}=n\n" for name in options),
         "pg",
         Path("/var/lib/postgresql/data/main"),
     )
-    assert _command_sections(objects["ConfigMap/pg-files"]["data"]["pgbackrest.conf"]) == (
-        _command_sections(on_hosts)
-    )
+    in_pods = _command_sections(objects["ConfigMap/pg-files"]["data"]["pgbackrest.conf"])
+    assert in_pods == _command_sections(on_hosts)
 
 
 def test_the_options_in_the_secret_override_the_defaults(cluster: Cluster) -> None:
@@ -230,13 +239,20 @@ def _command_sections(text: str) -> dict[str, dict[str, str]]:
     return {name: dict(parser[name]) for name in parser.sections() if ":" in name}
 
 
-def test_only_scheduled_backups_are_made_up(cluster: Cluster) -> None:
-    objects = rendered(cluster, *BACKUP, backup={"schedules": {"diff": "", "test": "@daily"}})
-    pod = objects["CronJob/pg-backup-late"]["spec"]["jobTemplate"]["spec"]["template"]
-    assert pod["spec"]["containers"][0]["args"] == ["--schedule", "full", "0 1 * * 0"]
-    assert objects["CronJob/pg-backup-test"]["spec"]["schedule"] == "@daily"
-    objects = rendered(cluster, *BACKUP, backup={"schedules": {"full": "", "diff": ""}})
-    assert not [name for name in objects if name.startswith("CronJob/")]
+def test_the_agents_get_each_schedule_that_they_can_follow(cluster: Cluster) -> None:
+    schedules = {
+        "full": "0 1 * * SUN",
+        "diff": "0 0 31 2,apr *",
+        "incr": "@every 6h",
+        "test": "@daily",
+    }
+    objects = rendered(cluster, *BACKUP, backup={"schedules": schedules})
+    file = yaml.safe_load(objects["ConfigMap/pg-files"]["data"]["schedule.yml"])
+    assert file == {"pgregent": {"backup": {"full": "0 1 * * SUN", "test": "@daily"}}}
+    jobs = {name: one["spec"] for name, one in objects.items() if one["kind"] == "CronJob"}
+    assert [name for name, spec in jobs.items() if not spec["suspend"]] == [
+        "CronJob/pg-backup-incr"
+    ]
 
 
 def test_members_are_on_different_nodes_by_default(cluster: Cluster) -> None:

@@ -3,7 +3,7 @@ tests share one installation."""
 
 import json
 import select
-from collections.abc import Callable, Iterator
+from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
 from typing import Any
 
@@ -11,7 +11,7 @@ import psycopg
 import pytest
 
 from tests.kubernetes import faults, maintenance, manual
-from tests.kubernetes.cluster import NODE_NEEDS, SLOW_S, Cluster, running
+from tests.kubernetes.cluster import NODE_NEEDS, SLOW_S, Cluster
 from tests.kubernetes.release import ROWS, Release
 from tests.rigs import timeouts
 from tests.rigs.cluster.writers import TABLE
@@ -22,7 +22,7 @@ pytestmark = [pytest.mark.needs(*NODE_NEEDS), pytest.mark.timeout(1500)]
 BACKUP = {
     "enabled": True,
     "existingClaim": "backups",
-    "schedules": {"full": "0 1 29 2 *", "diff": "", "test": "0 4 29 2 *"},
+    "schedules": {"full": "0 1 29 2 *", "diff": ""},
 }
 
 
@@ -42,15 +42,6 @@ def install(cluster: Cluster, namespace: str) -> Release:
         passwords={"existingSecret": "own-passwords"},
     )
     return release
-
-
-@pytest.fixture(scope="module")
-def cluster() -> Iterator[Cluster]:
-    with running(node=True) as found:
-        try:
-            yield found
-        finally:
-            print(found.logs())  # pytest shows it after a failure.
 
 
 @pytest.fixture(scope="module")
@@ -123,6 +114,29 @@ def test_parameters_and_larger_volumes_need_no_new_pods(pg: Release) -> None:
         assert pg.query("SHOW max_connections", service) == ["90"]
         assert pg.query("SHOW log_line_prefix", service) == [text]
     assert (pg.healthy()["term"], pg.uids()) == (term, pods)
+    pg.cluster.output("helm", "rollback", pg.name, "--namespace", pg.namespace, "--timeout=240s")
+    assert (pg.query("SHOW max_connections"), pg.claims()) == (["100"], ["10752Mi"] * 3)
+    pg.upgrade(parameters={})
+
+
+def test_a_hung_gate_is_not_ready(pg: Release) -> None:
+    def is_ready() -> bool:
+        return pg.pods("gate")[name]["status"]["containerStatuses"][0]["ready"]
+
+    name, uid = min(pg.uids("gate").items())
+    with pg.cluster.frozen_pod(uid):
+        until("the gate is not ready", lambda: not is_ready())
+    until("the gate is ready again", is_ready)
+
+
+def test_a_stopped_cluster_starts_again(pg: Release) -> None:
+    with pg.checked_writes():
+        claims = pg.claim_uids()
+        pg.upgrade(stopped=True)
+        assert not pg.pods()
+        assert "set it to 2 first" in pg.helm("upgrade", {"stopped": False, "replicas": 1}).stderr
+        pg.upgrade(stopped=False)
+    assert pg.claim_uids() == claims
 
 
 def test_a_bad_parameter_fails_the_upgrade_before_it_replaces_a_pod(pg: Release) -> None:
@@ -203,17 +217,27 @@ def test_writes_go_on_while_the_api_server_is_stopped(pg: Release) -> None:
     assert {attempt.outcome for attempt in writers.history} == {"ok"}
 
 
-def test_a_missed_backup_is_taken_once_and_tested_on_a_standby(pg: Release) -> None:
-    """No earlier test takes a backup, but the CronJob may be taking it by itself."""
-    with pg.checked_writes():
-        maintenance.back_up(pg, "late")
-        [backup] = until("there is a backup", lambda: maintenance.list_backups(pg)["backups"])
-        maintenance.back_up(pg, "late")
-        maintenance.back_up(pg, "test")
-    found = maintenance.list_backups(pg)
-    test = found["tests"]["last"]
-    assert (found["backups"], test["backup"], test["failure"]) == ([backup], backup["label"], "")
+def test_the_agents_take_and_test_backups_and_a_job_can_ask_for_one(pg: Release) -> None:
+    maintenance.wait_for_backups(pg)
+    pods = pg.uids()
+    pg.upgrade(backup={**BACKUP, "schedules": {**BACKUP["schedules"], "test": "@yearly"}})
+    test = until(
+        "a backup test", lambda: maintenance.list_backups(pg)["tests"]["last"], timeout=SLOW_S
+    )
+    assert (test["failure"], pg.uids()) == ("", pods)
     assert test["member"] != pg.healthy()["name"]
+    with pg.checked_writes():
+        maintenance.back_up(pg, "diff")
+    assert [one["type"] for one in maintenance.list_backups(pg)["backups"]] == ["full", "diff"]
+
+
+def test_a_copy_gets_a_table_back_in_a_pod(pg: Release) -> None:
+    maintenance.wait_for_backups(pg)
+    pg.query("CREATE TABLE orders AS SELECT 4711 AS id")
+    [time] = pg.query("SELECT clock_timestamp()::text")
+    pg.query("DROP TABLE orders")
+    maintenance.archive_now(pg)
+    assert "4711" in manual.dump_from_copy(pg, time)
 
 
 def test_an_operators_jobs_in_a_row(pg: Release) -> None:
@@ -226,7 +250,7 @@ def test_an_operators_jobs_in_a_row(pg: Release) -> None:
             faults.kill(pg, writers)
         maintenance.check_archive(pg)
 
-    maintenance.back_up(pg)
+    maintenance.wait_for_backups(pg)
     under_writes(maintenance.replace_member)
     under_writes(maintenance.renew_ca)
     under_writes(maintenance.change_passwords)
@@ -244,9 +268,6 @@ def test_one_upgrade_changes_the_passwords_and_the_ca(pg: Release) -> None:
 def test_new_releases_begin_from_the_backup_alone(pg: Release) -> None:
     """This is the last test that can use `pg`."""
 
-    def timeline() -> int:
-        return copy.query("SELECT timeline_id FROM pg_control_checkpoint()")[0]
-
     with pg.checked_writes():
         maintenance.back_up(pg)
     expected, [time] = pg.query(ROWS), pg.query("SELECT clock_timestamp()::text")
@@ -258,28 +279,29 @@ def test_new_releases_begin_from_the_backup_alone(pg: Release) -> None:
 
     copy = Release(pg.cluster, pg.namespace, "copy")
     small: dict[str, Any] = {"replicas": 1, "gate": {"replicas": 1}}
-    # Like the last step, but from another stanza. The next step finds the WAL of this one.
+    # Like the last step, but from another stanza.
     copy.install(**small, backup=BACKUP)
-    manual.restore(copy, time, "--stanza=pg")
+    manual.restore(copy, time, "--stanza=db_pg")
     assert copy.query(ROWS) == expected
     maintenance.archive_now(copy)
-    first = timeline()
     manual.delete_all(copy)
 
-    copy.install(**small, backup={**BACKUP, "restore": {"from": "pg", "time": time}})
-    assert (copy.query(ROWS), timeline() > first) == (expected, True)
-    maintenance.back_up(copy)
+    own = {**BACKUP, "stanza": "second"}
+    copy.install(**small, backup={**own, "restore": {"from": "pg", "time": time}})
+    assert copy.query(ROWS) == expected
+    maintenance.wait_for_backups(copy)
     maintenance.back_up(copy, "test")
-    manual.psql(copy, f"INSERT INTO {TABLE} VALUES (-1, 'after the restore')")
+    copy.query(f"INSERT INTO {TABLE} VALUES (-1, 'after the restore')")
     maintenance.archive_now(copy)
 
     # Under the same name, the stanza belongs to another cluster until the restore.
     manual.delete_all(copy)
-    manual.install(copy, replicas=3, agent=timeouts.cluster_timing(), backup=BACKUP)
+    follows = {**own, "restore": {"follows": True}}
+    manual.install(copy, replicas=3, agent=timeouts.cluster_timing(), backup=follows)
     maintenance.back_up(copy, "test", outcome="Failed")
     copy.pgregent("restore", "--original-is-gone", "--force")
     copy.uninstall()
-    copy.install()
+    copy.install(backup=own)
     assert copy.query(ROWS) == [-1, *expected]
     with copy.checked_writes() as writers:
         faults.kill(copy, writers)
@@ -304,9 +326,11 @@ def test_the_rendered_chart_can_be_applied_again_and_again(cluster: Cluster) -> 
     apply(parameters={"work_mem": "5MB"})
     assert git.query("SHOW work_mem") == ["5MB"]
 
-    # kubectl does not wait for the Job that has to come first.
     assert "StatefulSet" in manual.apply(git, storage={"size": "11Gi"}).stderr
-    git.wait_for_job("grow")
-    apply()
+    with pytest.raises(AssertionError, match="has failed"):
+        git.wait_for_job("update")
+    assert "storage.initialSize" in git.kubectl("logs", "-l", "app.kubernetes.io/component=update")
+    git.kubectl("delete", "job", "-l", "app.kubernetes.io/component=update")
+    apply(storage={"size": "11Gi", "initialSize": "10Gi"})
     assert (git.claims(), git.uids(), git.conninfo()) == (["11Gi"], pods, first)
     git.kubectl("delete", "statefulset/git", "deployment/git-gate")

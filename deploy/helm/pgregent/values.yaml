@@ -13,10 +13,18 @@ image:
 
 # PostgreSQL servers. With three, the cluster keeps a second copy of each commit while one is down.
 replicas: 3
+# true: stops all pods cleanly, and keeps the data. Other changes take effect at the next start.
+stopped: false
+
+# The name of an application's database and of its owner. The update Job creates both once, and the
+# Secret RELEASE-user-NAME. It does so last, so no sidecar or other pod of the release may wait for it.
+application: ""
 
 storage:
-  # It can be raised later, if the class allows volume expansion.
+  # Each claim gets at least this size. Raising it needs a class that allows volume expansion.
   size: 10Gi
+  # The size at the installation. `kubectl apply` needs it once you have raised `size`.
+  initialSize: ""
   # Default: the cluster's default class. It cannot be changed later.
   className: ""
 
@@ -33,6 +41,8 @@ parameters:
   log_filename: postgresql-%a.log
   log_truncate_on_rotation: true
   log_rotation_size: 0
+# true: PostgreSQL logs to its container's output instead of the volume. Kubelet rotates that.
+logToStdout: false
 # Lines of pg_hba.conf for applications. PostgreSQL sees a gate's address, not the client's.
 pgHba:
   - hostssl all all all scram-sha-256
@@ -58,16 +68,20 @@ sites:
 # The section `pgregent` of the agents' file, such as suspect_after and hold_timeout.
 agent: {}
 
-# A change of these two Secrets takes effect with the next `helm upgrade`.
 passwords:
-  # A Secret with the keys superuser, replication, restapi and key. Default: generated once.
+  # A Secret with the keys superuser, replication, restapi and key. Default: generated once. A change
+  # takes effect with the next `helm upgrade`.
   existingSecret: ""
 
+# The certificate that clients get. By default it is from the generated CA in RELEASE-ca. A renewal of
+# either Secret below takes effect by itself.
 tls:
-  # A Secret with the CA that issues the members' certificates: tls.crt, tls.key, and its root as
-  # ca.crt. Default: generated once, valid for ten years.
+  # A Secret with a server certificate: tls.crt and tls.key.
+  serverSecret: ""
+  # Or a Secret with a CA that issues each pod's certificate: tls.crt, tls.key, and its root as ca.crt.
   existingSecret: ""
-  # More DNS names under which clients reach the cluster.
+  # More DNS names under which clients reach the cluster. With serverSecret, the application's Secret
+  # names the first one.
   dnsNames: []
 
 clusterDomain: cluster.local
@@ -94,6 +108,9 @@ podAnnotations: {}
 extraEnv: []
 extraVolumes: []
 extraVolumeMounts: []
+# More containers, such as an exporter. They can mount extraVolumes, and PostgreSQL's socket directory
+# from the volume `sockets`. While one is not ready, an update waits.
+sidecars: []
 # For the members' service account, such as a cloud role for the backups.
 serviceAccountAnnotations: {}
 # A busy primary's last checkpoint can take minutes. After this time, its pod is killed.
@@ -110,10 +127,12 @@ gate:
   podAnnotations: {}
 service:
   type: ClusterIP
+  # false: only the members, and commands in their pods, can log in as postgres.
+  admitSuperuser: true
   labels: {}
   annotations: {}
 
-# The Jobs that update the members and take backups. They run where the gates may run.
+# The chart's Jobs. They run where the gates may run.
 jobs:
   # Seconds that one step of an update may take, such as cloning a new member.
   timeout: 3600
@@ -122,9 +141,11 @@ jobs:
   podLabels: {}
   podAnnotations: {}
 
-# WAL archive and base backups with pgBackRest. The stanza has the release's name.
+# WAL archive and base backups with pgBackRest.
 backup:
   enabled: false
+  # Default: NAMESPACE_RELEASE. A cluster that already archives under the release's name stays there.
+  stanza: ""
   # The repository is either a claim that all members can mount (ReadWriteMany), ...
   existingClaim: ""
   # ... or an object store, given by repo1-type and other options of pgBackRest's section [global].
@@ -134,15 +155,17 @@ backup:
     start-fast: true
   # A Secret whose key secret.conf has a section [global] with options such as repo1-s3-key-secret.
   existingSecret: ""
-  # A CronJob for each type of backup (full, diff, incr), and for `pgregent backup test` (test).
-  # A further CronJob looks every hour for a missed backup, and takes it.
+  # When the agents take each type of backup (full, diff, incr), and run `pgregent backup test` (test).
+  # They retry a failed backup, and make up for a missed one.
   schedules:
     full: 0 1 * * 0
     diff: 0 1 * * 1-6
-  # Creates a new cluster from the repository. It has no effect on an existing cluster, for which
-  # there is `pgregent restore`.
   restore:
-    # The name of the release that took the backups.
+    # true: the installation succeeds although the stanza is a lost cluster's, because `pgregent
+    # restore --original-is-gone` follows. Remove it afterwards.
+    follows: false
+    # Creates a new cluster from this stanza, or from the backups of this namespace's release of this
+    # name. It has no effect on an existing cluster, for which there is `pgregent restore`.
     from: ""
     # As in "2026-12-18 16:52:00+00". Default: the end of the archive.
     time: ""

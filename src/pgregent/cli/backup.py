@@ -84,6 +84,10 @@ def list_backups(target: Target, form: str) -> None:
 )
 def run(target: Target, kind: str) -> None:
     """Back up the primary into each repository now, and create the stanza if there is none."""
+    take_backup(target, kind)
+
+
+def take_backup(target: Target, kind: str) -> None:
     if (primary := poll_agents_or_fail(target).primary) is None:
         raise Unavailable("backup", "the cluster has no primary: see `pgregent why`")
     backup = _run_job(target, primary, TAKE_BACKUP[kind])
@@ -104,6 +108,10 @@ def test(target: Target, member: str | None) -> None:
     A standby restores it beside its data directory at low priority, replays the archive up to the
     primary's present position, runs pg_amcheck, and removes the copy. It needs room for that copy.
     """
+    test_backup(target, member)
+
+
+def test_backup(target: Target, member: str | None) -> None:
     statuses = poll_agents_or_fail(target)
     standbys = [name for name, s in statuses.by_node.items() if s and name != statuses.primary]
     if member is not None:

@@ -1,14 +1,16 @@
 """`pgregent kubernetes`: the programs that the Helm chart runs beside the members."""
 
+import json
 import tempfile
 from pathlib import Path
 
 import click
 
+from pgregent.core.errors import Refused
 from pgregent.kubernetes.credentials import Credentials
 
 _CREDENTIALS = "/etc/pgregent-client"
-_GROW_S = 300.0
+_WAIT_S = 300.0
 _FILE = click.Path(exists=True, dir_okay=False, path_type=Path)
 _release = click.argument("release")
 _credentials = click.option(
@@ -88,6 +90,7 @@ def site(file: Path, node: str, label: str, value: str) -> None:
     envvar="CHART_VALUES",
     help="The chart's other values. The credentials then come from the release's Secrets.",
 )
+@click.option("--needs-an-image-as-new-as-the-chart", is_flag=True, hidden=True, expose_value=False)
 @click.option("--backups", is_flag=True, help="Also prepare and check pgBackRest's repository.")
 @click.option(
     "--timeout",
@@ -108,17 +111,17 @@ def update(
 ) -> None:
     """Bring the members of the Helm release RELEASE up to date.
 
-    The command introduces a new CA, removes members beyond the StatefulSet's replicas, stores the
-    dynamic configuration, replaces outdated pods, changes passwords, and restarts PostgreSQL where
-    a parameter needs that. It replaces one pod at a time, and only while all other members are
-    healthy. The primary comes last, after one switchover. Settings that need the new pods' sites
-    are stored after that. The command can be repeated; exit code 0 means that nothing is outdated.
+    The command enlarges the claims, introduces a new CA, removes members beyond the StatefulSet's
+    replicas, stores the dynamic configuration, replaces outdated pods, changes passwords, and
+    restarts PostgreSQL where a parameter needs that. It replaces one pod at a time, and only while
+    all other members are healthy. The primary comes last, after one switchover. Settings that need
+    the new pods are stored after those. The command can be repeated; exit code 0 means that nothing
+    is outdated.
     """
     from pgregent.cli.edit_config import read_mapping
-    from pgregent.kubernetes import backup
     from pgregent.kubernetes.chart_values import read_values
     from pgregent.kubernetes.release import Release
-    from pgregent.kubernetes.update import check_user, update_members
+    from pgregent.kubernetes.update import check_user, update_release
 
     check_user()
     wanted = read_mapping(str(dynamic_config))
@@ -126,26 +129,54 @@ def update(
         own = click.get_current_context().with_resource(tempfile.TemporaryDirectory())
         directory = Path(own)
     found = Release(release, Credentials(directory), timeout)
-    update_members(found, wanted, read_values(values) if values else None)
-    if backups:
-        backup.prepare_repository(found)
+    update_release(found, wanted, read_values(values) if values else None, has_backups=backups)
     click.echo(f"{release} is up to date")
+
+
+@command.command("prepare")
+@_release
+@click.option(
+    "--stateful-set",
+    metavar="JSON",
+    help="The spec of a StatefulSet without pods, for a manifest that omits the claims' template.",
+)
+def prepare(release: str, stateful_set: str | None) -> None:
+    """Protect the claims and Secrets of the Helm release RELEASE from Argo CD's pruning."""
+    from pgregent.kubernetes import protection
+    from pgregent.kubernetes.release import Release
+    from pgregent.kubernetes.stateful_set import keep_immutable_fields
+
+    try:
+        spec = dict(json.loads(stateful_set or "{}"))
+    except (TypeError, ValueError):
+        raise Refused("--stateful-set: expected the JSON object that the chart writes") from None
+    found = Release(release, Credentials(Path(_CREDENTIALS)), _WAIT_S)
+    found.retry(lambda: protection.protect_claims(found.api, release))
+    found.retry(lambda: protection.protect_secrets(found.api, release))
+    if spec:
+        found.retry(lambda: keep_immutable_fields(found.api, release, spec))
 
 
 @command.command("grow")
 @_release
-@click.option("--size", required=True, help="The new size of each member's claim, such as 20Gi.")
-def grow(release: str, size: str) -> None:
+@click.option("--size", required=True, help="The least size of a member's claim, such as 20Gi.")
+@click.option("--member", metavar="NAME", help="Enlarge only this member's claim.")
+def grow(release: str, size: str, member: str | None) -> None:
     """Enlarge the claims of the Helm release RELEASE.
 
-    If the StatefulSet has a smaller size, the command then deletes it, so that it can be created
-    with the new one. Its pods keep running. The command only requests the size: `kubectl get pvc`
-    shows when the volumes have grown.
+    The command only requests the size: `kubectl get pvc` shows when the volumes have grown.
     """
     from pgregent.kubernetes import volumes
-    from pgregent.kubernetes.release import Release
+    from pgregent.kubernetes.api_server import ApiServer
 
-    volumes.grow(Release(release, Credentials(Path(_CREDENTIALS)), _GROW_S), size)
+    api = ApiServer()
+    if member:
+        members = [member]
+    else:
+        replicas = (api.stateful_set(release) or {}).get("spec", {}).get("replicas", 0)
+        members = [f"{release}-{ordinal}" for ordinal in range(replicas)]
+    for note in volumes.grow(api, release, members, size):
+        click.echo(note)
 
 
 @command.command("backup")
@@ -157,18 +188,23 @@ def grow(release: str, size: str) -> None:
     type=click.Choice(("full", "diff", "incr", "late", "test")),
     default="full",
     show_default=True,
-    help="pgBackRest's type of backup; `late` makes up for a missed one, and `test` tests one.",
+    help="pgBackRest's type of backup, or `test`. Only earlier charts use `late`.",
 )
-@click.option(
-    "--schedule",
-    type=(str, str),
-    metavar="TYPE CRON",
-    multiple=True,
-    help="When a type of backup is due, for `late`. Repeatable.",
-)
-def backup(release: str, directory: Path, kind: str, schedule: tuple[tuple[str, str], ...]) -> None:
-    """Back up the Helm release RELEASE with pgBackRest, in the primary's pod."""
-    from pgregent.kubernetes.backup import FIND_PRIMARY_S, run_job
-    from pgregent.kubernetes.release import Release
+@click.option("--schedule", type=(str, str), multiple=True, hidden=True, expose_value=False)
+def backup(release: str, directory: Path, kind: str) -> None:
+    """Have the agents of the Helm release RELEASE take or test a backup."""
+    from pgregent.cli.backup import take_backup, test_backup
+    from pgregent.kubernetes.release import Members, Release
 
-    run_job(Release(release, Credentials(directory), FIND_PRIMARY_S), kind, dict(schedule))
+    def with_primary(members: Members) -> Members:
+        members.leader_status()
+        return members
+
+    if kind == "late":
+        click.echo("warning: upgrade the chart, so that the agents make up for missed backups")
+        return
+    members = Release(release, Credentials(directory), _WAIT_S).wait_for(with_primary)
+    if kind == "test":
+        test_backup(members.target, members.leader if len(members.pods) == 1 else None)
+    else:
+        take_backup(members.target, kind)

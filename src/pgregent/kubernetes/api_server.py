@@ -6,7 +6,7 @@ import json
 import os
 import sys
 from collections.abc import AsyncGenerator, Callable, Mapping, Sequence
-from contextlib import asynccontextmanager
+from contextlib import asynccontextmanager, suppress
 from pathlib import Path
 from typing import Any
 
@@ -20,9 +20,12 @@ from pgregent.core.errors import Refused, Unavailable
 _ACCOUNT = Path("/var/run/secrets/kubernetes.io/serviceaccount")
 _TIMEOUT_S = 10.0
 _EXEC_PROTOCOL = "v4.channel.k8s.io"
+_INPUT_CHANNEL = 0
 _RESULT_CHANNEL = 3
 _CONTAINER = "postgres"
 _JSON = "application/json"
+_MERGE = "application/merge-patch+json"
+_APPLY = "application/apply-patch+yaml"
 _PING_S = 30.0
 """Keeps load balancers from closing the connection of a silent command."""
 
@@ -56,18 +59,24 @@ class ApiServer:
     def stateful_set(self, name: str) -> Object | None:
         return self._find("apis/apps/v1", f"statefulsets/{name}")
 
-    def delete_stateful_set(self, name: str, uid: str) -> None:
-        """Begin to delete exactly this one, but not its pods."""
-        options = {"propagationPolicy": "Orphan", "preconditions": {"uid": uid}}
-        self._request("DELETE", "apis/apps/v1", f"statefulsets/{name}", options)
+    def apply_stateful_set(self, name: str, spec: Object, *, manager: str) -> None:
+        """Create it, or own these fields of the existing one."""
+        body = {"apiVersion": "apps/v1", "kind": "StatefulSet", "metadata": {"name": name}}
+        path = f"statefulsets/{name}?fieldManager={manager}"
+        self._request("PATCH", "apis/apps/v1", path, {**body, "spec": spec}, _APPLY)
+
+    def patch_stateful_set(self, name: str, patch: Object) -> None:
+        self._request("PATCH", "apis/apps/v1", f"statefulsets/{name}", patch, _MERGE)
 
     def claims(self) -> list[Object]:
         return self._request("GET", "api/v1", "persistentvolumeclaims")["items"]
 
-    def resize_claim(self, name: str, size: str) -> None:
-        patch = {"spec": {"resources": {"requests": {"storage": size}}}}
-        path = f"persistentvolumeclaims/{name}"
-        self._request("PATCH", "api/v1", path, patch, "application/merge-patch+json")
+    def patch_claim(self, name: str, patch: Object) -> None:
+        self._request("PATCH", "api/v1", f"persistentvolumeclaims/{name}", patch, _MERGE)
+
+    def patch_secret_if_present(self, name: str, patch: Object) -> None:
+        with suppress(_NotFound):
+            self._request("PATCH", "api/v1", f"secrets/{name}", patch, _MERGE)
 
     def secret(self, name: str) -> dict[str, bytes] | None:
         if (found := self._find("api/v1", f"secrets/{name}")) is None:
@@ -81,7 +90,7 @@ class ApiServer:
         encoded = {key: base64.b64encode(value).decode() for key, value in data.items()}
         body = {"apiVersion": "v1", "kind": "Secret", "metadata": metadata, "data": encoded, **more}
         path = f"secrets/{metadata['name']}?fieldManager=pgregent&force=true"
-        self._request("PATCH", "api/v1", path, body, "application/apply-patch+yaml")
+        self._request("PATCH", "api/v1", path, body, _APPLY)
 
     def jobs(self, selector: str) -> list[Object]:
         return self._request("GET", "apis/batch/v1", f"jobs?labelSelector={selector}")["items"]
@@ -108,17 +117,25 @@ class ApiServer:
         succeeds."""
         self._execute(pod, argv, _print)
 
-    def output(self, pod: str, argv: Sequence[str]) -> bytes:
-        """Like `execute`, but return the output."""
+    def output(self, pod: str, argv: Sequence[str], *, typed: str = "") -> bytes:
+        """Like `execute`, but return the output. `typed` is the program's input, which this version
+        of the protocol cannot end."""
         chunks: list[bytes] = []
-        self._execute(pod, argv, chunks.append)
+        try:
+            self._execute(pod, argv, chunks.append, typed)
+        except Unavailable as error:
+            said = b"".join(chunks).decode(errors="replace").strip().rpartition("\n")[2]
+            raise Unavailable(error.port, f"{error.reason}: {said}".rstrip(": ")) from None
         return b"".join(chunks)
 
     def read_files(self, pod: str, paths: Sequence[str]) -> bytes:
         return self.output(pod, ("cat", *paths))
 
-    def _execute(self, pod: str, argv: Sequence[str], receive: Callable[[bytes], None]) -> None:
+    def _execute(
+        self, pod: str, argv: Sequence[str], receive: Callable[[bytes], None], typed: str = ""
+    ) -> None:
         query = [("container", _CONTAINER), ("stdout", "true"), ("stderr", "true")]
+        query += [("stdin", "true")] if typed else []
         query += [("command", word) for word in argv]
         url = self._url_of("api/v1", f"pods/{pod}/exec")
 
@@ -130,6 +147,8 @@ class ApiServer:
                     url, params=query, protocols=(_EXEC_PROTOCOL,), heartbeat=_PING_S
                 ) as socket,
             ):
+                if typed:
+                    await socket.send_bytes(bytes([_INPUT_CHANNEL]) + typed.encode())
                 async for message in socket:
                     frame: bytes = message.data if message.type is aiohttp.WSMsgType.BINARY else b""
                     if frame and frame[0] == _RESULT_CHANNEL:
@@ -141,6 +160,8 @@ class ApiServer:
         status = _parse_object(asyncio.run(follow()))
         if status.get("status") != "Success":
             why = status.get("message") or "the connection was lost, so the result is unknown"
+            for cause in status.get("details", {}).get("causes", ()):
+                why = f"exit code {cause['message']}" if cause["reason"] == "ExitCode" else why
             raise Unavailable(f"pod {pod}", f"`{' '.join(argv)}` failed: {why}")
 
     def _find(self, group: str, path: str) -> Object | None:

@@ -13,6 +13,7 @@ Files = Mapping[str, bytes]
 
 _NEW_KEY = ("-newkey", "ec", "-pkeyopt", "ec_paramgen_curve:prime256v1", "-nodes")
 _VALID = ("-days", "3650")
+_CA_VALID = ("-days", "36500")
 
 
 def create(release: str) -> Files:
@@ -20,12 +21,12 @@ def create(release: str) -> Files:
     subject = ("-subj", f"/CN=pgregent CA of {release}")
     usage = ("-addext", "keyUsage=critical,keyCertSign,cRLSign")
     output = ("-keyout", "tls.key", "-out", "tls.crt")
-    made = _openssl({}, "req", "-x509", *_NEW_KEY, *_VALID, *subject, *usage, *output)
+    made = _openssl({}, "req", "-x509", *_NEW_KEY, *_CA_VALID, *subject, *usage, *output)
     return {**made, "ca.crt": made["tls.crt"]}
 
 
 def sign(ca: Files, request: bytes, extensions: bytes) -> bytes:
-    """Return the certificate and its issuer's, as issue-certificate.sh does. Raises Refused unless
+    """Return the certificate and its issuer's, as certificates.sh does. Raises Refused unless
     the CA's root verifies it."""
     files = _openssl(
         {**ca, "request.csr": request, "extensions": extensions},

@@ -1,20 +1,28 @@
-"""Runs pgBackRest in the primary's pod, where the data directory is."""
+"""Makes sure that a release's backups work as its values say. Functions raise Refused,
+Unavailable."""
 
-import time
-from collections.abc import Mapping
+from contextlib import suppress
+from functools import partial
 
 from pgregent.backups.decisions.archive_owner import may_back_up
-from pgregent.backups.decisions.stanzas import Stanza
 from pgregent.backups.repositories import pgbackrest
 from pgregent.backups.repositories.pgbackrest_output import parse_info
 from pgregent.backups.repositories.stanza import readable_stanza
-from pgregent.config.cron import last_due
-from pgregent.core.errors import Refused
-from pgregent.kubernetes.release import Members, Release
+from pgregent.client.agent_requests import ask_agent
+from pgregent.core.errors import Refused, Unavailable
+from pgregent.kubernetes.chart_values import ChartValues
+from pgregent.kubernetes.configuration import (
+    AGENT_S,
+    Config,
+    read_from_agents,
+    stanza_of,
+    with_stanza,
+)
+from pgregent.kubernetes.release import Members, NoRetry, Release
+from pgregent.kubernetes.secret_store import FORMER_STANZA, SecretStore
+from pgregent.messages.configuration import ReloadFile
 
-FIND_PRIMARY_S = 300.0
-_LATE_AFTER_S = 1800.0
-"""Seconds for which a due backup is left to its own CronJob."""
+_SCHEDULE = "/etc/pgregent/schedule.yml"
 _FACTS = """
 SELECT system_identifier, NOT EXISTS (
     SELECT FROM pg_class WHERE oid >= 16384 UNION ALL SELECT FROM pg_database WHERE oid >= 16384
@@ -22,22 +30,56 @@ SELECT system_identifier, NOT EXISTS (
 """
 
 
-def prepare_repository(release: Release) -> None:
+def choose_stanza(
+    release: Release, store: SecretStore, values: ChartValues, wanted: Config, *, has_backups: bool
+) -> Config:
+    """Return `wanted` with the cluster's stanza. A cluster that archives keeps its stanza, if the
+    new one is another cluster's."""
+    present = stanza_of(release.wait_for(read_from_agents).config)
+    if present == release.name:
+        release.retry(lambda: store.activate({FORMER_STANZA: present.encode()}))
+    stanza = values.stanza or store.active[FORMER_STANZA].decode() or values.default_stanza
+    if not has_backups:
+        return wanted
+    if present not in ("", stanza) and not values.restore_follows:
+        # Without a primary, the new values may be the repair. The final check still follows.
+        with suppress(Unavailable):
+            members = release.members()
+            system_id, _ = _identify(release, members)
+            found = readable_stanza(parse_info(_info(release, stanza, members)))
+            if not may_back_up(found, system_id):
+                raise Refused(f"backup.stanza: {stanza} belongs to another cluster; choose another")
+    return with_stanza(wanted, stanza)
+
+
+def reload_schedule(release: Release, content: str, members: Members) -> None:
+    """Have the agents read their file with the schedule, once it has this content."""
+    for name in members.pods:
+        if release.api.read_files(name, [_SCHEDULE]).decode() != content:
+            raise Unavailable(f"pod {name}", "kubelet has not updated its schedule of backups yet")
+    for name in members.pods:
+        ask_agent(members.target, name, ReloadFile(), AGENT_S)
+
+
+def prepare_repository(release: Release, stanza: str, *, restore_follows: bool) -> None:
     """Create the stanza unless it exists, and check that WAL arrives there. A stanza of another
-    cluster stays as it is. Raises Refused, Unavailable."""
-    system_id, is_empty = release.wait_for(lambda found: _identify(release, found))
-    if may_back_up(_read_stanza(release), system_id):
-        _run_pgbackrest(release, "stanza-create")
-        _run_pgbackrest(release, "check")
+    cluster stays as it is."""
+    system_id, is_empty = release.wait_for(partial(_identify, release))
+    found = readable_stanza(parse_info(release.wait_for(partial(_info, release, stanza))))
+    if may_back_up(found, system_id):
+        if not all(repository.clusters for repository in found.repositories):
+            release.wait_for(partial(_create_stanza, release, stanza))
+        primary = release.wait_for(lambda members: members.leader_status()["name"])
+        release.api.execute(primary, pgbackrest.pod_argv(stanza, "check"))
         return
-    problem = (
-        f"the stanza {release.name} belongs to another cluster, so this one cannot archive; "
-        "use another repository, or if that cluster is lost, restore it with "
-        f"`kubectl exec -it {release.name}-0 -- pgregent restore --original-is-gone`"
-    )
-    if not is_empty:
-        raise Refused(f"backup: {problem}")
-    release.steps.show(f"warning: {problem}")
+    problem = f"the stanza {stanza} belongs to another cluster, so this one cannot archive"
+    restore = f"`kubectl exec -it {release.name}-0 -- pgregent restore --original-is-gone`"
+    if not (restore_follows and is_empty):
+        raise Refused(
+            f"backup: {problem}; choose another backup.stanza or repository. If that cluster is "
+            f"lost, set backup.restore.follows for an empty cluster, and run {restore}"
+        )
+    release.steps.show(f"warning: {problem} until you run {restore}")
 
 
 def _identify(release: Release, members: Members) -> tuple[str, bool]:
@@ -48,39 +90,19 @@ def _identify(release: Release, members: Members) -> tuple[str, bool]:
     return system_id.decode(), is_empty == b"t"
 
 
-def _read_stanza(release: Release) -> Stanza:
-    argv = pgbackrest.pod_info_argv(release.name)
-    info = release.wait_for(lambda found: release.api.output(found.leader_status()["name"], argv))
-    return readable_stanza(parse_info(info))
+def _info(release: Release, stanza: str, members: Members) -> bytes:
+    return release.api.output(members.leader_status()["name"], pgbackrest.pod_info_argv(stanza))
 
 
-def run_job(release: Release, kind: str, schedules: Mapping[str, str]) -> None:
-    """Do the work of one of the chart's CronJobs. Raises Unavailable."""
-    if kind == "test":
-        pods = release.retry(lambda: release.pods("member"))
-        # The command wants a standby, unless it is given a member.
-        only_member = ("--member", *pods) if len(pods) == 1 else ()
-        _run_on_primary(release, "pgregent", "backup", "test", *only_member)
-    elif wanted := _missed_backup(release, schedules) if kind == "late" else kind:
-        _run_on_primary(release, "pgregent", "backup", "run", f"--type={wanted}")
-
-
-def _missed_backup(release: Release, schedules: Mapping[str, str]) -> str | None:
-    due: dict[str, float] = {}
-    for kind, schedule in schedules.items():
-        try:
-            due[kind] = last_due(schedule, time.time() - _LATE_AFTER_S)
-        except ValueError:
-            release.steps.show(
-                f"warning: a missed backup of the schedule {schedule} is not made up"
-            )
-    stanza = _read_stanza(release)
-    return None if stanza.is_locked else stanza.due_backup(due)
-
-
-def _run_pgbackrest(release: Release, *arguments: str) -> None:
-    _run_on_primary(release, *pgbackrest.pod_argv(release.name, *arguments))
-
-
-def _run_on_primary(release: Release, *argv: str) -> None:
-    release.api.execute(release.wait_for(lambda members: members.leader_status()["name"]), argv)
+def _create_stanza(release: Release, stanza: str, members: Members) -> None:
+    """The primary's agent may be creating it too, or already hold its lock for the first backup."""
+    argv = pgbackrest.pod_argv(stanza, "stanza-create")
+    try:
+        release.api.execute(members.leader_status()["name"], argv)
+    except Unavailable as failed:
+        found = readable_stanza(parse_info(_info(release, stanza, members)))
+        if all(repository.clusters for repository in found.repositories):
+            return
+        if failed.reason.endswith(f"exit code {pgbackrest.IS_LOCKED}"):
+            raise
+        raise NoRetry(failed.port, failed.reason) from None

@@ -20,6 +20,27 @@ class ChartValues(BaseModel, frozen=True):
     job_suffix: str
     """The end of the Jobs' names. It is empty if Helm itself has installed the release."""
 
+    # Charts up to 0.4.0 pass none of the following.
+    server_certificate: str = ""
+    """tls.serverSecret"""
+    rendered_size: str | None = None
+    """The size in the StatefulSet's manifest; empty if that has none."""
+    stanza: str = ""
+    """backup.stanza"""
+    default_stanza: str = ""
+    restore_follows: bool = False
+    """backup.restore.follows"""
+    schedule_file: str = ""
+    """The content of the agents' file with backup.schedules."""
+    application: str = ""
+    application_secret: str = ""
+    host: str = ""
+    """The name by which the application reaches the primary."""
+
+    @property
+    def is_of_earlier_chart(self) -> bool:
+        return self.rendered_size is None
+
 
 def read_values(file: Path) -> ChartValues:
     """Raises Refused."""

@@ -62,7 +62,9 @@ async def _run(
     agents = Subscriber(
         name=name, key=Keyring(key(), key), tls=tls, on_routes=gate.set_routes, site=site
     )
-    roots = await asyncio.start_server(partial(_send_roots, credentials), port=AGENT_PORT)
+    # The pod's probes connect here. With so short a queue, they fail if this process hangs.
+    send_roots = partial(_send_roots, credentials)
+    roots = await asyncio.start_server(send_roots, port=AGENT_PORT, backlog=1)
     try:
         await agents.run(_follow_members(release, agents.channel, tls, gate), open_ports())
     finally:

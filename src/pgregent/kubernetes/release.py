@@ -16,6 +16,7 @@ from pgregent.kubernetes.credentials import AGENT_PORT, Credentials
 
 T = TypeVar("T")
 _POLL_S = 0.5
+_MAIN_CONTAINERS = ("postgres", "gate")
 
 
 class NoRetry(Unavailable):
@@ -31,7 +32,7 @@ class Pod:
     ready: bool
     deleted: bool
     running: bool
-    """Whether its container runs."""
+    """Whether its main container runs."""
     address: str
     site_failure: str = ""
     """Why its init container could not find out its site."""
@@ -117,16 +118,24 @@ class Release:
             time.sleep(_POLL_S)
 
 
+def require_no_site_failure(pods: Mapping[str, Pod]) -> None:
+    """Raise Unavailable with the message of a pod that has no site. Kubelet lets it try again."""
+    for name, pod in pods.items():
+        if pod.site_failure and not pod.deleted:
+            raise Unavailable(f"pod {name}", pod.site_failure)
+
+
 def _pod(pod: Object) -> Pod:
     metadata = pod["metadata"]
     status = pod["status"]
     conditions = status.get("conditions", ())
+    containers = status.get("containerStatuses", ())
     return Pod(
         uid=metadata["uid"],
         revision=metadata["labels"].get("controller-revision-hash", ""),
         ready=any((c["type"], c["status"]) == ("Ready", "True") for c in conditions),
         deleted="deletionTimestamp" in metadata,
-        running=any("running" in c["state"] for c in status.get("containerStatuses", ())),
+        running=any("running" in c["state"] for c in containers if c["name"] in _MAIN_CONTAINERS),
         address=status.get("podIP", ""),
         site_failure=_site_failure(status),
     )

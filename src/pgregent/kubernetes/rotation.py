@@ -14,7 +14,7 @@ from pgregent.kubernetes import authority
 from pgregent.kubernetes.authority import Files
 from pgregent.kubernetes.credentials import AGENT_PORT
 from pgregent.kubernetes.release import Members, Pod, Release
-from pgregent.kubernetes.secret_store import CA, PASSWORDS, UNFINISHED, SecretStore
+from pgregent.kubernetes.secret_store import UNFINISHED, SecretStore
 from pgregent.messages.configuration import (
     ReloadFile,
 )
@@ -25,7 +25,8 @@ _TLS = "/run/pgregent/tls"
 _INSTALL = f'cd {_TLS} && printf %s "$1" >new.crt && mv new.crt tls.crt'
 _LOG_IN = f"""
 export PGHOST=localhost PGSSLMODE=require PGCONNECT_TIMEOUT=10
-PGPASSWORD=$(cat {_MOUNTED}/superuser) psql -Xwc "" user=postgres
+log_in() {{ PGPASSWORD=$(cat {_MOUNTED}/superuser) psql -Xwc "" "user=postgres $1"; }}
+log_in "" || log_in "sslcert={_TLS}/tls.crt sslkey={_TLS}/tls.key"
 PGPASSWORD=$(cat {_MOUNTED}/replication) psql -Xwc IDENTIFY_SYSTEM "user=replicator replication=on"
 """
 _POSTGRES_PORT = 5432
@@ -35,18 +36,17 @@ _RELOAD_S = 30.0
 _NOT_YET = "kubelet has not updated its Secrets yet"
 
 
-def change_ca(release: Release, store: SecretStore, revision: str) -> None:
+def change_ca(release: Release, store: SecretStore, ca: Files, revision: str) -> None:
     """Trust both CAs, issue new certificates, and then trust only the new CA. This needs no answer
     from an agent, so it also works after the old CA has expired."""
-    if not store.differs(CA):
+    if not store.differs(ca):
         return
-    ca = {key: store.wanted[key] for key in CA}
     try:
         authority.check(ca)
     except Refused as refused:
         raise Refused(
-            f"tls.existingSecret: this CA cannot issue a valid certificate, so the members keep "
-            f"the previous one: {refused}"
+            "the members' new CA cannot issue a valid certificate, so they keep the previous one: "
+            f"{refused}"
         ) from None
     # Until the last step, the roots differ from the wanted ones, even if only the issuer changes.
     added = b"\n" + ca["ca.crt"]
@@ -102,34 +102,42 @@ def _issue_certificates(release: Release, ca: Files, roots: bytes, revision: str
             chain = authority.sign(ca, request, extensions).decode()
             release.api.output(name, ("sh", "-c", _INSTALL, "sh", chain))
             release.steps.show(f"issued a new certificate for {name}")
-    _require_new_certificates(pods, ca["ca.crt"])
+    _require_new_certificates(pods, ca["ca.crt"], AGENT_PORT)
 
 
-def _require_new_certificates(pods: Mapping[str, Pod], roots: bytes) -> None:
-    """Raise Unavailable unless a client with these roots accepts each running PostgreSQL."""
+def require_clients_ca(release: Release, store: SecretStore) -> None:
+    """Raise Unavailable until the pods have followed a change of tls.existingSecret."""
+    if store.clients_ca:
+        roots = store.clients_ca["ca.crt"]
+        _require_new_certificates(release.pods("member"), roots, _POSTGRES_PORT)
+
+
+def _require_new_certificates(pods: Mapping[str, Pod], roots: bytes, port: int) -> None:
+    """Raise Unavailable unless a client with these roots accepts each running server."""
     context = new_context()
     context.verify_flags &= ~ssl.VERIFY_X509_PARTIAL_CHAIN  # libpq needs the root.
     context.load_verify_locations(cadata=roots.decode("ascii", "ignore"))
     for name, pod in pods.items():
         try:
             with socket.create_connection(
-                (pod.address, _POSTGRES_PORT), time_limit(_CONNECT_S)
+                (pod.address, port), time_limit(_CONNECT_S)
             ) as connection:
-                connection.sendall(_SSL_REQUEST)
-                connection.recv(1)
+                if port == _POSTGRES_PORT:
+                    connection.sendall(_SSL_REQUEST)
+                    connection.recv(1)
                 context.wrap_socket(connection, server_hostname=pod.address).close()
         except ConnectionRefusedError:
             continue  # It reads the new certificate when it starts.
         except OSError as error:
-            why = f"PostgreSQL does not present its new certificate yet: {error}"
+            why = f"port {port} does not present its new certificate yet: {error}"
             raise Unavailable(f"pod {name}", why) from None
 
 
 def change_passwords(release: Release, store: SecretStore) -> None:
     """Give the passwords to all agents. The primary's then alters the roles."""
-    if not (store.differs(PASSWORDS) or store.active[UNFINISHED]):
+    wanted = store.passwords
+    if not (store.differs(wanted) or store.active[UNFINISHED]):
         return
-    wanted = {key: store.wanted[key] for key in PASSWORDS}
     release.steps.show("changing the passwords")
     release.retry(lambda: store.activate({**wanted, UNFINISHED: b"yes"}))
     release.wait_for(partial(_reload_agents, release, wanted))

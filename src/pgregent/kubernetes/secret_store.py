@@ -2,13 +2,16 @@
 
 The pods mount the Secrets RELEASE-active-*, which only the update Job writes. So a changed Secret
 of the user reaches no pod until the Job introduces it, in an order that keeps the members together.
+
+The members' CA is always a generated one. A user's CA expires and is renewed unattended, so it only
+issues the certificates that clients get: see the chart's certificates.sh.
 """
 
 import secrets
-from collections.abc import Collection, Mapping
+from collections.abc import Collection
 
 from pgregent.core.errors import Refused, Unavailable
-from pgregent.kubernetes import authority
+from pgregent.kubernetes import authority, protection
 from pgregent.kubernetes.authority import Files
 from pgregent.kubernetes.chart_values import ChartValues
 from pgregent.kubernetes.release import Release
@@ -17,20 +20,19 @@ PASSWORDS = ("superuser", "replication", "restapi", "key")
 CA = ("ca.crt", "tls.crt", "tls.key")
 UNFINISHED = "unfinished"
 """A key of the active Secrets that is not empty while the roles may have earlier passwords."""
+FORMER_STANZA = "former-stanza"
+"""A key that is not empty once the cluster has archived under the release's name, as with charts up
+to 0.4.0. That stanza stays its default, also after a time with another one, or without backups."""
 _ACTIVE = {
-    "active-passwords": ("superuser", "replication", "restapi", UNFINISHED),
+    "active-passwords": ("superuser", "replication", "restapi", UNFINISHED, FORMER_STANZA),
     "active-client": ("ca.crt", "key"),
     "active-ca": ("tls.crt", "tls.key"),
 }
 """There are three, because a container that mounts one sees all of its keys."""
-_NOT_FROM_GIT = {
-    "argocd.argoproj.io/compare-options": "IgnoreExtraneous",
-    "argocd.argoproj.io/sync-options": "Prune=false",
-}
 
 
 class SecretStore:
-    """`wanted` and `active` have the keys PASSWORDS and CA. Methods raise Refused, Unavailable."""
+    """`active` has the keys PASSWORDS and CA. Methods raise Refused, Unavailable."""
 
     def __init__(self, release: Release, values: ChartValues) -> None:
         """Read the Secrets, and create those that are missing."""
@@ -39,47 +41,72 @@ class SecretStore:
         found: dict[str, bytes] = {}
         for suffix in _ACTIVE:
             found |= release.api.secret(f"{release.name}-{suffix}") or {}
-        self.wanted = {
-            **self._read("passwords", values.passwords, PASSWORDS, found),
-            **self._read("ca", values.ca, CA, found),
-        }
+        self.passwords = self._read("passwords", values.passwords, PASSWORDS, found)
+        named = self._read("ca", values.ca, CA, found)
+        self.clients_ca: Files = named if values.ca else {}
+        """tls.existingSecret, if it is set."""
+        self.members_ca = named
+        """The CA by which the agents, gates and Jobs trust each other."""
+        if values.ca and not values.is_of_earlier_chart:
+            self.members_ca = self._read("members-ca", "", CA, {})
+        if values.server_certificate:
+            self._read("", values.server_certificate, ("tls.crt", "tls.key"), {})
         self.active: Files = found
-        self.activate({UNFINISHED: b"", **self.wanted, **found})
+        self.activate({UNFINISHED: b"", FORMER_STANZA: b"", **self.passwords, **named, **found})
+
+    @property
+    def ca_for_any_pod(self) -> Files:
+        """The members' CA while there may be pods that show its certificates to clients too."""
+        if self._values.server_certificate:
+            return {key: self.active[key] for key in CA}
+        is_separate = self.active["tls.key"] == self.members_ca["tls.key"]
+        return self.clients_ca if self.clients_ca and not is_separate else self.members_ca
+
+    def check_clients_ca(self) -> None:
+        try:
+            if self.clients_ca:
+                authority.check(self.clients_ca)
+        except Refused as refused:
+            raise Refused(
+                f"tls.existingSecret: this CA cannot issue a valid certificate: {refused}; for "
+                "a server's certificate, use tls.serverSecret instead"
+            ) from None
 
     def activate(self, changes: Files) -> None:
         """Store these keys in the active Secrets. Kubelet takes up to a minute to pass them on."""
         for suffix, keys in _ACTIVE.items():
             data = {key: changes[key] if key in changes else self.active[key] for key in keys}
             if data != {key: self.active.get(key) for key in keys}:
-                self._write(suffix, data, {})
+                self.write(f"{self._release.name}-{suffix}", data)
         self.active = {**self.active, **changes}
         self._release.credentials.replace(self.active)
 
-    def differs(self, keys: Collection[str]) -> bool:
-        return any(self.wanted[key] != self.active[key] for key in keys)
+    def differs(self, wanted: Files) -> bool:
+        return any(self.active[key] != content for key, content in wanted.items())
 
     def _read(self, suffix: str, given: str, keys: Collection[str], active: Files) -> Files:
         name = given or f"{self._release.name}-{suffix}"
         data = self._release.api.secret(name)
-        if data is None and (given or not self._values.job_suffix):
+        is_rendered = not self._values.job_suffix and suffix != "members-ca"
+        if data is None and (given or is_rendered):
             raise Unavailable(f"Secret {name}", "does not exist")
         if data is None:
             data = {**self._generate(suffix), **{k: active[k] for k in keys if k in active}}
-            kind = {"type": "kubernetes.io/tls"} if suffix == "ca" else {}
-            self._write(suffix, data, {"immutable": True, **kind})
+            kind = {"type": "kubernetes.io/tls"} if keys == CA else {}
+            self.write(name, data, immutable=True, **kind)
         if missing := [key for key in keys if not data.get(key, b"").strip()]:
             raise Refused(f"Secret {name}: {missing[0]} is missing or empty; add this key")
         return {key: data[key] for key in keys}
 
     def _generate(self, suffix: str) -> Files:
-        if suffix == "ca":
+        if suffix != "passwords":
             return authority.create(self._release.name)
         return {key: secrets.token_hex(16).encode() for key in PASSWORDS}
 
-    def _write(self, suffix: str, data: Files, more: Mapping[str, object]) -> None:
+    def write(self, name: str, data: Files, **more: object) -> None:
         metadata = {
-            "name": f"{self._release.name}-{suffix}",
+            "name": name,
             "labels": {**self._values.labels, **self._release.labels("member")},
-            "annotations": _NOT_FROM_GIT,
+            "annotations": protection.ANNOTATIONS,
         }
         self._release.api.apply_secret(metadata, data, more)

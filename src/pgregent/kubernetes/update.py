@@ -4,29 +4,30 @@ A StatefulSet's own rolling update goes by ordinal, so it may move the primary t
 replaces next. The chart turns that off (OnDelete), and this module replaces the pods instead.
 """
 
-import json
 import os
 import pwd
 import time
 from collections.abc import Mapping, Sequence
-from dataclasses import dataclass
+from contextlib import suppress
+from dataclasses import dataclass, field
 from functools import partial
 from typing import Any
 
 from pgregent.client.agent_requests import ask_agent
-from pgregent.client.dynamic_config import difference, read_stored, store_config
 from pgregent.client.follow import require_commits
 from pgregent.client.members import find_member, require_register, state_message
-from pgregent.client.output import say
 from pgregent.client.restart import restart_member
 from pgregent.client.switchover import switch_over
 from pgregent.core.errors import Refused, Unavailable
-from pgregent.kubernetes import cross_site
+from pgregent.core.types.register import ANALYZING, UPGRADED
+from pgregent.kubernetes import application, backup, cross_site, volumes
+from pgregent.kubernetes.api_server import Object
 from pgregent.kubernetes.chart_values import ChartValues
-from pgregent.kubernetes.release import Members, NoRetry, Pod, Release
-from pgregent.kubernetes.rotation import change_ca, change_passwords
+from pgregent.kubernetes.configuration import AGENT_S, Configuration, stanza_of
+from pgregent.kubernetes.protection import protect_secrets
+from pgregent.kubernetes.release import Members, NoRetry, Release, require_no_site_failure
+from pgregent.kubernetes.rotation import change_ca, change_passwords, require_clients_ca
 from pgregent.kubernetes.secret_store import SecretStore
-from pgregent.kubernetes.volumes import parse_size, size_for_new_claims
 from pgregent.messages.configuration import (
     ShowConfig,
 )
@@ -35,9 +36,6 @@ from pgregent.messages.operations import (
 )
 from pgregent.utilities.wal_names import parse_lsn
 
-_SET_BY_COMMANDS = ("pause", "standby_cluster")
-_AGENT_S = 30.0
-"""Seconds to wait for an agent that validates or applies parameters."""
 _ELECTION_S = 120.0
 """Seconds without a primary after which waiting is unlikely to help."""
 
@@ -48,6 +46,7 @@ class Goal:
 
     names: Sequence[str]
     revision: str
+    stateful_set: Object = field(default_factory=dict[str, Any])
 
 
 def check_user() -> None:
@@ -61,56 +60,109 @@ def check_user() -> None:
         ) from None
 
 
-def update_members(
-    release: Release, dynamic_config: Mapping[str, Any], values: ChartValues | None
+def update_release(
+    release: Release,
+    dynamic_config: Mapping[str, Any],
+    values: ChartValues | None,
+    *,
+    has_backups: bool,
 ) -> None:
-    """Earlier charts pass no `values`. Raises Refused if the agents reject the configuration, and
-    Unavailable."""
+    """The earliest charts pass no `values`. Raises Refused if the cluster cannot do what the values
+    say, and Unavailable."""
     if values and values.job_suffix:
         release.retry(partial(_delete_earlier_jobs, release, values.job_suffix))
+    goal = release.retry(partial(_read_goal, release))
+    own = values if values and not values.is_of_earlier_chart else None
+    if own:
+        release.retry(partial(protect_secrets, release.api, release.name))
+        # This comes first, as a full volume may be what keeps the cluster from running.
+        with suppress(Unavailable):
+            _grow_claims(release, goal, own.size)
+        volumes.require_applied(goal.stateful_set, own.rendered_size or "")
     store = release.retry(partial(SecretStore, release, values)) if values else None
-    goal = release.retry(partial(_read_goal, release, values))
-    # These come first, as they may be what keeps the cluster from running.
+    if not goal.names:
+        release.retry(partial(_require_stopped, release))
+        return
+    _repair(release, goal, store)
+    if own and store:
+        dynamic_config = backup.choose_stanza(
+            release, store, own, dynamic_config, has_backups=has_backups
+        )
+    _update_members(release, goal, Configuration(dynamic_config), store)
+    if own:
+        release.retry(partial(_grow_claims, release, goal, own.size))
+        release.wait_for(partial(backup.reload_schedule, release, own.schedule_file))
+    restore_follows = own is None or own.restore_follows
+    if has_backups:
+        stanza = stanza_of(dynamic_config) or release.name
+        backup.prepare_repository(release, stanza, restore_follows=restore_follows)
+    if own and store and own.application and not restore_follows:
+        release.wait_for(partial(application.create, release, store, own))
+
+
+def _repair(release: Release, goal: Goal, store: SecretStore | None) -> None:
+    """Change what may keep the cluster from running. This needs no answer from an agent."""
     if store:
-        change_ca(release, store, goal.revision)
+        store.check_clients_ca()
+        change_ca(release, store, store.ca_for_any_pod, goal.revision)
     while release.wait_for(partial(_replace_broken_pod, release, goal)):
         pass
-    is_stored = release.wait_for(partial(_store_config_early, dynamic_config))
+
+
+def _update_members(
+    release: Release, goal: Goal, configuration: Configuration, store: SecretStore | None
+) -> None:
+    def store_early(members: Members) -> None:
+        _require_no_major_upgrade(members)
+        configuration.store_early(members, _outdated(goal, members))
+
+    def take_step(members: Members) -> bool:
+        store_early(members)
+        return _replace_next_pod(release, goal, members)
+
+    release.wait_for(store_early)
     _wait_for_leader(release, goal)
     release.wait_for(partial(_remove_surplus, goal))
-    while release.wait_for(partial(_replace_next_pod, release, goal)):
+    while release.wait_for(take_step):
         pass
+    release.wait_for(configuration.store_all)
     if store:
+        change_ca(release, store, store.members_ca, goal.revision)
+        release.retry(partial(require_clients_ca, release, store))
         change_passwords(release, store)
     _restart_pending(release, goal)
-    if not is_stored:
-        release.wait_for(partial(_store_config, dynamic_config))
-    release.wait_for(partial(_require_sites, release, dynamic_config, goal))
+    release.wait_for(partial(_require_sites, release, configuration.wanted, goal))
     require_commits(release.retry(release.members).target, "the members are updated")
+
+
+def _grow_claims(release: Release, goal: Goal, size: str) -> None:
+    for note in volumes.grow(release.api, release.name, goal.names, size):
+        release.steps.show(note)
+
+
+def _require_stopped(release: Release) -> None:
+    if pods := sorted(release.pods("member")):
+        raise Unavailable(f"pod {pods[0]}", "has not stopped yet")
 
 
 def _delete_earlier_jobs(release: Release, suffix: str) -> None:
     """Do what Helm does for hooks. An earlier Job must not run beside this one, and has to run
     again if its values come back."""
-    for component in ("update", "grow"):
-        jobs = (job["metadata"] for job in release.api.jobs(release.selector(component)))
-        created = {job["name"]: job["creationTimestamp"] for job in jobs}
-        own = created.get(f"{release.name}-{component}{suffix}", "")
-        for name in (name for name, moment in created.items() if moment < own):
-            release.api.delete_job(name)
+    jobs = (job["metadata"] for job in release.api.jobs(release.selector("update")))
+    created = {job["name"]: job["creationTimestamp"] for job in jobs}
+    own = created.get(f"{release.name}-update{suffix}", "")
+    for name in (name for name, moment in created.items() if moment < own):
+        release.api.delete_job(name)
 
 
-def _read_goal(release: Release, values: ChartValues | None) -> Goal:
+def _read_goal(release: Release) -> Goal:
     found = release.api.stateful_set(release.name)
     if found is None:
         raise Unavailable("StatefulSet", "does not exist; apply the manifests again")
-    if values and parse_size(size_for_new_claims(found)) != parse_size(values.size):
-        why = f"its size is not {values.size}; see the Job {release.name}-grow{values.job_suffix}"
-        raise Unavailable("StatefulSet", why)
     if found["status"].get("observedGeneration") != found["metadata"]["generation"]:
         raise Unavailable("StatefulSet", "its controller has not seen the change yet")
     names = [f"{release.name}-{ordinal}" for ordinal in range(found["spec"]["replicas"])]
-    return Goal(names, found["status"]["updateRevision"])
+    return Goal(names, found["status"]["updateRevision"], found)
 
 
 def _outdated(goal: Goal, members: Members) -> list[str]:
@@ -135,49 +187,23 @@ def _replace_broken_pod(release: Release, goal: Goal, members: Members) -> bool:
     return False
 
 
-def _store_config_early(wanted: Mapping[str, Any], members: Members) -> bool:
-    """Store the configuration before pods are replaced. Return False if the settings for sites
-    have to wait, because only the new pods have a site."""
-    if all(cross_site.knows_sites(status) for status in members.statuses.values() if status):
-        try:
-            _store_config(wanted, members)
-        except Refused as refused:
-            if refused.code not in cross_site.REFUSALS:
-                raise
-        else:
-            return True
-    _store_config(wanted, members, with_sites=False)
-    return False
-
-
-def _store_config(wanted: Mapping[str, Any], members: Members, *, with_sites: bool = True) -> None:
-    if not any(status and status["register"] for status in members.statuses.values()):
-        _require_no_site_failure(members.pods)
-        said = (f"{n}: {state_message(s)}" for n, s in members.statuses.items() if s)
-        why = "; ".join(said) or "see `kubectl get pods`"
-        raise Unavailable("cluster", f"no agent knows it yet; {why}")
-    stored = read_stored(members.target)
-    if not with_sites:
-        wanted = cross_site.keep_site_settings(wanted, stored.config)
-    config = {**wanted, **{key: v for key, v in stored.config.items() if key in _SET_BY_COMMANDS}}
-    if config != stored.config:
-        store_config(members.target, stored, config, _AGENT_S)
-        ordered = (json.loads(json.dumps(one, sort_keys=True)) for one in (stored.config, config))
-        say(difference(*ordered).rstrip("\n"))
-
-
-def _require_no_site_failure(pods: Mapping[str, Pod]) -> None:
-    """Raise Unavailable with the message of a pod that has no site. Kubelet lets it try again."""
-    for name, pod in pods.items():
-        if pod.site_failure and not pod.deleted:
-            raise Unavailable(f"pod {name}", pod.site_failure)
+def _require_no_major_upgrade(members: Members) -> None:
+    """A new pod would cancel it, and a kept standby is never ready."""
+    for upgrade in (status.get("upgrade") for status in members.statuses.values() if status):
+        if upgrade and (upgrade["pending"] or upgrade["phase"] == ANALYZING):
+            raise Unavailable("cluster", "a major upgrade is in progress")
+        if upgrade and upgrade["kept"] and upgrade["phase"] == UPGRADED:
+            raise Refused(
+                f"the major upgrade keeps {upgrade['kept']} on the old version; run `pgregent "
+                "upgrade --finish` or `--rollback` in a pod, and repeat this update"
+            )
 
 
 def _require_sites(
     release: Release, wanted: Mapping[str, Any], goal: Goal, members: Members
 ) -> None:
     cross_site.require_in_force(wanted, goal.names, members.leader_status())
-    _require_no_site_failure(release.pods("gate"))
+    require_no_site_failure(release.pods("gate"))
 
 
 def _wait_for_leader(release: Release, goal: Goal) -> None:
@@ -251,7 +277,7 @@ def _require_healthy(names: Sequence[str], members: Members) -> None:
     sync_sets = require_register(status)["rules"]
     standbys = [name for name in members.pods if name != members.leader]
     synchronous = cross_site.expected_synchronous(status, standbys)
-    _require_no_site_failure({name: pod for name, pod in members.pods.items() if name in names})
+    require_no_site_failure({name: pod for name, pod in members.pods.items() if name in names})
     for name in names:
         pod = members.pods.get(name)
         own = members.statuses.get(name)
@@ -275,7 +301,7 @@ def _restart_pending(release: Release, goal: Goal) -> None:
 
     def pending(name: str, members: Members) -> tuple[Members, list[str]]:
         _require_healthy(goal.names, members)
-        answer = ask_agent(members.target, name, ShowConfig(pending_restart=True), _AGENT_S)
+        answer = ask_agent(members.target, name, ShowConfig(pending_restart=True), AGENT_S)
         return members, sorted(answer.pending_restart or ())
 
     leader = release.wait_for(lambda members: members.leader_status()["name"])

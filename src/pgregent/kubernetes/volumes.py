@@ -1,13 +1,14 @@
-"""Enlarges the members' volumes. The size in a StatefulSet is immutable, so it has to be created
-again; its pods keep running, and the new one adopts them."""
+"""Enlarges the members' claims. Their template in the StatefulSet is immutable, and keeps the size
+of the installation. The StatefulSet is never deleted to change that: Argo CD would take its claims
+for leftovers, and prune them."""
 
 import re
+from collections.abc import Collection
 from fractions import Fraction
-from functools import partial
 
 from pgregent.core.errors import Refused, Unavailable
-from pgregent.kubernetes.api_server import Object
-from pgregent.kubernetes.release import Release
+from pgregent.kubernetes import protection
+from pgregent.kubernetes.api_server import ApiServer, Object
 
 _QUANTITY = re.compile(r"(\d+(?:\.\d+)?)(m|[kKMGTPE]i?|)")
 
@@ -24,38 +25,51 @@ def parse_size(quantity: str) -> Fraction:
     return number * (1024 if unit.endswith("i") else 1000) ** ("KMGTPE".index(unit[0].upper()) + 1)
 
 
-def size_for_new_claims(stateful_set: Object) -> str:
-    return _requested(stateful_set["spec"]["volumeClaimTemplates"][0])
-
-
 def _requested(claim: Object) -> str:
     return claim["spec"]["resources"]["requests"]["storage"]
 
 
-def grow(release: Release, size: str) -> None:
-    """Raises Refused, Unavailable."""
-    release.retry(partial(_take_step, release, size))
+def require_applied(stateful_set: Object, rendered_size: str) -> None:
+    """Raise Refused if Kubernetes must have rejected the manifest, whose template has this size."""
+    present = _requested(stateful_set["spec"]["volumeClaimTemplates"][0])
+    if rendered_size and parse_size(rendered_size) != parse_size(present):
+        raise Refused(
+            "storage.initialSize: Kubernetes cannot change the size in the StatefulSet, so that "
+            f"was not updated; set this value to {present}, and apply the manifests again"
+        )
 
 
-def _take_step(release: Release, size: str) -> None:
-    """Raise Unavailable while there is a StatefulSet with another size."""
+def grow(api: ApiServer, release: str, members: Collection[str], size: str) -> list[str]:
+    """Protect the claims of the release, and request at least `size` for those of these members.
+    Return what the operator should know. Raises Refused, Unavailable."""
     wanted = parse_size(size)
-    found = release.api.stateful_set(release.name)
-    if found is None or parse_size(present := size_for_new_claims(found)) == wanted:
-        return
-    if parse_size(present) > wanted:
-        raise Refused(f"storage.size: volumes cannot shrink; set it to {present} or more")
-    names = [f"data-{release.name}-{ordinal}" for ordinal in range(found["spec"]["replicas"])]
-    for claim in release.api.claims():
-        name = claim["metadata"]["name"]
-        if name in names and parse_size(_requested(claim)) < wanted:
-            try:
-                release.api.resize_claim(name, size)
-            except Refused as refused:
-                raise Refused(
-                    f"storage.size: could not enlarge the claim {name}; it must be bound, and its "
-                    f"storage class needs allowVolumeExpansion: {refused}"
-                ) from None
-            release.steps.show(f"requested {size} for the claim {name}")
-    release.api.delete_stateful_set(release.name, found["metadata"]["uid"])
-    raise Unavailable("StatefulSet", "is being deleted without its pods")
+    notes: list[str] = []
+    claims = protection.protect_claims(api, release)
+    # A claim without a volume must not keep the others from growing.
+    for claim in sorted(claims, key=lambda claim: not _is_bound(claim)):
+        name: str = claim["metadata"]["name"]
+        if name.removeprefix("data-") not in members or "deletionTimestamp" in claim["metadata"]:
+            continue
+        if parse_size(present := _requested(claim)) > wanted:
+            notes.append(f"the claim {name} keeps {present}, because volumes cannot shrink")
+        elif parse_size(present) < wanted:
+            _enlarge(api, claim, size)
+            notes.append(f"requested {size} for the claim {name}")
+    return notes
+
+
+def _enlarge(api: ApiServer, claim: Object, size: str) -> None:
+    name = claim["metadata"]["name"]
+    if not _is_bound(claim):
+        raise Unavailable(f"claim {name}", "has no volume yet, so it cannot be enlarged")
+    try:
+        api.patch_claim(name, {"spec": {"resources": {"requests": {"storage": size}}}})
+    except Refused as refused:
+        raise Refused(
+            f"storage.size: could not enlarge the claim {name}; its storage class needs "
+            f"allowVolumeExpansion: {refused}"
+        ) from None
+
+
+def _is_bound(claim: Object) -> bool:
+    return claim["status"].get("phase") == "Bound"

@@ -8,6 +8,7 @@ from pathlib import Path
 import pytest
 import yaml
 
+from pgregent.backups.decisions.stanzas import due_types
 from pgregent.config.cron import last_due
 from pgregent.config.sections.backup import BackupSchedule
 from tests.restore.decisions.facts import listed, stanza_of
@@ -31,6 +32,7 @@ THURSDAY = at("12-31 12:00")
         ("0 0 29 * sun", "12-29 00:00"),
         ("5 4 3 feb *", "02-03 04:05"),
         ("@hourly", "12-31 12:00"),
+        ("@yearly", "01-01 00:00"),
     ],
 )
 def test_a_schedule_means_the_same_as_in_cron(schedule: str, expected: str) -> None:
@@ -58,7 +60,8 @@ def test_a_missed_backup_is_made_up_once(taken: dict[str, str], due: str | None)
     old, new = stanza.clusters
     own = [listed(new, kind, at(time)) for kind, time in taken.items()]
     stanza = replace(stanza, listed=(listed(old, "full", THURSDAY), *own))
-    assert stanza.due_backup(WEEKLY.due_times(THURSDAY)) == due
+    types = due_types(stanza.backups_of("2"), WEEKLY.due_times(THURSDAY))
+    assert next(iter(types), None) == due
 
 
 @pytest.mark.slow

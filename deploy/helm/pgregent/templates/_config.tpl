@@ -13,18 +13,18 @@ restapi:
 postgresql:
   listen: 0.0.0.0:5432
   data_dir: /var/lib/postgresql/data/main
+  {{- /*
+  PostgreSQL has one certificate, which may be the user's, and may expire. So the members do not
+  verify it. With channel binding, a server proves instead that it knows the role's password.
+  */}}
   authentication:
-    superuser: {username: postgres, sslmode: verify-full, sslrootcert: {{ $tls }}/ca.crt}
-    replication: {username: replicator, sslmode: verify-full, sslrootcert: {{ $tls }}/ca.crt}
+    superuser: {username: postgres, sslmode: require, channel_binding: require}
+    replication: {username: replicator, sslmode: require, channel_binding: require}
   parameters:
     ssl: "on"
     ssl_cert_file: {{ $tls }}/tls.crt
     ssl_key_file: {{ $tls }}/tls.key
     unix_socket_directories: /var/run/postgresql
-  {{- if .Values.backup.enabled }}
-  recovery_conf:
-    restore_command: pgbackrest --stanza={{ .Release.Name }} archive-get %f "%p"
-  {{- end }}
 pgregent:
   {{- range $key, $value := .Values.agent }}
   {{ $key }}: {{ toJson $value }}
@@ -36,97 +36,78 @@ pgregent:
     {{- end }}
 {{- end }}
 
-{{/* The dynamic configuration, as JSON. */}}
+{{/*
+What overrides the agents' file with paths that only some pods have. It is in each pod's annotation,
+because a ConfigMap would also reach the pods that have not been replaced yet.
+*/}}
+{{- define "pgregent.podFile" -}}
+{{- $tls := "/run/pgregent/tls" -}}
+postgresql:
+  parameters:
+    ssl: "on"
+    {{- if .Values.tls.serverSecret }}
+    ssl_cert_file: /run/pgregent/server/tls.crt
+    ssl_key_file: /run/pgregent/server/tls.key
+    {{- else if .Values.tls.existingSecret }}
+    ssl_cert_file: {{ $tls }}/server.crt
+    {{- end }}
+  {{- if include "pgregent.hidesSuperuser" . }}
+    ssl_ca_file: {{ $tls }}/ca.crt
+  authentication:
+    superuser: {sslcert: {{ $tls }}/tls.crt, sslkey: {{ $tls }}/tls.key}
+  {{- end }}
+{{- end }}
+
+{{/* Not empty if only the members, by their certificates, may log in as the superuser. */}}
+{{- define "pgregent.hidesSuperuser" -}}
+{{- if eq (toString .Values.service.admitSuperuser) "false" }}true{{ end }}
+{{- end }}
+
+{{/* The dynamic configuration, as JSON. Takes (list $ STANZA). */}}
 {{- define "pgregent.dynamicConfig" -}}
+{{- $stanza := last . }}
+{{- with first . }}
+{{- $config := deepCopy .Values.settings }}
+{{- $postgresql := $config.postgresql | default dict }}
 {{- $parameters := dict }}
 {{- range $name, $value := .Values.parameters }}
 {{- $_ := set $parameters $name (kindIs "bool" $value | ternary ($value | empty | ternary "off" "on") $value) }}
 {{- end }}
-{{- if .Values.backup.enabled }}
-{{- $push := printf "pgbackrest --stanza=%s archive-push %%p" .Release.Name }}
-{{- $parameters = merge $parameters (dict "archive_mode" "on" "archive_command" $push "archive_timeout" "60s") }}
+{{- if .Values.logToStdout }}
+{{- /* The pods link this file to their container's output. */}}
+{{- $log := dict "logging_collector" "on" "log_directory" "/tmp/postgresql-log" "log_filename" "postgresql.log" }}
+{{- $parameters = mergeOverwrite $parameters $log (dict "log_rotation_age" "0" "log_rotation_size" "0") }}
 {{- end }}
-{{- $hba := list "local all postgres peer" "hostssl all postgres all scram-sha-256" }}
+{{- if .Values.backup.enabled }}
+{{- $push := printf "pgbackrest --stanza=%s archive-push %%p" $stanza }}
+{{- $parameters = merge $parameters (dict "archive_mode" "on" "archive_command" $push "archive_timeout" "60s") }}
+{{- $get := printf `pgbackrest --stanza=%s archive-get %%f "%%p"` $stanza }}
+{{- $_ := set $postgresql "recovery_conf" (dict "restore_command" $get) }}
+{{- end }}
+{{- $certificate := include "pgregent.hidesSuperuser" . | empty | ternary "" " clientcert=verify-ca" }}
+{{- $hba := list "local all postgres peer" (print "hostssl all postgres all scram-sha-256" $certificate) }}
 {{- $hba = append $hba "hostssl replication replicator all scram-sha-256" }}
-{{- $config := deepCopy .Values.settings }}
+{{- if $certificate }}
+{{- $hba = concat $hba (list "host all postgres all reject" "host replication postgres all reject") }}
+{{- end }}
 {{- if include "pgregent.sites" . | fromJson }}
 {{- $_ := set $config "synchronous_cross_site" (include "pgregent.crossSite" .) }}
 {{- end }}
-{{- $postgresql := $config.postgresql | default dict }}
 {{- $_ := set $postgresql "parameters" $parameters }}
 {{- $_ := set $postgresql "pg_hba" (concat $hba .Values.pgHba) }}
 {{- toPrettyJson (set $config "postgresql" $postgresql) }}
+{{- end }}
 {{- end }}
 
 {{/* How a new cluster is created. A change replaces no pod. */}}
 {{- define "pgregent.bootstrapFile" -}}
 bootstrap:
-  dcs: {{ include "pgregent.dynamicConfig" . | nindent 4 }}
-  {{- with .Values.backup.restore }}
-  {{- if .from }}
-  {{- $target := "" }}
-  {{- if .time }}
-  {{- $target = printf " --type=time '--target=%s' --target-action=promote" .time }}
-  {{- end }}
+  dcs: {{ include "pgregent.dynamicConfig" (list . (include "pgregent.stanza" .)) | nindent 4 }}
+  {{- if .Values.backup.restore.from }}
   method: pgbackrest
   pgbackrest:
-    command: {{ printf "pgbackrest --stanza=%s%s restore" .from $target | quote }}
+    command: {{ include "pgregent.restoreCommand" . | quote }}
     no_params: true
     keep_existing_recovery_conf: true
   {{- end }}
-  {{- end }}
-{{- end }}
-
-{{- define "pgregent.pgbackrestFile" -}}
-{{- $options := dict "log-level-file" "off" "spool-path" "/tmp/pgbackrest-spool" }}
-{{- if .Values.backup.existingClaim }}
-{{- $_ := set $options "repo1-path" "/backup" }}
-{{- end }}
-{{- range $name, $value := .Values.backup.options }}
-{{- if kindIs "bool" $value }}
-{{- $value = ternary "y" "n" $value }}
-{{- end }}
-{{- $_ := set $options $name (kindIs "string" $value | ternary $value (toJson $value)) }}
-{{- end -}}
-[global]
-{{- range $name, $value := $options }}
-{{ $name }}={{ $value }}
-{{- end }}
-
-[{{ .Release.Name }}]
-pg1-path=/var/lib/postgresql/data/main
-pg1-socket-path=/var/run/postgresql
-{{- include "pgregent.pgbackrestDefaults" . }}
-{{- end }}
-
-{{/*
-The defaults for a busy database, as in hosts/pgbackrest_defaults.py. They override [global], so each
-is left out if the operator has set it: in backup.options or, unless `helm template` hides it, in the Secret.
-*/}}
-{{- define "pgregent.pgbackrestDefaults" -}}
-{{- $own := keys (.Values.backup.options | default dict) }}
-{{- with .Values.backup.existingSecret }}
-{{- $text := dig "data" "secret.conf" "" (lookup "v1" "Secret" $.Release.Namespace .) | b64dec }}
-{{- range splitList "\n" $text }}
-{{- $own = splitList "=" . | first | trim | append $own }}
-{{- end }}
-{{- end }}
-{{- $yieldsTo := dict "compress-type" (list "compress") "compress-level" (list "compress" "compress-type") }}
-{{- $yieldsTo = merge $yieldsTo (dict "archive-async" (list "spool-path") "spool-path" (list "archive-async")) }}
-{{- $push := dict "archive-async" "y" "spool-path" "/var/lib/postgresql/data/main.pgregent/spool" }}
-{{- $push = merge $push (dict "compress-type" "zst" "compress-level" 1 "process-max" 4) }}
-{{- $backup := dict "compress-type" "zst" "process-max" 2 }}
-{{- range $command, $options := dict "archive-push" $push "backup" $backup "restore" (dict "process-max" 4) }}
-
-[{{ $.Release.Name }}:{{ $command }}]
-{{- range $name, $value := $options }}
-{{- $isSet := has $name $own }}
-{{- range get $yieldsTo $name | default list }}
-{{- $isSet = or $isSet (has . $own) }}
-{{- end }}
-{{- if not $isSet }}
-{{ $name }}={{ $value }}
-{{- end }}
-{{- end }}
-{{- end }}
 {{- end }}

@@ -51,6 +51,17 @@ does with a hook. So without Helm, other values need another name.
 {{ .Values.tls.existingSecret | default (print .Release.Name "-ca") | quote }}
 {{- end }}
 
+{{/* Empty without the value `application`. */}}
+{{- define "pgregent.applicationSecret" -}}
+{{- with .Values.application }}{{ $.Release.Name }}-user-{{ replace "_" "-" . }}{{ end }}
+{{- end }}
+
+{{/* The primary's name in the application's Secret, which its certificate must have. */}}
+{{- define "pgregent.clientHost" -}}
+{{- $own := empty .Values.tls.serverSecret | ternary list (.Values.tls.dnsNames | default list) }}
+{{- append $own (print .Release.Name "-rw." .Release.Namespace ".svc") | first }}
+{{- end }}
+
 {{/* What all pods have in common. */}}
 {{- define "pgregent.pod" -}}
 {{- /* A Service's variables would look like settings to an agent. */ -}}

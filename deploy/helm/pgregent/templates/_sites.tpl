@@ -29,7 +29,7 @@ command:
   # The agent reads one directory. Links, unlike copies, follow the ConfigMap's changes.
   - sh
   - -ec
-  - ln -sf /run/pgregent/files/agent.yml /run/pgregent/files/bootstrap.yml /site; exec "$@"
+  - for file in agent bootstrap schedule pod; do ln -sf /run/pgregent/files/$file.yml /site; done; exec "$@"
   - sh
   {{- end }}
   - pgregent

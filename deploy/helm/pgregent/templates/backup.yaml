@@ -1,32 +1,26 @@
-{{- define "pgregent.backupRules" -}}
-- {apiGroups: [""], resources: [pods], verbs: [list]}
-- {apiGroups: [""], resources: [pods/exec], resourceNames: {{ include "pgregent.members" . }}, verbs: [create, get]}
-{{- end }}
+{{- /*
+The agents follow backup.schedules. These CronJobs are suspended, and serve `kubectl create job
+--from`. Only one with Kubernetes' own form `@every` runs by itself.
+*/}}
 {{- if .Values.backup.enabled }}
-{{- include "pgregent.account" (list . "backup" (include "pgregent.backupRules" .) dict) }}
-{{- $schedules := deepCopy (.Values.backup.schedules | default dict) }}
-{{- $due := list }}
-{{- range $type, $schedule := omit $schedules "test" }}
-{{- if $schedule }}
-{{- $due = concat $due (list "--schedule" $type $schedule) }}
-{{- $_ := set $schedules "late" "43 * * * *" }}
-{{- end }}
-{{- end }}
-{{- range $type, $schedule := $schedules }}
-{{- if $schedule }}
+{{- include "pgregent.account" (list . "backup" `- {apiGroups: [""], resources: [pods], verbs: [list]}` dict) }}
+{{- range $type := list "full" "diff" "incr" "test" }}
+{{- $schedule := get ($.Values.backup.schedules | default dict) $type | default "@yearly" }}
+{{- $more := dict "annotations" (dict "argocd.argoproj.io/ignore-healthcheck" "true") }}
 ---
 apiVersion: batch/v1
 kind: CronJob
 metadata:
-  {{- include "pgregent.metadata" (list $ (print "-backup-" $type) "backup") | nindent 2 }}
+  {{- include "pgregent.metadata" (list $ (print "-backup-" $type) "backup" $more) | nindent 2 }}
 spec:
   schedule: {{ quote $schedule }}
+  suspend: {{ not (hasPrefix "@every" $schedule) }}
   concurrencyPolicy: Forbid
   jobTemplate:
     metadata:
       labels: {{ include "pgregent.labels" (list $ "backup" dict) }}
     spec:
-      backoffLimit: {{ has $type (list "late" "test") | ternary 0 2 }}
+      backoffLimit: 0
       template:
         metadata:
           labels: {{ include "pgregent.labels" (list $ "backup" $.Values.jobs.podLabels) }}
@@ -40,14 +34,10 @@ spec:
             - name: backup
               {{- include "pgregent.container" $ | nindent 14 }}
               command: [pgregent, kubernetes, backup, {{ quote $.Release.Name }}, --type={{ $type }}]
-              {{- if eq $type "late" }}
-              args: {{ toJson $due }}
-              {{- end }}
               resources: {{ toJson $.Values.jobs.resources }}
               volumeMounts:
                 - {name: credentials, mountPath: /etc/pgregent-client}
           volumes:
             - {{ include "pgregent.credentials" $ | nindent 14 | trim }}
-{{- end }}
 {{- end }}
 {{- end }}

@@ -52,11 +52,33 @@
 {{- fail "settings.synchronous_cross_site: the members would have no sites; set sites.enabled, or remove this key" }}
 {{- end }}
 {{- range .Values.extraVolumes }}
-{{- if or (and $sites (eq .name "site")) (has .name (list "backup" "ca" "data" "files" "passwords" "pgbackrest" "shm" "sockets" "tls" "tmp")) }}
+{{- if or (and $sites (eq .name "site")) (has .name (list "backup" "ca" "data" "files" "passwords" "pgbackrest" "pgregent-clients-ca" "pgregent-server" "shm" "sockets" "tls" "tmp")) }}
 {{- fail (printf "extraVolumes: the chart has a volume %s of its own; choose another name" .name) }}
 {{- end }}
 {{- end }}
+{{- range .Values.sidecars }}
+{{- if has .name (list "certificate" "postgres" "renew-certificate" "site" "volumes") }}
+{{- fail (printf "sidecars: the chart has a container %s of its own; choose another name" .name) }}
+{{- end }}
+{{- end }}
+{{- if and .Values.tls.existingSecret .Values.tls.serverSecret }}
+{{- fail "tls.serverSecret: PostgreSQL can present only one certificate; remove this value, or tls.existingSecret" }}
+{{- end }}
+{{- if regexMatch "^(postgres|replicator|public|none|template[01]|pg_.*)$" (toString .Values.application) }}
+{{- fail (printf "application: PostgreSQL or the chart uses the name %s; choose another one" .Values.application) }}
+{{- end }}
+{{- $limits := .Values.resources.limits | default dict }}
+{{- if and $limits.memory .Values.parameters.shared_buffers (not (keys $limits | join "," | contains "hugepages-")) }}
+{{- $buffers := include "pgregent.bytes" (list .Values.parameters.shared_buffers 8192) | float64 }}
+{{- /* The agent needs about 128 MB. */}}
+{{- if gt (addf $buffers 134217728) (include "pgregent.bytes" (list $limits.memory 1) | float64) }}
+{{- fail (printf "parameters.shared_buffers: with %v, a member would be killed at resources.limits.memory, which is %v; use about a quarter of that limit, or raise it" .Values.parameters.shared_buffers $limits.memory) }}
+{{- end }}
+{{- end }}
 {{- $managed := list "ssl" "ssl_cert_file" "ssl_key_file" "unix_socket_directories" }}
+{{- if include "pgregent.hidesSuperuser" . }}
+{{- $managed = append $managed "ssl_ca_file" }}
+{{- end }}
 {{- if .Values.backup.enabled }}
 {{- $managed = append $managed "archive_command" }}
 {{- end }}
@@ -72,8 +94,16 @@
 {{- if and .restore.from (not .enabled) }}
 {{- fail "backup.restore.from: needs the repository; set backup.enabled" }}
 {{- end }}
-{{- if eq (toString .restore.from) $name }}
-{{- fail "backup.restore.from: this release would archive into the backups that it restores; give it another name, or, if that cluster is lost, remove this value and run `pgregent restore --original-is-gone`" }}
+{{- if has (toString .restore.from) (list (.stanza | default $name) (include "pgregent.stanza" $)) }}
+{{- fail "backup.restore.from: this release could archive into the backups that it restores; give it another name or backup.stanza, or, if that cluster is lost, use backup.restore.follows instead" }}
+{{- end }}
+{{- if and .restore.follows (not .enabled) }}
+{{- fail "backup.restore.follows: needs the repository; set backup.enabled" }}
+{{- end }}
+{{- range $type, $schedule := .schedules }}
+{{- if and $schedule (eq (include "pgregent.scheduleFlaw" $schedule) "invalid") }}
+{{- fail (printf "backup.schedules.%s: found %q, expected cron's minute, hour, day, month and weekday, as in 0 1 * * 0" $type $schedule) }}
+{{- end }}
 {{- end }}
 {{- range $key, $_ := .options }}
 {{- if regexMatch "-(cipher-pass|(s3|azure)-key|key-secret|s3-token|key-passphrase)$" $key }}
@@ -104,7 +134,12 @@
 {{- end }}
 
 {{- with lookup "apps/v1" "StatefulSet" .Release.Namespace $name }}
-{{- range $suffix, $key := dict "-passwords" "passwords" "-ca" "tls" }}
+{{- $generated := dict "-passwords" "passwords" }}
+{{- /* After tls.existingSecret, the update Job introduces a new CA. */}}
+{{- if toJson .spec.template.spec.volumes | contains (printf `"%s-ca"` $name) }}
+{{- $_ := set $generated "-ca" "tls" }}
+{{- end }}
+{{- range $suffix, $key := $generated }}
 {{- if not (or (get $.Values $key).existingSecret (lookup "v1" "Secret" $.Release.Namespace (print $name $suffix))) }}
 {{- fail (printf "the Secret %s%s is gone, and the members would reject a new one; restore it, or set %s.existingSecret" $name $suffix $key) }}
 {{- end }}
@@ -123,9 +158,10 @@
 {{- end }}
 {{- end }}
 {{- /* Surplus pods stop at once. The others must have all commits, and be able to take over. */}}
-{{- $surplus := sub .spec.replicas $.Values.replicas }}
+{{- $members := .spec.replicas | default (dig "metadata" "annotations" "pgregent/replicas" 0 .) | int }}
+{{- $surplus := sub $members $.Values.replicas }}
 {{- if gt $surplus 1 }}
-{{- fail (printf "replicas: remove one member at a time; set it to %d first" (sub .spec.replicas 1)) }}
+{{- fail (printf "replicas: remove one member at a time; set it to %d first" (sub $members 1)) }}
 {{- end }}
 {{- range until (eq $surplus 1 | ternary (int $.Values.replicas) 0) }}
 {{- $pod := printf "%s-%d" $name . }}

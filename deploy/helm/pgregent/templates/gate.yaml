@@ -29,7 +29,7 @@ kind: Deployment
 metadata:
   {{- include "pgregent.metadata" (list . "-gate" "gate") | nindent 2 }}
 spec:
-  replicas: {{ int .Values.gate.replicas }}
+  replicas: {{ if .Values.stopped }}0{{ else }}{{ int .Values.gate.replicas }}{{ end }}
   strategy:
     rollingUpdate: {maxUnavailable: 0, maxSurge: 100%}
   selector:
@@ -80,9 +80,22 @@ spec:
             - {name: read-write, containerPort: 5432}
             - {name: read-only, containerPort: 5433}
             - {name: trust, containerPort: 8008}
-          readinessProbe:
+          # This port opens when an agent has answered, which may take as long as a restore.
+          startupProbe:
             tcpSocket: {port: read-write}
-            periodSeconds: 2
+            periodSeconds: 1
+            failureThreshold: 86400
+          # The kernel queues only two connections to this port, so it fails if the gate hangs.
+          readinessProbe:
+            tcpSocket: {port: trust}
+            periodSeconds: 1
+            failureThreshold: 3
+          livenessProbe:
+            tcpSocket: {port: trust}
+            periodSeconds: 10
+            timeoutSeconds: 5
+            failureThreshold: 6
+            terminationGracePeriodSeconds: 1
           # New connections arrive until every node has learned that the pod stops.
           lifecycle:
             preStop:

@@ -1,10 +1,22 @@
+{{- define "pgregent.memberRules" -}}
+- {apiGroups: [""], resources: [configmaps], verbs: [create, delete, get, list, patch, watch]}
+{{ include "pgregent.claimRules" . }}
+{{- end }}
+{{- /* A command that runs a function of certificates.sh. Takes (list $ FUNCTION). */}}
+{{- define "pgregent.certificateCommand" -}}
+- sh
+- -c
+- |
+  {{- (first .).Files.Get "certificates.sh" | trim | replace "$" "$$" | nindent 2 }}
+- sh
+- {{ last . }}
+{{- end }}
 {{- $name := .Release.Name }}
+{{- $tls := .Values.tls }}
 {{- $selector := include "pgregent.selector" (list . "member") }}
 {{- $backup := .Values.backup }}
 {{- $sites := include "pgregent.sites" . | fromJson }}
-{{- include "pgregent.account" (list . "member" `- apiGroups: [""]
-  resources: [configmaps]
-  verbs: [create, delete, get, list, patch, watch]` .Values.serviceAccountAnnotations) }}
+{{- include "pgregent.account" (list . "member" (include "pgregent.memberRules" .) .Values.serviceAccountAnnotations) }}
 ---
 apiVersion: v1
 kind: ConfigMap
@@ -15,6 +27,10 @@ data:
     {{- include "pgregent.agentFile" . | nindent 4 }}
   bootstrap.yml: |
     {{- include "pgregent.bootstrapFile" . | nindent 4 }}
+  schedule.yml: {{ include "pgregent.scheduleFile" . | quote }}
+  size: {{ quote .Values.storage.size }}
+  {{- /* Some values only reach the Jobs. Argo CD would not sync if nothing but a hook has changed. */}}
+  checksum: {{ toJson .Values | sha256sum | quote }}
   {{- if $backup.enabled }}
   pgbackrest.conf: |
     {{- include "pgregent.pgbackrestFile" . | nindent 4 }}
@@ -55,34 +71,34 @@ spec:
 ---
 apiVersion: apps/v1
 kind: StatefulSet
+{{- /* checks.yaml needs the number of members while the cluster is stopped. */}}
+{{- $annotations := dict "pgregent/replicas" (toString (int .Values.replicas)) }}
+{{- if include "pgregent.omitsClaimTemplate" . }}
+{{- $_ := set $annotations "argocd.argoproj.io/sync-options" "Validate=false" }}
+{{- end }}
 metadata:
-  {{- include "pgregent.metadata" (list . "" "member") | nindent 2 }}
+  {{- include "pgregent.metadata" (list . "" "member" (dict "annotations" $annotations)) | nindent 2 }}
 spec:
-  replicas: {{ int .Values.replicas }}
+  replicas: {{ if .Values.stopped }}0{{ else }}{{ int .Values.replicas }}{{ end }}
   serviceName: {{ $name }}-members
   # A member may need the others to get ready.
   podManagementPolicy: Parallel
   # The Job of update.yaml replaces outdated pods.
   updateStrategy: {type: OnDelete}
+  {{- /* Without its selector, the manifest cannot create a StatefulSet that has no claims. */}}
+  {{- if not (include "pgregent.omitsClaimTemplate" .) }}
   selector:
     matchLabels:
       {{- $selector | nindent 6 }}
   volumeClaimTemplates:
-    - apiVersion: v1
-      kind: PersistentVolumeClaim
-      metadata: {name: data}
-      spec:
-        accessModes: [ReadWriteOnce]
-        {{- with .Values.storage.className }}
-        storageClassName: {{ quote . }}
-        {{- end }}
-        resources:
-          requests: {storage: {{ quote .Values.storage.size }}}
+    - {{ include "pgregent.claimTemplate" . }}
+  {{- end }}
   template:
     metadata:
       labels: {{ include "pgregent.labels" (list . "member" .Values.podLabels) }}
       annotations:
         kubectl.kubernetes.io/default-container: postgres
+        pgregent/pod-file: {{ include "pgregent.podFile" . | quote }}
         checksum/agent: {{ include "pgregent.agentFile" . | sha256sum | quote }}
         {{- if $backup.enabled }}
         checksum/pgbackrest: {{ include "pgregent.pgbackrestFile" . | sha256sum | quote }}
@@ -118,13 +134,27 @@ spec:
         {{- if $sites }}
         - {{ include "pgregent.siteContainer" (list . "member") | nindent 10 | trim }}
         {{- end }}
-        - name: certificate
+        - name: volumes
           {{- include "pgregent.container" . | nindent 10 }}
           command:
             - sh
-            - -c
+            - -ec
             - |
-              {{- .Files.Get "issue-certificate.sh" | trim | replace "$" "$$" | nindent 14 }}
+              # For logToStdout.
+              mkdir -p /tmp/postgresql-log
+              for format in log csv json; do ln -sf /proc/1/fd/1 /tmp/postgresql-log/postgresql.$format; done
+              # A new claim has the size of the installation. The pod must also start without the API server.
+              pgregent kubernetes grow --size="$$(cat /files/size)" --member="$POD_NAME" {{ $name }} || true
+          env:
+            - {name: POD_NAME, valueFrom: {fieldRef: {fieldPath: metadata.name}}}
+          resources: {{ toJson .Values.resources }}
+          volumeMounts:
+            - {name: files, mountPath: /files}
+            - {name: tmp, mountPath: /tmp}
+        - name: certificate
+          {{- include "pgregent.container" . | nindent 10 }}
+          command:
+            {{- include "pgregent.certificateCommand" (list . "issue") | nindent 12 }}
           {{- $names := concat (list "localhost") .Values.tls.dnsNames }}
           {{- range list (print $name "-rw") (print $name "-ro") (print $name "-agents") (print "$(POD_NAME)." $name "-members") }}
           {{- $long := print . "." $.Release.Namespace }}
@@ -138,6 +168,9 @@ spec:
           resources: {{ toJson .Values.resources }}
           volumeMounts:
             - {name: ca, mountPath: /ca}
+            {{- if $tls.existingSecret }}
+            - {name: pgregent-clients-ca, mountPath: /clients-ca}
+            {{- end }}
             - {name: tls, mountPath: /run/pgregent/tls}
       containers:
         - name: postgres
@@ -182,6 +215,9 @@ spec:
             {{- end }}
             - {name: passwords, mountPath: /run/pgregent/passwords}
             - {name: tls, mountPath: /run/pgregent/tls}
+            {{- if $tls.serverSecret }}
+            - {name: pgregent-server, mountPath: /run/pgregent/server}
+            {{- end }}
             - {name: sockets, mountPath: /var/run/postgresql}
             - {name: shm, mountPath: /dev/shm}
             - {name: tmp, mountPath: /tmp}
@@ -194,11 +230,29 @@ spec:
             {{- range .Values.extraVolumeMounts }}
             - {{ toJson . }}
             {{- end }}
+        {{- if $tls.existingSecret }}
+        - name: renew-certificate
+          {{- include "pgregent.container" . | nindent 10 }}
+          command:
+            {{- include "pgregent.certificateCommand" (list . "renew") | nindent 12 }}
+          resources: {{ toJson .Values.jobs.resources }}
+          volumeMounts:
+            - {name: pgregent-clients-ca, mountPath: /clients-ca}
+            - {name: tls, mountPath: /run/pgregent/tls}
+        {{- end }}
+        {{- range .Values.sidecars }}
+        - {{ toJson . }}
+        {{- end }}
       volumes:
         {{- range .Values.extraVolumes }}
         - {{ toJson . }}
         {{- end }}
-        - {name: files, configMap: {name: {{ $name }}-files}}
+        - name: files
+          projected:
+            sources:
+              - configMap: {name: {{ $name }}-files}
+              - downwardAPI:
+                  items: [{path: pod.yml, fieldRef: {fieldPath: "metadata.annotations['pgregent/pod-file']"}}]
         {{- /* See pgregent.credentials for the Secrets RELEASE-active-*. */}}
         - name: passwords
           projected:
@@ -221,6 +275,12 @@ spec:
               - secret: {name: {{ include "pgregent.caSecret" . }}}
               - secret: {name: {{ $name }}-active-client, optional: true}
               - secret: {name: {{ $name }}-active-ca, optional: true}
+        {{- with $tls.existingSecret }}
+        - {name: pgregent-clients-ca, secret: {secretName: {{ quote . }}, defaultMode: 0440}}
+        {{- end }}
+        {{- with $tls.serverSecret }}
+        - {name: pgregent-server, secret: {secretName: {{ quote . }}, defaultMode: 0440}}
+        {{- end }}
         - {name: tls, emptyDir: {medium: Memory}}
         - {name: sockets, emptyDir: {medium: Memory}}
         - {name: shm, emptyDir: {medium: Memory}}

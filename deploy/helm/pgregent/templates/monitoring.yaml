@@ -18,7 +18,7 @@ spec:
         serverName: {{ .Release.Name }}-agents
         {{- $active := print .Release.Name "-active-client" }}
         {{- $exists := or (not (include "pgregent.online" .)) (lookup "v1" "Secret" .Release.Namespace $active) }}
-        ca: {secret: {name: {{ empty $exists | ternary (include "pgregent.caSecret" .) $active }}, key: ca.crt}}
+        ca: {secret: {name: {{ or $exists .Values.tls.existingSecret | empty | ternary (include "pgregent.caSecret" .) $active }}, key: ca.crt}}
       # The alerts select this job, and tell clusters apart by their scope.
       relabelings:
         - {targetLabel: job, replacement: pgregent}

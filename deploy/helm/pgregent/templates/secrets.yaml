@@ -19,7 +19,7 @@ data:
 {{- if not .Values.tls.existingSecret }}
 {{- $data := (lookup "v1" "Secret" .Release.Namespace (print .Release.Name "-ca")).data }}
 {{- if not $data }}
-{{- $ca := genCA (print "pgregent CA of " .Release.Name) 3650 }}
+{{- $ca := genCA (print "pgregent CA of " .Release.Name) 36500 }}
 {{- $data = dict "ca.crt" (b64enc $ca.Cert) "tls.crt" (b64enc $ca.Cert) "tls.key" (b64enc $ca.Key) }}
 {{- end }}
 ---

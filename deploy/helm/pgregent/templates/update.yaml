@@ -1,8 +1,12 @@
 {{- define "pgregent.updateRules" -}}
 {{- $name := .Release.Name }}
-{{- $own := list (print $name "-active-client") (print $name "-active-passwords") (print $name "-active-ca") }}
+{{- $own := include "pgregent.ownSecrets" . | fromJsonArray }}
+{{- with include "pgregent.applicationSecret" . }}
+{{- $own = append $own . }}
+{{- end }}
+{{- $given := list .Values.passwords.existingSecret .Values.tls.existingSecret .Values.tls.serverSecret | compact }}
+{{- include "pgregent.claimRules" . }}
 {{- if not (include "pgregent.online" .) }}
-{{- $own = concat $own (list (print $name "-passwords") (print $name "-ca")) -}}
 - {apiGroups: [batch], resources: [jobs], verbs: [delete, list]}
 {{- end }}
 - {apiGroups: [apps], resources: [statefulsets], resourceNames: [{{ quote $name }}], verbs: [get]}
@@ -10,10 +14,9 @@
 - {apiGroups: [""], resources: [pods/eviction], resourceNames: {{ include "pgregent.members" . }}, verbs: [create]}
 - {apiGroups: [""], resources: [pods/exec], resourceNames: {{ include "pgregent.members" . }}, verbs: [create, get]}
 - {apiGroups: [""], resources: [secrets], resourceNames: {{ toJson $own }}, verbs: [create, get, patch]}
-- apiGroups: [""]
-  resources: [secrets]
-  resourceNames: [{{ include "pgregent.passwordsSecret" . }}, {{ include "pgregent.caSecret" . }}]
-  verbs: [get]
+{{- with $given }}
+- {apiGroups: [""], resources: [secrets], resourceNames: {{ toJson . }}, verbs: [get]}
+{{- end }}
 {{- end }}
 {{- $suffix := include "pgregent.jobSuffix" . }}
 {{- /* Argo CD would run a post-upgrade hook only when all pods are healthy, but this one repairs them. */}}
@@ -23,10 +26,20 @@
   "helm.sh/hook-output-log-policy" "hook-failed"
   "argocd.argoproj.io/hook" "Sync"
   "argocd.argoproj.io/hook-delete-policy" "BeforeHookCreation" }}
+{{- $claim := include "pgregent.claimTemplate" . | fromJson }}
 {{- $chart := dict
   "passwords" (.Values.passwords.existingSecret | default "")
   "ca" (.Values.tls.existingSecret | default "")
+  "server_certificate" (.Values.tls.serverSecret | default "")
   "size" .Values.storage.size
+  "rendered_size" (include "pgregent.omitsClaimTemplate" . | empty | ternary $claim.spec.resources.requests.storage "")
+  "stanza" (.Values.backup.stanza | default "")
+  "default_stanza" (include "pgregent.stanza" .)
+  "restore_follows" (.Values.backup.restore.follows | default false)
+  "schedule_file" (include "pgregent.scheduleFile" .)
+  "application" (.Values.application | default "")
+  "application_secret" (include "pgregent.applicationSecret" .)
+  "host" (include "pgregent.clientHost" .)
   "labels" (.Values.commonLabels | default dict)
   "job_suffix" $suffix }}
 {{- include "pgregent.account" (list . "update" (include "pgregent.updateRules" .) dict) }}
@@ -36,7 +49,9 @@ kind: Job
 metadata:
   {{- include "pgregent.metadata" (list . (print "-update" $suffix) "update" (dict "annotations" $hook)) | nindent 2 }}
 spec:
-  {{- $wanted := dict "dynamic-config" (include "pgregent.dynamicConfig" .) "values" (toJson $chart) }}
+  {{- /* The Job chooses the stanza. That of an earlier release's image knows only the release's name. */}}
+  {{- $config := include "pgregent.dynamicConfig" (list . (.Values.backup.stanza | default .Release.Name)) }}
+  {{- $wanted := dict "dynamic-config" $config "values" (toJson $chart) }}
   {{- include "pgregent.job" (list . "update" $wanted) | nindent 2 }}
       containers:
         - name: update
@@ -50,6 +65,10 @@ spec:
             - --timeout={{ int .Values.jobs.timeout }}
             {{- if .Values.backup.enabled }}
             - --backups
+            {{- end }}
+            {{- /* An earlier image would ignore these values. It rejects this option. */}}
+            {{- if or .Values.application .Values.stopped .Values.tls.serverSecret .Values.backup.stanza (include "pgregent.hidesSuperuser" .) }}
+            - --needs-an-image-as-new-as-the-chart
             {{- end }}
           # Not an option, which the images of earlier releases would reject.
           env: [{name: CHART_VALUES, value: /wanted/values}]

@@ -88,8 +88,6 @@ class Stanza:
     """The backups of all readable repositories, oldest first, also from before a major upgrade."""
     status: str = "ok"
     """pgBackRest's own summary, such as "missing stanza path"."""
-    is_locked: bool = False
-    """True while pgBackRest takes or expires a backup on this host."""
 
     @property
     def errors(self) -> dict[int, str]:
@@ -115,10 +113,6 @@ class Stanza:
 
     def backups_of(self, system_id: str) -> list[StoredBackup]:
         return [backup for backup in self.backups if backup.system_id == system_id]
-
-    def due_backup(self, due_times: Mapping[str, float]) -> str | None:
-        """Return the type of backup to take now, given when each type was last due."""
-        return next(iter(due_types(self.backups_of(self.system_id), due_times)), None)
 
 
 def due_types(backups: Sequence[StoredBackup], due_times: Mapping[str, float]) -> list[str]:

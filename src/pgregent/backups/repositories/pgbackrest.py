@@ -38,6 +38,8 @@ _SHARED_OPTIONS = ("stanza", "config", r"repo\d*-", "log-path", "log-level-file"
 _STANZA_UPGRADE_OPTIONS = (*_SHARED_OPTIONS, r"pg\d", "log-", "lock-path")
 """stanza-upgrade accepts more of the options of archive-push."""
 _STANZA_UPGRADE_TIMEOUT_S = 300.0
+IS_LOCKED = 50
+"""The exit code of a command whose lock another one holds."""
 _IS_MISSING = 1
 """The exit code of `repo-get --ignore-missing`."""
 _ONLY_INTO_THE_NEW_DIRECTORY = (

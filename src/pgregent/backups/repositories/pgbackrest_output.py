@@ -58,7 +58,6 @@ def _stanza(info: Any) -> Stanza:
         repositories=tuple(_repository(repo, clusters.values()) for repo in info["repo"]),
         listed=tuple(_backup(found, clusters[_key(found["database"])]) for found in info["backup"]),
         status=info["status"]["message"],
-        is_locked=info["status"].get("lock", {}).get("backup", {}).get("held", False),
     )
 
 

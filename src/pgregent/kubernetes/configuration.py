@@ -1,0 +1,121 @@
+"""Stores the dynamic configuration of the chart's values, as soon as the pods can run with it.
+
+Some of it must come before the new pods, such as the removal of a library that their image lacks.
+Other parts must come after them, such as a library that only their image has.
+"""
+
+import json
+import re
+from collections.abc import Collection, Mapping
+from copy import deepcopy
+from dataclasses import replace
+from typing import Any
+
+from pgregent.client.dynamic_config import StoredConfig, difference, read_stored, store_config
+from pgregent.client.members import state_message
+from pgregent.client.output import say
+from pgregent.core.errors import Refused, Unavailable
+from pgregent.kubernetes import cross_site
+from pgregent.kubernetes.release import Members, require_no_site_failure
+
+Config = Mapping[str, Any]
+
+AGENT_S = 30.0
+"""Seconds to wait for an agent that validates or applies parameters."""
+_SET_BY_COMMANDS = ("pause", "standby_cluster")
+_NEEDS_CERTIFICATE = "hostssl all postgres all scram-sha-256 clientcert=verify-ca"
+
+
+def stanza_of(config: Config) -> str:
+    """Return the stanza of the chart's archive_command; empty if there is none."""
+    command = config.get("postgresql", {}).get("parameters", {}).get("archive_command", "")
+    found = re.fullmatch(r"pgbackrest --stanza=(\S+) archive-push %p", str(command))
+    return found[1] if found else ""
+
+
+def with_stanza(wanted: Config, stanza: str) -> Config:
+    former = stanza_of(wanted)
+    config = deepcopy(wanted)
+    commands = {"parameters": "archive_command", "recovery_conf": "restore_command"}
+    for section, key in commands.items():
+        values = config["postgresql"][section]
+        values[key] = values[key].replace(f"--stanza={former} ", f"--stanza={stanza} ")
+    return config
+
+
+def without_certificate_login(wanted: Config, stored: Config) -> Config:
+    """Keep the stored pg_hba if the wanted one would lock out the pods that send no certificate."""
+    present = stored.get("postgresql", {}).get("pg_hba", [])
+    lines = wanted.get("postgresql", {}).get("pg_hba", [])
+    if _NEEDS_CERTIFICATE in present or _NEEDS_CERTIFICATE not in lines:
+        return wanted
+    return {**wanted, "postgresql": {**wanted["postgresql"], "pg_hba": present}}
+
+
+class Configuration:
+    """Methods raise Refused if an agent rejects the configuration, and Unavailable."""
+
+    def __init__(self, wanted: Config) -> None:
+        self.wanted = wanted
+        self._is_begun = False
+        self._awaits_new_pod = False
+
+    def store_early(self, members: Members, outdated: Collection[str]) -> None:
+        """Store what does not need all pods to be new. If the outdated pods refuse it, a later call
+        lets the first new pod judge it."""
+        new = _judges(members, outdated)
+        if self._is_begun or (self._awaits_new_pod and not new):
+            return
+        stored = read_from_agents(members)
+        wanted = without_certificate_login(self.wanted, stored.config) if outdated else self.wanted
+        try:
+            _store_fitting(wanted, replace(stored, agent=next(iter(new), stored.agent)), members)
+        except Refused as refused:
+            if new or not outdated:
+                raise
+            say(f"the old pods refuse the new settings, so a new pod will check them: {refused}")
+            self._awaits_new_pod = True
+        else:
+            self._is_begun = True
+
+    def store_all(self, members: Members) -> None:
+        _store(self.wanted, read_from_agents(members), members)
+
+
+def read_from_agents(members: Members) -> StoredConfig:
+    if not any(status and status["register"] for status in members.statuses.values()):
+        require_no_site_failure(members.pods)
+        said = (f"{n}: {state_message(s)}" for n, s in members.statuses.items() if s)
+        why = "; ".join(said) or "see `kubectl get pods`"
+        raise Unavailable("cluster", f"no agent knows it yet; {why}")
+    return read_stored(members.target)
+
+
+def _judges(members: Members, outdated: Collection[str]) -> list[str]:
+    """Return the new pods whose agents can store a configuration."""
+    return [
+        name
+        for name, status in members.statuses.items()
+        if name not in outdated and status and status["register"] and status["dcs"]["ok"]
+    ]
+
+
+def _store_fitting(wanted: Config, stored: StoredConfig, members: Members) -> None:
+    """The settings for sites have to wait if only the new pods have a site."""
+    if all(cross_site.knows_sites(status) for status in members.statuses.values() if status):
+        try:
+            _store(wanted, stored, members)
+        except Refused as refused:
+            if refused.code not in cross_site.REFUSALS:
+                raise
+        else:
+            return
+    _store(cross_site.keep_site_settings(wanted, stored.config), stored, members)
+
+
+def _store(wanted: Config, stored: StoredConfig, members: Members) -> None:
+    config = {**wanted, **{key: v for key, v in stored.config.items() if key in _SET_BY_COMMANDS}}
+    if config != stored.config:
+        store_config(members.target, stored, config, AGENT_S)
+        ordered = (json.loads(json.dumps(one, sort_keys=True)) for one in (stored.config, config))
+        say(difference(*ordered).rstrip("\n"))
