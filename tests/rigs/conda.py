@@ -12,6 +12,7 @@ KUBERNETES = (
     *(f"kubernetes-{part}=1.34" for part in ("server", "node", "client")),
     *("kubernetes-helm", "etcd", "coredns"),
 )
+ARGO_CD = {version: (f"argocd-cli={version}", "redis-server") for version in ("2.12", "3.4")}
 _CACHE = Path("/var/tmp", f"pgregent-tests-{os.geteuid()}")
 """The cache is not in the home directory, which the test servers' unprivileged users cannot
 enter."""

@@ -14,9 +14,9 @@ rigs/suites/areas.py names the last."""
 _ROOT = Path(__file__).resolve().parents[2]
 
 
-def _archive(commit: str) -> bytes:
-    """Return a tar archive of the commit's `src`. Raise LookupError if Git lacks the commit."""
-    command = ["git", "archive", "--format=tar", commit, "src"]
+def _archive(commit: str, folder: str = "src") -> bytes:
+    """Return a tar archive of the commit's folder. Raise LookupError if Git lacks the commit."""
+    command = ["git", "archive", "--format=tar", commit, folder]
     done = subprocess.run(command, cwd=_ROOT, capture_output=True, timeout=60, check=False)
     if done.returncode:
         reason = done.stderr.decode(errors="replace").strip()
@@ -38,6 +38,13 @@ def source_of(commit: str, place: Path) -> Path:
     with tarfile.open(fileobj=BytesIO(_archive(commit))) as archive:
         archive.extractall(place)
     return place / "src"
+
+
+def chart_of(commit: str, place: Path) -> Path:
+    """Extract the commit's Helm chart into `place`, and return its directory."""
+    with tarfile.open(fileobj=BytesIO(_archive(commit, "deploy/helm"))) as archive:
+        archive.extractall(place)
+    return place / "deploy/helm/pgregent"
 
 
 def run_with(source: Path, program: str, given: bytes = b"") -> bytes:

@@ -1,0 +1,91 @@
+"""A release of the chart 0.4.0 is upgraded under writes, by Helm and by Argo CD. It keeps its
+claims, its rows and its stanza, and nothing that Argo CD does afterwards removes them."""
+
+from pathlib import Path
+from typing import Any
+
+import pytest
+
+from tests.kubernetes import argo_cd, faults, maintenance
+from tests.kubernetes.cluster import NODE_NEEDS, Cluster
+from tests.kubernetes.files import TAG
+from tests.kubernetes.image import Variant
+from tests.kubernetes.release import CHART, ROWS, Release
+from tests.rigs import releases, timeouts
+
+pytestmark = [pytest.mark.needs(*NODE_NEEDS, "git"), pytest.mark.timeout(1500)]
+
+RELEASE_0_4 = "dff01be7"
+OLD_IMAGE = "0.4"
+
+
+@pytest.fixture(scope="module")
+def old_chart(cluster: Cluster, tmp_path_factory: pytest.TempPathFactory) -> Path:
+    place = tmp_path_factory.mktemp("release")
+    source = releases.source_of(RELEASE_0_4, place) / "pgregent"
+    cluster.load_image(Variant(tag=OLD_IMAGE, source=source))
+    return releases.chart_of(RELEASE_0_4, place)
+
+
+def first_values() -> dict[str, Any]:
+    return {
+        "image": {"tag": OLD_IMAGE},
+        "agent": timeouts.cluster_timing(),
+        "gate": {"replicas": 1},
+        "storage": {"size": "12Gi"},
+    }
+
+
+def test_helm_upgrades_a_release_with_backups_and_its_own_ca(
+    cluster: Cluster, old_chart: Path
+) -> None:
+    pg = Release.in_new_namespace(cluster, "helm")
+    cluster.create_shared_claim("backups", "helm")
+    pg.write_secret("own-ca", maintenance.make_ca(maintenance.NEW_CA, {}))
+    backup = {"enabled": True, "existingClaim": "backups"}
+    pg.chart = old_chart
+    pg.install(**first_values(), backup=backup, tls={"existingSecret": "own-ca"})
+    with pg.checked_writes():
+        claims, term = pg.claim_uids(), pg.healthy()["term"]
+        pg.chart = CHART
+        pg.upgrade(image={"tag": TAG}, storage={"size": "20Gi"})
+    assert (pg.claim_uids(), pg.claims(), pg.stanza) == (claims, ["20Gi"] * 3, "pg")
+    assert pg.healthy()["term"] == term + 1
+    assert pg.helm("upgrade", {"backup": {**backup, "stanza": "other"}}).returncode == 0
+    cluster.output("helm", "rollback", pg.name, "--namespace", pg.namespace, "--timeout=280s")
+    pg.values["backup"] = backup
+    assert pg.stanza == "pg"
+    maintenance.wait_for_backups(pg)
+    with pg.checked_writes() as writers:
+        maintenance.renew_expired_ca(pg)
+        faults.kill(pg, writers)
+    maintenance.check_archive(pg)
+    pg.uninstall()
+
+
+@pytest.mark.parametrize(("version", "tracking"), [("2.12", "label"), ("3.4", "annotation")])
+def test_argo_cd_upgrades_enlarges_and_deletes_a_release_without_harm(
+    cluster: Cluster, old_chart: Path, tmp_path: Path, version: str, tracking: str
+) -> None:
+    # The name of an Application that is tracked by label must be unique in the cluster.
+    pg = Release.in_new_namespace(cluster, tracking, tracking)
+    stateful_set = f"/apis/apps/v1/namespaces/{tracking}/statefulsets/{tracking}"
+    with argo_cd.running(cluster, tmp_path, version=version, tracking=tracking) as argo:
+        pg.chart = old_chart
+        argo.sync(pg, **first_values())
+        with pg.checked_writes():
+            claims, uid = pg.claim_uids(), cluster.get(stateful_set)["metadata"]["uid"]
+            pg.chart = CHART
+            argo.sync(pg, image={"tag": TAG})
+            pods = pg.uids()
+            argo.sync(pg, storage={"size": "20Gi"})
+        assert (pg.claims(), pg.uids()) == (["20Gi"] * 3, pods)
+        assert cluster.get(stateful_set)["metadata"]["uid"] == uid
+        rows, passwords = pg.query(ROWS), pg.data("passwords")
+        argo.delete(pg)
+        assert (pg.claim_uids(), pg.data("passwords")) == (claims, passwords)
+        argo.sync(pg)
+        assert pg.query(ROWS) == rows
+        argo.sync(pg, storage={"size": "21Gi"})
+        assert pg.claims() == ["21Gi"] * 3
+        argo.delete(pg)
