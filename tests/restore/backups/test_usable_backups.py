@@ -117,7 +117,9 @@ def test_a_copys_timeline_is_reported(cluster: TwoRepositories) -> None:
     cluster.expect()
 
 
-def test_failing_backups_are_reported_and_a_single_member_tests_itself(cluster: TwoRepositories) -> None:
+def test_failing_backups_are_reported_and_a_single_member_tests_itself(
+    cluster: TwoRepositories,
+) -> None:
     cluster.further = "backup-standby=y"
     cluster.set_schedule(test=YEARLY)
     cluster.run("backup", "run", code=1)
