@@ -304,12 +304,15 @@ paths:
     get:
       tags: [documents]
       summary: the stream by which `pgregent gate` routes clients
+      description: >-
+        A gate describes itself for `pgregent doctor` with the parameters `name`, `unreachable`,
+        `lacks_ca` and `rival`. The header Pgregent-Gate-Number tells it which standby to prefer.
       responses:
         "200":
           description: >-
             an endless response with one JSON object per line, sent when it changes. It has the
             `scope`, the `register`, the state of this `member` and of the `primary`, the members'
-            `api_urls` and `identities`, and the `hold_timeout`. About once a second, an empty line says that the
+            `api_urls` and `identities`, the `trusted_cas`, and the `hold_timeout`. About once a second, an empty line says that the
             last object still holds
           content:
             application/x-ndjson: {schema: {type: string}}

@@ -36,6 +36,17 @@ groups:
           remedy: "Read the agent's log."
           runbook: docs/troubleshooting.md#an-agent-does-not-start
 
+      - alert: PgregentGateBroken
+        expr: >-
+          up{job="pgregent-gate"} == 0 or pgregent_gate_agents == 0
+          or pgregent_gate_problem{kind="no_news"} == 1
+        for: 2m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }}: the gate is down, or has no news and could not follow a failover"
+          remedy: "Read the gate's log."
+          runbook: docs/gate.md#when-something-is-wrong
+
       - alert: PgregentDcsUnreachable
         expr: >-
           time() - patroni_dcs_last_seen > 60
@@ -1158,6 +1169,36 @@ groups:
           remedy: "correct the role, pg_hba or postgresql.authentication, while connections last"
           runbook: docs/monitoring.md#doctor
 
+      - alert: PgregentGateBlocked
+        expr: >-
+          max by (scope, member) (pgregent_finding{kind="gate_blocked",severity!="note"})
+        for: 5m
+        labels: {severity: warning, kind: gate_blocked}
+        annotations:
+          summary: "{{ $labels.scope }}{{ with $labels.member }}, {{ . }}{{ end }}: a gate cannot reach a member"
+          remedy: "open the member's ports for the gate's host; the gate's log has the cause"
+          runbook: docs/monitoring.md#doctor
+
+      - alert: PgregentGateLacksCa
+        expr: >-
+          max by (scope, member) (pgregent_finding{kind="gate_lacks_ca",severity!="note"})
+        for: 5m
+        labels: {severity: warning, kind: gate_lacks_ca}
+        annotations:
+          summary: "{{ $labels.scope }}{{ with $labels.member }}, {{ . }}{{ end }}: a gate lacks a CA that the members trust"
+          remedy: "give the gate the new ca.crt before the next step of the CA's change"
+          runbook: docs/monitoring.md#doctor
+
+      - alert: PgregentGateHasRival
+        expr: >-
+          max by (scope, member) (pgregent_finding{kind="gate_has_rival",severity!="note"})
+        for: 5m
+        labels: {severity: warning, kind: gate_has_rival}
+        annotations:
+          summary: "{{ $labels.scope }}{{ with $labels.member }}, {{ . }}{{ end }}: a gate hears two clusters with the same data that accept writes"
+          remedy: "run `pgregent demote-cluster` on one, or remove its agents from the gate"
+          runbook: docs/monitoring.md#doctor
+
       - alert: PgregentPoolerBlocked
         expr: >-
           max by (scope, member, severity) (pgregent_finding{kind="pooler_blocked",severity!="note"})
@@ -1462,7 +1503,7 @@ groups:
 
       - alert: PgregentFinding
         expr: >-
-          max by (scope, member, kind) (pgregent_finding{severity!="note",kind!~"no_agent|no_primary|commits_blocked|no_candidate|paused|agent_unreachable|postgres_down|not_streaming|member_unfit|standby_stuck|work_failing|slow_failover|host_critical|site_critical|site_unknown|site_unprotected|replication_limit|asynchronous|replay_lag|replay_paused|failover_lag|catalog_locked|cpu_throttled|archive_gap|foreign_archive|foreign_timeline|archive_failing|archive_backlog|archive_discarded|no_archive|backup_damaged|backup_failing|backup_test_overdue|no_backup|backup_old|backup_test_failed|repository_unreadable|repository_not_shared|backup_untested|backup_unknown|slot_lost|slot_invalidated|slot_retains_wal|slot_missing|slot_unprotected|storage_missing|checksum_failure|storage_incomplete|disk_space|tablespace_stalled|wraparound|certificate_expiry|certificate_not_loaded|dcs_unreachable|dcs_lost|dcs_alarm|dcs_quota|dcs_server_down|dcs_not_redundant|agent_version_skew|postgres_version_skew|postgres_outdated|member_kept|upgrade_unfinished|command_differs|setting_differs|pending_restart|config_invalid|hba_invalid|unsafe_setting|durability_reduced|drill_enabled|setting_not_applied|setting_overridden|setting_local|start_would_fail|tablespace_missing|reload_would_fail|file_not_loaded|login_failed|database_unusable|pooler_blocked|role_expiry|read_only|library_missing|locale_missing|program_missing|slot_plugin_refused|file_unreadable|collation_mismatch|not_checked|internal_error|private"})
+          max by (scope, member, kind) (pgregent_finding{severity!="note",kind!~"no_agent|no_primary|commits_blocked|no_candidate|paused|agent_unreachable|postgres_down|not_streaming|member_unfit|standby_stuck|work_failing|slow_failover|host_critical|site_critical|site_unknown|site_unprotected|replication_limit|asynchronous|replay_lag|replay_paused|failover_lag|catalog_locked|cpu_throttled|archive_gap|foreign_archive|foreign_timeline|archive_failing|archive_backlog|archive_discarded|no_archive|backup_damaged|backup_failing|backup_test_overdue|no_backup|backup_old|backup_test_failed|repository_unreadable|repository_not_shared|backup_untested|backup_unknown|slot_lost|slot_invalidated|slot_retains_wal|slot_missing|slot_unprotected|storage_missing|checksum_failure|storage_incomplete|disk_space|tablespace_stalled|wraparound|certificate_expiry|certificate_not_loaded|dcs_unreachable|dcs_lost|dcs_alarm|dcs_quota|dcs_server_down|dcs_not_redundant|agent_version_skew|postgres_version_skew|postgres_outdated|member_kept|upgrade_unfinished|command_differs|setting_differs|pending_restart|config_invalid|hba_invalid|unsafe_setting|durability_reduced|drill_enabled|setting_not_applied|setting_overridden|setting_local|start_would_fail|tablespace_missing|reload_would_fail|file_not_loaded|login_failed|database_unusable|gate_blocked|gate_lacks_ca|gate_has_rival|pooler_blocked|role_expiry|read_only|library_missing|locale_missing|program_missing|slot_plugin_refused|file_unreadable|collation_mismatch|not_checked|internal_error|private"})
         for: 5m
         labels: {severity: warning}
         annotations:

@@ -12,28 +12,8 @@ from pgregent.cli.main import main
 from pgregent.client.target import Target
 from pgregent.core.errors import Refused, Unavailable
 from pgregent.kubernetes.cross_site import expected_synchronous, require_in_force
-from pgregent.kubernetes.gate import merge_addresses
 from pgregent.kubernetes.release import Members, Pod
 from pgregent.kubernetes.update import Goal, require_leader
-
-
-def status(**members: tuple[str, int]) -> dict[str, object]:
-    listed = [
-        {"name": name, "api_url": f"https://{host}:8008/patroni", "beat": beat}
-        for name, (host, beat) in members.items()
-    ]
-    return {"members": listed}
-
-
-def test_the_gate_moves_adds_and_drops_only_agents_that_are_not_connected() -> None:
-    known = {name: (f"old-{name}", 8008) for name in ("connected", "moved", "removed")}
-    current = status(moved=("new", 9), added=("added", 1))
-    outdated = status(moved=("old-moved", 8), connected=("older", 1))
-    assert merge_addresses(known, {"moved", "removed"}, [current, outdated]) == {
-        "connected": ("old-connected", 8008),
-        "moved": ("new", 8008),
-        "added": ("added", 8008),
-    }
 
 
 @pytest.mark.parametrize(

@@ -810,8 +810,8 @@ state.dcs.read_at = state.now
     Mutant(
         name="routing on a heartbeat of an earlier term",
         file="core/routing/routes.py",
-        old=" or not _current(primary, newest):",
-        new=":",
+        old="is_open and _current(record, newest)",
+        new="is_open",
         why="The member was primary before, but does not serve in the new term yet.",
         caught_by=GATE + "test_no_route_on_a_heartbeat_of_an_earlier_term",
         says="is None",

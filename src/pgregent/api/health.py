@@ -5,6 +5,7 @@ from collections.abc import Mapping
 
 from pgregent.api.node import Node
 from pgregent.core.errors import Refused
+from pgregent.core.routing.readers import takes_reads
 from pgregent.core.state import State
 
 PRIMARY = frozenset({"/", "/primary", "/master", "/read-write", "/leader"})
@@ -84,7 +85,7 @@ def _has_tags(node: Node, parameters: Mapping[str, str]) -> bool:
 
 
 def _is_replica(node: Node, max_lag: int | None, replication_state: str | None) -> bool:
-    if not node.is_replica or node.state.settings.noloadbalance:
+    if not node.is_replica or not takes_reads(node.state):
         return False
     if replication_state not in (None, node.replication_state):
         return False

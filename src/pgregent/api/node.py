@@ -9,9 +9,11 @@ from pgregent.core.effects import Clone, Initdb, Start, Stop
 from pgregent.core.fencing.lease import lease_end
 from pgregent.core.heartbeats.heartbeat import record_of, serving
 from pgregent.core.reports import explain
+from pgregent.core.routing.readers import has_cluster_data
 from pgregent.core.state import State
 from pgregent.core.types.backup_status import BackupStatus
 from pgregent.core.types.check_results import CheckResults
+from pgregent.core.types.gate_status import GateStatus
 from pgregent.core.types.observation import PgState
 from pgregent.core.types.record import Record
 from pgregent.core.types.register import SyncSet
@@ -61,6 +63,8 @@ class Node:
     """For each setting that names certificates, the Unix time at which the next one expires."""
     trusted_cas: tuple[str, ...] = ()
     """The SHA-256 of each CA by which this agent verifies other agents."""
+    gates: Callable[[], tuple[GateStatus, ...]] = tuple
+    """Returns the gates that subscribe to this agent."""
     backups: BackupStatus = field(default_factory=BackupStatus)
     checks: CheckResults = field(default_factory=CheckResults)
     ignored_kinds: tuple[str, ...] = ()
@@ -169,16 +173,8 @@ class Node:
         """True if PostgreSQL is running as a standby of this cluster, has not diverged, and follows
         another member."""
         state = self.state
-        register = self.state.register
-        ours = register.system_id if register is not None else ""
-        is_other_cluster = bool(ours) and state.postgres.system_id not in ("", ours)
         running = self.pg_state == "running" and state.postgres.state is PgState.STANDBY
-        return (
-            running
-            and not is_other_cluster
-            and not state.rejoining.cannot_follow
-            and not state.is_standby_leader
-        )
+        return running and has_cluster_data(state) and not state.is_standby_leader
 
     @property
     def is_synchronous(self) -> bool:

@@ -5,6 +5,8 @@ cause both, so an agent that is stuck falls silent.
 """
 
 import asyncio
+import itertools
+import re
 import resource
 import socket
 
@@ -14,12 +16,14 @@ from pgregent.api.node import Node, is_silent, primary_record
 from pgregent.api.responses import error_response
 from pgregent.core.codec import encode
 from pgregent.core.routing.route_reports import (
+    NUMBER_HEADER,
     PATH,
     RouteReport,
     routing_record,
     routing_register,
     urgent_part,
 )
+from pgregent.core.types.gate_status import GateStatus
 from pgregent.core.types.record import Record
 
 MAX_GATES = 500
@@ -29,6 +33,9 @@ _DELAY_S = 0.005
 _WRITES_AT_ONCE = 16
 _UNSENT_BYTES = 65_536
 _UNACKNOWLEDGED_MS = 15_000
+_MAX_CAS = 4
+"""A file with more is a general bundle, of which a gate needs only a part."""
+_NAME = re.compile(r"[A-Za-z0-9._:-]{1,80}")
 _HEADERS = {"Content-Type": "application/x-ndjson", "Cache-Control": "no-store"}
 
 
@@ -39,6 +46,9 @@ class RouteStream:
         self._node = node
         self._limit = min(MAX_GATES, resource.getrlimit(resource.RLIMIT_NOFILE)[0] // 2)
         self._gates: dict[asyncio.Transport, asyncio.Event] = {}
+        self._known: dict[int, GateStatus] = {}
+        """The same gates, by their numbers."""
+        node.gates = lambda: tuple(self._known.values())
         self._due = asyncio.Event()
         self._urgent: object = None
         self._due_at = 0.0
@@ -103,6 +113,7 @@ class RouteStream:
                 hold_timeout=hold,
                 primary=relayed,
                 identities=identities,
+                trusted_cas=node.trusted_cas if len(node.trusted_cas) <= _MAX_CAS else (),
             )
         )
 
@@ -130,19 +141,37 @@ class RouteStream:
         # The kernel frees the place of a gate whose host is lost, or that reads nothing.
         sock = transport.get_extra_info("socket")
         sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_USER_TIMEOUT, _UNACKNOWLEDGED_MS)
-        response = web.StreamResponse(headers=_HEADERS)
-        await response.prepare(request)
-        if not self._gates:
-            self._line = self._encode()
-        ended = self._gates[transport] = asyncio.Event()
+        number = next(n for n in itertools.count() if n not in self._known)
+        response = web.StreamResponse(headers={**_HEADERS, NUMBER_HEADER: str(number)})
+        self._known[number] = self._status_of(request)
         try:
+            await response.prepare(request)
+            if not self._gates:
+                self._line = self._encode()
+            ended = self._gates[transport] = asyncio.Event()
             if self._node.alive:
                 self._send(transport, _chunk(self._line))
                 await ended.wait()
         finally:
-            del self._gates[transport]
+            del self._known[number]
+            self._gates.pop(transport, None)
             transport.abort()
         return response
+
+    def _status_of(self, request: web.Request) -> GateStatus:
+        """Anyone may subscribe, so only a plain name and the members' addresses are accepted."""
+        address = request.remote or ""
+        if not _NAME.fullmatch(name := request.query.get("name", "")):
+            return GateStatus(address=address)
+        unreachable = request.query.get("unreachable", "").split(",")
+        records = self._node.records.items() if any(unreachable) else ()
+        return GateStatus(
+            address=address,
+            name=name,
+            unreachable=tuple(sorted(n for n, r in records if f"{r.host}:{r.port}" in unreachable)),
+            lacks_ca="lacks_ca" in request.query,
+            has_rival="rival" in request.query,
+        )
 
 
 def _chunk(line: bytes) -> bytes:

@@ -23,6 +23,7 @@ from pgregent.core.reports.finding_kinds import (
     WARNING,
 )
 from pgregent.doctor.examine import examine
+from pgregent.doctor.findings import format_list
 from pgregent.doctor.report import Report, build_report
 
 EXIT_CODES = {OK: 0, WARNING: 1, CRITICAL: 2, UNKNOWN: 3}
@@ -104,6 +105,8 @@ def _lines(report: Report, tolerance: str | None) -> Iterator[str]:
     if tolerance:
         yield tolerance
     yield report.backups.text
+    if names := [gate.name or gate.address for gate in report.gates]:
+        yield f"gates: {format_list(names)}"
     for (severity, kind, text, remedy), names in members.items():
         where = f"{', '.join(names)}: " if names else ""
         yield f"\n{severity}: {where}{text} [{kind}]\n  remedy: {remedy}"

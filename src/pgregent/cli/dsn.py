@@ -1,5 +1,7 @@
 """`pgregent dsn`: print a connection string."""
 
+import sys
+from dataclasses import replace
 from pathlib import Path
 
 import click
@@ -23,6 +25,7 @@ from pgregent.core.errors import Refused
 @role_option("Connect to the first member with this role.")
 @click.option("-m", "--member", metavar="NAME", help="Connect to this member.")
 @click.option("--read-only", "--ro", is_flag=True, help="Connect to a standby if there is one.")
+@click.option("--gate", is_flag=True, help="Connect through a gate on the application's host.")
 @click.option("--show-password", is_flag=True, help="Include the password instead of a passfile.")
 @click.option("--format", "driver", type=click.Choice(DRIVERS), help="Write it for this driver.")
 def command(
@@ -33,8 +36,11 @@ def command(
     *,
     read_only: bool,
     show_password: bool,
+    gate: bool,
 ) -> None:
     """Print a connection string.
+
+    An application should use a gate on its own host, and the string of --gate.
 
     With -d, the string connects as the application's user through the entry point, or through the
     pooler of `up --pooler`. It refers to a password file; use --show-password for programs that
@@ -47,7 +53,11 @@ def command(
     host. docs/applications.md has the pool settings that these strings need.
     """
     form = driver or "libpq"
-    if role or member:
+    if gate and target.directory is None:
+        if role or member or show_password:
+            raise Refused("--gate takes none of --role, --member and --show-password")
+        click.echo(connection_string(form, _gate(target, read_only)))
+    elif role or member:
         if (role and member) or read_only or show_password:
             raise Refused(
                 "use only one of --role and --member, without --read-only or --show-password"
@@ -65,6 +75,14 @@ def command(
         proxies = _installed_proxies(target, read_only) if driver else None
         to = proxies or _all_members(poll_agents_or_fail(target), read_only)
         click.echo(connection_string(form, to, timeouts=driver is not None))
+        if sys.stdout.isatty():
+            click.echo("An application resumes sooner through a gate: see --gate.", err=True)
+
+
+def _gate(target: Target, read_only: bool) -> Destination:
+    """Return the default address of `pgregent gate`."""
+    to = Destination(addresses=(("localhost", 5433 if read_only else 5432),))
+    return replace(to, sslmode="verify-full", sslrootcert="ca.crt") if target.tls else to
 
 
 def _one_member(statuses: Statuses, role: str, wanted: str | None) -> Destination:

@@ -40,7 +40,21 @@ def _option(name: str, metavar: str, text: str, **more: Any) -> Callable[[Any], 
     "HOST:PORT",
     "The address that leads to the standbys [default: localhost:5433, but none with --listen].",
 )
-@_option("scope", "NAME", "Ignore the agents of a cluster with any other name.", default="")
+@_option("listen-pooler", "HOST:PORT", "An address that leads to the members' PgBouncers.")
+@_option(
+    "pooler-port",
+    "PORT",
+    "Their port [default: 6432].",
+    type=click.IntRange(1, 65535),
+    default=6432,
+)
+@_option("listen-status", "HOST:PORT", "An address that serves /health and /metrics.")
+@_option(
+    "scope",
+    "NAME",
+    "Ignore the agents of a cluster with any other name. Add a standby cluster's after a comma.",
+    default="",
+)
 @_option("site", "NAME", "Prefer this site's standbys for read-only sessions.", default="")
 @_option(
     "hold-timeout",
@@ -67,7 +81,11 @@ def command(
     """Run a gate (proxy) on an application's host.
 
     The application connects to localhost. In a failover, the gate closes the old primary's
-    sessions, and holds new ones. It needs no password, and finds new members by itself.
+    sessions, and holds new ones. It needs no password, and finds new members by itself. Given
+    the agents of a standby cluster too, it follows that cluster's promotion.
+
+    SIGUSR1, or a restart of the service, keeps all sessions. Outside the service, SIGTERM gives
+    them 8 s.
 
     Each option has an environment variable, such as PGREGENT_GATE_STATE_FILE.
     PGREGENT_GATE_AGENTS is a list with commas or spaces. `pgregent up` starts its own gate with
@@ -89,7 +107,10 @@ def command(
         listen_read_only = listen_read_only or "5433"
     read_write = _address("--listen", listen)
     read_only = _address("--listen-read-only", listen_read_only) if listen_read_only else None
-    from pgregent.watchers.gate import GateOptions, run_gate
+    for name in ("listen_pooler", "listen_status"):
+        given = options[name]
+        options[name] = _address(f"--{name.replace('_', '-')}", given) if given else None
+    from pgregent.gate.main import GateOptions, run_gate
 
     checked = GateOptions(agents=agents, listen=read_write, listen_read_only=read_only, **options)
     if install:

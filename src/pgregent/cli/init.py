@@ -120,6 +120,7 @@ def command(
         click.echo(advice)
     if before is None:
         click.echo(f"Keep {directory} safe: it has the passwords and the CA's key.")
+        click.echo("Then give each application's host a gate: see `pgregent gate --help`.")
     warnings += cluster_checks.check_folders(directory, cluster)
     for warning in (*warnings, *sites.warnings(cluster)):
         click.echo(f"warning: {warning}", err=True)

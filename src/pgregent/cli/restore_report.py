@@ -100,6 +100,11 @@ def print_result(
         "the roles of applications have the passwords that they had then",
         "take a new base backup",
     ]
+    if is_other_cluster:
+        notes.append(
+            "gates of the lost cluster follow this one if they have its agents' addresses and CA; "
+            "otherwise repeat `pgregent gate --install` with those"
+        )
     if is_other_cluster and prepared.has_dynamic_config:
         notes.append(
             "the dynamic configuration is the backup's, except for pg_hba, pg_ident, TLS, and "

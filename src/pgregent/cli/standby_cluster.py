@@ -40,6 +40,11 @@ def promote_cluster(target: Target, force: bool) -> None:
     _set_standby_cluster(target, {})
     _wait_for_role(target, "primary")
     require_commits(target, "it is promoted")
+    click.echo(
+        "Gates that were given this cluster's agents follow it, once the upstream cluster is "
+        "demoted or has had no primary for 10 s. A gate that has seen both accept writes waits for "
+        "the demotion. To move any gate now, give it only this cluster's agents with --agent."
+    )
 
 
 @click.command("demote-cluster")

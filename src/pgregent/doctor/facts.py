@@ -9,6 +9,7 @@ from typing import Any
 
 from pgregent.core.fitness.wraparound import OldestId
 from pgregent.core.types.backup_status import BackupStatus
+from pgregent.core.types.gate_status import GateStatus
 from pgregent.core.types.register import Register
 from pgregent.doctor.probe_results import Probes
 from pgregent.messages.status import MemberStatus, ProblemStatus, Status
@@ -111,6 +112,9 @@ class Facts:
     short_lease_standbys: int = 0
     failover_without_short_lease: float = 0.0
     backups: BackupStatus = field(default_factory=BackupStatus)
+    gates: tuple[GateStatus, ...] = ()
+    has_all_gates: bool = False
+    """True once the agent has run for so long that every gate that reaches it has subscribed."""
     probes: Probes | None = None
     """The results of the agent's last regular probes; only in the answer to the regular checks."""
     ignored: tuple[str, ...] = ()

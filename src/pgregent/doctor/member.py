@@ -32,6 +32,7 @@ from pgregent.ports.unchecked import Unchecked
 
 OVERDUE_S = 600.0
 """Seconds by which the probes may be late."""
+GATES_RETURN_S = 60.0
 BACKUPS_EVERY = 5
 """The number of intervals for which a reading of the backup repository serves."""
 
@@ -101,7 +102,13 @@ class ExaminedMember:
             self.load_config,
             dcs_health=self.dcs_health,
         )
-        return replace(facts, ignored=self.settings.ignore)
+        state = self.node.state
+        return replace(
+            facts,
+            ignored=self.settings.ignore,
+            gates=self.node.gates(),
+            has_all_gates=state.now - state.started_at > GATES_RETURN_S,
+        )
 
     async def renew_probes(self) -> None:
         """Run the regular probes, which spare the server, and keep their results."""

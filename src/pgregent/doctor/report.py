@@ -4,12 +4,14 @@ from collections.abc import Callable, Iterable
 from dataclasses import dataclass
 
 from pgregent.core.reports.finding_kinds import INTERNAL_ERROR, NOTE, OK, SEVERITIES
+from pgregent.core.types.gate_status import GateStatus
 from pgregent.doctor.checks import (
     access,
     agents,
     backups,
     dcs,
     differences,
+    gates,
     maintenance,
     readiness,
     redundancy,
@@ -30,6 +32,7 @@ SUBJECTS = (
     maintenance,
     differences,
     readiness,
+    gates,
     access,
 )
 """The modules with checks. Findings of equal severity are shown in this order."""
@@ -54,6 +57,7 @@ class Report:
     ignored: tuple[str, ...]
     """The kinds whose findings were left out."""
     backups: BackupSummary
+    gates: tuple[GateStatus, ...] = ()
 
 
 def run_checks(cluster: Cluster) -> list[Finding]:
@@ -84,4 +88,5 @@ def build_report(
         findings=shown,
         ignored=tuple(sorted(hidden)),
         backups=summarize(cluster),
+        gates=gates.list_gates(cluster),
     )

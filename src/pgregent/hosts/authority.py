@@ -27,7 +27,8 @@ from pgregent.utilities.atomic_files import remove_file, write_file
 CA_KEY = "ca.key"
 _CHANGE = ".ca-change.json"
 _NEXT = {
-    1: "Step 1 of 3: the hosts trust both CAs. Give {ca} to all applications now. When they and "
+    1: "Step 1 of 3: the hosts trust both CAs. Give {ca} to all applications and gates now. "
+    "When they and "
     "all hosts have it, run `pgregent init --ca-step 2`.",
     2: "Step 2 of 3: the new CA issues the certificates; applications need the {ca} of step 1. "
     "When all hosts are installed, run `pgregent init --ca-step 3`.",

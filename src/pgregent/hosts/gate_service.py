@@ -4,21 +4,22 @@ import asyncio
 import re
 import socket
 import time
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Sequence
 from pathlib import Path
 
 from pgregent.config.types import HostPort
 from pgregent.core.codec import decode
 from pgregent.core.errors import Refused, Unavailable
+from pgregent.core.routing.cluster_choice import choose_cluster, continues
 from pgregent.core.routing.route_reports import RouteReport, is_of_cluster
 from pgregent.core.routing.routes import Address
+from pgregent.gate.main import GateOptions, load_tls
+from pgregent.gate.route_streams import read_report
 from pgregent.hosts import system_files, systemd
 from pgregent.hosts.merge import read_text
 from pgregent.hosts.services import CA, Service
 from pgregent.ports.time_limits import time_limit
-from pgregent.utilities.atomic_files import file_errors, write_file
-from pgregent.watchers.gate import GateOptions, load_tls
-from pgregent.watchers.route_streams import read_report
+from pgregent.utilities.atomic_files import file_errors, remove_file, write_file
 
 UNIT = "pgregent-gate"
 _ETC = Path("/etc/pgregent-gate")
@@ -44,12 +45,15 @@ def install(options: GateOptions, say: Callable[[str], None]) -> None:
         _ENV: _variables(options)
     }
     in_use = (read_text(_ENV) or "") if systemd.is_running(UNIT) else ""
-    if options.listen_read_only and options.listen_read_only[1] == options.listen[1]:
-        raise Refused("--listen and --listen-read-only have the same port; change one of them")
-    for host, port in filter(None, (options.listen, options.listen_read_only)):
+    others = (options.listen_read_only, options.listen_pooler, options.listen_status)
+    addresses = [options.listen, *filter(None, others)]
+    if len({port for _, port in addresses}) < len(addresses):
+        raise Refused("--listen and the other --listen-… options need different ports; change one")
+    for host, port in addresses:
         _require_free(host, port, is_own=bool(re.search(f'LISTEN.*:{port}"', in_use)))
     say("Connecting to the members")
-    _require_one_cluster(asyncio.run(_reach_members(options, say)))
+    reports = asyncio.run(_reach_members(options, say))
+    is_other_cluster = _is_other_cluster(reports)
 
     changed = {path: text for path, text in files.items() if read_text(path) != text}
     with file_errors(f"could not create {_ETC}"):
@@ -57,10 +61,13 @@ def install(options: GateOptions, say: Callable[[str], None]) -> None:
         _ETC.chmod(0o755)
     if ca:
         write_file(_ETC / CA, ca, mode=0o644)
-    if changed and in_use:
+    if (changed or is_other_cluster) and in_use:
         # First, so that an interruption leaves no gate running with other options than its file's.
         say(f"Restarting {UNIT} with the new options, which closes its sessions")
         systemd.change(UNIT, "stop")
+    if is_other_cluster:
+        say(f"{UNIT} leaves its cluster for that of --agent")
+        remove_file(_STATE)
     for path, text in changed.items():
         write_file(path, text, mode=0o644)
     systemd.reload_units()
@@ -75,6 +82,9 @@ def _variables(options: GateOptions) -> str:
         "CACERT": options.cacert and _ETC / CA,
         "LISTEN": HostPort(*options.listen),
         "LISTEN_READ_ONLY": options.listen_read_only and HostPort(*options.listen_read_only),
+        "LISTEN_POOLER": options.listen_pooler and HostPort(*options.listen_pooler),
+        "POOLER_PORT": options.listen_pooler and options.pooler_port,
+        "LISTEN_STATUS": options.listen_status and HostPort(*options.listen_status),
         "SCOPE": _escaped(options.scope) or None,
         "SITE": _escaped(options.site) or None,
         "HOLD_TIMEOUT": options.hold_timeout,
@@ -104,7 +114,7 @@ async def _reach_members(options: GateOptions, say: Callable[[str], None]) -> li
 
     async def reach(url: str) -> RouteReport | None:
         try:
-            report = await read_report(url, load_tls(options), options.scope)
+            report = await read_report(url, load_tls(options), options.scopes)
         except Refused as refused:
             return say(f"warning: cannot use the agent at {url}: {refused}")
         server = report.member.host, report.member.port
@@ -120,16 +130,28 @@ async def _reach_members(options: GateOptions, say: Callable[[str], None]) -> li
     )
 
 
-def _require_one_cluster(reports: Iterable[RouteReport]) -> None:
-    first, *others = reports
-    if not all(is_of_cluster(one, first) for one in others):
-        raise Refused("the given agents belong to different clusters; correct --agent")
-    saved = read_text(_STATE)
-    if saved and not is_of_cluster(first, decode(RouteReport, saved.encode(), str(_STATE))):
+def _is_other_cluster(reports: Sequence[RouteReport]) -> bool:
+    """Whether the gate has followed none of these agents' clusters so far. Raises Refused if it
+    cannot choose one, or if that one was replaced."""
+    chosen = choose_cluster(reports, len(reports))
+    if chosen is None or any(
+        one.register.system_id != chosen.register.system_id for one in reports
+    ):
         raise Refused(
-            f"{UNIT} follows another cluster than that of --agent; to change clusters, stop the "
-            f"service, delete {_STATE}, and repeat this command"
+            "the given agents belong to different clusters, other than a cluster and its standby "
+            "cluster; correct --agent"
         )
+    if not (content := read_text(_STATE)):
+        return False
+    saved = decode(RouteReport, content.encode(), str(_STATE))
+    if any(is_of_cluster(one, saved) for one in reports):
+        return False
+    if continues(saved.register, chosen.register):
+        raise Refused(
+            f"{UNIT} follows the cluster {saved.scope}, which has replaced that of --agent; "
+            "correct --agent"
+        )
+    return True
 
 
 def _accepts(address: Address) -> bool:

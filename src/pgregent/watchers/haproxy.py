@@ -83,6 +83,6 @@ async def _run(
     )
     agents.channel.set_peers({node.name: (node.api_host, node.api_port) for node in nodes})
     try:
-        await agents.run(entry.run(), old_workers.run())
+        await agents.run(entry.run(), entry.find_lost_servers(), old_workers.run())
     finally:
         await entry.close()

@@ -1,4 +1,4 @@
-"""What the gates and the watchers share: a subscription to all agents, and their log."""
+"""What the watchers share: a subscription to all agents, and their log."""
 
 import asyncio
 import logging

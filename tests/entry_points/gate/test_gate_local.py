@@ -1,8 +1,10 @@
 """Tests a gate that runs on an application's host, with real agents and servers."""
 
+import json
 import os
 import select
 import signal
+import urllib.request
 from pathlib import Path
 
 import psycopg
@@ -14,12 +16,17 @@ from tests.rigs.cluster.configured import ConfiguredCluster
 from tests.rigs.cluster.faults import HeldSession, some
 from tests.rigs.cluster.local_gate import local_gate
 from tests.rigs.cluster.nodes import execute
+from tests.rigs.cluster.writers import CREATE, Writers
+from tests.rigs.ports import free_port
 from tests.rigs.releases import source_of
 from tests.rigs.waiting import LIMIT_S, until
 
 pytestmark = pytest.mark.postgresql(15)
 
 NAMES = ("n1", "n2", "n3")
+_RECEIVER = "SELECT 1 FROM pg_stat_wal_receiver WHERE status = 'streaming'"
+_COPIED = 200_000
+_LARGE_COPY = f"COPY (SELECT n, repeat('x', 500) FROM generate_series(0, {_COPIED}) n) TO STDOUT"
 IMPATIENT = {"PGREGENT_TIMEOUT_FACTOR": "1"}
 
 
@@ -96,3 +103,75 @@ def test_a_primary_of_an_older_release_is_reached(bin_dir: Path, tmp_path: Path)
             gate.wait_logged("release")
             cluster.start("n2").wait_passing("/replica", "n2")
             assert server_port(through(cluster, gate.port)) == cluster.ports["n1"]
+
+
+def test_readers_outlive_the_primary_and_get_in_without_one(bin_dir: Path) -> None:
+    with ConfiguredCluster(bin_dir, NAMES, {"synchronous_mode": "quorum"}) as cluster:
+        cluster.start("n1").wait_passing("/primary", "n1")
+        cluster.start("n2", "n3").wait_healthy()
+        with local_gate(cluster.base, f"--agent={cluster.members['n1'].api_url}") as gate:
+            reads = through(cluster, gate.read_only_port)
+            until("reads go to a standby", lambda: server_port(reads) != cluster.ports["n1"])
+            with HeldSession(reads) as one, HeldSession(reads) as two:
+                assert cluster.cli("restart", cluster.scope, "n1", "--force").code == 0
+                cluster.wait_healthy()
+                until("a failover is possible", lambda: cluster.can_fail_over("n1"))
+                cluster.kill("n1")
+                execute(through(cluster, gate.port), "SELECT 1")
+                assert (one.intact(), two.intact()) == (True, True)
+            assert cluster.cli("pause", "--wait").code == 0
+            primary = cluster.primary()
+            [standby] = {"n2", "n3"} - {primary}
+            cluster.kill(primary)
+            until("the standby has no upstream", lambda: not cluster.sql(standby, _RECEIVER))
+            assert server_port(reads) == cluster.ports[standby]
+
+
+def test_a_gate_without_news_admits_clients_and_says_so(bin_dir: Path) -> None:
+    def health() -> dict[str, str]:
+        with urllib.request.urlopen(f"http://127.0.0.1:{status}/health") as answer:
+            return json.load(answer)["problems"]
+
+    def gates() -> list[str]:
+        report = json.loads(cluster.cli("doctor", "--format=json").out)
+        return [one["name"].rpartition(":")[2] for one in report["gates"]]
+
+    status = free_port()
+    with ConfiguredCluster(bin_dir, NAMES[:1]) as cluster:
+        cluster.start().wait_passing("/primary")
+        options = (f"--agent={cluster.members['n1'].api_url}", f"--listen-status={status}")
+        with local_gate(cluster.base, *options) as gate:
+            dsn = through(cluster, gate.port)
+            assert server_port(dsn) == cluster.ports["n1"]
+            assert (health(), gates()) == ({}, [str(gate.port)])
+            with frozen([some(cluster.node("n1").agent, "agent")]):
+                until("the gate has no news", lambda: "no_news" in health())
+                execute(dsn, "CREATE TABLE without_news ()")
+            until("the gate has news", lambda: not health())
+
+
+def test_a_restart_of_the_gate_ends_no_session_and_refuses_no_connection(bin_dir: Path) -> None:
+    with ConfiguredCluster(bin_dir, NAMES[:2], {"synchronous_mode": "quorum"}) as cluster:
+        cluster.start("n1").wait_passing("/primary", "n1")
+        cluster.start("n2").wait_healthy()
+        with local_gate(cluster.base, f"--agent={cluster.members['n1'].api_url}") as gate:
+            writes, reads = through(cluster, gate.port), through(cluster, gate.read_only_port)
+            execute(writes, CREATE)
+            until("reads go to n2", lambda: server_port(reads) == cluster.ports["n2"])
+            with psycopg.connect(writes) as writer, psycopg.connect(reads) as reader:
+                writer.execute("CREATE TABLE begun_before AS SELECT 1")
+                with Writers(writes) as busy:
+                    for restarts in range(1, 4):
+                        os.kill(gate.pid, signal.SIGUSR1)
+                        while gate.log.read_text().count("continuing") < restarts:
+                            execute(writes, "SELECT 1")
+                assert {attempt.outcome for attempt in busy.history} == {"ok"}
+                writer.commit()
+                with reader.cursor().copy(_LARGE_COPY) as copy:
+                    for number, row in enumerate(copy.rows()):
+                        assert int(row[0]) == number
+                        if number == _COPIED // 10:
+                            os.kill(gate.pid, signal.SIGUSR1)
+                os.kill(gate.pid, signal.SIGTERM)
+                gate.wait_logged("waiting up to")
+                writer.execute("INSERT INTO begun_before VALUES (2)")

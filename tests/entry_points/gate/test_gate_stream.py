@@ -14,16 +14,15 @@ import psycopg
 import pytest
 
 from pgregent.adapters.entry.route_feed import RouteFeed
-from pgregent.adapters.entry.route_table import Port, RouteTable
 from pgregent.adapters.entry.sockets import raise_descriptor_limit
 from pgregent.adapters.tls_reload import new_context
 from pgregent.api import server
 from pgregent.api.route_stream import KEEP_ALIVE_S, MAX_GATES, RouteStream
-from pgregent.core.routing.route_reports import PATH, RouteReport, routing_record
-from pgregent.core.routing.routes import Routes, TimedRecord, route
-from pgregent.core.types.observation import Postgres
+from pgregent.core.routing.route_reports import PATH, RouteReport
+from pgregent.core.routing.routes import Routes
 from pgregent.core.types.register import Incarnation, Register, Term
-from pgregent.watchers.route_streams import RouteStreams
+from pgregent.gate.cluster import FollowedCluster
+from pgregent.gate.route_streams import RouteStreams
 from tests.rigs.api.members import EPOCH, LOOPBACK, N2, PRIMARY, REGISTER, node, record, state
 from tests.rigs.certificates import Authority
 from tests.rigs.cluster.command import run_cli
@@ -89,7 +88,9 @@ async def following(
 ) -> AsyncGenerator[tuple[list[Routes], list[RouteReport]]]:
     routes, known = list[Routes](), list[RouteReport]()
     urls, feed = [one.url for one in agents], RouteFeed(routes.append)
-    streams = RouteStreams(urls, new_context(), feed, saved, known.append, scope=scope)
+    streams = RouteStreams(
+        FollowedCluster(urls, feed, saved, known.append), new_context(), scopes=scope.split()
+    )
     task = asyncio.create_task(streams.run())
     try:
         await eventually("a route", lambda: routes)
@@ -204,16 +205,6 @@ async def test_a_renewed_ca_and_the_agents_hold_timeout_apply(tmp_path: Path) ->
             await asyncio.to_thread(gate.wait_logged, f":{one.server[1]} ")
             with pytest.raises(psycopg.OperationalError, match=r"0\.25 s"):
                 await psycopg.AsyncConnection.connect(host=LOOPBACK, port=gate.port)
-
-
-@pytest.mark.parametrize(("answered_ago", "stays"), [(0.0, True), (9.0, False)])
-def test_readers_outlive_a_new_agent_but_not_a_sick_server(
-    answered_ago: float, stays: bool
-) -> None:
-    sent = routing_record(record(N2, Postgres(), answered_ago=answered_ago))
-    table = RouteTable(1.0)
-    table.change(route([TimedRecord(replace(sent, register=REGISTER), 0.0)], 0.0, 3.0))
-    assert table.may_stay(Port.RO, (sent.host, sent.port), REGISTER.term) is stays
 
 
 @pytest.mark.parametrize(

@@ -74,6 +74,7 @@ class Member:
         self.answers = {"primary": 503, "replica": 503, "liveness": 200}
         self.sessions: set[asyncio.StreamWriter] = set()
         self.greeted = 0
+        self.is_frozen = False
         self.me = Incarnation(name=name, id="1")
         self.record = Record(self.me, 1, PgState.STANDBY, host=LOOPBACK, port=port)
         self._beat = int(start * 1000)
@@ -88,6 +89,8 @@ class Member:
     async def _greet(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
         self.greeted += 1
         self.sessions.add(writer)
+        if self.is_frozen:
+            return
         try:
             writer.write(f"{self.name}\n".encode())
             await reader.read()
@@ -461,14 +464,15 @@ async def test_readers_go_to_standbys_and_else_to_the_primary(cluster):
     ):  # The watcher's next command makes HAProxy forget this host.
         while await ask(cluster.entry.ro_port) != "n1":
             pass
-    assert reader.open()
     cluster.two.publish(streaming=False)
-    await reader.ended()
     cluster.one.publish(lagging=())
     assert await ask(cluster.entry.ro_port) == "n1"
-    cluster.two.publish(streaming=True)
+    cluster.one.publish(serving=False)
     await cluster.settled("n2", listener="replica", watched=True)
     assert await ask(cluster.entry.ro_port) == "n2"
+    assert reader.open()
+    cluster.two.publish(state=PgState.STOPPED)
+    await reader.ended()
 
 
 async def test_readers_go_to_the_watchers_site(cluster):

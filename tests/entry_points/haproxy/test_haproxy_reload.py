@@ -10,6 +10,7 @@ import pytest
 from pgregent.adapters.entry.haproxy_old_workers import OldWorkers
 from pgregent.adapters.entry.haproxy_runtime import Runtime, ServerState
 from pgregent.core.errors import Unavailable
+from pgregent.core.types.observation import PgState
 from tests.entry_points.haproxy.test_haproxy import (
     STOPPING,
     Cluster,
@@ -69,8 +70,10 @@ async def test_readers_are_closed_with_their_own_server(running):
     await running.servers_up("replica", {"n2"})
     writer, reader = await connect(running.entry.port), await connect(running.entry.ro_port)
     await reload(running)
+    running.two.is_frozen = True
     await running.two.stop_agent()
     await reader.ended()
+    running.two.is_frozen = False
     await running.settled("n1", watched=True)
     await running.servers_up("replica", set())
     fallback = await connect(running.entry.ro_port)
@@ -87,7 +90,7 @@ async def test_a_pause_of_the_primary_keeps_its_old_sessions(running):
     await reload(running)
     running.one.publish(serving=False)
     await running.has_state("n1", STOPPING)
-    await running.two.stop_agent()
+    running.two.publish(state=PgState.STOPPED)
     await reader.ended()  # The old worker was checked during the pause.
     running.one.publish(serving=True)
     await running.settled("n1", watched=True)

@@ -80,6 +80,7 @@ spec:
             - {name: read-write, containerPort: 5432}
             - {name: read-only, containerPort: 5433}
             - {name: trust, containerPort: 8008}
+            - {name: status, containerPort: 8009}
           # This port opens when an agent has answered, which may take as long as a restore.
           startupProbe:
             tcpSocket: {port: read-write}

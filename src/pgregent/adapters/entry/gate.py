@@ -8,13 +8,15 @@ import asyncio
 import contextlib
 import logging
 import socket
-from collections.abc import Coroutine
+from collections.abc import Collection, Coroutine
+from dataclasses import dataclass
 
 from pgregent.adapters import dns
 from pgregent.adapters.entry.hold import Client, Holder, HoldTimeout, read_packet
 from pgregent.adapters.entry.protocol import Kind, Packet
 from pgregent.adapters.entry.route_table import Port, RouteTable
 from pgregent.adapters.entry.sockets import (
+    accept,
     dial,
     listen,
     listen_addresses,
@@ -34,6 +36,19 @@ _ACCEPT_AGAIN_SECONDS = 0.1
 _OTHER_DESCRIPTORS = 64
 _DESCRIPTORS_PER_SESSION = 2
 _SWEEP_SESSIONS = 500
+_HAND_OVER_EVERY_SECONDS = 0.005
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Session:
+    """A session between two processes of the gate. `term` is that in which it began."""
+
+    client: socket.socket
+    server: socket.socket
+    port: Port
+    target: Address
+    term: int
+    has_tls: bool
 
 
 class Gate:
@@ -41,7 +56,7 @@ class Gate:
     a server before it gets an error. `connect_timeout` limits one TCP connection attempt. A peer is
     dead after leaving data unacknowledged for `dead_after` seconds. If `max_sessions` is None, only
     the number of file descriptors limits the sessions. If `hold_timeout` is None, the agents'
-    value applies."""
+    value applies. `pooler_port` is that of the members' PgBouncers."""
 
     def __init__(
         self,
@@ -50,12 +65,13 @@ class Gate:
         connect_timeout: float = 1.0,
         dead_after: float = 30.0,
         max_sessions: int | None = None,
+        pooler_port: int = 0,
     ) -> None:
         self._connect_timeout = connect_timeout
         self._dead_after = dead_after
         self._max_sessions = max_sessions
         # Longer than an attempt takes, so that a silent server still counts as failing after it.
-        self._table = RouteTable(failure_seconds=2 * connect_timeout)
+        self._table = RouteTable(failure_seconds=2 * connect_timeout, pooler_port=pooler_port)
         self._own_hold_timeout = hold_timeout
         first_hold = _FIRST_HOLD_SECONDS if hold_timeout is None else hold_timeout
         self._holder = Holder(
@@ -66,24 +82,87 @@ class Gate:
         self._keys: dict[bytes, Client] = {}
         self._listeners: dict[socket.socket, Port] = {}
         self._tasks: set[asyncio.Task[None]] = set()
+        self._accepting: list[asyncio.Task[None]] = []
         self._empty = asyncio.Event()
 
-    async def start(self, rw: Address, ro: Address | None) -> None:
-        """Listen on both addresses (port 0: any free one) and serve. Raises Refused."""
+    async def start(
+        self,
+        rw: Address,
+        ro: Address | None,
+        *,
+        pooled: Address | None = None,
+        inherited: Collection[socket.socket] = (),
+    ) -> None:
+        """Listen on these addresses (port 0: any free one) and serve. `inherited` are the listeners
+        of the previous process. Raises Refused."""
         descriptors = raise_descriptor_limit() - _OTHER_DESCRIPTORS
         limit = max(1, descriptors // _DESCRIPTORS_PER_SESSION)
         self._room = asyncio.Semaphore(self._max_sessions or limit)
         try:
-            for port, address in ((Port.RW, rw), (Port.RO, ro)):
+            for port, address in ((Port.RW, rw), (Port.RO, ro), (Port.POOLED, pooled)):
                 for one in listen_addresses(address) if address is not None else ():
-                    self._listeners[await listen(one)] = port
+                    self._listeners[await listen(one, inherited)] = port
         except BaseException:
             await self.close()
             raise
+        for unused in set(inherited) - self._listeners.keys():
+            unused.close()
         for listener, port in self._listeners.items():
             log.info("listening on %s port %d (%s)", *listener.getsockname()[:2], port.value)
-            self._spawn(self._accept(port, listener))
+            self._accepting.append(self._spawn(self._accept(port, listener)))
         self._spawn(self._sweep())
+
+    async def adopt(self, session: Session) -> None:
+        """Continue a session of the previous process."""
+        await self._room.acquire()
+        client = Client(port=session.port, sock=session.client, server=session.server)
+        self._clients.add(client)
+        self._holder.set_target(client, session.target)
+        client.term = session.term
+        if client.port is Port.RW:
+            self._table.keep_writers(session.target, session.term)
+        with contextlib.suppress(OSError):
+            await self._join(client, b"", has_tls=session.has_tls, reads_key=False)
+        if client.splice and not self._table.may_stay(client.port, session.target, session.term):
+            client.splice.abort()
+
+    async def hand_over(self, limit: float) -> list[Session]:
+        """Stop accepting, and return the sessions for the next process. New clients wait in the
+        listeners' queues. Those that cannot be passed on within `limit` seconds stay: clients
+        without a server, and sessions whose client or server does not read."""
+        for task in self._accepting:
+            task.cancel()
+        await asyncio.gather(*self._accepting, return_exceptions=True)
+        with contextlib.suppress(TimeoutError):
+            async with asyncio.timeout(limit / 2):
+                while self.sessions < len(self._clients):  # noqa: ASYNC110
+                    await asyncio.sleep(_HAND_OVER_EVERY_SECONDS)
+        sessions: list[Session] = []
+        deadline = asyncio.get_running_loop().time() + limit
+        while self.sessions and asyncio.get_running_loop().time() < deadline:
+            for client in tuple(self._clients):
+                if client.splice and client.target and (sockets := client.splice.detach()):
+                    session = Session(
+                        client=sockets[0],
+                        server=sockets[1],
+                        port=client.port,
+                        target=client.target,
+                        term=client.term,
+                        has_tls=client.tls_server is not None,
+                    )
+                    sessions.append(session)
+                    await asyncio.sleep(0)  # This closes the originals of the copied descriptors.
+            await asyncio.sleep(_HAND_OVER_EVERY_SECONDS)
+        return sessions
+
+    async def drain(self, limit: float) -> None:
+        """Go on serving until there is no session, but for at most `limit` seconds."""
+        self._empty.clear()
+        if self._clients:
+            log.info("waiting up to %g s for %d sessions to end", limit, len(self._clients))
+            with contextlib.suppress(TimeoutError):
+                async with asyncio.timeout(limit):
+                    await self._empty.wait()
 
     async def close(self) -> None:
         """Stop listening and end every session at once."""
@@ -99,6 +178,23 @@ class Gate:
         self._empty.clear()
         if self._clients:
             await self._empty.wait()
+
+    @property
+    def listeners(self) -> list[socket.socket]:
+        return list(self._listeners)
+
+    @property
+    def routes(self) -> Routes:
+        return self._table.routes
+
+    @property
+    def rejected(self) -> int:
+        """The number of clients that have got no server."""
+        return self._holder.rejected
+
+    def set_number(self, number: int) -> None:
+        """See `RouteTable.number`."""
+        self._table.number = number
 
     @property
     def rw_address(self) -> Address:
@@ -145,24 +241,28 @@ class Gate:
         self._update_probes()
 
     def _update_probes(self) -> None:
-        # While the primary is heard, the gate's own network works, and readers have another server.
-        limit = time_limit(_LOST_STANDBY_SECONDS)
-        if self._table.routes.primary is None:
-            # Until a failover is overdue, the primary may still resume with its sessions.
-            limit = max(self._dead_after, self._holder.hold_timeout)
-        wanted = {(server, limit) for server in self._table.unconfirmed()}
+        wanted = {(server, self._lost_after(server)) for server in self._table.unconfirmed()}
         for probe in self._probes.keys() - wanted:
             self._probes.pop(probe).cancel()
         for probe in wanted - self._probes.keys():
             self._probes[probe] = self._spawn(self._close_sessions_if_lost(*probe))
 
+    def _lost_after(self, server: Address) -> float:
+        # While an agent is heard, the gate's own network works, and readers have another server.
+        if self._table.routes.heard and not self._table.is_last_primary(server):
+            return time_limit(_LOST_STANDBY_SECONDS)
+        # Until a failover is overdue, the primary may still resume with its sessions.
+        return max(self._dead_after, self._holder.hold_timeout)
+
     async def _close_sessions_if_lost(self, server: Address, limit: float) -> None:
         """Probe a server while it has sessions. No new term may ever come to close them."""
         await asyncio.sleep(self._connect_timeout)
-        while self._sessions_on(server):
+        while True:
             try:
-                async with asyncio.timeout(limit):
-                    await wait_for_response(server, self._connect_timeout)
+                # A server that is only remembered may get its first session later.
+                if self._sessions_on(server):
+                    async with asyncio.timeout(limit):
+                        await wait_for_response(server, self._connect_timeout)
             except TimeoutError:
                 log.warning("closing the sessions on %s:%d: no response for %g s", *server, limit)
                 for splice in self._sessions_on(server):
@@ -179,10 +279,9 @@ class Gate:
         return task
 
     async def _accept(self, port: Port, listener: socket.socket) -> None:
-        loop = asyncio.get_running_loop()
         while True:
             try:
-                sock, _ = await loop.sock_accept(listener)
+                sock = await accept(listener)
             except OSError:
                 # Out of descriptors or memory: clients wait in the kernel's backlog meanwhile.
                 await asyncio.sleep(_ACCEPT_AGAIN_SECONDS)
@@ -221,13 +320,14 @@ class Gate:
                 await self._holder.send_error(client, packet)
                 return
             if packet.kind is not Kind.NEGOTIATION or answer != b"N":
-                await self._join(client, answer, readable=packet.kind is Kind.STARTUP)
+                is_readable = packet.kind is Kind.STARTUP
+                await self._join(client, answer, has_tls=not is_readable, reads_key=is_readable)
                 return
             await asyncio.get_running_loop().sock_sendall(client.sock, answer)
 
-    async def _join(self, client: Client, answer: bytes, readable: bool) -> None:
+    async def _join(self, client: Client, answer: bytes, *, has_tls: bool, reads_key: bool) -> None:
         assert client.server is not None and client.target is not None
-        if client.port is Port.RO and not readable:
+        if client.port is not Port.RW and has_tls:
             client.tls_server = client.target
             self._table.count_tls_session(client.target, 1)
 
@@ -240,7 +340,7 @@ class Gate:
             server=client.server,
             greeting=answer,
             on_end=lambda: self._end(client),
-            on_key=remember if readable else None,
+            on_key=remember if reads_key else None,
             drain_seconds=self._dead_after,
         )
         await client.splice.open()
@@ -295,4 +395,6 @@ def _describe(routes: Routes) -> str:
     if routes.primary is None:
         return f"holding new connections: {routes.reason}{routes.lag_note}"
     host, port = routes.primary
+    if routes.is_remembered:
+        return f"no news of the primary, so clients still go to {host}:{port} (term {routes.term})"
     return f"the primary is {host}:{port} (term {routes.term}){routes.lag_note}"

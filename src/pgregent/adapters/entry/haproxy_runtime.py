@@ -9,6 +9,7 @@ from enum import Enum
 from pgregent.adapters import dns
 from pgregent.adapters.entry.haproxy import PRIMARY, REPLICA, WATCH_TABLE, Node, socket_address
 from pgregent.adapters.entry.route_table import Port, RouteTable
+from pgregent.adapters.entry.sockets import wait_for_response
 from pgregent.core.errors import Unavailable
 from pgregent.core.routing.routes import Address, Routes
 from pgregent.ports.time_limits import time_limit
@@ -20,6 +21,7 @@ REFRESH_S = 0.25
 RETRY_S = 0.02
 SETTLE_S = 0.02
 TIMEOUT_S = 2.0
+LOST_AFTER_S = 2.0
 _CLEAR = f"clear table {WATCH_TABLE}"
 
 
@@ -84,6 +86,8 @@ class HaproxyEntry:
         """The term in which each server was last the primary."""
         self._wanted: dict[str, ServerState] | None = None
         self._cut: set[str] = set()
+        self._lost: set[Address] = set()
+        """The servers that do not respond, and of which no agent says that they run."""
         self._changed = asyncio.Event()
         self._last_error = ""
 
@@ -108,6 +112,7 @@ class HaproxyEntry:
 
     def _track_term(self, routes: Routes) -> None:
         self._table.change(routes)
+        self._lost &= self._table.unconfirmed()
         primary = routes.primary
         term = routes.term
         if primary is None or primary not in self._names:
@@ -128,7 +133,8 @@ class HaproxyEntry:
         routes = self._table.routes
         if address in routes.standbys:
             return ServerState.UP
-        return ServerState.PAUSED if address in routes.draining else ServerState.DOWN
+        stays = self._table.may_stay(Port.RO, address, routes.term) and address not in self._lost
+        return ServerState.PAUSED if stays else ServerState.DOWN
 
     def _primary_state(self, address: Address) -> ServerState:
         if address == self._table.routes.primary:
@@ -156,6 +162,21 @@ class HaproxyEntry:
                 with contextlib.suppress(TimeoutError):
                     async with asyncio.timeout(pause):
                         await self._changed.wait()
+
+    async def find_lost_servers(self) -> None:
+        """Until cancelled, probe the servers whose agents are silent. The next routes close the
+        readers of one that does not respond."""
+
+        async def probe(server: Address) -> None:
+            try:
+                async with asyncio.timeout(time_limit(LOST_AFTER_S)):
+                    await wait_for_response(server, REFRESH_S)
+            except TimeoutError:
+                self._lost.add(server)
+
+        while True:
+            await asyncio.sleep(LOST_AFTER_S / 2)
+            await asyncio.gather(*map(probe, self._table.unconfirmed() - self._lost))
 
     async def close(self) -> None:
         """Return control to HAProxy's own health checks at once."""

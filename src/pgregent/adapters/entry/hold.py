@@ -1,6 +1,7 @@
 """Holds clients that have no server yet: tries servers until one answers, or sends an error."""
 
 import asyncio
+import logging
 import os
 import socket
 from dataclasses import dataclass
@@ -12,6 +13,8 @@ from pgregent.adapters.entry.sockets import dial
 from pgregent.adapters.entry.splice import Splice
 from pgregent.core.routing.routes import Address
 from pgregent.ports.time_limits import time_limit
+
+log = logging.getLogger("pgregent")
 
 _RETRY_SECONDS = 0.025
 _FIRST_PACKET_SECONDS = 60.0  # PostgreSQL's default authentication_timeout
@@ -80,6 +83,9 @@ class Holder:
         self.hold_timeout = hold_timeout
         self._connect_timeout = connect_timeout
         self._changed = asyncio.Event()
+        self.rejected = 0
+        self._logged: dict[Port, str] = {}
+        """The last cause of a rejection on each port, until a client gets a server again."""
         self._retry_locks = {port: asyncio.Lock() for port in Port}
 
     def routes_changed(self) -> None:
@@ -105,6 +111,7 @@ class Holder:
                     async with asyncio.timeout_at(deadline) as client.scope:
                         answer = await self._exchange(client, packet)
                     if self._fits(client):
+                        self._logged.pop(client.port, None)
                         return answer
                 except TimeoutError:
                     if loop.time() >= deadline:
@@ -204,6 +211,11 @@ class Holder:
     async def send_error(self, client: Client, packet: Packet | None) -> None:
         """Send the client an ErrorResponse that says why it got no server. Raises OSError."""
         loop = asyncio.get_running_loop()
+        why = self._table.why_held(client.port)
+        self.rejected += 1
+        if self._logged.get(client.port) != why:
+            self._logged[client.port] = why
+            log.warning("rejecting clients of the %s port: %s", client.port.value, why)
         async with asyncio.timeout(time_limit(_ERROR_TIMEOUT_SECONDS)):
             while packet is not None and packet.kind is Kind.NEGOTIATION:
                 # libpq shows no error that answers an SSLRequest since its fix of CVE-2024-10977.
@@ -213,5 +225,5 @@ class Holder:
             if packet is not None and packet.kind is Kind.STARTUP:
                 message = f"no {client.port.value} server is available"
                 detail = f"The connection was held for {self.hold_timeout:g} s."
-                text = f"{message}: {self._table.why_held(client.port)}"
+                text = f"{message}: {why}"
                 await loop.sock_sendall(client.sock, protocol.error_response(text, detail))

@@ -8,25 +8,60 @@ from collections.abc import Callable
 
 from pgregent.core.codec import HeartbeatDecoder
 from pgregent.core.errors import Refused
-from pgregent.core.routing.routes import Routes, TimedRecord, replaces, route
+from pgregent.core.routing.routes import (
+    Address,
+    Routes,
+    TimedRecord,
+    replaces,
+    route,
+    without_server,
+)
 from pgregent.core.types.record import Record
 from pgregent.core.types.register import Register
 from pgregent.ports.peers import PeerEvent, PeerMessage
 
 STALE_AFTER = 3.0
 REFRESH_S = 0.25
+NO_ROUTES = Routes(primary=None, term=0, reason="no agent has been reached yet")
 
 
 class RouteFeed:
     """Turns agents' records into routes, and passes them to `set_routes`. Read-only sessions go
-    to the standbys in `site`, if it has any."""
+    to the standbys in `site`, if it has any. With `last`, the routes stay while there is no news;
+    see `route`."""
 
-    def __init__(self, set_routes: Callable[[Routes], None], site: str = "") -> None:
+    def __init__(
+        self, set_routes: Callable[[Routes], None], site: str = "", *, last: Routes | None = None
+    ) -> None:
         self._site = site
         self._set_routes = set_routes
+        self._last = last
         self._latest: dict[str, TimedRecord] = {}
         self._newest: Register | None = None
         self._decoders: dict[str, HeartbeatDecoder] = {}
+
+    def forget(self) -> None:
+        """Begin again, with another cluster. This closes the sessions."""
+        self._latest.clear()
+        self._newest = None
+        self._last = self._last and NO_ROUTES
+        self._set_routes(NO_ROUTES)
+
+    def assume(self, routes: Routes) -> None:
+        """Use these routes like remembered ones, unless there are records or later routes."""
+        if self._last is not None and not self._latest and routes.term >= self._last.term:
+            self._last = routes
+            self.refresh()
+
+    def drop_server(self, server: Address) -> None:
+        """Stop remembering this server, because its address now belongs to another cluster."""
+        if self._last is None or server not in self._last.silent:
+            return
+        for name, record in self.records().items():
+            if (record.host, record.port) == server:
+                del self._latest[name]
+        self._last = without_server(self._last, server)
+        self.refresh()
 
     def on_peer(self, event: PeerEvent) -> None:
         """Handle an event of the peer channel; a record may change the routes."""
@@ -84,10 +119,14 @@ class RouteFeed:
         """Return the latest record of the member that the newest register names as the primary."""
         return None if self._newest is None else self._latest.get(self._newest.primary.name)
 
-    def refresh(self) -> None:
+    def refresh(self) -> Routes:
         """Compute and set the routes from the current records."""
         now = time.monotonic()
-        self._set_routes(route(self._latest.values(), now, STALE_AFTER, self._newest, self._site))
+        heard = self._latest.values()
+        routes = route(heard, now, STALE_AFTER, self._newest, self._site, last=self._last)
+        self._last = self._last and routes
+        self._set_routes(routes)
+        return routes
 
     async def refresh_until(self, stop: asyncio.Event) -> None:
         """Call `refresh` periodically, so that members that fall silent lose their routes."""

@@ -5,6 +5,7 @@ import errno
 import resource
 import socket
 import sys
+from collections.abc import Collection
 from contextlib import suppress
 
 from pgregent.adapters import dns
@@ -63,15 +64,19 @@ def listen_addresses(address: Address) -> list[Address]:
     return [("127.0.0.1", port), ("::1", port)]
 
 
-async def listen(address: Address) -> socket.socket:
-    """Open a non-blocking listener. Host "" or "*" is every IPv4 interface. Raises Refused."""
+async def listen(address: Address, inherited: Collection[socket.socket] = ()) -> socket.socket:
+    """Open a non-blocking listener, unless one of `inherited` has that address. Host "" or "*" is
+    every IPv4 interface. Raises Refused."""
     host, port = address
     try:
         infos = await asyncio.get_running_loop().getaddrinfo(
             "0.0.0.0" if host in ("", "*") else host, port, type=socket.SOCK_STREAM
         )
         family, _, _, _, sockaddr = infos[0]
-        listener = socket.create_server(sockaddr, family=family, backlog=_BACKLOG)
+        same = (one for one in inherited if one.getsockname()[:2] == sockaddr[:2])
+        listener = next(same, None) or socket.create_server(
+            sockaddr, family=family, backlog=_BACKLOG
+        )
     except (OSError, UnicodeError, OverflowError) as error:
         raise Refused(
             f"the entry point could not listen on {host}:{port}: {error}; choose a free port and "
@@ -80,6 +85,24 @@ async def listen(address: Address) -> socket.socket:
         ) from error
     listener.setblocking(False)
     return listener
+
+
+async def accept(listener: socket.socket) -> socket.socket:
+    """Unlike the event loop's own method, this loses no connection if it is cancelled. Raises
+    OSError."""
+    loop = asyncio.get_running_loop()
+    while True:
+        # Waiting first gives the other tasks a turn, also in a flood of connections.
+        readable = asyncio.Event()
+        loop.add_reader(listener, readable.set)
+        try:
+            await readable.wait()
+        finally:
+            loop.remove_reader(listener)
+        with suppress(BlockingIOError):
+            sock, _ = listener.accept()
+            sock.setblocking(False)
+            return sock
 
 
 async def dial(address: Address, timeout: float) -> socket.socket:

@@ -37,6 +37,7 @@ class Splice:
         self._scan = KeyScanner() if on_key is not None else None
         self._aborted = False
         self.flowing = False
+        self.detaching = False
 
     async def open(self) -> None:
         """Start forwarding. On failure, both sockets are closed and `on_end` is still called."""
@@ -68,6 +69,23 @@ class Splice:
         self._aborted = True
         self._client.abort()
         self._server.abort()
+
+    def detach(self) -> tuple[socket.socket, socket.socket] | None:
+        """Stop forwarding, and return copies of the client's and the server's socket. Return None
+        while this process still has data of theirs: then it only stops reading more."""
+        ends = (self._client, self._server)
+        transports = [end.transport for end in ends if end.transport and not end.lost]
+        if not self.flowing or self._client.eof or len(transports) < len(ends):
+            return None
+        self.detaching = True
+        for transport in transports:
+            if not transport.is_closing():
+                transport.pause_reading()
+        if any(one.get_write_buffer_size() or one.is_closing() for one in transports):
+            return None
+        copies = self._client.sock.dup(), self._server.sock.dup()
+        self.abort()
+        return copies
 
     def abort_if_dead(self, after_seconds: float) -> None:
         """Abort if a peer has left data unacknowledged for `after_seconds`."""
@@ -154,7 +172,7 @@ class _End(asyncio.Protocol):
             self.other.transport.pause_reading()
 
     def resume_writing(self) -> None:
-        if self.other.transport is not None and not self.other.eof:
+        if self.other.transport is not None and not (self.other.eof or self.splice.detaching):
             self.other.transport.resume_reading()
 
     def connection_lost(self, exc: Exception | None) -> None:

@@ -18,6 +18,7 @@ from pgregent.core.primary.admission import admits_clients
 from pgregent.core.primary.in_place_restore import is_restored
 from pgregent.core.retries import failing_work
 from pgregent.core.routing.poolers import pause_request
+from pgregent.core.routing.readers import takes_reads
 from pgregent.core.state import State
 from pgregent.core.state.roles import Standby
 from pgregent.core.synchronous.site_problems import site_problems
@@ -96,7 +97,7 @@ def record_of(state: State) -> Record:
         sync_priority=settings.sync_priority,
         priority=state.priority,
         lagging=tuple(sorted(state.replay_lag.exceeded_at)),
-        takes_reads=not settings.noloadbalance,
+        takes_reads=takes_reads(state),
         answered_ago=answered_ago,
         host=settings.host,
         port=settings.port,

@@ -554,6 +554,21 @@ BY_SUBJECT = {
             remedy="install what is missing, or correct the setting",
             explained_by=("LocaleMissing",),
         ),
+        "gate_blocked": Kind(
+            severity=WARNING,
+            summary="a gate cannot reach a member",
+            remedy="open the member's ports for the gate's host; the gate's log has the cause",
+        ),
+        "gate_lacks_ca": Kind(
+            severity=WARNING,
+            summary="a gate lacks a CA that the members trust",
+            remedy="give the gate the new ca.crt before the next step of the CA's change",
+        ),
+        "gate_has_rival": Kind(
+            severity=WARNING,
+            summary="a gate hears two clusters with the same data that accept writes",
+            remedy="run `pgregent demote-cluster` on one, or remove its agents from the gate",
+        ),
         "pooler_blocked": Kind(
             severity=CRITICAL,
             summary="a pooler does not serve clients",

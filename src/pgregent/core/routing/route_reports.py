@@ -1,5 +1,5 @@
 """The routing reports that agents send to gates (client proxies) which lack the cluster's signing
-key, and how such a gate decides which reports are from its cluster."""
+key, and how a gate recognizes the reports of its cluster."""
 
 from collections.abc import Collection, Mapping
 from dataclasses import dataclass, replace
@@ -10,6 +10,8 @@ from pgregent.core.types.record import Record
 from pgregent.core.types.register import Register, Term
 
 PATH = "/pgregent/routes"
+NUMBER_HEADER = "Pgregent-Gate-Number"
+"""The lowest number that no other gate of the agent has. Gates spread their readers by it."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -27,6 +29,8 @@ class RouteReport:
     identities: tuple[str, ...] = ()
     """The IDs of the members' state directories. They identify a standby cluster, whose register
     names only its leader."""
+    trusted_cas: tuple[str, ...] = ()
+    """The SHA-256 of each CA that the members trust; empty if there are many."""
 
 
 def routing_record(record: Record) -> Record:
@@ -76,14 +80,6 @@ def is_of_cluster(report: RouteReport, known: RouteReport) -> bool:
     return report.scope == known.scope and (
         same_members or share_a_member(report.register, known.register)
     )
-
-
-def choose_cluster(reports: Collection[RouteReport], asked: int) -> RouteReport | None:
-    """A report of the cluster to which more than half of the `asked` agents belong, if any."""
-    for one in reports:
-        if 2 * sum(is_of_cluster(r, one) and is_of_cluster(one, r) for r in reports) > asked:
-            return one
-    return None
 
 
 def newest_report(reports: Collection[RouteReport], known: RouteReport) -> RouteReport:

@@ -1,7 +1,7 @@
 """Decides where the entry point sends clients. Writes go only to the primary that the newest
 register names, and only while that primary says that it accepts clients."""
 
-from collections.abc import Iterable
+from collections.abc import Iterable, Sequence
 from dataclasses import dataclass, replace
 
 from pgregent.core.types.observation import PgState
@@ -38,14 +38,30 @@ class Routes:
     remote: tuple[Address, ...] = ()
     """Standbys in other sites. They keep their read-only sessions but get no new ones, because the
     entry point's own site has a standby."""
+    unsuitable: tuple[Address, ...] = ()
+    """Other running servers that keep their read-only sessions but get no new ones, such as a
+    standby that does not stream, or that is being promoted."""
     silent: tuple[Address, ...] = ()
-    """Servers whose agents are unheard or starting. A gate keeps their read-only sessions for as
-    long as they respond."""
+    """Servers that may be running, although no agent says so now. Their read-only sessions stay for
+    as long as they respond. A gate that has no news also sends new clients to some of them."""
+    heard: tuple[Address, ...] = ()
+    """The servers whose agents are heard, running or not."""
 
     @property
     def draining(self) -> tuple[Address, ...]:
-        """The standbys that keep their read-only sessions, but get no new ones."""
-        return self.lagging + self.remote
+        """The servers that keep their read-only sessions, but get no new ones."""
+        return self.lagging + self.remote + self.unsuitable
+
+    @property
+    def confirmed(self) -> frozenset[Address]:
+        """The servers that are running, according to their agents."""
+        primary = () if self.primary is None else (self.primary,)
+        return frozenset((*primary, *self.standbys, *self.draining)).difference(self.silent)
+
+    @property
+    def is_remembered(self) -> bool:
+        """Whether clients go to the last primary, for lack of news."""
+        return self.primary in self.silent
 
     @property
     def lag_note(self) -> str:
@@ -64,11 +80,17 @@ def route(
     stale_after: float,
     newest_seen: Register | None = None,
     site: str = "",
+    *,
+    last: Routes | None = None,
 ) -> Routes:
     """Choose the servers for clients from the members' heartbeats. A member that has been silent
     for `stale_after` seconds gets no new sessions. `newest_seen` is the newest register seen so
     far; if it is given, heartbeats from other clusters are ignored. Standbys in `site` are
-    preferred."""
+    preferred.
+
+    A gate passes its `last` routes, and keeps them where it has no news. That is safe for the same
+    reason as keeping its sessions: a primary that was replaced is fenced by the members.
+    """
     known = [
         h
         for h in heard
@@ -78,33 +100,90 @@ def route(
     registers = [h.record.register for h in known if h.record.register is not None]
     if newest_seen is not None:
         registers.append(newest_seen)
-    if not registers:
+    newest = max(registers, key=lambda r: r.seq, default=None)
+    if last is not None and not known and (newest is None or newest.term <= last.term):
+        return _without_news(last)
+    if newest is None:
         return Routes(primary=None, term=0, standbys=(), reason="no agent has been reached yet")
-    newest = max(registers, key=lambda r: r.seq)
-    fresh = [h.record for h in known if now - h.at <= stale_after]
-    stale = [h.record for h in known if now - h.at > stale_after]
-    silent = [r for r in stale if _takes_reads(r, newest)]
-    silent += (h.record for h in known if _is_unobserved(h.record) and _current(h.record, newest))
-    able = [r for r in fresh if _takes_reads(r, newest)]
-    lagging = {name for r in fresh for name in r.lagging}
-    current = [r for r in able if r.incarnation.name not in lagging]
-    chosen = [r for r in current if site and site_key(r.site or "") == site_key(site)] or current
-    held = Routes(
-        primary=None,
-        term=newest.term,
-        standbys=tuple((r.host, r.port) for r in chosen),
-        lagging=tuple((r.host, r.port) for r in able if r.incarnation.name in lagging),
-        remote=tuple((r.host, r.port) for r in current if all(r is not one for one in chosen)),
-        silent=tuple((r.host, r.port) for r in silent),
+    latest = max((h.at for h in known), default=now)
+    is_deaf = last is not None and now - latest > stale_after
+    fresh = [h.record for h in known if (latest if is_deaf else now) - h.at <= stale_after]
+    records = [h.record for h in known]
+    primary, reason = _choose_primary(fresh, newest, last)
+    routes = _with_readers(
+        Routes(primary=primary, term=newest.term, reason=reason), records, fresh, newest, site
     )
+    if last is not None:
+        # After its own restart, a gate may have sessions on members that it has not heard yet.
+        unknown = {*last.confirmed, *last.silent}.difference(map(_address, records))
+        if primary is not None and not any(_admits(record, newest) for record in fresh):
+            unknown.add(primary)
+        routes = replace(routes, silent=tuple(sorted({*routes.silent, *unknown})))
+    return _without_news(routes) if is_deaf else routes
+
+
+def _choose_primary(
+    fresh: Sequence[Record], newest: Register, last: Routes | None
+) -> tuple[Address | None, str]:
+    """The server for read-write sessions, or why there is none."""
     primary = next((r for r in fresh if r.incarnation == newest.primary), None)
     if newest.electing:
-        return replace(held, reason=f"an election is in progress: {newest.why}")
+        return None, f"an election is in progress: {newest.why}"
+    if primary is not None and _admits(primary, newest):
+        return _address(primary), ""
+    has_no_news = primary is None or _is_unobserved(primary)
+    if has_no_news and last is not None and last.primary is not None and last.term == newest.term:
+        return last.primary, ""
     if primary is None:
-        return replace(held, reason=f"no recent heartbeat from primary {newest.primary.name}")
-    if not (primary.serving or primary.admits_clients) or not _current(primary, newest):
-        return replace(held, reason=f"{newest.primary.name}: {primary.why}")
-    return replace(held, primary=(primary.host, primary.port))
+        return None, f"no recent heartbeat from primary {newest.primary.name}"
+    return None, f"{newest.primary.name}: {primary.why}"
+
+
+def _admits(record: Record, newest: Register) -> bool:
+    is_open = record.incarnation == newest.primary and (record.serving or record.admits_clients)
+    return is_open and _current(record, newest)
+
+
+def _with_readers(
+    routes: Routes, records: Sequence[Record], fresh: Sequence[Record], newest: Register, site: str
+) -> Routes:
+    """Add the servers for read-only sessions. Those that pass /replica may get new ones."""
+    able = [r for r in fresh if r.state is PgState.STANDBY and r.takes_reads]
+    lagging = {name for r in fresh for name in r.lagging}
+    recent = [r for r in able if r.incarnation.name not in lagging]
+    current = [r for r in recent if r.streaming and _current(r, newest)]
+    if not any(_admits(record, newest) for record in fresh):
+        current = current or recent
+    chosen = [r for r in current if site and site_key(r.site or "") == site_key(site)] or current
+    routes = replace(
+        routes,
+        standbys=tuple(sorted(map(_address, chosen))),
+        lagging=tuple(_address(r) for r in able if r.incarnation.name in lagging),
+        remote=tuple(_address(r) for r in current if all(r is not one for one in chosen)),
+        heard=tuple(sorted(map(_address, fresh))),
+    )
+    running = {_address(r) for r in fresh if _keeps_readers(r, newest)}
+    possible = {_address(r) for r in records if _keeps_readers(r, newest) or _may_run(r)}
+    return replace(
+        routes,
+        unsuitable=tuple(sorted(running - routes.confirmed)),
+        silent=tuple(sorted(possible - running - routes.confirmed)),
+    )
+
+
+def _without_news(routes: Routes) -> Routes:
+    return replace(routes, silent=tuple(sorted({*routes.confirmed, *routes.silent})), heard=())
+
+
+def without_server(routes: Routes, gone: Address) -> Routes:
+    """Return the routes without a remembered server."""
+    return replace(
+        routes,
+        primary=None if routes.primary == gone else routes.primary,
+        reason=routes.reason or f"another cluster has taken over {gone[0]}:{gone[1]}",
+        standbys=tuple(one for one in routes.standbys if one != gone),
+        silent=tuple(one for one in routes.silent if one != gone),
+    )
 
 
 def replaces(shown: Register, known: Register) -> bool:
@@ -125,10 +204,10 @@ def is_same_cluster(one: Register, other: Register) -> bool:
 def share_a_member(one: Register, other: Register) -> bool:
     """Whether two registers name a common member, past or present. Members are compared by the ID
     of their state directory, not by name."""
-    return one.primary.base == other.primary.base != "" or bool(_members(one) & _members(other))
+    return one.primary.base == other.primary.base != "" or bool(member_ids(one) & member_ids(other))
 
 
-def _members(register: Register) -> set[str]:
+def member_ids(register: Register) -> set[str]:
     replaced = (register.restore.old_primary,) if register.restore is not None else ()
     members = (*register.named, *(term.primary for term in register.terms), *replaced)
     return {member.base for member in members} - {""}
@@ -145,9 +224,19 @@ def _is_unobserved(record: Record) -> bool:
     return record.state is PgState.UNKNOWN and not record.answered_ago
 
 
-def _takes_reads(record: Record, newest: Register) -> bool:
-    streams = record.state is PgState.STANDBY and record.streaming
-    return streams and record.takes_reads and _current(record, newest)
+def _keeps_readers(record: Record, newest: Register) -> bool:
+    """Whether the server runs, and is no primary that was replaced. A standby that has to be
+    rewound needs no rule: its sessions end when its agent stops it."""
+    is_primary = record.state is PgState.PRIMARY and record.incarnation == newest.primary
+    return is_primary or record.state is PgState.STANDBY
+
+
+def _may_run(record: Record) -> bool:
+    return record.state in (PgState.UNKNOWN, PgState.STARTING)
+
+
+def _address(record: Record) -> Address:
+    return record.host, record.port
 
 
 def _current(record: Record, newest: Register) -> bool:

@@ -137,8 +137,7 @@ class Record:
     """The sender's failover priority: among candidates with equal WAL, the highest wins. It is 0
     while the sender lacks a copy of a logical slot."""
     takes_reads: bool = field(default=True, metadata=stored_as("balanced"))
-    """Whether read-only clients may be routed to the sender, that is, it has no noloadbalance
-    tag."""
+    """Whether read-only clients may be routed to the sender; see routing/readers.py."""
     answered_ago: float = 0.0
     """For how many seconds the sender's PostgreSQL has not responded to its own agent."""
     host: str = ""

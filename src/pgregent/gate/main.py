@@ -1,0 +1,190 @@
+"""Runs a gate. It has no key, and only reads the agents' routing reports."""
+
+import asyncio
+import logging
+import re
+import signal
+import socket
+import ssl
+from collections.abc import Callable, Coroutine, Sequence
+from contextlib import AsyncExitStack
+from dataclasses import dataclass
+from functools import partial
+from pathlib import Path
+
+import uvloop
+from aiohttp import web
+
+from pgregent.adapters.entry.gate import Gate
+from pgregent.adapters.entry.route_feed import NO_ROUTES, REFRESH_S, RouteFeed
+from pgregent.adapters.entry.sockets import listen
+from pgregent.adapters.tls_reload import RenewingContext, new_context
+from pgregent.core.errors import Refused
+from pgregent.core.routing.route_reports import RouteReport
+from pgregent.core.routing.routes import Address
+from pgregent.gate import handover
+from pgregent.gate.cluster import FollowedCluster
+from pgregent.gate.health import GateHealth
+from pgregent.gate.route_streams import RouteStreams
+from pgregent.gate.state_file import StateFile
+from pgregent.watchers.subscriber import configure_log
+
+log = logging.getLogger("pgregent")
+
+DRAIN_S = 8.0
+"""Docker kills a container 10 s after SIGTERM."""
+_HAND_OVER_S = 2.0
+_SIGNALS = (signal.SIGTERM, signal.SIGINT, signal.SIGUSR1)
+
+Job = Callable[[RouteFeed], Coroutine[None, None, None]]
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class GateOptions:
+    """The options of `pgregent gate`. Without `hold_timeout`, the agents' value applies."""
+
+    agents: tuple[str, ...]
+    listen: Address
+    listen_read_only: Address | None
+    listen_pooler: Address | None = None
+    listen_status: Address | None = None
+    pooler_port: int = 6432
+    scope: str = ""
+    """One or more names, with commas."""
+    site: str = ""
+    hold_timeout: float | None = None
+    state_file: Path | None = None
+    cacert: Path | None = None
+    cert: Path | None = None
+    key: Path | None = None
+    drain_s: float = DRAIN_S
+    """How long sessions may continue after SIGTERM."""
+    awaits_agent: bool = False
+    """True if the ports open only when an agent has answered."""
+
+    @property
+    def scopes(self) -> list[str]:
+        return [name.strip() for name in self.scope.split(",") if name.strip()]
+
+
+def run_gate(options: GateOptions, beside: Sequence[Job] = ()) -> None:
+    """Run until a signal ends the gate. The jobs `beside` share its event loop. Raises Refused."""
+    configure_log()
+    tls = RenewingContext(partial(load_tls, options), (options.cacert, options.cert, options.key))
+    state = StateFile(options.state_file, options.agents, options.scopes)
+    uvloop.run(_Process(options, tls, state).run(beside))
+
+
+class _Process:
+    def __init__(self, options: GateOptions, tls: ssl.SSLContext, state: StateFile) -> None:
+        self._options = options
+        self._state = state
+        self._inherited = handover.inherit()
+        self._gate = Gate(hold_timeout=options.hold_timeout, pooler_port=options.pooler_port)
+        chooses_again = options.state_file is not None and state.report is None
+        last = NO_ROUTES if chooses_again else self._inherited.routes or NO_ROUTES
+        self._feed = RouteFeed(self._gate.set_routes, options.site, last=last)
+        self._cluster = FollowedCluster(
+            options.agents, self._feed, state.report, self._on_known, state.strangers
+        )
+        name = re.sub(r"[^\w.-]", "-", socket.gethostname(), flags=re.ASCII)[:70]
+        self._health = GateHealth(
+            self._gate, self._cluster, name=f"{name}:{options.listen[1]}", cacert=options.cacert
+        )
+        self._streams = RouteStreams(
+            self._cluster, tls, scopes=options.scopes, status=self._health.for_agents
+        )
+        if state.report is not None:
+            self._gate.suggest_hold_timeout(state.report.hold_timeout)
+
+    def _on_known(self, report: RouteReport) -> None:
+        self._gate.suggest_hold_timeout(report.hold_timeout)
+        self._state.update(report, self._cluster.strangers)
+
+    async def run(self, beside: Sequence[Job]) -> None:
+        signals = asyncio.Queue[int]()
+        for number in _SIGNALS:
+            asyncio.get_running_loop().add_signal_handler(number, signals.put_nowait, number)
+        signal.pthread_sigmask(signal.SIG_UNBLOCK, _SIGNALS)  # `up` starts the gate with a mask.
+        jobs = [self._streams.run(), self._state.keep_saved(), self._health.run(), self._refresh()]
+        async with AsyncExitStack() as stack:
+            stack.push_async_callback(self._gate.close)
+            tasks = [
+                asyncio.create_task(job) for job in (*jobs, *(job(self._feed) for job in beside))
+            ]
+            life = asyncio.create_task(self._serve(stack, signals))
+            for task in (*tasks, life):
+                stack.callback(task.cancel)
+            # A job that fails ends the process: a gate without it would be broken in silence.
+            while not life.done():
+                done, _ = await asyncio.wait((*tasks, life), return_when=asyncio.FIRST_COMPLETED)
+                for task in done:
+                    task.result()
+                tasks = [task for task in tasks if task not in done]
+
+    async def _refresh(self) -> None:
+        """Members that fall silent must lose their routes."""
+        while True:
+            self._feed.refresh()
+            self._gate.set_number(self._streams.number)
+            await asyncio.sleep(REFRESH_S)
+
+    async def _serve(self, stack: AsyncExitStack, signals: asyncio.Queue[int]) -> None:
+        options = self._options
+        gate = self._gate
+        if options.listen_status is not None:
+            runner = web.AppRunner(self._health.application(), access_log=None)
+            await runner.setup()
+            stack.push_async_callback(runner.cleanup)
+            await web.SockSite(runner, await listen(options.listen_status)).start()
+        while options.awaits_agent and not (self._feed.recent_members() or gate.routes.primary):
+            if not signals.empty():
+                return
+            await asyncio.sleep(REFRESH_S)
+        await gate.start(
+            options.listen,
+            options.listen_read_only,
+            pooled=options.listen_pooler,
+            inherited=self._inherited.listeners,
+        )
+        await self._continue_sessions()
+        if handover.has_store():
+            handover.store_listeners(gate.listeners)
+        await self._end(await signals.get())
+
+    async def _continue_sessions(self) -> None:
+        if sessions := self._inherited.sessions:
+            log.info("continuing %d sessions of the previous process", len(sessions))
+        while sessions:
+            await self._gate.adopt(sessions.pop())
+
+    async def _end(self, number: int) -> None:
+        gate = self._gate
+        if number == signal.SIGUSR1:
+            log.info("restarting, with all sessions")
+            sessions = await gate.hand_over(_HAND_OVER_S)
+            # Until the next process has its handlers, a signal would kill it.
+            signal.pthread_sigmask(signal.SIG_BLOCK, _SIGNALS)
+            handover.replace_process(gate.listeners, sessions, gate.routes)
+        elif handover.has_store():
+            handover.store_sessions(await gate.hand_over(_HAND_OVER_S), gate.routes)
+        elif number == signal.SIGTERM:
+            await gate.drain(self._options.drain_s)
+
+
+def load_tls(options: GateOptions) -> ssl.SSLContext:
+    context = new_context(system_cas=options.cacert is None)
+    what = f"--cacert: could not load {options.cacert}"
+    try:
+        if options.cacert is not None:
+            context.load_verify_locations(options.cacert)
+        if options.cert is not None:
+            what = f"--cert and --key: could not load {options.cert} with its key"
+            context.load_cert_chain(options.cert, options.key, "")
+    except OSError as error:
+        cause = "invalid content" if isinstance(error, ssl.SSLError) else error.strerror
+        raise Refused(
+            f"{what}: {cause}; specify an unencrypted PEM file that this user can read",
+            "invalid_pem",
+        ) from None
+    return context
