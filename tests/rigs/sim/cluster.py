@@ -3,13 +3,14 @@
 from collections.abc import Callable
 from typing import Any
 
-from pgregent.core.routing.routes import TimedRecord, replaces, route
+from pgregent.core.routing.routes import Routes, TimedRecord, replaces, route
 from pgregent.core.types.observation import PgState
 from pgregent.core.types.record import Record
 from pgregent.core.types.register import Register
 from pgregent.core.types.settings import Settings
 from tests.rigs.sim.agent import Channel
 from tests.rigs.sim.fake_dcs import FakeDcs
+from tests.rigs.sim.fake_postgres import Server
 from tests.rigs.sim.fake_wal import Wal
 from tests.rigs.sim.invariants import Checker
 from tests.rigs.sim.node import Node
@@ -23,11 +24,18 @@ ARCHIVES_KEPT = 6
 class Gate:
     """Simulates an entry point with one client, which it routes by the members' heartbeats."""
 
+    keeps_routes = False
+    """True for a gate, which keeps its last routes without news. HAProxy holds its clients then."""
+
     def __init__(self, cluster: "Cluster", name: str) -> None:
         self.cluster, self.name, self.world = cluster, name, cluster.world
         self.records: dict[str, TimedRecord] = {}
         self.newest: Register | None = None
         self.term = 0
+        self.routes = Routes(primary=None, term=0)
+        self.without_news = 0
+        """The number of statements that it has sent to a remembered primary."""
+        self._confirmed: Server | None = None
         self.acked = 0
         self.acked_at = 0.0
         self._client()
@@ -44,15 +52,24 @@ class Gate:
 
     def _client(self) -> None:
         self.world.call(self.cluster.pace * self.world.between(0.01, 0.2), None, self._client)
-        where = route(self.records.values(), self.world.now, STALE_AFTER, self.newest)
+        last = self.routes if self.keeps_routes else None
+        heard = self.records.values()
+        where = self.routes = route(heard, self.world.now, STALE_AFTER, self.newest, last=last)
         if where.primary is None:
             return
         if where.term < self.term:
             self.cluster.checker.broken(f"S6: routed to term {where.term} after {self.term}")
         self.term = where.term
-        self.cluster.checker.routed(where.term)
+        server = self.cluster.nodes[where.primary[0]].server
+        if where.is_remembered:
+            self.without_news += 1
+        else:
+            self.cluster.checker.routed(where.term)
+            self._confirmed = server
         if self.world.random.random() < 0.3:
-            self.cluster.read(where.primary[0])
+            # A server that has restarted unnoticed may show what a direct connection would see.
+            if server is self._confirmed:
+                self.cluster.read(where.primary[0])
         else:
             self.cluster.write(where.primary[0], self._acknowledged)
 
