@@ -86,6 +86,8 @@ def test_an_application_writes_through_its_own_gate(
         try:
             dsn = gate.install(demo, app)
             gate.check_access(demo, app, dsn)
+            gate.check_restart(app, dsn)
+            gate.check_pooler(demo, app, dsn)
             gate.check_power_cuts(demo, app, dsn)
         finally:
             print(app.logs())

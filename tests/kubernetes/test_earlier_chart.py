@@ -15,6 +15,7 @@ from tests.rigs import releases, timeouts
 
 pytestmark = [pytest.mark.needs(*NODE_NEEDS, "git"), pytest.mark.timeout(1500)]
 
+RELEASE_0_3 = "f8e04bb4"
 RELEASE_0_4 = "dff01be7"
 OLD_IMAGE = "0.4"
 
@@ -60,6 +61,19 @@ def test_helm_upgrades_a_release_with_backups_and_its_own_ca(
         maintenance.renew_expired_ca(pg)
         faults.kill(pg, writers)
     maintenance.check_archive(pg)
+    pg.uninstall()
+
+
+def test_new_gates_serve_the_agents_of_release_0_3(cluster: Cluster, tmp_path: Path) -> None:
+    cluster.load_image(
+        Variant(tag="0.3", source=releases.source_of(RELEASE_0_3, tmp_path) / "pgregent")
+    )
+    pg = Release.in_new_namespace(cluster, "earlier")
+    pg.chart = releases.chart_of(RELEASE_0_3, tmp_path)
+    pg.install(**first_values() | {"image": {"tag": "0.3"}})
+    with pg.checked_writes():
+        pg.chart = CHART
+        pg.upgrade(image={"tag": TAG})
     pg.uninstall()
 
 

@@ -124,7 +124,7 @@ def run(plan: Plan) -> None:
             clients = [Client(number=1, conninfo=system.conninfo, pace=_PACE)]
             if plan.pooler:
                 pooled.follow_active_cluster()
-                gate.follow_active_cluster()
+                gate.start()
                 clients += [pooled.client(2), gate.client(3)]
             writers = stack.enter_context(Writers(TABLE, clients))
             checks = Checks(system, consumers, writers, plan.seed, plan.unchecked_slots)
@@ -221,7 +221,7 @@ def _operate(
         if plan.pooler:
             pooled.follow_active_cluster()
             if name == "patroni":
-                gate.restart()
+                gate.start()
             gate.check_serves(writers)
         is_due = number % _RESTORE_EVERY == 0 or name in USING_BACKUPS
         checks.run(restore=is_due and number < len(plan.operations))

@@ -13,6 +13,7 @@ from pgregent.drill.verdict import lost_or_repeated
 from pgregent.drill.writers import Pace
 from tests.rigs.chaos import net
 from tests.rigs.cluster.writers import CREATE, TABLE, Writers
+from tests.rigs.hosts import renewal
 from tests.rigs.hosts.demo import Demo, type_lines
 from tests.rigs.hosts.hosts import Host
 from tests.rigs.hosts.page import recipe
@@ -66,6 +67,42 @@ def check_access(demo: Demo, app: Host, dsn: str) -> None:
     for method, path in (("PATCH", "config"), *(("POST", path) for path in paths)):
         url = f"https://{demo.hosts['db1'].address}:8008/{path}"
         assert app.sh(f"{curl} -X {method} {url}") in ("401", "403"), path
+
+
+def check_restart(app: Host, dsn: str) -> None:
+    """Restart the service in the middle of a transaction."""
+    with net.on(app.place), psycopg.connect(dsn) as conn:
+        conn.execute("CREATE TABLE begun_before AS SELECT 1")
+        for _ in range(2):
+            pid = app.sh(_PID)
+            app.sh("systemctl restart pgregent-gate")
+            psycopg.connect(dsn).close()
+            assert app.sh(_PID) != pid
+            conn.execute("INSERT INTO begun_before VALUES (2)")
+        conn.commit()
+        assert "pgregent_gate_sessions" in app.sh("curl -sf localhost:8009/metrics")
+
+
+def check_pooler(demo: Demo, app: Host, dsn: str) -> None:
+    """Switch over while clients that never retry write through the gate and PgBouncer."""
+    renewal.add_pgbouncer(demo)
+    rule = f"nft add rule inet pgregent input ip saddr {app.address} tcp dport 6432 accept"
+    demo.on_each(lambda host: host.sh(rule))
+    command = recipe("gate.md", "Run it as a service").split("\n", 1)[1]
+    app.sh(f"{command.strip()} --listen-pooler 6432")
+    pooled = make_conninfo(dsn, port=6432)
+    with net.on(app.place):
+        with psycopg.connect(pooled) as conn:
+            conn.execute(CREATE.encode())
+        with Writers(pooled, through_entry=2, pace=_PACE) as writers:
+            for _ in range(2):
+                until("writes", partial(writers.acknowledged_since, time.monotonic()))
+                demo.primary().sh("pgregent switchover --force")
+                demo.wait_healthy()
+            until("writes resume", partial(writers.acknowledged_since, time.monotonic()))
+        with psycopg.connect(dsn) as conn:
+            conn.execute(f"DROP TABLE {TABLE}")
+    assert {attempt.outcome for attempt in writers.history} == {"ok"}
 
 
 def check_power_cuts(demo: Demo, app: Host, dsn: str) -> None:

@@ -41,7 +41,7 @@ def _log_in_through_pgbouncer(host: Host) -> str:
     return retry("PgBouncer logs in", lambda: host.sh(f"{_PSQL} '{app}' -c SELECT"))
 
 
-def _add_pgbouncer(demo: Demo) -> None:
+def add_pgbouncer(demo: Demo) -> None:
     install = recipe("pgbouncer.md", "Set it up", "apt-get")
     demo.admin.sh(recipe("pgbouncer.md", "Set it up", "pgregent init"))
     demo.copy_folders()
@@ -57,7 +57,7 @@ def _add_pgbouncer(demo: Demo) -> None:
 
 def passwords_are_changed(demo: Demo, applications: Applications) -> None:
     """Change all four passwords, with a switchover while only one host has the new ones."""
-    _add_pgbouncer(demo)
+    add_pgbouncer(demo)
     first, primary = demo.standby(), demo.primary()
     old = {name: demo.password(name) for name in ("superuser", "replication", "restapi", "key")}
     for name, password in old.items():
