@@ -24,6 +24,7 @@ CREATE = (
 ROWS = f"SELECT id FROM application_rows UNION ALL SELECT key::text FROM {writers.TABLE}"
 Commits = dict[tuple[str, str], list[Commit]]
 """By way of connecting, and client."""
+Readers = dict[tuple[str, str], Application]
 _PAUSE_S = 0.2
 _STEADY_COMMITS = 10
 """One commit is not enough: a pool may hand out a dead connection after a new one."""
@@ -63,6 +64,28 @@ def writing(ways: Mapping[str, Destination], logs: Path) -> Generator[Callable[[
                 )
                 clients[way, driver] = stack.enter_context(application).commits
         yield lambda: {name: commits() for name, commits in clients.items()}
+
+
+@contextmanager
+def reading(ways: Mapping[str, Destination], logs: Path) -> Generator[Readers]:
+    """Run a reader with each driver, by each way of connecting."""
+    with ExitStack() as stack:
+        readers: Readers = {}
+        for (way, to), driver in itertools.product(ways.items(), DRIVERS):
+            directory = logs / f"{way}-{driver}-reader"
+            directory.mkdir(parents=True)
+            application = Application(
+                driver,
+                to,
+                directory,
+                defaults=way == GATE,
+                prefix=_OWN_SESSION,
+                only_reads=True,
+                workers=1,
+                pause=_PAUSE_S,
+            )
+            readers[way, driver] = stack.enter_context(application)
+        yield readers
 
 
 @contextmanager

@@ -7,10 +7,11 @@ from pathlib import Path
 from typing import Any
 
 from bench.damping import NO_DAMPING
+from bench.drivers.results import GATE, HAPROXY
 from bench.harm.cluster import DATA, NETWORK, REST, Cluster
 from bench.harm.results import PGREGENT, SYNCHRONOUS, Entrant
 from pgregent.config.connection_strings import Destination
-from pgregent.hosts.services import READ_WRITE_PORT
+from pgregent.hosts.services import READ_ONLY_PORT, READ_WRITE_PORT
 from tests.rigs.certificates import Authority
 from tests.rigs.chaos.net import Host, processes_in, run
 from tests.rigs.cluster.command import COMMAND
@@ -68,6 +69,7 @@ class ClusterWithEntryPoints(Cluster):
         if self.is_pgregent:
             agents = [f"--agent=http://{host.address}:{REST}" for host in self.members]
             gate = (*COMMAND, "gate", *agents, f"--listen=127.0.0.1:{_GATE_PORT}")
+            gate += (f"--listen-read-only=127.0.0.1:{READ_ONLY_PORT}",)
             self.spawn(APPLICATIONS, gate, "gate.log")
         for host in self.members:
             self._write_haproxy_file(host)
@@ -92,6 +94,11 @@ class ClusterWithEntryPoints(Cluster):
     def haproxy(self, *hosts: Host) -> Destination:
         return self._destination(*((host.address, READ_WRITE_PORT) for host in hosts))
 
+    def for_readers(self, host: Host) -> dict[str, Destination]:
+        """Return the read-only ports of the gate and of this host's HAProxy; Patroni has none."""
+        hosts = {GATE: "localhost", HAPROXY: host.address} if self.is_pgregent else {}
+        return {way: self._destination((one, READ_ONLY_PORT)) for way, one in hosts.items()}
+
     def _destination(self, *addresses: tuple[str, int]) -> Destination:
         return Destination(
             addresses=addresses,
@@ -103,7 +110,11 @@ class ClusterWithEntryPoints(Cluster):
 
     def _write_haproxy_file(self, host: Host) -> None:
         if self.is_pgregent:
-            text = run(*self._haproxy_command("config", host), f"--port={READ_WRITE_PORT}")
+            text = run(
+                *self._haproxy_command("config", host),
+                f"--port={READ_WRITE_PORT}",
+                f"--ro-port={READ_ONLY_PORT}",
+            )
         else:
             servers = (f"    server {one.name} {one.address}:5432\n" for one in self.members)
             text = _HAPROXY_FOR_PATRONI + "".join(servers)

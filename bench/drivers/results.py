@@ -76,13 +76,13 @@ class Case:
     effects: list[Effect]
     stray_sessions: int = 0
     """Those that used the second host before the fault, after a timeout on a busy machine."""
+    reader_errors: dict[str, int] = field(default_factory=dict[str, int])
+    """For each reader whose standby kept running, the lines of errors that it printed."""
 
     @staticmethod
     def parse(stored: dict[str, Any]) -> "Case":
         effects = [Effect(**effect) for effect in stored["effects"]]
-        return Case(
-            stored["tool"], stored["fault"], stored["load"], effects, stored["stray_sessions"]
-        )
+        return Case(**{**stored, "effects": effects})
 
 
 @dataclass(slots=True)

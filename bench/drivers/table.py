@@ -54,6 +54,13 @@ def verdicts(cases: Sequence[Case]) -> list[str]:
     return found
 
 
+def _readers_verdict(cases: Sequence[Case]) -> str:
+    errors = [item for case in cases for item in case.reader_errors.items()]
+    if failed := sorted({name for name, count in errors if count}):
+        return f"**missed** by {', '.join(failed)}"
+    return "met" if errors else "not measured"
+
+
 def _rows(cases: Sequence[Case], tool: str, way: str) -> list[list[str]]:
     seen = [(c.fault, e) for c in cases for e in c.effects if (c.tool, e.way) == (tool, way)]
     rows = [[f"**{_TOOLS[tool]}, {way}**", *[""] * (len(FAULTS) + 1)]]
@@ -81,4 +88,7 @@ def text(results: Results) -> str:
     rows = [row for tool, way in _WAYS for row in _rows(results.cases, tool, way)]
     times = markdown(["seconds, worst round", *FAULTS.values(), "lost rows"], rows)
     targets = list(zip(_TARGETS, verdicts(results.cases), strict=True))
+    targets.append(
+        ("No error for a reader whose standby keeps running", _readers_verdict(results.cases))
+    )
     return "\n".join([setups, times, markdown(["pgregent's target", "result"], targets), ""])

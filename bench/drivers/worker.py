@@ -16,7 +16,7 @@ from pathlib import Path
 
 import psycopg
 
-from bench.drivers.clients import CREATE, ROWS, conninfo, is_steady, writing
+from bench.drivers.clients import CREATE, ROWS, conninfo, is_steady, reading, writing
 from bench.drivers.cluster import APPLICATIONS, ClusterWithEntryPoints
 from bench.drivers.results import GATE, HAPROXY, Case, Window
 from bench.harm.cluster import query, wait
@@ -46,12 +46,18 @@ class Worker:
         ways = {GATE: cluster.gate()} if cluster.is_pgregent else {}
         ways[HAPROXY] = cluster.haproxy(first, second, survivor)
 
-        with writing(ways, logs) as commits:
+        # If a standby's host is lost, its readers have to fail.
+        for_readers = cluster.for_readers(survivor) if fault != "first-host" else {}
+        with writing(ways, logs) as commits, reading(for_readers, logs) as readers:
 
             def all_write(since: float) -> bool:
                 return all(is_steady(each, since) for each in commits().values())
 
             wait("all clients write", lambda: all_write(0), _RECOVERY_S)
+            wait(
+                "all clients read", lambda: all(r.commits() for r in readers.values()), _RECOVERY_S
+            )
+            before = {name: len(reader.errors()) for name, reader in readers.items()}
             sources = query(primary, _SESSIONS)
             assert first.address in sources, "no client uses the first host"
             print_progress(f"{datetime.now()} {fault}: primary {primary.name}, first {first.name}")
@@ -61,12 +67,18 @@ class Worker:
             while time.monotonic() < injected + self._wait_s and not all_write(injected):
                 time.sleep(1)
             until, found = time.monotonic(), commits()
+            errors = {
+                f"{driver} by {way}": len(reader.errors()) - before[way, driver]
+                for (way, driver), reader in readers.items()
+            }
+            assert all(reader.commits()[-1].at > injected for reader in readers.values())
 
         rows = query(wait("there is a primary", cluster.primary, _RECOVERY_S), ROWS)
         window = Window(since, until, set(rows))
         effects = [window.effect(way, client, each) for (way, client), each in found.items()]
         load = round(os.getloadavg()[0], 1)
-        return Case(cluster.entrant.competitor, fault, load, effects, sources.count(second.address))
+        strays = sources.count(second.address)
+        return Case(cluster.entrant.competitor, fault, load, effects, strays, errors)
 
     def _inject(self, fault: str, primary: Host, standby: Host) -> None:
         cluster = self._cluster

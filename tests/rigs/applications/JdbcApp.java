@@ -28,9 +28,9 @@ public class JdbcApp {
       String key = System.getenv("APP_NAME") + "-" + worker + "-" + number;
       double began = now();
       try (var connection = pool.getConnection();
-          var insert = connection.prepareStatement("INSERT INTO application_rows VALUES (?)")) {
+          var insert = connection.prepareStatement(System.getenv("APP_STATEMENT"))) {
         insert.setString(1, key);
-        insert.executeUpdate();
+        insert.execute();
         System.out.println(key + " " + worker + " " + began + " " + now());
       } catch (SQLException error) {
         System.err.println(now() + " " + error);

@@ -10,7 +10,7 @@ import asyncpg
 from sqlalchemy import text
 from sqlalchemy.ext.asyncio import AsyncEngine, create_async_engine
 
-_INSERT = text("INSERT INTO application_rows VALUES (:key)")
+_STATEMENT = text(os.environ["APP_STATEMENT"].replace("?", ":key"))
 
 
 def make_engine() -> AsyncEngine:
@@ -28,7 +28,7 @@ async def work(engine: AsyncEngine, worker: int) -> None:
         key, began = f"{os.environ['APP_NAME']}-{worker}-{number}", time.monotonic()
         try:
             async with engine.begin() as connection:
-                await connection.execute(_INSERT, {"key": key})
+                await connection.execute(_STATEMENT, {"key": key})
             os.write(1, f"{key} {worker} {began} {time.monotonic()}\n".encode())
         except Exception as error:
             os.write(2, f"{time.monotonic()} {error!r}\n".encode())

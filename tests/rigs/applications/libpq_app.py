@@ -14,7 +14,7 @@ def work(pool: ConnectionPool, worker: int) -> None:
         key, began = f"{os.environ['APP_NAME']}-{worker}-{number}", time.monotonic()
         try:
             with pool.connection() as connection:
-                connection.execute("INSERT INTO application_rows VALUES (%s)", [key])
+                connection.execute(os.environ["APP_STATEMENT"].replace("?", "%s").encode(), [key])
             os.write(1, f"{key} {worker} {began} {time.monotonic()}\n".encode())
         except psycopg.Error as error:
             os.write(2, f"{time.monotonic()} {error!r}\n".encode())

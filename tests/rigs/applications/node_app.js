@@ -16,7 +16,7 @@ async function work(worker) {
     const key = `${APP_NAME}-${worker}-${number}`;
     const began = now();
     try {
-      await pool.query("INSERT INTO application_rows VALUES ($1)", [key]);
+      await pool.query(process.env.APP_STATEMENT.replace("?", () => "$1"), [key]);
       console.log(`${key} ${worker} ${began} ${now()}`);
     } catch (error) {
       report(error);

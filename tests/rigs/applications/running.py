@@ -19,6 +19,8 @@ from tests.rigs.hosts.page import recipe
 __all__ = ["DRIVERS", "TABLE", "Application", "Commit"]
 
 TABLE = "CREATE TABLE IF NOT EXISTS application_rows (id text PRIMARY KEY)"
+_WRITE = "INSERT INTO application_rows VALUES (?)"
+_READ = "SELECT count(*) FROM application_rows WHERE id = ?"
 _HERE = Path(__file__).parent
 _SMALL_JVM = ("-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC", "-XX:-UsePerfData", "-Xmx64m")
 
@@ -55,7 +57,8 @@ class Application:
 
     It connects with the string that `pgregent dsn` prints, and with the pool that
     docs/applications.md shows. If `defaults` is true, it uses the driver's default settings.
-    `prefix` is a command that executes it, for example in a namespace."""
+    `prefix` is a command that executes it, for example in a namespace. With `only_reads`, a query
+    takes the place of each insert."""
 
     def __init__(
         self,
@@ -65,6 +68,7 @@ class Application:
         *,
         defaults: bool,
         prefix: Sequence[str] = (),
+        only_reads: bool = False,
         workers: int = 3,
         pause: float = 0.1,
     ) -> None:
@@ -76,6 +80,7 @@ class Application:
             "APP_NAME": name,
             "APP_STRING": connection_string(driver, to, timeouts=not defaults),
             "APP_POOL": "" if defaults else _pool_of_manual(driver),
+            "APP_STATEMENT": _READ if only_reads else _WRITE,
             "APP_WORKERS": str(workers),
             "APP_PAUSE": str(pause),
         }
