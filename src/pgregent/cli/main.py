@@ -55,7 +55,7 @@ COMMANDS = {
     "backup": ("backup", "List, take and test backups."),
     "claim-archive": (
         "claim_archive",
-        "Take pgBackRest's stanza over from a cluster that is permanently gone.",
+        "Take the WAL archive over from a cluster that is permanently gone.",
     ),
     "restore": ("restore", "Bring the whole cluster back to an earlier state, from a backup."),
     "reinit": ("reinit", "Reclone standbys: rebuild them from a new base backup."),
