@@ -95,6 +95,11 @@ CASES: dict[str, tuple[dict[str, str], str, set[str]]] = {
         "6m",
         {"ChecksStale"},
     ),
+    "a gate hears no agent": (
+        {'pgregent_gate_agents{instance="app1:8009"}': NEVER},
+        "3m",
+        {"GateBroken"},
+    ),
     "a private finding": (
         {'pgregent_finding{scope="main",name="n1",kind="private",severity="warning"}': ALWAYS},
         "6m",
