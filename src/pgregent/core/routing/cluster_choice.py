@@ -10,10 +10,8 @@ from dataclasses import dataclass
 
 from pgregent.core.routing.route_reports import RouteReport, is_of_cluster
 from pgregent.core.routing.routes import member_ids
+from pgregent.core.timing import CLUSTER_LOST_AFTER
 from pgregent.core.types.register import Register
-
-LOST_AFTER = 10.0
-"""Seconds without a primary after which a cluster may have a successor. A failover is shorter."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -68,7 +66,7 @@ def successor(followed: Followed, given: Collection[RouteReport | None]) -> Rout
         if report is not None and not is_of_cluster(report, followed.report)
         if known.is_standby_cluster or members_of(report).isdisjoint(followed.strangers)
     ]
-    is_lost = followed.without_primary >= LOST_AFTER
+    is_lost = followed.without_primary >= CLUSTER_LOST_AFTER
     later = [one for one in others if continues(one.register, known)]
     if later and (is_lost or known.is_standby_cluster):
         return max(later, key=lambda one: one.register.term)
