@@ -1,6 +1,7 @@
 """Tests `pgregent upgrade` on a real cluster while clients use it."""
 
 import json
+import signal
 import time
 from pathlib import Path
 
@@ -10,6 +11,7 @@ import pytest
 from pgregent.drill.verdict import lost_or_repeated
 from pgregent.drill.writers import Pace
 from tests.rigs.cluster.cluster import Cluster
+from tests.rigs.cluster.processes import send
 from tests.rigs.cluster.servers import copy_programs
 from tests.rigs.cluster.upgrades import DIGEST, ODD_DATABASE, UpgradeCluster
 from tests.rigs.cluster.writers import CREATE, Writers
@@ -72,6 +74,8 @@ def test_a_major_upgrade_keeps_data_files_and_redundancy(bin_dir: Path) -> None:
         assert too_late.code == 2 and "too late" in too_late.message
 
         # After a power cut, the members' files still name the old version.
+        # All stop first, or the last ones would have time for an election.
+        send([pid for n in cluster.names for pid in cluster.all_processes_of(n)], signal.SIGSTOP)
         for name in cluster.names:
             cluster.kill(name)
         cluster.start(*(name for name in cluster.names if name != primary))
