@@ -131,7 +131,7 @@ class GateHealth:
         return application
 
     async def _health(self, _: web.Request) -> web.Response:
-        """200 while new clients get a primary, whatever other problems there are."""
+        """200 while the primary's port accepts connections, whatever other problems there are."""
         problems = {kind: _PROBLEMS[kind] for kind, is_so in self._problems().items() if is_so}
         primary = self._gate.routes.primary
         address = primary and f"{primary[0]}:{primary[1]}"
