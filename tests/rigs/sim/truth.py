@@ -74,7 +74,9 @@ def falsehoods(chaos: Chaos, agent: SimAgent) -> Iterator[str]:
     if said.condition is Condition.COMMITS_BLOCKED:
         if primary is None or not primary.is_promoted:
             yield f"{said.primary} runs as the primary"
-        useful = [link.standby for link in primary.senders] if primary else []
+        # The walsender of a standby that has died keeps its slot, also from the restarted server.
+        linked = [link.standby for link in primary.senders] if primary else []
+        useful = [server for server in linked if server is server.node.server]
     else:
         useful = [s for s in servers.values() if s.accepts_logins and chaos.whole(s.node)]
     for server in useful:
