@@ -5,10 +5,12 @@ Otherwise the process replaces itself. Either way one more descriptor, a file in
 each socket is. It names them by inode, because neither their numbers nor their order survive.
 """
 
+import asyncio
 import logging
 import os
 import socket
 import stat
+import subprocess
 import sys
 from collections.abc import Iterator, Sequence
 from contextlib import suppress
@@ -21,10 +23,13 @@ from pydantic import TypeAdapter
 from pgregent.adapters.entry.gate import Session
 from pgregent.adapters.entry.route_table import Port
 from pgregent.core.routing.routes import Address, Routes
+from pgregent.ports.time_limits import time_limit
 
 log = logging.getLogger("pgregent")
 
 _VARIABLE = "PGREGENT_GATE_DESCRIPTORS"
+_TRIAL = "PGREGENT_GATE_TRIAL"
+_TRIAL_S = 20.0
 _FIRST_FROM_SYSTEMD = 3
 _PER_MESSAGE = 250
 _LISTENERS = "l"
@@ -49,6 +54,7 @@ class _Saved:
 
     routes: Routes
     sessions: list[_SavedSession]
+    state: bytes = b""
 
 
 @dataclass(slots=True, kw_only=True)
@@ -56,6 +62,8 @@ class Inherited:
     listeners: list[socket.socket] = field(default_factory=list[socket.socket])
     sessions: list[Session] = field(default_factory=list[Session])
     routes: Routes | None = None
+    state: bytes = b""
+    """What a state file would contain."""
 
 
 def has_store() -> bool:
@@ -94,7 +102,9 @@ def inherit() -> Inherited:
             found.sessions.append(session)
     for sock in sockets.values():
         sock.close()
-    found.routes = saved.routes if saved else None
+    if saved:
+        found.routes = saved.routes
+        found.state = saved.state
     if has_store():
         # While the store has a copy of a socket, closing the socket would not end its connection.
         _notify(f"FDSTOREREMOVE=1\nFDNAME={_SESSIONS}")
@@ -106,9 +116,9 @@ def store_listeners(listeners: Sequence[socket.socket]) -> None:
     _store(_LISTENERS, [listener.fileno() for listener in listeners])
 
 
-def store_sessions(sessions: Sequence[Session], routes: Routes) -> None:
+def store_sessions(sessions: Sequence[Session], routes: Routes, state: bytes) -> None:
     """Let systemd keep them. It closes them if the service stops instead of restarting."""
-    _store(_SESSIONS, _descriptors(sessions, routes))
+    _store(_SESSIONS, _descriptors(sessions, routes, state))
     # systemd closes this pipe when it has handled all earlier messages.
     ours, theirs = socket.socketpair()
     with ours, suppress(OSError):
@@ -118,19 +128,44 @@ def store_sessions(sessions: Sequence[Session], routes: Routes) -> None:
         ours.recv(1)
 
 
+def is_trial() -> bool:
+    """True if this process only has to show that it could start."""
+    return _TRIAL in os.environ
+
+
+async def find_restart_obstacle() -> str:
+    """Return why the next process would not start, as in the middle of a package's upgrade."""
+    try:
+        ended = await asyncio.to_thread(
+            subprocess.run,
+            _own_command(),
+            env={**os.environ, _TRIAL: "1"},
+            capture_output=True,
+            timeout=time_limit(_TRIAL_S),
+        )
+    except (OSError, subprocess.TimeoutExpired) as error:
+        return str(error)
+    last_line = ended.stderr.decode(errors="replace").strip().rpartition("\n")[2]
+    return f"exit code {ended.returncode}: {last_line}" if ended.returncode else ""
+
+
 def replace_process(
-    listeners: Sequence[socket.socket], sessions: Sequence[Session], routes: Routes
+    listeners: Sequence[socket.socket], sessions: Sequence[Session], routes: Routes, state: bytes
 ) -> NoReturn:
     """Run this command again, with the release that is installed now. Raises OSError."""
-    descriptors = [*(one.fileno() for one in listeners), *_descriptors(sessions, routes)]
+    descriptors = [*(one.fileno() for one in listeners), *_descriptors(sessions, routes, state)]
     for descriptor in descriptors:
         os.set_inheritable(descriptor, True)
     # A list would exceed the limit for one variable.
     listing = os.memfd_create("descriptors", 0)
     os.write(listing, " ".join(map(str, descriptors)).encode())
-    is_script = os.access(sys.argv[0], os.X_OK) and not sys.argv[0].endswith(".py")
-    argv = sys.argv if is_script else [sys.executable, *sys.orig_argv[1:]]
+    argv = _own_command()
     os.execve(argv[0], argv, {**os.environ, _VARIABLE: str(listing)})
+
+
+def _own_command() -> list[str]:
+    is_script = os.access(sys.argv[0], os.X_OK) and not sys.argv[0].endswith(".py")
+    return sys.argv if is_script else [sys.executable, *sys.orig_argv[1:]]
 
 
 def _inherited_descriptors() -> Iterator[int]:
@@ -143,7 +178,7 @@ def _inherited_descriptors() -> Iterator[int]:
         yield from range(_FIRST_FROM_SYSTEMD, _FIRST_FROM_SYSTEMD + count)
 
 
-def _descriptors(sessions: Sequence[Session], routes: Routes) -> list[int]:
+def _descriptors(sessions: Sequence[Session], routes: Routes, state: bytes) -> list[int]:
     saved = [
         _SavedSession(
             client=os.fstat(one.client.fileno()).st_ino,
@@ -156,7 +191,9 @@ def _descriptors(sessions: Sequence[Session], routes: Routes) -> list[int]:
         for one in sessions
     ]
     with open(os.memfd_create("sessions"), "wb", closefd=False) as file:
-        file.write(TypeAdapter(_Saved).dump_json(_Saved(routes=routes, sessions=saved)))
+        file.write(
+            TypeAdapter(_Saved).dump_json(_Saved(routes=routes, sessions=saved, state=state))
+        )
         sockets = (sock.fileno() for one in sessions for sock in (one.client, one.server))
         return [file.fileno(), *sockets]
 

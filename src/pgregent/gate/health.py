@@ -13,7 +13,7 @@ from aiohttp import web
 
 from pgregent.adapters.certificates import fingerprints
 from pgregent.adapters.entry.gate import Gate
-from pgregent.adapters.entry.sockets import dial
+from pgregent.adapters.entry.sockets import dial, ping
 from pgregent.adapters.tls_reload import Stamp, stamp
 from pgregent.core.routing.routes import Address
 from pgregent.gate.cluster import FollowedCluster
@@ -131,11 +131,13 @@ class GateHealth:
         return application
 
     async def _health(self, _: web.Request) -> web.Response:
-        """200 while the primary's port accepts connections, whatever other problems there are."""
+        """200 while the primary responds, whatever other problems there are."""
         problems = {kind: _PROBLEMS[kind] for kind, is_so in self._problems().items() if is_so}
         primary = self._gate.routes.primary
         address = primary and f"{primary[0]}:{primary[1]}"
         status = 200 if address and address not in self._unreachable else 503
+        if primary and self._gate.routes.is_remembered and not await _responds(primary):
+            status = 503
         body = {"primary": address, "unreachable": self._unreachable, "problems": problems}
         return web.json_response(body, status=status)
 
@@ -155,3 +157,12 @@ class GateHealth:
             lines += [f"# HELP {name} {text}", f"# TYPE {name} {kind}"]
             lines += [f"{name}{labels} {value}" for labels, value in samples]
         return web.Response(text="\n".join(lines) + "\n")
+
+
+async def _responds(server: Address) -> bool:
+    try:
+        async with asyncio.timeout(time_limit(_CONNECT_S)):
+            await ping(server, time_limit(_CONNECT_S))
+    except OSError:
+        return False
+    return True

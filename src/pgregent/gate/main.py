@@ -71,15 +71,23 @@ def run_gate(options: GateOptions, beside: Sequence[Job] = ()) -> None:
     """Run until a signal ends the gate. The jobs `beside` share its event loop. Raises Refused."""
     configure_log()
     tls = RenewingContext(partial(load_tls, options), (options.cacert, options.cert, options.key))
-    state = StateFile(options.state_file, options.agents, options.scopes)
-    uvloop.run(_Process(options, tls, state).run(beside))
+    inherited = handover.Inherited() if handover.is_trial() else handover.inherit()
+    state = StateFile(options.state_file, options.agents, options.scopes, inherited.state)
+    if not handover.is_trial():
+        uvloop.run(_Process(options, tls, state, inherited).run(beside))
 
 
 class _Process:
-    def __init__(self, options: GateOptions, tls: ssl.SSLContext, state: StateFile) -> None:
+    def __init__(
+        self,
+        options: GateOptions,
+        tls: ssl.SSLContext,
+        state: StateFile,
+        inherited: handover.Inherited,
+    ) -> None:
         self._options = options
         self._state = state
-        self._inherited = handover.inherit()
+        self._inherited = inherited
         self._gate = Gate(hold_timeout=options.hold_timeout, pooler_port=options.pooler_port)
         chooses_again = options.state_file is not None and state.report is None
         last = NO_ROUTES if chooses_again else self._inherited.routes or NO_ROUTES
@@ -150,7 +158,11 @@ class _Process:
         await self._continue_sessions()
         if handover.has_store():
             handover.store_listeners(gate.listeners)
-        await self._end(await signals.get())
+        while (number := await signals.get()) == signal.SIGUSR1:
+            if not (obstacle := await handover.find_restart_obstacle()):
+                break
+            log.error("not restarting, because the new process would fail: %s", obstacle)
+        await self._end(number, signals)
 
     async def _continue_sessions(self) -> None:
         if sessions := self._inherited.sessions:
@@ -158,16 +170,19 @@ class _Process:
         while sessions:
             await self._gate.adopt(sessions.pop())
 
-    async def _end(self, number: int) -> None:
+    async def _end(self, number: int, signals: asyncio.Queue[int]) -> None:
         gate = self._gate
         if number == signal.SIGUSR1:
             log.info("restarting, with all sessions")
             sessions = await gate.hand_over(_HAND_OVER_S)
             # Until the next process has its handlers, a signal would kill it.
             signal.pthread_sigmask(signal.SIG_BLOCK, _SIGNALS)
-            handover.replace_process(gate.listeners, sessions, gate.routes)
+            while not signals.empty():  # These stay pending for the next process.
+                signal.raise_signal(signals.get_nowait())
+            handover.replace_process(gate.listeners, sessions, gate.routes, self._state.content())
         elif handover.has_store():
-            handover.store_sessions(await gate.hand_over(_HAND_OVER_S), gate.routes)
+            sessions = await gate.hand_over(_HAND_OVER_S)
+            handover.store_sessions(sessions, gate.routes, self._state.content())
         elif number == signal.SIGTERM:
             await gate.drain(self._options.drain_s)
 

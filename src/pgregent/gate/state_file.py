@@ -30,22 +30,21 @@ class StateFile:
     """Keeps the newest report, from which the next start takes the cluster and its members. A gate
     chooses again if the operator has changed its scope, or removed one of its `given` agents."""
 
-    def __init__(self, path: Path | None, given: Collection[str], scopes: Collection[str]) -> None:
-        """Raises Refused, also for a file with other content, which must not be overwritten."""
+    def __init__(
+        self,
+        path: Path | None,
+        given: Collection[str],
+        scopes: Collection[str],
+        inherited: bytes = b"",
+    ) -> None:
+        """Without a `path`, the content is `inherited` from the previous process. Raises Refused,
+        also for a file with other content, which must not be overwritten."""
         self._path = path
         self._changed = asyncio.Event()
         self._given = tuple(given)
         self.report: RouteReport | None = None
         self.strangers: tuple[str, ...] = ()
-        if path is None:
-            return
-        is_writable = path.parent.is_dir() and os.access(path.parent, os.W_OK)
-        if not is_writable or (path.exists() and not path.is_file()):
-            raise Refused(
-                f"--state-file: cannot write {path}; specify a regular file in a directory that "
-                "exists, and that this user can write to"
-            )
-        if path.exists() and (content := path.read_bytes()):
+        if content := inherited if path is None else _read(path):
             report = decode(RouteReport, content, f"--state-file: {path}")
             additions = decode(_Additions, content, f"--state-file: {path}")
             if set(additions.given) <= set(given) and (not scopes or report.scope in scopes):
@@ -65,7 +64,7 @@ class StateFile:
             await self._changed.wait()
             self._changed.clear()
             try:
-                await asyncio.to_thread(write_file, self._path, self._content())
+                await asyncio.to_thread(write_file, self._path, self.content())
                 failure = ""
             except Refused as refused:
                 if str(refused) != failure:
@@ -73,6 +72,18 @@ class StateFile:
                 self._changed.set()
             await asyncio.sleep(_SAVE_EVERY_S)
 
-    def _content(self) -> bytes:
+    def content(self) -> bytes:
+        if self.report is None:
+            return b""
         additions = _Additions(given=self._given, strangers=self.strangers)
         return json.dumps(json.loads(encode(self.report)) | json.loads(encode(additions))).encode()
+
+
+def _read(path: Path) -> bytes:
+    is_writable = path.parent.is_dir() and os.access(path.parent, os.W_OK)
+    if not is_writable or (path.exists() and not path.is_file()):
+        raise Refused(
+            f"--state-file: cannot write {path}; specify a regular file in a directory that "
+            "exists, and that this user can write to"
+        )
+    return path.read_bytes() if path.exists() else b""

@@ -1,7 +1,7 @@
 """Runs the gate of a cluster that `pgregent up` has created."""
 
 from pgregent.config.lockfile import hold_lock
-from pgregent.gate import main
+from pgregent.gate import handover, main
 from pgregent.up.cluster_dir import HOST, ClusterDir
 
 
@@ -14,6 +14,8 @@ def run_gate(cluster: ClusterDir) -> None:
         scope=cluster.scope,
         drain_s=0.0,  # The servers stop too.
     )
+    if handover.is_trial():  # The running gate has the lock.
+        return
     lock = hold_lock(cluster.gate_lock)
     try:
         main.run_gate(options)

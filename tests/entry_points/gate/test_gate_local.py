@@ -4,6 +4,7 @@ import json
 import os
 import select
 import signal
+import urllib.error
 import urllib.request
 from pathlib import Path
 
@@ -16,6 +17,7 @@ from tests.rigs.cluster.configured import ConfiguredCluster
 from tests.rigs.cluster.faults import HeldSession, some
 from tests.rigs.cluster.local_gate import local_gate
 from tests.rigs.cluster.nodes import execute
+from tests.rigs.cluster.processes import alive
 from tests.rigs.cluster.writers import CREATE, Writers
 from tests.rigs.ports import free_port
 from tests.rigs.releases import source_of
@@ -147,6 +149,8 @@ def test_a_gate_without_news_admits_clients_and_says_so(bin_dir: Path) -> None:
             with frozen([some(cluster.node("n1").agent, "agent")]):
                 until("the gate has no news", lambda: "no_news" in health())
                 execute(dsn, "CREATE TABLE without_news ()")
+                with frozen([cluster.postmaster("n1")]), pytest.raises(urllib.error.HTTPError):
+                    health()
             until("the gate has news", lambda: not health())
 
 
@@ -175,3 +179,22 @@ def test_a_restart_of_the_gate_ends_no_session_and_refuses_no_connection(bin_dir
                 os.kill(gate.pid, signal.SIGTERM)
                 gate.wait_logged("waiting up to")
                 writer.execute("INSERT INTO begun_before VALUES (2)")
+            until("the gate ends with its last session", lambda: not alive(gate.pid))
+
+
+def test_a_gate_whose_new_program_is_broken_keeps_running(bin_dir: Path, tmp_path: Path) -> None:
+    with ConfiguredCluster(bin_dir, NAMES[:1]) as cluster:
+        cluster.start().wait_passing("/primary")
+        agent = f"--agent={cluster.members['n1'].api_url}"
+        with (
+            local_gate(cluster.base, agent, PYTHONPATH=str(tmp_path)) as gate,
+            HeldSession(through(cluster, gate.port)) as session,
+        ):
+            (broken := tmp_path / "uvloop.py").write_text("raise ImportError('half installed')")
+            os.kill(gate.pid, signal.SIGUSR1)
+            gate.wait_logged("half installed")
+            assert session.intact()
+            broken.unlink()
+            os.kill(gate.pid, signal.SIGUSR1)
+            gate.wait_logged("continuing")
+            assert session.intact()

@@ -2,6 +2,8 @@
 gate believes if they disagree."""
 
 import asyncio
+import os
+import signal
 import socket
 import ssl
 from collections.abc import AsyncGenerator
@@ -132,6 +134,20 @@ async def test_a_restarted_gate_remembers_that_a_primary_was_deposed() -> None:
         saved = known[-1]
     async with agent(REGISTER) as old, following(old, saved=saved) as (routes, _):
         assert {found.primary for found in routes} == {None}
+
+
+async def test_a_gate_without_a_state_file_keeps_its_cluster_in_a_restart(tmp_path: Path) -> None:
+    async with agent(NEXT) as new, agent(REGISTER) as old:
+        old.lists(n2=new.url)
+        new.lists(n2=new.url)
+        with local_gate(tmp_path, f"--agent={old.url}") as gate:
+            await asyncio.to_thread(gate.wait_logged, f"the primary is {LOOPBACK}:{new.server[1]}")
+            old.lists()
+            since = len(gate.log.read_text())
+            os.kill(gate.pid, signal.SIGUSR1)
+            await asyncio.to_thread(gate.wait_logged, "listening", since)
+            await asyncio.to_thread(gate.wait_logged, "the primary is", since)
+            assert f":{old.server[1]} " not in gate.log.read_text()[since:]
 
 
 async def test_a_standby_cluster_is_not_taken_for_its_upstream() -> None:

@@ -116,14 +116,19 @@ async def dial(address: Address, timeout: float) -> socket.socket:
     return await _open((last, port), timeout)
 
 
+async def ping(address: Address, connect_timeout: float) -> None:
+    """Return when the server has closed an empty connection, which PostgreSQL does not log. The
+    kernel of a frozen server would only accept it. Raises OSError."""
+    with await dial(address, connect_timeout) as sock:
+        sock.shutdown(socket.SHUT_WR)
+        await asyncio.get_running_loop().sock_recv(sock, 1)
+
+
 async def wait_for_response(address: Address, pause: float) -> None:
-    """Return when the server has closed or refused an empty connection, which PostgreSQL does
-    not log. The kernel of a frozen server would only accept it. Tries again every `pause`."""
+    """Return when the server has answered or refused a `ping`. Tries again every `pause`."""
     while True:
         try:
-            with await dial(address, pause) as sock:
-                sock.shutdown(socket.SHUT_WR)
-                await asyncio.get_running_loop().sock_recv(sock, 1)
+            await ping(address, pause)
         except ConnectionError:
             return
         except TimeoutError:
