@@ -3,7 +3,7 @@
 python -m bench.forwarding --rounds 3 --seconds 10
 
 pgbench's eight clients send `SELECT 1` through each in turn. HAProxy only forwards here: it runs no
-health checks.
+health checks. Then they open a connection for each transaction.
 """
 
 import argparse
@@ -35,9 +35,9 @@ def _cpu_seconds(pid: int) -> float:
     return time.clock_gettime(~pid << 3 | 2)
 
 
-def _microseconds(cluster: ConfiguredCluster, port: int, pid: int, seconds: int) -> float:
+def _microseconds(cluster: ConfiguredCluster, port: int, pid: int, *options: str) -> float:
     (script := cluster.base / "select.sql").write_text("SELECT 1")
-    options = ("--no-vacuum", "--client=8", f"--time={seconds}", f"--file={script}")
+    options = ("--no-vacuum", "--client=8", f"--file={script}", *options)
     pgbench = (cluster.bin_dir / "pgbench", *options, cluster.with_password(host=HOST, port=port))
     before = _cpu_seconds(pid)
     output = subprocess.check_output(pgbench, text=True)
@@ -47,6 +47,8 @@ def _microseconds(cluster: ConfiguredCluster, port: int, pid: int, seconds: int)
 
 def run(bin_dir: Path, rounds: int, seconds: int) -> str:
     found: dict[str, list[float]] = {"gate": [], "HAProxy": []}
+    connecting: dict[str, list[float]] = {name: [] for name in found}
+    duration = f"--time={seconds}"
     with ConfiguredCluster(bin_dir, ("n1",)) as cluster:
         cluster.start().wait_passing("/primary")
         port, file = free_port(), cluster.base / "haproxy.cfg"
@@ -59,12 +61,20 @@ def run(bin_dir: Path, rounds: int, seconds: int) -> str:
                 gate.wait_logged("the primary is")
                 ways = {"gate": (gate.port, gate.pid), "HAProxy": (port, haproxy.pid)}
                 for name in [*ways] * rounds:
-                    found[name].append(_microseconds(cluster, *ways[name], seconds))
+                    found[name].append(_microseconds(cluster, *ways[name], duration))
+                    connecting[name].append(
+                        _microseconds(cluster, *ways[name], duration, "--connect")
+                    )
                     print_progress(f"{name}: {found[name][-1]:.1f} µs")
             finally:
                 haproxy.kill()
-    rows = [(name, f"{statistics.median(each):.1f}") for name, each in found.items()]
-    return markdown(("proxy", "median µs of CPU time for a transaction"), rows)
+    rows = [
+        (name, *(f"{statistics.median(each[name]):.1f}" for each in (found, connecting)))
+        for name in found
+    ]
+    return markdown(
+        ("proxy", "median µs of CPU time for a transaction", "with its own connection"), rows
+    )
 
 
 def main() -> None:

@@ -87,6 +87,7 @@ def test_an_application_writes_through_its_own_gate(
             dsn = gate.install(demo, app)
             gate.check_access(demo, app, dsn)
             gate.check_restart(app, dsn)
+            gate.check_shutdown(app)
             gate.check_pooler(demo, app, dsn)
             gate.check_power_cuts(demo, app, dsn)
         finally:

@@ -23,6 +23,15 @@ _PID = "systemctl show -P MainPID pgregent-gate"
 _ROLE = "CREATE ROLE app LOGIN PASSWORD 'app'; CREATE DATABASE app OWNER app;"
 # The gate must end a session on a lost primary, not the writer's own timeout.
 _PACE = Pace(rate=10.0, connect_timeout=2 * LIMIT_S, query_timeout=2 * LIMIT_S)
+_SLOW_APPLICATION = """\
+[Unit]
+After=network.target
+[Service]
+Type=oneshot
+RemainAfterExit=yes
+ExecStop=sleep 2
+ExecStop=curl -sf -o /var/lib/last-request localhost:8009/health
+"""
 
 
 def install(demo: Demo, app: Host) -> str:
@@ -81,6 +90,18 @@ def check_restart(app: Host, dsn: str) -> None:
             conn.execute("INSERT INTO begun_before VALUES (2)")
         conn.commit()
         assert "pgregent_gate_sessions" in app.sh("curl -sf localhost:8009/metrics")
+
+
+def check_shutdown(app: Host) -> None:
+    """Shut the host down. An ordinary service must still reach the gate while it stops."""
+    app.sh("cat > /etc/systemd/system/app.service", _SLOW_APPLICATION)
+    app.sh("systemctl daemon-reload; systemctl start app")
+    app.sh("systemd-run --on-active=1 --timer-property=AccuracySec=1ms systemctl poweroff")
+    until("the host is off", lambda: not app.processes())
+    app.off()
+    app.on()
+    app.wait_booted()
+    app.sh("test -s /var/lib/last-request")
 
 
 def check_pooler(demo: Demo, app: Host, dsn: str) -> None:
