@@ -16,6 +16,7 @@ UNITS = (
     *("etcd.service", "haproxy.service", "nftables.service", "postgresql@.service"),
     *("sysinit.target", "basic.target", "multi-user.target", "network-pre.target"),
     *("network-online.target", "shutdown.target", "umount.target", "pgbouncer.service"),
+    *("network.target", "final.target", "exit.target", "systemd-exit.service"),
 )
 """The only Debian units that a host needs."""
 _FOLDERS = (

@@ -96,7 +96,7 @@ def check_shutdown(app: Host) -> None:
     """Shut the host down. An ordinary service must still reach the gate while it stops."""
     app.sh("cat > /etc/systemd/system/app.service", _SLOW_APPLICATION)
     app.sh("systemctl daemon-reload; systemctl start app")
-    app.sh("systemd-run --on-active=1 --timer-property=AccuracySec=1ms systemctl poweroff")
+    app.sh("systemd-run --on-active=1 --timer-property=AccuracySec=1ms systemctl exit")
     until("the host is off", lambda: not app.processes())
     app.off()
     app.on()
