@@ -154,7 +154,10 @@ class Chaos:
         """Return whether these nodes must be able to elect a primary without the others. In
         asynchronous mode, that primary may lack commits."""
         ends, doubts = self._ends(nodes), self._doubts(nodes)
-        return all(p.allows_loss(ends) for p in doubts) if doubts else self.holds_all(nodes)
+        if not doubts:
+            return self.holds_all(nodes)
+        unproved = self.cluster.checker.ledger.unproved(ends)
+        return all(permit.allows_loss(ends) for permit in (*doubts, *unproved))
 
     def can_go_on(self, nodes: Collection[Node]) -> bool:
         """Return whether these nodes alone must be able to elect a primary and also to acknowledge

@@ -68,3 +68,11 @@ class Ledger:
         lack, as far as they can tell from their ends of WAL."""
         unreached = (p for p, end in self.past if all(own < end for own in survivors.values()))
         return [p for p in (*self.current, *unreached) if p.works_without(survivors)]
+
+    def unproved(self, survivors: Mapping[Incarnation, Position]) -> list[Permit]:
+        """Return the earlier permits that are in doubt again, because the survivors lack the newest
+        proved position. The register has room for only one such position."""
+        newest = max((end for _, end in self.past if end != UNKNOWN), default=None)
+        if newest is None or any(own >= newest for own in survivors.values()):
+            return []
+        return [permit for permit, _ in self.past if permit.works_without(survivors)]
