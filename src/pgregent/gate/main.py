@@ -72,7 +72,11 @@ def run_gate(options: GateOptions, beside: Sequence[Job] = ()) -> None:
     configure_log()
     tls = RenewingContext(partial(load_tls, options), (options.cacert, options.cert, options.key))
     inherited = handover.Inherited() if handover.is_trial() else handover.inherit()
-    state = StateFile(options.state_file, options.agents, options.scopes, inherited.state)
+    open_state = partial(StateFile, options.state_file, options.agents, options.scopes)
+    try:
+        state = open_state(inherited.state)
+    except Refused:  # What another release has left must not cost the sessions.
+        state = open_state()
     if not handover.is_trial():
         uvloop.run(_Process(options, tls, state, inherited).run(beside))
 
