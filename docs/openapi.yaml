@@ -468,6 +468,7 @@ paths:
                 member: {type: string, description: older name of `candidate`}
                 site: {type: string, description: "the site of the standby to promote; ignored if there is a `candidate`"}
                 scheduled_at: {type: string, format: date-time, description: "when to start; default: now"}
+                skip_warmup: {type: boolean, description: "do not wait up to 10 s for the candidate's cache"}
       responses:
         "200": {$ref: "#/components/responses/Text"}
         "202": {$ref: "#/components/responses/Text"}
@@ -582,6 +583,39 @@ paths:
         "403": {$ref: "#/components/responses/Forbidden"}
         "408": {$ref: "#/components/responses/Error"}
         "503": {$ref: "#/components/responses/Text"}
+  /warmup:
+    post:
+      tags: [actions]
+      summary: ask the primary to warm the caches of a switchover's candidates; changes no data
+      security: [{basic: []}, {}]
+      requestBody:
+        required: true
+        content:
+          application/json:
+            schema:
+              type: object
+              required: [ticket, term, candidate, site]
+              properties:
+                ticket: {type: string, description: "any new text; repeat the request with it until `is_done`"}
+                term: {type: integer, description: "`term` in /pgregent/status"}
+                candidate: {type: string, description: "empty: the best standbys"}
+                site: {type: string, description: "empty: any site"}
+      responses:
+        "200":
+          description: the progress
+          content:
+            application/json:
+              schema:
+                type: object
+                properties:
+                  is_done: {type: boolean, description: "waiting is of no further use, also because the switchover would be refused"}
+                  text: {type: string}
+                  wait: {type: number, description: "`warmup.wait`"}
+        "400": {$ref: "#/components/responses/Error"}
+        "401": {$ref: "#/components/responses/Unauthorized"}
+        "403": {$ref: "#/components/responses/Forbidden"}
+        "408": {$ref: "#/components/responses/Error"}
+        "411": {$ref: "#/components/responses/Error"}
   /unlogged-tables:
     post:
       tags: [actions]
@@ -890,6 +924,18 @@ paths:
         "401": {$ref: "#/components/responses/Error"}
         "403": {$ref: "#/components/responses/Forbidden"}
         "408": {$ref: "#/components/responses/Error"}
+  /pgregent/warmup:
+    post:
+      tags: [signed]
+      summary: as `POST /warmup`, or read a part of the map of cached blocks; internal to pgregent
+      security: [{signature: []}]
+      responses:
+        "200": {description: "the progress, or the part"}
+        "400": {$ref: "#/components/responses/Error"}
+        "401": {$ref: "#/components/responses/Error"}
+        "403": {$ref: "#/components/responses/Forbidden"}
+        "408": {$ref: "#/components/responses/Error"}
+        "409": {$ref: "#/components/responses/Error"}
   /pgregent/has-password:
     post:
       tags: [signed]

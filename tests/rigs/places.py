@@ -5,6 +5,8 @@ import tempfile
 from pathlib import Path
 
 _MEMORY = Path("/dev/shm")
+DISK = Path("/var/tmp")
+"""For tests of the page cache."""
 _ROOM_BYTES = 6 << 30
 scratch: Path | None = None
 """Under pytest, the parent of all such directories. It is emptied after each file of tests."""
@@ -25,9 +27,9 @@ def fast_parent() -> Path | None:
     return scratch or memory()
 
 
-def make_directory(prefix: str) -> Path:
+def make_directory(prefix: str, parent: Path | None = None) -> Path:
     """Return a new temporary directory that an unprivileged user can reach. A benchmark gets it on
     disk."""
-    path = Path(tempfile.mkdtemp(prefix=prefix, dir=scratch))
+    path = Path(tempfile.mkdtemp(prefix=prefix, dir=parent or scratch))
     path.chmod(0o755)
     return path

@@ -17,6 +17,7 @@ from pgregent.core.types.gate_status import GateStatus
 from pgregent.core.types.observation import PgState
 from pgregent.core.types.record import Record
 from pgregent.core.types.register import SyncSet
+from pgregent.core.types.warmup_status import WarmupStatus
 from pgregent.ports.postgres import KeptSlots
 
 LOOP_STALE_S = 3.0
@@ -66,6 +67,7 @@ class Node:
     gates: Callable[[], tuple[GateStatus, ...]] = tuple
     """Returns the gates that subscribe to this agent."""
     backups: BackupStatus = field(default_factory=BackupStatus)
+    warmup: WarmupStatus = field(default_factory=WarmupStatus)
     checks: CheckResults = field(default_factory=CheckResults)
     ignored_kinds: tuple[str, ...] = ()
     """The kinds of findings that the operator accepts."""

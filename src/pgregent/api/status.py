@@ -150,6 +150,10 @@ def status(node: Node, processes: Processes) -> Status:
             "failure_code": code_of(state.operations.restore_work.failure),
         },
         "work": _work(state),
+        "warmup": {
+            "warm_bytes": node.warmup.warm_bytes,
+            "autovacuum_pending": node.warmup.is_catching_up,
+        },
         "processes": processes(),
     }
 

@@ -65,6 +65,7 @@ class SwitchoverService:
     post: Callable[[Event], None]
     forward_to_primary: ForwardToPrimary
     store: SwitchoverSchedule
+    wait_for_cache: Callable[[Switchover], Awaitable[None]] | None = None
 
     def start(self, event: Switchover) -> None:
         """Start a switchover from this member. Raises Refused."""
@@ -96,9 +97,13 @@ class SwitchoverService:
             await self.schedule(wanted, scheduled)
             return text_response(202, "Switchover scheduled")
         register = self._check(wanted)
+        event = Switchover(term=register.term, candidate=wanted.candidate, site=wanted.site)
+        if not isinstance(skips := body.get("skip_warmup", action == "failover"), bool):
+            raise invalid_value("skip_warmup", skips, "true or false")
+        if self.wait_for_cache is not None and not skips:
+            await self.wait_for_cache(event)
         ended = self.state.operations.last.switchovers
         try:
-            event = Switchover(term=register.term, candidate=wanted.candidate, site=wanted.site)
             await self._start_on_primary(register, event)
         except Refused as refused:
             return text_response(412, f"{wanted.action} is not possible: {refused}", refused.code)

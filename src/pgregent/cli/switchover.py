@@ -27,6 +27,7 @@ from pgregent.core.errors import Refused, Unavailable
 @click.option("--site", metavar="NAME", default="", help="Choose the new primary in this site.")
 @click.option("--leader", "--primary", metavar="NAME", help="Fail unless this is the primary.")
 @scheduled_option("switchover")
+@click.option("--skip-warmup", is_flag=True, help="Do not wait for the candidate's cache.")
 @terminate_option
 @force_option
 def switchover(
@@ -36,6 +37,7 @@ def switchover(
     site: str,
     leader: str | None,
     scheduled: str | None,
+    skip_warmup: bool,
     terminate: bool,
     force: bool,
 ) -> None:
@@ -45,6 +47,9 @@ def switchover(
     This causes a short write downtime: sessions on the old primary end, and the entry point holds
     new connections. The old primary returns as a standby. In a standby cluster, another member
     becomes the standby leader, and PostgreSQL keeps running.
+
+    First the candidate reads what the primary has in memory, for at most `warmup.wait` seconds.
+    Writes continue meanwhile, and Ctrl-C leaves the primary as it is.
 
     Unlogged tables are empty afterwards. The command first names those that have rows.
 
@@ -81,7 +86,15 @@ def switchover(
     warn_of_unlogged_tables(target, statuses)
     confirm(f"{target.scope}: switch over from {primary} to {to}{when}?", force)
     if at is None:
-        switch_over(target, status, candidate, "switched over", terminate=terminate, site=site)
+        switch_over(
+            target,
+            status,
+            candidate,
+            "switched over",
+            terminate=terminate,
+            site=site,
+            skip_warmup=skip_warmup,
+        )
     else:
         schedule_switchover(target, statuses, at, candidate, site)
 
@@ -137,4 +150,4 @@ def failover(target: Target, candidate: str | None, *, accept_loss: bool, force:
         )
     warn_of_unlogged_tables(target, statuses)
     confirm(f"{target.scope}: fail over from {primary} to {candidate}?", force)
-    switch_over(target, status, candidate, "failed over")
+    switch_over(target, status, candidate, "failed over", skip_warmup=True)

@@ -25,6 +25,7 @@ from pgregent.messages.operations import (
     StartSwitchover,
 )
 from pgregent.messages.request import Request
+from pgregent.messages.warmup import WarmUp
 
 _RESTART_S = 86400.0
 """The agent answers when the restart has ended, or after primary_start_timeout."""
@@ -52,13 +53,16 @@ def call_patroni_route(
         case ReinitializeMember():
             call_rest(target, name, "POST", "/reinitialize", payload)
         case StartSwitchover(terminate=False):
-            wanted = {"leader": name, "candidate": request.candidate}
+            # The command itself has waited for the cache.
+            wanted = {"leader": name, "candidate": request.candidate, "skip_warmup": True}
             site = {"site": request.site} if request.site else {}
             call_rest(target, name, "POST", "/switchover", wanted | site)
         case Schedule():
             _schedule(target, name, f"/{request.action}", payload["asked"])
         case FindUnloggedTables():
             return call_rest(target, name, "POST", "/unlogged-tables", limit=limit).document
+        case WarmUp():
+            return call_rest(target, name, "POST", "/warmup", payload, limit=limit).document
         case _:
             return None
     return {}

@@ -7,6 +7,7 @@ from pgregent.client.members import find_member, require_register, state_message
 from pgregent.client.output import Steps, say
 from pgregent.client.succession import Succession, longest_lease
 from pgregent.client.target import Target
+from pgregent.client.warmup import wait_for_warm_cache
 from pgregent.core.errors import Unavailable
 from pgregent.core.types.settings import site_key
 from pgregent.messages.operations import StartSwitchover
@@ -51,6 +52,7 @@ def switch_over(
     *,
     terminate: bool = False,
     site: str = "",
+    skip_warmup: bool = False,
 ) -> None:
     """Request a switchover to `candidate` ("": the best standby, in `site` if given), and wait for
     it. `done` is the verb for the final message, such as "switched over". Raises Refused,
@@ -59,6 +61,8 @@ def switch_over(
     term = int(status["term"])
     steps = Steps()
     request = StartSwitchover(term=term, candidate=candidate, terminate=terminate, site=site)
+    if "warmup" in status and not skip_warmup:
+        wait_for_warm_cache(target, primary, request, steps)
     answer = ask_agent(target, primary, request)
     steps.show(f"switchover requested from {primary}")
     ended = answer.switchovers_ended

@@ -17,6 +17,7 @@ from pgregent.config.sections.base import Flag, Lines, Name, Section, Site, conf
 from pgregent.config.sections.basebackup import Options
 from pgregent.config.sections.slots import SLOTS_KEYS, Ignored, Slots
 from pgregent.config.sections.standby_cluster import StandbyCluster
+from pgregent.config.sections.warmup import Warmup
 from pgregent.config.types import DURATION, SITES, choice, integer, seconds
 from pgregent.config.yaml_document import NO_EFFECT
 from pgregent.core.types.settings import CrossSite
@@ -153,6 +154,7 @@ class Dcs(Section):
         default=(), description="the valid values of `site`, so that a misspelt one is noticed"
     )
     failback: Failback = Failback()
+    warmup: Warmup = Warmup()
     primary_start_timeout: Annotated[float, seconds(0, 86400)] = Field(
         default=300,
         validation_alias=AliasChoices("primary_start_timeout", "master_start_timeout"),

@@ -17,6 +17,7 @@ from pgregent.backups.restore.endpoints import SignedRestore
 from pgregent.doctor import endpoints as doctor
 from pgregent.doctor.member import ExaminedMember
 from pgregent.upgrade.endpoints import SignedUpgrade
+from pgregent.warmup.cache.endpoints import CacheEndpoints
 from pgregent.web_page import doctor_report
 from pgregent.web_page.site import Site
 
@@ -31,6 +32,7 @@ def routes(
     archive_guard: ArchiveGuard,
     restore: SignedRestore,
     gates: RouteStream,
+    cache: CacheEndpoints,
     tls: ssl.SSLContext | None,
     processes: status.Processes,
     reload: Callable[[], None],
@@ -62,6 +64,7 @@ def routes(
         *ownership.routes(node, key, archive_guard),
         *restore.routes(),
         *gates.routes(),
+        *cache.routes(),
         *site.routes(),
         *doctor_report.routes(node, key, tls),
         *doctor.routes(key, examined),

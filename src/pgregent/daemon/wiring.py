@@ -4,7 +4,7 @@ import asyncio
 import os
 import signal
 import ssl
-from collections.abc import Callable
+from collections.abc import Awaitable, Callable, Sequence
 from functools import partial
 
 from aiohttp import web
@@ -27,7 +27,7 @@ from pgregent.agent.loop import Agent
 from pgregent.agent.memory import release_free_memory
 from pgregent.agent.open_dcs import keep_etcd_compact, keys
 from pgregent.agent.patroni_keys.failover_key import FailoverKey
-from pgregent.agent.patroni_keys.writer import patroni_key_writer
+from pgregent.agent.patroni_keys.writer import PatroniKeyWriter, patroni_key_writer
 from pgregent.agent.reload import Reload
 from pgregent.agent.saved_key import keep_key_saved, open_keyring
 from pgregent.agent.settings import build_settings
@@ -73,6 +73,9 @@ from pgregent.ports.keyring import Key
 from pgregent.ports.peers import Introduction
 from pgregent.upgrade.endpoints import SignedUpgrade, fetch_bundle
 from pgregent.upgrade.steps.upgrader import Upgrader
+from pgregent.warmup.autovacuum.service import AutovacuumKeeper
+from pgregent.warmup.cache.endpoints import CacheEndpoints
+from pgregent.warmup.cache.service import CacheWarmer
 from pgregent.web_page.site import Site
 
 STARTED_AFTER_S = 5.0
@@ -143,7 +146,13 @@ async def serve(
     restarts = RestartService(
         node, agent.post, lambda: find_obstacle(server.config), keeper.flush if keeper else None
     )
-    switchovers = SwitchoverService(state, agent.post, forward.switchover, failover)
+    warmer = CacheWarmer(
+        node, lambda: server.config, lambda: dynamic_config.current.warmup, forward
+    )
+    cache = CacheEndpoints(state, warmer, forward)
+    switchovers = SwitchoverService(
+        state, agent.post, forward.switchover, failover, cache.wait_for_candidates
+    )
     watch = BackupWatch(server, node, is_playground=config.local is not None)
     backup_jobs = SignedBackup(node, server, forward)
     archive_guard = ArchiveGuard.attach(node, server, backup_jobs.service, dcs, config.dcs_path)
@@ -174,6 +183,7 @@ async def serve(
         archive_guard=archive_guard,
         restore=SignedRestore(node, key, server, agent.post),
         gates=(gates := RouteStream(node)),
+        cache=cache,
         tls=tls,
         processes=partial(_processes, server),
         reload=reload.request,
@@ -205,6 +215,8 @@ async def serve(
         keep_key_saved(key, server_config.state_dir, state, tls),
         watch_certificates(config, server, node),
         watch.run(),
+        warmer.run(),
+        AutovacuumKeeper(node, lambda: server.config, warmer.settings).run(),
         archive_guard.run(),
         RegularChecks(examined, node, key, tls).run(),
         dns.prefetch_forever(access.members),
@@ -213,6 +225,16 @@ async def serve(
         once=_finish_start(backup_config),
     )
     server.agent_problems = lambda: (*archive_guard.problems, *tasks.problems)
+    await _run(agent, tasks, keeper, closers=(channel.close, runner.cleanup, callbacks.close))
+
+
+async def _run(
+    agent: Agent,
+    tasks: BackgroundTasks,
+    keeper: PatroniKeyWriter | None,
+    *,
+    closers: Sequence[Callable[[], Awaitable[None]]],
+) -> None:
     try:
         await agent.run()
         await agent.dcs.flush_member_key()
@@ -221,9 +243,8 @@ async def serve(
         await tasks.end()
         if keeper is not None:
             await keeper.remove_keys()
-        await channel.close()
-        await runner.cleanup()
-        await callbacks.close()
+        for close in closers:
+            await close()
         await agent.close()
 
 

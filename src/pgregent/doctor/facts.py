@@ -11,6 +11,7 @@ from pgregent.core.fitness.wraparound import OldestId
 from pgregent.core.types.backup_status import BackupStatus
 from pgregent.core.types.gate_status import GateStatus
 from pgregent.core.types.register import Register
+from pgregent.core.types.warmup_status import WarmupStatus
 from pgregent.doctor.probe_results import Probes
 from pgregent.messages.status import MemberStatus, ProblemStatus, Status
 from pgregent.ports.health import DcsFacts, Disk
@@ -112,6 +113,7 @@ class Facts:
     short_lease_standbys: int = 0
     failover_without_short_lease: float = 0.0
     backups: BackupStatus = field(default_factory=BackupStatus)
+    warmup: WarmupStatus = field(default_factory=WarmupStatus)
     gates: tuple[GateStatus, ...] = ()
     has_all_gates: bool = False
     """True once the agent has run for so long that every gate that reaches it has subscribed."""

@@ -106,6 +106,7 @@ class ExaminedMember:
         return replace(
             facts,
             ignored=self.settings.ignore,
+            warmup=self.node.warmup,
             gates=self.node.gates(),
             has_all_gates=state.now - state.started_at > GATES_RETURN_S,
         )

@@ -17,6 +17,7 @@ from pgregent.doctor.checks import (
     redundancy,
     sites,
     storage,
+    warmup,
 )
 from pgregent.doctor.checks.backups import BackupSummary, summarize
 from pgregent.doctor.facts import Cluster
@@ -33,6 +34,7 @@ SUBJECTS = (
     differences,
     readiness,
     gates,
+    warmup,
     access,
 )
 """The modules with checks. Findings of equal severity are shown in this order."""

@@ -108,6 +108,11 @@ class WorkStatus(TypedDict):
     replayed: int
 
 
+class WarmupFields(TypedDict):
+    warm_bytes: int
+    autovacuum_pending: bool
+
+
 class HistoryEntry(TypedDict):
     """The start of a term, with the point at which the previous timeline ended."""
 
@@ -198,4 +203,5 @@ class Status(VerdictFields):
     rollback: OperationStatus
     restore: OperationStatus
     work: WorkStatus
+    warmup: WarmupFields
     processes: ProcessIds

@@ -16,6 +16,7 @@ from pgregent.backups.restore.endpoints import SignedRestore
 from pgregent.daemon import routes as app
 from pgregent.ports.dcs import CasDone, CasResult
 from pgregent.upgrade.endpoints import SignedUpgrade
+from pgregent.warmup.cache.endpoints import CacheEndpoints
 from pgregent.web_page.site import Site
 from tests.commands.api.test_switchover import operations as signed_operations
 from tests.rigs.api.members import node, primary
@@ -75,6 +76,7 @@ def test_the_document_lists_the_agents_routes(document: Any) -> None:
         archive_guard=cast(Any, None),
         restore=SignedRestore(subject, b"key", cast(Any, None), lambda _: None),
         gates=RouteStream(subject),
+        cache=CacheEndpoints(subject.state, cast(Any, None), SignedClient(b"key", None)),
         tls=None,
         processes=dict,
         reload=lambda: None,

@@ -42,7 +42,7 @@ class ConfiguredCluster(Nodes):
     member's file and start its manager. A manager that exits is not restarted.
 
     `dynamic` is the dynamic configuration that the cluster begins with, and `tags` has each
-    member's tags.
+    member's tags. The cluster's directory is in `parent`, if that is given.
     """
 
     scope = "demo"
@@ -57,9 +57,10 @@ class ConfiguredCluster(Nodes):
         tags: Mapping[str, Mapping[str, Any]] | None = None,
         *,
         dcs: Dcs = "local",
+        parent: Path | None = None,
     ) -> None:
         super().__init__()
-        self.base = make_directory("pgregent-hosts-")
+        self.base = make_directory("pgregent-hosts-", parent)
         self.names, self.bin_dir = names, bin_dir
         self.dynamic, self._tags = dynamic or {}, tags or {}
         self.postgresql: Mapping[str, Any] = {}

@@ -176,6 +176,18 @@ BY_SUBJECT = {
             summary="replay is paused",
             remedy="run `SELECT pg_wal_replay_resume()` on this standby",
         ),
+        "warmup_failing": Kind(
+            severity=WARNING,
+            summary="a cache cannot be warmed, or tables miss their vacuum after a failover",
+            remedy="remove the cause that `pgregent doctor` names; see docs/warmup.md",
+            quotes_errors=True,
+            minutes=30,
+        ),
+        "cache_cold": Kind(
+            severity=NOTE,
+            summary="a new primary would be slow at first",
+            remedy="see docs/warmup.md",
+        ),
         kinds.FAILOVER_LAG: Kind(
             severity=WARNING,
             summary="all standbys lag by more than maximum_lag_on_failover",

@@ -1,0 +1,6 @@
+"""Gives autovacuum back what it forgets in a promotion or a crash: each table's changed rows.
+
+No function sets those counts, but ANALYZE estimates the dead rows again. The visibility map, which
+is replicated, shows which tables need that. Copying the old primary's counts was rejected: they
+would miss the last changes before a crash, and only a second autovacuum could act on them.
+"""

@@ -1,0 +1,109 @@
+"""The requests for the map, and those with which a switchover waits for its candidates."""
+
+import asyncio
+import json
+import secrets
+from contextlib import suppress
+from dataclasses import dataclass, field, replace
+
+from aiohttp import web
+
+from pgregent.api.body import read_object
+from pgregent.api.forward import SignedClient
+from pgregent.api.node import primary_record
+from pgregent.api.responses import json_errors
+from pgregent.api.signed.route import Served, respond, signed_route
+from pgregent.core.errors import Unavailable
+from pgregent.core.events import Switchover
+from pgregent.core.operations.handover import candidate, is_requested, possible_candidates
+from pgregent.core.operations.switchover import switchover_refusal
+from pgregent.core.state import State
+from pgregent.core.types.record import Record
+from pgregent.messages.json_format import Malformed, read_answer
+from pgregent.messages.warmup import FetchBlockMap, WarmUp, WarmupProgress
+from pgregent.utilities.threads import start_thread
+from pgregent.warmup.cache.service import CacheWarmer
+from pgregent.warmup.cache.transfer import answer_part
+
+_REST_WAIT_S = 10.0
+"""Callers of Patroni's route see no progress, and have timeouts of their own."""
+_POLL_S = 0.1
+
+
+@dataclass(frozen=True, slots=True)
+class CacheEndpoints:
+    state: State
+    warmer: CacheWarmer
+    client: SignedClient
+    _reading: asyncio.Lock = field(default_factory=asyncio.Lock)
+
+    def routes(self) -> list[web.RouteDef]:
+        """`/warmup` is for those who may use `POST /switchover`."""
+        served = Served(WarmUp, self._warm_up)
+
+        async def unsigned(request: web.Request) -> web.Response:
+            return await respond(served, await read_object(request))
+
+        return [
+            signed_route(self.client.key, served, Served(FetchBlockMap, self._send_map)),
+            web.post("/warmup", json_errors(unsigned)),
+        ]
+
+    async def wait_for_candidates(self, asked: Switchover) -> None:
+        """Delay a switchover that was requested through Patroni's route, on any member."""
+        ticket = secrets.token_hex(8)
+        request = WarmUp(ticket=ticket, term=asked.term, candidate=asked.candidate, site=asked.site)
+        primary = primary_record(self.state)
+        with suppress(TimeoutError):
+            async with asyncio.timeout(min(self.warmer.settings().wait, _REST_WAIT_S)):
+                while True:
+                    asking = self._ask(primary, request) if primary else self._warm_up(request)
+                    if (await asking).is_done:
+                        return
+                    await asyncio.sleep(_POLL_S)
+
+    async def _send_map(self, request: FetchBlockMap) -> web.Response:
+        path = self.warmer.map_path
+        async with self._reading:  # Threads must not pile up on a disk that hangs.
+            return await start_thread(lambda: answer_part(self.client.key, path, request), "warmup")
+
+    async def _warm_up(self, request: WarmUp) -> WarmupProgress:
+        """The primary renews its map, and passes the request on to the candidates."""
+        state = self.state
+        if not state.is_primary:
+            if state.register is None or state.register.term != request.term:
+                return WarmupProgress(is_done=True)
+            return self.warmer.hurry(request.ticket, is_chosen=request.candidate == state.me.name)
+        wait = self.warmer.settings().wait
+        asked = Switchover(term=request.term, candidate=request.candidate, site=request.site)
+        if not wait or state.postgres.fault or switchover_refusal(state, asked):
+            return WarmupProgress(is_done=True)
+        found = {state.me.name: self.warmer.hurry(request.ticket)}
+        if not found[state.me.name].is_done:
+            request = replace(request, ticket=f"{request.ticket} with the old map")
+        if len(candidates := _likely_candidates(state, asked)) == 1:
+            request = replace(request, candidate=candidates[0].incarnation.name)
+        for record in candidates:
+            found[record.incarnation.name] = await self._ask(record, request)
+        return WarmupProgress(
+            is_done=all(one.is_done for one in found.values()),
+            text="; ".join(f"{name}: {one.text}" for name, one in found.items() if one.text),
+            wait=wait,
+        )
+
+    async def _ask(self, member: Record, request: WarmUp) -> WarmupProgress:
+        with suppress(Unavailable, Malformed, ValueError):
+            if (reply := await self.client.send(member.api_url, request)).status == 200:
+                return read_answer(WarmupProgress, json.loads(reply.body))
+        return WarmupProgress(is_done=True, text="its agent does not say whether the cache is warm")
+
+
+def _likely_candidates(state: State, asked: Switchover) -> list[Record]:
+    """Among equal standbys, the one with the most WAL at the last moment takes over."""
+    best = candidate(state, asked)
+    return [
+        record
+        for record in possible_candidates(state)
+        if best is not None and (record.site, record.priority) == (best.site, best.priority)
+        if is_requested(state, asked, record.incarnation.name)
+    ]

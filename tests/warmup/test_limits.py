@@ -1,0 +1,94 @@
+"""Tests the limits of memory, and the order and the bounds of the work for autovacuum."""
+
+import os
+import tempfile
+from pathlib import Path
+
+import pytest
+
+from pgregent.warmup.autovacuum.decisions import Command, Pages, Table, due_commands
+from pgregent.warmup.cache import block_map
+from pgregent.warmup.cache.block_map import Heat
+from pgregent.warmup.cache.loading import Loading
+from pgregent.warmup.cache.memory import find_room
+from pgregent.warmup.cache.page_cache import BLOCK, cached_blocks, opened
+from pgregent.warmup.pace import Pace
+from tests.rigs.places import DISK
+
+_POD = {
+    "proc/meminfo": "MemTotal: 900 kB\nMemFree: 800 kB\nActive(file): 9 kB\nInactive(file): 9 kB",
+    "proc/self/cgroup": "0::/pod/container",
+    "sys/fs/cgroup/pod/container/memory.max": "max",
+    "sys/fs/cgroup/pod/memory.max": "10000",
+    "sys/fs/cgroup/pod/memory.current": "8500",
+    "sys/fs/cgroup/pod/memory.stat": "shmem 2500\nactive_file 4000\ninactive_file 2000",
+}
+_DEFAULTS = {
+    "autovacuum_vacuum_threshold": "50",
+    "autovacuum_vacuum_scale_factor": "0.2",
+    "autovacuum_analyze_threshold": "50",
+    "autovacuum_analyze_scale_factor": "0.1",
+    "autovacuum_vacuum_insert_threshold": "1000",
+    "autovacuum_vacuum_insert_scale_factor": "0.2",
+}
+
+
+@pytest.mark.parametrize(
+    ("has_readers", "generations", "room"),
+    [(False, "0x0007", 6500), (True, "0x0000", 2500), (True, "0x0007", 500)],
+)
+def test_the_tightest_group_and_the_readers_limit_the_room(
+    tmp_path: Path, has_readers: bool, generations: str, room: int
+) -> None:
+    for name, text in {**_POD, "sys/kernel/mm/lru_gen/enabled": generations}.items():
+        (tmp_path / name).parent.mkdir(parents=True, exist_ok=True)
+        (tmp_path / name).write_text(text + "\n")
+    assert find_room(has_readers=has_readers, root=tmp_path) == room
+
+
+@pytest.mark.slow
+def test_only_the_hottest_blocks_are_read_if_room_is_short() -> None:
+    with tempfile.TemporaryDirectory(dir=DISK) as folder:
+        data_dir = Path(folder)
+        (table := data_dir / "base/5/6").parent.mkdir(parents=True)
+        table.write_bytes(bytes(32 * BLOCK))
+        with block_map.replacing(data_dir / "map") as file:
+            block_map.write_record(file, Heat.LASTING, "base/5/6", 0x0000_FFF5)
+            block_map.write_record(file, Heat.SHARED_BUFFERS, "base/5/6", 0x0900_0000)
+        with opened(table) as descriptor:
+            os.fsync(descriptor)
+            os.posix_fadvise(descriptor, 0, 0, os.POSIX_FADV_DONTNEED)
+            pace = Pace(share=1)
+            loading = Loading(data_dir=data_dir, pace=pace, coldest=Heat.RECENT, has_readers=True)
+            assert loading.run(data_dir / "map", 5 * BLOCK), "there is no note"
+            assert cached_blocks(descriptor, 32) == 0x0900_0015
+
+
+def due(changed: int, appended: int = 0, dead: int = 0, **options: str) -> dict[Command, float]:
+    table = Table(
+        oid=1,
+        path="",
+        name=b"",
+        reltuples=1e6,
+        relpages=10_000,
+        options=_DEFAULTS | options,
+        can_analyze=True,
+        has_statistics=True,
+        was_analyzed=False,
+        was_vacuumed=False,
+        dead_rows=dead,
+    )
+    return due_commands(table, Pages(total=10_000, changed=changed, appended=appended))
+
+
+def test_the_changes_and_a_tables_options_decide_its_urgency() -> None:
+    assert not due(50)
+    assert due(50, autovacuum_vacuum_scale_factor="0.001").keys() == {Command.ANALYZE}
+    assert due(5000)[Command.ANALYZE] > due(500)[Command.ANALYZE]
+
+
+def test_only_inserts_that_autovacuum_cannot_know_cause_a_vacuum() -> None:
+    assert Command.VACUUM in due(1500, 1500)
+    assert Command.VACUUM not in due(9000, 10)
+    assert Command.VACUUM not in due(9000, 9000, dead=300_000)
+    assert Command.VACUUM not in due(9000, 9000, autovacuum_vacuum_insert_threshold="-1")
