@@ -18,7 +18,7 @@ from tests.rigs import timeouts
 from tests.rigs.cluster import sickness
 from tests.rigs.cluster.processes import belonging_to, send, working_in
 from tests.rigs.waiting import until
-from tests.scenario import cluster_stop, copies, findings
+from tests.scenario import cluster_stop, copies, findings, forgotten_rows
 from tests.scenario.backups import PgBackRest
 from tests.scenario.consumers import TABLE, Consumers
 from tests.scenario.contents import stored_keys
@@ -110,6 +110,12 @@ class Operations:
             candidate = self._random.choice(candidates)
             say(f"    to {candidate}")
             cluster.command("switchover", "--candidate", candidate)
+
+    def warmup(self) -> None:
+        self._start_absent()
+        candidate = self._random.choice(self._candidates(self._system.active))
+        with forgotten_rows.found_again(self._system, candidate):
+            self._switch_to(candidate)
 
     def stop(self) -> None:
         """Stop the primary's agent, as a reboot does, and start it again."""
@@ -645,6 +651,7 @@ class Operations:
 
 OPERATIONS: dict[str, tuple[Callable[[Operations], None], int]] = {
     "switchover": (Operations.switchover, 5),
+    "warmup": (Operations.warmup, 1),
     "stop": (Operations.stop, 2),
     "stop-cluster": (Operations.stop_cluster, 1),
     "lose-successor": (Operations.lose_successor, 1),
@@ -708,6 +715,7 @@ NOT_IN_RELEASES = (
     "minor",
     "stop-cluster",
     "missing-disk",
+    "warmup",
     "lose-successor",
     "agent-without-dcs",
     *USING_BACKUPS,
@@ -726,6 +734,6 @@ BEFORE_FINISH = ("reinit", "rewind", "switchover", "kill")
 """These come in a random order between each upgrade that is not cancelled and its `finish`."""
 PLANNED = frozenset(
     {"switchover", "stop", "restart", "mode", "parameters", "minor", "upgrade", "upgrade-keep"}
-    | {"cross-site", "site-switchover", "failback", *USING_BACKUPS}
+    | {"cross-site", "site-switchover", "failback", "warmup", *USING_BACKUPS}
 )
 """The operations that may fail no transaction behind the pooler."""
