@@ -14,10 +14,11 @@ from bench.tables import describe_machine
 from bench.targets import overview, plan, results, table
 from bench.targets.cases import CASES
 from bench.targets.run import Run
+from bench.warmup import run as warmup
 from tests.rigs.cluster import servers
 from tests.rigs.page import PAGE, fill
 
-PARTS = ("targets", "idle")
+PARTS = ("targets", "idle", "warmup")
 _ROUNDS = 10
 _SCALE = 10
 
@@ -52,7 +53,7 @@ def _rounds(given: str) -> dict[str, int]:
 def _parser() -> argparse.ArgumentParser:
     parser = argparse.ArgumentParser(prog="python -m bench", description=__doc__)
     add = parser.add_argument
-    add("--parts", type=_any_of(PARTS), default="targets,idle",
+    add("--parts", type=_any_of(PARTS), default=",".join(PARTS),
         help=f"any of {','.join(PARTS)} (default: %(default)s)")  # fmt: skip
     add("--rounds", type=_rounds, default=str(_ROUNDS),
         help="rounds per fault, such as 10 or 10,bulk-load=5")  # fmt: skip
@@ -81,6 +82,7 @@ def main() -> None:
     if options.report:
         stored = results.read(options.json)
         fill(PAGE, "targets", table.excerpt(stored))
+        fill(Path(table.__file__).with_name("README.md"), "profile", table.profile(stored))
         fill(PAGE, "downtime", overview.table(stored))
         emit(table.text(stored))
         return
@@ -93,6 +95,10 @@ def main() -> None:
     if "idle" in wanted:
         emit("## Resource use\n")
         emit(idle.report(idle.run(bin_dir, 20.0)))
+    if "warmup" in wanted:
+        emit("## Speed after a change of primary\n")
+        for text in warmup.tables(bin_dir, options.rounds[""]):
+            emit(text)
 
 
 def _measure_targets(options: argparse.Namespace) -> results.Results:

@@ -83,7 +83,7 @@ def main() -> None:
     if not options.report:
         _measure(options, results)
     if options.report or options.json == FILE:
-        fill(PAGE, "drivers", table.text(results))
+        fill(PAGE, "drivers", table.excerpt(results))
     print(table.text(results), end="")
     if not all(case.effects for case in results.cases):
         raise SystemExit("some cases could not be measured")

@@ -70,6 +70,17 @@ def _rows(cases: Sequence[Case], tool: str, way: str) -> list[list[str]]:
     return rows if seen else []
 
 
+def excerpt(results: Results) -> str:
+    """Return the manual's table, which has the slowest of the drivers."""
+    rows = []
+    for tool, way in _WAYS:
+        seen = [(c.fault, e) for c in results.cases for e in c.effects if c.tool == tool]
+        seen = [(fault, e) for fault, e in seen if e.way == way and e.client in DRIVERS]
+        cells = [cell([e for name, e in seen if name == fault]) for fault in FAULTS]
+        rows.append([f"{_TOOLS[tool]}, {way}", *cells, str(sum(e.lost for _, e in seen))])
+    return _with_setup_and_targets(results, rows)
+
+
 def _setup(results: Results, tool: str) -> str:
     cases = [case for case in results.cases if case.tool == tool]
     failed = ", ".join(case.fault for case in cases if not case.effects)
@@ -84,8 +95,12 @@ def _setup(results: Results, tool: str) -> str:
 
 
 def text(results: Results) -> str:
-    setups = "".join(_setup(results, tool) for tool in results.setups)
     rows = [row for tool, way in _WAYS for row in _rows(results.cases, tool, way)]
+    return _with_setup_and_targets(results, rows)
+
+
+def _with_setup_and_targets(results: Results, rows: list[list[str]]) -> str:
+    setups = "".join(_setup(results, tool) for tool in results.setups)
     times = markdown(["seconds, worst round", *FAULTS.values(), "lost rows"], rows)
     targets = list(zip(_TARGETS, verdicts(results.cases), strict=True))
     targets.append(

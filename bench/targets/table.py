@@ -53,6 +53,7 @@ def text(results: Results) -> str:
     rows = _rows(results)
     return _join(
         *_summary(results, rows),
+        *_profile(rows),
         _table(_LOAD, _load, [row for row in rows if row.own[0].rate]),
         _table(_POSITION, _position, rows),
         _table(_LEADERS, _by_leader, [row for row in rows if row.workload in DELAYS]),
@@ -61,14 +62,24 @@ def text(results: Results) -> str:
 
 
 def excerpt(results: Results) -> str:
-    """Return the manual's part: the cases that have a target, and the sizes of segments."""
+    """Return the manual's part: the cases that have a target."""
     rows = _rows(results)
     failed = "; ".join(f"`{each.case}`, {each.workload}" for each in results.failures)
     return _join(
-        *_summary(results, [row for row in rows if (row.workload, row.case.name) in TARGETS]),
-        _table(_LOAD, _load, [row for row in rows if row.workload in SEGMENTS]),
+        *_summary(results, _with_target(rows)),
         failed and f"Rounds that failed, and are not included: {failed}.\n",
     )
+
+
+def profile(results: Results) -> str:
+    """Return the README's part: where the time of those cases goes, and the sizes of segments."""
+    rows = _rows(results)
+    segments = [row for row in rows if row.workload in SEGMENTS]
+    return _join(*_profile(_with_target(rows)), _table(_LOAD, _load, segments))
+
+
+def _with_target(rows: Sequence[_Row]) -> list[_Row]:
+    return [row for row in rows if (row.workload, row.case.name) in TARGETS]
 
 
 def _join(*paragraphs: str) -> str:
@@ -90,6 +101,11 @@ def _summary(results: Results, rows: Sequence[_Row]) -> list[str]:
         _table(_DOWNTIME, _downtime, rows),
         _lost(_rows(results)),
         *map(_load_ended, rows),
+    ]
+
+
+def _profile(rows: Sequence[_Row]) -> list[str]:
+    return [
         _table(_SWITCHOVER, _switchover, [r for r in rows if r.case.fault is Fault.SWITCHOVER]),
         _table(_PHASES, _phases, rows),
     ]

@@ -12,7 +12,7 @@ from bench.targets.cases import CASES, TARGETS
 from bench.targets.plan import DEFAULT, schedule, select
 from bench.targets.results import Failure, Results, Round, read
 from bench.targets.run import Run
-from bench.targets.table import excerpt, text
+from bench.targets.table import excerpt, profile, text
 from bench.workloads import ALL, ARCHIVING, BULK_LOAD, EMPTY, IN_USE
 
 CASE = {case.name: case for case in CASES}
@@ -59,7 +59,7 @@ def test_stored_results_show_both_sides_and_the_failures(tmp_path: Path) -> None
 
     stored = read(tmp_path / "bench.json")
 
-    for page in (text(stored), excerpt(stored)):
+    for page in (text(stored), excerpt(stored) + profile(stored)):
         assert "| node killed | 3 | 210 | 900 | - | - | - |" in page
         assert "| node killed | 7 | - | - | - | 80 | - | - |" in page
         assert "| switchover | 450 (210) | 7.0 (7.0) |" in page
