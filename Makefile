@@ -13,7 +13,7 @@ help:
 	@echo "make deb            build the Debian packages into dist/"
 	@echo "make lock           write the newest versions to requirements.lock (UPGRADE= keeps those that still fit)"
 	@echo "make bench          measure failover times beside those of a script (ROUNDS=10; BENCH=--help)"
-	@echo "make race           compare failover times with Patroni, pg_auto_failover and repmgr, as root (ROUNDS=3),"
+	@echo "make race           compare failover times with Patroni, pg_auto_failover and repmgr, as root (ROUNDS=6),"
 	@echo "                    and the harm of network faults with Patroni (HARM=--help)"
 	@echo "make sim            run the failover logic in the simulator, with random faults (SEEDS=1-500)"
 	@echo "make chaos          inject real faults into clusters in network namespaces, as root (ROUNDS=20)"
@@ -90,7 +90,7 @@ bench: ROUNDS = 10
 bench: dev
 	$(BIN)/python -m bench --rounds $(ROUNDS) $(BENCH)
 
-race: ROUNDS = 3
+race: ROUNDS = 6
 race: dev
 	$(BIN)/python -m bench.race --rounds $(ROUNDS)
 	$(BIN)/python -m bench.harm $(HARM)

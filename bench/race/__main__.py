@@ -1,6 +1,6 @@
 """Compare pgregent with other tools on one machine, with the same servers, clients and faults.
 
-make race ROUNDS=3
+make race ROUNDS=6
 """
 
 import argparse
@@ -31,7 +31,7 @@ def parse(arguments: Sequence[str]) -> tuple[argparse.Namespace, Plan]:
     """Return the options and the plan that they select. Exits if they are invalid."""
     parser = argparse.ArgumentParser(prog="python -m bench.race", description=__doc__)
     add = parser.add_argument
-    add("--rounds", default="3", help="rounds per fault")
+    add("--rounds", default="6", help="rounds per fault")
     add("--competitors", default=",".join(_COMPETITORS), help="%(default)s; NAME=ROUNDS also works")
     add("--modes", default=",".join(_MODES), help="%(default)s")
     add("--faults", default=",".join(_FAULTS), help="%(default)s")

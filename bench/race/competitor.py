@@ -151,6 +151,9 @@ class Competitor(ABC):
     def prepare(self, primary: Node) -> None:  # noqa: B027 - most have nothing to do
         """Prepare the cluster for the next fault."""
 
+    def wait_for_phase(self, primary: Node, phase: float) -> None:  # noqa: B027 - most have no loop
+        """Wait until this part of the loop of the primary's manager has passed."""
+
     def repair(self, node: Node) -> None:  # noqa: B027 - most have nothing to do
         """Do what an operator has to do after PostgreSQL was killed or shut down on this node."""
 

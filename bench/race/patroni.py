@@ -3,6 +3,7 @@ with the shortest that it accepts."""
 
 import itertools
 import sys
+import time
 from collections.abc import Mapping, Sequence
 from importlib.metadata import version
 from pathlib import Path
@@ -121,6 +122,14 @@ class PatroniByDefault(OnEtcd):
 
     def boot(self, node: Node) -> None:
         self.spawn([sys.executable, "-m", "patroni", str(self.file(node))], node.folder)
+
+    def wait_for_phase(self, primary: Node, phase: float) -> None:
+        def loops() -> int:
+            return (primary.folder / "race.log").read_text().count("the leader with the lock")
+
+        before = loops()
+        self.wait_for("Patroni's next loop", lambda: loops() > before, every=0.02)
+        time.sleep(phase * self.timers["loop_wait"])
 
     def switch_over(self, primary: Node, standby: Node) -> None:
         names = ("--primary", primary.name, "--candidate", standby.name)

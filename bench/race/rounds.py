@@ -95,12 +95,13 @@ class Round:
     """Whether a thawed primary was still acknowledging commits when it was killed."""
 
 
-def run_round(competitor: Competitor, workload: Workload, fault: Fault) -> Round:
+def run_round(competitor: Competitor, workload: Workload, fault: Fault, phase: float) -> Round:
     """Inject one fault while clients write, and wait until the cluster is fully redundant."""
     primary = _prepare(competitor, workload)
     with Writers(TABLE, _clients(competitor)) as writers:
         with workload.running(competitor.bin_dir, competitor.dsn):
             _wait_writes(competitor, writers)
+            competitor.wait_for_phase(primary, phase)
             with competitor.expecting_loss_of(primary):
                 position_for_fault(conninfo(primary), workload)
                 injected_at = time.monotonic()

@@ -8,6 +8,7 @@ from collections.abc import Generator, Iterable, Sequence
 from contextlib import closing, contextmanager, nullcontext
 from dataclasses import replace
 from datetime import UTC, datetime
+from itertools import product
 from pathlib import Path
 
 from bench.hosts.network import Network
@@ -92,15 +93,15 @@ class Lane:
             with self._step(cluster, self._database, "pgbench"):
                 self._race.results.costs.append(measure_cost(cluster, self._entrant.slices))
 
-    def inject(self, workload: Workload, faults: Sequence[Fault]) -> None:
-        """Run a round of each fault."""
+    def inject(self, workload: Workload, faults: Sequence[Fault], phase: float) -> None:
+        """Run a round of each fault, at this `phase` of the tool's loop."""
         for fault in faults:
             if self._hosts and fault.option in self._entrant.kind.faults_on_one_host:
                 continue
             if (workload, fault) in self._failed or not (cluster := self.start()):
                 continue
             with self._step(cluster, workload, fault.name):
-                found = run_round(cluster, workload, fault)
+                found = run_round(cluster, workload, fault, phase)
                 self._race.results.rounds.append(found)
                 print_progress(f"{_label(cluster, workload)}, {fault.name}: {found.outage_s:.2f} s")
             if cluster.is_closed:
@@ -142,9 +143,9 @@ class Race:
             lane.start()
             if first.name == EMPTY:
                 lane.measure_cost()
-            for workload in list(entrant.workloads) * entrant.rounds:
+            for number, workload in product(range(entrant.rounds), entrant.workloads):
                 with delayed(network, workload):
-                    lane.inject(workload, faults)
+                    lane.inject(workload, faults, (number + 0.5) / entrant.rounds)
 
 
 def _label(cluster: Competitor, workload: Workload) -> str:
