@@ -17,6 +17,7 @@ from pgregent.adapters.postgres.queries import status as status_queries
 from pgregent.adapters.postgres.wal.control_file import controldata
 from pgregent.core.errors import Refused, Unavailable
 from pgregent.utilities.atomic_files import write_file
+from pgregent.utilities.postgresql_versions import MAJORS
 from tests.rigs.cluster.servers import bin_dir_of
 from tests.rigs.postgresql import pg as fixture
 from tests.rigs.postgresql.pg import Pg, Servers, eventually
@@ -47,9 +48,7 @@ def test_find_bin_dir_refuses_what_is_incomplete_or_of_another_version(tmp_path:
 
 
 def test_find_bin_dir_by_itself() -> None:
-    assert (
-        installation.postgres_version(installation.find_bin_dir()).major >= installation.MAJOR_MIN
-    )
+    assert installation.postgres_version(installation.find_bin_dir()).major in MAJORS
     assert installation.find_bin_dir(wheel_first=True) == EMBEDDED
 
 

@@ -8,6 +8,7 @@ import tempfile
 from pathlib import Path
 
 from pgregent.adapters.postgres.process.installation import postgres_version
+from pgregent.utilities.postgresql_versions import MAJORS
 from tests.rigs import places, preloaded, releases
 from tests.rigs.postgresql import versions
 from tests.rigs.suites.needs import why_unmet
@@ -27,9 +28,9 @@ def _versions(text: str) -> list[Path]:
 
 
 def _bin_dir(word: str) -> Path:
-    if word not in map(str, versions.RELEASES):
+    if word not in map(str, MAJORS):
         if not Path(word, "postgres").exists():
-            raise argparse.ArgumentTypeError(f"{word}: expected 14 to 18, or a bin directory")
+            raise argparse.ArgumentTypeError(f"{word}: expected 14 to 19, or a bin directory")
         return Path(word)
     if reason := why_unmet("micromamba"):
         raise argparse.ArgumentTypeError(reason)
@@ -40,7 +41,7 @@ def main() -> int:
     parser = argparse.ArgumentParser(prog="python -m tests.scenario")
     add = parser.add_argument
     add("--postgresql", type=_versions, default="15,16,17,18", metavar="VERSION,…",
-        help="the first version, and those to upgrade to: 14 to 18, or directories")  # fmt: skip
+        help="the first version, and those to upgrade to: 14 to 19, or directories")  # fmt: skip
     add("--mode", choices=("sync", "async"), default="sync")
     add("--dcs", choices=STORES, default="etcd")
     add("--seed", type=int, default=1)

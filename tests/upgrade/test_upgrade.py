@@ -15,7 +15,7 @@ from tests.rigs.cluster.processes import send
 from tests.rigs.cluster.servers import copy_programs
 from tests.rigs.cluster.upgrades import DIGEST, ODD_DATABASE, UpgradeCluster
 from tests.rigs.cluster.writers import CREATE, Writers
-from tests.rigs.suites.postgresql import reachable
+from tests.rigs.suites.postgresql import on, reachable
 from tests.rigs.waiting import until
 
 _FILE_OF_ITEMS = "SELECT pg_relation_filepath('items')"
@@ -29,11 +29,13 @@ def _inodes(cluster: UpgradeCluster) -> list[int]:
     return [path.stat().st_ino for path in paths]
 
 
-@pytest.mark.postgresql(16)
-@pytest.mark.slow
-def test_a_major_upgrade_keeps_data_files_and_redundancy(bin_dir: Path) -> None:
-    new = str(reachable(18))
-    with UpgradeCluster(bin_dir) as cluster:
+@pytest.mark.parametrize(
+    "majors", [on(18, (16, 18), "to-"), on(19, (18, 19), "to-", exhaustive=True)]
+)
+def test_a_major_upgrade_keeps_data_files_and_redundancy(majors: tuple[int, int]) -> None:
+    old, major = majors
+    new = str(reachable(major))
+    with UpgradeCluster(reachable(old)) as cluster:
         wal_disk = cluster.base / "wal"
         cluster.postgresql = {
             "parameters": {"io_method": "sync"},  # New in 18.
@@ -56,7 +58,7 @@ def test_a_major_upgrade_keeps_data_files_and_redundancy(bin_dir: Path) -> None:
 
         assert "writes will wait for about" in done.out
         assert cluster.wait_healthy() == primary
-        assert cluster.versions() == {18}
+        assert cluster.versions() == {major}
         assert _inodes(cluster) == inodes, "no member has copied its tables"
         assert not lost_or_repeated(writers.history, cluster.keys(primary))
         for name in cluster.names:
@@ -68,7 +70,7 @@ def test_a_major_upgrade_keeps_data_files_and_redundancy(bin_dir: Path) -> None:
         assert sorted(cluster.sql(primary, _ANALYZED)) == [("items",), ("parts",)]
         assert (ODD_DATABASE,) in cluster.sql(primary, "SELECT datname FROM pg_database")
         events = (cluster.base / primary / "data.pgregent" / "events.jsonl").read_text()
-        assert "wait for no standby" not in events.partition("upgraded to PostgreSQL 18")[2]
+        assert "wait for no standby" not in events.partition(f"upgraded to PostgreSQL {major}")[2]
         assert cluster.leftovers() == [f"{name}/data.upgrade-old" for name in cluster.names]
         too_late = cluster.cli("upgrade", "--abort")
         assert too_late.code == 2 and "too late" in too_late.message
@@ -84,7 +86,7 @@ def test_a_major_upgrade_keeps_data_files_and_redundancy(bin_dir: Path) -> None:
             successor, "INSERT INTO scratch VALUES (2); INSERT INTO items (body) VALUES ('')"
         )
         cluster.start(primary).wait_healthy()
-        assert cluster.versions() == {18}
+        assert cluster.versions() == {major}
         assert not lost_or_repeated(writers.history, cluster.keys(successor))
 
         assert "upgrade_unfinished" in cluster.cli("doctor").out

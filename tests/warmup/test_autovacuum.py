@@ -119,6 +119,7 @@ def test_the_work_gives_way_to_ddl_and_to_a_switchover(bin_dir: Path) -> None:
     with shop(bin_dir, 2) as cluster:
         cluster.run(_OWNERS_INDEX, _REPLACE.format("PERFORM pg_sleep(3600)"))
         for _ in range(2):
+            until("a candidate", lambda: cluster.can_fail_over(cluster.primary()))
             assert cluster.cli("switchover", "--force").code == 0
             cluster.wait_healthy()
             wait_for_analyze()

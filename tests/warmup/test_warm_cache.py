@@ -86,6 +86,7 @@ def reading(bin_dir: Path, members: int = 2, **warmup: object) -> Generator[Cach
         cluster.create("cold", 3000)
         cluster.sql("n1", "SELECT count(*) FROM hot")
         cluster.set_warmup(**{"cache": True, **warmup})
+        until("a candidate", lambda: members == 1 or cluster.can_fail_over("n1"))
         yield cluster
 
 
@@ -97,6 +98,7 @@ def test_a_switchover_waits_for_a_warm_candidate(bin_dir: Path) -> None:
         assert cluster.share("n2", "hot") > 0.9 and cluster.share("n2", "cold") < 0.1
 
         cluster.wait_healthy()
+        until("a candidate", lambda: cluster.can_fail_over("n2"))
         cluster.set_warmup(max_rate=100)
         cluster.sql("n2", "SELECT count(*) FROM cold")
         assert cluster.post("n1", "/switchover", {"leader": "n2"})[0] == 200

@@ -11,7 +11,6 @@ from typing import Annotated, Any, Literal, cast
 import yaml
 from pydantic import AfterValidator, BaseModel, ConfigDict, Field, PlainValidator, ValidationError
 
-from pgregent.adapters.postgres.process.installation import MAJOR_MAX, MAJOR_MIN
 from pgregent.config.closest_name import did_you_mean
 from pgregent.config.files import read_document
 from pgregent.config.load import format_errors, refusal
@@ -23,6 +22,7 @@ from pgregent.core.errors import Refused
 from pgregent.core.types.settings import site_key
 from pgregent.hosts.layouts import LayoutName
 from pgregent.utilities.atomic_files import list_dir
+from pgregent.utilities.postgresql_versions import MAJORS
 
 NAME = "cluster.yml"
 DEFAULT_SEGMENT_MB = 16
@@ -147,7 +147,7 @@ class Cluster(BaseModel):
     aliases: list[Annotated[str, AfterValidator(_alias)]]
     passwords: Passwords
     layout: LayoutName = "debian"
-    pg_version: Annotated[int, Field(ge=MAJOR_MIN, le=MAJOR_MAX)] | None = None
+    pg_version: Annotated[int, Field(ge=min(MAJORS), le=max(MAJORS))] | None = None
     wal_segment_size: Annotated[int, PlainValidator(_segment_size)] = DEFAULT_SEGMENT_MB
     virtual_ip: Annotated[str, AfterValidator(_address)] | None = None
     host_sites: dict[HostName, Annotated[str, PlainValidator(_site)]] = {}

@@ -10,6 +10,7 @@ from pgregent.adapters.postgres.conf.hba import Login
 from pgregent.config.hba_syntax import hba_errors
 from pgregent.core.errors import Unavailable
 from pgregent.utilities.atomic_files import write_file
+from pgregent.utilities.postgresql_versions import Since
 from tests.rigs.postgresql import pg
 
 REJECTS = ("local all all reject", "host all all all reject")
@@ -114,7 +115,7 @@ async def test_a_closed_server_rejects_all_other_roles(servers: pg.Servers) -> N
         ["host postgres, template1 @names, re.winder 127.0.0.1/32 scram-sha-256"],
         ["host sameuser,all all 127.0.0.1/32 scram-sha-256"],
     ]
-    if major >= hba.PATTERNS_SINCE:
+    if major >= Since.HBA_PATTERNS:
         records += [["include more.conf"], ['host all "/^(a|re)" localhost scram-sha-256']]
     roles = [pg.SUPERUSER, "re.winder"]
     for lines in records:

@@ -1,4 +1,4 @@
-"""Locates PostgreSQL for tests and benchmarks: Debian's 15, the wheel's 16 and 18, and
+"""Locates PostgreSQL for tests and benchmarks: Debian's 15 and 19, the wheel's 16 and 18, and
 conda-forge's 14 and 17."""
 
 import shutil
@@ -7,6 +7,7 @@ from pathlib import Path
 
 from pgregent.adapters.postgres.process.installation import WHEEL
 from tests.rigs import conda
+from tests.rigs.postgresql import prerelease
 
 DEBIAN = 15
 _IN_WHEEL = {16: "pginstall", 18: "pginstall18"}
@@ -16,11 +17,13 @@ versions."""
 
 
 def bin_dir_of(version: int) -> Path:
-    """Return the bin directory of a major version. The first call installs one from conda-forge."""
+    """Return the bin directory of a major version. The first call may install it."""
     if version == DEBIAN:
         return Path(f"/usr/lib/postgresql/{DEBIAN}/bin")
     if version in FROM_CONDA:
         return conda.bin_dir((f"postgresql={FROM_CONDA[version]}",))
+    if version == prerelease.MAJOR:
+        return prerelease.bin_dir()
     spec = find_spec(WHEEL)
     assert spec and spec.origin, "the embedded PostgreSQL is missing: run `make dev`"
     return Path(spec.origin).parent / _IN_WHEEL[version] / "bin"

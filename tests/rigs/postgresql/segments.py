@@ -12,5 +12,5 @@ def fake_data_dir(place: Path, segment_size: int = SEGMENT_SIZE) -> Path:
     for name in ("pg_wal", "global"):
         (place / name).mkdir(exist_ok=True)
     sizes = struct.pack("=d4I", 1234567.0, 8192, 131072, 8192, segment_size)
-    (place / "global" / "pg_control").write_bytes(bytes(208) + sizes)
+    (place / "global" / "pg_control").write_bytes(struct.pack("=8xI196x", 1300) + sizes)
     return place

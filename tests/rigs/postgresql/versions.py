@@ -1,10 +1,11 @@
-"""Provides the scenario's PostgreSQL versions. All are from conda-forge, whose builds have
-amcheck."""
+"""Provides the scenario's PostgreSQL versions. The released ones are from conda-forge, whose builds
+have amcheck."""
 
 from pathlib import Path
 
 from tests.rigs import conda
 from tests.rigs.cluster import servers
+from tests.rigs.postgresql import prerelease
 
 RELEASES = {15: "15.18", 16: "16.14", 18: "18.6", **servers.FROM_CONDA}
 """Fixed minor releases, each of which can be upgraded to the newer ones. A distribution's release
@@ -15,4 +16,6 @@ LAST_FOR_PGBACKREST = 15
 
 def bin_dir_of(major: int) -> Path:
     """Return the bin directory of this major version, which the first call installs."""
+    if major == prerelease.MAJOR:
+        return prerelease.bin_dir()
     return conda.bin_dir((f"postgresql={RELEASES[major]}",))

@@ -16,7 +16,7 @@ import pytest
 
 from tests.rigs import conda
 from tests.rigs.applications import drivers
-from tests.rigs.postgresql import versions
+from tests.rigs.postgresql import prerelease, versions
 from tests.rigs.suites.needs import NEEDS, missing_packages, why_unmet
 
 _ENGINE = Path(__file__).resolve().parents[3] / ".ci/container-engine"
@@ -94,6 +94,8 @@ def main() -> int:
                 return 2
             print(f"installing {' '.join(packages)}", flush=True)
             install(packages)
+        if "prerelease" in needs:
+            prerelease.bin_dir()
         if "drivers" in needs:
             drivers.install()
         # Without micromamba or an engine, the tests that need them fail and say so.

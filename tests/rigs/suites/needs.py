@@ -105,6 +105,7 @@ NEEDS: Mapping[str, Need] = {
     "pgbackrest": Need({"pgbackrest": "pgbackrest"}),
     "pgbouncer": Need({"pgbouncer": "pgbouncer"}),
     "postgresql-15": Need({str(servers.bin_dir_of(servers.DEBIAN) / "postgres"): "postgresql-15"}),
+    "prerelease": Need({"apt-get": "apt", "dpkg-deb": "dpkg", "patchelf": "patchelf"}),
     "prometheus": Need({"prometheus": "prometheus", "promtool": "prometheus"}),
     "root": Need({"mount": "mount", "umount": "mount"}, root=True),
     "seaweedfs": Need({"weed": ""}, problem=_micromamba_problem),

@@ -1,7 +1,7 @@
 """This pytest plugin provides the fixture `bin_dir`, and chooses a test's PostgreSQL versions.
 
 `@pytest.mark.postgresql(15, 18)` runs a test once for each version. 16 and 18 are embedded. A run
-on Debian's 15, or on conda-forge's 14 or 17, gets the mark `needs`. `@pytest.mark.every_version`
+on Debian's 15 or 19, or conda-forge's 14 or 17, gets the mark `needs`. `@pytest.mark.every_version`
 adds the other versions, with the mark `exhaustive`.
 `--bin-dir` replaces Debian's by another installation.
 """
@@ -13,17 +13,19 @@ from typing import Any
 import pytest
 
 from pgregent.adapters.postgres.process import installation
+from pgregent.utilities.postgresql_versions import MAJORS
 from tests.rigs import places
 from tests.rigs.cluster import servers
+from tests.rigs.postgresql import prerelease
 
 _UNMARKED = (servers.DEBIAN,)
-_EVERY = range(installation.MAJOR_MIN, installation.MAJOR_MAX + 1)
 
 
 def on(version: int, value: object, name: str = "", *, exhaustive: bool = False) -> Any:
     """Return a parameter for a test that uses this version."""
     marks = [pytest.mark.needs("postgresql-15")] if version == servers.DEBIAN else []
     marks += [pytest.mark.needs("micromamba")] if version in servers.FROM_CONDA else []
+    marks += [pytest.mark.needs("prerelease")] if version == prerelease.MAJOR else []
     marks += [pytest.mark.exhaustive if exhaustive else pytest.mark.slow]
     return pytest.param(value, id=f"{name}pg{version}", marks=marks)
 
@@ -43,7 +45,7 @@ def pytest_generate_tests(metafunc: pytest.Metafunc) -> None:
         chosen = mark.args if mark else _UNMARKED
         versions = [on(version, version) for version in chosen]
         if metafunc.definition.get_closest_marker("every_version"):
-            versions += [on(one, one, exhaustive=True) for one in _EVERY if one not in chosen]
+            versions += [on(one, one, exhaustive=True) for one in MAJORS if one not in chosen]
         metafunc.parametrize("bin_dir", versions, indirect=True, scope="module")
 
 

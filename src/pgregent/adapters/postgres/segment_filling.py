@@ -52,7 +52,8 @@ SELECT (pg_current_wal_flush_lsn() - '0/0')::int8 AS lsn,
        current_setting('archive_mode') <> 'off' AS archives,
        count(*) AS standbys, coalesce(bool_or(s.sync_priority > 0), false) AS synchronous,
        coalesce(min(s.flush_lsn - '0/0'), 0)::int8 AS standby_lsn,
-       current_setting('wal_level') = 'logical' AS is_decodable
+       coalesce(current_setting('effective_wal_level', true), current_setting('wal_level'))
+           = 'logical' AS is_decodable
 FROM pg_stat_get_wal_senders() s, pg_stat_get_activity(s.pid) a
 WHERE s.state = 'streaming' AND s.replay_lsn IS NOT NULL AND a.datid IS NULL
 """

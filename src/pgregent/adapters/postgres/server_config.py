@@ -4,7 +4,7 @@ import hashlib
 import os
 import re
 from collections.abc import Mapping
-from contextlib import AbstractAsyncContextManager
+from contextlib import AbstractAsyncContextManager, suppress
 from dataclasses import dataclass, field, replace
 from pathlib import Path
 
@@ -14,6 +14,7 @@ from pgregent.adapters.postgres.sql import Connection, Credentials, Server, sess
 from pgregent.adapters.postgres.wal.control_file import ControlData, controldata
 from pgregent.ports.postgres import BackupBootstrap, ReplicaMethod, Upstream
 from pgregent.utilities.atomic_files import Owner
+from pgregent.utilities.postgresql_versions import Since
 
 FIXED_PARAMETERS: Mapping[str, Value] = {
     "hot_standby": "on",
@@ -240,6 +241,13 @@ class ServerConfig:
         """True if the configuration needs wal_level = logical."""
         return bool(self.logical_slots) or self.parameters.get("wal_level", "").lower() == "logical"
 
+    @property
+    def allows_logical_slots(self) -> bool:
+        """True if users can create a logical slot without a restart."""
+        with suppress(OSError):  # The data directory is being replaced.
+            return self.needs_logical_wal or self.major >= Since.DECODING_ON_DEMAND
+        return False
+
     def as_started(self) -> "ServerConfig":
         """Return a copy with the running server's config_dir, address and port. Raises OSError."""
         options = (self.data_dir / "postmaster.opts").read_text()
@@ -375,7 +383,7 @@ class ServerConfig:
     def all_parameters(self, cluster_name: str) -> dict[str, Value]:
         """Return the parameters for postgresql.conf; they override custom_conf or the base file."""
         return {
-            **CLUSTER_PARAMETERS,
+            **cluster_defaults(self.major),
             **self.parameters,
             **FIXED_PARAMETERS,
             **({"archive_command": HOLD_COMMAND} if self.holds_wal else {}),
@@ -383,6 +391,11 @@ class ServerConfig:
             "port": self.port,
             "cluster_name": cluster_name,
         }
+
+
+def cluster_defaults(major: int) -> Mapping[str, Value]:
+    locks = {"max_locks_per_transaction": 128} if major >= Since.HALVED_LOCK_TABLE else {}
+    return {**CLUSTER_PARAMETERS, **locks}
 
 
 def patroni_slot_name(member: str) -> str:

@@ -7,11 +7,14 @@ from collections.abc import Iterable
 from contextlib import suppress
 from dataclasses import dataclass, replace
 from pathlib import Path
+from typing import Any
 
 from pgregent.adapters.postgres.server_config import ServerConfig
 from pgregent.adapters.postgres.wal.intact_records import crc32c
+from pgregent.core.errors import Refused
 from pgregent.utilities import state_files
-from pgregent.utilities.atomic_files import write_file
+from pgregent.utilities.atomic_files import file_errors, write_file
+from pgregent.utilities.postgresql_versions import MAJORS, SUPPORTED, Since
 from pgregent.utilities.small_files import read_small_file
 
 CREATED_FILE = "slots"
@@ -20,9 +23,11 @@ TRACKED_FILE = "logical-slots.json"
 """See Tracked. Separate from CREATED_FILE, whose slots are dropped once `slots` omits them."""
 PROMOTION_FILE = "promotion.json"
 """Exists from the promotion request until the new primary is ready for logical consumers."""
-FAILOVER_SINCE = 17
-"""The first major version of PostgreSQL whose slots have the flags `failover` and `synced`."""
+CONFLICT_SLOT = "pg_conflict_detection"
+"""PostgreSQL keeps this slot for subscriptions with retain_dead_tuples. No session can drop it."""
 
+_HEADER = struct.Struct("=I4xI")
+_MAGIC = 0x1051CA1
 _CHECKSUM = 4
 _CHECKED_FROM = 8
 _SYNCED = 193
@@ -56,7 +61,25 @@ class Promotion:
 
 def restart_lsn(state: bytes) -> int:
     """Return the oldest LSN that the slot needs."""
-    return int(_FIELDS.unpack_from(state)[2])
+    return int(_fields(state)[2])
+
+
+def _fields(state: bytes) -> tuple[Any, ...]:
+    """Raises Refused for an intact file of an unknown layout. PostgreSQL reports a damaged one."""
+    magic, version = _HEADER.unpack_from(state)
+    is_known = magic == _MAGIC and any(version == major.slot for major in MAJORS.values())
+    if not is_known and _with_checksum(state) == state:
+        raise Refused(f"a replication slot's file has version {version}; expected {SUPPORTED}")
+    return _FIELDS.unpack_from(state)
+
+
+def remove_conflict_slot(config: ServerConfig) -> None:
+    """On a former primary, nothing advances this slot, and the standby's feedback would hold back
+    VACUUM in the whole cluster. A promotion creates it again. Raises Refused."""
+    slot = config.data_dir / "pg_replslot" / CONFLICT_SLOT
+    if config.major >= Since.CONFLICT_SLOT and slot.exists():
+        with file_errors(f"could not remove {slot}"):
+            slot.rename(slot.with_suffix(".tmp"))  # PostgreSQL removes that at its start.
 
 
 def logical_slot_names(data_dir: Path) -> frozenset[str]:
@@ -74,7 +97,7 @@ def usable_logical_slots(data_dir: Path) -> dict[str, int]:
     last saved."""
     found: dict[str, int] = {}
     for name, state in _logical_states(data_dir).items():
-        _, persistency, restart, invalidated, confirmed = _FIELDS.unpack_from(state)
+        _, persistency, restart, invalidated, confirmed = _fields(state)
         if not persistency and restart and not any(invalidated):
             found[name] = confirmed
     return found
@@ -88,7 +111,7 @@ def _logical_states(data_dir: Path) -> dict[str, bytes]:
             with suppress(FileNotFoundError, NotADirectoryError, PermissionError):
                 state = read_small_file(f"{data_dir}/pg_replslot/{name}/state")
                 named = not name.endswith(".tmp")
-                if named and len(state) >= _FIELDS.size and _FIELDS.unpack_from(state)[0]:
+                if named and len(state) >= _FIELDS.size and _fields(state)[0]:
                     found[name] = state
     return found
 
@@ -98,7 +121,7 @@ def set_flags(config: ServerConfig) -> None:
     synchronization may advance such a slot. Set `failover` in the configured slots, as the primary
     does in the originals. Raises Refused."""
     names = read_tracked(config).names | config.logical_slots.keys()
-    if not names or config.major < FAILOVER_SINCE:
+    if not names or config.major < Since.FAILOVER_SLOTS:
         return
     for name, state in _logical_states(config.data_dir).items():
         if name in names and len(state) > _FAILOVER and _with_checksum(state) == state:
@@ -132,7 +155,7 @@ def write_tracked(config: ServerConfig, names: Iterable[str], timeline: int = 0)
         foreign = frozenset(
             name
             for name in here.keys() & (new | before.foreign)
-            if config.major < FAILOVER_SINCE or not here[name][_SYNCED]
+            if config.major < Since.FAILOVER_SLOTS or not here[name][_SYNCED]
         )
     if (tracked := Tracked(names=names, timeline=timeline, foreign=foreign)) != before:
         state_files.save(config.state_dir / TRACKED_FILE, tracked)

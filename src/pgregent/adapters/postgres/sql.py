@@ -26,6 +26,7 @@ from pgregent.adapters import dns
 from pgregent.adapters.postgres.text_loaders import register_loaders
 from pgregent.core.errors import Bug, Refused, Unavailable
 from pgregent.ports.time_limits import time_limit
+from pgregent.utilities.postgresql_versions import Since
 
 APPLICATION_NAME = "pgregent"
 PREFIX = "pgregent"
@@ -262,9 +263,13 @@ async def _addresses(parameters: Mapping[str, Any]) -> dict[str, str]:
     return {"host": ",".join([host] * len(found)), "hostaddr": ",".join(found)}
 
 
+def major_of(conn: Connection) -> int:
+    return conn.info.server_version // 10000
+
+
 async def _disable_transaction_timeout(conn: Connection) -> None:
     """Disable transaction_timeout. Before PostgreSQL 17 it would fail as a connection option."""
-    if conn.info.server_version >= 170000:
+    if major_of(conn) >= Since.TRANSACTION_TIMEOUT:
         try:
             await conn.execute("SET transaction_timeout = 0")
         except BaseException:

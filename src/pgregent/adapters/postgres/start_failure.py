@@ -19,6 +19,7 @@ from pgregent.adapters.postgres.monitor.server_log import LogTail
 from pgregent.adapters.postgres.server_config import ServerConfig
 from pgregent.core.errors import Refused, Unavailable
 from pgregent.utilities.atomic_files import make_dir
+from pgregent.utilities.postgresql_versions import Since
 
 _REQUIRED_ENTRIES = re.compile(r"PG_VERSION|postgresql\.auto\.conf|base|global|pg_[a-z_]+")
 """The entries of the data directory that PostgreSQL reads regardless of its settings."""
@@ -72,7 +73,7 @@ async def _repair(config: ServerConfig, log_tail: LogTail) -> bool:
     locks = [config.data_dir / "postmaster.pid", *map(Path, _SOCKET_LOCK.findall(log_tail.text))]
     repaired = any([await asyncio.to_thread(_remove_if_blank, lock) for lock in locks])
     repaired = await asyncio.to_thread(correct_mode, config.data_dir) or repaired
-    if config.major < dry_run.MEMORY_SIZE_SINCE:
+    if config.major < Since.SHARED_MEMORY_SIZE:
         # Debian puts this directory below /run, and only its own start script creates it.
         with contextlib.suppress(OSError, KeyError, Refused, Unavailable):
             name = "stats_temp_directory"

@@ -28,6 +28,7 @@ from pgregent.backups.repositories.repository import (
     unreadable,
 )
 from pgregent.core.errors import Refused
+from pgregent.utilities.postgresql_versions import MAJORS, SUPPORTED
 from pgregent.utilities.wal_names import SEGMENT_NAME, parse_lsn, segment_name
 
 MANIFEST = "backup_manifest"
@@ -35,7 +36,7 @@ _FILE = re.compile(r'Path": "(?:pg_tblspc/(\d+)/)?.*"Size": (\d+), "Last-Modifie
 _PLAIN_FILE = re.compile(r'"Path": "([^"\\]+)", "Size": (\d+)')
 _REWRITTEN = ("postgresql.auto.conf", "standby.signal", "recovery.signal", "pg_wal")
 """What pg_basebackup may change after the server has written the manifest."""
-_MAJOR_BY_WAL_MAGIC = {0xD10D: 14, 0xD110: 15, 0xD113: 16, 0xD116: 17, 0xD118: 18}
+_MAJOR_BY_WAL_MAGIC = {major.wal_magic: number for number, major in MAJORS.items()}
 _DECOMPRESS = {".tar": (), ".gz": ("--gzip",), ".lz4": ("-I", "lz4"), ".zst": ("-I", "zstd")}
 
 
@@ -114,7 +115,7 @@ class BaseBackups:
         header = layout.page_header(BytesIO(head), 0)
         major = _MAJOR_BY_WAL_MAGIC.get(memoryview(head).cast("H")[0])
         if major is None or header.segment_size not in layout.SEGMENT_SIZES:
-            raise Refused(f"the WAL of {place} is damaged, or not of PostgreSQL 14 to 18")
+            raise Refused(f"the WAL of {place} is damaged, or not of {SUPPORTED}")
         self._sizes[str(place)] = sizes
         return Backup(
             label=str(place),

@@ -10,18 +10,13 @@ import struct
 from collections.abc import Mapping
 from pathlib import Path
 
-from pgregent.adapters.postgres.process.installation import Version
 from pgregent.adapters.postgres.wal import layout
 from pgregent.adapters.postgres.wal.intact_records import crc32c, intact_record
 from pgregent.core.errors import Refused
 from pgregent.utilities.wal_names import format_lsn
 
 _CRC = slice(20, layout.RECORD_HEADER)
-
-
-def settings(version: Version) -> dict[str, str]:
-    """Return the parameters that allow such a tablespace. Before 14.5, it needs none."""
-    return {"allow_in_place_tablespaces": "on"} if version >= Version(major=14, minor=5) else {}
+SETTINGS = {"allow_in_place_tablespaces": "on"}
 
 
 def empty_location(files: Mapping[int, Path], size: int, lsn: int, location: bytes) -> None:

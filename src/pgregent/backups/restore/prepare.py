@@ -16,7 +16,6 @@ from pgregent.adapters.postgres.datadir import from_backup, recovery, roles
 from pgregent.adapters.postgres.datadir.recovery import Progress, Recovered, Recovery
 from pgregent.adapters.postgres.postmaster import postmaster_of
 from pgregent.adapters.postgres.preflight import check_data_dir
-from pgregent.adapters.postgres.process.installation import postgres_version
 from pgregent.adapters.postgres.server_config import ServerConfig
 from pgregent.adapters.postgres.wal import takeovers, timelines
 from pgregent.backups.decisions import coverage, timeline_choice
@@ -227,8 +226,7 @@ class Source:
         await _fetch_partial(config, place, archive, route)
         settings = dict(plan.target)
         if is_copy:
-            version = await asyncio.to_thread(postgres_version, config.bin_dir)
-            settings |= new_tablespaces.settings(version)
+            settings |= new_tablespaces.SETTINGS
             wal = CopyWal(place, self.scratch / "wal", archive, route.segments, search)
             restore_command = wal.serving(config.owner)
         else:

@@ -11,6 +11,7 @@ from typing import Any, cast
 from pgregent.adapters.postgres import preflight
 from pgregent.adapters.postgres.conf import logging_collector
 from pgregent.adapters.postgres.process import upgraded_bin_dir
+from pgregent.adapters.postgres.process.installation import postgres_version
 from pgregent.adapters.postgres.server_config import ServerConfig
 from pgregent.agent.settings import (
     build_server_config,
@@ -41,6 +42,8 @@ class CheckResult:
     warnings: tuple[Finding, ...]
     unknown_parameters: Collection[str]
     """The parameters whose name or value the installed PostgreSQL does not recognize."""
+    major: int
+    """The version of that PostgreSQL; 0 if there is none."""
     test_start: str  # Whether PostgreSQL was test-started with the settings, or why not.
 
 
@@ -53,11 +56,13 @@ def check_file(file: str | None, environ: Mapping[str, str]) -> CheckResult:
     config = parsed.valid_part
     test_start = ""
     unknown = dict[str, str]()
+    major = 0
     if config is not None:
         try:
             server, on_its_host, test_start = _server_to_test(config)
             messages = asyncio.run(preflight.collect_errors(server, on_member_host=on_its_host))
             unknown = asyncio.run(preflight.unknown_parameters(server))
+            major = postgres_version(server.bin_dir).major
             warnings += (
                 _unknown_parameter_warning(parsed.document, *one) for one in sorted(unknown.items())
             )
@@ -82,6 +87,7 @@ def check_file(file: str | None, environ: Mapping[str, str]) -> CheckResult:
         errors=tuple(errors),
         warnings=tuple(warnings),
         unknown_parameters=unknown,
+        major=major,
         test_start=test_start,
     )
 

@@ -87,7 +87,7 @@ def _print_settings(result: "CheckResult", config: "AgentConfig") -> None:
     click.echo(
         "  settings; for an existing cluster's dynamic configuration, run `pgregent show-config`:"
     )
-    for line in explain(result.parsed, config, result.unknown_parameters):
+    for line in explain(result.parsed, config, result.unknown_parameters, result.major):
         click.echo(f"    {line}")
 
 

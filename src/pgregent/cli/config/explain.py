@@ -7,9 +7,9 @@ from typing import Any, cast
 from pydantic import BaseModel, SecretStr
 
 from pgregent.adapters.postgres.server_config import (
-    CLUSTER_PARAMETERS,
     DEFAULT_PARAMETERS,
     FIXED_PARAMETERS,
+    cluster_defaults,
 )
 from pgregent.agent.settings import build_server_config, initial_dynamic_config
 from pgregent.config.load import ParsedConfig
@@ -28,12 +28,14 @@ _MERGED_KEYS = ("parameters", "pg_hba", "pg_ident")
 """Keys that occur in several sections, and are shown merged as the server gets them."""
 
 
-def explain(parsed: ParsedConfig, config: AgentConfig, unknown: Collection[str]) -> Iterator[str]:
+def explain(
+    parsed: ParsedConfig, config: AgentConfig, unknown: Collection[str], major: int
+) -> Iterator[str]:
     """Yield lines `key: value  # source`, without the parameters in `unknown`."""
     secrets = tuple(_secrets(config))
     settings = (
         *_settings(parsed, config, ()),
-        *_parameters(parsed, config, unknown),
+        *_parameters(parsed, config, unknown, major),
         *_auth_records(parsed, config),
     )
     for keys, value, source in settings:
@@ -105,13 +107,13 @@ def _source(parsed: ParsedConfig, keys: Keys, default: str) -> str:
 
 
 def _parameters(
-    parsed: ParsedConfig, config: AgentConfig, unknown: Collection[str]
+    parsed: ParsedConfig, config: AgentConfig, unknown: Collection[str], major: int
 ) -> Iterator[Setting]:
     """Yield the server's parameters. A later source overrides an earlier one."""
     shared = initial_dynamic_config(config).postgresql.parameters
     own = config.postgresql.parameters
     effective: dict[str, tuple[object, str]] = {}
-    for parameters in (DEFAULT_PARAMETERS, CLUSTER_PARAMETERS):
+    for parameters in (DEFAULT_PARAMETERS, cluster_defaults(major)):
         effective |= {name: (value, _PGREGENT_DEFAULT) for name, value in parameters.items()}
     for section, given in (((*_DCS, "postgresql"), shared), (("postgresql",), own)):
         for name, value in given.items():

@@ -7,8 +7,7 @@ from pgregent.adapters.postgres.conf_format import ROLE_CONF
 from pgregent.adapters.postgres.server_config import ServerConfig
 from pgregent.doctor.probe_results import Catalog, ReadOnly
 from pgregent.doctor.probes.libraries import TIMEOUT_S, Libraries, split_list
-
-_IDENT_VIEW_SINCE = 150000
+from pgregent.utilities.postgresql_versions import Since
 
 _EXPIRY: LiteralString = """
 SELECT rolname AS name, extract(epoch FROM rolvaliduntil)::float8
@@ -73,7 +72,7 @@ async def read_catalog(config: ServerConfig) -> tuple[Catalog, str]:
 
         (settings,) = await rows(_SETTINGS)
         errors = await rows(_SETTING_ERRORS)
-        if conn.info.server_version >= _IDENT_VIEW_SINCE:
+        if sql.major_of(conn) >= Since.IDENT_VIEW:
             errors += await rows(_IDENT_ERRORS)
         read_only = [
             ReadOnly(

@@ -19,10 +19,10 @@ from pgregent.doctor.probes.libraries import TIMEOUT_S, Libraries, split_list
 from pgregent.doctor.probes.rotation import Rotation
 from pgregent.ports.time_limits import time_limit
 from pgregent.ports.unchecked import Unchecked
+from pgregent.utilities.postgresql_versions import Since
 
 BUDGET_S = 10.0
 """Seconds after which no further database is visited."""
-_DATABASE_VERSION_SINCE = 150000
 
 # A session in a template would hold up CREATE DATABASE. A limit of -2 marks a half-dropped one.
 _NAMES: LiteralString = """
@@ -115,7 +115,7 @@ class _Visits:
 
     async def check_shared(self, conn: sql.Connection) -> None:
         """Check what a superuser's login does not show: templates, and other roles' defaults."""
-        if conn.info.server_version >= _DATABASE_VERSION_SINCE:
+        if sql.major_of(conn) >= Since.DATABASE_COLLATION_VERSION:
             rows = await sql.fetch(conn, _DATABASE_VERSIONS, timeout=TIMEOUT_S)
             self.changed += [row["text"] for row in rows]
         for library, user in (await configured_libraries(conn)).items():

@@ -4,6 +4,7 @@ import posixpath
 from typing import LiteralString, Self
 
 from pgregent.adapters.postgres import sql
+from pgregent.utilities.postgresql_versions import Since
 
 TIMEOUT_S = 5.0
 _SUFFIX = ".so"
@@ -38,7 +39,7 @@ class Libraries:
         if directory and name in await self._names_in(directory):
             return True
         # Since 18, PostgreSQL also searches the path for an extension's $libdir/NAME.
-        searches = directory == _LIBDIR and self._conn.info.server_version >= 180000
+        searches = directory == _LIBDIR and sql.major_of(self._conn) >= Since.LIBDIR_IS_SEARCHED
         return (searches or not directory) and name in await self.installed()
 
     async def _names_in(self, directory: str) -> set[str]:

@@ -19,15 +19,14 @@ from pgregent.core.errors import Refused, Unavailable
 from pgregent.upgrade.check import logins, rehearsal
 from pgregent.upgrade.check.report import Report
 from pgregent.upgrade.steps import directories, facts
-from pgregent.upgrade.steps.consumers import KEPT_BY_PG_UPGRADE_SINCE
 from pgregent.upgrade.steps.programs import (
     ORIGINS,
     ORIGINS_DEFAULT,
-    ORIGINS_SINCE,
     Installed,
     Programs,
     workspace,
 )
+from pgregent.utilities.postgresql_versions import Since
 
 WORK_DIR = "upgrade-check"
 """In the state directory."""
@@ -93,6 +92,7 @@ class _Check:
             (is_standby,) = await facts.rows(conn, "SELECT pg_is_in_recovery()")
             if is_major and not is_standby:
                 await self._check_primary(conn, cluster, slots)
+                self._check_lock_setting(version.major)
             if is_major:
                 await self._check_origins(conn, cluster, version.major, notes=not is_standby)
         report.uses_tls = cluster.settings["ssl"] == "on"
@@ -171,6 +171,14 @@ class _Check:
                 "`pgregent edit-config`, and run `pgregent restart --pending`"
             )
 
+    def _check_lock_setting(self, major: int) -> None:
+        name = "max_locks_per_transaction"
+        if self.config.major < Since.HALVED_LOCK_TABLE <= major and name in self.config.parameters:
+            self.report.notes.append(
+                f"PostgreSQL {major} has room for only half as many locks with the same {name}: "
+                "double it first with `pgregent edit-config`"
+            )
+
     async def _check_primary(
         self, conn: sql.Connection, cluster: facts.Cluster, slots: Sequence[facts.Slot]
     ) -> None:
@@ -225,12 +233,12 @@ class _Check:
         found = list[str]()
         subscriptions = await facts.rows(conn, "SELECT subname FROM pg_subscription ORDER BY 1")
         limit = {**config.unknown_parameters, **config.parameters}.get(ORIGINS, ORIGINS_DEFAULT)
-        if major >= ORIGINS_SINCE and len(subscriptions) > int(limit):
+        if major >= Since.ORIGINS_LIMIT and len(subscriptions) > int(limit):
             self.report.blockers.append(
                 f"PostgreSQL {major} allows {limit} subscriptions: raise {ORIGINS} under "
                 "postgresql.parameters in this member's file, and run `pgregent reload`"
             )
-        if subscriptions and config.major < KEPT_BY_PG_UPGRADE_SINCE:
+        if subscriptions and config.major < Since.UPGRADE_KEEPS_SLOTS:
             found.append(
                 f"subscriptions {', '.join(subscriptions)} come back disabled, and without their "
                 "positions: stop their publishers' writes first, and afterwards run ALTER "

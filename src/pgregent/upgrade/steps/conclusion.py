@@ -10,8 +10,8 @@ from pgregent.adapters.postgres.server_config import ServerConfig
 from pgregent.backups.repositories.pgbackrest import upgrade_stanza
 from pgregent.core.errors import Bug, Refused, Unavailable
 from pgregent.upgrade.steps import facts
+from pgregent.utilities.postgresql_versions import Since
 
-KEEPS_STATISTICS_SINCE = ANALYZE_ONLY_SINCE = 18
 _NAMED_FAILURES = 5
 _TABLES = """
 SELECT c.oid, nspname, relname, relkind, ARRAY(SELECT relid::oid FROM pg_partition_ancestors(c.oid))
@@ -45,7 +45,7 @@ class Conclusion:
         except (Refused, Unavailable) as error:
             failures["run `pgbackrest stanza-upgrade`, which has failed"] = str(error)
         # As `vacuumdb --analyze-in-stages` does, which would skip partitioned tables.
-        targets = ("1", "10", "") if config.major < KEEPS_STATISTICS_SINCE else ("",)
+        targets = ("1", "10", "") if config.major < Since.UPGRADE_KEEPS_STATISTICS else ("",)
         for target in targets[self._stage :]:
             found = dict[str, str]()
             for name in names:
@@ -74,7 +74,7 @@ async def _analyze(
     failures = dict[str, str]()
     if target:
         settings |= {"default_statistics_target": target, "vacuum_cost_delay": "0"}
-    has_only = config.major >= ANALYZE_ONLY_SINCE
+    has_only = config.major >= Since.ANALYZE_ONLY
     statement = SQL("ANALYZE ONLY {}" if has_only else "ANALYZE {}")
     login = (config.local, config.superuser)
     async with sql.session(

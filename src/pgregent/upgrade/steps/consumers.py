@@ -16,7 +16,6 @@ from pgregent.upgrade.steps.programs import Installed, Programs
 
 CONFIRM_TIMEOUT_S = 15.0
 """pg_recvlogical, for one, confirms every 10 s."""
-KEPT_BY_PG_UPGRADE_SINCE = 17
 _CONFIRM_POLL_S = 0.02
 _END_SESSIONS = (
     "SELECT pg_terminate_backend(pid) FROM pg_stat_activity"

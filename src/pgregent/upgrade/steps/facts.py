@@ -12,6 +12,7 @@ from pgregent.adapters.postgres import sql
 from pgregent.adapters.postgres.conf_format import CLUSTER_WIDE
 from pgregent.adapters.postgres.server_config import ServerConfig
 from pgregent.core.errors import Refused
+from pgregent.utilities.postgresql_versions import Since
 
 TIMEOUT_S = 60.0
 PLUGINS = "output_plugin_libraries"
@@ -105,7 +106,7 @@ class Cluster:
             options += [f"--locale-provider={provider[0]}", f"{provider[1]}={locale}"]
         if self.has_checksums:
             options.append("--data-checksums")
-        elif major >= 18:
+        elif major >= Since.CHECKSUMS_BY_DEFAULT:
             options.append("--no-data-checksums")
         return options
 

@@ -19,7 +19,8 @@ _END_BLOCKERS = (
     "SELECT pg_terminate_backend(pid) FROM pg_stat_activity"
     " WHERE backend_type = 'client backend' AND application_name <> %s AND state <> 'idle'"
     " AND EXISTS (SELECT FROM pg_stat_activity WHERE backend_type = 'startup'"
-    "  AND (wait_event LIKE 'RecoveryConflict%%' OR wait_event_type IN ('Lock', 'BufferPin')))"
+    "  AND (wait_event LIKE 'RecoveryConflict%%' OR wait_event = 'BufferCleanup'"
+    "       OR wait_event_type IN ('Lock', 'BufferPin')))"
 )
 """Ends a standby's transactions while replay waits for one. The upgrade would end them anyway."""
 _WILL_ARRIVE = (

@@ -27,17 +27,16 @@ from pgregent.adapters.postgres.server_config import ServerConfig
 from pgregent.core.errors import Refused
 from pgregent.upgrade.steps.facts import PLUGINS, Cluster, Database
 from pgregent.utilities.atomic_files import Owner, file_errors, set_owner, write_file
+from pgregent.utilities.postgresql_versions import Since
 
 LOCK = "lock"
 SOCKETS = "sockets"
 """In a work directory: the lock file, and a link to the directory of the servers' sockets."""
 PORT = 50432
 ORIGINS = "max_active_replication_origins"
-ORIGINS_SINCE = 18
 ORIGINS_DEFAULT = 10
 """Older versions limit replication origins by max_replication_slots."""
 STOP_TIMEOUT_S = 30.0
-_LOGIN_TRIGGERS_SINCE = 17
 _OUTPUT = "pg_upgrade_output.d"
 _SOCKETS_PREFIX = "pgregent-upgrade-"
 _LIBPQ = re.compile(
@@ -116,7 +115,7 @@ class Programs:
         carried = conf_format.CLUSTER_WIDE | {"shared_preload_libraries"}
         # An extension may need its own parameters to be created.
         settings = {n: v for n, v in self.cluster.settings.items() if n in carried or "." in n}
-        if major >= ORIGINS_SINCE:
+        if major >= Since.ORIGINS_LIMIT:
             settings[ORIGINS] = str(max(ORIGINS_DEFAULT, int(settings["max_replication_slots"])))
         text = conf_format.settings({**settings, **_without_triggers(major), "wal_log_hints": "on"})
         write_file(new.data_dir / conf_format.POSTGRESQL_CONF, text, self.owner, durably=False)
@@ -225,7 +224,7 @@ class Programs:
 
 def _without_triggers(major: int) -> dict[str, str]:
     """A login trigger could write what the standbys never get, or need rows that are not there."""
-    return {"event_triggers": "off"} if major >= _LOGIN_TRIGGERS_SINCE else {}
+    return {"event_triggers": "off"} if major >= Since.LOGIN_TRIGGERS else {}
 
 
 def _errors(log_file: Path) -> list[str]:

@@ -39,6 +39,7 @@ from pgregent.utilities.atomic_files import (
     has_group_access,
     write_file,
 )
+from pgregent.utilities.postgresql_versions import Since
 from pgregent.utilities.timeline_history import history_name
 from pgregent.utilities.wal_names import format_lsn, segment_name, segment_number
 
@@ -153,7 +154,7 @@ class Upgrader:
             for warning in await run.pg_upgrade(old, new, conf_file, databases, self._report):
                 log.warning("upgrade: %s", warning)
             await self._files(_check_old_cluster, config, before, run.work_dir)
-            if self._drained.slots and config.major < consumers.KEPT_BY_PG_UPGRADE_SINCE:
+            if self._drained.slots and config.major < Since.UPGRADE_KEEPS_SLOTS:
                 await consumers.create_again(run, new, self._drained)
             await role_settings.restore(run, new)
 

@@ -8,6 +8,7 @@ from typing import LiteralString
 from pgregent.adapters.postgres import sql
 from pgregent.adapters.postgres.server_config import ServerConfig
 from pgregent.core.errors import Refused, Unavailable
+from pgregent.utilities.postgresql_versions import Since
 from pgregent.warmup.autovacuum.decisions import Command, Table, session_settings
 from pgregent.warmup.autovacuum.tables import TIMEOUT_S
 from pgregent.warmup.pace import Pace
@@ -100,11 +101,11 @@ async def run_command(conn: sql.Connection, command: Command, table: Table) -> N
     psycopg.Error, Refused, Unavailable."""
     settings = session_settings(table)
     await sql.fetch(conn, _SET, ([*settings], [*settings.values()]), timeout=TIMEOUT_S)
-    major = conn.info.server_version // 10000
+    major = sql.major_of(conn)
     words = "ANALYZE"
     if command is Command.VACUUM:
         # Truncation takes a lock that cancels queries on the standbys.
-        quick = ", SKIP_DATABASE_STATS" if major >= 16 else ""
+        quick = ", SKIP_DATABASE_STATS" if major >= Since.SKIP_DATABASE_STATS else ""
         words = f"VACUUM (TRUNCATE false, PROCESS_TOAST false, PARALLEL 0{quick})"
-    only = " ONLY " if major >= 18 else " "
+    only = " ONLY " if major >= Since.ANALYZE_ONLY else " "
     await conn.execute((words + only).encode() + table.name)

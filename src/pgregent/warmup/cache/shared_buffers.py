@@ -65,7 +65,7 @@ async def find_shared_buffers(config: ServerConfig, pace: Pace) -> dict[str, byt
 
 async def _list(conn: sql.Connection, view: Identifier, pace: Pace) -> dict[str, bytes]:
     found: dict[str, bytes] = {}
-    major = conn.info.server_version // 10000
+    major = sql.major_of(conn)
     query = _LIST.format(view=view, major=major, segment=_SEGMENT, block=BLOCK)
     await sql.fetch(conn, query, timeout=_LISTING_S)
     while rows := await sql.fetch(conn, "FETCH 10 FROM buffers", timeout=_LISTING_S):

@@ -26,7 +26,6 @@ from pgregent.adapters.postgres.server_config import (
     ServerConfig,
     raise_to_primary_values,
 )
-from pgregent.adapters.postgres.slot_files import FAILOVER_SINCE
 from pgregent.adapters.postgres.wal import torn_record
 from pgregent.adapters.postgres.wal.control_file import ControlData
 from pgregent.adapters.postgres.wal.first_segment import complete_first_segments
@@ -42,13 +41,12 @@ from pgregent.utilities.atomic_files import (
     set_owner,
     write_file,
 )
+from pgregent.utilities.postgresql_versions import Since
 
 log = logging.getLogger("pgregent")
 
 REMOVED_CONF = "alter-system.removed.conf"
 """The file in the state directory that keeps the lines removed from postgresql.auto.conf."""
-NO_TRIGGER_FILE_SINCE = 16
-"""The first major version of PostgreSQL without the parameter promote_trigger_file."""
 SPARSE_NEEDS_BYTES = 4 << 30
 """The free space that sparse segments require. On a full disk, a write to one ends the server,
 whereas a failure to fill a segment with zeros ends only the walreceiver."""
@@ -103,6 +101,7 @@ def prepare_start(config: ServerConfig, role: RoleSettings, standby: bool) -> bo
     slot_files.set_flags(config)
     remove_trailing_stubs(data)
     if control is not None:
+        slot_files.remove_conflict_slot(config)
         complete_first_segments(data)
         torn_record.erase(data, control.redo_lsn)
     for signal_file in ("promote", "promote.signal", "fallback_promote"):
@@ -128,7 +127,7 @@ def write_static(
         _write(config, include, config.custom_conf)
     parameters = config.all_parameters(config.name)
     raised = control is not None and raise_to_primary_values(parameters, control)
-    if config.major < NO_TRIGGER_FILE_SINCE:
+    if config.major < Since.NO_TRIGGER_FILE:
         parameters["promote_trigger_file"] = ""
     if logging_collector.collector_problem(config):
         parameters["logging_collector"] = "off"
@@ -136,11 +135,13 @@ def write_static(
     managed = slot_files.read_created(config) | slot_files.read_tracked(config).names
     if config.logical_slots or logical_slots & managed:
         parameters |= LOGICAL_PARAMETERS
-        if config.major >= FAILOVER_SINCE:
+        if config.major >= Since.FAILOVER_SLOTS:
             parameters["sync_replication_slots"] = "off"  # It fails on the agent's slot copies.
     elif logical_slots:
         # With a logical slot, PostgreSQL does not start at a lower wal_level.
         parameters["wal_level"] = "logical"
+    if config.major >= Since.DECODING_ON_DEMAND and not config.needs_logical_wal:
+        parameters["wal_level"] = "replica"  # The slots need no restart.
     if config.config_dir is not None:
         # pg_rewind starts a server to finish recovery, which finds its data by this parameter.
         parameters["data_directory"] = str(config.data_dir)
@@ -228,6 +229,9 @@ def write_role(
         user = config.replication.user
         selection = _host_selection_options(upstream)
         options = {**_ENVIRONMENT_OVERRIDES, **config.replication.options, **selection}
+        if config.major >= Since.WALSENDER_SHUTDOWN_TIMEOUT:
+            # A switchover needs the primary to send all WAL before it stops.
+            options["options"] = "-cwal_sender_shutdown_timeout=-1"
         source = conf_format.Upstream(
             host=upstream.host,
             port=upstream.port,
@@ -269,8 +273,8 @@ def _host_selection_options(upstream: Upstream) -> Mapping[str, str]:
 
 def _synchronized_slots(config: ServerConfig, standbys: tuple[str, ...]) -> tuple[str, ...]:
     """Return the value for synchronized_standby_slots; empty if the operator sets it."""
-    needed = standbys and config.needs_logical_wal and config.use_slots
-    if not needed or config.major < FAILOVER_SINCE:
+    needed = standbys and config.allows_logical_slots and config.use_slots
+    if not needed or config.major < Since.FAILOVER_SLOTS:
         return ()
     is_set_by_operator = "synchronized_standby_slots" in config.parameters
     return () if is_set_by_operator else tuple(map(config.slot_of, standbys))

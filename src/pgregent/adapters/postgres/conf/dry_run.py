@@ -27,12 +27,11 @@ from pgregent.core.errors import Refused, Unavailable
 from pgregent.ports.time_limits import time_limit
 from pgregent.utilities import control_groups
 from pgregent.utilities.atomic_files import Owner, set_owner, write_file
+from pgregent.utilities.postgresql_versions import Since
 
 TIMEOUT_S = 10.0
 TRIAL_TTL_S = 600.0
 """The age at which a trial's directory counts as left behind by a killed process."""
-MEMORY_SIZE_SINCE = 15
-"""The first major version that reports shared_memory_size."""
 
 _DIRECTORIES = (
     "base",
@@ -166,7 +165,13 @@ def _make_skeleton(folder: Path, owner: Owner | None, major: int) -> None:
 async def _write_control_file(folder: Path, config: ServerConfig, major: int, size: int) -> None:
     """Have PostgreSQL write a control file, as initdb does. Raises Unavailable on failure, which
     does not mean that the configuration is wrong: the disk may be full."""
-    first = ("--boot", *(("-x1",) if major < MEMORY_SIZE_SINCE else ()), "-X", str(size), "-F")
+    first = (
+        "--boot",
+        *(("-x1",) if major < Since.BOOT_WITHOUT_PROCESS_TYPE else ()),
+        "-X",
+        str(size),
+        "-F",
+    )
     options = ("-c", "shared_buffers=1MB", "-D", str(folder))
     code, output = await _run_postgres(config, (*first, *options))
     if code:
@@ -228,14 +233,14 @@ async def _start(
     trial: ServerConfig, major: int, server_stopped: bool, options: tuple[str, ...]
 ) -> str:
     small = () if server_stopped else _SMALL_MEMORY
-    old = ("--stats_temp_directory=pg_stat_tmp",) if major < MEMORY_SIZE_SINCE else ()
+    old = ("--stats_temp_directory=pg_stat_tmp",) if major < Since.STATISTICS_IN_MEMORY else ()
     arguments = (*trial.path_arguments, *_OPTIONS, *small, *old, *options)
     _, output = await _run_postgres(trial, arguments)
     if any(os.strerror(errno.ENOSPC) in line for line in output):
         raise Unavailable("postgres", _summarize(output, trial.data_dir))
     if not any(_STARTUP_MESSAGE in line for line in output):
         return _summarize(output, trial.data_dir)
-    if server_stopped or major < MEMORY_SIZE_SINCE:
+    if server_stopped or major < Since.SHARED_MEMORY_SIZE:
         return ""
     needed = await _setting(trial, "shared_memory_size", *_OPTIONS) or ""
     return _memory_problem(int(needed) if needed.isdigit() else 0, trial.parameters)

@@ -8,9 +8,8 @@ from enum import Enum
 from pathlib import Path
 
 from pgregent.adapters.dns import is_address
+from pgregent.utilities.postgresql_versions import Since
 
-PATTERNS_SINCE = 16
-"""The first major version that supports regular expressions as names, and included files."""
 INCLUDE_DEPTH_MAX = 10
 PASSWORD_METHODS = ("scram-sha-256", "md5", "password")
 
@@ -209,7 +208,7 @@ def closing_records(
     uses the first matching record, and the database `all` does not match replication. `folder`
     contains pg_hba.conf and the files that it names."""
     roles = list(dict.fromkeys(roles))
-    if major >= PATTERNS_SINCE:
+    if major >= Since.HBA_PATTERNS:
         ours = "|".join(re.sub(r"(\W)", r"\\\1", role, flags=re.ASCII) for role in roles)
         others = quote(f"{_ALL_BUT}{ours})$)")
         return [f"local all {others} reject", f"host all {others} all reject"]

@@ -10,7 +10,11 @@ from pgregent.utilities.atomic_files import remove_file, write_file
 
 BACKUP_DIR = "own-files"
 """The subdirectory of the state directory that holds the files until they are restored."""
-_TLS_FILES = {"ssl_cert_file": "server.crt", "ssl_key_file": "server.key"}
+_TLS_FILES = {
+    "ssl_cert_file": "server.crt",
+    "ssl_key_file": "server.key",
+    "hosts_file": "pg_hosts.conf",
+}
 """PostgreSQL's defaults. A certificate names its host, so another member's does not work here."""
 
 

@@ -28,6 +28,7 @@ from pgregent.adapters.postgres.process.progress import POLL_EVERY, activity_cou
 from pgregent.adapters.postgres.sql import libpq_options
 from pgregent.core.errors import Refused, Unavailable
 from pgregent.utilities.atomic_files import Owner, write_file
+from pgregent.utilities.postgresql_versions import Since
 from pgregent.utilities.threads import start_thread
 from pgregent.utilities.wal_names import format_lsn, parse_lsn, segment_name
 
@@ -91,7 +92,7 @@ async def initdb(
         "--data-checksums",
         "--no-instructions",
     ]
-    if postgres_version(bin_dir).major >= 15:
+    if postgres_version(bin_dir).major >= Since.LOCALE_PROVIDER:
         argv.append("--locale-provider=libc")
     argv += options
     ended = await run(argv, owner=owner, timeout=120.0)

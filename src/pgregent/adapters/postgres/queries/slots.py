@@ -8,8 +8,9 @@ from psycopg.sql import SQL, Identifier
 
 from pgregent.adapters.postgres import sql
 from pgregent.adapters.postgres.queries.status import lsn_of, observe
-from pgregent.adapters.postgres.slot_files import FAILOVER_SINCE
+from pgregent.adapters.postgres.slot_files import CONFLICT_SLOT
 from pgregent.adapters.postgres.wal.segment_files import extra_time
+from pgregent.utilities.postgresql_versions import Since
 from pgregent.utilities.wal_names import format_lsn
 
 log = logging.getLogger("pgregent")
@@ -26,7 +27,8 @@ _DROP = "SELECT pg_drop_replication_slot(slot_name) FROM pg_replication_slots WH
 _PHYSICAL: LiteralString = """
 SELECT slot_name AS name, active, coalesce(restart_lsn - '0/0', 0)::int8 AS restart_lsn,
        coalesce(wal_status, '') AS wal_status, coalesce(xmin, catalog_xmin) IS NOT NULL AS has_xmin
-FROM pg_replication_slots WHERE slot_type = 'physical' AND NOT temporary ORDER BY slot_name
+FROM pg_replication_slots WHERE slot_type = 'physical' AND NOT temporary AND slot_name <> %s
+ORDER BY slot_name
 """
 # Not all versions have all columns.
 _LOGICAL: LiteralString = """
@@ -69,7 +71,7 @@ class LogicalSlot:
 
 async def physical_slots(conn: sql.Connection) -> tuple[Slot, ...]:
     """Return the permanent physical slots."""
-    return tuple(Slot(**row) for row in await sql.fetch(conn, _PHYSICAL))
+    return tuple(Slot(**row) for row in await sql.fetch(conn, _PHYSICAL, (CONFLICT_SLOT,)))
 
 
 async def positions(conn: sql.Connection) -> dict[str, int]:
@@ -165,7 +167,7 @@ async def create_logical_slot(
     conn: sql.Connection, name: str, plugin: str, *, timeout: float = 10.0
 ) -> None:
     """Create a logical slot in the current database. Waits for running write transactions."""
-    has_failover = conn.info.server_version // 10000 >= FAILOVER_SINCE
+    has_failover = sql.major_of(conn) >= Since.FAILOVER_SLOTS
     options = ", false, false, true" if has_failover else ""
     query = f"SELECT pg_create_logical_replication_slot(%s::name, %s::name{options})"
     await sql.fetch(conn, _FINISH_IF_ABANDONED, timeout=timeout)

@@ -13,7 +13,6 @@ from pgregent.adapters.postgres.queries import slots as slot_queries
 from pgregent.adapters.postgres.queries import status as status_queries
 from pgregent.adapters.postgres.queries.slots import LogicalSlot
 from pgregent.adapters.postgres.server_config import ServerConfig
-from pgregent.adapters.postgres.slot_files import FAILOVER_SINCE
 from pgregent.adapters.postgres.wal import timelines
 from pgregent.core.errors import Refused, Unavailable
 from pgregent.core.types.observation import Problem
@@ -21,6 +20,7 @@ from pgregent.core.types.problem_kinds import SLOT_LOST, SLOT_UNPROTECTED
 from pgregent.ports.time_limits import timeout_factor
 from pgregent.utilities.asyncio_tasks import FileRunner
 from pgregent.utilities.atomic_files import remove_file
+from pgregent.utilities.postgresql_versions import Since
 from pgregent.utilities.wal_names import format_lsn
 
 _TABLE_SYNC_SLOT = re.compile(r"pg_\d+_sync_\d+_\d+")
@@ -128,7 +128,7 @@ class LogicalSlots:
         """Make the slot's consumer wait for the standbys, and return True if it does. This needs
         the `failover` flag, which can be set only on an inactive slot, so the consumer of a
         configured slot is disconnected once."""
-        if config.major < FAILOVER_SINCE or not config.use_slots:
+        if config.major < Since.FAILOVER_SLOTS or not config.use_slots:
             return False
         if slot.failover:
             return True
@@ -224,8 +224,8 @@ def are_in_use(config: ServerConfig) -> bool:
 
 def _unprotected_problems(config: ServerConfig, names: list[str]) -> tuple[Problem, ...]:
     remedy = "list them under `slots`, or disconnect their consumers for ten seconds"
-    if config.major < FAILOVER_SINCE:
-        remedy = f"only PostgreSQL {FAILOVER_SINCE} and newer can prevent this"
+    if config.major < Since.FAILOVER_SLOTS:
+        remedy = f"only PostgreSQL {Since.FAILOVER_SLOTS} and newer can prevent this"
     elif not config.use_slots:
         remedy = "set postgresql.use_slots"
     text = (

@@ -161,7 +161,7 @@ class LogicalCopies:
             return await self._request_restart(config, source, [wanted[n] for n in sorted(due)])
 
     async def _has_work(self, config: ServerConfig, source: Upstream) -> bool:
-        upstream_may_have = config.upstream_cluster is not None and config.needs_logical_wal
+        upstream_may_have = config.upstream_cluster is not None and config.allows_logical_slots
         return (
             source.has_logical_slots or upstream_may_have or await self._files(are_in_use, config)
         )

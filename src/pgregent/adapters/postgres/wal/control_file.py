@@ -10,6 +10,7 @@ from pgregent.core.backoff import Backoff
 from pgregent.core.errors import Refused, Unavailable
 from pgregent.utilities.atomic_files import file_errors
 from pgregent.utilities.capture import capture
+from pgregent.utilities.postgresql_versions import SUPPORTED
 from pgregent.utilities.repeated_work import Attempts
 from pgregent.utilities.wal_names import parse_lsn
 
@@ -118,7 +119,7 @@ def is_shut_down(data_dir: Path, *, or_in_recovery: bool = False) -> bool:
 
 
 def parse_controldata(text: str) -> ControlData:
-    """Parse pg_controldata's output in the C locale (PostgreSQL 14 to 18). Raises Refused."""
+    """Parse pg_controldata's output in the C locale. Raises Refused."""
     lines = (line.split(":", 1) for line in text.splitlines() if ":" in line)
     fields = {label.strip(): value.strip() for label, value in lines}
     try:
@@ -146,7 +147,7 @@ def parse_controldata(text: str) -> ControlData:
             catalog_version=int(fields["Catalog version number"]),
         )
     except (KeyError, ValueError) as error:
-        reason = f"could not parse pg_controldata output at {error}; expected PostgreSQL 14 to 18"
+        reason = f"could not parse pg_controldata output at {error}; expected {SUPPORTED}"
         raise Refused(reason, "bad_control_file") from error
 
 

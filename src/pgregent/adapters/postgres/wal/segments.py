@@ -2,16 +2,21 @@
 
 import os
 import struct
+import sys
 from pathlib import Path
 
 from pgregent.adapters.postgres.wal.layout import SEGMENT_SIZES
 from pgregent.core.errors import Refused
 from pgregent.utilities.atomic_files import file_errors
+from pgregent.utilities.postgresql_versions import MAJORS, SUPPORTED
 
 _FLOAT_FORMAT = struct.pack("=d", 1234567.0)
-"""A constant in the control file. Its offset depends on the version; what follows it does not."""
-_SIZES = struct.Struct("=12xI")
-"""What follows it: blcksz, relseg_size, xlog_blcksz and xlog_seg_size."""
+"""A constant in the control file. Its offset also depends on the platform."""
+_VERSION = slice(8, 12)
+_SIZE_BY_VERSION = {
+    major.control: slice(major.segment_size_at, major.segment_size_at + 4)
+    for major in MAJORS.values()
+}
 
 
 def segment_size(data_dir: Path) -> int:
@@ -19,11 +24,12 @@ def segment_size(data_dir: Path) -> int:
     control file, because this field never changes. Raises Refused."""
     path = data_dir / "global" / "pg_control"
     with file_errors(f"could not read {path}"):
-        sizes = path.read_bytes().partition(_FLOAT_FORMAT)[2]
-    size: int = _SIZES.unpack_from(sizes)[0] if len(sizes) >= _SIZES.size else 0
+        content = path.read_bytes()
+    field = _SIZE_BY_VERSION.get(int.from_bytes(content[_VERSION], sys.byteorder))
+    size = int.from_bytes(content.partition(_FLOAT_FORMAT)[2][field], sys.byteorder) if field else 0
     if size not in SEGMENT_SIZES:
         raise Refused(
-            f"{path} has no WAL segment size: it is damaged or not of PostgreSQL 14 to 18",
+            f"{path} has no WAL segment size: it is damaged or not of {SUPPORTED}",
             "bad_control_file",
         )
     return size
