@@ -126,6 +126,7 @@ def _steady_cost(cluster: LimitedCluster, rounds: int) -> str:
             cluster.switch_over(primary, standby)
             last, first = _wait_for_commit(cluster, writer, standby, asked)
             found["write downtime, ms"][is_on].append(1000 * (first - last))
+            print_progress(f"downtime of {first - last:.2f} s, after {last - asked:.1f} s")
     rows = [
         [name, *(f"{mean(values):.0f} ± {stdev(values):.0f}" for values in each.values())]
         for name, each in found.items()
@@ -146,18 +147,17 @@ def _idle_cost(cluster: LimitedCluster) -> str:
         for kind, pid in cluster.status(name)["processes"].items()
     }
     percents = defaultdict[str, float](float)
-    reads = {}
+    reads = defaultdict[str, list[str]](list)
     for is_on in (False, True):
         cluster.set_warmup(cache=is_on, autovacuum=is_on, interval=_SHORT_INTERVAL_S)
         if is_on:
             cluster.sql(primary, "CHECKPOINT")
             time.sleep(_IDLE_S)  # The first rounds have work to do.
-        reads = {name: cluster.disk_reads(name) for name in cluster.names}
+        before = {name: cluster.disk_reads(name) for name in cluster.names}
         for title, cost in idle.measure(pids, _IDLE_S).items():
             percents[title.split()[1]] += cost.cpu_percent if is_on else -cost.cpu_percent
+        for name, count in before.items():
+            reads[name].append(str(cluster.disk_reads(name) - count))
     scale = _SHORT_INTERVAL_S / Warmup().interval
-    rows = [
-        [role, f"{percents[name] * scale:.2f}", str(cluster.disk_reads(name) - reads[name])]
-        for role, name in roles.items()
-    ]
-    return markdown(("idle", "% of a core more", "disk reads"), rows)
+    rows = [[role, f"{percents[name] * scale:.2f}", *reads[name]] for role, name in roles.items()]
+    return markdown(("idle", "% of a core more", "disk reads, off", "on"), rows)

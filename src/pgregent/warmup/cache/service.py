@@ -1,7 +1,6 @@
 """Decides when the primary surveys its cache, and when a member loads the primary's blocks."""
 
 import asyncio
-import math
 import time
 from collections.abc import Callable
 from contextlib import suppress
@@ -34,8 +33,8 @@ _CPU_S_PER_INTERVAL = 0.24
 _MOST_INTERVALS = 120
 _LOOK_EVERY_S = 2.0
 _RENEW_AFTER = 20
-"""After so many intervals, a standby loads what it has lost of an unchanged map, and the primary
-looks into shared_buffers again. The page cache still has the blocks that have come since."""
+"""After so many intervals, the primary looks into shared_buffers again. The page cache still has
+the blocks that have come since."""
 _REPLAY_LAG = 64 << 20
 _IDLE_ACTIVITY = 200
 """Blocks and rows that may be due to monitoring alone."""
@@ -45,7 +44,7 @@ _TICKETS = 16
 _SCHEDULED_EVERY_S = 30.0
 _NO_MAP = "the primary's agent is of an older release, or its `restapi` does not admit this member"
 _ACTIVITY: LiteralString = """
-SELECT sum(pg_stat_get_db_blocks_fetched(oid) - pg_stat_get_db_blocks_hit(oid)
+SELECT sum(pg_stat_get_db_blocks_fetched(oid) - 0.9999 * pg_stat_get_db_blocks_hit(oid)
            + pg_stat_get_db_tuples_inserted(oid) + pg_stat_get_db_tuples_updated(oid))::int8
 FROM pg_database
 """
@@ -62,7 +61,7 @@ class _Role:
 
     key: object
     due_at: float = 0.0
-    loaded_at: float = -math.inf
+    has_loaded: bool = False
     loaded_version: int = 0
     activity: int = 0
     counted_at: float | None = None
@@ -180,7 +179,7 @@ class CacheWarmer:
         began = time.monotonic()
         settings = self.settings()
         is_primary = self._node.state.is_primary
-        is_new_primary = is_primary and self._role.loaded_at == -math.inf
+        is_new_primary = is_primary and not self._role.has_loaded
         speed = 1.0 if is_asked else 0.5 if is_new_primary else 0.25
         pace = Pace(share=0.8 * speed, rate=settings.max_rate * 1e6 * speed)
         try:
@@ -194,7 +193,7 @@ class CacheWarmer:
         except (Refused, Unavailable, OSError, Damaged, Bug) as error:
             self._attempts.note_failure(error)
             if is_new_primary:  # The surveys must begin nevertheless.
-                self._role.loaded_at = began
+                self._role.has_loaded = True
         finally:
             self._loading = None
         self._served_until = began
@@ -212,7 +211,8 @@ class CacheWarmer:
         return self._may_work() and not self._asked.is_set()
 
     async def _count_activity(self) -> int:
-        """Return a count that grows when clients read from the page cache, or write."""
+        """Return a count that grows when clients read from the page cache, or write. Hits in
+        shared_buffers count very little, because the agent's own queries cause many."""
         async with self._config().local_session() as conn:
             return await sql.value(conn, _ACTIVITY, timeout=10.0)
 
@@ -250,10 +250,9 @@ class CacheWarmer:
             return asyncio.run_coroutine_threadsafe(sending, loop).result()
 
         version = await pace.run(lambda: fetch_map(self.map_path, send, pace), self._may_continue)
-        is_old = time.monotonic() - role.loaded_at > _RENEW_AFTER * self.settings().interval
         if version is None:
             self._report(cache_note=_NO_MAP)
-        elif is_asked or is_old or version != role.loaded_version:
+        elif is_asked or version != role.loaded_version:
             coldest = Heat.RECENT if is_asked else Heat.LASTING
             has_readers = not (is_asked and self._is_chosen) and await self._has_readers()
             await self._load(pace, coldest, has_readers=has_readers)
@@ -279,7 +278,7 @@ class CacheWarmer:
             lambda: loading.run(self.map_path, find_room(has_readers=has_readers)),
             self._may_continue,
         )
-        self._role.loaded_at = time.monotonic()
+        self._role.has_loaded = True
         self._report(cache_note=note, warm_bytes=loading.done)
 
     def _report(self, **changes: object) -> None:
