@@ -21,6 +21,7 @@ from pgregent.utilities.postgresql_versions import MAJORS
 from tests.rigs.cluster.servers import bin_dir_of
 from tests.rigs.postgresql import pg as fixture
 from tests.rigs.postgresql.pg import Pg, Servers, eventually
+from tests.rigs.postgresql.promotion import promote_and_freeze_checkpointer
 from tests.rigs.refusals import refused
 from tests.rigs.waiting import LIMIT_S
 
@@ -176,11 +177,14 @@ async def test_basebackup_of_a_frozen_server_is_bounded(servers: Servers) -> Non
 CLONE = """
 import asyncio, sys
 from pathlib import Path
-from pgregent.adapters.postgres import atomic_files, conf_format
+from pgregent.adapters.postgres import conf_format
 from pgregent.adapters.postgres.process import tools
+from pgregent.utilities import atomic_files
 bin_dir, target, port, user, passfile, uid, gid = sys.argv[1:]
-owner = None if uid == "-" else atomic_files.Owner(int(uid), int(gid))
-source = conf_format.Upstream("127.0.0.1", int(port), user, Path(passfile), "x")
+owner = None if uid == "-" else atomic_files.Owner(uid=int(uid), gid=int(gid))
+source = conf_format.Upstream(
+    host="127.0.0.1", port=int(port), user=user, passfile=Path(passfile), application_name="x"
+)
 asyncio.run(tools.basebackup(Path(bin_dir), Path(target), source, owner=owner))
 """
 
@@ -226,11 +230,10 @@ async def diverged(servers: Servers) -> tuple[Pg, Pg]:
     await old.execute("CREATE TABLE t (who text)")
     new = await servers.standby("b", old)
     new.set_role(conf_format.Role())
-    os.kill(await checkpointer(new), signal.SIGSTOP)
     async with new.session() as conn:
         await conn.execute("SELECT pg_reload_conf()")
         await eventually("sealed", lambda: status_queries.is_walreceiver_gone(conn))
-        assert await promotion_queries.promote(conn, timeout=LIMIT_S) == 2
+        await promote_and_freeze_checkpointer(conn)
     await old.execute("INSERT INTO t VALUES ('old')")
     await new.execute("INSERT INTO t VALUES ('new')")
     return old, new

@@ -16,6 +16,7 @@ from pgregent.adapters.postgres.server_config import LogicalSlotConfig
 from pgregent.adapters.postgres.slots import manager
 from pgregent.core.types.problem_kinds import SLOT_LOST, SLOT_MISSING, SLOT_UNPROTECTED
 from pgregent.ports.postgres import Upstream
+from pgregent.utilities.postgresql_versions import Since
 from tests.postgresql.health.test_sick_servers import lock
 from tests.postgresql.storage.test_clone import NOBODY, configure, follow, member, session
 from tests.rigs.ports import free_port
@@ -176,7 +177,8 @@ async def test_an_ignored_logical_slot_keeps_wal_level_alone(trio: RealTrio) -> 
     query = "SELECT current_setting('wal_level') AS w, current_setting('hot_standby_feedback') AS f"
     row = await (await conn.execute(query)).fetchone()
     await sql.close(conn)
-    assert row == {"w": "logical", "f": "off"}
+    level = "logical" if n1.config.major < Since.DECODING_ON_DEMAND else "replica"
+    assert row == {"w": level, "f": "off"}
     await n1.keep_slots(("n2",))
     assert (await confirmed(trio, "n1")).keys() == {"mine"}
 

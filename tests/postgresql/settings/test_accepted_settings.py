@@ -48,7 +48,7 @@ async def rejection(config: ServerConfig, **changed: object) -> str:
 
 async def test_combinations_that_the_parser_lets_through(config: ServerConfig) -> None:
     before = sorted(config.data_dir.parent.iterdir())
-    is_wheel = installation.postgres_version(config.bin_dir).major != 15
+    is_wheel = installation.postgres_version(config.bin_dir).major in (16, 18)
     await check_configuration(config)
     for parameters, said in (
         ({"wal_level": "minimal", "max_wal_senders": "0"}, "expected replica or logical"),

@@ -1,6 +1,5 @@
 """Tests that the end of WAL which the agent reads from the files is where real recovery ends."""
 
-import os
 import signal
 from collections.abc import Awaitable, Callable
 
@@ -8,15 +7,14 @@ import pytest
 
 from pgregent.adapters.postgres import conf_format
 from pgregent.adapters.postgres.monitor import end_of_wal
-from pgregent.adapters.postgres.queries import promotion as promotion_queries
 from pgregent.adapters.postgres.queries import status as status_queries
 from pgregent.adapters.postgres.server_config import ServerConfig
 from pgregent.adapters.postgres.wal.control_file import controldata
 from pgregent.utilities.wal_names import segment_name
 from tests.rigs.postgresql import pg as fixture
 from tests.rigs.postgresql.pg import Pg, Servers, eventually
+from tests.rigs.postgresql.promotion import promote_and_freeze_checkpointer
 from tests.rigs.postgresql.segments import SEGMENT_SIZE
-from tests.rigs.waiting import LIMIT_S
 
 pytestmark = pytest.mark.postgresql(15, 18)
 
@@ -43,10 +41,7 @@ async def a_timeline_without_a_checkpoint(server: Pg) -> None:
     conf_format.set_standby_signal(server.data_dir, True, server.owner)
     await server.start()
     async with server.session() as conn:
-        query = "SELECT pid FROM pg_stat_activity WHERE backend_type = 'checkpointer'"
-        for row in await (await conn.execute(query)).fetchall():
-            os.kill(row["pid"], signal.SIGSTOP)
-        assert await promotion_queries.promote(conn, timeout=LIMIT_S) == 2
+        await promote_and_freeze_checkpointer(conn)
     await server.execute("INSERT INTO t VALUES (1)")
 
 

@@ -26,6 +26,7 @@ from pgregent.adapters.postgres.wal.segment_files import NewSegment
 from pgregent.ports.postgres import Upstream
 from tests.rigs.postgresql import pg as fixture
 from tests.rigs.postgresql.pg import Pg, Servers, eventually, streams
+from tests.rigs.postgresql.promotion import promote_and_freeze_checkpointer
 from tests.rigs.postgresql.segments import SEGMENT_SIZE
 from tests.rigs.postgresql.trio import end
 from tests.rigs.refusals import refused
@@ -135,12 +136,8 @@ async def forked(servers: Servers) -> Pair:
             await eventually("sealed", lambda conn=conn: status_queries.is_walreceiver_gone(conn))
     assert (await new.status()).replay_lsn == (await late.status()).replay_lsn
     late.stop()
-    rows = await new.execute("SELECT pid FROM pg_stat_activity WHERE backend_type = 'checkpointer'")
-    checkpointer = rows[0][0]
-    assert isinstance(checkpointer, int)
-    os.kill(checkpointer, signal.SIGSTOP)
     async with new.session() as conn:
-        assert await promotion_queries.promote(conn, timeout=LIMIT_S) == 2
+        checkpointer = await promote_and_freeze_checkpointer(conn)
     await new.execute("INSERT INTO t VALUES ('new')")
     return Pair(servers, new, late, checkpointer)
 

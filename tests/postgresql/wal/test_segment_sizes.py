@@ -211,11 +211,11 @@ async def test_a_new_primary_archives_what_the_old_one_had_not(
         configure(server, {"archive_mode": "on", "archive_command": command, "wal_keep_size": "0"})
         server.config = replace(server.config, restore_command=f"cp {archive}/%f %p")
     n1, n2 = await _pair(trio)
-    after = format_lsn((segment_number(await switch_wal(n1), size) + 1) * size)
+    after = (segment_number(await switch_wal(n1), size) + 1) * size
 
     async def slot_follows() -> bool:
         await n2.observe()
-        at = await shown(n2, "SELECT slot_name, restart_lsn::text FROM pg_replication_slots")
+        at = await shown(n2, "SELECT slot_name, restart_lsn - '0/0' FROM pg_replication_slots")
         return at == [(ARCHIVE_SLOT, after)]
 
     await pg.eventually("the slot follows the archiver", slot_follows)
