@@ -199,7 +199,7 @@ async def test_config_dir_has_postgresqls_files(members: Members) -> None:
         assert (found["work_mem"], found["temp_buffers"]) == ("7MB", "9MB")
         assert not (server.config.data_dir / conf_format.ROLE_CONF).exists()
     await n2.seal(1, NOBODY)
-    await n2.promote(2, "")
+    await n2.promote(2, "", ("n1",))
     await n1.stop(immediate=True)
     await n2.checkpoint()
     (n1.config.data_dir / "postgresql.conf").unlink()
