@@ -42,7 +42,7 @@ def times_of_files(*places: Path) -> dict[Path, int]:
     return {path: path.stat().st_ctime_ns for at in places for path in (at, *at.rglob("*"))}
 
 
-@pytest.mark.postgresql(14, 16, 17, 18)
+@pytest.mark.postgresql(14, 16, 17, 18, 19)
 async def test_a_copy_touches_nothing_of_the_cluster(cluster: Cluster) -> None:
     root, config = cluster.servers.root, cluster.config
     newer = root / ("n" * 250) / ("é" * 100)

@@ -105,6 +105,8 @@ def test_tables_get_what_was_due(bin_dir: Path, members: int) -> None:
         until("the work begins", lambda: cluster.counts()["appended"][0])
         cluster.run("CHECKPOINT")
         until("the work ends", lambda: not cluster.is_pending())
+        # PostgreSQL 14 shows statistics that are up to half a second old.
+        until("the counts", lambda: sum(one[1] for one in cluster.counts().values()) >= 2)
         done = {DELETED: [1, 0, 0], "appended": [1, 1, 0], "toast of large": [0, 1, 0]}
         assert {table: c for table, c in cluster.counts().items() if any(c)} == done
         cluster.run(f"DELETE FROM {_QUOTED} WHERE id <= 4400")
