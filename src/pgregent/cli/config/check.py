@@ -4,6 +4,7 @@ import asyncio
 import os
 import re
 from collections.abc import Collection, Iterator, Mapping
+from contextlib import suppress
 from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import Any, cast
@@ -62,7 +63,8 @@ def check_file(file: str | None, environ: Mapping[str, str]) -> CheckResult:
             server, on_its_host, test_start = _server_to_test(config)
             messages = asyncio.run(preflight.collect_errors(server, on_member_host=on_its_host))
             unknown = asyncio.run(preflight.unknown_parameters(server))
-            major = postgres_version(server.bin_dir).major
+            with suppress(Refused):  # The file may be for another host.
+                major = postgres_version(server.bin_dir).major
             warnings += (
                 _unknown_parameter_warning(parsed.document, *one) for one in sorted(unknown.items())
             )
