@@ -37,7 +37,7 @@ from tests.rigs.cluster.processes import send
 from tests.rigs.cluster.writers import Writers
 from tests.rigs.waiting import until
 
-_PARAMETERS = {
+PARAMETERS = {
     "shared_buffers": "128MB",
     "max_connections": "200",
     "max_wal_senders": "20",
@@ -46,7 +46,7 @@ _PARAMETERS = {
     "wal_log_hints": "on",
 }
 """As under `pgregent up`."""
-_NO_RETRY = Pace(query_timeout=TIMEOUT_S, pause_when_refused=TIMEOUT_S)
+NO_RETRY = Pace(query_timeout=TIMEOUT_S, pause_when_refused=TIMEOUT_S)
 _POLL_S = 0.002
 _POSITIONS = "SELECT pg_last_wal_receive_lsn() - '0/0', pg_last_wal_replay_lsn() - '0/0'"
 
@@ -81,7 +81,7 @@ def _follow(standbys: Sessions, primary: PlainServer) -> None:
             conn.execute("SELECT pg_reload_conf()")
 
 
-def _promote(standbys: Sessions, script: Script) -> PlainServer:
+def promote(standbys: Sessions, script: Script) -> PlainServer:
     """Promote the standby with the most WAL. If no commit may be lost, all WAL has to arrive first,
     and a synchronous commit needs the other standby."""
     if script.synchronous or script.is_planned:
@@ -95,7 +95,7 @@ def _promote(standbys: Sessions, script: Script) -> PlainServer:
     return best
 
 
-def _shut_down(primary: PlainServer, standbys: Sessions) -> float:
+def shut_down(primary: PlainServer, standbys: Sessions) -> float:
     """Shorten the shutdown checkpoint and the replay beforehand, then request a fast shutdown."""
     began = time.monotonic()
     with primary.connect() as conn:
@@ -120,7 +120,7 @@ class Floor:
         self._bin_dir, self._data, self._network = bin_dir, data, network
         hosts = network.hosts if network else ()
         self._cluster = PlainCluster(
-            bin_dir, 3, _PARAMETERS | data.parameters, hosts, data.segment_mb
+            bin_dir, 3, PARAMETERS | data.parameters, hosts, data.segment_mb
         )
         self._primary = self._cluster.servers[0]
         create_archive(self._primary.data_dir)
@@ -153,14 +153,14 @@ class Floor:
             standbys = {s: sessions.enter_context(s.connect()) for s in self._standbys}
             with ExitStack() as clients:
                 clients.enter_context(delayed(self._network, workload))
-                before = clients.enter_context(Writers(old.conninfo, pace=_NO_RETRY))
+                before = clients.enter_context(Writers(old.conninfo, pace=NO_RETRY))
                 load = clients.enter_context(workload.running(self._bin_dir, old.conninfo))
                 wait_commits(before, workload)
                 position = position_for_fault(old.conninfo, workload)
-                fault = _shut_down(old, standbys) if script.is_planned else _kill(old)
+                fault = shut_down(old, standbys) if script.is_planned else _kill(old)
                 if load.application:
                     load.application.stop()
-                self._primary = _promote(standbys, script)
+                self._primary = promote(standbys, script)
                 dsn = self._primary.conninfo
                 after = clients.enter_context(
                     Writers(dsn, first_number=before.next_number, pace=Pace())

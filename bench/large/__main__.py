@@ -1,6 +1,6 @@
-"""Measure failover, switchover, rewind, clone, `doctor` and `upgrade --check` on three members:
-with many gigabytes, and with many tables in 50 databases, each at one tenth and at full size. The
-clusters are created in $TMPDIR, one at a time."""
+"""Measure failover, switchover, rewind, clone, `doctor`, a backup test and `upgrade --check` on two
+members, beside the bare tools: with many gigabytes, and with many tables in 50 databases, each at
+one tenth and at full size. The clusters are created in $TMPDIR, one at a time."""
 
 import argparse
 import shutil
@@ -8,7 +8,7 @@ import signal
 import subprocess
 import tempfile
 import time
-from collections.abc import Callable, Collection, Generator
+from collections.abc import Callable, Generator
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager
 from datetime import UTC, datetime
@@ -17,20 +17,23 @@ from pathlib import Path
 
 import psycopg
 
+from bench.large.bare import Bare
+from bench.large.cluster import LargeCluster
 from bench.large.data import DATABASES, GB, Data, ManyBytes, ManyTables
 from bench.large.operations import Operations
-from bench.large.results import Column, Results, read
-from bench.managed import ManagedCluster
+from bench.large.results import Column, Results, Rounds, read
+from bench.large.steps import LIMIT_S, Steps, run_program
 from bench.tables import describe_machine, print_progress, show_logs_on_failure
 from tests.rigs.cluster.servers import bin_dir_of
+from tests.rigs.postgresql import prerelease
 
 _DATABASES = ("size", "tables")
-_STEPS = ("failover", "switchover", "clone", "doctor", "upgrade")
-_COPIES = 4
-"""Three members and a clone."""
-_WAL_BYTES, _LEFT_FREE = GB, 10 * GB
-"""For each copy; and what a run leaves to others."""
-_PARAMETERS = {"max_slot_wal_keep_size": "-1", "max_wal_size": "512MB"}
+_STEPS = ("failover", "switchover", "clone", "doctor", "backup", "upgrade")
+_REPEATED = ("failover", "switchover")
+_COPIES = 3
+"""Two members, and a clone or a restored backup."""
+_WAL_BYTES, _LEFT_FREE = GB, 5 * GB
+"""For each copy; and for the compressed backup and the archive."""
 
 
 def main() -> None:
@@ -44,7 +47,9 @@ def main() -> None:
     try:
         for data in databases:
             columns = results.databases[data.name] = []
-            _measure(data, given, columns, partial(results.save, given.json))
+            for tenths in (1, 10):
+                columns.append(Column(data.label(tenths)))
+                _measure(data, tenths, given, columns[-1], partial(results.save, given.json))
     except KeyboardInterrupt:
         raise SystemExit(f"interrupted; the results so far are in {given.json}") from None
     print(results.table())
@@ -56,10 +61,12 @@ def _parser() -> argparse.ArgumentParser:
     add = parser.add_argument
     add("--gigabytes", type=float, help="of one member; default: what the disk allows")
     add("--tables", type=int, default=100_000, help="default: %(default)s")
+    add("--rounds", type=int, default=3, help="failovers and switchovers; default: %(default)s")
     add("--only", choices=_DATABASES, help="measure one database, and keep the other's results")
     add("--without", choices=_STEPS, action="append", default=[], help="leave out this step")
     add("--bin-dir", type=Path, default=bin_dir_of(15), help="default: %(default)s")
     add("--upgrade-to", type=Path, default=bin_dir_of(18), help="default: the embedded version 18")
+    add("--pgbackrest", type=Path, help="must know both versions; default: Debian's newest")
     add("--json", type=Path, default=Path("large.json"), help="the results; default: %(default)s")
     return parser
 
@@ -72,6 +79,8 @@ def _choose_databases(parser: argparse.ArgumentParser, given: argparse.Namespace
     for option, bin_dir in (("--bin-dir", given.bin_dir), ("--upgrade-to", given.upgrade_to)):
         if not (bin_dir / "postgres").exists():
             parser.error(f"{option}: {bin_dir / 'postgres'} does not exist")
+    if given.pgbackrest and not given.pgbackrest.is_file():
+        parser.error(f"--pgbackrest: {given.pgbackrest} does not exist")
     if given.tables < DATABASES or (given.gigabytes is not None and given.gigabytes < 0.001):
         parser.error(f"expected --tables of at least {DATABASES}, and --gigabytes of 0.001 or more")
     free = shutil.disk_usage(place).free
@@ -90,46 +99,51 @@ def _choose_databases(parser: argparse.ArgumentParser, given: argparse.Namespace
 
 
 def _measure(
-    data: Data, given: argparse.Namespace, columns: list[Column], save: Callable[[], None]
+    data: Data, tenths: int, given: argparse.Namespace, column: Column, save: Callable[[], None]
 ) -> None:
-    """Append a column for each size. A failure ends the run of this database."""
-    columns.append(Column(data.label(1)))
+    """Fill the column. A failure ends only the run of this size."""
+    new_bin_dir = given.upgrade_to.absolute()
     try:
-        cluster = ManagedCluster(given.bin_dir, 3, _PARAMETERS)
+        pgbackrest = given.pgbackrest or prerelease.bin_dir() / "pgbackrest"
+        cluster = LargeCluster(bin_dir=given.bin_dir, pgbackrest=pgbackrest.absolute())
         with cluster, show_logs_on_failure(cluster):
-            operations = Operations(cluster, given.upgrade_to.absolute())
-            for before, tenths in ((0, 1), (1, 10)):
-                if before:
-                    columns.append(Column(data.label(tenths)))
-                with _announced(f"{data.label(tenths)}: building"):
-                    data.grow(cluster.superuser(operations.settle()), before, tenths)
-                    operations.settle()
-                _run_steps(operations, given.without, columns[-1], save)
-                with _announced(f"{data.label(tenths)}: verifying every member"):
-                    _verify(cluster, data, tenths)
-                columns[-1].verified = True
-                save()
+            operations = Operations(cluster, new_bin_dir)
+            primary = cluster.wait_healthy()
+            run_program(*cluster.pgbackrest(primary), "stanza-create", cwd=cluster.work_dir)
+            with _announced(f"{column.label}: building"):
+                data.build(cluster.superuser(primary), tenths)
+                operations.settle()
+            _run_steps(f"{column.label}, pgregent", operations.steps, given, column.pgregent, save)
+            with _announced(f"{column.label}: verifying both members, and stopping the agents"):
+                _verify(cluster, data, tenths)
+                bare = Bare(cluster, cluster.primary(), new_bin_dir)
+                assert cluster.stop(LIMIT_S) == 0, "the cluster did not stop cleanly"
+                bare.start()
+            _run_steps(f"{column.label}, bare tools", bare.steps, given, column.bare, save)
+            column.complete = True
             print_progress("removing the cluster")
     except (AssertionError, RuntimeError, psycopg.Error, subprocess.TimeoutExpired) as error:
         print_progress(f"failed: {error}")
-        columns[-1].failure = str(error).partition("\n")[0]
+        column.failure = str(error).partition("\n")[0]
     finally:
         save()
 
 
 def _run_steps(
-    operations: Operations, without: Collection[str], column: Column, save: Callable[[], None]
+    title: str, steps: Steps, given: argparse.Namespace, rounds: Rounds, save: Callable[[], None]
 ) -> None:
-    for name, step in operations.steps.items():
-        if name not in without:
-            with _announced(f"{column.label}: {name}"):
+    for name, step in steps.items():
+        if name in given.without:
+            continue
+        with _announced(f"{title}: {name}"):
+            for _ in range(given.rounds if name in _REPEATED else 1):
                 for key, figure in step().items():
-                    print_progress(f"  {key}: {figure} {figure.note}")
-                    column.figures[key] = figure
-            save()
+                    print_progress(f"  {key}: {figure.seconds:.2f} s {figure.note}")
+                    rounds.setdefault(key, []).append(figure)
+                save()
 
 
-def _verify(cluster: ManagedCluster, data: Data, tenths: int) -> None:
+def _verify(cluster: LargeCluster, data: Data, tenths: int) -> None:
     def differences(name: str) -> list[str]:
         return [f"{name}: {text}" for text in data.differences(cluster.superuser(name), tenths)]
 

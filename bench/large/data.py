@@ -1,4 +1,4 @@
-"""The two large databases. Each is built to one tenth, and then to its full size."""
+"""The two large databases. Each is built at one tenth of its size, or in full."""
 
 from collections.abc import Iterator
 from dataclasses import dataclass
@@ -31,9 +31,9 @@ class ManyBytes:
     def label(self, tenths: int) -> str:
         return f"{self.gigabytes * tenths / 10:.3g} GB"
 
-    def grow(self, dsn: str, before: int, tenths: int) -> None:
+    def build(self, dsn: str, tenths: int) -> None:
         with connect(dsn) as conn:
-            for part in range(before, tenths):
+            for part in range(tenths):
                 # Without FREEZE, the first reader would write every page again.
                 conn.execute(
                     f"CREATE TABLE part{part} (id int, pad text DEFAULT repeat('x', 400))"
@@ -69,18 +69,16 @@ class ManyTables:
     def label(self, tenths: int) -> str:
         return f"{self._each * len(_databases(tenths)):,} tables"
 
-    def grow(self, dsn: str, before: int, tenths: int) -> None:
+    def build(self, dsn: str, tenths: int) -> None:
         first, *copies = _databases(tenths)
         with connect(dsn) as conn:
-            if not before:
-                conn.execute(f"CREATE DATABASE {first}".encode())
-                self._create_tables(make_conninfo(dsn, dbname=first))
+            conn.execute(f"CREATE DATABASE {first}".encode())
+            self._create_tables(make_conninfo(dsn, dbname=first))
             strategy = "STRATEGY FILE_COPY" if conn.info.server_version >= 150000 else ""
             for count, name in enumerate(copies, 2):
-                if name not in _databases(before):
-                    conn.execute(f"CREATE DATABASE {name} TEMPLATE {first} {strategy}".encode())
-                    if count % 5 == 0:
-                        print_progress(f"  built {count * self._each:,} tables")
+                conn.execute(f"CREATE DATABASE {name} TEMPLATE {first} {strategy}".encode())
+                if count % 5 == 0:
+                    print_progress(f"  built {count * self._each:,} tables")
 
     def differences(self, dsn: str, tenths: int) -> Iterator[str]:
         """Check the size of every table, and read every tenth."""

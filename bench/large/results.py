@@ -3,6 +3,8 @@
 import json
 from dataclasses import asdict, dataclass, field
 from pathlib import Path
+from statistics import median
+from typing import Any
 
 from bench import json_file
 from bench.tables import markdown
@@ -10,36 +12,50 @@ from bench.tables import markdown
 ROWS = {
     "failover": "failover, write downtime",
     "switchover": "switchover, write downtime",
-    "unlogged": "its search for unlogged tables",
+    "command": "`switchover`, whole command",
     "rewind": "crash recovery and rewind",
-    "clone": "`reinit`",
+    "clone": "clone",
     "doctor": "`doctor`",
+    "backup": "`backup test`",
     "upgrade": "`upgrade --check`",
+    "pg_upgrade": "`pg_upgrade --check`, no rehearsal",
 }
+TARGET = 1.5
+"""The most that pgregent should take, as a multiple of the counterpart's time."""
 
 
 @dataclass(frozen=True, slots=True)
 class Figure:
-    """`postgres` is the share of PostgreSQL's programs in `seconds`. `note` says what the operation
-    has left out."""
+    """One measurement. `note` says what the operation has left out."""
 
     seconds: float
-    postgres: float | None = None
     note: str = ""
 
-    def __str__(self) -> str:
-        share = "" if self.postgres is None else f" ({_seconds(self.postgres)})"
-        return _seconds(self.seconds) + share + " †" * bool(self.note)
+
+Rounds = dict[str, list[Figure]]
+"""By the keys of ROWS."""
 
 
 @dataclass(slots=True)
 class Column:
-    """One database at one size. `verified`: afterwards every member had the expected rows."""
+    """One database at one size. `complete`: every step ran, and both members had the right rows."""
 
     label: str
-    figures: dict[str, Figure] = field(default_factory=dict[str, Figure])
-    verified: bool = False
+    pgregent: Rounds = field(default_factory=Rounds)
+    bare: Rounds = field(default_factory=Rounds)
+    complete: bool = False
     failure: str = ""
+
+    def cell(self, key: str) -> str:
+        """Return the medians. pgregent's is bold if it misses the target."""
+        own = _median(self.pgregent, key)
+        bare = _median(self.bare, key)
+        text = "-" if own is None else _seconds(own)
+        if own is not None and bare is not None and own > TARGET * bare:
+            text = f"**{text}**"
+        if any(figure.note for figure in self.pgregent.get(key, ())):
+            text += " †"
+        return text if bare is None else f"{text} ({_seconds(bare)})"
 
 
 @dataclass(slots=True)
@@ -53,16 +69,13 @@ class Results:
 
     def table(self) -> str:
         columns = [column for _, found in sorted(self.databases.items()) for column in found]
-        header = ["seconds (PostgreSQL's share)", *(column.label for column in columns)]
-        rows = [
-            [title, *(str(column.figures.get(key, "-")) for column in columns)]
-            for key, title in ROWS.items()
-        ]
+        header = ["seconds (bare tools)", *(column.label for column in columns)]
+        rows = [[title, *(column.cell(key) for column in columns)] for key, title in ROWS.items()]
         parts = [f"Measured on {self.date}: {self.machine}.\n", markdown(header, rows)]
         for column in columns:
-            notes = (figure.note for figure in column.figures.values() if figure.note)
+            notes = (one.note for rounds in column.pgregent.values() for one in rounds if one.note)
             parts += [f"† Incomplete with {column.label}: {note}.\n" for note in notes]
-            if not column.verified:
+            if not column.complete:
                 why = f"failed: {column.failure}" if column.failure else "was interrupted"
                 parts.append(f"The run with {column.label} {why}.\n")
         return "\n".join(parts)
@@ -70,14 +83,20 @@ class Results:
 
 def read(path: Path) -> Results:
     found = json.loads(path.read_text())
-    databases = {
-        name: [
-            Column(**one | {"figures": {k: Figure(**f) for k, f in one["figures"].items()}})
-            for one in columns
-        ]
-        for name, columns in found["databases"].items()
-    }
+    databases = {name: list(map(_column, columns)) for name, columns in found["databases"].items()}
     return Results(found["date"], found["machine"], databases)
+
+
+def _column(stored: dict[str, Any]) -> Column:
+    sides = {
+        side: {key: [Figure(**one) for one in rounds] for key, rounds in stored[side].items()}
+        for side in ("pgregent", "bare")
+    }
+    return Column(**stored | sides)
+
+
+def _median(rounds: Rounds, key: str) -> float | None:
+    return median(figure.seconds for figure in rounds[key]) if key in rounds else None
 
 
 def _seconds(seconds: float) -> str:

@@ -171,7 +171,7 @@ class PlainServer:
         lines = [f"{key} = '{value}'\n" for key, value in merged.items()]
         (self.data_dir / "postgresql.conf").write_text("".join(lines))
 
-    def start(self) -> None:
+    def start(self, timeout: float = LIMIT_S) -> None:
         """Start the server and wait until it answers."""
         identity = as_postgres()
         place = on(self.host) if self.host else nullcontext()
@@ -189,7 +189,7 @@ class PlainServer:
                 extra_groups=identity.extra_groups,
             )
         _postmasters.append(process)
-        until(f"{self.name} answers", self.answers)
+        until(f"{self.name} answers", self.answers, timeout=timeout)
 
     def answers(self) -> bool:
         try:

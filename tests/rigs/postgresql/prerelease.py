@@ -2,6 +2,7 @@
 
 The packages are unpacked into the tests' cache, together with the C library that they need. No
 installed package changes. `python -m tests.rigs.postgresql.prerelease` prints the bin directory.
+It also has a pgBackRest that knows this version.
 """
 
 import fcntl
@@ -19,7 +20,7 @@ _INSTALL_S = 600
 
 def bin_dir() -> Path:
     """The test needs "prerelease"."""
-    root = conda.cache() / f"postgresql-{MAJOR}"
+    root = conda.cache() / f"prerelease-{MAJOR}"
     programs = root / f"usr/lib/postgresql/{MAJOR}/bin"
     with root.with_suffix(".lock").open("w") as lock:
         fcntl.flock(lock, fcntl.LOCK_EX)
@@ -28,6 +29,7 @@ def bin_dir() -> Path:
             with tempfile.TemporaryDirectory() as folder:
                 for package in _download(Path(folder)):
                     _run("dpkg-deb", "--extract", package, root)
+            (root / "usr/bin/pgbackrest").rename(programs / "pgbackrest")
             _use_own_libraries(root, programs)
             done.touch()
     return programs
@@ -52,7 +54,7 @@ def _download(folder: Path) -> list[Path]:
     apt = ("apt-get", "-qq", *(f"--option={name}={value}" for name, value in settings.items()))
     _run(*apt, "update")
     wanted = (f"postgresql-{MAJOR}", f"postgresql-client-{MAJOR}", f"libpq5={MAJOR}*")
-    _run(*apt, "install", "--download-only", "--no-install-recommends", *wanted)
+    _run(*apt, "install", "--download-only", "--no-install-recommends", *wanted, "pgbackrest")
     return sorted(folder.glob("archives/*.deb"))
 
 

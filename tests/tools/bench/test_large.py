@@ -18,22 +18,33 @@ def run(place: Path, *arguments: object) -> Finished:
 
 
 def test_the_table_shows_what_is_incomplete(tmp_path: Path) -> None:
-    figures = {"clone": Figure(61.2, 59.9), "doctor": Figure(0.5, note="no answer")}
-    columns = [Column("1 GB", figures, verified=True), Column("10 GB", failure="no space")]
+    own = {
+        "clone": [Figure(61.2)],
+        "rewind": [Figure(1.0), Figure(4.0), Figure(9.0)],
+        "doctor": [Figure(0.5, note="no answer")],
+    }
+    bare = {"clone": [Figure(59.9)], "rewind": [Figure(2.0)]}
+    columns = [Column("1 GB", own, bare, complete=True), Column("10 GB", failure="no space")]
     Results("2026-12-29", "a machine", {"size": columns}).save(tmp_path / "large.json")
     table = read(tmp_path / "large.json").table()
     assert "| 61 (60) | - |" in table and "| 0.50 † | - |" in table
+    assert "| **4.0** (2.0) | - |" in table
     assert "1 GB: no answer" in table and "10 GB failed: no space" in table
 
 
 @pytest.mark.exhaustive
-@pytest.mark.postgresql(16)
+@pytest.mark.needs("prerelease")
 def test_what_fits_on_the_disk_is_measured_and_verified(bin_dir: Path, tmp_path: Path) -> None:
     programs = ("--bin-dir", bin_dir, "--upgrade-to", reachable(18))
     done = run(tmp_path, *programs, "--gigabytes", 1e9)
     assert done.code == 2 and "GB free" in done.err and not (tmp_path / "large.json").exists()
 
-    done = run(tmp_path, *programs, "--gigabytes", 0.01, "--tables", 100)
+    done = run(tmp_path, *programs, "--gigabytes", 0.01, "--rounds", 1, "--only", "size")
+    assert done.code == 0, done.message
+    others = ("--without=upgrade", "--without=backup", "--without=clone")
+    done = run(tmp_path, *programs, "--tables", 50, "--rounds", 1, "--only", "tables", *others)
     assert done.code == 0, done.message
     columns = [c for found in read(tmp_path / "large.json").databases.values() for c in found]
-    assert [(c.verified, c.figures.keys()) for c in columns] == [(True, ROWS.keys())] * 4
+    assert [column.complete for column in columns] == [True] * 4
+    assert ROWS.keys() - columns[0].pgregent.keys() == {"pg_upgrade"}
+    assert ROWS.keys() - columns[0].bare.keys() == {"doctor", "command"}
