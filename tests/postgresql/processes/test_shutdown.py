@@ -11,10 +11,9 @@ from pathlib import Path
 import pytest
 
 from pgregent.adapters.postgres import sql
-from pgregent.adapters.postgres.postmaster import children_titled
 from pgregent.adapters.postgres.queries import slots as slot_queries
 from pgregent.adapters.postgres.server import LocalServer
-from pgregent.adapters.postgres.wal.control_file import controldata
+from pgregent.adapters.postgres.wal.control_file import controldata, is_shut_down
 from pgregent.core.errors import Unavailable
 from pgregent.core.types.observation import PgState
 from pgregent.utilities.asyncio_tasks import now
@@ -55,6 +54,7 @@ async def test_it_does_not_wait_for_an_archive_command_that_hangs(trio: RealTrio
     assert len(unarchived(n1.config.data_dir)) >= 1
 
 
+@pytest.mark.every_version
 @pytest.mark.parametrize("lease_ends", [False, True])
 async def test_a_handover_waits_for_the_walsenders_but_not_for_the_postmasters_exit(
     trio: RealTrio, lease_ends: bool
@@ -78,7 +78,7 @@ async def test_a_handover_waits_for_the_walsenders_but_not_for_the_postmasters_e
         stopping = asyncio.create_task(n1.stop(False, hands_over=True))
         await pg.eventually(
             "the shutdown checkpoint is written",
-            lambda: not children_titled(postmaster, b"postgres: n1: checkpointer"),
+            lambda: is_shut_down(n1.config.data_dir),
         )
         assert not (await asyncio.wait({stopping}, timeout=0.1))[0]
         if lease_ends:

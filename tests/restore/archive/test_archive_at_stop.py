@@ -153,6 +153,7 @@ def test_each_primary_leaves_its_backlog_to_the_next(cluster: Archiving) -> None
     assert cluster.exit_codes() == {0}
 
 
+@pytest.mark.postgresql(15, 18)
 def test_the_successor_does_not_wait_for_an_archive_that_hangs(cluster: Archiving) -> None:
     primary = cluster.resume()
     with cluster.archive.that("hangs"):

@@ -26,7 +26,9 @@ WALSENDER_TIMEOUT = 1.0
 """Seconds that a fast shutdown waits for logical consumers. They resume on the next primary."""
 NO_LIMIT = 86400.0
 """The longest timeout that a guard accepts, in seconds."""
-_LOGGER = re.compile(rb"postgres: (\S+: )?logger *\0")
+_LAST_TO_EXIT = re.compile(rb"postgres: (\S+: )?((sys)?logger|checkpointer|io worker \d+) *\0")
+"""These have no work left after the shutdown checkpoint, which the checkpointer's title would name.
+Since PostgreSQL 18, all of them outlive the walsenders and the archiver."""
 _ARCHIVER = re.compile(rb"postgres: (\S+: )?archiver")
 
 log = logging.getLogger("pgregent")
@@ -118,7 +120,7 @@ def _limit_archiver(config: ServerConfig, postmaster: int, exit_wait: ArchiverWa
 
 
 def have_children_ended(postmaster: int) -> bool:
-    """True if at most the logger is left."""
+    """True if no child has work left. Call this only after the shutdown checkpoint."""
     return _working_children(postmaster) == []
 
 
@@ -131,13 +133,13 @@ def _is_archiver_alone(config: ServerConfig, postmaster: int) -> bool:
 
 
 def _working_children(postmaster: int) -> list[bytes] | None:
-    """Return the titles of the postmaster's children, except the logger; None if unknown."""
+    """Return the titles of the postmaster's children that have work left; None if unknown."""
     try:
         children = Path(f"/proc/{postmaster}/task/{postmaster}/children").read_text().split()
         titles = [Path(f"/proc/{pid}/cmdline").read_bytes() for pid in children]
     except OSError:
         return None
-    return [title for title in titles if title and not _LOGGER.match(title)]
+    return [title for title in titles if title and not _LAST_TO_EXIT.match(title)]
 
 
 def _terminate(pids: frozenset[int], postmaster: int) -> None:
