@@ -1,19 +1,25 @@
 """Tests the limits of memory, and the order and the bounds of the work for autovacuum."""
 
+import asyncio
 import os
 import tempfile
+import threading
 from pathlib import Path
+from types import SimpleNamespace
 
 import pytest
 
+from pgregent.core.types.warmup_status import WarmupStatus
 from pgregent.warmup.autovacuum.decisions import Command, Pages, Table, due_commands
 from pgregent.warmup.cache import block_map
 from pgregent.warmup.cache.block_map import Heat
 from pgregent.warmup.cache.loading import Loading
 from pgregent.warmup.cache.memory import find_room
 from pgregent.warmup.cache.page_cache import BLOCK, cached_blocks, opened
+from pgregent.warmup.cache.service import CacheWarmer
 from pgregent.warmup.pace import Pace
 from tests.rigs.places import DISK
+from tests.rigs.waiting import eventually
 
 _POD = {
     "proc/meminfo": "MemTotal: 900 kB\nMemFree: 800 kB\nActive(file): 9 kB\nInactive(file): 9 kB",
@@ -92,3 +98,15 @@ def test_only_inserts_that_autovacuum_cannot_know_cause_a_vacuum() -> None:
     assert Command.VACUUM not in due(9000, 10)
     assert Command.VACUUM not in due(9000, 9000, dead=300_000)
     assert Command.VACUUM not in due(9000, 9000, autovacuum_vacuum_insert_threshold="-1")
+
+
+async def test_a_round_that_hangs_is_reported() -> None:
+    node = SimpleNamespace(warmup=WarmupStatus())
+    warmer = CacheWarmer(node, None, lambda: SimpleNamespace(interval=0.01), None)
+    disk_answers = threading.Event()
+    work = asyncio.create_task(warmer._in_thread(Pace(share=1.0), disk_answers.wait))
+    try:
+        await eventually("a failure is reported", lambda: node.warmup.cache_failure)
+    finally:
+        disk_answers.set()
+        await work

@@ -28,6 +28,8 @@ class Pace:
         self.is_paused = False
         self.ended = threading.Event()
         self.cpu_seconds = 0.0
+        self.active_at = time.monotonic()
+        """When the thread last showed that it does not hang."""
         self._since = time.monotonic()
         self._read = 0
 
@@ -39,9 +41,10 @@ class Pace:
         if due >= _SHORTEST_REST_S or self.is_paused:
             self.ended.wait(min(due, longest))
             while self.is_paused and not self.ended.wait(_STEER_EVERY_S):
-                pass
+                self.active_at = time.monotonic()
             self._since = time.monotonic()
             self._read = 0
+        self.active_at = time.monotonic()
         if self.ended.is_set():
             raise Interrupted
 

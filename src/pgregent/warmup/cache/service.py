@@ -6,7 +6,7 @@ from collections.abc import Callable
 from contextlib import suppress
 from dataclasses import dataclass, field, replace
 from pathlib import Path
-from typing import LiteralString
+from typing import LiteralString, TypeVar
 
 from pgregent.adapters.postgres import sql
 from pgregent.adapters.postgres.server_config import ServerConfig
@@ -28,9 +28,12 @@ from pgregent.warmup.cache.survey import write_map
 from pgregent.warmup.cache.transfer import fetch_map
 from pgregent.warmup.pace import Interrupted, Pace
 
+T = TypeVar("T")
+
 _CPU_S_PER_INTERVAL = 0.24
 """Costly rounds become rarer. By default, this is 0.8 % of a core."""
 _MOST_INTERVALS = 120
+_HANGS_AFTER_INTERVALS = 30
 _LOOK_EVERY_S = 2.0
 _RENEW_AFTER = 20
 """After so many intervals, the primary looks into shared_buffers again. The page cache still has
@@ -201,12 +204,17 @@ class CacheWarmer:
         problems = self._attempts.problems("warming the cache", after=2 * settings.interval)
         self._report(cache_failure="".join(problem.text for problem in problems))
 
-    def _may_continue(self) -> bool:
+    async def _in_thread(self, pace: Pace, work: Callable[[], T]) -> T:
+        return await pace.run(work, lambda: self._may_continue(pace))
+
+    def _may_continue(self, pace: Pace) -> bool:
+        if time.monotonic() - pace.active_at > _HANGS_AFTER_INTERVALS * self.settings().interval:
+            self._report(cache_failure="warming the cache hangs: check this member's disks")
         if self._loading is not None:
-            self._loading.pace.is_paused = (
+            pace.is_paused = (
                 not self._node.state.is_primary and (self._node.lag() or 0) > _REPLAY_LAG
             )
-            if self._loading.pace.is_paused:
+            if pace.is_paused:
                 self._report(cache_note="loading has paused for a lagging replay")
         return self._may_work() and not self._asked.is_set()
 
@@ -231,12 +239,12 @@ class CacheWarmer:
             if (began := time.monotonic()) >= role.buffers_due_at and not (
                 is_asked and role.buffers
             ):
-                role.buffers = await pace.run(
-                    lambda: asyncio.run(find_shared_buffers(config, pace)), self._may_continue
+                role.buffers = await self._in_thread(
+                    pace, lambda: asyncio.run(find_shared_buffers(config, pace))
                 )
                 intervals = max(_RENEW_AFTER, (time.monotonic() - began) / _CPU_S_PER_INTERVAL)
                 role.buffers_due_at = began + intervals * self.settings().interval
-            self._report(cache_note=await pace.run(survey, self._may_continue))
+            self._report(cache_note=await self._in_thread(pace, survey))
             role.surveys_left -= 1
 
     async def _follow(self, pace: Pace, *, is_asked: bool) -> None:
@@ -249,7 +257,7 @@ class CacheWarmer:
             sending = self._client.send(primary.api_url, request)
             return asyncio.run_coroutine_threadsafe(sending, loop).result()
 
-        version = await pace.run(lambda: fetch_map(self.map_path, send, pace), self._may_continue)
+        version = await self._in_thread(pace, lambda: fetch_map(self.map_path, send, pace))
         if version is None:
             self._report(cache_note=_NO_MAP)
         elif is_asked or version != role.loaded_version:
@@ -274,9 +282,8 @@ class CacheWarmer:
         data_dir = self._config().data_dir
         loading = Loading(data_dir=data_dir, pace=pace, coldest=coldest, has_readers=has_readers)
         self._loading = loading
-        note = await pace.run(
-            lambda: loading.run(self.map_path, find_room(has_readers=has_readers)),
-            self._may_continue,
+        note = await self._in_thread(
+            pace, lambda: loading.run(self.map_path, find_room(has_readers=has_readers))
         )
         self._role.has_loaded = True
         self._report(cache_note=note, warm_bytes=loading.done)
