@@ -1,8 +1,12 @@
 """Tests the features of PostgreSQL 19 that could break a promise."""
 
-from collections.abc import Iterator
+import socket
+import struct
+from collections.abc import Generator, Iterator
+from contextlib import closing, contextmanager
 from pathlib import Path
 
+import psycopg
 import pytest
 
 from tests.rigs.cluster.configured import ConfiguredCluster
@@ -13,13 +17,18 @@ pytestmark = pytest.mark.postgresql(19)
 _CONFLICT_SLOT = "SELECT count(*) FROM pg_replication_slots WHERE slot_name ~ 'conflict'"
 
 
-@pytest.fixture
-def pair(bin_dir: Path) -> Iterator[ConfiguredCluster]:
-    parameters = {"wal_sender_shutdown_timeout": 0}
+@contextmanager
+def started_pair(bin_dir: Path, parameters: dict[str, str]) -> Generator[ConfiguredCluster]:
     dynamic = {"synchronous_mode": "quorum", "postgresql": {"parameters": parameters}}
     with ConfiguredCluster(bin_dir, ("n1", "n2"), dynamic) as cluster:
         cluster.start("n1").wait_passing("/primary", "n1")
         cluster.start("n2").wait_healthy()
+        yield cluster
+
+
+@pytest.fixture
+def pair(bin_dir: Path) -> Iterator[ConfiguredCluster]:
+    with started_pair(bin_dir, {"wal_sender_shutdown_timeout": "0"}) as cluster:
         yield cluster
 
 
@@ -64,3 +73,56 @@ def test_only_the_primary_has_the_slot_for_conflicts(pair: ConfiguredCluster) ->
     switch_over(pair)
     pair.wait_sql("n2", _CONFLICT_SLOT, [(1,)])
     assert pair.sql("n1", _CONFLICT_SLOT) == [(0,)]
+
+
+def test_stalled_clients_do_not_block_a_promotion(pair: ConfiguredCluster) -> None:
+    until("a failover is possible", lambda: pair.can_fail_over("n1"))
+    login = b"\0\3\0\0user\0postgres\0\0"
+    with (
+        psycopg.connect(pair.direct("n2"), autocommit=True) as idle,
+        closing(psycopg.connect(pair.direct("n2"))) as reader,
+        closing(psycopg.connect(pair.direct("n2"), replication="true")) as backup,
+        socket.create_connection(("127.0.0.1", pair.ports["n2"])) as without_password,
+    ):
+        reader.pgconn.send_query(b"SELECT generate_series(1, 100000000)")
+        backup.pgconn.send_query(b"BASE_BACKUP (CHECKPOINT 'fast')")
+        without_password.sendall(struct.pack("!I", len(login) + 4) + login)
+        stalled = "wait_event = 'ClientWrite' OR state = 'starting'"
+        pair.wait_sql("n2", f"SELECT count(*) FROM pg_stat_activity WHERE {stalled}", [(3,)])
+        pair.kill("n1")
+        pair.wait_passing("/primary", "n2")
+        idle.execute("CREATE TABLE t ()")
+
+
+def test_a_hanging_archive_command_does_not_block_a_promotion(bin_dir: Path) -> None:
+    command = "test ! -e standby.signal || exec sleep 600"
+    parameters = {"archive_mode": "always", "archive_command": command}
+    with started_pair(bin_dir, parameters) as pair:
+        until("a failover is possible", lambda: pair.can_fail_over("n1"))
+        pair.sql("n1", "CREATE TABLE t (); SELECT pg_switch_wal()")
+        archiver = "SELECT wait_event FROM pg_stat_activity WHERE backend_type = 'archiver'"
+        pair.wait_sql("n2", archiver, [("ArchiveCommand",)])
+        with psycopg.connect(pair.direct("n2"), autocommit=True) as idle:
+            pair.kill("n1")
+            pair.wait_passing("/primary", "n2")
+            idle.execute("DROP TABLE t")
+
+
+def test_a_slot_is_copied_after_logical_decoding_was_turned_off(pair: ConfiguredCluster) -> None:
+    # The return of a synchronous standby would cause a checkpoint anyway.
+    assert pair.patch("n1", "/config", {"synchronous_mode": False}) == 200
+    pair.wait_sql("n1", "SELECT sync_state FROM pg_stat_replication", [("async",)])
+    pair.sql("n1", "SELECT pg_create_logical_replication_slot('temporary', 'pgoutput', true)")
+    pair.wait_sql("n1", "SHOW effective_wal_level", [("replica",)])
+    pair.sql("n1", "SELECT pg_create_logical_replication_slot('s', 'pgoutput')")
+    pair.sql("n1", "CREATE TABLE t ()")
+    usable = "slot_name = 's' AND NOT conflicting AND to_regclass('t') IS NOT NULL"
+    pair.wait_sql("n2", f"SELECT count(*) FROM pg_replication_slots WHERE {usable}", [(1,)])
+
+
+def test_a_clone_keeps_the_members_own_host_names(pair: ConfiguredCluster) -> None:
+    file = pair.members["n2"].data_dir / "pg_hosts.conf"
+    file.write_text("# of n2\n")
+    done = pair.cli("reinit", "--wait", "--force", "n2")
+    assert done.code == 0, done.message
+    assert file.read_text() == "# of n2\n"

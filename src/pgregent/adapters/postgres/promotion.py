@@ -2,12 +2,14 @@
 
 import asyncio
 import contextlib
+import time
 from collections.abc import Awaitable, Sequence
 
 from pgregent.adapters.postgres import sql
 from pgregent.adapters.postgres.monitor.catalog_locks import is_lock_timeout
 from pgregent.adapters.postgres.monitor.observer import Observer
 from pgregent.adapters.postgres.monitor.stalled_replay import ReplayMonitor
+from pgregent.adapters.postgres.process import archiver
 from pgregent.adapters.postgres.process.progress import (
     CHECKPOINTER,
     POLL_EVERY,
@@ -22,6 +24,7 @@ from pgregent.adapters.postgres.server_config import ServerConfig
 from pgregent.adapters.postgres.wal import timelines
 from pgregent.core.errors import Unavailable
 from pgregent.utilities.asyncio_tasks import POLL_INTERVAL, Poll
+from pgregent.utilities.postgresql_versions import Since
 from pgregent.utilities.timeline_history import is_stub
 from pgregent.utilities.wal_names import format_lsn
 
@@ -29,6 +32,9 @@ CHECKPOINT_IDLE_TIMEOUT = 300.0
 PROMOTE_TIMEOUT = 15.0
 REPLAY_TIMEOUT = 15.0
 """Each of these timeouts is in seconds, and counts from the last progress."""
+SESSION_GRACE_S = 0.5
+ARCHIVER_GRACE_S = 5.0
+"""How long these may hold up the end of recovery. A terminated `cp` leaves a partial file."""
 
 
 def fill_history_below(config: ServerConfig, term: int) -> int:
@@ -68,12 +74,7 @@ async def finish_replay(
             observer.record_promotion_progress()
         if await replay.has_replayed_all(conn, status):
             return status
-        try:
-            await promotion_queries.terminate_sessions_blocking_replay(conn)
-        except Unavailable as error:
-            # pg_terminate_backend reads pg_authid, which the old primary may have left locked.
-            if not is_lock_timeout(error):
-                raise
+        await _terminate(promotion_queries.terminate_sessions_blocking_replay(conn))
     raise Unavailable("postgres", f"cannot promote: WAL replay is stuck at {format_lsn(replayed)}")
 
 
@@ -86,8 +87,41 @@ def can_stream_during_promotion(status: status_queries.PgStatus, last_fork_lsn: 
 async def end_recovery(conn: sql.Connection, observer: Observer, slots: Sequence[str]) -> int:
     """Promote, create `slots` meanwhile, and return the new timeline. This takes long with many
     files on a slow disk."""
-    work = promotion_queries.promote(conn, timeout=NO_LIMIT, slots=slots)
+    can_be_blocked = observer.config.major >= Since.PROMOTION_WAITS_FOR_PROCESSES
+    unblock = _Blockers(conn, observer.postmaster).terminate_if_due if can_be_blocked else None
+    work = promotion_queries.promote(conn, timeout=NO_LIMIT, slots=slots, while_waiting=unblock)
     return await _wait_for_timeline(work, observer)
+
+
+class _Blockers:
+    """The end of recovery can wait until every process has handled a signal. A process does not
+    handle it while it sends to a client, authenticates one, or runs archive_command."""
+
+    def __init__(self, conn: sql.Connection, postmaster: int | None) -> None:
+        self._conn = conn
+        self._postmaster = postmaster
+        self._unblocked_at = time.monotonic()
+
+    async def terminate_if_due(self) -> None:
+        if not await promotion_queries.waits_for_processes(self._conn, timeout=NO_LIMIT):
+            self._unblocked_at = time.monotonic()
+            return
+        blocked_for = time.monotonic() - self._unblocked_at
+        if blocked_for > SESSION_GRACE_S:
+            await _terminate(
+                promotion_queries.terminate_stalled_sessions(self._conn, timeout=NO_LIMIT)
+            )
+        if blocked_for > ARCHIVER_GRACE_S and self._postmaster is not None:
+            await asyncio.to_thread(archiver.terminate_command, self._postmaster, ARCHIVER_GRACE_S)
+
+
+async def _terminate(query: Awaitable[object]) -> None:
+    """pg_terminate_backend reads pg_authid, which the old primary may have left locked."""
+    try:
+        await query
+    except Unavailable as error:
+        if not is_lock_timeout(error):
+            raise
 
 
 async def await_end_of_recovery(observer: Observer) -> int:

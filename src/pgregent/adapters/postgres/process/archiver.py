@@ -1,4 +1,4 @@
-"""Wakes the archiver, or stops it during a shutdown, which would wait for it without limit."""
+"""Wakes the archiver, or stops it if a shutdown or a promotion would wait for it without limit."""
 
 import contextlib
 import os
@@ -26,9 +26,20 @@ def stop(config: ServerConfig, postmaster: int, grace: float = COMMAND_GRACE_S) 
             return
         for archiver in _archivers(postmaster):
             os.kill(archiver, signal.SIGTERM)
-            for command in children_titled(archiver, b""):
-                if _age(command) > grace:
-                    os.kill(command, signal.SIGTERM)
+            _terminate_command_of(archiver, grace)
+
+
+def terminate_command(postmaster: int, grace: float) -> None:
+    """Terminate an archive_command that has run for `grace` seconds. PostgreSQL tries it again."""
+    with contextlib.suppress(OSError):
+        for archiver in _archivers(postmaster):
+            _terminate_command_of(archiver, grace)
+
+
+def _terminate_command_of(archiver: int, grace: float) -> None:
+    for command in children_titled(archiver, b""):
+        if _age(command) > grace:
+            os.kill(command, signal.SIGTERM)
 
 
 def wake(postmaster: int) -> None:

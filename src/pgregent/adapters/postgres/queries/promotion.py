@@ -1,7 +1,7 @@
 """Promotes a standby, and runs the checkpoint that pg_rewind needs afterwards."""
 
 import asyncio
-from collections.abc import Sequence
+from collections.abc import Awaitable, Callable, Sequence
 from contextlib import suppress
 from typing import LiteralString
 
@@ -31,6 +31,27 @@ async def terminate_sessions_blocking_replay(conn: Connection) -> int:
     return int(rows[0]["ended"])
 
 
+async def waits_for_processes(conn: Connection, *, timeout: float) -> bool:
+    """True if recovery waits until every process has handled a signal. Raises Unavailable."""
+    query: LiteralString = """
+        SELECT count(*) > 0 FROM pg_stat_get_activity(NULL)
+        WHERE backend_type = 'startup' AND wait_event = 'ProcSignalBarrier'
+    """
+    return await value(conn, query, timeout=timeout)
+
+
+async def terminate_stalled_sessions(conn: Connection, *, timeout: float) -> None:
+    """Terminate a standby's sessions whose clients do not read, or have not logged in yet. Raises
+    Unavailable."""
+    query: LiteralString = """
+        SELECT CASE WHEN pg_is_in_recovery() THEN pg_terminate_backend(pid) END
+        FROM pg_stat_get_activity(NULL)
+        WHERE backend_type IN ('client backend', 'walsender')
+          AND (wait_event = 'ClientWrite' OR state = 'starting')
+    """
+    await fetch(conn, query, timeout=timeout)
+
+
 async def has_promotion_settings(conn: Connection, names: str) -> bool:
     """True if the server has these synchronous_standby_names, no source of WAL, and no delay of
     replay. Raises Unavailable."""
@@ -42,7 +63,13 @@ async def has_promotion_settings(conn: Connection, names: str) -> bool:
     return await value(conn, query, names)
 
 
-async def promote(conn: Connection, *, timeout: float, slots: Sequence[str] = ()) -> int:
+async def promote(
+    conn: Connection,
+    *,
+    timeout: float,
+    slots: Sequence[str] = (),
+    while_waiting: Callable[[], Awaitable[None]] | None = None,
+) -> int:
     """Request promotion, try to create the physical `slots` meanwhile, wait for up to `timeout`
     seconds, and return the new timeline. Raises Refused on a primary. After TimeoutError or
     Unavailable, the promotion may still complete; it cannot be cancelled."""
@@ -55,6 +82,8 @@ async def promote(conn: Connection, *, timeout: float, slots: Sequence[str] = ()
     while (left := deadline - loop.time()) > 0:
         if timeline := await value(conn, _AWAIT_TIMELINE, timeout=left):
             return timeline
+        if while_waiting is not None:
+            await while_waiting()
     raise TimeoutError
 
 

@@ -16,6 +16,7 @@ from dataclasses import dataclass
 
 from pgregent.adapters.postgres import incidents, slot_files, sql
 from pgregent.adapters.postgres.archive import restore_command
+from pgregent.adapters.postgres.queries import promotion as promotion_queries
 from pgregent.adapters.postgres.queries import slots as slot_queries
 from pgregent.adapters.postgres.queries import status as status_queries
 from pgregent.adapters.postgres.queries.slots import LogicalSlot
@@ -31,6 +32,7 @@ from pgregent.ports.postgres import Upstream
 from pgregent.ports.time_limits import time_limit
 from pgregent.utilities.asyncio_tasks import FileRunner
 from pgregent.utilities.atomic_files import file_errors, fsync_dir, set_owner, write_file
+from pgregent.utilities.postgresql_versions import Since
 from pgregent.utilities.repeated_work import Attempts
 
 MAX_FETCHED_BYTES = 1 << 30
@@ -150,7 +152,7 @@ class LogicalCopies:
             foreign = (await self._files(slot_files.read_tracked, config)).foreign
             # Copies need hot_standby_feedback, which a nostream standby cannot send.
             own = {n: s for n, s in wanted.items() if n not in foreign and not config.nostream}
-            missing = await self._advance_or_drop(config, own, before.names - foreign)
+            missing = await self._advance_or_drop(config, source, own, before.names - foreign)
             # Without a host, the configured slots are expected but cannot be copied.
             configured = config.logical_slots.keys()
             names = wanted.keys() | self._invalidated if source.host else configured
@@ -184,13 +186,18 @@ class LogicalCopies:
         return {name: slot for name, slot in there.items() if name not in self._unlisted}
 
     async def _advance_or_drop(
-        self, config: ServerConfig, wanted: Mapping[str, LogicalSlot], before: frozenset[str]
+        self,
+        config: ServerConfig,
+        source: Upstream,
+        wanted: Mapping[str, LogicalSlot],
+        before: frozenset[str],
     ) -> frozenset[str]:
         """Advance or drop each copy. Return the slots that need a restart: those without a copy,
         and those created by PostgreSQL's own synchronization."""
         oldest = min(await self._files(newest_segments, config.data_dir), default=0)
         oldest *= await self._files(segment_size, config.data_dir)
         missing = set(wanted)
+        lost_at_start = False
         async with config.local_session() as own:
             status = await status_queries.observe(own)
             if not status.in_recovery:
@@ -207,6 +214,9 @@ class LogicalCopies:
                     self._why_missing.pop(name, None)
                 else:
                     await slot_queries.drop_copy(own, name)
+                    lost_at_start |= copy.lost and name in self._restarts
+        if lost_at_start and config.major >= Since.DECODING_ON_DEMAND:
+            await _request_checkpoint(config, source)
         return frozenset(missing)
 
     async def _request_restart(
@@ -344,6 +354,15 @@ class LogicalCopies:
         """Close all sessions on the primary."""
         await self._stop_holding()
         await self._release_restart_lock()
+
+
+async def _request_checkpoint(config: ServerConfig, source: Upstream) -> None:
+    """Let the next start replay from a later point. The WAL record that turns logical decoding off
+    invalidates every copy, even that of a slot which was created after the record."""
+    server = sql.Server(source.host, source.port)
+    with suppress(Refused, Unavailable):  # The checkpoint continues after a timeout.
+        async with sql.session(server, config.remote_role, timeout=5.0) as conn:
+            await promotion_queries.checkpoint(conn, timeout=5.0)
 
 
 async def _advance(

@@ -109,7 +109,8 @@ def common_length(one: BinaryIO, other: BinaryIO) -> int:
 
 def check_segment(file: BinaryIO, name: str, system_id: int | None) -> PageHeader:
     """Return the first page header. Raises Refused unless `file` is the complete segment `name` of
-    the cluster `system_id` (None: any cluster)."""
+    the cluster `system_id` (None: any cluster). In an unknown layout, the size and the address
+    would be wrong. The magic number is not checked: a new one must not stop archiving."""
     header = page_header(file, 0)
     length = os.fstat(file.fileno()).st_size
     size = header.segment_size
