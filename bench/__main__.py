@@ -9,6 +9,7 @@ from pathlib import Path
 
 from bench import idle, workloads
 from bench.hosts.network import why_unavailable
+from bench.orphans import continue_under_reaper
 from bench.signals import exit_on_sigterm
 from bench.tables import describe_machine
 from bench.targets import overview, plan, results, table
@@ -132,5 +133,6 @@ def emit(text: str) -> None:
 
 
 if __name__ == "__main__":
+    continue_under_reaper()
     exit_on_sigterm()
     main()

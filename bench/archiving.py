@@ -10,7 +10,6 @@ its start until the last segment is marked as archived.
 
 import argparse
 import contextlib
-import ctypes
 import os
 import resource
 import shutil
@@ -19,6 +18,7 @@ import time
 from collections.abc import Mapping
 from pathlib import Path
 
+from bench.orphans import adopt_orphans
 from bench.signals import exit_on_sigterm
 from bench.tables import describe_machine, markdown, print_progress
 from pgregent.hosts import pgbackrest_defaults
@@ -30,7 +30,6 @@ from tests.rigs.ports import free_port
 from tests.rigs.waiting import until
 
 SEGMENT_MB = (16 << 20) / 1e6
-_PR_SET_CHILD_SUBREAPER = 36
 _ENCRYPTED = "repo1-cipher-type=aes-256-cbc\nrepo1-cipher-pass=bench\n"
 _TABLE = """
 CREATE TABLE orders (
@@ -140,7 +139,7 @@ def main() -> None:
         parser.exit(2, "pgBackRest is not installed: install the package pgbackrest\n")
     print(f"Measured on: {describe_machine(options.bin_dir)}.\n")
     # pgBackRest's asynchronous process leaves its parent, but its CPU time must count.
-    ctypes.CDLL(None).prctl(_PR_SET_CHILD_SUBREAPER, 1, 0, 0, 0)
+    adopt_orphans()
     root = make_directory("pgregent-archiving-")
     own(root)
     parameters = {"archive_mode": "on", "wal_keep_size": "1TB", "autovacuum": "off"}

@@ -16,6 +16,7 @@ from bench.drivers import table
 from bench.drivers.results import FAULTS, FILE, Results
 from bench.drivers.run import measure
 from bench.harm.results import COMPETITORS
+from bench.orphans import continue_under_reaper
 from bench.signals import exit_on_sigterm
 from bench.tables import describe_machine, print_progress, version_of
 from tests.rigs.applications.drivers import install
@@ -90,5 +91,6 @@ def main() -> None:
 
 
 if __name__ == "__main__":
+    continue_under_reaper()
     exit_on_sigterm()
     main()

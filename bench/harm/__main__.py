@@ -13,6 +13,7 @@ from bench.harm import results, table
 from bench.harm.faults import BY_NAME, faults_of
 from bench.harm.results import COMPETITORS, LAYOUTS, MEMBERS, MODES, SITES, Results
 from bench.harm.run import Run
+from bench.orphans import continue_under_reaper
 from bench.signals import exit_on_sigterm
 from bench.tables import describe_machine, version_of
 from tests.rigs.cluster import servers
@@ -100,5 +101,6 @@ def main() -> None:
 
 
 if __name__ == "__main__":
+    continue_under_reaper()
     exit_on_sigterm()
     main()

@@ -9,6 +9,7 @@ from collections.abc import Mapping, Sequence
 from pathlib import Path
 from typing import TypeVar
 
+from bench.orphans import continue_under_reaper
 from bench.race import results
 from bench.race.competitor import Competitor
 from bench.race.picture import draw
@@ -105,5 +106,6 @@ def report(file: Path, page: Path, picture: Path) -> None:
 
 
 if __name__ == "__main__":
+    continue_under_reaper()
     exit_on_sigterm()
     main()
