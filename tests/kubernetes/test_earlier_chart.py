@@ -11,13 +11,20 @@ from tests.kubernetes.cluster import NODE_NEEDS, Cluster
 from tests.kubernetes.files import TAG
 from tests.kubernetes.image import Variant
 from tests.kubernetes.release import CHART, ROWS, Release
-from tests.rigs import releases, timeouts
+from tests.rigs import conda, releases, timeouts
 
 pytestmark = [pytest.mark.needs(*NODE_NEEDS, "git"), pytest.mark.timeout(1500)]
 
 RELEASE_0_3 = "f8e04bb4"
 RELEASE_0_4 = "dff01be7"
 OLD_IMAGE = "0.4"
+
+
+@pytest.fixture(scope="module", autouse=True)
+def _install_argo_cd() -> None:
+    """This runs before the fixture `cluster`, whose network reaches no packages."""
+    for packages in conda.ARGO_CD.values():
+        conda.bin_dir(packages)
 
 
 @pytest.fixture(scope="module")

@@ -23,6 +23,12 @@ openssl req -new -newkey rsa:2048 -nodes -keyout tls.key -subj /CN=db.example.or
 """
 
 
+@pytest.fixture(scope="module", autouse=True)
+def _install_newer_postgresql() -> None:
+    """This runs before the fixture `cluster`, whose network reaches no packages."""
+    versions.bin_dir_of(18)
+
+
 @pytest.fixture
 def pg(cluster: Cluster, request: pytest.FixtureRequest) -> Iterator[Release]:
     namespace = request.node.name.removeprefix("test_").replace("_", "-")[:20].strip("-")
