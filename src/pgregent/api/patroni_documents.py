@@ -32,6 +32,10 @@ def member_for_client(client: str, node: Node) -> MemberDocument:
     It is always shown a primary, so that it does not promote.
     """
     document = member(node)
+    if node.alive and node.state.operations.reinit is not None:
+        # The old server runs during the clone, but `patronictl reinit --wait` takes any other
+        # state for the end.
+        document["state"] = "creating replica"
     if client.startswith("Patroni/"):
         document["role"] = "primary"
     return document

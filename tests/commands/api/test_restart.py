@@ -9,7 +9,7 @@ from typing import Any
 import aiohttp
 import pytest
 
-from pgregent.api import restart
+from pgregent.api import patroni_documents, restart
 from pgregent.api.restart import RestartService
 from pgregent.core.effects import Clone
 from pgregent.core.events import Event, Reinitialize, Restart
@@ -237,6 +237,14 @@ async def test_reinitialize_responds_once_the_clone_has_started() -> None:
         assert await asked.ask("/reinitialize", body) == (200, "reinitialize started")
         assert asked.events == [Reinitialize(from_leader=True)]
         assert asked.state.running_effect == Clone(source=N1, term=3)
+
+
+def test_patronictl_waits_for_the_clone_of_a_standby_that_keeps_serving() -> None:
+    member = node(healthy_standby())
+    assert patroni_documents.member_for_client("", member)["state"] == "running"
+    waits(member.state)
+    assert patroni_documents.member_for_client("", member)["state"] == "creating replica"
+    assert member.is_replica
 
 
 async def test_an_aborted_reinitialize_reports_the_reason() -> None:

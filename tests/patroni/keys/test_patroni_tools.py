@@ -165,6 +165,7 @@ def test_patronictl_restarts_pauses_and_reinitializes(patronis: Patronis) -> Non
     output = patronis.ctl("reinit", standby, "--force", "--wait")
     assert f"Success: reinitialize for member {standby}" in output
     assert f"Reinitialize is completed on: {standby}" in output
+    assert [*patronis.cluster.base.glob(f"{standby}/data.aside-*")], "the data was replaced"
     assert patronis.primary_and_standby() == (primary, standby)
     names = {event.name for event in patronis.cluster.events.since(mark)}
     assert {"restart", "reinitialize", "rejoin"} <= names
