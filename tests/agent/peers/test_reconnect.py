@@ -24,6 +24,7 @@ from pgregent.adapters.postgres.monitor.probe import probe
 from pgregent.ports.dcs import CasDone
 from pgregent.ports.peers import Evidence
 from pgregent.ports.postgres import Answer
+from pgregent.ports.time_limits import FACTOR_VARIABLE
 from tests.agent.peers import beating_peer
 from tests.agent.peers.test_peers import KEY, Node, open_sockets
 from tests.dcs.dcs_faults import read_when_back
@@ -279,7 +280,29 @@ async def test_an_address_that_changes_as_the_welcome_arrives_is_dialed(
         await moved.stop()
 
 
+async def test_the_timeout_factor_lets_a_slow_peer_answer(monkeypatch: pytest.MonkeyPatch) -> None:
+    prepare = web.WebSocketResponse.prepare
+
+    async def prepare_slowly(self: web.WebSocketResponse, request: web.Request) -> object:
+        await asyncio.sleep(2 * channel.CONNECT_S)
+        return await prepare(self, request)
+
+    monkeypatch.setenv(FACTOR_VARIABLE, "100")
+    monkeypatch.setattr(channel, "CONNECT_S", 0.1)
+    monkeypatch.setattr(web.WebSocketResponse, "prepare", prepare_slowly)
+    gate = await Node("gate", subscriber=True).start()
+    member = await Node("n1").start()
+    try:
+        member.channel.publish(b"alive")
+        gate.know(n1=member.port)
+        await eventually("the gate hears the member", lambda: gate.payloads("n1"))
+    finally:
+        await gate.stop()
+        await member.stop()
+
+
 async def test_attempts_on_a_frozen_peer_overlap_and_end(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setenv(FACTOR_VARIABLE, "1")
     for name in ("CONNECT_S", "REDIAL_S"):
         monkeypatch.setattr(channel, name, getattr(channel, name) / 20)
     node, counts = await Node("n1").start(), list[int]()

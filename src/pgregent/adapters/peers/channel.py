@@ -36,6 +36,7 @@ from pgregent.ports.peers import (
     PeerMessage,
     SubscriberMessage,
 )
+from pgregent.ports.time_limits import time_limit
 
 PATH = "/pgregent/channel"
 MAX_PAYLOAD_BYTES = MAX_FRAME_BYTES - auth.MAC_BYTES
@@ -250,7 +251,7 @@ class PeerChannel:
         await dns.resolve_first([host])
         began = time.monotonic()
         try:
-            async with asyncio.timeout(CONNECT_S):
+            async with asyncio.timeout(_attempt_limit(CONNECT_S)):
                 ws = await session.ws_connect(
                     URL.build(scheme=scheme, host=host, port=port, path=PATH),
                     # Type checkers do not see the parameters of ClientWSTimeout.
@@ -260,7 +261,7 @@ class PeerChannel:
                     max_msg_size=MAX_FRAME_BYTES + 1,
                 )
         except TimeoutError:
-            return f"no answer within {CONNECT_S:g} s"
+            return f"no answer within {_attempt_limit(CONNECT_S):g} s"
         except (aiohttp.ClientError, OSError, ValueError) as error:
             return f"could not connect ({error})"
         try:
@@ -282,7 +283,7 @@ class PeerChannel:
     async def _handshake(self, name: str, wire: Wire, began: float) -> _Link | None:
         """Return the new link; None if another connection makes this one unnecessary."""
         hellos = self._hellos[name]
-        challenge = await wire.receive(HANDSHAKE_S)
+        challenge = await wire.receive(_attempt_limit(HANDSHAKE_S))
         failures = hellos.failures
         key = await key_for_attempt(self._key, failures)
         hello = auth.make_hello(key, auth.Hello(name=self._me, to=name, role=self._role), challenge)
@@ -487,6 +488,11 @@ class PeerChannel:
             return self._why.get(name, f"{name} has not been reached yet")
         sentence = self._why.get(name) or f"{name} has not connected to {self._me} yet"
         return f"{sentence} ({self._last_refusal})" if self._last_refusal else sentence
+
+
+def _attempt_limit(seconds: float) -> float:
+    """Apply the timeout factor only up to a limit: attempts overlap, and each holds a socket."""
+    return min(time_limit(seconds), PEER_SILENCE_S)
 
 
 async def _refuse_redirect(*_: object) -> None:
