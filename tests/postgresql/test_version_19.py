@@ -1,5 +1,6 @@
 """Tests the features of PostgreSQL 19 that could break a promise."""
 
+import re
 import socket
 import struct
 from collections.abc import Generator, Iterator
@@ -92,6 +93,8 @@ def test_stalled_clients_do_not_block_a_promotion(pair: ConfiguredCluster) -> No
         pair.kill("n1")
         pair.wait_passing("/primary", "n2")
         idle.execute("CREATE TABLE t ()")
+        said = "".join(path.read_text() for path in pair.logs())
+        assert re.search(rf"promotion.*\b{reader.info.backend_pid}\b", said)
 
 
 def test_a_hanging_archive_command_does_not_block_a_promotion(bin_dir: Path) -> None:

@@ -2,6 +2,7 @@
 
 import asyncio
 import contextlib
+import logging
 import time
 from collections.abc import Awaitable, Sequence
 
@@ -35,6 +36,8 @@ REPLAY_TIMEOUT = 15.0
 SESSION_GRACE_S = 0.5
 ARCHIVER_GRACE_S = 5.0
 """How long these may hold up the end of recovery. A terminated `cp` leaves a partial file."""
+
+log = logging.getLogger("pgregent")
 
 
 def fill_history_below(config: ServerConfig, term: int) -> int:
@@ -108,11 +111,13 @@ class _Blockers:
             return
         blocked_for = time.monotonic() - self._unblocked_at
         if blocked_for > SESSION_GRACE_S:
-            await _terminate(
-                promotion_queries.terminate_stalled_sessions(self._conn, timeout=NO_LIMIT)
-            )
+            await _terminate(self._terminate_sessions())
         if blocked_for > ARCHIVER_GRACE_S and self._postmaster is not None:
             await asyncio.to_thread(archiver.terminate_command, self._postmaster, ARCHIVER_GRACE_S)
+
+    async def _terminate_sessions(self) -> None:
+        if pids := await promotion_queries.terminate_stalled_sessions(self._conn, timeout=NO_LIMIT):
+            log.warning("the promotion waited for stalled clients: terminated the pids %s", pids)
 
 
 async def _terminate(query: Awaitable[object]) -> None:

@@ -40,16 +40,16 @@ async def waits_for_processes(conn: Connection, *, timeout: float) -> bool:
     return await value(conn, query, timeout=timeout)
 
 
-async def terminate_stalled_sessions(conn: Connection, *, timeout: float) -> None:
-    """Terminate a standby's sessions whose clients do not read, or have not logged in yet. Raises
-    Unavailable."""
+async def terminate_stalled_sessions(conn: Connection, *, timeout: float) -> list[int]:
+    """Terminate a standby's sessions whose clients do not read, or have not logged in yet, and
+    return their pids. Raises Unavailable."""
     query: LiteralString = """
-        SELECT CASE WHEN pg_is_in_recovery() THEN pg_terminate_backend(pid) END
+        SELECT pid, CASE WHEN pg_is_in_recovery() THEN pg_terminate_backend(pid) END AS ended
         FROM pg_stat_get_activity(NULL)
         WHERE backend_type IN ('client backend', 'walsender')
           AND (wait_event = 'ClientWrite' OR state = 'starting')
     """
-    await fetch(conn, query, timeout=timeout)
+    return [row["pid"] for row in await fetch(conn, query, timeout=timeout) if row["ended"]]
 
 
 async def has_promotion_settings(conn: Connection, names: str) -> bool:

@@ -360,9 +360,11 @@ async def _request_checkpoint(config: ServerConfig, source: Upstream) -> None:
     """Let the next start replay from a later point. The WAL record that turns logical decoding off
     invalidates every copy, even that of a slot which was created after the record."""
     server = sql.Server(source.host, source.port)
-    with suppress(Refused, Unavailable):  # The checkpoint continues after a timeout.
+    try:
         async with sql.session(server, config.remote_role, timeout=5.0) as conn:
             await promotion_queries.checkpoint(conn, timeout=5.0)
+    except (Refused, Unavailable) as error:  # The checkpoint continues after a timeout.
+        log.warning("copies of logical slots wait for the primary's next checkpoint: %s", error)
 
 
 async def _advance(
