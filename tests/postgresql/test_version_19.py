@@ -1,6 +1,8 @@
 """Tests the features of PostgreSQL 19 that could break a promise."""
 
+import os
 import re
+import signal
 import socket
 import struct
 from collections.abc import Generator, Iterator
@@ -10,6 +12,7 @@ from pathlib import Path
 import psycopg
 import pytest
 
+from pgregent.adapters.processes import descendants
 from tests.rigs.cluster.configured import ConfiguredCluster
 from tests.rigs.waiting import until
 
@@ -98,17 +101,31 @@ def test_stalled_clients_do_not_block_a_promotion(pair: ConfiguredCluster) -> No
 
 
 def test_a_hanging_archive_command_does_not_block_a_promotion(bin_dir: Path) -> None:
-    command = "test ! -e standby.signal || exec sleep 600"
+    command = "test ! -e standby.signal || { sleep 600; false; }"
     parameters = {"archive_mode": "always", "archive_command": command}
     with started_pair(bin_dir, parameters) as pair:
         until("a failover is possible", lambda: pair.can_fail_over("n1"))
         pair.sql("n1", "CREATE TABLE t (); SELECT pg_switch_wal()")
         archiver = "SELECT wait_event FROM pg_stat_activity WHERE backend_type = 'archiver'"
         pair.wait_sql("n2", archiver, [("ArchiveCommand",)])
+        ((pid,),) = pair.sql("n2", archiver.replace("wait_event", "pid"))
+        until("the shell has started its command", lambda: len(descendants(pid)) == 2)
+        programs = [Path(f"/proc/{program}") for program in descendants(pid)]
         with psycopg.connect(pair.direct("n2"), autocommit=True) as idle:
             pair.kill("n1")
             pair.wait_passing("/primary", "n2")
             idle.execute("DROP TABLE t")
+        until("the command has ended", lambda: not any(map(Path.exists, programs)))
+
+
+def test_a_frozen_session_does_not_block_a_promotion_forever(pair: ConfiguredCluster) -> None:
+    until("a failover is possible", lambda: pair.can_fail_over("n1"))
+    pair.sql("n1", "CREATE TABLE t ()")
+    with closing(psycopg.connect(pair.direct("n2"))) as frozen:
+        os.kill(frozen.info.backend_pid, signal.SIGSTOP)
+        pair.kill("n1")
+        pair.wait_passing("/primary", "n2")
+    pair.sql("n2", "DROP TABLE t")
 
 
 def test_a_slot_is_copied_after_logical_decoding_was_turned_off(pair: ConfiguredCluster) -> None:

@@ -77,7 +77,7 @@ async def finish_replay(
             observer.record_promotion_progress()
         if await replay.has_replayed_all(conn, status):
             return status
-        await _terminate(promotion_queries.terminate_sessions_blocking_replay(conn))
+        await _unless_locked(promotion_queries.terminate_sessions_blocking_replay(conn))
     raise Unavailable("postgres", f"cannot promote: WAL replay is stuck at {format_lsn(replayed)}")
 
 
@@ -106,22 +106,27 @@ class _Blockers:
         self._unblocked_at = time.monotonic()
 
     async def terminate_if_due(self) -> None:
+        """Raises TimeoutError if that does not help. The startup process logs while it waits,
+        which looks like progress."""
+        await _unless_locked(self._terminate())
+
+    async def _terminate(self) -> None:
         if not await promotion_queries.waits_for_processes(self._conn, timeout=NO_LIMIT):
             self._unblocked_at = time.monotonic()
             return
         blocked_for = time.monotonic() - self._unblocked_at
-        if blocked_for > SESSION_GRACE_S:
-            await _terminate(self._terminate_sessions())
+        if blocked_for > PROMOTE_TIMEOUT:
+            raise TimeoutError
         if blocked_for > ARCHIVER_GRACE_S and self._postmaster is not None:
-            await asyncio.to_thread(archiver.terminate_command, self._postmaster, ARCHIVER_GRACE_S)
+            await asyncio.to_thread(archiver.kill_command, self._postmaster, ARCHIVER_GRACE_S)
+        if blocked_for > SESSION_GRACE_S:
+            pids = await promotion_queries.terminate_stalled_sessions(self._conn, timeout=NO_LIMIT)
+            if pids:
+                log.warning("stalled clients blocked the promotion: terminated the pids %s", pids)
 
-    async def _terminate_sessions(self) -> None:
-        if pids := await promotion_queries.terminate_stalled_sessions(self._conn, timeout=NO_LIMIT):
-            log.warning("the promotion waited for stalled clients: terminated the pids %s", pids)
 
-
-async def _terminate(query: Awaitable[object]) -> None:
-    """pg_terminate_backend reads pg_authid, which the old primary may have left locked."""
+async def _unless_locked(query: Awaitable[object]) -> None:
+    """The old primary may have left a catalog locked. pg_terminate_backend reads pg_authid."""
     try:
         await query
     except Unavailable as error:

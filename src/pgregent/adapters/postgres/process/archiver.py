@@ -8,6 +8,7 @@ import time
 from pgregent.adapters.postgres.postmaster import children_titled, process_stat
 from pgregent.adapters.postgres.server_config import ServerConfig
 from pgregent.adapters.postgres.wal.control_file import is_shut_down
+from pgregent.adapters.processes import descendants
 
 COMMAND_GRACE_S = 1.0
 """Seconds before archive_command is terminated. Most take less; `cp` would leave a partial file."""
@@ -26,20 +27,23 @@ def stop(config: ServerConfig, postmaster: int, grace: float = COMMAND_GRACE_S) 
             return
         for archiver in _archivers(postmaster):
             os.kill(archiver, signal.SIGTERM)
-            _terminate_command_of(archiver, grace)
+            for command in _overdue_commands(archiver, grace):
+                os.kill(command, signal.SIGTERM)
 
 
-def terminate_command(postmaster: int, grace: float) -> None:
-    """Terminate an archive_command that has run for `grace` seconds. PostgreSQL tries it again."""
+def kill_command(postmaster: int, grace: float) -> None:
+    """Kill an archive_command that has run for `grace` seconds. PostgreSQL tries it again, so none
+    of its programs may survive. The shell comes first: it must not report a success."""
     with contextlib.suppress(OSError):
         for archiver in _archivers(postmaster):
-            _terminate_command_of(archiver, grace)
+            for shell in _overdue_commands(archiver, grace):
+                for pid in (shell, *descendants(shell)):
+                    with contextlib.suppress(OSError):
+                        os.kill(pid, signal.SIGKILL)
 
 
-def _terminate_command_of(archiver: int, grace: float) -> None:
-    for command in children_titled(archiver, b""):
-        if _age(command) > grace:
-            os.kill(command, signal.SIGTERM)
+def _overdue_commands(archiver: int, grace: float) -> list[int]:
+    return [command for command in children_titled(archiver, b"") if _age(command) > grace]
 
 
 def wake(postmaster: int) -> None:

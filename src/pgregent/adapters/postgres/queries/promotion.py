@@ -34,10 +34,10 @@ async def terminate_sessions_blocking_replay(conn: Connection) -> int:
 async def waits_for_processes(conn: Connection, *, timeout: float) -> bool:
     """True if recovery waits until every process has handled a signal. Raises Unavailable."""
     query: LiteralString = """
-        SELECT count(*) > 0 FROM pg_stat_get_activity(NULL)
+        SELECT pid FROM pg_stat_get_activity(NULL)
         WHERE backend_type = 'startup' AND wait_event = 'ProcSignalBarrier'
     """
-    return await value(conn, query, timeout=timeout)
+    return bool(await fetch(conn, query, timeout=timeout))
 
 
 async def terminate_stalled_sessions(conn: Connection, *, timeout: float) -> list[int]:
