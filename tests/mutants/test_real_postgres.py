@@ -179,6 +179,7 @@ async def test_a_seal_needs_no_free_space(trio: Trio, tmp_path: Path) -> None:
         config = replace(n2.config, data_dir=disk / "data")
         for folder in (config.data_dir, config.state_dir):
             folder.mkdir()
+        (config.data_dir / "PG_VERSION").write_text("15\n")
         conf_files.write_role(
             config, RoleSettings(label=label("n2"), names=NOBODY, upstream=trio.upstream("n1"))
         )
@@ -210,9 +211,9 @@ async def test_a_promotion_without_progress_times_out(
     assert isinstance(startup, int)
     promote = promotion_queries.promote
 
-    async def frozen(conn: sql.Connection, *, timeout: float, slots: list[str]) -> object:
+    async def frozen(conn: sql.Connection, **options: object) -> object:
         os.kill(startup, signal.SIGSTOP)
-        return await promote(conn, timeout=timeout, slots=slots)
+        return await promote(conn, **options)
 
     monkeypatch.setattr(promotion_queries, "promote", frozen)
     try:
