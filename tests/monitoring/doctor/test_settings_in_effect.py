@@ -3,6 +3,7 @@
 The agent also logs each manual change that it undoes.
 """
 
+import re
 from collections.abc import Iterator
 from dataclasses import replace
 from pathlib import Path
@@ -43,7 +44,9 @@ def edit(cluster: Cluster, *options: str, code: int = 0) -> list[str]:
 
 
 def has(lines: list[str], *words: str) -> bool:
-    return any(all(word in line for word in words) for line in lines)
+    """Only whole words count: a temporary directory's name can contain a member's."""
+    patterns = [rf"\b{re.escape(word)}\b" for word in words]
+    return any(all(re.search(pattern, line) for pattern in patterns) for line in lines)
 
 
 def log_of(cluster: Cluster, name: str) -> list[str]:
