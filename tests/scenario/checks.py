@@ -9,11 +9,11 @@ from dataclasses import dataclass
 import psycopg
 
 from pgregent.drill.verdict import LOST, lost_or_repeated
-from pgregent.drill.writers import Writers
 from tests.scenario import findings
 from tests.scenario.consumers import TABLE, Consumers, Decoder, Subscriber, segment_number
 from tests.scenario.contents import INTACT_KEYS, amcheck, stored_keys
 from tests.scenario.system import WITHIN_S, System, say, wait_through_errors
+from tests.scenario.writers import SLOWDOWN, AdjustableWriters
 
 _KEYS = f"SELECT key FROM {TABLE}"
 _SEGMENT = "SELECT pg_walfile_name(pg_current_wal_lsn())"
@@ -43,7 +43,12 @@ def _some(keys: set[int] | frozenset[int]) -> str:
 
 class Checks:
     def __init__(
-        self, system: System, consumers: Consumers, writers: Writers, seed: int, unchecked: str
+        self,
+        system: System,
+        consumers: Consumers,
+        writers: AdjustableWriters,
+        seed: int,
+        unchecked: str,
     ) -> None:
         self._unchecked = unchecked
         self._system, self._consumers, self._writers = system, consumers, writers
@@ -81,6 +86,17 @@ class Checks:
         self._members(mark)
         if self._system.active.sites and self._system.is_cross_site():
             self._until("commits are in two sites, or an alert says otherwise", self._spans_sites)
+        with self._writers.slowed():
+            self._copies(mark, restore, last)
+        resumed = time.monotonic()
+        self._until(
+            "the writers have their full rate for the next operation",
+            lambda: self._writers.acknowledged_since(resumed) > SLOWDOWN,
+        )
+        self._marks.append(mark)
+
+    def _copies(self, mark: _Mark, restore: bool, last: bool) -> None:
+        """Check the members, the consumers with their slots, and the archive."""
         self._contents(mark, catalogs=restore)
         for consumer in (self._consumers.subscriber, self._consumers.decoder):
             if not consumer.paused:
@@ -96,7 +112,6 @@ class Checks:
             self._until("doctor finds nothing critical", self._is_healthy_for_doctor)
         if restore:
             self._restore(mark)
-        self._marks.append(mark)
 
     def check_findings(self) -> None:
         """Check that the agents export no warning but those that this system deserves."""

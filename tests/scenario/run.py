@@ -34,6 +34,7 @@ from tests.scenario.pooled import PooledEntry
 from tests.scenario.stores import STORES, Store
 from tests.scenario.system import CLUSTER_SLOT, SITES, Cluster, System, say, wait_through_errors
 from tests.scenario.upgrades import Upgrades
+from tests.scenario.writers import AdjustableWriters
 
 _CREATORS = ("the consumer", "Patroni", "pgregent")
 _RESTORE_EVERY = 10
@@ -126,7 +127,7 @@ def run(plan: Plan) -> None:
                 pooled.follow_active_cluster()
                 gate.start()
                 clients += [pooled.client(2), gate.client(3)]
-            writers = stack.enter_context(Writers(TABLE, clients))
+            writers = stack.enter_context(AdjustableWriters(TABLE, clients))
             checks = Checks(system, consumers, writers, plan.seed, plan.unchecked_slots)
             upgrades = Upgrades(system, machine, consumers, newer)
             operations = Operations(system, consumers, upgrades, writers, plan.seed)

@@ -48,9 +48,9 @@ class _Writer:
     session: Session | None = None
 
     def run(self) -> None:
-        pace = self.client.pace
         next_start = time.monotonic()
         while not self.stop.is_set():
+            pace = self.client.pace
             next_start = max(time.monotonic(), next_start + 1 / pace.rate)
             if not self.attempt():
                 self.stop.wait(pace.pause_when_refused)
