@@ -46,10 +46,10 @@ async def test_rewind_discards_commits_that_the_primary_lacks(
         real_promote = promotion_queries.promote
 
         async def loses_the_reply(
-            conn: sql.Connection, *, timeout: float, slots: Sequence[str]
+            conn: sql.Connection, *, slots: Sequence[str], **options: object
         ) -> int:
             assert not slots, "a standby could stream before the history file is corrected"
-            found = await real_promote(conn, timeout=timeout)
+            found = await real_promote(conn, **options)
             if not lost:
                 return found
             raise Unavailable("postgres", "connection lost")

@@ -33,12 +33,12 @@ async def test_a_standby_streams_through_the_promotion_of_a_sealed_one(
             sealed_at = await config_queries.loaded_at(conn)
         promote, early = promotion_queries.promote, list[str]()
 
-        async def spy(conn: sql.Connection, *, timeout: float, slots: Sequence[str]) -> object:
+        async def spy(conn: sql.Connection, *, slots: Sequence[str], **options: object) -> object:
             early.extend(slots)
             status = await status_queries.observe(conn)
             torn = replace(status, receive_lsn=status.replay_lsn + 8)
             assert not promotion.can_stream_during_promotion(torn, 0)
-            return await promote(conn, timeout=timeout, slots=slots)
+            return await promote(conn, slots=slots, **options)
 
         monkeypatch.setattr(promotion_queries, "promote", spy)
         assert (await n2.promote(2, NOBODY, ("n3",))).timeline == 2
