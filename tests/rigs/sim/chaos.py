@@ -154,9 +154,9 @@ class Chaos:
         """Return whether these nodes must be able to elect a primary without the others. In
         asynchronous mode, that primary may lack commits."""
         ends, doubts = self._ends(nodes), self._doubts(nodes)
-        if not doubts:
-            return self.holds_all(nodes)
         unproved = self.cluster.checker.ledger.unproved(ends)
+        if not doubts and not unproved:
+            return self.holds_all(nodes)
         return all(permit.allows_loss(ends) for permit in (*doubts, *unproved))
 
     def can_go_on(self, nodes: Collection[Node]) -> bool:
