@@ -155,7 +155,7 @@ def _plan_during_election(state: State, role: Primary, register: Register) -> No
             "election",
             "this primary is healthy: cancelling the election that was started against it",
         )
-        # A suspended server commits nothing, and cannot answer until the election is cancelled.
+        # A suspended server commits nothing, and may not resume until the election is cancelled.
         if state.server.applied is None and not state.is_suspended:
             apply_sync_set(state, register)
         elif postgres.answered_at > state.dcs.register_seen_at or is_only_suspended(state):
