@@ -8,7 +8,6 @@ import time
 from pgregent.adapters.postgres.postmaster import children_titled, process_stat
 from pgregent.adapters.postgres.server_config import ServerConfig
 from pgregent.adapters.postgres.wal.control_file import is_shut_down
-from pgregent.adapters.processes import descendants
 
 COMMAND_GRACE_S = 1.0
 """Seconds before archive_command is terminated. Most take less; `cp` would leave a partial file."""
@@ -37,9 +36,15 @@ def kill_command(postmaster: int, grace: float) -> None:
     with contextlib.suppress(OSError):
         for archiver in _archivers(postmaster):
             for shell in _overdue_commands(archiver, grace):
-                for pid in (shell, *descendants(shell)):
-                    with contextlib.suppress(OSError):
-                        os.kill(pid, signal.SIGKILL)
+                _kill_with_descendants(shell)
+
+
+def _kill_with_descendants(pid: int) -> None:
+    children = children_titled(pid, b"")
+    with contextlib.suppress(OSError):
+        os.kill(pid, signal.SIGKILL)
+    for child in children:
+        _kill_with_descendants(child)
 
 
 def _overdue_commands(archiver: int, grace: float) -> list[int]:
