@@ -296,12 +296,14 @@ def commits_wait_for_no_standby(cluster: Production) -> Steps:
 
 @lasts("PgregentAgentDown", Turn.LAST)
 def standby_wiped(cluster: Production) -> Steps:
-    """GitLab's outage."""
+    """GitLab's outage. The repair does not wait for the clone, which fails for as long as another
+    fault lasts, such as a damaged page or an expired password."""
     name = cluster.standbys()[0]
     cluster.kill(name)
     shutil.rmtree(cluster.members[name].data_dir)
     yield
-    cluster.start(name).wait_healthy(LONG_S)
+    cluster.start(name)
+    until("the agent answers", lambda: cluster.get(name, "/patroni")[0])
 
 
 @lasts("PgregentDcsServerDown", Turn.LAST)

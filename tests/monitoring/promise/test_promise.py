@@ -21,7 +21,7 @@ import pytest
 from tests.monitoring.promise import catalogue
 from tests.monitoring.promise.catalogue import CATALOGUE, Change, Course, Turn
 from tests.monitoring.promise.disaster import BrokenPromise, destroy_and_count
-from tests.monitoring.promise.production import CHECKED_S, ENDED_S, Production
+from tests.monitoring.promise.production import CHECKED_S, ENDED_S, LONG_S, Production
 from tests.monitoring.promise.prometheus import Prometheus
 from tests.rigs.waiting import LIMIT_S, until
 
@@ -75,6 +75,7 @@ def check_promise(clusters: Clusters, *changes: Change) -> None:
                 expected = [change.alert for change in changes if change.alert]
                 assert not expected, f"no row was lost, but {expected} was not raised"
                 return
+        cluster.wait_healthy(LONG_S)
         cluster.commit()
         cluster.prometheus.wait_silent(ENDED_S)
     except Exception as error:
