@@ -145,7 +145,7 @@ def elect_winner(state: State, register: Register) -> Register | None:
     not. If this member first needs WAL from another voter, that transfer is requested instead."""
     cast = without_silent_primaries(state, register, votes(state, register))
     cast = prefer_slots(state, register, cast)
-    cast = _prefer_responsive(state, cast)
+    cast = _prefer_responsive(state, register, cast)
     cast = prefer_replayed(state, register, cast)
     counted, waits = required_sync_sets(state, register, cast)
     if waits is not None:
@@ -180,10 +180,16 @@ def elect_winner(state: State, register: Register) -> Register | None:
     return elected if state.now - state.dcs.register_seen_at >= turn else None
 
 
-def _prefer_responsive(state: State, cast: Mapping[Incarnation, Vote]) -> dict[Incarnation, Vote]:
-    """The votes, with the lowest priority for each voter that has fallen silent during a long
-    election. Such a voter wins only if it has more WAL than the others."""
+def _prefer_responsive(
+    state: State, register: Register, cast: Mapping[Incarnation, Vote]
+) -> dict[Incarnation, Vote]:
+    """The votes, adjusted for voters that have fallen silent during a long election. Electing one
+    could make the cluster wait for its return. So their votes are left out if the others prove
+    that a candidate has every acknowledged commit, and otherwise get the lowest priority."""
     silent = {m for m in cast if m != state.me and state.silent_for(m.name) > STEP_TIMEOUT}
+    responsive = {m: vote for m, vote in cast.items() if m not in silent}
+    if silent and choose_winner(register, responsive) is not None:
+        return responsive
     return {m: replace(vote, priority=-1) if m in silent else vote for m, vote in cast.items()}
 
 
