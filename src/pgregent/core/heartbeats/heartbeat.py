@@ -143,7 +143,7 @@ def record_of(state: State) -> Record:
         knows_early_votes=state.register is None or not is_restored(state, state.register),
         admits_clients=admits_clients(state),
         site=settings.site,
-        is_stopping=isinstance(state.running_effect, Stop) and serving(state),
+        is_stopping=isinstance(state.running_effect, Stop),
         blocked_for=int(max(0.0, state.now - state.server.blocked_since)),
         is_copying=is_copying(state),
     )

@@ -128,7 +128,7 @@ def _is_in_doubt(state: State, register: Register, heard: Records) -> bool:
     if _answers_probes(state, name):
         return True
     is_followed = not state.settings.paused and any(
-        r.streaming and not (r.suspicion or r.leaving) for r in heard.values()
+        r.streaming and not (r.suspicion or r.leaving or r.is_stopping) for r in heard.values()
     )
     return not register.electing and (is_followed or state.silent_for(name) < ALIVE_WITHIN)
 

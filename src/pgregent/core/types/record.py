@@ -254,7 +254,7 @@ class Record:
     """Whether the sender is copying bulk data: it takes or sends a base backup, is being rewound,
     or has a replication client that is catching up."""
     is_stopping: bool = field(default=False, metadata=stored_as("stops"))
-    """Whether this primary's PostgreSQL is shutting down although `serving` is still set."""
+    """Whether PostgreSQL is shutting down; `serving` or `streaming` may still be set."""
     blocked_for: int = 0
     """For how many whole seconds too few standbys have confirmed this primary's commits."""
 
