@@ -35,6 +35,7 @@ from pgregent.core.requests import request
 from pgregent.core.state import State
 from pgregent.core.synchronous.sync_sets import spare_standbys
 from pgregent.core.timing import (
+    ALIVE_WITHIN,
     CATCH_UP_LIMIT,
     FAILOVER_TIME,
     HEARD_WITHIN,
@@ -145,7 +146,7 @@ def elect_winner(state: State, register: Register) -> Register | None:
     not. If this member first needs WAL from another voter, that transfer is requested instead."""
     cast = without_silent_primaries(state, register, votes(state, register))
     cast = prefer_slots(state, register, cast)
-    cast = _prefer_responsive(state, register, cast)
+    cast = _prefer_responsive(state, cast)
     cast = prefer_replayed(state, register, cast)
     counted, waits = required_sync_sets(state, register, cast)
     if waits is not None:
@@ -165,6 +166,7 @@ def elect_winner(state: State, register: Register) -> Register | None:
         if not state.postgres.damaged_wal:
             state.why = waits or _why_no_winner(state, register, cast)
         return None
+    winner = _substitute_for_lost(state, register, cast, winner) or winner
     if winner == state.me:
         turn = NEWS_WITHIN if _may_have_lost_wal(state, register, cast) else 0.0
     else:
@@ -180,17 +182,29 @@ def elect_winner(state: State, register: Register) -> Register | None:
     return elected if state.now - state.dcs.register_seen_at >= turn else None
 
 
-def _prefer_responsive(
-    state: State, register: Register, cast: Mapping[Incarnation, Vote]
-) -> dict[Incarnation, Vote]:
-    """The votes, adjusted for voters that have fallen silent during a long election. Electing one
-    could make the cluster wait for its return. So their votes are left out if the others prove
-    that a candidate has every acknowledged commit, and otherwise get the lowest priority."""
+def _prefer_responsive(state: State, cast: Mapping[Incarnation, Vote]) -> dict[Incarnation, Vote]:
+    """The votes, with the lowest priority for each voter that has fallen silent during a long
+    election. Such a voter wins only if it has more WAL than the others."""
     silent = {m for m in cast if m != state.me and state.silent_for(m.name) > STEP_TIMEOUT}
-    responsive = {m: vote for m, vote in cast.items() if m not in silent}
-    if silent and choose_winner(register, responsive) is not None:
-        return responsive
     return {m: replace(vote, priority=-1) if m in silent else vote for m, vote in cast.items()}
+
+
+def _substitute_for_lost(
+    state: State, register: Register, cast: Mapping[Incarnation, Vote], winner: Incarnation
+) -> Incarnation | None:
+    """Another voter with every acknowledged commit, if `winner` was lost after it voted, and no
+    remaining voter is on its timeline. None of them would be its synchronous standby, so they could
+    not replace it later. Any other lost winner is elected, since it may return with its WAL."""
+    awake_for = state.now - state.agent.awake_since
+    remaining = {
+        m: vote
+        for m, vote in cast.items()
+        if m == state.me or min(state.silent_for(m.name), awake_for) <= ALIVE_WITHIN
+    }
+    timeline = cast[winner].position.timeline
+    if any(vote.position.timeline == timeline for vote in remaining.values()):
+        return None
+    return choose_winner(register, remaining)
 
 
 def _why_no_winner(state: State, register: Register, cast: Mapping[Incarnation, Vote]) -> Reason:
