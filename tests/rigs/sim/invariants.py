@@ -385,7 +385,8 @@ class Checker:
             self.opened_logs[term] = (node.disk.log, len(node.disk.log))
             self.opened_at[term] = self.world.now
             after = node.settings.lease + STALE_SLACK
-            self.world.call(after, None, self._deposed, term, dict(self._thaws))
+            for name in self.nodes:
+                self.world.call(after, None, self._deposed, name, term, self._thaws.get(name))
 
     @staticmethod
     def _missing(node: "Node", records: dict[int, Wal], term: int) -> str:
@@ -402,27 +403,26 @@ class Checker:
         self._thaws[node.name] = self._thaws.get(node.name, 0) + 1
         self._thawed_at[node.name] = self.world.now
 
-    def _deposed(self, term: int, thaws: dict[str, int]) -> None:
-        """Check, one lease after a new primary began to serve, that no primary of an earlier term
-        runs (S6). A suspended one must stay suspended until it is killed."""
-        opened = {(began, who) for _, began, who in self.openings}
-        for name, node in self.nodes.items():
-            server = node.server
-            if server is None or node.frozen or node.guard is None or server.by_hand:
-                continue
-            if (server.timeline, name) not in opened:
-                continue  # Its agent froze before it opened: no entry point led clients there.
-            if thaws.get(name) != self._thaws.get(name) or server.timeline in self._rolled_back:
-                continue
-            if server.state is PgState.PRIMARY and server.timeline < term:
-                if node.guard.suspended_since is not None:
-                    self.world.call(STALE_SLACK, None, self._deposed, term, thaws)
-                    continue
-                if self.world.now <= node.may_outlast_its_term:
-                    after = node.may_outlast_its_term - self.world.now + STALE_SLACK
-                    self.world.call(after, None, self._deposed, term, dict(self._thaws))
-                    continue
-                self.broken(f"S6: {name} still runs as primary of term {server.timeline}")
+    def _deposed(self, name: str, term: int, thaws: int | None) -> None:
+        """Check, one lease after a new primary began to serve, that this member is no primary of
+        an earlier term (S6). A suspended one must stay suspended until it is killed."""
+        node = self.nodes.get(name)
+        if node is None or node.frozen or node.guard is None or thaws != self._thaws.get(name):
+            return
+        server = node.server
+        if server is None or server.by_hand or server.timeline in self._rolled_back:
+            return
+        if server.state is not PgState.PRIMARY or server.timeline >= term:
+            return
+        if (server.timeline, name) not in {(began, who) for _, began, who in self.openings}:
+            return  # Its agent froze before it opened: no entry point led clients there.
+        if node.guard.suspended_since is not None:
+            self.world.call(STALE_SLACK, None, self._deposed, name, term, thaws)
+        elif self.world.now <= node.may_outlast_its_term:
+            after = node.may_outlast_its_term - self.world.now + STALE_SLACK
+            self.world.call(after, None, self._deposed, name, term, thaws)
+        else:
+            self.broken(f"S6: {name} still runs as primary of term {server.timeline}")
 
     def _is_stale(self, term: int) -> bool:
         return self.register is not None and self.register.term > term
