@@ -138,9 +138,9 @@ class Nodes:
 
     def needs_no_barrier(self, n: Node) -> bool:
         """In strict mode, if the only standby is the primary of all older sync sets."""
-        *older, newest = n.seen.rules
-        if not (self.strict and older and timeline(n.log) == n.role - 1):
+        if not (self.strict and len(n.seen.rules) > 1 and timeline(n.log) == n.role - 1):
             return False
+        *older, newest = n.seen.rules
         if self.bug is Bug.NO_BARRIER_FOR_ANY_SINGLE_STANDBY:
             return len(newest.members) == 1
         return all(newest.members == (rule.writer,) for rule in older)
