@@ -7,6 +7,7 @@ from contextlib import ExitStack, closing, contextmanager
 from typing import Self
 
 from bench.hosts.switch import Switch
+from pgregent.adapters.postgres.segment_filling import MIN_ROUND_TRIP
 from tests.rigs.chaos.net import Host, on, remove_namespaces, run
 
 SUBNET = "192.0.2.0/24"
@@ -30,7 +31,10 @@ class Network:
     """Use as a context manager. Inside, this thread and all that it starts are on the clients'
     host, which has a link without delay to each of the others."""
 
-    def __init__(self) -> None:
+    def __init__(self, round_trip_ms: int) -> None:
+        # Agents measure the round trip when they connect, so distant hosts must always look
+        # distant. The full delay would only slow down the clones and rewinds between the rounds.
+        self._between_rounds_ms = min(round_trip_ms, round(MIN_ROUND_TRIP * 1000))
         self.hosts = [_host(f"n{number}", number) for number in (1, 2, 3)]
         self._clients = _host("clients", 100)
 
@@ -41,6 +45,7 @@ class Network:
             for namespace in namespaces:
                 run("ip", "netns", "add", namespace)
             self._switch = stack.enter_context(closing(Switch(self.hosts)))
+            self._switch.delay(self._between_rounds_ms)
             _configure(self._clients, "link set lo up")
             for host in self.hosts:
                 self._link_clients_to(host)
@@ -65,7 +70,7 @@ class Network:
         try:
             yield
         finally:
-            self._switch.delay(0)
+            self._switch.delay(self._between_rounds_ms)
 
 
 def _configure(host: Host, *commands: str) -> None:

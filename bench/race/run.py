@@ -137,7 +137,7 @@ class Race:
         """Start the entrant's cluster, run all its rounds, and remove it."""
         first = entrant.workloads[0]
         with (
-            Network() if first.round_trip_ms else nullcontext() as network,
+            Network(first.round_trip_ms) if first.round_trip_ms else nullcontext() as network,
             closing(Lane(self, entrant, network.hosts if network else ())) as lane,
         ):
             lane.start()

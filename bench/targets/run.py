@@ -46,7 +46,7 @@ def _clusters(
 ) -> Generator[tuple[Failovers, Floor]]:
     print_progress(f"starting two clusters for the workload {data.name}")
     with ExitStack() as stack:
-        network = stack.enter_context(Network()) if data.round_trip_ms else None
+        network = stack.enter_context(Network(data.round_trip_ms)) if data.round_trip_ms else None
         failovers, floor = Failovers(bin_dir, data, network), Floor(bin_dir, data, network)
         with ThreadPoolExecutor() as pool:
             list(pool.map(stack.enter_context, (failovers, floor)))
