@@ -7,6 +7,7 @@ import json
 
 AREAS = (
     "kubernetes",
+    "agent",
     "models",
     "compose",
     "mutants",
@@ -29,7 +30,6 @@ AREAS = (
     "chaos",
     "monitoring",
     "commands",
-    "agent",
     "failover",
     "postgresql",
     "packaging",
