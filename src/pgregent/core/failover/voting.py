@@ -23,6 +23,7 @@ from pgregent.core.failover.election import (
     votes,
     with_winner,
 )
+from pgregent.core.failover.lost_voters import winner_or_substitute
 from pgregent.core.failover.replay_lag import prefer_replayed
 from pgregent.core.failover.site_preference import lacks_remote_vote, prefer_site
 from pgregent.core.failover.slot_preference import prefer_slots
@@ -35,7 +36,6 @@ from pgregent.core.requests import request
 from pgregent.core.state import State
 from pgregent.core.synchronous.sync_sets import spare_standbys
 from pgregent.core.timing import (
-    ALIVE_WITHIN,
     CATCH_UP_LIMIT,
     FAILOVER_TIME,
     HEARD_WITHIN,
@@ -166,7 +166,10 @@ def elect_winner(state: State, register: Register) -> Register | None:
         if not state.postgres.damaged_wal:
             state.why = waits or _why_no_winner(state, register, cast)
         return None
-    winner = _substitute_for_lost(state, register, cast, winner) or winner
+    best = winner
+    if (winner := winner_or_substitute(state, register, cast, best)) is None:
+        state.explain("election", f"election in progress: waiting to hear from {best.name} again")
+        return None
     if winner == state.me:
         turn = NEWS_WITHIN if _may_have_lost_wal(state, register, cast) else 0.0
     else:
@@ -187,24 +190,6 @@ def _prefer_responsive(state: State, cast: Mapping[Incarnation, Vote]) -> dict[I
     election. Such a voter wins only if it has more WAL than the others."""
     silent = {m for m in cast if m != state.me and state.silent_for(m.name) > STEP_TIMEOUT}
     return {m: replace(vote, priority=-1) if m in silent else vote for m, vote in cast.items()}
-
-
-def _substitute_for_lost(
-    state: State, register: Register, cast: Mapping[Incarnation, Vote], winner: Incarnation
-) -> Incarnation | None:
-    """Another voter with every acknowledged commit, if `winner` was lost after it voted, and no
-    remaining voter is on its timeline. None of them would be its synchronous standby, so they could
-    not replace it later. Any other lost winner is elected, since it may return with its WAL."""
-    awake_for = state.now - state.agent.awake_since
-    remaining = {
-        m: vote
-        for m, vote in cast.items()
-        if m == state.me or min(state.silent_for(m.name), awake_for) <= ALIVE_WITHIN
-    }
-    timeline = cast[winner].position.timeline
-    if any(vote.position.timeline == timeline for vote in remaining.values()):
-        return None
-    return choose_winner(register, remaining)
 
 
 def _why_no_winner(state: State, register: Register, cast: Mapping[Incarnation, Vote]) -> Reason:
