@@ -21,6 +21,8 @@ SHRINK_SECONDS = 60.0
 """The command `run` spends at most this many seconds on shrinking each failure."""
 SHRUNK_AT_MOST = 5
 """The command `run` keeps at most this many tapes, since many failures mostly share one cause."""
+PROGRESS_EVERY = 250
+"""Schedules between two lines of progress. This is a multiple of the pool's chunk."""
 INTERRUPTED = 130
 
 theme_option = click.option(
@@ -91,6 +93,8 @@ def run(
             tally.add(part)
             for seed, problem in part.failures.items():
                 click.echo(f"seed {seed}: {problem}")
+            if tally.schedules % PROGRESS_EVERY == 0:
+                click.echo(f"{tally.schedules:,} of {len(seeds):,} schedules played", err=True)
     except KeyboardInterrupt:
         is_interrupted = True
     _table("struck", tally.fault_counts)

@@ -61,6 +61,12 @@ def test_an_interrupted_run_names_the_seeds_that_it_played(monkeypatch: pytest.M
     assert code == 130 and told.splitlines()[-1].startswith("seeds 11-15 on commit abc")
 
 
+def test_a_long_run_reports_its_progress(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(cli, "play_on_all_cores", lambda seeds, **_: (Tally(5) for _ in seeds[::5]))
+    result = CliRunner().invoke(cli.main, ["run", "--seeds", "1-600"])
+    assert [line.split()[0] for line in result.stderr.splitlines()] == ["250", "500"]
+
+
 @pytest.mark.needs("git")
 def test_a_modified_checkout_is_not_taken_for_its_commit(tmp_path: Path) -> None:
     assert describe(tmp_path) == "an unknown commit"
