@@ -69,7 +69,7 @@ def lost_voter(*, nosync: bool) -> Story:
     return story
 
 
-def test_a_lost_voter_is_passed_over_if_it_would_have_no_synchronous_standby() -> None:
+def test_the_election_waits_if_a_lost_voter_would_have_no_synchronous_standby() -> None:
     story = lost_voter(nosync=True)
     story["n1"].start_agent()
     story.primary_is("n1", 20.0)
