@@ -7,6 +7,7 @@ from typing import Any
 
 from pgregent.api.dcs_survey import DcsSurvey
 from pgregent.api.status import verdict_fields
+from pgregent.core.failover.damping import is_damped
 from pgregent.core.fencing.short_lease import promised_seconds
 from pgregent.core.heartbeats.heartbeat import record_of
 from pgregent.core.reports.verdict import Condition, Verdict, verdict
@@ -36,14 +37,15 @@ def _gives_forecasts(agent: SimAgent) -> bool:
     return bool(fields["sites"]) or any("would" in text for text in fields["if_dies"].values())
 
 
-def _keeps_promise(state: State) -> bool:
+def _tolerates_silence(state: State) -> bool:
     """Return whether this standby still waits for the silent primary, as it promised for the short
-    lease. A standby that has made no promise suspects the primary sooner."""
+    lease, or because failovers are damped. Another standby may suspect the primary sooner."""
     register = state.register
     if register is None or state.suspicion is not None:
         return False
     silent = state.now - state.peer(register.primary.name).heard_at
-    return silent < promised_seconds(state, register)
+    damped = state.settings.damped_timeout if is_damped(state) else 0.0
+    return silent < max(promised_seconds(state, register), damped)
 
 
 def falsehoods(chaos: Chaos, agent: SimAgent) -> Iterator[str]:
@@ -60,7 +62,7 @@ def falsehoods(chaos: Chaos, agent: SimAgent) -> Iterator[str]:
     servers = {node.name: node.server for node in nodes if node.server is not None}
     primary = servers.get(said.primary)
     # Within the tolerance for network faults, a silent primary may rightly be serving.
-    is_tolerated = any(node.agent and _keeps_promise(node.agent.state) for node in nodes)
+    is_tolerated = any(node.agent and _tolerates_silence(node.agent.state) for node in nodes)
     is_given_up = agent.state.in_election or (agent.state.suspicion and not is_tolerated)
     # A probe shows that a server without an agent responds, but not whether it accepts writes.
     host = chaos.cluster.nodes[said.primary]
