@@ -24,20 +24,22 @@ _KEYS = f"SELECT key FROM {TABLE}"
 BEFORE_COMMIT = ("preparing", "pg_upgrade", "linking")
 
 
-def _is_set_aside(cluster: Cluster, path: Path) -> bool:
-    """Return whether this tablespace directory belongs to a data directory that was set aside.
+def may_stay(host: Path, path: Path) -> bool:
+    """Return whether `--finish` may leave this directory of the old version. It must belong to data
+    that was set aside, or precede the member's first clone: that one stays in the tablespace's
+    location even after its data directory has been removed.
 
     Only the last part of each link is compared, because links have the paths of the member's own
     mount namespace.
     """
-    host = cluster.base / path.relative_to(cluster.base).parts[0]
+    if not path.name.startswith("PG_"):
+        return False
     old = (*host.glob("data.aside-*"), *host.glob("data.before-restore-*"))
     targets = {link.readlink().name for data in old for link in data.glob("pg_tblspc/*")}
-    is_in_location = path.parent.name == "tablespace"
-    return path.name.startswith("PG_") and any(
-        not name.startswith("pgregent-copy-") if is_in_location else name == path.parent.name
-        for name in targets
-    )
+    if path.parent.name != "tablespace":
+        return path.parent.name in targets
+    current = (link.readlink().name for link in host.glob("data/pg_tblspc/*"))
+    return all(name.startswith("pgregent-copy-") for name in current)
 
 
 class Upgrades:
@@ -121,8 +123,12 @@ class Upgrades:
         self._system.kept.clear()
         self._system.wait_replayed(*self._system.running(cluster))
         patterns = ("data.upgrade-*", f"tablespace/**/*PG_{old}_*")
-        left = [path for pattern in patterns for path in cluster.base.glob(f"*/{pattern}")]
-        left = [path for path in left if not _is_set_aside(cluster, path)]
+        left = [
+            path
+            for host, pattern in itertools.product(cluster.base.glob("*/"), patterns)
+            for path in host.glob(pattern)
+            if not may_stay(host, path)
+        ]
         assert not left, f"--finish has left {', '.join(map(str, left))}"
 
     def _attempt(self, strike: Callable[[], None] | None, keep: str = "") -> set[int] | None:
