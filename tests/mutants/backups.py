@@ -2,11 +2,11 @@
 
 from tests.mutants.mutant import Mutant
 
-BACKUP = "tests/restore/decisions/test_backup_choice.py::"
-TIMELINE = "tests/restore/decisions/test_timeline_choice.py::"
-USABLE = "tests/restore/decisions/test_usable.py::"
-OWNER = "tests/restore/decisions/test_archive_owner.py::"
-CLAIM = "tests/restore/decisions/test_archive_claim.py::"
+BACKUP = "tests/backups/decisions/test_backup_choice.py::"
+TIMELINE = "tests/backups/decisions/test_timeline_choice.py::"
+USABLE = "tests/backups/decisions/test_usable.py::"
+OWNER = "tests/backups/decisions/test_archive_owner.py::"
+CLAIM = "tests/backups/decisions/test_archive_claim.py::"
 
 BACKUP_MUTANTS: tuple[Mutant, ...] = (
     # The choice of a backup

@@ -3,45 +3,45 @@
 from tests.mutants.backups import BACKUP_MUTANTS
 from tests.mutants.mutant import Mutant
 
-SYNC_SETS = "tests/simulator/stories/mutants/test_mutants_sync_sets.py::"
-STRICT = "tests/simulator/stories/operations/test_switchover_strict.py::"
-LASTING = "tests/simulator/stories/faults/test_lasting_faults.py::"
-DAMAGED_WAL = "tests/simulator/stories/faults/test_damaged_wal.py::"
-HOLES = "tests/postgresql/wal/test_wal_holes.py::"
-ELECTIONS = "tests/simulator/stories/mutants/test_mutants_elections.py::"
-PROMOTIONS = "tests/simulator/stories/mutants/test_mutants_promotions.py::"
-LEASE = "tests/simulator/stories/mutants/test_mutants_lease.py::"
-DCS_RESTORE = "tests/simulator/stories/mutants/test_mutants_dcs_restore.py::"
-CORNERS = "tests/simulator/stories/mutants/test_mutants_corner_cases.py::"
-GATE = "tests/simulator/stories/mutants/test_mutants_gate.py::"
-REGISTER = "tests/simulator/stories/mutants/test_mutants_register.py::"
-SYNC_SET_STORIES = "tests/simulator/stories/replication/test_sync_sets.py::"
-DCS_STORIES = "tests/simulator/stories/dcs/test_dcs.py::"
+SYNC_SETS = "tests/core/simulator/stories/mutants/test_mutants_sync_sets.py::"
+STRICT = "tests/core/simulator/stories/operations/test_switchover_strict.py::"
+LASTING = "tests/core/simulator/stories/faults/test_lasting_faults.py::"
+DAMAGED_WAL = "tests/core/simulator/stories/faults/test_damaged_wal.py::"
+HOLES = "tests/adapters/postgres/wal/test_wal_holes.py::"
+ELECTIONS = "tests/core/simulator/stories/mutants/test_mutants_elections.py::"
+PROMOTIONS = "tests/core/simulator/stories/mutants/test_mutants_promotions.py::"
+LEASE = "tests/core/simulator/stories/mutants/test_mutants_lease.py::"
+DCS_RESTORE = "tests/core/simulator/stories/mutants/test_mutants_dcs_restore.py::"
+CORNERS = "tests/core/simulator/stories/mutants/test_mutants_corner_cases.py::"
+GATE = "tests/core/simulator/stories/mutants/test_mutants_gate.py::"
+REGISTER = "tests/core/simulator/stories/mutants/test_mutants_register.py::"
+SYNC_SET_STORIES = "tests/core/simulator/stories/replication/test_sync_sets.py::"
+DCS_STORIES = "tests/core/simulator/stories/dcs/test_dcs.py::"
 LOOP = "tests/agent/test_loop.py::"
 REAL = "tests/mutants/test_real_postgres.py::"
-GUARD = "tests/postgresql/processes/test_guard.py::"
-FAILOVER = "tests/simulator/stories/failover/test_failover.py::"
-PAUSE = "tests/simulator/stories/operations/test_pause.py::"
-ROLLBACK = "tests/simulator/stories/operations/test_rollback.py::"
-NO_CONNECTIONS = "tests/simulator/stories/faults/test_not_accepting_connections.py::"
-REINITIALIZE = "tests/simulator/stories/operations/test_reinitialize.py::"
-LOSSES = "tests/simulator/stories/failover/test_accepted_loss.py::"
-HEALTH = "tests/simulator/stories/reports/test_health.py::"
-SITES = "tests/simulator/stories/failover/test_sites.py::"
-RESTORED = "tests/simulator/stories/faults/test_restored.py::"
-RESTART = "tests/simulator/stories/operations/test_restart.py::"
-ASYNCHRONOUS = "tests/simulator/stories/failover/test_asynchronous.py::"
-POOLERS = "tests/simulator/stories/operations/test_poolers.py::"
-SHORT_LEASE = "tests/simulator/stories/failover/test_short_lease.py::"
-SUSPENSION = "tests/simulator/stories/failover/test_suspension.py::"
-UPGRADE = "tests/simulator/stories/operations/test_upgrade.py::"
-NETWORK = "tests/simulator/stories/faults/test_network_faults.py::"
-EARLY_VOTES = "tests/simulator/stories/failover/test_early_votes.py::"
-SETTINGS = "tests/simulator/stories/operations/test_settings.py::"
-BARRIER = "tests/postgresql/test_postgres_sql.py::test_barrier[pg18]"
-LOST_WINNER = "tests/simulator/stories/failover/test_lost_winner.py::"
-ADMISSION = "tests/simulator/stories/failover/test_admission.py::"
-MISSING_DISKS = "tests/simulator/stories/faults/test_missing_disks.py::"
+GUARD = "tests/adapters/postgres/processes/test_guard.py::"
+FAILOVER = "tests/core/simulator/stories/failover/test_failover.py::"
+PAUSE = "tests/core/simulator/stories/operations/test_pause.py::"
+ROLLBACK = "tests/core/simulator/stories/operations/test_rollback.py::"
+NO_CONNECTIONS = "tests/core/simulator/stories/faults/test_not_accepting_connections.py::"
+REINITIALIZE = "tests/core/simulator/stories/operations/test_reinitialize.py::"
+LOSSES = "tests/core/simulator/stories/failover/test_accepted_loss.py::"
+HEALTH = "tests/core/simulator/stories/reports/test_health.py::"
+SITES = "tests/core/simulator/stories/failover/test_sites.py::"
+RESTORED = "tests/core/simulator/stories/faults/test_restored.py::"
+RESTART = "tests/core/simulator/stories/operations/test_restart.py::"
+ASYNCHRONOUS = "tests/core/simulator/stories/failover/test_asynchronous.py::"
+POOLERS = "tests/core/simulator/stories/operations/test_poolers.py::"
+SHORT_LEASE = "tests/core/simulator/stories/failover/test_short_lease.py::"
+SUSPENSION = "tests/core/simulator/stories/failover/test_suspension.py::"
+UPGRADE = "tests/core/simulator/stories/operations/test_upgrade.py::"
+NETWORK = "tests/core/simulator/stories/faults/test_network_faults.py::"
+EARLY_VOTES = "tests/core/simulator/stories/failover/test_early_votes.py::"
+SETTINGS = "tests/core/simulator/stories/operations/test_settings.py::"
+BARRIER = "tests/adapters/postgres/test_postgres_sql.py::test_barrier[pg18]"
+LOST_WINNER = "tests/core/simulator/stories/failover/test_lost_winner.py::"
+ADMISSION = "tests/core/simulator/stories/failover/test_admission.py::"
+MISSING_DISKS = "tests/core/simulator/stories/faults/test_missing_disks.py::"
 
 MUTANTS: tuple[Mutant, ...] = (
     *BACKUP_MUTANTS,
@@ -275,7 +275,7 @@ MUTANTS: tuple[Mutant, ...] = (
         old=">= len(self.members) - self.k + 1",
         new=">= len(self.members) - self.k",
         why="The voters may include no member that confirmed the last commit.",
-        caught_by="tests/simulator/schedules/test_sim.py::test_false_alarms_break_no_invariant",
+        caught_by="tests/core/simulator/schedules/test_sim.py::test_false_alarms_break_no_invariant",
         says="S1: ",
     ),
     Mutant(
@@ -284,7 +284,7 @@ MUTANTS: tuple[Mutant, ...] = (
         old="retired=r not in lacking",
         new="retired=False",
         why="There is no primary, although a member has every commit.",
-        caught_by="tests/simulator/schedules/test_sim.py::test_a_lost_successor_breaks_no_invariant",
+        caught_by="tests/core/simulator/schedules/test_sim.py::test_a_lost_successor_breaks_no_invariant",
         says="L12: ",
         breaks_safety=False,
     ),
@@ -294,7 +294,7 @@ MUTANTS: tuple[Mutant, ...] = (
         old="peer.record if writes else state.recent_record(name, NEWS_WITHIN)",
         new="peer.record",
         why="`why` says that a dead primary accepts writes.",
-        caught_by="tests/simulator/schedules/test_sim.py::test_the_remedy_of_why_ends_an_outage",
+        caught_by="tests/core/simulator/schedules/test_sim.py::test_the_remedy_of_why_ends_an_outage",
         says="L12: ",
         breaks_safety=False,
     ),
@@ -886,7 +886,7 @@ state.dcs.read_at = state.now
         old="    note_own_vote(state)\n",
         new="",
         why="A start ends its WAL at a damaged record, before acknowledged commits.",
-        caught_by="tests/simulator/stories/faults/test_damaged_wal.py"
+        caught_by="tests/core/simulator/stories/faults/test_damaged_wal.py"
         "::test_a_winner_that_dies_before_it_finds_the_damage_is_not_promoted",
         says="without the acknowledged write",
     ),
@@ -896,7 +896,7 @@ state.dcs.read_at = state.now
         old="(is_sealed or record.upstream_timeline",
         new="(record.upstream_timeline",
         why="A voter that restarts with damaged WAL votes again, without acknowledged commits.",
-        caught_by="tests/simulator/stories/faults/test_damaged_wal.py"
+        caught_by="tests/core/simulator/stories/faults/test_damaged_wal.py"
         "::test_a_voter_that_restarts_before_it_finds_the_damage_is_not_promoted",
         says="without the acknowledged write",
     ),
@@ -1124,7 +1124,7 @@ state.dcs.read_at = state.now
         return await""",
         new="        return await",
         why="A vote understates the voter's WAL, so a member with less WAL is elected.",
-        caught_by="tests/postgresql/wal/test_end_of_wal.py::"
+        caught_by="tests/adapters/postgres/wal/test_end_of_wal.py::"
         "test_vote_includes_wal_replayed_between_two_polls",
         says="the vote is behind the end of WAL",
         needs="postgresql-15",

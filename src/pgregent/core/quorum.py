@@ -6,7 +6,7 @@ members: the set's primary has all the commits, and so does at least one of any 
 standbys. The second uses the WAL position at which those commits end, which an election or a
 switchover records with the new term. Any member whose WAL reaches that position has them all, so it
 can replace an election's winner that failed before serving clients. The winner's own set still
-needs the first proof. tests/models/election.py checks both proofs.
+needs the first proof. tests/core/models/election.py checks both proofs.
 """
 
 from collections.abc import Iterable, Mapping

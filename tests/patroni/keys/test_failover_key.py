@@ -22,8 +22,8 @@ from pgregent.core.errors import Refused
 from pgregent.core.events import Event, Switchover
 from pgregent.core.state import State
 from pgregent.ports.dcs import Dcs
-from tests.dcs.dcs_faults import until_stored
-from tests.dcs.test_dcs import STORES
+from tests.adapters.dcs.dcs_faults import until_stored
+from tests.adapters.dcs.test_dcs import STORES
 from tests.rigs.api.members import node, primary, standby
 from tests.rigs.suites.stores import each_store
 from tests.rigs.waiting import LIMIT_S, eventually

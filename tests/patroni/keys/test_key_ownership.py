@@ -14,7 +14,7 @@ from pgregent.adapters.dcs.zookeeper.store import ZookeeperDcs
 from pgregent.core.errors import Unavailable
 from pgregent.ports.dcs import CasDone
 from pgregent.ports.patroni_keys import PatroniKeys, Precondition, StoredKey
-from tests.dcs.test_dcs import STORES
+from tests.adapters.dcs.test_dcs import STORES
 from tests.rigs.dcs import consul_servers, etcd_servers
 from tests.rigs.suites.stores import each_store
 from tests.rigs.waiting import eventually

@@ -27,7 +27,7 @@ from pgregent.core.state.operations import Shutdown
 from pgregent.core.types.observation import PgState
 from pgregent.core.types.register import Position, Register, SyncSet
 from pgregent.ports.dcs import CasDone
-from tests.dcs.test_dcs import STORES
+from tests.adapters.dcs.test_dcs import STORES
 from tests.patroni.keys.test_key_ownership import Connect, Store
 from tests.rigs.api.members import (
     END,

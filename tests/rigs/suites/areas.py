@@ -8,35 +8,45 @@ import json
 AREAS = (
     "kubernetes",
     "agent",
-    "models",
+    "adapters/peers",
+    "core/models",
     "compose",
     "mutants",
-    "simulator",
+    "core/simulator",
     "debian-13",
     "hosts",
+    "migration",
     "patroni",
     "releases",
     "upgrade",
-    "restore",
-    "slots",
+    "backups",
     "warmup",
     "standby-cluster",
     "scenario",
-    "zookeeper",
-    "etcd",
-    "consul",
-    "dcs",
-    "entry-points",
+    "adapters/dcs",
+    "adapters/entry",
+    "gate",
     "chaos",
     "monitoring",
-    "commands",
+    "doctor",
+    "web-page",
+    "api",
+    "cli",
+    "up",
+    "drill",
     "failover",
-    "postgresql",
+    "adapters/postgres",
+    "daemon",
+    "config",
+    "client",
+    "jobs",
+    "messages",
     "packaging",
     "tools",
 )
-"""Each is a folder of tests/, whose name has underscores for the hyphens. A run takes the areas in
-this order, so those with long files come first."""
+"""Each is a folder of tests/, whose name has underscores for the hyphens. An area that tests a
+package has that package's name. `make test` takes the areas in this order, so those with long files
+come first."""
 
 SHARED_CLUSTER = "failover/test_first_failovers.py"
 """The only file whose servers `make test` starts."""
@@ -46,8 +56,8 @@ NOT_IN_CI = frozenset({"debian-13"})
 
 IN_CI = (
     # Fixed seeds, the remaining stories, and the mutants of the safety rules.
-    "simulator/schedules/test_schedules.py::test_the_first_200",
-    "simulator/stories/",
+    "core/simulator/schedules/test_schedules.py::test_the_first_200",
+    "core/simulator/stories/",
     "mutants/test_mutants.py::test_a_broken_safety_rule_is_caught",
     # Failovers on real servers.
     "failover/test_asynchronous.py",
@@ -58,40 +68,56 @@ IN_CI = (
     "failover/test_standby.py::test_the_primary_is_killed_while_a_standby_is_away",
     "failover/test_two_nodes.py::test_the_standby_takes_over_from_a_killed_primary",
     # One test from end to end of each other area.
-    "commands/cli/test_tutorial.py",
+    "up/test_tutorial.py",
     "chaos/test_chaos_dcs.py::test_agents_take_the_files[etcd",
-    "etcd/test_etcd.py::test_the_primary_killed",
-    "slots/test_logical_slots.py::test_a_subscriber_misses_nothing[pg15-publisher-pg18",
-    "entry_points/pgbouncer/test_pooler.py::test_planned_changes_fail_no_transaction",
+    "adapters/dcs/etcd/test_etcd.py::test_the_primary_killed",
+    "adapters/postgres/slots/test_logical_slots.py::test_a_subscriber_misses_nothing[pg15-publisher-pg18",
+    "adapters/entry/pgbouncer/test_pooler.py::test_planned_changes_fail_no_transaction",
     "hosts/test_production.py::test_installed_hosts_fail_over_without_losing_a_commit",
     "releases/test_releases.py::test_failovers_on_the_way_there_and_back[dff01be7",
-    "restore/test_restore.py::test_restores_an_undo_a_failover_and_new_hosts",
+    "backups/restore/test_restore.py::test_restores_an_undo_a_failover_and_new_hosts",
     "standby_cluster/test_standby_cluster.py::test_the_sites_change_places[",
     "upgrade/test_upgrade.py::test_a_major_upgrade_keeps_data_files_and_redundancy",
-    "zookeeper/test_zookeeper.py::test_zookeeper_comes_back_empty_under_a_running_cluster",
+    "adapters/dcs/zookeeper/test_zookeeper.py::test_zookeeper_comes_back_empty_under_a_running_cluster",
     "compose/containers/test_report.py::test_failover_when_the_master_is_stopped",
     "agent/settings/test_agent_settings.py::test_a_patroni_file_creates_the_same_cluster_as_patroni",
-    "dcs/test_dcs.py::test_successful_cas_calls_form_one_chain",
-    "consul/test_dcs_consul.py::test_consul_is_restored_and_emptied",
-    "postgresql/test_postgres_port.py::test_a_diverged_primary_is_rewound_and_follows",
+    "adapters/dcs/test_dcs.py::test_successful_cas_calls_form_one_chain",
+    "adapters/dcs/consul/test_dcs_consul.py::test_consul_is_restored_and_emptied",
+    "adapters/postgres/test_postgres_port.py::test_a_diverged_primary_is_rewound_and_follows",
     "kubernetes/test_node.py::test_a_killed_primary_is_replaced_without_losing_a_commit",
-    "models/test_model_quorum.py",
+    "core/models/test_model_quorum.py",
     "warmup/test_warm_cache.py::test_a_switchover_waits_for_a_warm_candidate",
     "warmup/test_autovacuum.py::test_tables_get_what_was_due[pg15-failover",
     "monitoring/test_dashboard.py::test_a_healthy_cluster_raises_no_alert",
     "packaging/test_wheel.py::test_every_module_finds_what_it_imports",
-    "patroni/migration/test_adopt_asynchronous.py",
+    "migration/test_adopt_asynchronous.py",
     "scenario/test_scenario.py::test_backup_and_consumers_survive_a_switchover",
+    "adapters/peers/test_reconnect.py::test_a_probe_waits_for_a_distant_member",
+    "api/test_cluster.py::test_agents_with_tls_are_asked_with_it",
+    "cli/test_cli.py::test_a_port_that_is_taken_names_its_process",
+    "client/test_older_agents.py",
+    "config/test_long_names.py",
+    "daemon/test_process_one.py::test_a_state_directory_outside_the_volume_is_refused",
+    "doctor/test_older_statuses.py",
+    "drill/test_drill.py::test_a_lost_row_is_reported",
+    "gate/test_gate.py::test_cancel_of_a_tls_session_reaches_its_standby",
+    "patroni/keys/test_key_ownership.py::test_a_plain_key_is_replaced_by_its_version",
+    "web_page/test_browser.py::test_page_switches_to_another_agent_and_shows_the_failover",
     "tools/suites/test_plugins.py::test_a_failed_test_leaves_nothing_for_the_next",
 )
-"""The tests of `.ci/run`, as prefixes of node ids below tests/. Every area outside NOT_IN_CI has
-one. `.ci/run` leaves out the tests that are `exhaustive`, and those that `make test` has run."""
+"""The tests of `.ci/run`, as prefixes of node ids below tests/. Every area with slow tests has
+one, unless it is in NOT_IN_CI. `.ci/run` leaves out the tests that are `exhaustive`, and those that
+`make test` has run."""
+
+
+def folder_of(area: str) -> str:
+    """Return the path below tests/ of an area, or of another folder that is named like one."""
+    return area.replace("-", "_")
 
 
 def area_of(path: str) -> str | None:
-    """Return the area of a path below tests/, or None if its first folder is not an area."""
-    name = path.partition("/")[0].replace("_", "-")
-    return name if name in AREAS else None
+    """Return the area of a path below tests/, or None if it is in no area's folder."""
+    return next((area for area in AREAS if path.startswith(f"{folder_of(area)}/")), None)
 
 
 if __name__ == "__main__":

@@ -1,6 +1,6 @@
 """This pytest plugin selects the tests of a run, and reports how many it left out.
 
-`--suite` selects the tests of `make test`, those of `.ci/run`, or an area. No test is skipped: one
+`--suite` selects the tests of `make test`, those of `.ci/run`, or a folder. No test is skipped: one
 whose needs are not met fails.
 """
 
@@ -11,9 +11,11 @@ from typing import Any
 
 import pytest
 
-from tests.rigs.suites.areas import AREAS, IN_CI, NOT_IN_CI, SHARED_CLUSTER, area_of
+from tests.rigs.checkout import ROOT
+from tests.rigs.suites.areas import AREAS, IN_CI, NOT_IN_CI, SHARED_CLUSTER, area_of, folder_of
 from tests.rigs.suites.needs import NEEDS, why_unmet
 
+_SUITES = ("all", "quick", "ci")
 _MARKS = {
     "slow": "needs no program, but takes too long for `make test`",
     "exhaustive": "is a wider variant of another test, which only its area runs",
@@ -54,14 +56,15 @@ def _is_in(suite: str, item: pytest.Item) -> bool:
     if suite == "ci":
         is_listed = _name(item).startswith(IN_CI)
         return is_listed and not item.get_closest_marker("exhaustive") and not _is_quick(item)
-    return suite in ("all", _area(item))
+    return suite == "all" or _name(item).startswith(f"{folder_of(suite)}/")
 
 
 def _check_ci(items: list[pytest.Item]) -> None:
     """Check that each entry of IN_CI selects a test, and that the areas are covered. Otherwise a
     renamed test would drop out of `.ci/run` unnoticed."""
     chosen = [item for item in items if _is_in("ci", item)]
-    untested = set(AREAS) - NOT_IN_CI - set(map(_area, chosen))
+    with_slow_tests = {_area(item) for item in items if not _is_quick(item)}
+    untested = with_slow_tests - NOT_IN_CI - set(map(_area, chosen))
     problems = [
         *(f"{one} selects no test" for one in IN_CI if not _has_prefix(chosen, one)),
         *(f"the area {area} has no test" for area in untested),
@@ -74,12 +77,21 @@ def _has_prefix(items: list[pytest.Item], prefix: str) -> bool:
     return any(_name(item).startswith(prefix) for item in items)
 
 
+def _suite(name: str) -> str:
+    name = name.removeprefix("tests/").rstrip("/")
+    if name in _SUITES or (name and (ROOT / "tests" / folder_of(name)).is_dir()):
+        return name
+    raise pytest.UsageError(
+        f'tests/ has no folder "{name}". The areas are: {", ".join(sorted(AREAS))}'
+    )
+
+
 def pytest_addoption(parser: pytest.Parser) -> None:
     parser.addoption(
         "--suite",
-        choices=("all", "quick", "ci", *AREAS),
+        type=_suite,
         default="all",
-        help="run the tests of `make test` (quick), the further ones of .ci/run (ci), or an area",
+        help="run the tests of `make test` (quick), the further ones of .ci/run (ci), or a folder",
     )
     parser.addoption(
         "--without", action="append", default=[], choices=NEEDS, help="leave out what needs this"
@@ -94,11 +106,11 @@ def pytest_configure(config: pytest.Config) -> None:
 
 
 def pytest_ignore_collect(collection_path: Path, config: pytest.Config) -> bool | None:
-    """When one area is selected, save the time of importing the other areas' tests."""
+    """When one folder is selected, save the time of importing the other folders' tests."""
     suite = config.getoption("suite")
-    if suite in AREAS and collection_path.match("test_*.py"):
+    if suite not in _SUITES and collection_path.match("test_*.py"):
         path = collection_path.relative_to(config.rootpath).as_posix().removeprefix("tests/")
-        return area_of(path) not in (suite, None) or None
+        return bool(area_of(path) and not path.startswith(f"{folder_of(suite)}/")) or None
     return None
 
 

@@ -14,9 +14,9 @@ from pathlib import Path
 from tests.rigs.hosts.page import RUN, Block, all_blocks
 
 OTHER_PAGES = {
-    "commands.md": "commands/cli/test_examples.py runs its examples; the other blocks are synopses",
+    "commands.md": "cli/test_examples.py runs its examples; the other blocks are synopses",
     "development.md": "its commands run the tests",
-    "tutorial.md": "commands/cli/test_tutorial.py runs every block, and fails for a new one",
+    "tutorial.md": "up/test_tutorial.py runs every block, and fails for a new one",
 }
 NOT_FROM_THE_TEXT = {
     ("compose.md", "docker-compose up"): "compose/ starts the same files under another name",

@@ -68,7 +68,7 @@ def test_an_area_has_all_its_tests_and_make_test_the_quick_ones(run: Run) -> Non
     assert listed("--suite=quick") == {"plain"}
     assert listed("--suite=tools") == embedded | {"with_needs", "server[pg15]"}
     assert listed("--suite=tools", "--without=etcd", "--without=postgresql-15") == embedded
-    assert listed("--suite=restore") == set()
+    assert listed("--suite=backups") == set()
 
 
 def test_the_last_lines_count_the_tests_that_were_left_out(run: Run) -> None:
@@ -76,7 +76,7 @@ def test_the_last_lines_count_the_tests_that_were_left_out(run: Run) -> None:
     assert (code, output.splitlines()[-3]) == (0, "tools (5)"), output
 
 
-@pytest.mark.parametrize("suite", ["quick", "restore"])
+@pytest.mark.parametrize("suite", ["quick", "backups"])
 def test_a_file_without_an_area_is_refused(run: Run, tmp_path: Path, suite: str) -> None:
     (tmp_path / "test_stray.py").write_text("def test_stray(): pass")
     code, output = run(MIXED, "--suite", suite)

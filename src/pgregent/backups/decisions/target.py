@@ -5,7 +5,7 @@ A new kind of target needs:
 - a class here, as a member of `RecoveryTarget`;
 - a field and an entry of `_TARGETS` in `restore/request.py`, and an option in `cli/restore.py`;
 - a case in `_Planner._locate` of `restore/plan.py`, which finds it with `restore/wal_search.py`;
-- a test in tests/restore, a sentence in docs/backup.md, and a regenerated docs/commands.md.
+- a test in tests/backups/restore, a sentence in docs/backup.md, and a regenerated docs/commands.md.
 
 The planner turns most targets into an `LsnTarget`. So PostgreSQL gets the `parameters` of a new
 kind only with `restore --method`, where the archive cannot be searched first.

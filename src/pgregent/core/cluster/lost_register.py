@@ -10,7 +10,7 @@ If the newest copy is from an election or a switchover, or members have voted ea
 may be a new primary that no reachable member knows of. In that case, and if too many members are
 missing, only the operator can confirm that nothing is lost, or accept the loss.
 
-tests/models/dcs_restore.py checks this argument.
+tests/core/models/dcs_restore.py checks this argument.
 
 Changes: dcs, durable.
 """

@@ -3,9 +3,9 @@
 An asynchronous primary can keep acknowledging commits after its standbys have disconnected to vote.
 So a member that lacks commits is promoted only after the old primary's lease has expired. That
 lease is renewed by the DCS, or by all standbys together, and a standby that has voted no longer
-renews it (tests/models/lease.py). The short lease (core/fencing/short_lease.py) can end the wait
-earlier. If the old primary's agent responds, the members first wait a limited time for its vote, so
-that they can fetch its last commits.
+renews it (tests/core/models/lease.py). The short lease (core/fencing/short_lease.py) can end the
+wait earlier. If the old primary's agent responds, the members first wait a limited time for its
+vote, so that they can fetch its last commits.
 
 Changes: wal.
 """

@@ -3,7 +3,7 @@ once, without first writing an election to the register. That saves one write to
 
 An early vote counts only for the write that replaces the current version of the register, and the
 voter stays sealed until it has seen a later version. So a single write elects the winner, and any
-other write voids all early votes (tests/models/election.py). If there is no winner in time, an
+other write voids all early votes (tests/core/models/election.py). If there is no winner in time, an
 ordinary election begins. If the primary has not failed after all, a voter writes a new version with
 the same content.
 

@@ -3,7 +3,7 @@ standbys. A renewal counts from when the primary sent its request, not from the 
 
 When the lease ends, the guard suspends PostgreSQL. A late renewal resumes the server with its
 sessions. That is safe, because a late renewal also shows that no other primary had been elected
-(tests/models/lease.py).
+(tests/core/models/lease.py).
 
 Changes: server.
 """
@@ -32,7 +32,7 @@ def lease_end(state: State) -> float | None:
     grant). With ANY k of n standbys, k grants suffice, since the rest are fewer than the n - k + 1
     voters that an election needs. In asynchronous mode one standby can elect itself, so all must
     grant. Only the newest sync set counts: a write that drops the older sets may have succeeded
-    without a reply (tests/models).
+    without a reply (tests/core/models).
     """
     register = state.register
     assert register is not None

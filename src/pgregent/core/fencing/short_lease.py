@@ -12,7 +12,7 @@ server keeps its sessions, and resumes once the short lease is renewed.
 A promise holds only for an election that directly follows the register version under which it was
 made. So when a standby falls silent, the primary revokes its promises by writing a new version, and
 goes on without that standby. In case the DCS rejects writes, promises also expire. A standby
-without a valid promise waits for the ordinary lease. tests/models/short_lease.py checks this
+without a valid promise waits for the ordinary lease. tests/core/models/short_lease.py checks this
 argument.
 
 The failover also waits for the ordinary lease if the primary's agent returns without its data,

@@ -4,7 +4,7 @@ takeover.
 A takeover ends with a test commit (the barrier), and a DCS write that drops the older synchronous
 standby sets. Writers need not wait for those steps, because their own commits wait for the
 standbys. But the new primary may have commits that no standby has, and clients must not read those
-while another failover could lose them (tests/models/election.py).
+while another failover could lose them (tests/core/models/election.py).
 """
 
 from pgregent.core.fencing.lease import has_lease, is_deadline_confirmed

@@ -2,7 +2,7 @@
 
 Elections need no rule for this setting. If fewer than k members of a set `ANY k` are in the
 primary's site, every commit is in another site too, and the members there can elect a new primary
-(tests/models/sites.py).
+(tests/core/models/sites.py).
 """
 
 from collections.abc import Iterable, Sequence

@@ -245,8 +245,8 @@ def waits_only_for_predecessor(state: State, register: Register) -> bool:
     synchronous_mode_strict keeps in the set even while it is stopped.
 
     That member wrote all WAL up to the promotion, and its vote satisfies the older sets anyway. So
-    a barrier would prove nothing new (tests/models/election.py). This does not hold after a restart
-    of the server, which makes this term's unacknowledged commits visible.
+    a barrier would prove nothing new (tests/core/models/election.py). This does not hold after a
+    restart of the server, which makes this term's unacknowledged commits visible.
     """
     role = state.role
     *older, newest = register.sync_sets

@@ -3,7 +3,7 @@
 One compare-and-swap commits the upgrade: it stores the new system identifier, term and sync set.
 Until then no server has written to the files that both versions share, so the old cluster can
 always continue. An election and a cancellation are writes to the same register, and so exclude the
-commit. tests/models/upgrade.py checks this argument.
+commit. tests/core/models/upgrade.py checks this argument.
 
 Changes: operations, server.
 """

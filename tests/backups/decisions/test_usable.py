@@ -1,0 +1,147 @@
+"""A usable backup can restore this cluster up to now. These tests need no server."""
+
+from collections.abc import Mapping, Sequence
+from dataclasses import replace
+
+from pgregent.backups.decisions import backup_plan
+from pgregent.backups.decisions.lineage import Lineage
+from pgregent.backups.decisions.stanzas import ListedBackup, WalRange
+from pgregent.backups.decisions.usable import Assessment, Contents, OwnHistory, assess, flaw_of
+from pgregent.utilities.timeline_history import STUB
+from pgregent.utilities.wal_names import segment_name
+from tests.backups.decisions.facts import SIZE, forked_at, listed, names_of, stanza_of
+
+[CLUSTER] = stanza_of(["1"]).clusters
+
+
+def taken(
+    number: int, kind: str = "full", *, timeline: int = 1, damaged: bool = False
+) -> ListedBackup:
+    """Return a backup that was taken within the segment and at the second of this number."""
+    stored = replace(
+        listed(CLUSTER, kind, number).stored,
+        label=str(number),
+        timeline=timeline,
+        started_at=number,
+        has_checksum_errors=damaged,
+    )
+    start = number * SIZE + 40
+    wal = WalRange(start_lsn=start, start_segment="", end_lsn=start + 400, end_segment="")
+    return ListedBackup(stored=stored, cluster=CLUSTER, wal=wal)
+
+
+def cluster(archived_below: int, *, timeline: int = 1, fork: int = 0) -> OwnHistory:
+    lineage = Lineage(timeline=timeline, history=forked_at(fork) if fork else b"", size=SIZE)
+    return OwnHistory(system_id="1", lineage=lineage, archived_below=archived_below)
+
+
+def contents(
+    backups: Sequence[ListedBackup], segments: Mapping[int, Sequence[int]], *others: str
+) -> Contents:
+    return Contents(backups=backups, names=names_of(segments, *others), timelines=set(segments))
+
+
+def healthy(*backups: ListedBackup) -> Assessment:
+    """The cluster has left timeline 1 in segment 50, and its archive is complete."""
+    found = contents(backups, {1: range(70), 3: range(50, 100)}, "00000003.history")
+    return assess(1, cluster(100, timeline=3, fork=50), found)
+
+
+def test_only_a_whole_clean_backup_of_the_own_history_is_usable() -> None:
+    other = replace(taken(2), stored=replace(taken(2).stored, system_id="2"))
+    dependent = replace(taken(4, "diff"), references=("3",))
+    backups = [taken(1), other, taken(3), dependent, taken(5, damaged=True), taken(7)]
+    found = contents(backups, {1: range(9), 2: [6, 7]}, "00000002.history")
+    found = replace(found, lost={"3"})
+    own = cluster(8, timeline=2, fork=6)
+    flaws = [flaw_of(backup, own, found) for backup in backups]
+    expected = ["", "other_cluster", "lost", "lost", "damaged_pages", "other_history"]
+    assert flaws == expected, "wrong flaws"
+    assert assess(1, own, found).usable == taken(1).stored
+
+
+def test_all_wal_that_the_primary_has_archived_must_follow() -> None:
+    def gap(archived_below: int, *numbers: int) -> str:
+        found = assess(1, cluster(archived_below), contents([taken(255)], {1: numbers}))
+        assert (found.usable is None) == bool(found.gap), "usable despite a gap"
+        return found.gap
+
+    assert gap(258, 255, 256, 257) == ""
+    assert gap(258, 255, 257) == segment_name(1, 256, SIZE), "gap overlooked"
+    assert gap(258, 255, 256) == segment_name(1, 257, SIZE), "gap overlooked"
+    assert gap(0, 256) == segment_name(1, 255, SIZE), "gap overlooked"
+    assert gap(256, 255, 257) == "", "asynchronous archiving has no order"
+
+
+def test_a_failover_is_no_gap_unless_its_files_are_missing() -> None:
+    def gap(archived_below: int, segments: Mapping[int, Sequence[int]], *others: str) -> str:
+        own = cluster(archived_below, timeline=2, fork=3)
+        return assess(1, own, contents([taken(1)], segments, *others)).gap
+
+    history, partial = "00000002.history", segment_name(1, 3, SIZE) + ".partial"
+    assert gap(2, {1: [1], 2: [3]}) == "", "the inherited segment is still waiting"
+    assert gap(3, {1: [1, 2]}, partial) == ""
+    assert gap(5, {1: [1, 2], 2: [3, 4]}, partial, history) == ""
+    assert gap(5, {1: [1, 2, 3], 2: [4]}, history) == segment_name(2, 3, SIZE)
+    assert gap(5, {1: [1, 2], 2: [3, 4]}) == history, "history overlooked"
+
+
+def test_the_history_of_every_timeline_since_the_backup_is_needed() -> None:
+    found = contents([taken(1)], {1: [1, 2], 3: [3, 4]}, "00000003.history")
+    own = cluster(5, timeline=3, fork=3)
+    assert assess(1, own, found).gap == "", "the earlier files may still be waiting"
+    own = replace(own, has_archived_histories=True)
+    assert assess(1, own, found).gap == "00000002.history", "history overlooked"
+    assert assess(1, own, replace(found, backups=[taken(4, timeline=3)])).gap == ""
+
+
+def test_a_copys_timeline_is_foreign_but_an_abandoned_one_is_not() -> None:
+    own = cluster(2)
+    found = contents([taken(1)], {1: [1]})
+    assert assess(1, own, replace(found, later_histories={2: STUB})).foreign_timeline == 0
+    promoted = replace(found, later_histories={2: STUB, 3: forked_at(1)})
+    assert assess(1, own, promoted).foreign_timeline == 3, "copy overlooked"
+    assert assess(1, own, replace(found, timelines={1, 2})).foreign_timeline == 2
+    abandoned = (taken(1), taken(55), taken(56, timeline=2), taken(60, timeline=3))
+    assert healthy(*abandoned).foreign_timeline == 0
+    assert healthy(*abandoned, taken(61, timeline=2)).foreign_timeline == 2
+
+
+def test_only_a_usable_backup_expires_others() -> None:
+    assert backup_plan.may_expire(healthy(taken(1), taken(2)), "2")
+    assert not backup_plan.may_expire(healthy(taken(1), taken(2, damaged=True)), "2"), "expires"
+    assert not backup_plan.may_expire(healthy(taken(1, timeline=4), taken(2)), "2"), "expires"
+    assert not backup_plan.may_expire(assess(1, cluster(4), contents([taken(2)], {1: [2]})), "2")
+
+
+def test_damaged_and_abandoned_backups_do_not_count_towards_the_retention() -> None:
+    damaged = [taken(number, damaged=True) for number in (1, 3, 4)]
+    found = healthy(damaged[0], taken(2), *damaged[1:], taken(55), taken(60, timeline=3))
+    assert [backup_plan.retention(found, count) for count in (1, 2, 3)] == [1, 5, 7], "too few"
+
+
+def test_no_backup_builds_on_one_of_another_history() -> None:
+    assert backup_plan.effective_type(healthy(taken(1), taken(55)), "diff") == "full", "depends"
+    assert backup_plan.effective_type(healthy(taken(1), taken(55, "diff")), "incr") == "diff"
+    assert backup_plan.effective_type(healthy(taken(55), taken(60, timeline=3)), "incr") == "incr"
+
+
+def test_a_failing_full_backup_leaves_room_for_the_differential_one() -> None:
+    due = {"full": 10, "diff": 20}
+    assert backup_plan.types_to_try(healthy(taken(1)), due, 30) == ["full", "diff"]
+    assert backup_plan.types_to_try(healthy(taken(1), taken(21, "diff")), due, 30) == ["full"]
+    assert backup_plan.types_to_try(healthy(), due, 30) == ["full"]
+    assert backup_plan.types_to_try(healthy(taken(55)), due, 60) == ["full"]
+
+
+def test_an_unusable_backup_is_replaced_but_ever_more_seldom() -> None:
+    def after_gap(*numbers: int) -> Assessment:
+        return assess(1, cluster(99), contents([taken(n) for n in numbers], {1: numbers}))
+
+    due = {"full": 10}
+    assert backup_plan.types_to_try(healthy(taken(11)), due, 1e9) == []
+    assert backup_plan.types_to_try(after_gap(11), due, 12) == ["diff"], "not replaced"
+    assert backup_plan.types_to_try(after_gap(11, 12), due, 13) == ["diff"], "an operator's backup"
+    assert backup_plan.types_to_try(after_gap(11, 12), due, 600, [12]) == [], "endless"
+    assert backup_plan.types_to_try(after_gap(11, 12), due, 612, [12]) == ["diff"]
+    assert backup_plan.replacement_time(after_gap(1, 11, 12, 13), due, [1, 12, 13]) == 1213

@@ -1,0 +1,123 @@
+"""A restore changes no stanza of another cluster, and fills no disk."""
+
+import asyncio
+import shutil
+from dataclasses import replace
+from pathlib import Path
+
+import pytest
+
+from pgregent.adapters.postgres import sql
+from pgregent.adapters.postgres.conf import own_archive
+from pgregent.adapters.postgres.datadir import clone, swap
+from pgregent.adapters.postgres.server_config import ServerConfig
+from pgregent.backups.decisions.archive_owner import archiver
+from pgregent.backups.repositories.stanza import read_stanza
+from pgregent.backups.restore import local_copy, ownership, placement
+from pgregent.backups.restore.request import RestoreRequest
+from pgregent.backups.restore.service import update_stanza
+from pgregent.core.errors import Refused
+from pgregent.core.types.register import Incarnation, Restore
+from pgregent.ports.postgres import ReplicaMethod
+from tests.backups.restore.restores import Site
+from tests.backups.restore.test_restore_files import config
+from tests.rigs.postgresql import pg
+from tests.rigs.postgresql.members import SMALL, Members, run, upstream
+from tests.rigs.refusals import refused
+
+__all__ = ["config"]
+
+
+@pytest.mark.needs("pgbackrest")
+async def test_only_its_owner_changes_a_stanza(members: Members) -> None:
+    root, other = members.root, members.root / "other"
+    call = [str(shutil.which("pgbackrest")), "--no-config", f"--repo1-path={root}/repo"]
+    call += ["--stanza=main", "--log-level-file=off", f"--lock-path={root}/lock"]
+    config = (await members.add("n1")).config
+    site = Site(pg.Servers(members.bin_dir, root, members.template, members.owner), config)
+    for place in (other, root / "own"):
+        await site.run(members.bin_dir / "initdb", "--no-sync", place)
+    push = f"{' '.join(call)} --pg1-path={root}/own archive-push %p"
+    parameters = {**SMALL, "archive_mode": "on", "archive_command": push}
+    config = replace(config, data_dir=root / "own", parameters=parameters)
+    ours, theirs = (str(config.control_data(d).system_identifier) for d in (config.data_dir, other))
+    await ownership.check(config, ours, theirs, None, undo=False)  # There is no stanza yet.
+    await site.run(*call, f"--pg1-path={other}", "--no-online", "stanza-create")
+    with pytest.raises(Refused) as refusal:
+        await ownership.check(config, ours, theirs, None, undo=False)
+    assert refusal.value.code == "foreign_archive"
+
+    member = Incarnation(name="n1", id="a")
+    restore = Restore(
+        id=1,
+        member=member,
+        term=12,
+        at=0.0,
+        old_primary=member,
+        old_system_id=theirs,
+        old_until=0.0,
+    )
+    info = root / "repo/archive/main/archive.info"
+    for settings, last in (
+        (config, replace(restore, old_system_id="1")),
+        (config, replace(restore, is_undo=True)),
+        (replace(config, parameters={**parameters, "archive_mode": "off"}), restore),
+    ):
+        await update_stanza(settings, last, ours, original_is_gone=False)
+        assert ours not in info.read_text()
+    await update_stanza(config, restore, ours, original_is_gone=False)
+    assert ours in info.read_text()
+
+
+async def test_work_is_cancelled_while_the_disk_has_room(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    nearly_full = shutil.disk_usage(tmp_path)._replace(free=60 << 20)
+    monkeypatch.setattr(shutil, "disk_usage", lambda _: nearly_full)
+    work = asyncio.Future[None]()
+    with pytest.raises(Refused) as refusal:
+        await placement.watching_space(work, [tmp_path])
+    assert (refusal.value.code, work.cancelled()) == ("no_space", True)
+
+
+@pytest.mark.slow
+async def test_a_copys_standby_does_not_get_the_archive_of_the_original(members: Members) -> None:
+    primary, backup = await members.add("n1"), members.root / "backup"
+    await members.start_primary(primary)
+    await run(primary, "ALTER SYSTEM SET archive_mode = always")
+    await run(primary, "ALTER SYSTEM SET archive_command = 'true original'")
+    config = (await members.add("n2")).config
+    await sql.close(await clone.ensure(config, upstream(primary)))
+    clone.new_data_dir(config).rename(backup)
+    await run(primary, "ALTER SYSTEM RESET archive_mode")
+    await run(primary, "ALTER SYSTEM SET archive_command = 'true copy'")
+    lines = own_archive.own_lines(primary.config, {"archive_mode": "off"})
+    own_archive.write_own_lines(primary.config, primary.config.data_dir, lines)
+
+    method = ReplicaMethod(
+        name="old", command=("sh", "-c", f'cp -a {backup}/. "$PGDATA"'), gets_parameters=False
+    )
+    await sql.close(
+        await clone.ensure(replace(config, replica_methods=(method,)), upstream(primary))
+    )
+    swap.swap(config)
+    assert (await ownership.own_settings(config))["archive_mode"] == "off"
+    turned_on = replace(config, parameters={**SMALL, "archive_mode": "on"})
+    assert archiver(await ownership.own_settings(turned_on)) == "true copy"
+
+
+async def test_an_overridden_archive_command_names_no_stanza(config: ServerConfig) -> None:
+    push = f"{config.bin_dir}/pgbackrest archive-push %p --stanza="
+    config.data_dir.mkdir()
+    (config.data_dir / "postgresql.auto.conf").write_text(f"archive_command = '{push}copy'\n")
+    with refused("foreign_archive"):
+        await read_stanza(replace(config, parameters={"archive_command": f"{push}original"}))
+
+
+async def test_a_copy_leaves_other_files_alone(config: ServerConfig, tmp_path: Path) -> None:
+    for name in ("copy/pgregent.copy", "copy/data", "copy/dump", "stanza/archive.info"):
+        (tmp_path / name).mkdir(parents=True)
+    await local_copy.remove(config, tmp_path / "copy")
+    assert [path.name for path in (tmp_path / "copy").iterdir()] == ["dump"]
+    with refused("bad_copy_directory"):
+        await local_copy.check(config, RestoreRequest(), tmp_path / "stanza/copy", print)

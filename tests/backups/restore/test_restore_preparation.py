@@ -1,0 +1,317 @@
+"""A member with a real server prepares restores from base backups and the archive of `pgregent
+wal-archive`. The first tests check how a target is parsed."""
+
+import asyncio
+import os
+import shutil
+import signal
+from collections.abc import AsyncIterator
+from dataclasses import replace
+from pathlib import Path
+from types import SimpleNamespace
+
+import pytest
+
+from pgregent.adapters.postgres import conf_format, sql
+from pgregent.adapters.postgres.datadir import recovery
+from pgregent.adapters.postgres.server_config import ServerConfig
+from pgregent.backups.restore import plan, prepare, workspace
+from pgregent.backups.restore.request import RestoreRequest, parse_time
+from pgregent.backups.restore.workspace import Prepared
+from pgregent.core.errors import Refused
+from pgregent.ports.postgres import BackupBootstrap, ReplicaMethod
+from pgregent.utilities.atomic_files import write_file
+from pgregent.utilities.timeline_history import STUB
+from tests.adapters.postgres.archive.test_wal_archive import write_program
+from tests.backups.restore.restores import ROWS, Site
+from tests.rigs.postgresql import pg
+from tests.rigs.refusals import refused
+
+REPLICATOR = sql.Credentials(user="replicator", password="the new one")
+embedded = pytest.mark.postgresql(18)
+
+
+class Cluster(Site):
+    """The primary has the table t, and archives to `archive`."""
+
+    server: pg.Pg
+    archive: Path
+
+    async def back_up(self, name: str, *options: object) -> None:
+        login = ("-h", "127.0.0.1", "-p", self.server.port, "-U", pg.SUPERUSER)
+        place = self.servers.root / "backups" / name
+        program = self.config.bin_dir / "pg_basebackup"
+        await self.run(program, *login, "-D", place, "-c", "fast", "--no-sync", *options)
+
+    async def fail_over(self) -> None:
+        """Promote the server to timeline 3, as an agent does after a term without a primary."""
+        data, owner = self.server.data_dir, self.server.owner
+        self.server.stop(signal.SIGQUIT)
+        conf_format.set_standby_signal(data, True, owner)
+        await self.server.start()
+        write_file(data / "pg_wal" / "00000002.history", STUB, owner)
+        self.sql("SELECT pg_promote()")
+
+    async def cut_over(self, done: Prepared) -> Path:
+        self.server.stop()
+        aside = self.swap_in(done)
+        self.server.configure(**self.config.parameters)
+        await self.server.start()
+        return aside
+
+    def leftovers(self) -> list[str]:
+        root = self.servers.root
+        found = (*root.glob("data.restoring-*"), *root.glob("data.pgregent/restore.tmp-*"))
+        return [path.name for path in found]
+
+
+@pytest.fixture
+async def cluster(servers: pg.Servers) -> AsyncIterator[Cluster]:
+    root, owner = servers.root, servers.owner
+    server = pg.Pg("data", servers.bin_dir, root / "data", owner)
+    servers.made.append(server)
+    push = f"{write_program(servers)} wal-archive push --archive {root}/archive %p"
+    parameters = {"archive_mode": "on", "archive_command": push}
+    config = ServerConfig(
+        name="n1",
+        data_dir=server.data_dir,
+        bin_dir=servers.bin_dir,
+        log_file=server.log,
+        listen_host="127.0.0.1",
+        port=server.port,
+        superuser=pg.ADMIN,
+        replication=REPLICATOR,
+        owner=owner,
+        user=None,
+        parameters=parameters,
+    )
+    made = Cluster(servers, config, {"backups": (str(root / "backups"),)})
+    pg.copy_tree(servers.template, server.data_dir)
+    await made.run(servers.bin_dir / "pg_resetwal", "--wal-segsize=1", server.data_dir)
+    system_id = int.from_bytes((server.data_dir / "global/pg_control").read_bytes()[:8], "little")
+    made.server, made.archive = server, root / "archive" / str(system_id)
+    await made.run("mkdir", "-p", made.archive, config.state_dir, root / "space")
+    await made.run("mv", server.data_dir / "pg_wal", root / "wal")
+    (server.data_dir / "pg_wal").symlink_to(root / "wal")
+    server.configure(**parameters)
+    server.set_role(conf_format.Role())
+    await server.start()
+    made.sql("CREATE TABLE t (t int)")
+    yield made
+
+
+@pytest.mark.parametrize(
+    "time",
+    [
+        *("2026-12-18 16:52:00", "2026-12-18", "16:52 CET", "yesterday", " "),
+        *("2026-12-18 07.49+01", "2026-12-18 07:49.30+01", "2026-12-18 16:52 UTC+02"),
+        *("2026-12-18 16:52 CST", "2026-07-18 16:52 CET", "2026-12-18 04:52 PM"),
+        *("2026-10-25 02:30 Europe/Berlin", "2026-03-29 02:30 Europe/Berlin"),
+    ],
+)
+def test_an_ambiguous_time_is_refused(time: str) -> None:
+    with pytest.raises(Refused, match="offset from UTC"):
+        RestoreRequest(time=time)
+
+
+@pytest.mark.parametrize(
+    "time", ["02:30:00.000 CET", "01:30Z", "07:00 asia/kolkata ", "04:30:00.000 +03", "01:30 UTC"]
+)
+def test_a_time_is_converted_to_utc(time: str) -> None:
+    assert RestoreRequest(time=f"2026-10-25 {time}").time == "2026-10-25 01:30:00+00"
+
+
+def test_an_lsn_can_be_a_number_of_bytes() -> None:
+    assert RestoreRequest(lsn="50331976") == RestoreRequest(lsn="00000000/03000148 ")
+
+
+@embedded
+async def test_restores_follow_failovers_earlier_restores_and_an_undo(cluster: Cluster) -> None:
+    root, config = cluster.servers.root, cluster.config
+    cluster.sql(
+        f"CREATE TABLESPACE s LOCATION '{root}/space'",
+        "ALTER TABLE t SET TABLESPACE s",
+        "CREATE ROLE replicator LOGIN PASSWORD 'the old one'",
+        "CREATE SUBSCRIPTION sub CONNECTION 'host=/none' PUBLICATION p WITH (connect = false)",
+        "UPDATE pg_subscription SET subenabled = true",
+    )
+    too_early = cluster.insert(1)
+    cluster.insert(2)
+    await cluster.back_up("plain", f"--tablespace-mapping={root}/space={root}/space-backup")
+    after_3 = cluster.insert(3)
+    cluster.insert(4)
+    await cluster.fail_over()
+    after_5 = cluster.insert(5)
+    cluster.sql("SELECT pg_create_restore_point('six')")
+    cluster.insert(6)
+    cluster.sql("SELECT pg_create_restore_point('six')")
+    await cluster.back_up("tar", "--format=tar", "--gzip")
+    before_8 = cluster.sql("INSERT INTO t VALUES (7)", "SELECT pg_current_wal_lsn()")
+    after_8 = cluster.insert(8)
+    await cluster.archive_all()
+    write_file(config.data_dir / "server.key", "renewed", config.owner)
+
+    for target, why in (
+        ({"time": too_early}, "before the end"),
+        ({"lsn": "0/1"}, "before the end"),
+        ({"time": after_8}, "after the end"),
+        ({"lsn": "1/0"}, "after the end"),
+        ({"name": "seven"}, "no restore point"),
+    ):
+        assert why in str(await cluster.refusal(**target))
+    assert (await cluster.plan(time=after_5)).backup == f"{root}/backups/plain"
+    assert (await cluster.plan(lsn=before_8)).backup == f"{root}/backups/tar"
+    assert not cluster.leftovers()
+
+    done = await cluster.prepare(lsn=before_8)
+    assert await cluster.query(done.path, ROWS, "SELECT subenabled FROM pg_subscription") == (
+        "1 2 3 4 5 6 7\nf"
+    )
+    assert sum("subscription sub" in warning for warning in done.warnings) == 1
+
+    # The target is before the failover, and in the segment that has the fork.
+    done = await cluster.prepare(above=6, time=after_3)
+    assert cluster.leftovers() == [done.path.name]
+    assert len(list(root.glob("space/pgregent-copy-*"))) == 1
+    assert done.timeline == 17
+    assert done.last_commit is not None
+    assert parse_time(too_early) < parse_time(done.last_commit) < parse_time(after_3)
+    original = await cluster.cut_over(done)
+    assert (config.data_dir / "server.key").read_text() == "renewed"
+    assert (config.data_dir / "pg_wal").resolve().parent == root
+    await sql.close(await sql.connect(cluster.server.server, REPLICATOR, timeout=5))
+    after_10 = cluster.insert(10)
+    assert cluster.sql(ROWS) == "1 2 3 10"
+    cluster.insert(11)
+    await cluster.archive_all()
+
+    await restore_again(cluster, original, after_5, after_8, after_10)
+
+
+async def restore_again(
+    cluster: Cluster, original: Path, after_5: str, after_8: str, after_10: str
+) -> None:
+    """Continue after the first restore, which has set `original` aside."""
+    root, config = cluster.servers.root, cluster.config
+    # Times before the cut-over, and the name, are on the abandoned timeline.
+    assert await cluster.restored_rows(name="six") == "1 2 3 4 5 6"
+    assert (await cluster.plan(time=after_5)).timeline == 3
+    last = await cluster.plan(time=after_8)
+    assert (last.timeline, last.target) == (3, {})
+
+    done = await prepare.prepare_undo(config, original, 0, cluster.reports.append)
+    assert done.timeline == 18
+    await cluster.cut_over(done)
+    cluster.insert(20)
+    await cluster.archive_all()
+    assert cluster.sql(ROWS, "SELECT subenabled FROM pg_subscription") == "1 2 3 4 5 6 7 8 20\nt"
+    assert await cluster.restored_rows(time=after_10) == "1 2 3 10"
+    assert await cluster.restored_rows() == "1 2 3 4 5 6 7 8 20"
+    workspace.discard(config)
+    assert await cluster.query(root / "data.before-18", ROWS) == "1 2 3 10 11"
+
+
+@embedded
+async def test_recovery_never_ends_early_without_a_word(
+    cluster: Cluster, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    root, config, archive = cluster.servers.root, cluster.config, cluster.archive
+    await cluster.back_up("only", "--wal-method=none")
+    cluster.insert(1)
+    await cluster.archive_all()
+    cluster.sql("CREATE TABLE filler AS SELECT generate_series(1, 1000)")
+    cluster.insert(2)
+    second = archive / await cluster.archive_all()
+    for _ in range(3):
+        cluster.sql("TRUNCATE filler", "SELECT pg_switch_wal()")
+    cluster.insert(3)
+    await cluster.fail_over()
+    await cluster.archive_all()
+    cluster.insert(4)
+    newest = archive / await cluster.archive_all()
+    cluster.sql("TRUNCATE filler")
+    cluster.server.stop()
+    planned = await cluster.plan()
+    command = ("sh", "-c", f'cp -a {root}/backups/only/. "$PGDATA"')
+    fetch = {"restore_command": f"test -e {archive}/%f || exit 9; cp {archive}/%f %p || exit 7"}
+    method = BackupBootstrap(
+        ReplicaMethod(name="mine", command=command, gets_parameters=False), fetch, False
+    )
+    with_method = Site(cluster.servers, replace(config, restoration=method), {"method": "mine"})
+
+    async def assert_both_fail(match: str) -> None:
+        with pytest.raises(Refused, match=match):
+            await prepare.prepare(config, planned, 0, cluster.reports.append)
+        with pytest.raises(Refused, match=match):
+            await with_method.prepare()
+        assert not cluster.leftovers()
+        assert workspace.prepared(config) is None
+
+    content = second.rename(root / "lost").read_bytes()
+    up_to_gap = str(await cluster.refusal()).rpartition("--lsn ")[2]
+    await assert_both_fail("gap|missing")
+    assert await cluster.restored_rows(lsn=up_to_gap) == "1"
+    second.mkdir()
+    await assert_both_fail("could not restore file")
+    second.rmdir()
+    write_file(second, content[:20000] + bytes(9000) + content[29000:], config.owner)
+    await assert_both_fail("damaged")
+    write_file(second, content, config.owner)
+
+    # Replayed WAL is removed, and a running cluster archives more while the recovery ends.
+    monkeypatch.setattr(recovery, "KEPT_SEGMENTS", 2)
+    monkeypatch.setattr(recovery, "REPORT_EVERY", 0.05)
+    later = "test -e recovery.signal && exit 9"
+    wait = f"while test -e pg_wal/{second.name}; do sleep 0.05; done"
+    cases = f"case %f in {newest.name}) {wait}; {later};; esac; {fetch['restore_command']}"
+    slow = replace(method, recovery={"restore_command": cases})
+    with_method.config = replace(config, restoration=slow)
+    done = await with_method.prepare(above=4)
+    assert (done.timeline, await cluster.query(done.path, ROWS)) == (15, "1 2 3")
+    assert any(report.startswith("replaying WAL at") for report in with_method.reports)
+
+    # The new primary was lost before it archived a segment, but the old timeline's end is there.
+    for segment in archive.glob(f"00000003{'?' * 16}"):
+        segment.unlink()
+    assert any("timeline 3" in warning for warning in (await cluster.plan()).warnings)
+    assert await cluster.restored_rows() == "1 2 3"
+
+
+@embedded
+async def test_a_restore_harms_nothing_on_the_member(
+    cluster: Cluster, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    root, config = cluster.servers.root, cluster.config
+    await cluster.back_up("only")
+    before = cluster.insert(1)
+    cluster.insert(2)
+    cluster.sql(f"CREATE TABLESPACE later LOCATION '{root}/space'")
+    await cluster.archive_all()
+    assert (await cluster.refusal()).code == "tablespace_in_use"
+    assert await cluster.plan(time=before)
+    cluster.server.stop()
+    config.data_dir.rename(root / "lost")
+    with refused("tablespace_in_use"):
+        await cluster.prepare()
+
+    free = shutil.disk_usage(root)._replace(free=1 << 20)
+    monkeypatch.setattr(shutil, "disk_usage", lambda _: free)
+    assert (await cluster.refusal()).code == "no_space"
+    monkeypatch.setattr(plan, "postgres_version", lambda *_: SimpleNamespace(major=17))
+    assert (await cluster.refusal()).code == "wrong_major_version"
+
+    pid_file = root / "pid"
+    hanging = ReplicaMethod(
+        name="mine",
+        command=("sh", "-c", f"sleep 60 & echo $! > {pid_file}; wait"),
+        gets_parameters=False,
+    )
+    cluster.config = replace(config, restoration=BackupBootstrap(hanging, {}, False))
+    task = asyncio.create_task(cluster.prepare(backups=(), method="mine"))
+    pid = await pg.eventually(
+        "the command runs", lambda: pid_file.read_text().strip() if pid_file.exists() else ""
+    )
+    task.cancel()
+    await asyncio.wait({task})
+    await pg.eventually("its child is killed", lambda: not os.path.exists(f"/proc/{pid}/exe"))
+    assert not cluster.leftovers()
