@@ -14,8 +14,10 @@ sys.path.insert(0, str(ROOT))
 pytest_plugins = [
     "tests.rigs.suites.selection",  # Before those that import it.
     "tests.rigs.suites.isolation",
+    "tests.rigs.suites.only",
     "tests.rigs.suites.postgresql",
     "tests.rigs.suites.programs",
+    "tests.rigs.suites.record",
     "tests.rigs.suites.time_limits",
     "tests.rigs.cli.fixtures",
     "tests.rigs.cluster.fixtures",

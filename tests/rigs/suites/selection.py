@@ -15,7 +15,7 @@ from tests.rigs.checkout import ROOT
 from tests.rigs.suites.areas import AREAS, IN_CI, NOT_IN_CI, SHARED_CLUSTER, area_of, folder_of
 from tests.rigs.suites.needs import NEEDS, why_unmet
 
-_SUITES = ("all", "quick", "ci")
+_SUITES = ("all", "quick", "slow", "ci")
 _MARKS = {
     "slow": "needs no program, but takes too long for `make test`",
     "exhaustive": "is a wider variant of another test, which only its area runs",
@@ -43,7 +43,7 @@ def _area(item: pytest.Item) -> str:
     )
 
 
-def _is_quick(item: pytest.Item) -> bool:
+def is_quick(item: pytest.Item) -> bool:
     if needs_of(item) or any(item.get_closest_marker(name) for name in _MARKS):
         return False
     starts_postgresql = "bin_dir" in getattr(item, "fixturenames", ())
@@ -52,10 +52,12 @@ def _is_quick(item: pytest.Item) -> bool:
 
 def _is_in(suite: str, item: pytest.Item) -> bool:
     if suite == "quick":
-        return _is_quick(item)
+        return is_quick(item)
+    if suite == "slow":
+        return not is_quick(item)
     if suite == "ci":
         is_listed = _name(item).startswith(IN_CI)
-        return is_listed and not item.get_closest_marker("exhaustive") and not _is_quick(item)
+        return is_listed and not item.get_closest_marker("exhaustive") and not is_quick(item)
     return suite == "all" or _name(item).startswith(f"{folder_of(suite)}/")
 
 
@@ -63,7 +65,7 @@ def _check_ci(items: list[pytest.Item]) -> None:
     """Check that each entry of IN_CI selects a test, and that the areas are covered. Otherwise a
     renamed test would drop out of `.ci/run` unnoticed."""
     chosen = [item for item in items if _is_in("ci", item)]
-    with_slow_tests = {_area(item) for item in items if not _is_quick(item)}
+    with_slow_tests = {_area(item) for item in items if not is_quick(item)}
     untested = with_slow_tests - NOT_IN_CI - set(map(_area, chosen))
     problems = [
         *(f"{one} selects no test" for one in IN_CI if not _has_prefix(chosen, one)),
@@ -91,7 +93,8 @@ def pytest_addoption(parser: pytest.Parser) -> None:
         "--suite",
         type=_suite,
         default="all",
-        help="run the tests of `make test` (quick), the further ones of .ci/run (ci), or a folder",
+        help="run the tests of `make test` (quick), all others (slow), the further ones of "
+        ".ci/run (ci), or those in a folder below tests/",
     )
     parser.addoption(
         "--without", action="append", default=[], choices=NEEDS, help="leave out what needs this"

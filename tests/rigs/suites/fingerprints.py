@@ -1,0 +1,77 @@
+"""Tells which files a test depends on, and condenses their contents into fingerprints."""
+
+import hashlib
+import os
+import re
+from collections.abc import Callable, Iterator
+from functools import cache
+from pathlib import Path, PurePosixPath
+
+from tests.rigs.suites.areas import area_of, folder_of
+
+SOURCE = "src/pgregent/"
+_FOLDERS = ("src/pgregent", "tests", "deploy", "bench", "docs")
+_FILES = ("pyproject.toml", "requirements.lock", "Makefile", "README.md")
+_IMPORTED_TESTS = re.compile(r"^from (tests[\w.]*\.test_\w+) import", re.MULTILINE)
+
+
+def is_test_file(path: str) -> bool:
+    return path.startswith("tests/") and PurePosixPath(path).match("test_*.py")
+
+
+def belongs_to(area: str, path: str) -> bool:
+    """Return whether a file is in the area's package, or is a helper in the area's folder. The
+    files directly in `adapters` belong to each of its areas, and all of `core` to each of its."""
+    folder = folder_of(area)
+    if path.startswith(SOURCE):
+        top = folder.partition("/")[0]
+        if top == "core" or path.rpartition("/")[0] == SOURCE + top:
+            return path.startswith(f"{SOURCE}{top}/")
+        return path.startswith(f"{SOURCE}{folder}/")
+    return path.startswith(f"tests/{folder}/") and not is_test_file(path)
+
+
+class Fingerprints:
+    """The state of a checkout at one moment."""
+
+    def __init__(self, root: Path) -> None:
+        self._root = root
+        self._contents = {
+            path.relative_to(root).as_posix(): hashlib.sha256(path.read_bytes()).digest()
+            for path in sorted(_files(root))
+        }
+        self._shared = self._digest(lambda path: not is_test_file(path))
+        self._of_area = cache(lambda area: self._digest(lambda path: belongs_to(area, path)))
+        self.test_files = cache(self._test_files)
+
+    def of_checkout(self, file: str) -> str:
+        """Return a fingerprint of a file of tests, and of everything except other such files."""
+        return self._with_tests(self._shared, file)
+
+    def of_package(self, file: str) -> str:
+        """Return a fingerprint of a file of tests, and of what belongs to its area."""
+        area = area_of(file.removeprefix("tests/"))
+        return self._with_tests(self._of_area(area) if area else b"", file)
+
+    def _test_files(self, file: str) -> list[str]:
+        """Return a file of tests, and the other such files from which it imports."""
+        path = self._root / file
+        modules = _IMPORTED_TESTS.findall(path.read_text()) if path.exists() else []
+        return [file, *(f"{module.replace('.', '/')}.py" for module in modules)]
+
+    def _with_tests(self, digest: bytes, file: str) -> str:
+        contents = (self._contents.get(one, b"") for one in self.test_files(file))
+        return hashlib.sha256(digest + b"".join(contents)).hexdigest()[:16]
+
+    def _digest(self, counts: Callable[[str], bool]) -> bytes:
+        chosen = [entry for entry in self._contents.items() if counts(entry[0])]
+        return hashlib.sha256(repr(chosen).encode()).digest()
+
+
+def _files(root: Path) -> Iterator[Path]:
+    yield from (root / name for name in _FILES if (root / name).exists())
+    for top in _FOLDERS:
+        for parent, folders, names in os.walk(root / top):
+            folders[:] = [name for name in folders if name != "__pycache__"]
+            paths = (Path(parent, name) for name in names if not name.startswith("."))
+            yield from (path for path in paths if path.is_file())
