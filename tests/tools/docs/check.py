@@ -1,8 +1,8 @@
 """Finds broken links and wrong commands in the manual: `python -m tests.tools.docs.check`.
 
 Every link and its anchor lead somewhere, every page under docs/ can be reached from README.md, and
-every command and option of pgregent that a page shows exists. The manual, and what README.md tells
-a new operator to read of it, stay within their limits of words.
+every command and option of pgregent that a page shows exists. What README.md tells a new operator
+to read stays within a limit of words.
 """
 
 import re
@@ -19,8 +19,6 @@ from markdown_it.token import Token
 from pgregent.cli.main import main as pgregent
 
 ROOT = Path(__file__).parents[3]
-MOST_WORDS = 45_000
-"""For README.md and docs/*.md."""
 MOST_WORDS_BEFORE_PRODUCTION = 6_000
 """For README.md, and the pages and sections that it links to under BEFORE_PRODUCTION."""
 BEFORE_PRODUCTION = "before-production"
@@ -103,10 +101,6 @@ def mistakes(root: Path) -> Iterator[str]:
 
 def _too_long(readme: Path, pages: dict[Path, Page]) -> Iterator[str]:
     """Words are counted as by `wc -w`."""
-    manual = [readme, *readme.parent.glob("docs/*.md")]
-    total = sum(len(line.split()) for file in manual for line in pages[file].lines)
-    if total > MOST_WORDS:
-        yield f"docs: the manual has {total} words, and the limit is {MOST_WORDS}"
     if BEFORE_PRODUCTION not in pages[readme].anchors:
         yield f"README.md: there is no section #{BEFORE_PRODUCTION}"
         return

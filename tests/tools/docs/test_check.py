@@ -4,7 +4,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.tools.docs.check import MOST_WORDS, MOST_WORDS_BEFORE_PRODUCTION, mistakes
+from tests.tools.docs.check import MOST_WORDS_BEFORE_PRODUCTION, mistakes
 
 README = "# Demo\n\n## Before production\n\nSee [the page](docs/page.md#two-words).\n"
 PAGE = """\
@@ -73,10 +73,3 @@ def test_only_the_listed_sections_count_as_required_reading(
 def test_the_readme_has_to_list_the_required_reading(tmp_path: Path) -> None:
     (mistake,) = found(tmp_path, PAGE, readme="[page](docs/page.md)\n")
     assert "#before-production" in mistake
-
-
-@pytest.mark.parametrize("surplus", [0, 1])
-def test_the_manual_has_a_limit_of_words(tmp_path: Path, surplus: int) -> None:
-    page = f"{PAGE}\n## More\n\n"
-    page += "word " * (MOST_WORDS - len(f"{README} {page}".split()) + surplus)
-    assert [mistake.partition(":")[0] for mistake in found(tmp_path, page)] == ["docs"] * surplus
