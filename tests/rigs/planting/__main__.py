@@ -7,6 +7,7 @@ until one fails or the time is up. The exit code is 0 however many bugs survive.
 import argparse
 import os
 import random
+import signal
 import sys
 import textwrap
 from functools import partial
@@ -78,6 +79,9 @@ def _print_survivor(result: Result) -> None:
 def main() -> int:
     what = _measurement()
     os.environ["PATH"] += ":/usr/sbin:/sbin"
+    # Each of these ends the tests and removes the copies, also in a shell's background job.
+    for number in (signal.SIGINT, signal.SIGTERM):
+        signal.signal(number, signal.default_int_handler)
     try:
         results = measure(what, partial(print, flush=True))
     except BrokenTests as error:
