@@ -36,22 +36,36 @@ def backup(number: int, *, timeline: int = 1, system_id: int = 1) -> Backup:
     )
 
 
+def whole(timeline: int, number: int) -> str:
+    return segment_name(timeline, number, SIZE)
+
+
+def partial(timeline: int, number: int) -> str:
+    return f"{whole(timeline, number)}.partial"
+
+
+def history_of(forks: Mapping[int, int]) -> bytes:
+    """Return a history file. `forks` has the LSN at which each ancestor ends."""
+    lines = (f"{old}\t{format_lsn(lsn)}\tno recovery target\n" for old, lsn in forks.items())
+    return "".join(lines).encode()
+
+
 def forked_at(segment: int) -> bytes:
     """Return the history of a timeline that leaves timeline 1 in the middle of this segment."""
-    return f"1\t{format_lsn(segment * SIZE + SIZE // 2)}\tno recovery target\n".encode()
+    return history_of({1: segment * SIZE + SIZE // 2})
 
 
 def archive_of(
-    segments: Mapping[int, Sequence[int]], histories: Mapping[int, bytes]
+    segments: Mapping[int, Sequence[int]], histories: Mapping[int, bytes], *others: str
 ) -> ArchiveListing:
-    """The keys of both arguments are timelines."""
-    return ArchiveListing(backup(1), names_of(segments), histories)
+    """The keys of both mappings are timelines. `others` are the names of further files."""
+    return ArchiveListing(backup(1), names_of(segments, *others), histories)
 
 
 def names_of(segments: Mapping[int, Sequence[int]], *others: str) -> ArchivedNames:
     names = (segment_name(timeline, n, SIZE) for timeline in segments for n in segments[timeline])
-    whole = (ArchivedNames({name[:16]: 1 << int(name[16:], 16)}) for name in names)
-    return ArchivedNames.union([*whole, ArchivedNames(others=frozenset(others))])
+    parts = (ArchivedNames({name[:16]: 1 << int(name[16:], 16)}) for name in names)
+    return ArchivedNames.union([*parts, ArchivedNames(others=frozenset(others))])
 
 
 def stanza_of(*owners: Sequence[str] | None) -> Stanza:

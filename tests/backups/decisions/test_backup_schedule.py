@@ -53,6 +53,7 @@ def test_a_bad_schedule_is_rejected(bad: object) -> None:
         ({"full": "12-27 02:00", "incr": "12-31 02:00"}, "diff"),
         ({"full": "12-27 02:00", "diff": "12-31 02:00"}, None),
         ({"full": "12-31 02:00"}, None),
+        ({"full": "12-27 01:00", "diff": "12-31 01:00"}, None),
     ],
 )
 def test_a_missed_backup_is_made_up_once(taken: dict[str, str], due: str | None) -> None:
@@ -62,6 +63,13 @@ def test_a_missed_backup_is_made_up_once(taken: dict[str, str], due: str | None)
     stanza = replace(stanza, listed=(listed(old, "full", THURSDAY), *own))
     types = due_types(stanza.backups_of("2"), WEEKLY.due_times(THURSDAY))
     assert next(iter(types), None) == due
+
+
+def test_each_repository_has_its_own_backups() -> None:
+    stanza = stanza_of(["1"], ["1"])
+    first, second = (listed(cluster, "full", THURSDAY) for cluster in stanza.clusters)
+    stanza = replace(stanza, listed=(first, second))
+    assert [stanza.listed_in(key) for key in (1, 2, 3)] == [[first], [second], []]
 
 
 @pytest.mark.slow

@@ -1,23 +1,32 @@
 """An archive's names are reduced to ranges, from which a restore finds its segments."""
 
 import tracemalloc
+from itertools import product
 from pathlib import Path
 
 from pgregent.backups.decisions.archived_names import ArchivedNames
 from pgregent.backups.decisions.route import ArchiveListing
 from pgregent.backups.repositories.listing import read_names
 from pgregent.utilities.wal_names import segment_name
-from tests.backups.decisions.facts import SIZE, archive_of, backup, forked_at, names_of
+from tests.backups.decisions.facts import (
+    SIZE,
+    archive_of,
+    backup,
+    forked_at,
+    names_of,
+    partial,
+    whole,
+)
 
 
 async def test_a_listing_and_a_directory_give_the_same_names(tmp_path: Path) -> None:
-    whole = [segment_name(1, number, SIZE) for number in (254, 255, 256, 300)]
+    complete = [segment_name(1, number, SIZE) for number in (254, 255, 256, 300)]
     others = (f"{segment_name(1, 301, SIZE)}.partial", "00000002.history")
     ignored = (f"{segment_name(1, 7, SIZE)}.00000028.backup", f"{segment_name(1, 8, SIZE)}.tmp")
     (archive := tmp_path / "archive").mkdir()
-    for name in (*whole, *others, *ignored):
+    for name in (*complete, *others, *ignored):
         (archive / name).touch()
-    stored = [f"{name[:16]}/{name}-{'a' * 40}.zst" for name in (*whole, others[0])]
+    stored = [f"{name[:16]}/{name}-{'a' * 40}.zst" for name in (*complete, others[0])]
     unfinished = f"{segment_name(1, 9, SIZE)}-{'a' * 40}.zst.pgbackrest.tmp"
     (listing := tmp_path / "listing").write_text("\n".join((*stored, others[1], unfinished)))
     names = await read_names(archive)
@@ -47,3 +56,39 @@ def test_a_route_through_millions_of_segments_needs_little_memory() -> None:
         tracemalloc.stop()
     assert (len(route.segments), route.gap) == (7500 * 256 - 1, "")
     assert peak < 5 << 20
+
+
+def test_the_names_of_several_repositories_add_up() -> None:
+    first = names_of({1: [1, 3, 255]}, "00000002.history")
+    names = ArchivedNames.union([first, names_of({1: [4, 256], 2: [5]}, partial(1, 5))])
+    assert names.ranges(1, SIZE) == [range(1, 2), range(3, 5), range(255, 257)]
+    present = [whole(1, 1), whole(1, 256), whole(2, 5), partial(1, 5), "00000002.history"]
+    missing = [whole(1, 2), whole(1, 5), whole(3, 1), partial(1, 1), "00000003.history"]
+    assert [name for name in (*present, *missing) if name in names] == present
+    assert (names.timelines, names.partial) == ({1, 2}, [partial(1, 5)])
+
+
+def test_a_gap_between_two_directories_is_kept() -> None:
+    for before, after in product((253, 254, 255), (256, 257, 258)):
+        ranges = names_of({1: [before, after]}).ranges(1, SIZE)
+        assert [number for numbers in ranges for number in numbers] == [before, after]
+
+
+def test_an_empty_directory_is_no_wal_of_its_timeline() -> None:
+    assert ArchivedNames({"0000000100000000": 1, "0000000200000000": 0}).timelines == {1}
+
+
+def test_every_segment_is_found_by_its_number_and_by_its_position() -> None:
+    numbers = [1, 2, 3, 5, 8, 9]
+    segments = archive_of({1: numbers}, {}).segments(1)
+    assert [number for number in range(11) if segments.find(number)] == numbers
+    for first in range(len(numbers)):
+        assert segments[first].number == numbers[first]
+        for stop in range(len(numbers) + 1):
+            assert [one.number for one in segments[first:stop]] == numbers[first:stop]
+
+
+def test_a_search_skips_only_the_files_that_it_has_read() -> None:
+    segments = archive_of({1: range(1, 7)}, {}).segments(1)
+    read = archive_of({1: [2, 4]}, {}, partial(1, 6)).segments(1)
+    assert [one.number for one in segments.without(read)] == [1, 3, 5, 6]

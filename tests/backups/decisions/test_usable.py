@@ -6,10 +6,17 @@ from dataclasses import replace
 from pgregent.backups.decisions import backup_plan
 from pgregent.backups.decisions.lineage import Lineage
 from pgregent.backups.decisions.stanzas import ListedBackup, WalRange
-from pgregent.backups.decisions.usable import Assessment, Contents, OwnHistory, assess, flaw_of
+from pgregent.backups.decisions.usable import (
+    Assessment,
+    Contents,
+    OwnHistory,
+    assess,
+    flaw_of,
+    is_in_history,
+)
 from pgregent.utilities.timeline_history import STUB
 from pgregent.utilities.wal_names import segment_name
-from tests.backups.decisions.facts import SIZE, forked_at, listed, names_of, stanza_of
+from tests.backups.decisions.facts import SIZE, forked_at, history_of, listed, names_of, stanza_of
 
 [CLUSTER] = stanza_of(["1"]).clusters
 
@@ -145,3 +152,99 @@ def test_an_unusable_backup_is_replaced_but_ever_more_seldom() -> None:
     assert backup_plan.types_to_try(after_gap(11, 12), due, 600, [12]) == [], "endless"
     assert backup_plan.types_to_try(after_gap(11, 12), due, 612, [12]) == ["diff"]
     assert backup_plan.replacement_time(after_gap(1, 11, 12, 13), due, [1, 12, 13]) == 1213
+
+
+def test_a_backup_of_a_stopped_server_is_neither_usable_nor_a_copys() -> None:
+    offline = replace(taken(2, timeline=4), wal=None)
+    assert flaw_of(offline, cluster(3), contents([offline], {1: [2]})) == "other_history"
+    found = healthy(offline)
+    assert (found.usable, found.gap, found.strays, found.foreign_timeline) == (None, "", [], 0)
+
+
+def test_the_backups_from_before_a_major_upgrade_do_not_count() -> None:
+    old = replace(taken(2), stored=replace(taken(2).stored, system_id="0"))
+    assert not is_in_history(old, cluster(3))
+    found = healthy(old)
+    assert (found.usable, found.own, found.strays) == (None, [], [])
+
+
+def test_a_backup_whose_wal_ends_on_a_boundary_needs_no_later_segment() -> None:
+    wal = WalRange(start_lsn=SIZE + 40, start_segment="", end_lsn=2 * SIZE, end_segment="")
+    backup = replace(taken(1), wal=wal)
+    assert flaw_of(backup, cluster(2), contents([backup], {1: [1]})) == ""
+    assert flaw_of(backup, cluster(3), contents([backup], {1: [1]})) == "archive_gap"
+
+
+def test_a_new_backup_ends_the_alert_about_a_gap() -> None:
+    found = assess(1, cluster(5), contents([taken(1), taken(3)], {1: [1, 3, 4]}))
+    assert (found.usable, found.gap) == (taken(3).stored, "")
+
+
+def test_a_history_file_is_due_once_wal_of_its_timeline_is_archived() -> None:
+    def gap(archived_below: int) -> str:
+        history = history_of({1: 2 * SIZE + 40, 2: 4 * SIZE + 40})
+        lineage = Lineage(timeline=3, history=history, size=SIZE)
+        own = OwnHistory(system_id="1", lineage=lineage, archived_below=archived_below)
+        found = contents([taken(1)], {1: [1], 2: [2, 3], 3: [4]}, "00000002.history")
+        return assess(1, own, found).gap
+
+    assert (gap(4), gap(5)) == ("", "00000003.history")
+
+
+def test_the_highest_timeline_of_a_copy_is_reported() -> None:
+    assert healthy(taken(1), taken(60, timeline=4), taken(61, timeline=5)).foreign_timeline == 5
+
+
+def test_a_backup_is_a_copys_only_if_it_began_after_one_on_a_higher_timeline() -> None:
+    def is_foreign(stray: ListedBackup) -> bool:
+        return healthy(taken(1), taken(60, timeline=3), stray).has_foreign_backup
+
+    assert [is_foreign(taken(second)) for second in (59, 60, 61)] == [False, False, True]
+    assert not healthy(taken(1), taken(55)).has_foreign_backup
+
+
+def test_nothing_expires_without_a_usable_backup() -> None:
+    assert not backup_plan.may_expire(healthy(), "2")
+
+
+def test_only_full_backups_count_for_the_retention() -> None:
+    diffs = (taken(3, "diff", damaged=True), taken(5, "diff"), taken(55, "diff"))
+    assert backup_plan.retention(healthy(taken(1), taken(2, damaged=True), *diffs), 1) == 2
+
+
+def test_the_oldest_sound_backup_stays_beside_a_damaged_one_of_the_same_second() -> None:
+    damaged = replace(taken(2), stored=replace(taken(2, damaged=True).stored, label="damaged"))
+    assert backup_plan.retention(healthy(taken(2), damaged), 1) == 2
+
+
+def test_a_backup_keeps_its_type_if_it_depends_on_nothing_abandoned() -> None:
+    assert backup_plan.effective_type(healthy(), "incr") == "incr"
+    for wanted in ("full", "diff"):
+        assert backup_plan.effective_type(healthy(taken(1), taken(55, "diff")), wanted) == wanted
+    later = taken(60, "diff", timeline=3)
+    assert backup_plan.effective_type(healthy(taken(1), taken(55), later), "incr") == "full"
+    assert backup_plan.effective_type(healthy(taken(1), taken(55, "diff"), later), "incr") == "incr"
+
+
+def test_a_failed_full_backup_is_not_repeated_under_another_name() -> None:
+    due = {"full": 70, "diff": 80}
+    assert backup_plan.types_to_try(healthy(taken(1), taken(55)), due, 90) == ["full"]
+    assert backup_plan.types_to_try(healthy(taken(1, "diff")), due, 90) == ["full"]
+    assert backup_plan.types_to_try(healthy(taken(1), taken(2, "diff")), due, 90) == [
+        "full",
+        "diff",
+    ]
+
+
+def test_a_replacement_comes_before_an_incremental_backup_and_is_tried_once() -> None:
+    after_gap = assess(1, cluster(99), contents([taken(11)], {1: [11]}))
+    assert backup_plan.types_to_try(after_gap, {"full": 10, "incr": 20}, 30) == ["diff", "incr"]
+    assert backup_plan.types_to_try(after_gap, {"full": 10, "diff": 20}, 30) == ["diff"]
+
+
+def test_each_scheduled_backup_ends_the_pause_between_replacements() -> None:
+    unusable = healthy()
+    due = {"full": 10, "diff": 100}
+    assert backup_plan.replacement_time(unusable, due, [20, 99]) <= 100
+    pauses = [backup_plan.replacement_time(unusable, due, [100] * n) - 100 for n in (1, 2, 3)]
+    assert pauses == [10 * 60, 20 * 60, 40 * 60]
