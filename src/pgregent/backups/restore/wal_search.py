@@ -84,7 +84,8 @@ class WalSearch:
                 high = index
                 within = last
         found = within or below
-        for segment in segments[:high].between(found // self._size):
+        # Damage at the start of a segment also ends the search of the intact one before it.
+        for segment in reversed(segments[:high].between(found // self._size)):
             if segment in self._unread:
                 raise Refused(
                     f"{segment.name} is damaged, and may have commits from before the target: "
