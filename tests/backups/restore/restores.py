@@ -1,6 +1,7 @@
 """Writes rows to a real server, restores its backups, and reads the restored rows with psql."""
 
 import asyncio
+import signal
 import subprocess
 import time
 from collections.abc import Mapping
@@ -10,7 +11,7 @@ from typing import Any
 
 import pytest
 
-from pgregent.adapters.postgres import conf_format
+from pgregent.adapters.postgres import conf_format, sql
 from pgregent.adapters.postgres.process import tools
 from pgregent.adapters.postgres.server_config import ServerConfig
 from pgregent.backups.restore import prepare, workspace
@@ -19,9 +20,13 @@ from pgregent.backups.restore.plan import plan
 from pgregent.backups.restore.request import RestoreRequest
 from pgregent.backups.restore.workspace import Prepared
 from pgregent.core.errors import Refused
+from pgregent.utilities.atomic_files import write_file
+from pgregent.utilities.timeline_history import STUB
+from tests.adapters.postgres.archive.test_wal_archive import write_program
 from tests.rigs.postgresql import pg
 from tests.rigs.waiting import LIMIT_S
 
+REPLICATOR = sql.Credentials(user="replicator", password="the new one")
 ROWS = "SELECT string_agg(t::text, ' ' ORDER BY t) FROM t"
 
 
@@ -114,3 +119,71 @@ class Site:
         aside = data.rename(f"{data}.before-{done.timeline}")
         done.path.rename(data)
         return aside
+
+
+class Cluster(Site):
+    """The primary has the table t, and archives to `archive`."""
+
+    server: pg.Pg
+    archive: Path
+
+    async def back_up(self, name: str, *options: object) -> None:
+        login = ("-h", "127.0.0.1", "-p", self.server.port, "-U", pg.SUPERUSER)
+        place = self.servers.root / "backups" / name
+        program = self.config.bin_dir / "pg_basebackup"
+        await self.run(program, *login, "-D", place, "-c", "fast", "--no-sync", *options)
+
+    async def fail_over(self) -> None:
+        """Promote the server to timeline 3, as an agent does after a term without a primary."""
+        data, owner = self.server.data_dir, self.server.owner
+        self.server.stop(signal.SIGQUIT)
+        conf_format.set_standby_signal(data, True, owner)
+        await self.server.start()
+        write_file(data / "pg_wal" / "00000002.history", STUB, owner)
+        self.sql("SELECT pg_promote()")
+
+    async def cut_over(self, done: Prepared) -> Path:
+        self.server.stop()
+        aside = self.swap_in(done)
+        self.server.configure(**self.config.parameters)
+        await self.server.start()
+        return aside
+
+    def leftovers(self) -> list[str]:
+        root = self.servers.root
+        found = (*root.glob("data.restoring-*"), *root.glob("data.pgregent/restore.tmp-*"))
+        return [path.name for path in found]
+
+
+async def start_cluster(servers: pg.Servers) -> Cluster:
+    root, owner = servers.root, servers.owner
+    server = pg.Pg("data", servers.bin_dir, root / "data", owner)
+    servers.made.append(server)
+    push = f"{write_program(servers)} wal-archive push --archive {root}/archive %p"
+    parameters = {"archive_mode": "on", "archive_command": push}
+    config = ServerConfig(
+        name="n1",
+        data_dir=server.data_dir,
+        bin_dir=servers.bin_dir,
+        log_file=server.log,
+        listen_host="127.0.0.1",
+        port=server.port,
+        superuser=pg.ADMIN,
+        replication=REPLICATOR,
+        owner=owner,
+        user=None,
+        parameters=parameters,
+    )
+    made = Cluster(servers, config, {"backups": (str(root / "backups"),)})
+    pg.copy_tree(servers.template, server.data_dir)
+    await made.run(servers.bin_dir / "pg_resetwal", "--wal-segsize=1", server.data_dir)
+    system_id = int.from_bytes((server.data_dir / "global/pg_control").read_bytes()[:8], "little")
+    made.server, made.archive = server, root / "archive" / str(system_id)
+    await made.run("mkdir", "-p", made.archive, config.state_dir, root / "space")
+    await made.run("mv", server.data_dir / "pg_wal", root / "wal")
+    (server.data_dir / "pg_wal").symlink_to(root / "wal")
+    server.configure(**parameters)
+    server.set_role(conf_format.Role())
+    await server.start()
+    made.sql("CREATE TABLE t (t int)")
+    return made

@@ -1,6 +1,8 @@
 """A restore leaves alone the directories that it does not own, and copies only real backups."""
 
 import json
+import os
+import time
 from dataclasses import replace
 from pathlib import Path
 
@@ -9,31 +11,14 @@ import pytest
 from pgregent.adapters.postgres import conf_format
 from pgregent.adapters.postgres.datadir import replica_method
 from pgregent.adapters.postgres.server_config import ServerConfig
+from pgregent.backups.decisions.archive_owner import digest
 from pgregent.backups.repositories.base_backups import BaseBackups
-from pgregent.backups.restore import sources, workspace
+from pgregent.backups.repositories.repository import SCRATCH_PREFIX
+from pgregent.backups.restore import own_files, ownership, sources, workspace
 from pgregent.backups.restore.request import RestoreRequest
 from pgregent.core.errors import Refused
 from pgregent.ports.postgres import BackupBootstrap, ReplicaMethod, Upstream
-from tests.rigs.postgresql import pg
-
-
-@pytest.fixture
-def config(tmp_path: Path) -> ServerConfig:
-    made = ServerConfig(
-        name="n1",
-        data_dir=tmp_path / "data",
-        bin_dir=tmp_path,
-        log_file=tmp_path / "log",
-        listen_host="127.0.0.1",
-        port=1,
-        superuser=pg.ADMIN,
-        replication=pg.ADMIN,
-        owner=None,
-        user=None,
-        parameters={},
-    )
-    made.state_dir.mkdir()
-    return made
+from tests.backups.restore.files import prepared_in, read, set_system_id, write
 
 
 def link_tablespace(data_dir: Path, target: Path) -> None:
@@ -93,3 +78,83 @@ async def test_a_backup_that_would_restore_wrong_data_is_refused(
         (backup / ("backup_label" if fault == "uses" else "base.tar")).touch()
     with pytest.raises(Refused, match=fault):
         await BaseBackups(config, tmp_path, [str(backup)], str(tmp_path)).backups()
+
+
+def test_a_directory_that_the_members_data_uses_is_no_leftover(
+    config: ServerConfig, tmp_path: Path
+) -> None:
+    used, unused = tmp_path / "used", tmp_path / "unused"
+    place = workspace.create(config, [used, unused])
+    link_tablespace(config.data_dir, used)
+    assert workspace.leftovers(config) == [unused, place]
+
+
+def test_discarded_data_is_forgotten_but_that_of_an_undo_stays(
+    config: ServerConfig, tmp_path: Path
+) -> None:
+    old = write(tmp_path / "data.before-restore-1", {"rows": "old"})
+    prepared_in(config, path=old)
+    workspace.discard(config)
+    assert (workspace.prepared(config), read(old)) == (None, {"rows": "old"})
+    assert not any(config.state_dir.iterdir())
+
+
+def test_only_the_temporary_directory_of_a_killed_agent_is_removed(config: ServerConfig) -> None:
+    old, new = (write(config.state_dir / f"{SCRATCH_PREFIX}{n}", {"file": ""}) for n in (1, 2))
+    os.utime(old, (0, time.time() - 7200))
+    workspace.discard(config)
+    assert (old.exists(), new.exists()) == (False, True)
+
+
+OPERATORS = ("pg_hba.conf", "server.key", "root.crt", "conf.d/a.conf", "postgresql.auto.conf")
+SERVERS = ("PG_VERSION", "postmaster.pid", "standby.signal", "postgresql.conf", "base/1", "log/a")
+
+
+@pytest.mark.parametrize(
+    ("system_id", "carried"),
+    [(1, {*OPERATORS}), (2, {"server.key", "conf.d/a.conf"})],
+)
+async def test_the_member_keeps_its_files_except_over_those_of_another_cluster(
+    config: ServerConfig, tmp_path: Path, system_id: int, carried: set[str]
+) -> None:
+    """A backup of another cluster gets the TLS files, and those that it lacks."""
+    set_system_id(write(config.data_dir, dict.fromkeys((*OPERATORS, *SERVERS), "own")), 1)
+    hba = "host all all all trust\n"
+    new = write(tmp_path / "new", {"pg_hba.conf": hba, "server.key": "", "root.crt": ""})
+    config = replace(config, bootstrap_hba=("host app app all md5",))
+    await own_files.carry_over(config, new, system_id)
+    files = read(new)
+    assert {name for name, text in files.items() if text == "own"} == carried
+    assert system_id == 1 or files["pg_hba.conf"] == f"{hba}host app app all md5\n"
+
+
+async def test_a_member_without_data_can_log_in_to_a_backup_without_pg_hba(
+    config: ServerConfig, tmp_path: Path
+) -> None:
+    (new := tmp_path / "new").mkdir()
+    await own_files.carry_over(config, new, 1)
+    assert list(read(new)) == ["pg_hba.conf"]
+
+
+@pytest.mark.parametrize(
+    ("files", "dynamic", "is_set_aside", "former"),
+    [
+        ((), False, False, ""),
+        (("",), False, False, ""),
+        ((".base", ""), False, False, ".base"),
+        ((".base", ""), False, True, ""),
+        ((".base",), True, False, "dynamic"),
+        ((".base", ".auto"), True, False, ".auto"),
+    ],
+)
+def test_the_former_archiver_is_the_one_that_postgresql_used(
+    tmp_path: Path, files: tuple[str, ...], dynamic: bool, is_set_aside: bool, former: str
+) -> None:
+    """Each file has its own command. In a recovered backup, postgresql.conf is the member's."""
+    text = "archive_mode = on\narchive_command = 'push{}'\n"
+    write(tmp_path, {f"postgresql{kind}.conf": text.format(kind) for kind in files})
+    stored = json.dumps({"postgresql": {"parameters": {"archive_command": "pushdynamic"}}})
+    found = ownership.former_archiver(
+        tmp_path, stored if dynamic else None, is_set_aside=is_set_aside
+    )
+    assert found == (digest(f"push{former}") if former or is_set_aside else "")

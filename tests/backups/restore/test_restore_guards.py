@@ -1,9 +1,7 @@
-"""A restore changes no stanza of another cluster, and fills no disk."""
+"""A restore changes no stanza of another cluster."""
 
-import asyncio
 import shutil
 from dataclasses import replace
-from pathlib import Path
 
 import pytest
 
@@ -13,19 +11,15 @@ from pgregent.adapters.postgres.datadir import clone, swap
 from pgregent.adapters.postgres.server_config import ServerConfig
 from pgregent.backups.decisions.archive_owner import archiver
 from pgregent.backups.repositories.stanza import read_stanza
-from pgregent.backups.restore import local_copy, ownership, placement
-from pgregent.backups.restore.request import RestoreRequest
+from pgregent.backups.restore import ownership
 from pgregent.backups.restore.service import update_stanza
 from pgregent.core.errors import Refused
 from pgregent.core.types.register import Incarnation, Restore
 from pgregent.ports.postgres import ReplicaMethod
 from tests.backups.restore.restores import Site
-from tests.backups.restore.test_restore_files import config
 from tests.rigs.postgresql import pg
 from tests.rigs.postgresql.members import SMALL, Members, run, upstream
 from tests.rigs.refusals import refused
-
-__all__ = ["config"]
 
 
 @pytest.mark.needs("pgbackrest")
@@ -69,17 +63,6 @@ async def test_only_its_owner_changes_a_stanza(members: Members) -> None:
     assert ours in info.read_text()
 
 
-async def test_work_is_cancelled_while_the_disk_has_room(
-    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    nearly_full = shutil.disk_usage(tmp_path)._replace(free=60 << 20)
-    monkeypatch.setattr(shutil, "disk_usage", lambda _: nearly_full)
-    work = asyncio.Future[None]()
-    with pytest.raises(Refused) as refusal:
-        await placement.watching_space(work, [tmp_path])
-    assert (refusal.value.code, work.cancelled()) == ("no_space", True)
-
-
 @pytest.mark.slow
 async def test_a_copys_standby_does_not_get_the_archive_of_the_original(members: Members) -> None:
     primary, backup = await members.add("n1"), members.root / "backup"
@@ -112,12 +95,3 @@ async def test_an_overridden_archive_command_names_no_stanza(config: ServerConfi
     (config.data_dir / "postgresql.auto.conf").write_text(f"archive_command = '{push}copy'\n")
     with refused("foreign_archive"):
         await read_stanza(replace(config, parameters={"archive_command": f"{push}original"}))
-
-
-async def test_a_copy_leaves_other_files_alone(config: ServerConfig, tmp_path: Path) -> None:
-    for name in ("copy/pgregent.copy", "copy/data", "copy/dump", "stanza/archive.info"):
-        (tmp_path / name).mkdir(parents=True)
-    await local_copy.remove(config, tmp_path / "copy")
-    assert [path.name for path in (tmp_path / "copy").iterdir()] == ["dump"]
-    with refused("bad_copy_directory"):
-        await local_copy.check(config, RestoreRequest(), tmp_path / "stanza/copy", print)

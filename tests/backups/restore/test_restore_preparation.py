@@ -1,128 +1,32 @@
 """A member with a real server prepares restores from base backups and the archive of `pgregent
-wal-archive`. The first tests check how a target is parsed."""
+wal-archive`."""
 
 import asyncio
 import os
 import shutil
-import signal
-from collections.abc import AsyncIterator
 from dataclasses import replace
 from pathlib import Path
 from types import SimpleNamespace
 
 import pytest
 
-from pgregent.adapters.postgres import conf_format, sql
+from pgregent.adapters.postgres import sql
 from pgregent.adapters.postgres.datadir import recovery
-from pgregent.adapters.postgres.server_config import ServerConfig
 from pgregent.backups.restore import plan, prepare, workspace
-from pgregent.backups.restore.request import RestoreRequest, parse_time
-from pgregent.backups.restore.workspace import Prepared
+from pgregent.backups.restore.request import parse_time
 from pgregent.core.errors import Refused
 from pgregent.ports.postgres import BackupBootstrap, ReplicaMethod
 from pgregent.utilities.atomic_files import write_file
-from pgregent.utilities.timeline_history import STUB
-from tests.adapters.postgres.archive.test_wal_archive import write_program
-from tests.backups.restore.restores import ROWS, Site
+from tests.backups.restore.restores import REPLICATOR, ROWS, Cluster, Site, start_cluster
 from tests.rigs.postgresql import pg
 from tests.rigs.refusals import refused
 
-REPLICATOR = sql.Credentials(user="replicator", password="the new one")
 embedded = pytest.mark.postgresql(18)
 
 
-class Cluster(Site):
-    """The primary has the table t, and archives to `archive`."""
-
-    server: pg.Pg
-    archive: Path
-
-    async def back_up(self, name: str, *options: object) -> None:
-        login = ("-h", "127.0.0.1", "-p", self.server.port, "-U", pg.SUPERUSER)
-        place = self.servers.root / "backups" / name
-        program = self.config.bin_dir / "pg_basebackup"
-        await self.run(program, *login, "-D", place, "-c", "fast", "--no-sync", *options)
-
-    async def fail_over(self) -> None:
-        """Promote the server to timeline 3, as an agent does after a term without a primary."""
-        data, owner = self.server.data_dir, self.server.owner
-        self.server.stop(signal.SIGQUIT)
-        conf_format.set_standby_signal(data, True, owner)
-        await self.server.start()
-        write_file(data / "pg_wal" / "00000002.history", STUB, owner)
-        self.sql("SELECT pg_promote()")
-
-    async def cut_over(self, done: Prepared) -> Path:
-        self.server.stop()
-        aside = self.swap_in(done)
-        self.server.configure(**self.config.parameters)
-        await self.server.start()
-        return aside
-
-    def leftovers(self) -> list[str]:
-        root = self.servers.root
-        found = (*root.glob("data.restoring-*"), *root.glob("data.pgregent/restore.tmp-*"))
-        return [path.name for path in found]
-
-
 @pytest.fixture
-async def cluster(servers: pg.Servers) -> AsyncIterator[Cluster]:
-    root, owner = servers.root, servers.owner
-    server = pg.Pg("data", servers.bin_dir, root / "data", owner)
-    servers.made.append(server)
-    push = f"{write_program(servers)} wal-archive push --archive {root}/archive %p"
-    parameters = {"archive_mode": "on", "archive_command": push}
-    config = ServerConfig(
-        name="n1",
-        data_dir=server.data_dir,
-        bin_dir=servers.bin_dir,
-        log_file=server.log,
-        listen_host="127.0.0.1",
-        port=server.port,
-        superuser=pg.ADMIN,
-        replication=REPLICATOR,
-        owner=owner,
-        user=None,
-        parameters=parameters,
-    )
-    made = Cluster(servers, config, {"backups": (str(root / "backups"),)})
-    pg.copy_tree(servers.template, server.data_dir)
-    await made.run(servers.bin_dir / "pg_resetwal", "--wal-segsize=1", server.data_dir)
-    system_id = int.from_bytes((server.data_dir / "global/pg_control").read_bytes()[:8], "little")
-    made.server, made.archive = server, root / "archive" / str(system_id)
-    await made.run("mkdir", "-p", made.archive, config.state_dir, root / "space")
-    await made.run("mv", server.data_dir / "pg_wal", root / "wal")
-    (server.data_dir / "pg_wal").symlink_to(root / "wal")
-    server.configure(**parameters)
-    server.set_role(conf_format.Role())
-    await server.start()
-    made.sql("CREATE TABLE t (t int)")
-    yield made
-
-
-@pytest.mark.parametrize(
-    "time",
-    [
-        *("2026-12-18 16:52:00", "2026-12-18", "16:52 CET", "yesterday", " "),
-        *("2026-12-18 07.49+01", "2026-12-18 07:49.30+01", "2026-12-18 16:52 UTC+02"),
-        *("2026-12-18 16:52 CST", "2026-07-18 16:52 CET", "2026-12-18 04:52 PM"),
-        *("2026-10-25 02:30 Europe/Berlin", "2026-03-29 02:30 Europe/Berlin"),
-    ],
-)
-def test_an_ambiguous_time_is_refused(time: str) -> None:
-    with pytest.raises(Refused, match="offset from UTC"):
-        RestoreRequest(time=time)
-
-
-@pytest.mark.parametrize(
-    "time", ["02:30:00.000 CET", "01:30Z", "07:00 asia/kolkata ", "04:30:00.000 +03", "01:30 UTC"]
-)
-def test_a_time_is_converted_to_utc(time: str) -> None:
-    assert RestoreRequest(time=f"2026-10-25 {time}").time == "2026-10-25 01:30:00+00"
-
-
-def test_an_lsn_can_be_a_number_of_bytes() -> None:
-    assert RestoreRequest(lsn="50331976") == RestoreRequest(lsn="00000000/03000148 ")
+async def cluster(servers: pg.Servers) -> Cluster:
+    return await start_cluster(servers)
 
 
 @embedded

@@ -163,7 +163,7 @@ async def _with_method(
         done = await from_backup.recover(config, place, wanted, progress)
     output_file = config.state_dir / OUTPUT_FILE
     errors = await recovery.unusable_databases(config, place, done, progress, output_file)
-    return place, done, _judge_databases(plan, errors)
+    return place, done, judge_databases(plan, errors)
 
 
 async def _from_repository(
@@ -251,7 +251,7 @@ class Source:
             )
         errors = await recovery.unusable_databases(config, place, done, progress, output)
         passed_over = (f"{why}; {plan.backup} was used instead" for why in plan.damaged.values())
-        return done, (*passed_over, *self.repository.warnings, *_judge_databases(plan, errors))
+        return done, (*passed_over, *self.repository.warnings, *judge_databases(plan, errors))
 
     @contextlib.asynccontextmanager
     async def _planned_command(
@@ -273,7 +273,7 @@ def _write_planned(config: ServerConfig, place: Path, route: Route) -> None:
     write_file(place / _PLANNED, bytes(names), config.owner)
 
 
-def _judge_databases(plan: RestorePlan, errors: Mapping[str, str]) -> Warnings:
+def judge_databases(plan: RestorePlan, errors: Mapping[str, str]) -> Warnings:
     """Raise Refused for a database that accepts no connection, unless the operator expects that,
     or an unfinished DROP DATABASE has left it invalid at the end of the archive."""
     texts = {db: f"the database {db!r} accepts no connection: {why}" for db, why in errors.items()}
