@@ -7,6 +7,8 @@ TIMELINE = "tests/backups/decisions/test_timeline_choice.py::"
 USABLE = "tests/backups/decisions/test_usable.py::"
 OWNER = "tests/backups/decisions/test_archive_owner.py::"
 CLAIM = "tests/backups/decisions/test_archive_claim.py::"
+ROUTE = "tests/backups/decisions/test_route.py::"
+GUARD = "tests/backups/ownership/test_archive_guard.py::"
 
 BACKUP_MUTANTS: tuple[Mutant, ...] = (
     # The choice of a backup
@@ -62,6 +64,15 @@ BACKUP_MUTANTS: tuple[Mutant, ...] = (
         new="False",
         why="The commits after the gap are lost without a message.",
         caught_by=BACKUP + "test_no_restore_ends_silently_at_a_gap",
+        says="DID NOT RAISE",
+    ),
+    Mutant(
+        name="restore needs only the start of a backup's WAL",
+        file="backups/decisions/coverage.py",
+        old="if route.end < backup.end_lsn:",
+        new="if route.end < backup.start_lsn:",
+        why="A restore is planned although the archive ends inside the backup.",
+        caught_by=ROUTE + "test_the_archive_must_reach_the_end_of_the_backup",
         says="DID NOT RAISE",
     ),
     # The usable backups, and their expiry
@@ -256,5 +267,41 @@ BACKUP_MUTANTS: tuple[Mutant, ...] = (
         why="A copy expires the backups of a cluster whose sites are changing places.",
         caught_by=CLAIM + "test_who_may_archive",
         says="Ownership.UNCLAIMED",
+    ),
+    Mutant(
+        name="back up into a foreign stanza",
+        file="backups/ownership/guard.py",
+        old="Ownership.FOREIGN:\n            raise Refused(",
+        new="Ownership.UNUSED:\n            raise Refused(",
+        why="A copy backs up, and expires backups, in its original's stanza.",
+        caught_by=GUARD + "test_a_copy_takes_no_backup_in_its_originals_stanza",
+        says="DID NOT RAISE",
+    ),
+    Mutant(
+        name="record an owner without its identity",
+        file="backups/ownership/guard.py",
+        old="if not leads or not member.identity or ",
+        new="if not leads or ",
+        why="After an outage of the DCS, a copy that reaches no DCS passes for the owner.",
+        caught_by=GUARD + "test_an_outage_of_the_owners_dcs_does_not_open_the_archive_to_a_copy",
+        says="the copy archives",
+    ),
+    Mutant(
+        name="keep the verdict about an earlier archive_command",
+        file="backups/ownership/guard.py",
+        old='fingerprint(member, config.parameters.get("archive_command", ""))',
+        new="fingerprint(member)",
+        why="A copy that gets its original's archive_command archives there.",
+        caught_by=GUARD + "test_a_changed_archive_command_is_checked_before_postgresql_gets_it",
+        says="the copy archives",
+    ),
+    Mutant(
+        name="look for the owner of a stanza's first cluster",
+        file="backups/ownership/records.py",
+        old="found.clusters[-1].system_id",
+        new="found.clusters[0].system_id",
+        why="After a major upgrade, the stanza counts as nobody's.",
+        caught_by=GUARD + "test_a_stanza_stays_protected_after_a_major_upgrade",
+        says="the copy archives",
     ),
 )

@@ -1,0 +1,184 @@
+"""Builds members whose agents check their archive. They have files and a DCS, but no server."""
+
+import asyncio
+import json
+import shlex
+import shutil
+import sys
+from collections.abc import AsyncGenerator
+from contextlib import asynccontextmanager
+from dataclasses import replace
+from datetime import UTC, datetime
+from pathlib import Path
+from types import SimpleNamespace
+from typing import Any, cast
+
+from pgregent.adapters.postgres.server import LocalServer
+from pgregent.adapters.postgres.server_config import ServerConfig
+from pgregent.adapters.postgres.sql import Credentials
+from pgregent.backups.ownership.guard import ArchiveGuard
+from pgregent.core.state import State
+from pgregent.utilities.timeline_history import with_takeover
+from tests.rigs.api.members import LOOPBACK, node, primary
+from tests.rigs.dcs.memory_dcs import MemoryDcs
+
+SYSTEM_ID = 22
+
+
+class Member:
+    """The only member of a cluster. Its address is derived from the name of its `place`."""
+
+    def __init__(self, place: Path) -> None:
+        self.place = place
+        self.dcs = MemoryDcs()
+        self.address = place.name
+        self._has_run = False
+
+    def create_data(self) -> "Member":
+        data_dir = self.place / "data"
+        for folder in ("data/global", "data/pg_wal", "data.pgregent"):
+            (self.place / folder).mkdir(parents=True)
+        (data_dir / "PG_VERSION").write_text("18\n")
+        (data_dir / "global/pg_control").write_bytes(SYSTEM_ID.to_bytes(8, sys.byteorder))
+        return self
+
+    def restored_copy(self) -> "Member":
+        """Return a new cluster that was restored from a backup of this one."""
+        copy = Member(self.place.with_name("copy")).create_data()
+        history = with_takeover(b"1\t0/3000000\tno recovery target\n", 2, datetime.now(UTC))
+        (copy.place / "data/pg_wal/00000002.history").write_bytes(history)
+        return copy
+
+    def cloned_machine(self) -> "Member":
+        """Return a member with all files of this one, but with another address and DCS."""
+        clone = Member(shutil.copytree(self.place, self.place.with_name("clone")))
+        clone._has_run = True
+        return clone
+
+    async def start(self, command: str, state: State | None = None, **parameters: str) -> None:
+        """Start a new agent with this archive_command, by default as the primary."""
+        state = state or primary()
+        state.settings = replace(state.settings, api_url=f"http://{self.address}/patroni")
+        state.peers.clear()
+        role = Credentials(user="postgres", password="")
+        config = ServerConfig(
+            name=state.me.name,
+            data_dir=self.place / "data",
+            bin_dir=self.place,
+            log_file=self.place / "log",
+            listen_host=LOOPBACK,
+            port=5432,
+            superuser=role,
+            replication=role,
+            owner=None,
+            user=None,
+            parameters={"archive_mode": "on", "archive_command": command, **parameters},
+        )
+        self._server = LocalServer(config, lambda *_: None)
+        self._backups = cast(Any, SimpleNamespace())
+        durable = state.durable
+        if not self._has_run:
+            state.durable = replace(durable, register=None)
+        self.guard = ArchiveGuard.attach(
+            node(state), self._server, self._backups, self.dcs, "/demo"
+        )
+        state.durable = durable
+        self._has_run = True
+        await self._server.reconfigure(config)
+
+    async def reload(self, command: str) -> None:
+        config = self._server.config
+        parameters = {**config.parameters, "archive_command": command}
+        await self._server.reconfigure(replace(config, parameters=parameters))
+
+    async def begin_backup(self) -> None:
+        """Raises what a backup would raise before it touches the repository."""
+        await self._backups.require_own_archive()
+
+    @asynccontextmanager
+    async def checking(self) -> AsyncGenerator[None]:
+        """Run the agent's regular checks."""
+        task = asyncio.create_task(self.guard.run())
+        try:
+            yield
+        finally:
+            task.cancel()
+            await asyncio.wait([task])
+        assert task.cancelled(), task.exception()
+
+    @property
+    def archives(self) -> bool:
+        """True if PostgreSQL gets the configured archive_command."""
+        config = self._server.config
+        given = config.all_parameters("demo")["archive_command"]
+        return given == config.parameters["archive_command"]
+
+    @property
+    def findings(self) -> list[str]:
+        return [problem.kind for problem in self.guard.problems]
+
+
+class Directory:
+    """An archive of `pgregent wal-archive`, which has WAL of the members' system identifier."""
+
+    def __init__(self, path: Path) -> None:
+        (path / str(SYSTEM_ID)).mkdir(parents=True)
+        self.path = path
+        self.record = path / str(SYSTEM_ID) / "pgregent-owner.json"
+        self.command = f"pgregent wal-archive push --archive {path} %p"
+
+
+_PGBACKREST = """#!/bin/sh
+cd "${0%/*}" || exit 2
+for last; do :; done
+case "$*" in
+*" info "*) exec cat info.json ;;
+*" repo-get "*) exec cat "$last" ;;
+*" repo-put "*) exec cat > "$last" ;;
+esac
+exit 2
+"""
+
+
+class Stanza:
+    """A stanza with a backup of each cluster that has used it, oldest first.
+
+    `make test` runs without pgBackRest, so a script answers for it. test_archive_ownership.py has
+    the real program."""
+
+    def __init__(self, path: Path, *system_ids: int) -> None:
+        (path / "pgregent").mkdir(parents=True)
+        program = path / "pgbackrest"
+        program.write_text(_PGBACKREST)
+        program.chmod(0o755)
+        (path / "info.json").write_text(json.dumps([_info(system_ids or (SYSTEM_ID,))]))
+        self.record = path / "pgregent/main.json"
+        self.command = f"{shlex.quote(str(program))} --stanza=main archive-push %p"
+
+
+def _info(system_ids: tuple[int, ...]) -> dict[str, Any]:
+    ok = {"code": 0, "message": "ok"}
+    clusters = [
+        {"id": number, "repo-key": 1, "system-id": system_id, "version": "18"}
+        for number, system_id in enumerate(system_ids, 1)
+    ]
+    segment = "000000010000000000000002"
+    backups = [
+        {
+            "label": f"2026010{cluster['id']}-000000F",
+            "type": "full",
+            "database": cluster,
+            "archive": {"start": segment, "stop": segment},
+            "timestamp": {"start": 1, "stop": 2},
+            "info": {"size": 3},
+        }
+        for cluster in clusters
+    ]
+    return {
+        "name": "main",
+        "status": ok,
+        "repo": [{"key": 1, "status": ok}],
+        "db": clusters,
+        "archive": [],
+        "backup": backups,
+    }

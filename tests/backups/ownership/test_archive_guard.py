@@ -1,0 +1,183 @@
+"""A copy neither archives nor backs up in its original's archive, and the original always does.
+These tests need no server."""
+
+from pathlib import Path
+
+import pytest
+
+from pgregent.backups.ownership import guard
+from pgregent.core.errors import Refused, Unavailable
+from pgregent.core.types.problem_kinds import FOREIGN_ARCHIVE
+from tests.backups.ownership.members import SYSTEM_ID, Directory, Member, Stanza
+from tests.rigs.api.members import standby
+from tests.rigs.dcs.memory_dcs import MemoryDcs
+from tests.rigs.refusals import refused
+from tests.rigs.waiting import LIMIT_S, eventually
+
+
+@pytest.fixture(autouse=True)
+def frequent_checks(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(guard, "LOOK_S", 0.001)
+    monkeypatch.setattr(guard, "START_WAIT_S", LIMIT_S)
+
+
+@pytest.fixture
+def original(tmp_path: Path) -> Member:
+    return Member(tmp_path / "original").create_data()
+
+
+@pytest.fixture
+async def directory(tmp_path: Path, original: Member) -> Directory:
+    """The archive of `original`."""
+    made = Directory(tmp_path / "archive")
+    await original.start(made.command)
+    await original.guard.claim()
+    return made
+
+
+@pytest.fixture
+async def stanza(tmp_path: Path, original: Member) -> Stanza:
+    """The stanza of `original`."""
+    made = Stanza(tmp_path / "repository")
+    await original.start(made.command)
+    await original.begin_backup()
+    return made
+
+
+async def test_a_new_primary_records_its_cluster_as_the_owner_by_itself(
+    original: Member, tmp_path: Path
+) -> None:
+    directory = Directory(tmp_path / "archive")
+    await original.start(directory.command)
+    async with original.checking():
+        await eventually("the owner is recorded", directory.record.exists)
+    assert (original.archives, original.findings) == (True, [])
+
+
+async def test_a_copy_takes_no_backup_in_its_originals_stanza(
+    original: Member, stanza: Stanza
+) -> None:
+    record = stanza.record.read_bytes()
+    copy = original.restored_copy()
+    await copy.start(stanza.command)
+    with refused("foreign_archive"):
+        await copy.begin_backup()
+    assert (copy.archives, copy.findings) == (False, [FOREIGN_ARCHIVE])
+    assert stanza.record.read_bytes() == record
+
+
+async def test_a_stanza_stays_protected_after_a_major_upgrade(
+    original: Member, tmp_path: Path
+) -> None:
+    stanza = Stanza(tmp_path / "repository", SYSTEM_ID - 1, SYSTEM_ID)
+    await original.start(stanza.command)
+    await original.begin_backup()
+    copy = original.restored_copy()
+    await copy.start(stanza.command)
+    assert (original.archives, copy.archives) == (True, False), "the copy archives"
+
+
+async def test_a_copy_without_its_dcs_takes_no_backup(original: Member, stanza: Stanza) -> None:
+    copy = original.restored_copy()
+    copy.dcs.set_unavailable()
+    await copy.start(stanza.command)
+    with pytest.raises(Unavailable):
+        await copy.begin_backup()
+    assert not copy.archives
+
+
+async def test_an_outage_of_the_owners_dcs_does_not_open_the_archive_to_a_copy(
+    original: Member, stanza: Stanza
+) -> None:
+    original.dcs.set_unavailable()
+    await original.begin_backup()
+    copy = original.restored_copy()
+    copy.dcs.set_unavailable()
+    await copy.start(stanza.command)
+    assert (original.archives, copy.archives) == (True, False), "the copy archives"
+
+
+async def test_a_changed_archive_command_is_checked_before_postgresql_gets_it(
+    original: Member, directory: Directory, tmp_path: Path
+) -> None:
+    own = Directory(tmp_path / "own")
+    copy = original.restored_copy()
+    await copy.start(own.command)
+    await copy.guard.claim()
+    assert copy.archives
+    await copy.reload(directory.command)
+    assert (copy.archives, copy.findings) == (False, [FOREIGN_ARCHIVE]), "the copy archives"
+    await copy.reload(own.command)
+    assert (copy.archives, copy.findings) == (True, [])
+
+
+@pytest.mark.parametrize("record", [None, b"{"], ids=["intact", "damaged"])
+async def test_a_cloned_machine_keeps_its_wal(
+    original: Member, directory: Directory, record: bytes | None
+) -> None:
+    if record is not None:
+        directory.record.write_bytes(record)
+    clone = original.cloned_machine()
+    await clone.start(directory.command)
+    assert (clone.archives, clone.findings) == (False, [FOREIGN_ARCHIVE])
+
+
+async def test_a_copy_keeps_its_wal_while_the_record_is_unreadable(
+    original: Member, directory: Directory
+) -> None:
+    directory.record.unlink()
+    directory.record.mkdir()  # Not even root can read this.
+    copy = original.restored_copy()
+    for member in (original, copy):
+        await member.start(directory.command)
+    assert (original.archives, copy.archives) == (True, False)
+
+
+async def test_the_owner_survives_a_new_address_and_then_the_loss_of_its_dcs(
+    original: Member, stanza: Stanza
+) -> None:
+    original.address = "elsewhere"
+    await original.start(stanza.command)
+    await original.begin_backup()
+    original.dcs = MemoryDcs()
+    await original.begin_backup()
+    assert (original.archives, original.findings) == (True, [])
+
+
+async def test_a_claim_moves_the_backups_but_never_stops_the_former_owners_archiving(
+    original: Member, stanza: Stanza
+) -> None:
+    copy = original.restored_copy()
+    await copy.start(stanza.command)
+    await copy.guard.claim()
+    assert (copy.archives, copy.findings) == (True, [])
+    with refused("foreign_archive"):
+        await original.begin_backup()
+    assert (original.archives, original.findings) == (True, [FOREIGN_ARCHIVE])
+
+
+async def test_a_claim_fails_without_the_dcs(original: Member, directory: Directory) -> None:
+    copy = original.restored_copy()
+    await copy.start(directory.command)
+    copy.dcs.set_unavailable()
+    with pytest.raises(Unavailable):
+        await copy.guard.claim()
+    assert not copy.archives
+
+
+async def test_a_standby_records_no_owner(original: Member, tmp_path: Path) -> None:
+    directory = Directory(tmp_path / "archive")
+    await original.start(directory.command, standby())
+    with pytest.raises(Unavailable):
+        await original.guard.claim()
+    assert not directory.record.exists()
+
+
+async def test_a_claim_of_no_archive_is_refused(original: Member, tmp_path: Path) -> None:
+    directory = Directory(tmp_path / "archive")
+    missing = directory.command.replace(str(directory.path), str(tmp_path / "missing"))
+    for command, mode in (("cp %p /archive", "on"), (missing, "on"), (directory.command, "off")):
+        await original.start(command, archive_mode=mode)
+        with pytest.raises(Refused):
+            await original.guard.claim()
+    assert not directory.record.exists()
