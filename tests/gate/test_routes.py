@@ -183,3 +183,20 @@ async def test_a_gate_remembers_the_cluster_that_it_has_left(tmp_path: Path) -> 
     assert (again.report, again.strangers) == (PROMOTED, ("n1",))
     assert StateFile(path, ["a", "changed"], ()).report is None
     assert StateFile(path, ["a", "b"], ["staging"]).report is None
+
+
+def test_no_client_stays_with_the_cluster_that_a_gate_has_left() -> None:
+    def hear(url: str, name: str, known: Register) -> None:
+        cluster.reports[url] = replace(report(known), member=heard(name, 0, known).record)
+        cluster.receive(url, ())
+
+    table = RouteTable(1.0, pooler_port=6432)
+    cluster = FollowedCluster(["a", "b"], RouteFeed(table.change), OLD, lambda _: None)
+    hear("a", "n1", FIRST)
+    hear("a2", "n2", FIRST)
+    assert (table.pick(Port.RW, 0), table.pick(Port.RO, 0)) == (N1, N2)
+    # Each cluster numbers its registers by itself, so the successor's may have a lower number.
+    hear("a2", "n2", replace(DEMOTED.register, seq=99))
+    hear("b", "b1", PROMOTED.register)
+    assert table.pick(Port.RW, 0) == table.pick(Port.RO, 0) == ("b1", 5432), "the old cluster"
+    assert not table.may_stay(Port.RW, N1, 1) and not table.may_stay(Port.RO, N2, 1)
