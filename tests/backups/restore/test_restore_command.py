@@ -36,6 +36,7 @@ from tests.backups.restore.agents import PLAN, PREPARED, Agents, running_agents
 from tests.backups.restore.files import prepared_in, restore_of
 from tests.rigs.api.members import N1, N2, N3, REGISTER, SYSTEM_ID
 from tests.rigs.refusals import refused
+from tests.rigs.waiting import eventually
 
 LSN = ("--lsn", "0/3000000")
 EARLIER = restore_of(id=5, member=N1, term=3, old_primary=N3)
@@ -347,6 +348,23 @@ async def test_a_cut_over_that_the_agent_has_given_up_is_an_error(
         await agents.restore(*LSN, "--member", "n1")
 
 
+async def test_the_command_ends_if_no_agent_answers_after_the_cut_over(
+    agents: Agents, capsys: pytest.CaptureFixture[str]
+) -> None:
+    restore = await asyncio.to_thread(command, agents)
+    for agent in agents.agents.values():
+        agent.answers = False
+    await asyncio.to_thread(restore.wait_for_standbys)
+    assert "n1, n2, n3" in capsys.readouterr().out
+
+
+async def test_agents_that_have_joined_no_cluster_refuse_the_cut_over(agents: Agents) -> None:
+    for agent in agents.agents.values():
+        agent.node.state.durable = replace(agent.node.state.durable, register=None)
+    with refused("no_cluster"):
+        await agents.restore(*LSN)
+
+
 # --- two commands at once ----------------------------------------------------------------------
 
 
@@ -380,6 +398,7 @@ async def test_a_repeated_command_takes_over_its_job_only_with_the_same_options(
     agents["n1"].held[kind.action] = asyncio.Event()
     for run, fields, begun in (("first", {}, 1), ("second", {}, 1), ("third", other, 2)):
         await ask(agents, kind, run, **fields)
+        await eventually("the job begins", lambda count=begun: len(agents.work) >= count)
         assert (len(agents.work), len(agents.cancelled)) == (begun, begun - 1)
         agents["n1"].node.state.now += WATCHED_FOR_S
 

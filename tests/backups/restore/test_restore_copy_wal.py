@@ -73,7 +73,7 @@ async def test_each_tablespace_is_redirected_also_across_the_end_of_a_segment(
     original = wal.path(1).read_bytes()
     numbers = range(1, wal.end // SIZE)
     async with recovery(installed, wal) as run:
-        for number in (2, *numbers, 1, 2):
+        for number in (2, *numbers, 1, 2, 3):
             assert await run.ask(wal.path(number)) == DELIVERED
         assert run.locations(start, wal.end) == ["", "", ""]
     assert wal.path(1).read_bytes() == original

@@ -1,6 +1,7 @@
 """The cut-over keeps a member's old data, and installs only the directory that was announced."""
 
 import json
+import os
 from dataclasses import replace
 from datetime import UTC, datetime
 from pathlib import Path
@@ -39,7 +40,23 @@ def test_the_restored_data_takes_the_place_of_the_old(config: ServerConfig) -> N
     assert (read(aside), read(config.data_dir)["rows"]) == (OLD, "restored")
     history = (config.data_dir / "pg_wal/0000000E.history").read_bytes()
     assert takeover_time(history, 14) == datetime.fromtimestamp(RESTORE.at, UTC)
-    assert workspace.prepared(config) is None
+    assert (workspace.prepared(config), load_admission(config.state_dir)) == (None, None)
+
+
+def test_the_renames_survive_a_power_failure(
+    config: ServerConfig, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    write(config.data_dir, OLD)
+    prepared_in(config)
+    synced: list[list[str]] = []
+
+    def note_names(descriptor: int) -> None:
+        if os.path.samestat(os.fstat(descriptor), config.data_dir.parent.stat()):
+            synced.append(sorted(os.listdir(descriptor)))
+
+    monkeypatch.setattr(os, "fsync", note_names)
+    set_aside(config, RESTORE, install=True)
+    assert synced[-1:] == [sorted(os.listdir(config.data_dir.parent))]
 
 
 @pytest.mark.parametrize(("install", "timeline"), [(False, 14), (True, 13), (True, 15)])

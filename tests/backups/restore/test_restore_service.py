@@ -38,7 +38,7 @@ from pgregent.ports.postgres import BackupBootstrap, ReplicaMethod
 from pgregent.utilities.atomic_files import make_dir, write_file
 from pgregent.utilities.timeline_history import STUB, history_name
 from tests.backups.restore.agents import node_of
-from tests.backups.restore.files import link, prepared_in, restore_of, write
+from tests.backups.restore.files import link, prepared_in, restore_of, set_system_id, write
 from tests.backups.restore.restores import ROWS, Cluster, Site, start_cluster
 from tests.rigs.api import members
 from tests.rigs.postgresql import pg
@@ -58,7 +58,8 @@ class History:
 
     cluster: Cluster
     before_2: str
-    """An LSN."""
+    before_3: str
+    """These are LSNs."""
     after_2: str
     """A time."""
 
@@ -76,12 +77,13 @@ async def write_history(servers: pg.Servers) -> History:
     before_2 = cluster.sql("INSERT INTO t VALUES (1)", "SELECT pg_current_wal_lsn()")
     await cluster.archive_all()
     after_2 = cluster.insert(2)
+    before_3 = cluster.sql("SELECT pg_current_wal_lsn()")
     cluster.insert(3)
     await cluster.fail_over()
     cluster.insert(4)
     await cluster.archive_all()
     cluster.server.stop()
-    return History(cluster, before_2, after_2)
+    return History(cluster=cluster, before_2=before_2, before_3=before_3, after_2=after_2)
 
 
 @pytest.fixture(scope="module")
@@ -274,6 +276,38 @@ async def test_wal_that_disappears_during_the_copy_does_not_end_the_recovery_ear
         await prepare.prepare(member.config, planned, 0, print)
 
 
+async def test_neither_a_later_gap_nor_the_members_own_timeline_hinders_a_given_target(
+    member: Member,
+) -> None:
+    set_system_id(member.config.data_dir, int(member.archive.name))
+    (member.config.data_dir / "pg_wal").mkdir()
+    (member.archive / "000000030000000100000000").touch()
+    assert await member.restored_rows(time=member.history.after_2, timeline=3) == "1 2"
+
+
+async def test_the_commits_of_an_old_primary_after_the_fork_are_not_recovered(
+    member: Member,
+) -> None:
+    """It has archived the segment with the fork, and its successor only a history file."""
+    for file in member.archive.glob("00000003*"):
+        file.unlink()
+    (partial,) = member.archive.glob("*.partial")
+    partial.rename(partial.with_suffix(""))
+    (member.archive / history_name(3)).write_text(f"1\t{member.history.before_3}\tno target\n")
+    assert await member.restored_rows(timeline=3) == "1 2"
+
+
+async def test_a_backup_with_its_own_wal_needs_no_archived_segment(member: Member) -> None:
+    """That WAL moves to the member's disk for WAL."""
+    disk = member.servers.root / "disk"
+    link(member.config.data_dir / "pg_wal", disk)
+    for file in member.archive.glob("0*"):
+        file.unlink()
+    done = await member.prepare()
+    assert (done.path / "pg_wal").resolve().name.startswith(f"{disk.name}.")
+    assert (done.last_commit, await member.query(done.path, ROWS)) == (None, "")
+
+
 async def test_the_commands_target_overrides_that_of_a_method(member: Member) -> None:
     """The member's WAL is on another disk, and the command restores no archive_status."""
     disk = member.servers.root / "disk"
@@ -328,6 +362,17 @@ async def test_an_undo_promotes_the_old_data_once_and_leaves_its_files(member: M
     member.set_register(term=25)
     assert (await member.prepare_as_agent(undo=True))[0].timeline == 36
     assert await member.query(old, ROWS, "SELECT subenabled FROM pg_subscription") == "1 2 3 4\nt"
+
+
+async def test_an_undo_replays_the_timelines_that_follow_the_last_checkpoint(
+    member: Member,
+) -> None:
+    """A standby's control file can be a failover behind its WAL."""
+    old = member.servers.root / "old"
+    pg.copy_tree(Path(member.source["backups"][0], "only"), old)
+    await member.run("cp", *member.archive.glob("0*"), old / "pg_wal")
+    await prepare.prepare_undo(member.config, old, 0, print)
+    assert await member.query(old, ROWS) == "1 2 3 4"
 
 
 async def test_an_undo_needs_old_data_that_is_stopped_and_of_this_version(member: Member) -> None:
@@ -449,7 +494,7 @@ async def test_a_local_copy_has_only_the_settings_that_its_data_needs(member: Me
     assert sorted(os.listdir(directory)) == ["data", "pgregent.copy"]
     assert parse_time(copy.last_commit or "") > parse_time(member.history.after_2)
     assert "archive_command" not in parse_settings((copy.data_dir / "postgresql.conf").read_text())
-    assert not any("work_mem" in file.read_text() for file in copy.data_dir.glob("*.auto.conf"))
+    assert not (copy.data_dir / "pg_ident.conf").read_text()
 
     await local_copy.start(config, copy)
     try:
@@ -460,9 +505,7 @@ async def test_a_local_copy_has_only_the_settings_that_its_data_needs(member: Me
     finally:
         await local_copy.remove(config, directory)
     assert not directory.exists()
-    await pg.eventually(
-        "the server ends", lambda: not os.path.exists(f"/proc/{pid}/exe"), timeout=10
-    )
+    await pg.eventually("the server ends", lambda: not os.path.exists(f"/proc/{pid}/exe"))
 
 
 async def test_a_local_copy_does_not_follow_a_link_of_the_backup(member: Member) -> None:

@@ -80,6 +80,16 @@ async def test_damage_is_refused_only_if_it_may_hide_a_commit_before_the_time(
         assert await search.commit_before(segments, minute(6)) == lsns[6]
 
 
+async def test_the_end_of_a_partial_segment_is_not_taken_for_damage_before_it(
+    installed: ServerConfig, wal: Wal
+) -> None:
+    lsns = commits_by_segment(wal, (1,))
+    wal.commit(2)
+    wal.archive(partial=True)
+    async with wal.opened(installed) as (archive, search, _):
+        assert await search.commit_before(archive.segments(1), minute(1)) == lsns[1]
+
+
 async def test_records_that_cross_the_end_of_a_segment_are_found(
     installed: ServerConfig, wal: Wal
 ) -> None:
