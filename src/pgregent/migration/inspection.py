@@ -55,13 +55,22 @@ async def inspect(config: ServerConfig) -> Inspection:
 async def read_application_name(config: ServerConfig) -> str:
     """Return the application_name in this standby's primary_conninfo, or an empty string. Patroni
     sets it to the member's name."""
-    arguments = ("-C", "primary_conninfo", *config.path_arguments)
+    conninfo = await read_parameter(config, "primary_conninfo")
+    with contextlib.suppress(ProgrammingError):
+        return str(conninfo_to_dict(conninfo or "").get("application_name", ""))
+    return ""
+
+
+async def read_parameter(config: ServerConfig, name: str) -> str | None:
+    """Return the value that the server's present files give a parameter, as in pg_settings; None if
+    PostgreSQL cannot read them."""
+    # A line of the log would be taken for a value that is empty.
+    quiet = () if name == "log_min_messages" else ("--log_min_messages=fatal",)
+    arguments = ("-C", name, *config.path_arguments, *quiet)
     code, output = await tools.run_postgres(
         config.bin_dir, arguments, config.owner, timeout=POSTGRES_TIMEOUT_S
     )
-    with contextlib.suppress(IndexError, ProgrammingError):
-        return str(conninfo_to_dict(output[-1] if code == 0 else "").get("application_name", ""))
-    return ""
+    return None if code else "".join(output[-1:])
 
 
 def _inspect_files(config: ServerConfig) -> DataDir:

@@ -6,6 +6,7 @@ from collections.abc import Mapping
 from pgregent.adapters.postgres import sql, unmanaged
 from pgregent.adapters.postgres.conf import dry_run
 from pgregent.adapters.postgres.server_config import ServerConfig
+from pgregent.migration.inspection import read_parameter
 
 _ROLE_PARAMETERS = frozenset(
     {"primary_conninfo", "primary_slot_name", "restore_command", "synchronous_standby_names"}
@@ -16,10 +17,14 @@ _PATH_PARAMETERS = frozenset(
 
 _NEXT_UNIT = {"B": "kB", "kB": "MB", "MB": "GB", "GB": "TB"}
 _BLOCKS = re.compile(r"(\d*)([kM]?B)")
-_PARAMETERS = (
-    "SELECT name, setting, unit, source IN ('configuration file', 'command line') AS given "
-    "FROM pg_settings"
-)
+_UNKNOWN = "unknown"
+_PARAMETERS = """
+SELECT name, setting, unit,
+       source IN ('configuration file', 'command line')
+           OR lower(name) IN (SELECT lower(f.name) FROM pg_file_settings f) AS given,
+       source IN ('global', 'database', 'user', 'database user', 'client', 'session') AS of_session
+FROM pg_settings
+"""
 
 
 async def find_changes(config: ServerConfig) -> Mapping[str, tuple[str, str]]:
@@ -32,6 +37,10 @@ async def find_changes(config: ServerConfig) -> Mapping[str, tuple[str, str]]:
     names |= config.all_parameters(config.name).keys()
     names -= _ROLE_PARAMETERS | _PATH_PARAMETERS
     new_values = await dry_run.effective_values(config, sorted(names & running.keys()))
+    # This session's own settings, and those of its role and database, hide the server's values.
+    for name in new_values.keys() & {str(row["name"]) for row in rows if row["of_session"]}:
+        value = await read_parameter(config, name)
+        running[name] = _UNKNOWN if value is None else value
     return {
         name: (_readable(running[name], units[name]), _readable(new, units[name]))
         for name, new in new_values.items()
@@ -41,10 +50,13 @@ async def find_changes(config: ServerConfig) -> Mapping[str, tuple[str, str]]:
 
 def _readable(value: str, unit: str) -> str:
     """Format a value with its unit: 16384 blocks of 8kB are 128MB."""
-    if value in ("0", "-1") or not unit:
+    if value in ("0", "-1", _UNKNOWN) or not unit:
         return value
     blocks = _BLOCKS.fullmatch(unit)
-    size, rest = (int(value) * int(blocks[1] or 1), blocks[2]) if blocks else (int(value), unit)
+    if blocks is None:
+        return f"{value}{unit}"
+    size = int(value) * int(blocks[1] or 1)
+    rest = blocks[2]
     while rest in _NEXT_UNIT and size % 1024 == 0:
         size = size // 1024
         rest = _NEXT_UNIT[rest]

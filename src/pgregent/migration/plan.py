@@ -1,33 +1,26 @@
 """Decides whether and how a host can be adopted, and what that changes."""
 
-import asyncio
-import ipaddress
-import json
 import os
 import time
-from collections.abc import Collection, Mapping
-from contextlib import suppress
+from collections.abc import Mapping
 from dataclasses import dataclass, replace
-from typing import Any, cast
-from urllib.parse import urlsplit
+from typing import Any
 
 from pgregent.adapters.postgres.preflight import check_data_dir, check_files, check_parameters
 from pgregent.adapters.postgres.server_config import ServerConfig
-from pgregent.agent.patroni_keys.reader import Entries
 from pgregent.config.dynamic import Dcs as Dynamic
 from pgregent.config.parameters import is_weak_commit
 from pgregent.config.timers import member_timing
 from pgregent.core.errors import Refused
 from pgregent.core.reports.tolerance import describe_tolerance
 from pgregent.migration import inspection
-from pgregent.migration.decisions.adoption import Join, NothingToDo, TakeOver, adopt
+from pgregent.migration.decisions.adoption import Join, NothingToDo, TakeOver, adopt, check_scope
 from pgregent.migration.decisions.standby_adoption import adopt_standby
 from pgregent.migration.patroni_state import read_patroni_state
 from pgregent.migration.scope import Scope
-from pgregent.ports.time_limits import time_limit
+from pgregent.migration.stopped_patronis import find_stopped_patronis
 
 UNLIMITED = {"max_slot_wal_keep_size": -1}
-_CONNECT_TIMEOUT_S = 2.0
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -68,7 +61,7 @@ async def plan_adoption(scope: Scope, *, patroni_runs: bool = False) -> Adoption
     patroni_state = read_patroni_state(
         scope.entries, scope.base, leader_counts=not _is_register_active(scope)
     )
-    stopped = await _find_stopped_patronis(scope.entries, scope.base, patroni_state.running)
+    stopped = await find_stopped_patronis(scope.entries, scope.base, patroni_state.running)
     running = () if patroni_runs else tuple(n for n in patroni_state.running if n not in stopped)
     before, _ = await scope.dynamic.read()
     changed = dynamic_config_changes(before)
@@ -85,6 +78,7 @@ async def plan_adoption(scope: Scope, *, patroni_runs: bool = False) -> Adoption
         changed = {**changed, "pause": None}
         plan = adopt_standby(own, seen.data, patroni_state, register, now=time.time())
     elif patroni_runs and seen.data.is_standby and not _is_register_active(scope):
+        check_scope(own, seen.data, patroni_state, register)
         plan = Join(own)  # Its primary is adopted first.
     else:
         strict = dynamic.dcs.synchronous_mode_strict
@@ -162,47 +156,3 @@ def _changes_for_this_member(scope: Scope, changed: Mapping[str, Any]) -> Mappin
     if not scope.config.postgresql.callbacks.commands:
         return changed
     return {**changed, "postgresql": {**changed["postgresql"], "callbacks": None}}
-
-
-async def _find_stopped_patronis(
-    entries: Entries, base: str, members: Collection[str]
-) -> frozenset[str]:
-    """Return the `members` whose hosts refuse connections to Patroni's REST port. A host that does
-    not answer proves nothing."""
-    keys = {name: f"{base}/members/{name}" for name in members}
-    refused = await asyncio.gather(*(_is_stopped(entries, key) for key in keys.values()))
-    return frozenset(name for name, so in zip(keys, refused, strict=True) if so)
-
-
-async def _is_stopped(entries: Entries, key: str) -> bool:
-    """True if nothing listens at the REST address in this member key."""
-    with suppress(KeyError, ValueError, RecursionError, AttributeError):
-        member = cast(dict[str, Any], json.loads(entries[key].value))
-        rest = urlsplit(str(member["api_url"]))
-        postgres = urlsplit(str(member.get("conn_url")))
-        if rest.hostname and rest.port and postgres.hostname:
-            # The host may resolve to this machine while Patroni listens on another address.
-            here = await _is_loopback(rest.hostname) and not await _is_loopback(postgres.hostname)
-            return not here and await _is_port_closed(rest.hostname, rest.port)
-    return False
-
-
-async def _is_loopback(host: str) -> bool:
-    """True if the host resolves to a loopback address, or does not resolve."""
-    try:
-        found = await asyncio.get_running_loop().getaddrinfo(host, None)
-    except OSError:
-        return True
-    return any(ipaddress.ip_address(str(address[4][0])).is_loopback for address in found)
-
-
-async def _is_port_closed(host: str, port: int) -> bool:
-    try:
-        async with asyncio.timeout(time_limit(_CONNECT_TIMEOUT_S)):
-            _, writer = await asyncio.open_connection(host, port)
-    except ConnectionRefusedError:
-        return True
-    except OSError:  # TimeoutError is one, too.
-        return False
-    writer.close()
-    return False
