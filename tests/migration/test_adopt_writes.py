@@ -1,0 +1,193 @@
+"""What `pgregent adopt` writes on a host and in the DCS, and what `--check` shows of it."""
+
+import os
+from collections.abc import Awaitable, Callable
+from typing import Any
+
+import pytest
+
+from pgregent.adapters.postgres.wal.control_file import controldata
+from pgregent.migration.scope import Scope
+from pgregent.utilities.atomic_files import write_file
+from tests.migration.stopped_hosts import (
+    configure_postgresql,
+    json_key,
+    member_key,
+    saved_state,
+    stopped_host,
+    stopped_standby,
+    succeed,
+    write_data_file,
+)
+from tests.migration.test_adopt_one_host import Host, etcd, servers
+from tests.rigs.dcs.etcd_servers import EtcdServer
+from tests.rigs.postgresql import pg
+
+pytestmark = pytest.mark.needs("etcd")
+
+__all__ = ["etcd", "servers"]
+
+PAUSED = {"synchronous_mode": True, "pause": True}
+FOLLOWING = {**PAUSED, "standby_cluster": {"restore_command": "false"}}
+SYNC = {"leader": "a", "sync_standby": "b"}
+
+
+@pytest.fixture
+def primary(etcd: EtcdServer, servers: pg.Servers) -> Host:
+    host = stopped_host(etcd, servers, "a")
+    control = controldata(servers.bin_dir, host.data_dir)
+    status = {"optime": control.checkpoint_lsn}
+    host.put(initialize=str(control.system_identifier), config=PAUSED, sync=SYNC, status=status)
+    return host
+
+
+@pytest.fixture
+def standby(primary: Host, servers: pg.Servers) -> Host:
+    return stopped_standby(primary.etcd, servers, "b")
+
+
+def creates_roles(host: Host) -> bool:
+    return (host.data_dir / "roles.due").exists()
+
+
+def interrupt_after(monkeypatch: pytest.MonkeyPatch, step: Callable[..., Awaitable[None]]) -> None:
+    async def interrupted(*arguments: Any) -> None:
+        await step(*arguments)
+        raise SystemExit(9)
+
+    monkeypatch.setattr(Scope, step.__name__, interrupted)
+
+
+async def test_the_primary(primary: Host) -> None:
+    write_data_file(primary, "postgresql.auto.conf", "max_connections = 77\n")
+    primary.put(config={**PAUSED, "synchronous_mode_strict": True})
+    shown = await succeed(primary, "adopt")
+    assert "as the primary" in shown and "max_connections" in shown and "warning" not in shown
+    register, state, key = primary.register(), saved_state(primary), member_key(primary, "a")
+    assert register is not None and register == state.register and register.sync_set.strict
+    assert key is not None and key.port == primary.server.port
+    assert register.primary == state.incarnation == key.incarnation
+    config = json_key(primary, "config")
+    assert config["pause"] and config["postgresql"]["parameters"] == {"max_slot_wal_keep_size": -1}
+    assert json_key(primary, "sync") == SYNC
+    assert creates_roles(primary) and (primary.state_dir / "patroni/pg_hba.conf").exists()
+    before = primary.revision()
+    assert "nothing to be done" in await succeed(primary, "adopt")
+    assert "nothing to be done" in await succeed(primary, "adopt", "--check")
+    assert (primary.revision(), saved_state(primary)) == (before, state)
+
+
+async def test_a_standby(primary: Host, standby: Host) -> None:
+    await succeed(primary, "adopt")
+    register = primary.register()
+    # The primary's agent has written these keys meanwhile, and the key `leader` may outlast it.
+    primary.put(leader="a", config=FOLLOWING)
+    assert "as a standby" in await succeed(standby, "adopt")
+    key = member_key(standby, "b")
+    assert key is not None and key.incarnation == saved_state(standby).incarnation
+    assert primary.register() == register and json_key(primary, "config") == FOLLOWING
+    assert not creates_roles(standby) and (standby.state_dir / "patroni/pg_hba.conf").exists()
+
+
+async def test_a_second_primary_is_refused(primary: Host, servers: pg.Servers) -> None:
+    await succeed(primary, "adopt")
+    await stopped_host(primary.etcd, servers, "b").assert_refused("adopt", "is a primary's")
+
+
+@pytest.mark.parametrize("signal", ["standby.signal", "recovery.signal"])
+async def test_a_server_that_would_start_in_recovery_is_no_primary(
+    primary: Host, signal: str
+) -> None:
+    write_data_file(primary, signal, "")
+    await primary.assert_refused("adopt", "adopt the primary first")
+
+
+async def test_a_standby_cluster(primary: Host, standby: Host, servers: pg.Servers) -> None:
+    primary.put(config=FOLLOWING, history=[[1, 25000000, "the upstream cluster failed over"]])
+    await primary.assert_refused("adopt", "standby_cluster")
+    assert "leader" in await succeed(standby, "adopt")
+    register = standby.register()
+    assert register is not None and register.is_standby_cluster
+    assert register.primary == saved_state(standby).incarnation and not creates_roles(standby)
+    assert "pause" not in json_key(standby, "config"), "no primary's agent would end it"
+    assert (json_key(standby, "history"), json_key(standby, "sync")) == ([], SYNC)
+    primary.put(config=PAUSED)
+    await succeed(stopped_standby(primary.etcd, servers, "c"), "adopt")
+    assert standby.register() == register
+
+
+@pytest.mark.parametrize("options", [(), ("--standalone",)])
+async def test_a_run_that_was_interrupted_after_it_wrote_the_register_is_completed(
+    primary: Host, monkeypatch: pytest.MonkeyPatch, options: tuple[str, ...]
+) -> None:
+    for key in ("initialize", "sync", "status", "config") if options else ():
+        primary.remove(key)
+    interrupt_after(monkeypatch, Scope.replace_register)
+    assert (await primary.run("adopt", *options)).code == 9
+    register = primary.register()
+    await succeed(primary, "adopt", *options)
+    assert primary.register() == register == saved_state(primary).register
+    assert member_key(primary, "a") is not None
+
+
+async def test_the_members_own_callbacks_replace_those_in_the_dcs(primary: Host) -> None:
+    shared = {"callbacks": {"on_role_change": "/shared"}, "parameters": {"work_mem": "8MB"}}
+    primary.put(config={**PAUSED, "postgresql": shared})
+    await primary.assert_refused("adopt", "callbacks")
+    configure_postgresql(primary, callbacks={"on_role_change": "/own"})
+    await succeed(primary, "adopt")
+    assert json_key(primary, "config")["postgresql"]["callbacks"] == shared["callbacks"]
+
+
+async def test_a_data_directory_of_another_major_version_is_refused(primary: Host) -> None:
+    write_data_file(primary, "PG_VERSION", "13\n")
+    await primary.assert_refused("adopt", "PostgreSQL 13")
+
+
+@pytest.mark.needs("root")
+async def test_a_data_directory_of_another_user_is_refused(primary: Host) -> None:
+    os.chown(primary.data_dir, 54321, -1)
+    primary.data_dir.chmod(0o750)
+    await primary.assert_refused("adopt", "user 54321")
+
+
+async def test_a_standalone_server(etcd: EtcdServer, servers: pg.Servers) -> None:
+    host = stopped_host(etcd, servers, "a")
+    host.write(bootstrap={"dcs": {"synchronous_mode": True, "synchronous_mode_strict": True}})
+    await succeed(host, "adopt", "--standalone")
+    register, state = host.register(), saved_state(host)
+    assert register is not None and register == state.register and register.sync_set.strict
+    assert register.primary == state.incarnation and member_key(host, "a") is not None
+    assert json_key(host, "config")["synchronous_mode_strict"]
+    assert creates_roles(host) and (host.state_dir / "patroni/pg_hba.conf").exists()
+    before = host.revision()
+    assert "nothing to be done" in await succeed(host, "adopt", "--standalone")
+    assert host.revision() == before
+
+
+async def test_a_standalone_server_whose_settings_would_be_ignored_is_refused(
+    etcd: EtcdServer, servers: pg.Servers
+) -> None:
+    host = stopped_host(etcd, servers, "a")
+    (host.data_dir / "postgresql.conf").unlink()
+    done = await host.run("adopt", "--standalone")
+    assert done.code == 2 and "postgresql.config_dir" in done.err, done.message
+    assert host.register() is None and not host.state_dir.exists()
+    write_file(elsewhere := servers.root / "own.conf", "work_mem = 5MB\n", servers.owner)
+    configure_postgresql(host, custom_conf=str(elsewhere))
+    await succeed(host, "adopt", "--standalone")
+
+
+async def test_a_standby_of_another_cluster_fails_the_check(standby: Host) -> None:
+    standby.put(initialize="77")
+    done = await standby.run("adopt", "--check")
+    assert done.code == 2 and "belongs to another cluster" in done.err, done.message
+
+
+async def test_a_standby_with_the_name_of_the_adopted_primary_fails_the_check(
+    primary: Host, standby: Host
+) -> None:
+    await succeed(primary, "adopt")
+    standby.write(name="a")
+    done = await standby.run("adopt", "--check")
+    assert done.code == 2 and "already the primary" in done.err, done.message
