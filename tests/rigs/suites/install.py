@@ -14,7 +14,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.rigs import conda
+from tests.rigs import conda, newest
 from tests.rigs.applications import drivers
 from tests.rigs.postgresql import prerelease, versions
 from tests.rigs.suites.needs import NEEDS, missing_packages, why_unmet
@@ -76,6 +76,8 @@ def needs_of_tests(options: list[str]) -> set[str]:
         def pytest_collection_finish(self, session: pytest.Session) -> None:
             marks = (mark for item in session.items for mark in item.iter_markers("needs"))
             needs.update(name for mark in marks for name in mark.args)
+            if session.config.getoption("newest"):
+                needs.add("newest")
 
     with contextlib.redirect_stdout(io.StringIO()) as output:
         code = pytest.main(["--collect-only", "-qq", *options], plugins=[Collector()])
@@ -96,6 +98,8 @@ def main() -> int:
             install(packages)
         if "prerelease" in needs:
             prerelease.bin_dir()
+        if "newest" in needs:
+            newest.bin_dir()
         if "drivers" in needs:
             drivers.install()
         # Without micromamba or an engine, the tests that need them fail and say so.

@@ -50,6 +50,9 @@ def _cgroup_problem() -> str:
     return "" if Path("/sys/fs/cgroup/freezer/tasks").exists() else "the machine has no cgroup v1"
 
 
+_UNSTABLE = Need({"apt-get": "apt", "dpkg-deb": "dpkg", "patchelf": "patchelf"})
+"""What unpacks programs of Debian's unstable suite."""
+
 NEEDS: Mapping[str, Need] = {
     "chromium": Need({"chromium": "chromium", "node": "nodejs"}),  # Playwright runs on Node.js.
     "containers": Need(
@@ -101,11 +104,12 @@ NEEDS: Mapping[str, Need] = {
         },
         root=True,
     ),
+    "newest": _UNSTABLE,
     "openssl": Need({"openssl": "openssl"}),
     "pgbackrest": Need({"pgbackrest": "pgbackrest"}),
     "pgbouncer": Need({"pgbouncer": "pgbouncer"}),
     "postgresql-15": Need({str(servers.bin_dir_of(servers.DEBIAN) / "postgres"): "postgresql-15"}),
-    "prerelease": Need({"apt-get": "apt", "dpkg-deb": "dpkg", "patchelf": "patchelf"}),
+    "prerelease": _UNSTABLE,
     "prometheus": Need({"prometheus": "prometheus", "promtool": "prometheus"}),
     "root": Need({"mount": "mount", "umount": "mount"}, root=True),
     "seaweedfs": Need({"weed": ""}, problem=_micromamba_problem),

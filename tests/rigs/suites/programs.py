@@ -1,16 +1,17 @@
 """This pytest plugin fails a test that starts a program without the mark for it, even on a machine
-that has the program."""
+that has the program. With `--newest`, it also fails a test that starts the installed version."""
 
 import os
 import re
 import shutil
 import sys
-from collections.abc import Generator
+from collections.abc import Generator, Iterator, Mapping, Sequence
 from pathlib import Path
 from typing import Any
 
 import pytest
 
+from tests.rigs import newest
 from tests.rigs.suites.needs import BASIC_PROGRAMS, providers_of
 from tests.rigs.suites.selection import needs_of
 
@@ -38,8 +39,30 @@ def _audit(event: str, arguments: tuple[Any, ...]) -> None:
         _complaints.append(complaint(os.fsdecode(arguments[0]), _declared))
 
 
-def pytest_configure() -> None:
+def _installed_versions(command: Sequence[Any], env: Mapping[str, str] | None) -> Iterator[str]:
+    """Yield the installed programs that `--newest` should have replaced in a command. Any word
+    counts, because a program such as `setpriv` may come first."""
+    search = os.pathsep.join(os.get_exec_path(env))
+    for word in map(os.fsdecode, command):
+        if Path(word).name in newest.PROGRAMS:
+            path = Path(shutil.which(word, path=search) or "")
+            if str(path.parent) in _SYSTEM_FOLDERS:
+                yield str(path)
+
+
+def _audit_newest(event: str, arguments: tuple[Any, ...]) -> None:
+    if event == "subprocess.Popen" and _declared is not None:
+        _, command, _, env = arguments
+        _complaints.extend(
+            f"with --newest, the test starts {path}: look for the program on pytest's PATH"
+            for path in _installed_versions(command, env)
+        )
+
+
+def pytest_configure(config: pytest.Config) -> None:
     sys.addaudithook(_audit)
+    if config.getoption("newest"):
+        sys.addaudithook(_audit_newest)
 
 
 def _watch(item: pytest.Item) -> Generator[None, None, None]:
