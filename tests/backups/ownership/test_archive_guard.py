@@ -140,6 +140,7 @@ async def test_the_owner_survives_a_new_address_and_then_the_loss_of_its_dcs(
     await original.start(stanza.command)
     await original.begin_backup()
     original.dcs = MemoryDcs()
+    await original.start(stanza.command)
     await original.begin_backup()
     assert (original.archives, original.findings) == (True, [])
 
