@@ -434,7 +434,8 @@ class Pgregent(Section):
     standby_grace: Annotated[float, seconds(0, 86400), RELOADED] = Field(
         default=5.0,
         description="seconds that an absent standby stays in synchronous_standby_names while "
-        "others can confirm commits",
+        "others can confirm commits. Meanwhile a failover may need its vote. A new primary that "
+        "cannot commit without the standby waits this long too, but at most 5 s",
     )
     hold_timeout: Annotated[
         Annotated[float, seconds(0, HOLD_TIMEOUT_MAX)] | None, RELOADED, _IN_ENTRY_POINTS

@@ -14,8 +14,6 @@ or a promotion that began during the faults may take 30 s, and an asynchronous p
 AFTER_TWO_LEASES = 20.0
 """With a longer lease, the limit is two leases and these seconds. A silent voter that has the most
 WAL is elected, because it may return, and then its lease has to expire too."""
-CLONED_WITHIN = 20.0
-"""A standby is cloned and streams within this many seconds."""
 NOTICED_WITHIN = 8.0
 """`why` may be wrong for this many seconds, as a member renews its DCS record only every 5 s."""
 OPERATOR_AFTER = NOTICED_WITHIN + 2 * LOOK_EVERY
@@ -56,10 +54,6 @@ class OutageWatch:
             self.could_not_at = now
         if (register := self.checker.register) and register.electing:
             self.limit = max(self.limit, 2 * register.longest_lease + AFTER_TWO_LEASES)
-        for state in (agent.state for agent in self._agents()):
-            if state.is_primary and state.settings.minimum_k and not state.server.opened:
-                # A strict primary waits that long for a silent standby before another is cloned.
-                self.limit = max(self.limit, state.settings.standby_grace + CLONED_WITHIN)
         if now - max(self.could_not_at, self.cluster.gates["gate"].acked_at) > self.limit:
             names = ", ".join(node.name for node in chaos.nodes())
             self.checker.broken(

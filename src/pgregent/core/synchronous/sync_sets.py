@@ -17,7 +17,7 @@ from pgregent.core.synchronous.sites import (
     select_by_site,
     spans_two_sites,
 )
-from pgregent.core.timing import AGENT_RESTART_LIMIT, STALL, asynchronous_lease
+from pgregent.core.timing import AGENT_RESTART_LIMIT, STALL, asynchronous_lease, connect_wait
 from pgregent.core.types.observation import PgState
 from pgregent.core.types.record import Record
 from pgregent.core.types.register import ANALYZING, PLACEHOLDER, Incarnation, Register, SyncSet
@@ -202,10 +202,11 @@ def desired_sync_set(state: State, streaming: frozenset[Incarnation]) -> tuple[S
     the reason for the change.
 
     A standby that announces its shutdown is removed at once. A missing standby that blocks commits
-    is removed once it is known to be down, or after `suspect_after`; any other after
-    `standby_grace`. None is removed if fewer than the operator's minimum would remain: commits then
-    wait. Only a primary that needs them to open to clients removes them even then, once they are
-    surely gone, since nobody can clone it before it opens.
+    is removed once it is known to be down, or after `suspect_after`, or after `connect_wait` if it
+    is still connecting to a new primary; any other after `standby_grace`. None is removed if fewer
+    than the operator's minimum would remain: commits then wait. Only a primary that needs them to
+    open to clients removes them even then, once they are surely gone, since nobody can clone it
+    before it opens.
     """
     register = state.register
     assert register is not None
@@ -300,11 +301,11 @@ def _is_dependable(state: State, member: Incarnation) -> bool:
 
 
 def _surely_gone(state: State, members: list[Incarnation]) -> bool:
-    """Whether each of `members` is known to be down, or has been missing for `standby_grace`. A new
+    """Whether each of `members` is known to be down, or has been missing for `connect_wait`. A new
     primary must not drop standbys that are only slow to connect, or none could replace it."""
-    grace = state.settings.standby_grace
+    wait = connect_wait(state.settings)
     return all(
-        is_known_down(state, m) or state.now - state.server.missing_since[m] >= grace
+        is_known_down(state, m) or state.now - state.server.missing_since[m] >= wait
         for m in members
     )
 
@@ -338,7 +339,7 @@ def _starts_new_version(state: State, record: Record) -> bool:
     upgrade = state.register.committed_upgrade if state.register is not None else None
     if upgrade is None or state.recent_record(record.incarnation.name) is None:
         return False
-    just_started = state.now - state.process.started_at < state.settings.standby_grace
+    just_started = state.now - state.process.started_at < connect_wait(state.settings)
     return just_started and (upgrade.phase == ANALYZING or record.upgrade is not None)
 
 
@@ -366,10 +367,10 @@ def _may_leave(state: State, member: Incarnation, met: bool) -> bool:
         return True
     if may_be_own_isolation(state, member.name):
         return False
-    if met and state.silent_for(member.name) >= state.settings.standby_grace:
-        return True
-    if met or _is_connecting(state, member) or (record and _starts_new_version(state, record)):
-        return missing >= state.settings.standby_grace
+    if met:
+        return max(missing, state.silent_for(member.name)) >= state.settings.standby_grace
+    if _is_connecting(state, member) or (record and _starts_new_version(state, record)):
+        return missing >= connect_wait(state.settings)
     if _reports_fault(state, member):
         # Its agent has noticed that later than this one would notice silence.
         missing = max(missing, _unconfirmed_for(state, member) - STALL)
