@@ -16,6 +16,8 @@ CORNERS = "tests/core/simulator/stories/mutants/test_mutants_corner_cases.py::"
 GATE = "tests/core/simulator/stories/mutants/test_mutants_gate.py::"
 REGISTER = "tests/core/simulator/stories/mutants/test_mutants_register.py::"
 SYNC_SET_STORIES = "tests/core/simulator/stories/replication/test_sync_sets.py::"
+GRACE = "tests/core/simulator/stories/replication/test_standby_grace.py::"
+WALSENDERS = "tests/core/simulator/stories/replication/test_stale_walsenders.py::"
 DCS_STORIES = "tests/core/simulator/stories/dcs/test_dcs.py::"
 LOOP = "tests/agent/test_loop.py::"
 REAL = "tests/mutants/test_real_postgres.py::"
@@ -1628,6 +1630,69 @@ state.dcs.read_at = state.now
         caught_by=DAMAGED_WAL
         + "test_a_heartbeat_from_before_the_election_says_nothing_of_the_winners_replay",
         says="is None",
+    ),
+    # Waits while commits are blocked
+    Mutant(
+        name="standby_grace for a connecting standby",
+        file="core/synchronous/sync_sets.py",
+        old="missing >= connect_wait(state.settings)",
+        new="missing >= state.settings.standby_grace",
+        why="After a failover, clients wait for the whole of a long standby_grace.",
+        caught_by=GRACE + "test_a_new_primary_gives_up_a_standby_that_cannot_connect[600.0]",
+        says="a commit succeeds",
+        breaks_safety=False,
+    ),
+    Mutant(
+        name="standby_grace before a strict primary opens",
+        file="core/synchronous/sync_sets.py",
+        old="    wait = connect_wait(state.settings)",
+        new="    wait = state.settings.standby_grace",
+        why="No member can be rewound or cloned, so commits wait for a long standby_grace.",
+        caught_by=GRACE
+        + "test_a_strict_new_primary_lets_a_member_rejoin_while_its_standby_is_silent",
+        says="commits wait for n1",
+        breaks_safety=False,
+    ),
+    Mutant(
+        name="stale walsender kept",
+        file="core/primary/serving.py",
+        old="    end_stale_walsenders(state)\n",
+        new="",
+        why="Commits wait for a restarted standby until wal_sender_timeout frees its slot.",
+        caught_by=WALSENDERS
+        + "test_commits_resume_soon_after_a_standby_returns_from_a_power_cut[1]",
+        says="n1 acknowledges a write",
+        breaks_safety=False,
+    ),
+    Mutant(
+        name="walsender ended for its silence",
+        file="core/replication/stale_walsenders.py",
+        old="record.lacks_stream and ",
+        new="",
+        why="A slow standby loses its stream, and may be unable to log in again.",
+        caught_by=WALSENDERS + "test_the_walsender_of_a_standby_that_is_cut_off_stays",
+        says="L14",
+        breaks_safety=False,
+    ),
+    Mutant(
+        name="walsender ended on an old report",
+        file="core/replication/stale_walsenders.py",
+        old="written_after - since",
+        new="state.now - since",
+        why="A standby that has just connected loses its stream.",
+        caught_by=WALSENDERS + "test_an_old_report_ends_no_walsender",
+        says="L14",
+        breaks_safety=False,
+    ),
+    Mutant(
+        name="why misses a standby that runs",
+        file="core/reports/verdict.py",
+        old="if n not in running)",
+        new="if n not in running or not running[n].streaming)",
+        why="The operator is told to bring back a member that is running.",
+        caught_by=WALSENDERS + "test_why_does_not_ask_to_bring_back_a_standby_that_runs",
+        says="n2",
+        breaks_safety=False,
     ),
     # Early votes, and clients before the barrier
     Mutant(

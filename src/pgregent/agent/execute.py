@@ -18,6 +18,7 @@ from pgregent.core.effects import (
     CopyUpgrade,
     Deadline,
     DrainConsumers,
+    EndWalsender,
     FindLosses,
     Follow,
     Initdb,
@@ -114,6 +115,7 @@ class Executor:
         | ConcurrentEffect
         | UpgradeEffect
         | Slots
+        | EndWalsender
         | Deadline
         | Suspend
         | RunScript
@@ -121,10 +123,13 @@ class Executor:
         | FindLosses
         | Probe,
     ) -> None:
-        """Start an effect. If Slots, Deadline or Suspend fails, the core requests it again."""
+        """Start an effect. If Slots, EndWalsender, Deadline or Suspend fails, the core requests it
+        again."""
         match effect:
             case Slots():
                 spawn(self._others, self._update_slots(effect))
+            case EndWalsender():
+                spawn(self._others, self._end_walsender(effect))
             case Deadline():
                 spawn(self._others, self._set_deadline(effect))
             case Suspend():
@@ -324,6 +329,13 @@ class Executor:
             await self._server.keep_slots(effect.members, effect.downstreams, cascading, primary)
         except Exception as error:
             log.warning("could not update the members' replication slots: %s", error)
+            _log_if_bug(effect, error)
+
+    async def _end_walsender(self, effect: EndWalsender) -> None:
+        try:
+            await self._server.end_walsender(effect.member, effect.pid, effect.flush_lsn)
+        except Exception as error:
+            log.warning("could not end the stale walsender of %s: %s", effect.member, error)
             _log_if_bug(effect, error)
 
     async def _set_deadline(self, effect: Deadline) -> None:

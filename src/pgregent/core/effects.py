@@ -290,6 +290,16 @@ class Slots:
     Such a member's unused slot on this server retains WAL only from that LSN on."""
 
 
+@dataclass(frozen=True, slots=True, kw_only=True)
+class EndWalsender:
+    """Terminate the walsender `pid`, if it holds the slot of `member` and its standby has still
+    confirmed only `flush_lsn`. There is no answer."""
+
+    member: str
+    pid: int
+    flush_lsn: int
+
+
 @dataclass(frozen=True, slots=True)
 class RunScript:
     """Run one of the operator's scripts in the background, after killing any script that still
@@ -430,6 +440,7 @@ Effect = (
     | PostgresEffect
     | ConcurrentEffect
     | Slots
+    | EndWalsender
     | RunScript
     | KillScript
     | Probe

@@ -306,6 +306,11 @@ class PostgresServer(Protocol):
         `primary` (None: from the server that this one streams from)."""
         ...
 
+    async def end_walsender(self, member: str, pid: int, flush_lsn: int) -> None:
+        """Signal the walsender `pid` to exit, if it holds the slot of `member` and its standby has
+        still confirmed only `flush_lsn`. One that cannot send needs a second signal."""
+        ...
+
     async def set_deadline(self, at: float | None, grace: float) -> None:
         """Have the guard suspend the server that runs now at `at` (CLOCK_BOOTTIME; None: never),
         and kill it `grace` seconds later."""

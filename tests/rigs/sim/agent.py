@@ -16,6 +16,7 @@ from pgregent.core.effects import (
     Deadline,
     Detach,
     Effect,
+    EndWalsender,
     Exit,
     FindLosses,
     Follow,
@@ -224,6 +225,8 @@ class SimAgent:
                 )
             case Slots(members=members, downstreams=fed):
                 self._spawn(self.port.keep_slots(members, fed), lambda r, e: None)
+            case EndWalsender(member=member, pid=pid, flush_lsn=lsn):
+                self._spawn(self.port.end_walsender(member, pid, lsn), lambda r, e: None)
             case FindLosses():
                 self._spawn(self.port.find_losses(effect), lambda r, e: self.post(r))
             case Probe(name):

@@ -19,12 +19,14 @@ class Link:
     def __init__(self, upstream: "Server", standby: "Server", label: str) -> None:
         self.upstream, self.standby, self.label = upstream, standby, label
         self.world = upstream.world
+        upstream.walsenders_started += 1
+        self.pid = upstream.walsenders_started
         self.names = upstream.names
         self.timeline = standby.disk.position.timeline
         """The walreceiver reports that it receives this timeline."""
         self.flush = 0
         self.sending = self.receiving = True
-        self._turning = False
+        self._turning = self._was_signalled = False
         self._sent = len(standby.disk.log)
         self._arrives = self._replies = 0.0
         lagging = self.world.chance(self.world.rates.lagging)
@@ -130,6 +132,13 @@ class Link:
         """End the walreceiver at once. The walsender notices shortly afterwards."""
         self._receiver_ends()
         self.close()
+
+    def terminate_sender(self) -> None:
+        """Signal the walsender to exit. If it cannot send its last message, it may survive the
+        first signal."""
+        if self._was_signalled or self.world.random.random() < 0.5:
+            self.close()
+        self._was_signalled = True
 
     def _sender_ends(self) -> None:
         self.sending = False

@@ -54,6 +54,7 @@ class Server:
         self.label = self.disk.conf.label
         self.restore = self.disk.conf.restore
         self.senders: list[Link] = []
+        self.walsenders_started = 0
         self.receiver: Link | None = None
         self.waiting: list[tuple[Wal, Callable[[], None]]] = []
         self.released = self.reload_lsn = 0
@@ -500,7 +501,9 @@ class Server:
                 standby_names=self.names_text,
                 commit_waits=self._has_waiting_commit(),
                 walsenders=tuple(
-                    Walsender(application_name=s.label, streaming=True, flush_lsn=s.flush)
+                    Walsender(
+                        application_name=s.label, streaming=True, flush_lsn=s.flush, pid=s.pid
+                    )
                     for s in self.senders
                 ),
                 answered_at=answered_at,

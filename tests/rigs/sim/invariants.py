@@ -21,6 +21,7 @@ from pgregent.core.types.register import (
     Upgrade,
 )
 from pgregent.core.wal.timelines import is_accepted_loss
+from tests.rigs.sim.fake_link import Link
 from tests.rigs.sim.fake_postgres import Server
 from tests.rigs.sim.fake_wal import CATCH_UP, Wal, holds
 from tests.rigs.sim.ledger import Ledger
@@ -300,6 +301,11 @@ class Checker:
         receiver = node.server.receiver if node.server is not None else None
         if receiver is None or receiver.label != CATCH_UP:
             self._sealed(node, "received")
+
+    def ends_walsender(self, link: Link) -> None:
+        """Check that a walsender which is terminated as stale has no walreceiver (L14)."""
+        if link.receiving and link.standby.alive:
+            self.broken(f"L14: the live walsender of {link.standby.node.name} is terminated")
 
     def note_end(self, node: "Node") -> None:
         member, end = node.store.incarnation, node.disk.position

@@ -466,6 +466,14 @@ class Port:
         primary, disk = self._running().state is PgState.PRIMARY, self.node.disk
         disk.slots = set(members) if primary else disk.slots - set(members) | set(fed)
 
+    def end_walsender(self, member: str, pid: int, flush_lsn: int) -> Work:
+        yield self.world.between(0.001, 0.02)
+        for link in self._running().senders:
+            if (link.standby.node.name, link.pid, link.flush) == (member, pid, flush_lsn):
+                self.node.say(f"terminates the walsender of {member}")
+                self.node.checker.ends_walsender(link)
+                link.terminate_sender()
+
     # --- data directories ----------------------------------------------------------------------
 
     def initdb(self) -> Work:

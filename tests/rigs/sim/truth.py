@@ -73,14 +73,11 @@ def falsehoods(chaos: Chaos, agent: SimAgent) -> Iterator[str]:
         yield "there is no reason"
     if _gives_forecasts(agent):
         yield "it can forecast further failures"
+    useful = [s for s in servers.values() if s.accepts_logins and chaos.whole(s.node)]
     if said.condition is Condition.COMMITS_BLOCKED:
         if primary is None or not primary.is_promoted:
             yield f"{said.primary} runs as the primary"
-        # The walsender of a standby that has died keeps its slot, also from the restarted server.
-        linked = [link.standby for link in primary.senders] if primary else []
-        useful = [server for server in linked if server is server.node.server]
-    else:
-        useful = [s for s in servers.values() if s.accepts_logins and chaos.whole(s.node)]
+        useful += [s for s in servers.values() if s.receiver and s.receiver.upstream is primary]
     for server in useful:
         # A member whose agent is down is needed, although its server runs.
         if server.node.name in said.needed and server.node.expected and server.node.agent:

@@ -682,6 +682,10 @@ class LocalServer:
         elif why := await self.slots.sync_copies(self.config, upstream, self._publisher(upstream)):
             self.request_restart(why)
 
+    async def end_walsender(self, member: str, pid: int, flush_lsn: int) -> None:
+        async with self._observer.connection() as conn:
+            await physical.end_walsender(conn, self.config.slot_of(member), pid, flush_lsn)
+
     def _publisher(self, upstream: Upstream) -> Upstream:
         """Return the primary with the logical slots; a standby cluster uses the upstream's."""
         return upstream if self.config.upstream_cluster is None else self.followed()

@@ -16,6 +16,7 @@ from pgregent.core.heartbeats.audience import accepts_slow_beats, slow_heartbeat
 from pgregent.core.heartbeats.problems import problems
 from pgregent.core.primary.admission import admits_clients
 from pgregent.core.primary.in_place_restore import is_restored
+from pgregent.core.replication.stale_walsenders import lacks_stream
 from pgregent.core.retries import failing_work
 from pgregent.core.routing.poolers import pause_request
 from pgregent.core.routing.readers import takes_reads
@@ -146,6 +147,7 @@ def record_of(state: State) -> Record:
         is_stopping=isinstance(state.running_effect, Stop),
         blocked_for=int(max(0.0, state.now - state.server.blocked_since)),
         is_copying=is_copying(state),
+        lacks_stream=lacks_stream(state),
     )
 
 
@@ -311,6 +313,7 @@ def _is_equivalent(stored: Record | None, record: Record, mark_delegated: bool) 
         problems=record.problems,
         lagging=record.lagging,
         is_copying=record.is_copying,
+        lacks_stream=record.lacks_stream,
         stalled=record.stalled,
         sessions_fail=record.sessions_fail,
         slow=record.slow,

@@ -14,6 +14,7 @@ from pgregent.core.primary.giving_way import others_could_take_over
 from pgregent.core.reasons import Reason
 from pgregent.core.register_writes import write_register
 from pgregent.core.replication.slots import maintain_slots
+from pgregent.core.replication.stale_walsenders import end_stale_walsenders
 from pgregent.core.requests import commit_barrier, probe, request
 from pgregent.core.state import State
 from pgregent.core.state.roles import Primary, Stream
@@ -93,6 +94,7 @@ def serve(state: State, role: Primary, register: Register) -> None:
     _update_sync_set(state, role, register)
     release_stranded_voters(state, register)
     maintain_slots(state, role)
+    end_stale_walsenders(state)
 
 
 def _needs_no_barrier(state: State, register: Register) -> bool:

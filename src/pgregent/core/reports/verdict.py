@@ -22,6 +22,7 @@ from pgregent.core.wal.damaged_wal import replayable_end
 
 Records = dict[str, Record]
 
+_RUNNING = (PgState.STANDBY, PgState.PRIMARY)
 _REMEDIES = {
     "paused": "run `pgregent resume`",
     "dcs_unavailable": "repair the DCS, or the network to it",
@@ -152,16 +153,21 @@ def _with_primary(state: State, register: Register, heard: Records) -> Verdict:
         return Verdict(
             condition=Condition.WRITABLE, primary=name, summary=f"{summary}; {sync_set.effect}"
         )
-    streaming = {n for n, r in heard.items() if r.streaming}
+    running = {n: r for n, r in heard.items() if r.state in _RUNNING and n != name}
     members = tuple(m.name for m in sync_set.members)
-    needed = tuple(n for n in members if n not in streaming)
-    remedy = f"bring back {' or '.join(needed) or 'a standby that may be synchronous'}"
-    if members and not needed:
+    needed = tuple(n for n in members if n not in running)
+    wanted = members or sorted(n for n, r in running.items() if r.sync and not r.nostream)
+    detached = [n for n in wanted if n in running and not running[n].streaming]
+    steps = [f"see why {n} runs but does not stream ({running[n].why})" for n in detached]
+    if needed or not members:
+        steps.append(f"bring back {' or '.join(needed) or 'a standby that may be synchronous'}")
+    remedy = ", or ".join(steps)
+    if not steps:
         remedy = f"check the network, the disk and the WAL replay of {', '.join(members)}"
     elif not (members or sync_set.strict):
         remedy = f"wait for the checkpoint on {name}: until it ends, PostgreSQL holds these commits"
     elif not record.dcs_ok or record.dcs_lost:
-        remedy += ", or the DCS"
+        remedy += ", or bring back the DCS" if detached and not needed else ", or the DCS"
     elif state.settings.minimum_k:
         remedy += ", or run `pgregent edit-config --set synchronous_mode_strict=false`"
     reason = Reason("waiting_for_standby", "too few synchronous standbys confirm commits")
@@ -181,7 +187,6 @@ def _general_obstacle(state: State, register: Register, heard: Records) -> Reaso
 def _with_obstacle(state: State, register: Register, heard: Records, outage: Verdict) -> Verdict:
     """The verdict `outage`, completed with the reason why no standby takes over, and the remedy."""
     name = outage.primary
-    running = (PgState.STANDBY, PgState.PRIMARY)
     if name not in heard and not register.electing and _answers_probes(state, name):
         reason = Reason("primary_unknown", f"PostgreSQL on {name} still responds")
         remedy = f"start the agent of {name}, or repair the network to it"
@@ -189,7 +194,7 @@ def _with_obstacle(state: State, register: Register, heard: Records, outage: Ver
     voters = [
         r
         for r in heard.values()
-        if r.state in running or r.vote or (r.requests_failover and not register.electing)
+        if r.state in _RUNNING or r.vote or (r.requests_failover and not register.electing)
         if r.state is not PgState.ABSENT and (r.vote or not r.lacks_storage)
     ]
     shortfall = missing_voters(register, wal_ends(voters))

@@ -65,6 +65,17 @@ class WalRepair:
 
 
 @dataclass(slots=True, kw_only=True)
+class QuietWalsender:
+    """A walsender whose standby has confirmed nothing after `flush_lsn`, although there has been
+    more WAL from `since` on."""
+
+    flush_lsn: int
+    since: float
+    ended_at: float = float("-inf")
+    """When the agent last tried to terminate it."""
+
+
+@dataclass(slots=True, kw_only=True)
 class ServerRun:
     """What the agent knows of one run of PostgreSQL. Each new run begins with these defaults."""
 
@@ -119,6 +130,9 @@ class ServerRun:
     unconfirmed: dict[str, tuple[int, float]] = field(default_factory=dict[str, tuple[int, float]])
     """For each walsender with unconfirmed WAL, by lower-case application_name: the LSN that it
     confirmed last, and when."""
+    quiet_walsenders: dict[int, QuietWalsender] = field(default_factory=dict[int, QuietWalsender])
+    """The walsenders with unconfirmed WAL by process id, since a member's next walsender has the
+    same name."""
     blocked_since: float = float("inf")
     """Since when this primary's commits have been blocked because too few standbys confirm them."""
     lags_since: float = float("inf")

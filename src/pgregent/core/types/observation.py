@@ -29,6 +29,7 @@ class Walsender:
     user: str = ""
     client_addr: str = ""
     replay_lsn: int = 0
+    pid: int = 0
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

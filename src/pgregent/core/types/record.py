@@ -257,6 +257,9 @@ class Record:
     """Whether PostgreSQL is shutting down; `serving` or `streaming` may still be set."""
     blocked_for: int = 0
     """For how many whole seconds too few standbys have confirmed this primary's commits."""
+    lacks_stream: bool = False
+    """Whether the sender is a standby that has just been seen without a stream. `streaming` proves
+    less, because it may come from an old observation."""
 
     @property
     def awaits_disk(self) -> bool:

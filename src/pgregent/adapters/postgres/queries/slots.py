@@ -157,6 +157,17 @@ async def disconnect_consumer(conn: sql.Connection, name: str) -> None:
     await sql.fetch(conn, query.format(name), timeout=5.0)
 
 
+async def terminate_holder(conn: sql.Connection, name: str, pid: int, flush_lsn: int) -> bool:
+    """Signal the walsender `pid` to exit, if it holds the slot and its standby has confirmed
+    exactly `flush_lsn`. True if that was so."""
+    query = (
+        "SELECT pg_terminate_backend(w.pid) FROM pg_get_replication_slots() s"
+        " JOIN pg_stat_get_wal_senders() w ON w.pid = s.active_pid"
+        " WHERE s.slot_name = %s AND w.pid = %s AND coalesce(w.flush_lsn, '0/0') = %s::pg_lsn"
+    )
+    return bool(await sql.fetch(conn, query, (name, pid, format_lsn(flush_lsn))))
+
+
 async def set_failover(conn: sql.Connection, name: str) -> None:
     """Set an idle slot's `failover` flag. Needs a replication connection to its database."""
     command = SQL("ALTER_REPLICATION_SLOT {} (FAILOVER true)").format(Identifier(name))

@@ -98,7 +98,7 @@ SELECT r.in_recovery,
                    extract(epoch FROM clock_timestamp() - last_msg_receipt_time) AS silent_for
             FROM pg_stat_get_wal_receiver() WHERE pid IS NOT NULL) w) AS walreceiver,
        (SELECT coalesce(json_agg(s), '[]') FROM (
-            SELECT pg_get_userbyid(a.usesysid) AS usename, a.application_name,
+            SELECT pg_get_userbyid(a.usesysid) AS usename, a.application_name, pid,
                    host(a.client_addr) AS client_addr, w.state, w.flush_lsn, w.replay_lsn
             FROM pg_stat_get_activity(NULL) a JOIN pg_stat_get_wal_senders() w USING (pid)) s)
        AS walsenders,
@@ -167,6 +167,7 @@ def _walsender(row: Mapping[str, Any]) -> Walsender:
         user=row["usename"] or "",
         client_addr=row["client_addr"] or "",
         replay_lsn=lsn_of(row["replay_lsn"]),
+        pid=row["pid"],
     )
 
 

@@ -74,6 +74,17 @@ async def maintain(
     await _advance(conn, cascaded_lsns, {n: existing[n] for n in idle & wanted - lost})
 
 
+async def end_walsender(conn: sql.Connection, slot: str, pid: int, flush_lsn: int) -> None:
+    """Free a member's slot; see ports.postgres.PostgresServer.end_walsender. Raises Refused,
+    Unavailable."""
+    if await slot_queries.terminate_holder(conn, slot, pid, flush_lsn):
+        log.warning(
+            "terminating walsender %d: it holds slot %s, but its standby has lost the connection",
+            pid,
+            slot,
+        )
+
+
 async def slot_positions(
     conn: sql.Connection, config: ServerConfig, members: tuple[str, ...]
 ) -> KeptSlots:
