@@ -11,6 +11,8 @@ from tests.scenario.upgrades import may_stay
     ("current", "aside", "left", "is_accepted"),
     [
         ("space", None, "PG_18_1", False),
+        (None, None, "PG_18_1", False),
+        (None, "space", "PG_18_1", True),
         ("pgregent-copy-1", "space", "PG_18_1", True),
         ("pgregent-copy-2", "pgregent-copy-1", "PG_18_1", True),
         ("pgregent-copy-2", "pgregent-copy-1", "pgregent-copy-1/PG_18_1", True),
@@ -19,7 +21,7 @@ from tests.scenario.upgrades import may_stay
     ],
 )
 def test_only_the_data_from_before_a_clone_may_stay(
-    current: str, aside: str | None, left: str, is_accepted: bool, tmp_path: Path
+    current: str | None, aside: str | None, left: str, is_accepted: bool, tmp_path: Path
 ) -> None:
     for data, target in (("data", current), ("data.aside-1", aside)):
         if target:

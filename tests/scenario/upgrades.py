@@ -38,7 +38,10 @@ def may_stay(host: Path, path: Path) -> bool:
     targets = {link.readlink().name for data in old for link in data.glob("pg_tblspc/*")}
     if path.parent.name != "tablespace":
         return path.parent.name in targets
-    current = (link.readlink().name for link in host.glob("data/pg_tblspc/*"))
+    current = [link.readlink().name for link in host.glob("data/pg_tblspc/*")]
+    if not current:
+        # Nothing shows that the member was cloned, so data that was set aside must link here.
+        return not all(name.startswith("pgregent-copy-") for name in targets)
     return all(name.startswith("pgregent-copy-") for name in current)
 
 
