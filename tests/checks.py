@@ -1,5 +1,6 @@
 """`python -m tests.checks` checks what describes the source: the manual, the core's docstrings and
-the catalogue of mutants. It also checks the workflows. It prints one line for each mistake.
+the catalogue of mutants. It also checks the workflows, and that the checkers are independent of the
+product. It prints one line for each mistake.
 """
 
 import re
@@ -9,7 +10,7 @@ from collections.abc import Iterator
 from pathlib import Path
 
 from tests.mutants.catalogue import MUTANTS
-from tests.tools import workflows
+from tests.tools import independent_checkers, workflows
 from tests.tools.docs import (
     check,
     command_tables,
@@ -66,6 +67,7 @@ def mistakes() -> Iterator[str]:
     yield from state_parts.mistakes()
     yield from source_style.mistakes(ROOT)
     yield from outdated_mutants()
+    yield from independent_checkers.mistakes(ROOT)
     yield from workflows.mistakes()
 
 

@@ -3,12 +3,13 @@ histories."""
 
 import pytest
 
+from pgregent.drill import verdict
 from pgregent.drill.downtime import measure_downtime, percentile
 from pgregent.drill.history import Attempt, Outcome
-from pgregent.drill.verdict import lost_or_repeated
 from tests.rigs.cluster.checkers import (
     late_acknowledgements,
     progress,
+    rows,
     seen_and_gone,
     shared_terms,
     stale_reads,
@@ -31,7 +32,7 @@ HISTORY = [attempt(1), attempt(2, "unknown"), attempt(3, "fail"), attempt(4)]
 
 @pytest.mark.parametrize("keys", [[1, 4], [4, 2, 1]])
 def test_rows_in_order(keys: list[int]) -> None:
-    assert lost_or_repeated(HISTORY, keys) == []
+    assert rows.lost_or_repeated(HISTORY, keys) == verdict.lost_or_repeated(HISTORY, keys) == []
 
 
 @pytest.mark.parametrize(
@@ -45,7 +46,8 @@ def test_rows_in_order(keys: list[int]) -> None:
     ],
 )
 def test_rows_with_a_planted_anomaly(keys: list[int], anomaly: str) -> None:
-    (found,) = lost_or_repeated(HISTORY, keys)
+    (found,) = rows.lost_or_repeated(HISTORY, keys)
+    assert verdict.lost_or_repeated(HISTORY, keys) == [found]
     assert anomaly in str(found)
 
 

@@ -16,7 +16,6 @@ from typing import Any
 from psycopg.conninfo import make_conninfo
 
 from pgregent.api.client import Statuses, fetch_statuses
-from pgregent.drill.redundancy import why_not_redundant
 from pgregent.up.cluster_dir import ClusterDir, Node, Server, save_cluster, write_file
 from tests.rigs.chaos import net
 from tests.rigs.chaos.dcs import DCS
@@ -32,6 +31,7 @@ from tests.rigs.chaos.settings import (
     Settings,
     agent_yaml,
 )
+from tests.rigs.cluster.checkers.redundancy import why_not_redundant
 from tests.rigs.cluster.command import COMMAND, Finished, run_cli
 from tests.rigs.cluster.nodes import Member, NodeProcesses, Nodes
 from tests.rigs.cluster.plain import own
@@ -255,7 +255,7 @@ class ChaosCluster(Nodes):
     async def why_not_redundant(self) -> str:
         """Return why the cluster might not survive the failure of one node, or "" if it would."""
         found = await self.statuses()
-        if why := why_not_redundant(found):
+        if why := why_not_redundant(found, by_site=bool(self.settings.layout)):
             return why
         best: Any = found.best
         # Such a member looks healthy, but a failover may still follow the fault that has ended.

@@ -10,7 +10,6 @@ from dataclasses import dataclass, field, replace
 from itertools import pairwise
 
 from pgregent.drill.history import Attempt
-from pgregent.drill.verdict import lost_or_repeated
 from pgregent.drill.writers import ENTRY, Pace
 from tests.rigs.chaos.clients import Clients, connect
 from tests.rigs.chaos.cluster import ChaosCluster
@@ -20,6 +19,7 @@ from tests.rigs.chaos.machines import AgentKilledAt, Operator
 from tests.rigs.chaos.nemesis import AGENT_START_S, DCS_START_S, Nemesis
 from tests.rigs.cluster.checkers import late_acknowledgements, shared_terms
 from tests.rigs.cluster.checkers.asynchronous import lawfully_lost
+from tests.rigs.cluster.checkers.rows import lost_or_repeated
 from tests.rigs.cluster.writers import CREATE, TABLE, Writers
 from tests.rigs.waiting import eventually
 

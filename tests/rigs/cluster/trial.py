@@ -12,10 +12,10 @@ from typing import Generic
 from typing_extensions import TypeVar
 
 from pgregent.drill.downtime import Downtime, measure_downtime
-from pgregent.drill.history import Attempt, acknowledged
-from pgregent.drill.verdict import lost_or_repeated
+from pgregent.drill.history import Attempt
 from pgregent.drill.writers import ENTRY, Pace
 from tests.rigs.cluster.checkers import late_acknowledgements, shared_terms
+from tests.rigs.cluster.checkers.rows import acknowledged, lost_or_repeated
 from tests.rigs.cluster.cluster import Cluster
 from tests.rigs.cluster.nodes import Event, Nodes, execute
 from tests.rigs.cluster.writers import CREATE, TABLE, Writers, patient_pace

@@ -26,9 +26,9 @@ from psycopg.conninfo import conninfo_to_dict, make_conninfo
 
 from pgregent.drill.downtime import measure_downtime
 from pgregent.drill.history import Attempt
-from pgregent.drill.verdict import lost_or_repeated
 from pgregent.drill.writers import ENTRY, Pace
 from tests.rigs.cluster.checkers import late_acknowledgements
+from tests.rigs.cluster.checkers.rows import lost_or_repeated
 from tests.rigs.cluster.writers import CREATE, TABLE, Writers
 from tests.rigs.hosts.hosts import Admin, Host, Hosts
 from tests.rigs.hosts.page import RUN, Block, output_differences

@@ -9,9 +9,9 @@ import psycopg
 import pytest
 from psycopg.conninfo import make_conninfo
 
-from pgregent.drill.verdict import lost_or_repeated
 from pgregent.drill.writers import Pace
 from tests.rigs.chaos import net
+from tests.rigs.cluster.checkers.rows import lost_or_repeated
 from tests.rigs.cluster.writers import CREATE, TABLE, Writers
 from tests.rigs.hosts import renewal
 from tests.rigs.hosts.demo import Demo, type_lines

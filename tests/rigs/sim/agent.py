@@ -126,6 +126,7 @@ class SimAgent:
         event = self._events.popleft()
         node, following = self.node, self._events[0] if self._events else None
         before = self.state.durable
+        node.checker.told(event)
         try:
             effects = step(self.state, event, node.clock(), node.wall(), following)
         except Exception as error:
@@ -255,6 +256,7 @@ class SimAgent:
     def _tell(self, effect: Effect) -> None:
         match effect:
             case Publish(record, skipped):
+                self.node.checker.published(self.node, self.state, record)
                 self.node.cluster_.channel.publish(record, skipped)
             case PutMember(_, if_absent):
                 self._to_put = self._to_put if if_absent and self._to_put else effect

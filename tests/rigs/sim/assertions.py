@@ -28,12 +28,11 @@ from pgregent.core.effects import (
     Start,
     WriteRegister,
 )
-from pgregent.core.fencing.lease import has_lease
 from pgregent.core.state import State
 from pgregent.core.types.durable import Durable, Stage
 from pgregent.core.types.observation import PgState
 from pgregent.core.types.register import Register, SyncSet
-from pgregent.core.wal.timelines import is_accepted_loss
+from tests.rigs.sim.ledger import records_loss
 
 Rules = Iterator[tuple[bool, str]]
 
@@ -182,7 +181,7 @@ def _register_change(state: State, old: Register, new: Register) -> Rules:
             "A new term is above every used or skipped term, whose timeline may exist somewhere.",
         )
         replaces_data = (new.restore, new.upgrade) != (old.restore, old.upgrade)
-        accepts_loss = any(is_accepted_loss(t) and t.term > old.newest_term for t in new.terms)
+        accepts_loss = records_loss(new, after=old.newest_term)
         yield (
             not drops_sets or replaces_data or accepts_loss,
             "A failover or switchover keeps the old standby sets unless the operator accepts a "
@@ -223,10 +222,23 @@ def _extend_wal(_: Durable, state: State, __: Start | Follow | Promote) -> Rules
     )
 
 
+def _is_within_lease(state: State) -> bool:
+    """Return whether the DCS or enough standbys have confirmed this primary within one lease. A
+    primary without standbys needs no lease."""
+    assert state.register is not None
+    sync_set = state.register.sync_set
+    if not sync_set.members:
+        return True
+    grants = sorted((state.peer(m.name).granted_at for m in sync_set.members), reverse=True)
+    granted_at = grants[(sync_set.k or len(grants)) - 1]
+    renewed_at = max(granted_at, state.dcs.read_at, state.dcs.confirmed_at)
+    return state.now < renewed_at + (sync_set.lease or state.settings.lease)
+
+
 def _promote(before: Durable, state: State, effect: Promote) -> Rules:
     yield from _extend_wal(before, state, effect)
     yield (
-        state.is_primary and has_lease(state),
+        state.is_primary and _is_within_lease(state),
         "Only the elected member is promoted, and only with a lease, since it may be replaced.",
     )
     yield (

@@ -30,6 +30,7 @@ class Server:
     """Simulates a PostgreSQL server from its start to its exit."""
 
     in_backup = False
+    walsenders_started = 0
     has_unlogged: bool | None = False
     """This says whether there are unlogged tables. It is None if a database cannot be searched."""
     checkpoint_ends = 0.0
@@ -54,7 +55,6 @@ class Server:
         self.label = self.disk.conf.label
         self.restore = self.disk.conf.restore
         self.senders: list[Link] = []
-        self.walsenders_started = 0
         self.receiver: Link | None = None
         self.waiting: list[tuple[Wal, Callable[[], None]]] = []
         self.released = self.reload_lsn = 0

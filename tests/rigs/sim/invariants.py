@@ -4,14 +4,11 @@ does not influence the cluster."""
 from typing import TYPE_CHECKING
 
 from pgregent.core.effects import Announce
-from pgregent.core.heartbeats.heartbeat import serving
-from pgregent.core.primary.admission import admits_clients
+from pgregent.core.events import AcceptLoss, CutOver, Event, RollBackUpgrade
 from pgregent.core.state import State
-from pgregent.core.synchronous.site_problems import site_problems
-from pgregent.core.synchronous.sites import awaits_sites, configured_site
 from pgregent.core.types.observation import PgState
 from pgregent.core.types.problem_kinds import SITE_UNPROTECTED
-from pgregent.core.types.record import early_round
+from pgregent.core.types.record import Record
 from pgregent.core.types.register import (
     ANALYZING,
     FINISHED,
@@ -20,11 +17,10 @@ from pgregent.core.types.register import (
     Register,
     Upgrade,
 )
-from pgregent.core.wal.timelines import is_accepted_loss
 from tests.rigs.sim.fake_link import Link
 from tests.rigs.sim.fake_postgres import Server
 from tests.rigs.sim.fake_wal import CATCH_UP, Wal, holds
-from tests.rigs.sim.ledger import Ledger
+from tests.rigs.sim.ledger import Ledger, records_loss
 from tests.rigs.sim.settled_set import is_settled_set
 
 if TYPE_CHECKING:
@@ -46,10 +42,6 @@ TOLD_WHY_AFTER = 5.0
 def _may_lack(register: Register) -> bool:
     """Return whether a sync set is asynchronous, so that the next primary may lack commits."""
     return any(rule.asynchronous for rule in register.sync_sets)
-
-
-def _accepts_a_loss(old: Register, new: Register) -> bool:
-    return any(is_accepted_loss(t) for t in new.terms if t.term > old.term)
 
 
 class Checker:
@@ -82,6 +74,12 @@ class Checker:
         self.forgotten: Register | None = None
         """While the DCS is emptied or set back, this is the newest register that it once had."""
         self.ways: set[str] = set()
+        self.silent_failovers = 0
+        """This counts the elections that replaced a primary for its silence."""
+        self.promises: dict[tuple[int, str], float] = {}
+        """This has the short lease that a heartbeat has promised, by the register's version and the
+        standby's incarnation id."""
+        self._loss_requested = False
         self._now: dict[str, Incarnation] = {}
         self._before: dict[str, Incarnation] = {}
         """This has each node's identity from before its data directory was last recreated."""
@@ -105,6 +103,11 @@ class Checker:
         self._writes += 1
         return self._writes
 
+    def told(self, event: Event) -> None:
+        """Note an operator's request that may give up commits. Without one, none may be lost."""
+        if isinstance(event, AcceptLoss | RollBackUpgrade | CutOver):
+            self._loss_requested = True
+
     # --- the register (S7) ---------------------------------------------------------------------
 
     def registered(self, old: Register | None, new: Register) -> None:
@@ -121,6 +124,7 @@ class Checker:
             if new.term in self.appointed:
                 self.broken(f"S7: term {new.term} was assigned twice")
             self.appointed[new.term] = new.primary
+            self.silent_failovers += bool(old and old.electing and new.terms[-1].after_silence)
             end = self.nodes[new.primary.name].disk.position
             end = max(end, self.reached.get(new.primary, end))
             self.ledger = self.ledger.with_successor(
@@ -132,7 +136,7 @@ class Checker:
             self.broken(f"S7: term {new.term} got a different primary")
         if old is not None and old.upgrade is not None and old.system_id != new.system_id:
             self._note_rollback(old.upgrade, new)
-        if old is not None and old.term < new.term and _accepts_a_loss(old, new):
+        if old is not None and self._loss_requested and records_loss(new, after=old.term):
             self.gives_up(self.nodes[new.primary.name])
         elif old is not None and old.electing and old.term < new.term and _may_lack(old):
             self._waived.add(old.term)
@@ -319,7 +323,8 @@ class Checker:
             register = state.register
             if register is None:
                 return
-            running = register.round if register.electing else early_round(register.seq)
+            # An early vote has the negated version of the register as its round.
+            running = register.round if register.electing else -register.seq
             if state.server.vote.round == running:
                 self.broken(f"S4: {node.name} {did} WAL after its vote in round {running}")
 
@@ -334,8 +339,7 @@ class Checker:
             self.broken(f"S6: routed to term {term} long after term {newest} began to serve")
 
     def stepped(self, node: "Node", state: State) -> None:
-        """Check a member after a step of its core. It must report a reason for its state (L3), and
-        must have all commits if it begins to serve (S1, S3)."""
+        """Check that a member has a reason for its state after a step of its core (L3)."""
         if not state.why or (
             state.why == "starting" and state.now - state.started_at > TOLD_WHY_AFTER
         ):
@@ -345,31 +349,41 @@ class Checker:
             self._before[node.name], self._now[node.name] = last, me
         if state.server.vote is not None:
             self.voted[node.name] = state.server.vote.round
-        server, term = node.server, 0
+
+    def published(self, node: "Node", state: State, record: Record) -> None:
+        """Check a member's new heartbeat. If it asks the entry point for clients, the member must
+        have all commits (S1, S3)."""
+        server, register, term = node.server, record.register, 0
+        if register is not None:
+            for member in record.short_lease_for:
+                self.promises[register.seq, member] = record.short_lease
         # An agent may not know yet that its server has exited; then no client is served.
-        if server is not None and server.state is PgState.PRIMARY and (register := state.register):
-            term = register.term if serving(state) or admits_clients(state) else 0
+        if server is not None and server.state is PgState.PRIMARY and register is not None:
+            term = register.term if record.serving or record.admits_clients else 0
         if term and self._open.get(node.name) != term:
             self._opens(node, term)
         self._open[node.name] = term
         if term and state.settings.cross_site.promises_two_sites and not self._is_stale(term):
-            self._check_two_sites(node, state)
+            self._check_two_sites(node, state, record)
 
-    def _check_two_sites(self, node: "Node", state: State) -> None:
+    def _check_two_sites(self, node: "Node", state: State, said: Record) -> None:
         """Check that every acknowledged commit is also outside the primary's site (S11).
 
         The check is skipped while the primary reports that this is not so, or has not yet learned a
         member's new site from its heartbeat.
         """
-        if not serving(state) or self.forgotten is not None:
+        if not said.serving or said.register is None or self.forgotten is not None:
             return
         sites = {name: other.settings.site for name, other in self.nodes.items()}
-        knows = all(configured_site(state, name) in (None, site) for name, site in sites.items())
-        knows = knows and state.register is not None and not awaits_sites(state, state.register)
-        if not knows or any(problem.kind == SITE_UNPROTECTED for problem in site_problems(state)):
+        heard = {name: peer.record.site for name, peer in state.peers.items() if peer.record}
+        heard[node.name] = said.site
+        knows = all(heard.get(name) in (None, site) for name, site in sites.items())
+        if state.now - state.started_at < state.settings.startup_grace:
+            knows = knows and all(m.name in heard for m in said.register.sync_set.members)
+        if not knows or any(problem.kind == SITE_UNPROTECTED for problem in said.problems):
             return
         others = [n for n in self.nodes.values() if n.settings.site not in ("", sites[node.name])]
-        named = {m.name: m for m in state.register.named} if state.register else {}
+        named = {m.name: m for m in said.register.named}
         if any(named.get(n.name) not in (None, n.store.incarnation) for n in others):
             return  # A member has lost its data, which no site makes up for.
         for record in self.newest_acked.values():
@@ -507,7 +521,7 @@ class Checker:
             return "the register is lost"
         primary = self.nodes[register.primary.name]
         state = primary.agent.state if primary.agent else None
-        if state is None or not serving(state) or state.register != register:
+        if state is None or not primary.says_it_serves or state.register != register:
             return f"{primary.name} does not serve: {state.why if state else 'no agent'}"
         server = primary.server
         if server is None or server.closed:

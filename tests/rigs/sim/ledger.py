@@ -9,10 +9,16 @@ from collections.abc import Mapping
 from dataclasses import dataclass, replace
 from itertools import combinations
 
-from pgregent.core.types.register import Incarnation, Position, Register
+from pgregent.core.types.register import NOBODY, Incarnation, Position, Register
 
 UNKNOWN = Position(2**32, 0)
 """This position lies beyond all WAL, and stands for an end of WAL that is not known."""
+
+
+def records_loss(register: Register, *, after: int) -> bool:
+    """Return whether the history has an accepted loss after this term. That is an entry with a
+    position and no primary."""
+    return any(t.term > after and t.primary == NOBODY and t.start for t in register.terms)
 
 
 @dataclass(frozen=True)

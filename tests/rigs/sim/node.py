@@ -174,6 +174,12 @@ class Node:
         self.strangers += 1
         return Durable(incarnation=Incarnation(name=self.name, id=f"{self.name}{self.strangers}"))
 
+    @property
+    def says_it_serves(self) -> bool:
+        """Return whether the agent's last heartbeat says that this member accepts writes."""
+        record = self.agent.state.heartbeats.published if self.agent is not None else None
+        return record is not None and record.serving
+
     def say(self, what: str) -> None:
         self.world.say(self.name, what)
 

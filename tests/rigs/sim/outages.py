@@ -4,7 +4,8 @@ from pgregent.core.reports.verdict import Condition
 from tests.rigs.sim.agent import SimAgent
 from tests.rigs.sim.chaos import Chaos
 from tests.rigs.sim.operators import ask_to_accept_loss
-from tests.rigs.sim.truth import agents_to_stop, ask_why, candidate_for_loss, falsehoods
+from tests.rigs.sim.truth import agents_to_stop, candidate_for_loss, falsehoods
+from tests.rigs.sim.why import ask_why
 
 LOOK_EVERY = 0.5
 PRIMARY_WITHIN = 60.0

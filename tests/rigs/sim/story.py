@@ -8,7 +8,6 @@ from contextlib import suppress
 from dataclasses import replace
 from typing import Any
 
-from pgregent.core.heartbeats.heartbeat import serving
 from pgregent.core.types.observation import PgState, Postgres
 from pgregent.core.types.register import Register
 from tests.rigs.sim.cluster import Cluster
@@ -76,9 +75,9 @@ class Story:
 
     def serves(self, name: str) -> bool:
         """Return whether this member is a primary that accepts writes now."""
-        agent, server = self[name].agent, self[name].server
+        server = self[name].server
         running = server is not None and server.state is PgState.PRIMARY
-        return agent is not None and running and serving(agent.state)
+        return running and self[name].says_it_serves
 
     def is_suspended(self, name: str) -> bool:
         """Return whether this member's guard has suspended its server."""

@@ -2,22 +2,16 @@
 
 import re
 from collections.abc import Iterator
-from types import SimpleNamespace
-from typing import Any
 
-from pgregent.api.dcs_survey import DcsSurvey
-from pgregent.api.status import verdict_fields
-from pgregent.core.failover.damping import is_damped
-from pgregent.core.fencing.short_lease import promised_seconds
-from pgregent.core.heartbeats.heartbeat import record_of
-from pgregent.core.reports.verdict import Condition, Verdict, verdict
+from pgregent.core.reports.verdict import Condition, Verdict
 from pgregent.core.state import State
 from tests.rigs.sim.agent import SimAgent
 from tests.rigs.sim.chaos import Chaos
+from tests.rigs.sim.invariants import Checker
+from tests.rigs.sim.why import ask_why, gives_forecasts
 
-
-def ask_why(agent: SimAgent) -> Verdict:
-    return verdict(agent.state, record_of(agent.state))
+DAMPED_AFTER = 2
+"""The manual says that failovers are damped after this many silent primaries."""
 
 
 def candidate_for_loss(said: Verdict) -> str:
@@ -31,21 +25,16 @@ def agents_to_stop(said: Verdict) -> list[str]:
     return re.findall(r"stop the agent of (\w+)", said.remedy)
 
 
-def _gives_forecasts(agent: SimAgent) -> bool:
-    node: Any = SimpleNamespace(state=agent.state, to_epoch=float, dcs_survey=DcsSurvey())
-    fields = verdict_fields(node, record_of(agent.state))
-    return bool(fields["sites"]) or any("would" in text for text in fields["if_dies"].values())
-
-
-def _tolerates_silence(state: State) -> bool:
-    """Return whether this standby still waits for the silent primary, as it promised for the short
-    lease, or because failovers are damped. Another standby may suspect the primary sooner."""
+def _tolerates_silence(checker: Checker, state: State) -> bool:
+    """Return whether this standby may still wait for the silent primary, because it was promised a
+    short lease, or failovers are damped. Another standby may suspect the primary sooner."""
     register = state.register
     if register is None or state.suspicion is not None:
         return False
     silent = state.now - state.peer(register.primary.name).heard_at
-    damped = state.settings.damped_timeout if is_damped(state) else 0.0
-    return silent < max(promised_seconds(state, register), damped)
+    promised = checker.promises.get((register.seq, state.me.id), 0.0)
+    is_damped = state.settings.damping_period > 0 and checker.silent_failovers >= DAMPED_AFTER
+    return silent < max(promised, state.settings.damped_timeout if is_damped else 0.0)
 
 
 def falsehoods(chaos: Chaos, agent: SimAgent) -> Iterator[str]:
@@ -62,7 +51,8 @@ def falsehoods(chaos: Chaos, agent: SimAgent) -> Iterator[str]:
     servers = {node.name: node.server for node in nodes if node.server is not None}
     primary = servers.get(said.primary)
     # Within the tolerance for network faults, a silent primary may rightly be serving.
-    is_tolerated = any(node.agent and _tolerates_silence(node.agent.state) for node in nodes)
+    checker = chaos.cluster.checker
+    is_tolerated = any(n.agent and _tolerates_silence(checker, n.agent.state) for n in nodes)
     is_given_up = agent.state.in_election or (agent.state.suspicion and not is_tolerated)
     # A probe shows that a server without an agent responds, but not whether it accepts writes.
     host = chaos.cluster.nodes[said.primary]
@@ -71,7 +61,7 @@ def falsehoods(chaos: Chaos, agent: SimAgent) -> Iterator[str]:
         yield "it cannot tell, although it reaches the DCS and all survivors"
     if not said.reason:
         yield "there is no reason"
-    if _gives_forecasts(agent):
+    if gives_forecasts(agent):
         yield "it can forecast further failures"
     useful = [s for s in servers.values() if s.accepts_logins and chaos.whole(s.node)]
     if said.condition is Condition.COMMITS_BLOCKED:

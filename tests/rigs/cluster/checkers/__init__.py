@@ -1,4 +1,4 @@
-"""Checks the history of clients' operations for anomalies, beyond what `pgregent drill` checks.
+"""Checks the history of clients' operations for anomalies.
 
 A checker returns a description of each violation, so an empty list means that the history is
 correct.

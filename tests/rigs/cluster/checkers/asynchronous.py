@@ -2,7 +2,8 @@
 
 from collections.abc import Iterable, Set
 
-from pgregent.drill.history import Attempt, acknowledged
+from pgregent.drill.history import Attempt
+from tests.rigs.cluster.checkers.rows import acknowledged
 
 
 def lawfully_lost(history: Iterable[Attempt], keys: Set[int], lossy: Set[int]) -> set[int]:

@@ -8,8 +8,9 @@ allowed: an old term's answer may arrive late, and a cut-off primary may still s
 
 from collections.abc import Iterable, Sequence
 
-from pgregent.drill.history import Attempt, acknowledged
+from pgregent.drill.history import Attempt
 from tests.rigs.cluster.checkers.history import Answered
+from tests.rigs.cluster.checkers.rows import acknowledged
 
 
 def terms(writes: Iterable[Answered]) -> list[str]:

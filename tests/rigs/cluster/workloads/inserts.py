@@ -6,8 +6,8 @@ from collections.abc import Mapping, Sequence
 from random import Random
 
 from pgregent.drill.history import Attempt
-from pgregent.drill.verdict import lost_or_repeated
 from tests.rigs.cluster.checkers import seen_and_gone
+from tests.rigs.cluster.checkers.rows import lost_or_repeated
 from tests.rigs.cluster.workloads.client import Client
 from tests.rigs.cluster.workloads.session import Connect, Session
 from tests.rigs.cluster.workloads.workload import DIRECT, TIMEOUTS, Turn, Work, Workload

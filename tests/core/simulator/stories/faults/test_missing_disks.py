@@ -12,7 +12,7 @@ from tests.core.simulator.stories.failover.test_sites import configure
 from tests.rigs.sim.mounts import mount, unmount
 from tests.rigs.sim.storage import DATA, PARTS, TABLESPACE, WAL
 from tests.rigs.sim.story import Story
-from tests.rigs.sim.truth import ask_why
+from tests.rigs.sim.why import ask_why
 
 
 def boot_without(story: Story, name: str, part: str) -> None:

@@ -13,7 +13,7 @@ from pgregent.core.reports.verdict import Condition
 from tests.core.simulator.stories.failover.test_sites import configure, state_of
 from tests.core.simulator.stories.operations.test_upgrade import begin
 from tests.rigs.sim.story import Story
-from tests.rigs.sim.truth import ask_why
+from tests.rigs.sim.why import ask_why
 
 CHECKPOINT = 40.0
 

@@ -4,7 +4,7 @@ import pytest
 
 from pgregent.core.reports.verdict import Condition
 from tests.rigs.sim.story import Story
-from tests.rigs.sim.truth import ask_why
+from tests.rigs.sim.why import ask_why
 
 
 @pytest.mark.parametrize("seed", range(1, 5))
