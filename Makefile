@@ -2,13 +2,16 @@ PYTHON = python3
 VENV = .venv
 BIN = $(VENV)/bin
 
-.PHONY: help install dev up test test-all check deb lock bench race sim chaos soak scenario
+.PHONY: help install dev up test test-all test-changed bugs check deb lock bench race sim chaos soak scenario
 .NOTPARALLEL:
 
 help:
 	@echo "make up             run a three-node cluster on this machine (Ctrl-C stops it)"
 	@echo "make test           run the quick tests, which need neither root nor installed programs"
-	@echo "make test-all       run all tests, or one area (AREA=restore); installs packages, as root or by sudo"
+	@echo "make test-all       run the tests that have not passed on this source, of all areas or one (AREA=backups);"
+	@echo "                    installs packages, as root or by sudo (LIST=1 only says what is left; AGAIN=1 runs all)"
+	@echo "make test-changed   run the tests of the packages that have changed, the quickest first (SINCE=origin/main)"
+	@echo "make bugs           plant bugs in a package, and list those that no test catches (PACKAGE=gate; BUGS=--help)"
 	@echo "make check          check lint, types, import rules, the workflow, and the manual's links, commands and words"
 	@echo "make deb            build the Debian packages into dist/"
 	@echo "make lock           write the newest versions to requirements.lock (UPGRADE= keeps those that still fit)"
@@ -71,8 +74,15 @@ test: $(VENV)/.installed-test
 	@$(BIN)/pytest --suite quick -n 3 --dist loadfile --no-loadscope-reorder $(PYTEST)
 
 AREA = all
+SELECTION = --suite $(AREA) $(if $(LIST),--list) $(if $(AGAIN),--again) $(PYTEST)
 test-all: dev
-	@.ci/test-all --suite $(AREA) $(PYTEST)
+	@.ci/test-all $(SELECTION)
+
+test-changed: dev
+	@.ci/test-all --changed $(if $(SINCE),--since $(SINCE)) $(SELECTION)
+
+bugs: dev
+	@$(BIN)/python -m tests.rigs.planting $(PACKAGE) $(BUGS)
 
 check: dev
 	$(BIN)/ruff check

@@ -1,18 +1,13 @@
 """Installs what the selected tests need from Debian, conda-forge, PyPI and npm.
 
-Run `python -m tests.rigs.suites.install [OPTIONS OF PYTEST]` as root. It also starts a container
-engine if the tests need one.
+This needs root. It also starts a container engine if the tests need one.
 """
 
-import contextlib
-import io
 import os
 import shutil
 import subprocess
 import sys
 from pathlib import Path
-
-import pytest
 
 from tests.rigs import conda, newest
 from tests.rigs.applications import drivers
@@ -68,27 +63,9 @@ def install_from_conda() -> None:
     conda.bin_dir(conda.KUBERNETES)
 
 
-def needs_of_tests(options: list[str]) -> set[str]:
-    """Return the needs of the tests that these options select. Exits if pytest refuses them."""
-    needs = set[str]()
-
-    class Collector:
-        def pytest_collection_finish(self, session: pytest.Session) -> None:
-            marks = (mark for item in session.items for mark in item.iter_markers("needs"))
-            needs.update(name for mark in marks for name in mark.args)
-            if session.config.getoption("newest"):
-                needs.add("newest")
-
-    with contextlib.redirect_stdout(io.StringIO()) as output:
-        code = pytest.main(["--collect-only", "-qq", *options], plugins=[Collector()])
-    if code:
-        print(output.getvalue().strip() or "The options select no test.", file=sys.stderr)
-        sys.exit(code)
-    return needs & NEEDS.keys()
-
-
-def main() -> int:
-    needs = needs_of_tests(sys.argv[1:])
+def provide(wanted: set[str]) -> int:
+    """Install what these needs lack, and return an exit code."""
+    needs = wanted & NEEDS.keys()  # A test with an unknown need fails, and says so.
     try:
         if packages := missing_packages(needs):
             if shutil.which("apt-get") is None:
@@ -115,7 +92,3 @@ def main() -> int:
         )
         return 1
     return 0
-
-
-if __name__ == "__main__":
-    sys.exit(main())

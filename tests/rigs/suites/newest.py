@@ -30,7 +30,7 @@ def pytest_configure(config: pytest.Config) -> None:
     if not config.getoption("newest"):
         return
     config.option.without = [*config.option.without, *_OWN_ROOTS]
-    # install.py collects before it has installed anything. A worker of xdist inherits PATH.
+    # run.py collects before it has installed anything. A worker of xdist inherits PATH.
     if config.getoption("collectonly") or hasattr(config, "workerinput"):
         return
     if why := why_unmet("newest"):

@@ -21,7 +21,7 @@ _MARKS = {
     "exhaustive": "is a wider variant of another test, which only its area runs",
     "timing": "has a timer as its subject: it gets the product's default timeouts, and runs alone",
 }
-_LEFT_OUT = pytest.StashKey[dict[str, int]]()
+LEFT_OUT = pytest.StashKey[dict[str, int]]()
 """The number of tests that were left out: by area for `make test`, and by need for `--without`."""
 
 
@@ -105,7 +105,7 @@ def pytest_configure(config: pytest.Config) -> None:
     config.addinivalue_line("markers", f"needs(*names): what the test needs of {', '.join(NEEDS)}")
     for name, meaning in _MARKS.items():
         config.addinivalue_line("markers", f"{name}: {meaning}")
-    config.stash[_LEFT_OUT] = {}
+    config.stash[LEFT_OUT] = {}
 
 
 def pytest_ignore_collect(collection_path: Path, config: pytest.Config) -> bool | None:
@@ -136,9 +136,9 @@ def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item
             kept.append(item)
     items[:] = kept
     config.hook.pytest_deselected(items=dropped)
-    config.stash[_LEFT_OUT] = dict(left_out)
+    config.stash[LEFT_OUT] = dict(left_out)
     if hasattr(config, "workeroutput"):
-        config.workeroutput["left_out"] = config.stash[_LEFT_OUT]
+        config.workeroutput["left_out"] = config.stash[LEFT_OUT]
 
 
 @pytest.hookimpl(optionalhook=True)
@@ -146,7 +146,7 @@ def pytest_testnodedown(node: Any) -> None:
     """Take the counts of left-out tests from an xdist worker, because only workers collect tests. A
     worker that crashed has no output."""
     if left_out := getattr(node, "workeroutput", {}).get("left_out"):
-        node.config.stash[_LEFT_OUT] = left_out
+        node.config.stash[LEFT_OUT] = left_out
 
 
 @pytest.hookimpl(tryfirst=True)
@@ -192,7 +192,7 @@ def pytest_terminal_summary(
 ) -> Generator[None, None, None]:
     """Print the counts of left-out tests just above pytest's last line, which has the total."""
     yield
-    if left_out := config.stash[_LEFT_OUT]:
+    if left_out := config.stash[LEFT_OUT]:
         terminalreporter.section(f"{sum(left_out.values())} tests left out")
         terminalreporter.line(", ".join(f"{name} ({n})" for name, n in sorted(left_out.items())))
         if config.getoption("suite") == "quick":

@@ -54,3 +54,21 @@ def test_it_is_found_and_signalled(variables: dict[str, str], tmp_path: Path) ->
     assert (process.poll(), belonging_to(tmp_path)) == (None, {process.pid})
     process.terminate()
     assert process.wait(30) == -signal.SIGTERM
+
+
+@pytest.mark.needs("namespaces")
+def test_it_sees_its_own_mounts(variables: dict[str, str], tmp_path: Path) -> None:
+    (place := tmp_path / "place").mkdir()
+    script = 'mount -t tmpfs none "$0" && mkdir "$0/mounted" && exec "$@"'
+    with (log := tmp_path / "log").open("wb") as output:
+        process = preloaded.start(
+            [*COMMAND, "wait"],
+            clean_environment(**variables),
+            output,
+            mounts=["unshare", "-m", "sh", "-c", script, str(place)],
+        )
+    until("its output", log.read_bytes)
+    seen = Path(f"/proc/{process.pid}/root{place}")
+    assert ([path.name for path in seen.iterdir()], [*place.iterdir()]) == (["mounted"], [])
+    process.terminate()
+    assert process.wait(30) == -signal.SIGTERM
