@@ -49,7 +49,7 @@ def pytest_runtest_logreport(report: pytest.TestReport) -> None:
         _setup_s[report.nodeid] = report.duration
     if report.failed:
         _failed.add(report.nodeid)
-        _tell(kind="failed", test=report.nodeid)
+        _tell(kind="failed", test=report.nodeid, when=report.when)
 
 
 @pytest.hookimpl(wrapper=True)

@@ -66,20 +66,18 @@ class Survey:
             for path in sorted((place.source / self.package).rglob("*.py"))
         }
         kept = {file: self._kept_at(place, file, sources) for file in files}
-        if missing := [file for file in files if not kept[file].exists()]:
+        found = {file: json.loads(path.read_text()) for file, path in kept.items() if path.exists()}
+        if missing := [file for file in files if file not in found]:
             events, places = self._probe(place, missing, sources)
-            self.cache.mkdir(parents=True, exist_ok=True)
             for file in missing:
                 own = [event for event in events if event["test"].startswith(f"{file}::")]
                 failed = sorted({event["test"] for event in own if event["kind"] == "failed"})
                 passed = [asdict(test) for test in _passed(own, places)]
-                unfinished = kept[file].with_suffix(f".{os.getpid()}")
-                unfinished.write_text(json.dumps({"passed": passed, "failed": failed}))
-                unfinished.rename(kept[file])
-        results = [json.loads(path.read_text()) for path in kept.values()]
-        for path, result in zip(kept.values(), results, strict=True):
-            if result["failed"] and not result["passed"]:  # Perhaps a program is not installed.
-                path.unlink()
+                found[file] = {"passed": passed, "failed": failed}
+                # A set-up may succeed next time, for example once a program is installed.
+                if not any(event.get("when") == "setup" for event in own):
+                    _keep(kept[file], found[file])
+        results = found.values()
         tests = [Surveyed(**test) for result in results for test in result["passed"]]
         return tests, [test for result in results for test in result["failed"]]
 
@@ -122,3 +120,10 @@ def _passed(events: list[Event], places: list[str]) -> list[Surveyed]:
             Surveyed(test=event["test"], seconds=event["seconds"], setup=setup, reached=reached)
         )
     return tests
+
+
+def _keep(path: Path, result: object) -> None:
+    path.parent.mkdir(parents=True, exist_ok=True)
+    unfinished = path.with_suffix(f".{os.getpid()}")
+    unfinished.write_text(json.dumps(result))
+    unfinished.rename(path)
