@@ -22,7 +22,7 @@ from tests.monitoring.promise import catalogue
 from tests.monitoring.promise.catalogue import CATALOGUE, Change, Course, Turn
 from tests.monitoring.promise.disaster import BrokenPromise, destroy_and_count
 from tests.monitoring.promise.production import CHECKED_S, ENDED_S, LONG_S, Production
-from tests.monitoring.promise.prometheus import Prometheus
+from tests.monitoring.promise.prometheus import STEADY_S, Prometheus
 from tests.rigs.waiting import LIMIT_S, until
 
 pytestmark = [
@@ -31,6 +31,8 @@ pytestmark = [
 ]
 ROUTINE = (catalogue.switchover, catalogue.backup, catalogue.rolling_restart)
 SEED, PAIRS, WIDER_PAIRS = 1, 3, 40
+NOTICED_S = 2 * LIMIT_S
+"""A fault gets ample time to be noticed."""
 
 
 class Clusters:
@@ -61,7 +63,7 @@ def clusters(bin_dir: Path) -> Iterator[Clusters]:
     found.close()
 
 
-def check_promise(clusters: Clusters, *changes: Change) -> None:
+def check_promise(clusters: Clusters, *changes: Change, noticed_s: float = NOTICED_S) -> None:
     cluster = clusters.suitable_for(changes)
     try:
         with ExitStack() as repairs:
@@ -69,7 +71,7 @@ def check_promise(clusters: Clusters, *changes: Change) -> None:
             for change in changes:
                 repairs.enter_context(change.applied(cluster))
                 cluster.commit()
-            if not is_alert_raised(cluster.prometheus, changes, began):
+            if not is_alert_raised(cluster.prometheus, changes, began, noticed_s):
                 repairs.pop_all()
                 destroy_and_count(cluster)
                 expected = [change.alert for change in changes if change.alert]
@@ -83,30 +85,39 @@ def check_promise(clusters: Clusters, *changes: Change) -> None:
         raise
 
 
-def is_alert_raised(prometheus: Prometheus, changes: Sequence[Change], began: float) -> bool:
-    """Wait for the consequences of changes. A fault gets ample time to be noticed."""
+def is_alert_raised(
+    prometheus: Prometheus, changes: Sequence[Change], began: float, noticed_s: float
+) -> bool:
+    """Wait for the consequences of changes."""
     courses = {change.course for change in changes}
     if Course.LASTS in courses:
         expected = {change.alert for change in changes}
-        if wait_for_any(lambda: prometheus.raised() & expected):
+        if wait_for_any(lambda: prometheus.raised() & expected, noticed_s):
             return True
         assert not (others := prometheus.raised()), f"{others} instead of {expected}"
         return False
     if Course.HEALS in courses:
-        wait_for_any(lambda: prometheus.active(began))
+        wait_for_any(lambda: prometheus.active(began), noticed_s)
     prometheus.wait_silent(CHECKED_S)
     if courses == {Course.HARMLESS}:
         assert not prometheus.fired(began), "a false alarm"
     return False
 
 
-def wait_for_any(alerts: Callable[[], set[str]]) -> set[str]:
+def wait_for_any(alerts: Callable[[], set[str]], timeout: float) -> set[str]:
     """Return the first alerts that appear, or none if the time limit passes first."""
     found = set[str]()
     with suppress(AssertionError):
-        found = until("an alert", alerts, timeout=2 * LIMIT_S, every=0.5)
+        found = until("an alert", alerts, timeout=timeout, every=0.5)
     print("alerts:", ", ".join(sorted(found)) or "none")
     return found
+
+
+def adds_nothing(first: Change, second: Change) -> bool:
+    """Return whether the pair would only repeat the test of its second change. Without targets,
+    Prometheus sees no other change, and a cluster has a backup in any case."""
+    follows_a_backup = first is catalogue.backup and second.course is Course.LASTS
+    return follows_a_backup or second is catalogue.no_member_is_scraped
 
 
 def draw_pairs() -> list[object]:
@@ -125,6 +136,7 @@ def draw_pairs() -> list[object]:
             marks=[] if number < PAIRS else [pytest.mark.exhaustive],
         )
         for number, pair in enumerate(drawn)
+        if not adds_nothing(*pair)
     ]
 
 
@@ -146,9 +158,8 @@ def test_routine_work_raises_no_warning(clusters: Clusters) -> None:
     check_promise(clusters, *ROUTINE)
 
 
-@pytest.mark.parametrize("name", named(Course.HARMLESS))
-def test_a_harmless_change(clusters: Clusters, name: str) -> None:
-    check_promise(clusters, CATALOGUE[name])
+def test_other_harmless_changes(clusters: Clusters) -> None:
+    check_promise(clusters, *(CATALOGUE[name] for name in named(Course.HARMLESS)))
 
 
 @pytest.mark.parametrize("name", named(Course.HEALS))
@@ -158,8 +169,8 @@ def test_a_fault_that_heals(clusters: Clusters, name: str) -> None:
 
 @pytest.mark.exhaustive
 def test_without_its_alerts_a_fault_breaks_the_promise(clusters: Clusters) -> None:
-    """This shows that the other tests can fail."""
+    """This shows that the other tests can fail. It does not wait long for a removed alert."""
     about_a_pause = {"PgregentPaused", "PgregentNoCandidate", "PgregentHostCritical"}
     clusters.suitable_for([]).prometheus.remove_alerts(about_a_pause)
     with pytest.raises(BrokenPromise):
-        check_promise(clusters, catalogue.pause_forgotten)
+        check_promise(clusters, catalogue.pause_forgotten, noticed_s=CHECKED_S + STEADY_S)
