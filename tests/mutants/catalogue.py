@@ -2,6 +2,7 @@
 
 from tests.mutants.backups import BACKUP_MUTANTS
 from tests.mutants.mutant import Mutant
+from tests.mutants.services import SERVICE_MUTANTS
 
 SYNC_SETS = "tests/core/simulator/stories/mutants/test_mutants_sync_sets.py::"
 STRICT = "tests/core/simulator/stories/operations/test_switchover_strict.py::"
@@ -47,6 +48,7 @@ MISSING_DISKS = "tests/core/simulator/stories/faults/test_missing_disks.py::"
 
 MUTANTS: tuple[Mutant, ...] = (
     *BACKUP_MUTANTS,
+    *SERVICE_MUTANTS,
     # Missing disks
     Mutant(
         name="a server starts without a disk",
