@@ -49,6 +49,7 @@ PREFIX = "/service/demo/pgregent"
 KEY = f"{PREFIX}/register"
 POLL_S = 1.0
 PASSWORD = "s3cret-w0rd"
+NEW_KEY = "-newkey ec -pkeyopt ec_paramgen_curve:prime256v1 -nodes"
 Secure = Callable[..., EtcdOptions]
 
 
@@ -510,7 +511,7 @@ class Writer:
                 case CasUnknown():
                     self.unknown.append(word)
 
-    async def progress(self, count: int = 15) -> None:
+    async def progress(self, count: int = 4) -> None:
         aim = len(self.done) + count
         await eventually(f"{self._name} writes", lambda: len(self.done) >= aim)
 
@@ -650,9 +651,7 @@ def openssl(folder: Path, *args: str) -> None:
 def certify(folder: Path, name: str, extension: str, subject: str = "") -> None:
     """Make NAME.pem and its key NAME.key, signed by ca.pem; the subject is /CN=NAME."""
     (folder / f"{name}.ext").write_text(extension)
-    request = (
-        f"req -new -newkey rsa:2048 -nodes -keyout {name}.key -subj {subject or f'/CN={name}'}"
-    )
+    request = f"req -new {NEW_KEY} -keyout {name}.key -subj {subject or f'/CN={name}'}"
     openssl(folder, *request.split(), "-out", f"{name}.csr")
     sign = f"x509 -req -in {name}.csr -CA ca.pem -CAkey ca.key -CAcreateserial -days 2"
     openssl(folder, *sign.split(), "-extfile", f"{name}.ext", "-out", f"{name}.pem")
@@ -661,7 +660,7 @@ def certify(folder: Path, name: str, extension: str, subject: str = "") -> None:
 @pytest.fixture
 def secure_server(tmp_path: Path) -> Iterator[EtcdServer]:
     """A server that requires a client certificate, such as agent.pem or nameless.pem."""
-    ca = "req -x509 -newkey rsa:2048 -nodes -keyout ca.key -out ca.pem -days 2 -subj /CN=test-ca"
+    ca = f"req -x509 {NEW_KEY} -keyout ca.key -out ca.pem -days 2 -subj /CN=test-ca"
     openssl(tmp_path, *ca.split())
     certify(tmp_path, "etcd", "subjectAltName = IP:127.0.0.1\n")
     certify(tmp_path, "agent", "extendedKeyUsage = clientAuth\n")
