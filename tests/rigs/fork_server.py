@@ -22,6 +22,7 @@ from pathlib import Path
 from typing import Any
 
 _REQUEST_BYTES = 1 << 18
+_CLONE_NEWNS = 0x20000
 _ARG_START = 45
 """The index of `arg_start` among the fields of /proc/PID/stat that follow the process's name."""
 
@@ -69,9 +70,11 @@ def fork_and_report(report: int, streams: list[int]) -> None:
 
 
 def become(request: dict[str, Any]) -> None:
-    """Give this process the session, directory, environment, arguments and streams of a new
-    command."""
+    """Give this process the session, mounts, directory, environment, arguments and streams of a
+    new command."""
     os.setsid()
+    if namespace := request.get("mount_namespace"):
+        enter_mount_namespace(namespace)
     os.chdir(request["cwd"])
     os.environ.clear()
     os.environ.update(request["env"])
@@ -85,6 +88,12 @@ def become(request: dict[str, Any]) -> None:
         new = open(number, mode, buffering, old.encoding, old.errors, closefd=False)  # noqa: SIM115
         setattr(sys, name, new)
         setattr(sys, f"__{name}__", new)
+
+
+def enter_mount_namespace(path: str) -> None:
+    with open(path, "rb") as namespace:
+        if ctypes.CDLL(None, use_errno=True).setns(namespace.fileno(), _CLONE_NEWNS):
+            raise OSError(code := ctypes.get_errno(), os.strerror(code), path)
 
 
 def set_command_line(words: list[str]) -> None:

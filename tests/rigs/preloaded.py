@@ -14,7 +14,8 @@ import subprocess
 import sys
 import tempfile
 import threading
-from collections.abc import Mapping, Sequence
+from collections.abc import Generator, Mapping, Sequence
+from contextlib import ExitStack, contextmanager
 from pathlib import Path
 from typing import IO
 
@@ -90,14 +91,16 @@ def start(
     stderr: IO[bytes] | None = None,
     stdin: IO[bytes] | None = None,
     cwd: Path | str | None = None,
+    mounts: Sequence[str] = (),
 ) -> Process:
-    """Start a command in a session of its own. Errors go to `stdout` by default."""
+    """Start a command in a session of its own. Errors go to `stdout` by default. `mounts` is a
+    prefix that runs a command in another mount namespace, and changes nothing else."""
     program = next((p for p in _PROGRAMS if tuple(command[: len(p)]) == p), None)
-    with open(os.devnull, "rb") as nothing:
+    with open(os.devnull, "rb") as nothing, ExitStack() as stack:
         stdin, stderr = stdin or nothing, stderr or stdout
         if not enabled or program is None or _network() != _FIRST_NETWORK:
             return subprocess.Popen(
-                command,
+                [*mounts, *command],
                 env=env,
                 cwd=cwd,
                 stdin=stdin,
@@ -112,11 +115,22 @@ def start(
             "env": {**env},
             "cwd": os.path.abspath(cwd or "."),
         }
+        if mounts:
+            request["mount_namespace"] = stack.enter_context(_mount_namespace(mounts))
         report, other_end = socket.socketpair(type=socket.SOCK_SEQPACKET)
         with other_end:
             descriptors = [file.fileno() for file in (other_end, stdin, stdout, stderr)]
             socket.send_fds(_server(entry, env), [json.dumps(request).encode()], descriptors)
-    return Forked(command, report)
+        return Forked(command, report)
+
+
+@contextmanager
+def _mount_namespace(prefix: Sequence[str]) -> Generator[str]:
+    """Yield the file of the namespace in which this prefix runs a command."""
+    holder = [*prefix, "sh", "-c", "echo; read _"]
+    with subprocess.Popen(holder, stdin=subprocess.PIPE, stdout=subprocess.PIPE) as process:
+        assert process.stdout and process.stdout.readline(), f"{prefix} has failed"
+        yield f"/proc/{process.pid}/ns/mnt"
 
 
 def run(

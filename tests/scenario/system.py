@@ -104,7 +104,10 @@ class Cluster(ConfiguredCluster):
         host = self.base / name
         variables = {**variables, **self._backups.variables(host / "data")}
         variables |= self._backups.server_variables(host, self.ports[name])
-        super()._launch(name, log_name, [*self.machine.on(host), *command], variables)
+        super()._launch(name, log_name, command, variables)
+
+    def _mounts(self, name: str) -> Sequence[str]:
+        return self.machine.on(self.base / name)
 
     @property
     def address(self) -> dict[str, str]:

@@ -5,7 +5,7 @@ import hashlib
 import os
 import shutil
 import subprocess
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Iterator, Sequence
 from pathlib import Path
 
 import pytest
@@ -29,16 +29,12 @@ class TablespaceCluster(UpgradeCluster):
 
     rows = 0
 
-    def _launch(
-        self, name: str, log_name: str, command: Sequence[str], variables: Mapping[str, str]
-    ) -> None:
-        self.write_file(name)
+    def _mounts(self, name: str) -> Sequence[str]:
         for folder in (self.base / "space", self.base / name / "space"):
             folder.mkdir(mode=0o700, exist_ok=True)
             own(folder)
         paths = (str(self.base / name / "space"), str(self.base / "space"))
-        bound = ["unshare", "-m", "sh", "-c", _BIND, "sh", *paths, *command]
-        super()._launch(name, log_name, bound, variables)
+        return ["unshare", "-m", "sh", "-c", _BIND, "sh", *paths]
 
     def insert(self, primary: str) -> None:
         """Add rows of which no later WAL has an image."""

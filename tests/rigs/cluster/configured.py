@@ -176,8 +176,14 @@ class ConfiguredCluster(Nodes):
         self.write_file(name)
         with (self.base / name / log_name).open("ab") as log:
             words = [*command, str(self.file(name))]
-            self._managers[name] = preloaded.start(words, clean_environment(**variables), log)
+            self._managers[name] = preloaded.start(
+                words, clean_environment(**variables), log, mounts=self._mounts(name)
+            )
         self._started.append(self._managers[name])
+
+    def _mounts(self, name: str) -> Sequence[str]:
+        """Return the prefix that runs a command in the member's own mount namespace, if any."""
+        return ()
 
     def stop(self, *names: str) -> None:
         """Send SIGTERM to the managers of these members at once, and wait until they have ended."""

@@ -2,7 +2,6 @@
 
 import os
 import subprocess
-from collections.abc import Mapping, Sequence
 from pathlib import Path
 
 from tests.rigs.cluster.plain import own
@@ -72,9 +71,9 @@ class DiskCluster(UpgradeCluster):
         super().close()
 
     def _run_on(self, name: str, *command: str | Path) -> None:
-        subprocess.run([*self._enter(name), *command], check=True)
+        subprocess.run([*self._mounts(name), *command], check=True)
 
-    def _enter(self, name: str) -> list[str]:
+    def _mounts(self, name: str) -> list[str]:
         if name not in self._namespaces:
             holder = self._namespaces[name] = subprocess.Popen(["unshare", "-m", "sleep", "1h"])
             comm = Path(f"/proc/{holder.pid}/comm")
@@ -83,8 +82,3 @@ class DiskCluster(UpgradeCluster):
             self.mount(name)
         namespace = f"--mount=/proc/{self._namespaces[name].pid}/ns/mnt"
         return ["nsenter", namespace, f"--wd={os.getcwd()}"]
-
-    def _launch(
-        self, name: str, log_name: str, command: Sequence[str], variables: Mapping[str, str]
-    ) -> None:
-        super()._launch(name, log_name, [*self._enter(name), *command], variables)
