@@ -507,6 +507,7 @@ class Server:
                     for s in self.senders
                 ),
                 answered_at=answered_at,
+                queried_at=answered_at,
                 system_id=disk.system_id,
             )
         return Postgres(
@@ -518,6 +519,7 @@ class Server:
             replay_paused=self.paused or self.outgrown,
             needs_higher_parameters=self.outgrown,
             answered_at=answered_at,
+            queried_at=answered_at,
             system_id=disk.system_id,
             newest_history=max(disk.histories, default=1),
             flushed_lsn=disk.end if self.receiver is not None and disk.end > self.replayed else 0,

@@ -90,7 +90,7 @@ class SickPort(Port):
         if self._is_locked_out(server):
             end = server.disk.position if now - self._fails_since >= UNOPENED_AFTER else None
             if end is not None and self._is_sealed(server):
-                return replace(seen, login_error=LOCKED)
+                return replace(seen, login_error=LOCKED, queried_at=0.0)
             return Postgres(
                 PgState.STARTING, end, answered_at=self._fails_since, starts_as_standby=True
             )

@@ -19,7 +19,7 @@ from pgregent.core.types.record import Record
 def lacks_stream(state: State) -> bool:
     """Whether this is a standby that did not stream at some time in the last RESPONSE_TIMEOUT."""
     postgres = state.postgres
-    is_current = state.now - postgres.answered_at < RESPONSE_TIMEOUT and not postgres.login_error
+    is_current = state.now - postgres.queried_at < RESPONSE_TIMEOUT
     return is_current and postgres.state is PgState.STANDBY and not postgres.streaming
 
 

@@ -166,13 +166,21 @@ def _with_primary(state: State, register: Register, heard: Records) -> Verdict:
         remedy = f"check the network, the disk and the WAL replay of {', '.join(members)}"
     elif not (members or sync_set.strict):
         remedy = f"wait for the checkpoint on {name}: until it ends, PostgreSQL holds these commits"
-    elif not record.dcs_ok or record.dcs_lost:
-        remedy += ", or bring back the DCS" if detached and not needed else ", or the DCS"
-    elif state.settings.minimum_k:
-        remedy += ", or run `pgregent edit-config --set synchronous_mode_strict=false`"
+    elif other_way := _how_to_do_without(state, record, running):
+        remedy += f", or {other_way}"
     reason = Reason("waiting_for_standby", "too few synchronous standbys confirm commits")
     since = state.now - record.blocked_for if record.blocked_for else None
     return replace(blocked, since=since, reason=reason, needed=needed, remedy=remedy)
+
+
+def _how_to_do_without(state: State, primary: Record, standbys: Records) -> str:
+    """What lets the primary stop waiting for its missing standbys; empty if it needs no help."""
+    lacks_dcs = not primary.dcs_ok or primary.dcs_lost
+    usable = sum(r.streaming and r.sync for r in standbys.values())
+    steps = ["bring back the DCS"] if lacks_dcs else []
+    if state.settings.minimum_k and (not lacks_dcs or usable < state.settings.minimum_k):
+        steps.append("run `pgregent edit-config --set synchronous_mode_strict=false`")
+    return " and ".join(steps)
 
 
 def _general_obstacle(state: State, register: Register, heard: Records) -> Reason | None:

@@ -145,6 +145,9 @@ class Postgres:
     answered_at: float = 0.0
     """When the server last answered its agent. For a starting server, when it last made
     progress."""
+    queried_at: float = 0.0
+    """When the query began whose result this is; 0 if there was none. While queries are late or
+    wait for a lock, the agent repeats its last observation with a newer `answered_at`."""
     login_error: str = ""
     """Why the server rejects new connections of its agent; empty if it does not. Such a server is
     alive, and the other fields are from the last successful observation."""

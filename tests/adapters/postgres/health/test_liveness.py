@@ -203,10 +203,11 @@ async def test_busy_monitoring_connection_is_not_a_failure(
     monkeypatch.setattr(observer.liveness, "machine_is_busy", lambda: False)
     monkeypatch.setattr(status_queries, "is_walreceiver_gone", lambda conn: asyncio.sleep(0, False))
     sealing = asyncio.create_task(server.seal(1, ""))
-    states = [(await server.observe()).state for _ in range(4)]
+    seen = [await server.observe() for _ in range(4)]
     sealing.cancel()
     await asyncio.wait({sealing})
-    assert set(states) == {PgState.PRIMARY}
+    assert {one.state for one in seen} == {PgState.PRIMARY}
+    assert 0 < seen[-2].queried_at == seen[-1].queried_at, "a repeated status looks new"
 
 
 @pytest.mark.timing

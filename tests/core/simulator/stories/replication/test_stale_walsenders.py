@@ -50,6 +50,18 @@ def test_an_old_report_ends_no_walsender() -> None:
     assert server.receiver is link
 
 
+def test_a_repeated_observation_ends_no_walsender() -> None:
+    """The standby's status queries are late, so its agent still sees it without a stream."""
+    story = Story(2, minimum_k=1)
+    server = story["n2"].server
+    assert server is not None
+    link = server.receiver
+    story.observes("n2", streaming=False, queried_at=story["n2"].clock())
+    story.block("sql", "n1", "n2")
+    story.never_acknowledges("n1", for_seconds=6.0)
+    assert server.receiver is link
+
+
 def test_why_does_not_ask_to_bring_back_a_standby_that_runs() -> None:
     story = Story(2, minimum_k=1)
     story["n2"].kill()
@@ -63,3 +75,18 @@ def test_why_does_not_ask_to_bring_back_a_standby_that_runs() -> None:
     said = ask_why(agent)
     assert (said.condition, said.needed) == (Condition.COMMITS_BLOCKED, ())
     assert "n2" in said.remedy
+
+
+@pytest.mark.parametrize("is_strict", [True, False])
+def test_why_names_all_that_a_primary_without_the_dcs_needs(is_strict: bool) -> None:
+    story = Story(2, minimum_k=int(is_strict))
+    story.isolate("n1", "dcs")
+    story.run(3.0)
+    story.block("sql", "n1", "n2")
+    story["n2"].kill()
+    story["n2"].start_agent()
+    story.never_acknowledges("n1", for_seconds=8.0)
+    agent = story["n1"].agent
+    assert agent is not None
+    remedy = ask_why(agent).remedy
+    assert ("DCS" in remedy, "synchronous_mode_strict" in remedy) == (True, is_strict)
