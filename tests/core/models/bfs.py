@@ -31,13 +31,17 @@ def search(
     actions: Callable[[S], Iterable[tuple[str, S]]],
     broken: Callable[[S], str | None],
     max_states: int = 2_000_000,
+    mirror: Callable[[S], S] | None = None,
 ) -> Result:
     """Visit every state that `actions` reaches, stop at the first that `broken` names.
 
     Complete: no state was left out. A search that would pass `max_states` stops and is not.
+
+    `mirror` exchanges two nodes that the model treats alike. A state's mirror image then counts as
+    visited with it, which halves the work.
     """
     with _no_garbage_collector():
-        return _search(initial, actions, broken, max_states)
+        return _search(initial, actions, broken, max_states, mirror)
 
 
 def _search(
@@ -45,6 +49,7 @@ def _search(
     actions: Callable[[S], Iterable[tuple[str, S]]],
     broken: Callable[[S], str | None],
     max_states: int,
+    mirror: Callable[[S], S] | None,
 ) -> Result:
     came_from: dict[S, S | None] = dict.fromkeys(initial)
     frontier = list(came_from)
@@ -60,6 +65,8 @@ def _search(
                 if after in came_from:
                     continue
                 came_from[after] = state
+                if mirror:
+                    came_from[mirror(after)] = state
                 if why := broken(after):
                     path = _path(came_from, actions, after)
                     return Result(len(came_from), depth, False, why, path)

@@ -98,6 +98,7 @@ class State(NamedTuple):
     flaw: str = ""
 
 
+@cache
 def name(incarnation: int) -> str:
     return "abcd"[incarnation % 10] + "'" * (incarnation // 10)
 
@@ -123,10 +124,14 @@ def start(nodes: int, blank: int, alone: bool) -> State:
     return State((register, None), None, all_nodes, acked, votes)
 
 
+_changed = cache(Node._replace)
+"""Millions of states consist of a few thousand different nodes."""
+
+
 def put(s: State, i: int, **changes: Any) -> State:
     nodes = list(s.nodes)
-    nodes[i] = nodes[i]._replace(**changes)
-    return s._replace(nodes=tuple(nodes))
+    nodes[i] = _changed(nodes[i], **changes)
+    return State(s.dcs, s.slot, tuple(nodes), *s[3:])
 
 
 def put_dcs(s: State, where: int, register: Register | None) -> State:
@@ -186,41 +191,56 @@ def broken(s: State) -> str | None:
     return "S2: two nodes can acknowledge" if len(acking) > len(set(acking)) else None
 
 
+Numbers = tuple[tuple[int, int], ...]
+"""Pairs of a number and the small one that replaces it. A number that stays has no pair."""
+
+
 def normal(s: State, gap: int) -> State:
     """The same state with small numbers; votes that no election can count any more are dropped."""
-    seen = [n.seen for n in s.nodes if n.seen]
+    seen = [n.seen for n in s.nodes]
     registers = [r for r in (*s.dcs, s.backup, *(s.slot[:2] if s.slot else ()), *seen) if r]
-    seqs = _small(tuple(r.seq for r in registers), gap)
-    rounds = _small((*(r.round for r in registers), *(v.round for v in s.votes)), gap)
-    if seqs is None and rounds is None:
+    seqs = _small(frozenset([r.seq for r in registers]), gap)
+    rounds = _small(frozenset([one.round for one in (*registers, *s.votes)]), gap)
+    if not seqs and not rounds:
         return s
-    seqs, rounds = seqs or {}, rounds or {}
-
-    def small(r: Register | None) -> Register | None:
-        if r is None or (seqs.get(r.seq, r.seq), rounds.get(r.round, r.round)) == r[:2]:
-            return r
-        return r._replace(seq=seqs.get(r.seq, r.seq), round=rounds.get(r.round, r.round))
-
-    slot = s.slot
-    if slot:
-        new = small(slot.register)
-        assert new
-        slot = slot._replace(expected=small(slot.expected), register=new)
     return s._replace(
-        dcs=(small(s.dcs[0]), small(s.dcs[1])),
-        slot=slot,
-        nodes=tuple(n._replace(seen=small(n.seen), said=small(n.said)) for n in s.nodes),
-        votes=frozenset(v._replace(round=rounds.get(v.round, v.round)) for v in s.votes),
-        backup=small(s.backup),
+        dcs=(_renumbered(s.dcs[0], seqs, rounds), _renumbered(s.dcs[1], seqs, rounds)),
+        slot=s.slot and _renumbered_slot(s.slot, seqs, rounds),
+        nodes=tuple([_renumbered_node(n, seqs, rounds) for n in s.nodes]),
+        votes=_renumbered_votes(s.votes, rounds),
+        backup=_renumbered(s.backup, seqs, rounds),
     )
 
 
 @cache
-def _small(values: tuple[int, ...], gap: int) -> dict[int, int] | None:
-    """From each value to its small one; None: they are small already."""
-    to, before, at, same = dict[int, int](), 0, 0, True
-    for value in sorted(set(values)):
+def _small(values: frozenset[int], gap: int) -> Numbers:
+    to, before, at = dict[int, int](), 0, 0
+    for value in sorted(values):
         at += min(value - before, gap)
         to[value], before = at, value
-        same = same and at == value
-    return None if same else to
+    return tuple((value, small) for value, small in to.items() if value != small)
+
+
+@cache
+def _renumbered(r: Register | None, seqs: Numbers, rounds: Numbers) -> Register | None:
+    return r and r._replace(
+        seq=dict(seqs).get(r.seq, r.seq), round=dict(rounds).get(r.round, r.round)
+    )
+
+
+def _renumbered_slot(slot: Slot, seqs: Numbers, rounds: Numbers) -> Slot:
+    new = _renumbered(slot.register, seqs, rounds)
+    assert new
+    return Slot(_renumbered(slot.expected, seqs, rounds), new, slot.where)
+
+
+@cache
+def _renumbered_node(n: Node, seqs: Numbers, rounds: Numbers) -> Node:
+    return n._replace(
+        seen=_renumbered(n.seen, seqs, rounds), said=_renumbered(n.said, seqs, rounds)
+    )
+
+
+@cache
+def _renumbered_votes(votes: frozenset[Vote], rounds: Numbers) -> frozenset[Vote]:
+    return frozenset(v._replace(round=dict(rounds).get(v.round, v.round)) for v in votes)

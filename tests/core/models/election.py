@@ -4,6 +4,7 @@ Every method yields the steps that are possible now, each with the resulting sta
 """
 
 from collections.abc import Iterator
+from functools import cache
 
 from election_nodes import Bug, Nodes, Step
 from election_state import (
@@ -86,8 +87,18 @@ class Election(Nodes):
     def appoints(self, s: State) -> Iterator[Step]:
         """Any member that sees enough votes may end the election, so no single failure blocks
         it."""
-        r = s.register
-        votes = [n.vote for n in s.nodes if n.vote and (r.electing or self.early_votes)]
+        if s.register.electing or self.early_votes:
+            votes = tuple(n.vote for n in s.nodes if n.vote)
+            incarnations = tuple(n.incarnation for n in s.nodes)
+            for label, new in self.appointments(s.register, votes, incarnations):
+                yield from self.both(label, s, new, cas(s, new))
+
+    @cache  # noqa: B019 (a test has one model)
+    def appointments(
+        self, r: Register, votes: tuple[Vote, ...], incarnations: tuple[int, ...]
+    ) -> list[tuple[str, Register]]:
+        """Return each register with which these votes can end the election."""
+        found: list[tuple[str, Register]] = []
         for w in votes:
             if w.incarnation % 10 in self.ineligible:
                 continue
@@ -95,14 +106,15 @@ class Election(Nodes):
             if (end := self.proved_end(r, w, voters)) is None:
                 continue
             others = tuple(v.incarnation for v in votes if v is not w) or tuple(
-                n.incarnation for n in s.nodes if n.incarnation % 10 != w.incarnation % 10
+                other for other in incarnations if other % 10 != w.incarnation % 10
             )
             rules = (*r.rules, Rule(w.incarnation, 1, others))
             if self.bug is Bug.RULES_REPLACED_AT_APPOINTMENT:
                 rules = rules[-1:]
             new = Register(r.term + 1, w.incarnation, rules, False)
             label = f"{name(w.incarnation)} is elected, members {'+'.join(map(name, others))}"
-            yield from self.begins_term(label, s, new, end)
+            found += self.new_terms(label, new, end)
+        return found
 
     def proved_end(self, r: Register, w: Vote, voters: list[Vote]) -> tuple[int, int] | None:
         """The lowest position at which the voters show all acknowledged commits to end."""
@@ -118,16 +130,15 @@ class Election(Nodes):
         reached = r.end is not None and any(v[1:] >= r.end for v in voters)
         return all(self.satisfied(rule, voters) for rule in r.rules[r.retired * reached :])
 
-    def begins_term(
-        self, label: str, s: State, new: Register, end: tuple[int, int]
-    ) -> Iterator[Step]:
+    def new_terms(
+        self, label: str, new: Register, end: tuple[int, int]
+    ) -> Iterator[tuple[str, Register]]:
         """Record `end` with the new term. A member of an older release records none."""
         if self.older_members or new.term == self.terms:
-            yield from self.both(label, s, new, cas(s, new))
+            yield label, new
         if new.term < self.terms:
             retired = len(new.rules) - (self.bug is not Bug.WINNERS_SET_RETIRED)
-            new = new._replace(retired=retired, end=end)
-            yield from self.both(f"{label}, commits end at {end}", s, new, cas(s, new))
+            yield f"{label}, commits end at {end}", new._replace(retired=retired, end=end)
 
     def resignations(self, s: State, i: int, n: Node) -> Iterator[Step]:
         """A winner that was never promoted loses its WAL. It becomes a new incarnation, retires
@@ -172,4 +183,6 @@ class Election(Nodes):
                 for members in [(one,) for one in others] if self.strict else [others]:
                     rules = (*r.rules, Rule(w.incarnation, 1, members))
                     new = Register(r.term + 1, w.incarnation, rules, False)
-                    yield from self.begins_term(label, s, new, (timeline(old.log), len(old.log)))
+                    end = timeline(old.log), len(old.log)
+                    for step, written in self.new_terms(label, new, end):
+                        yield from self.both(step, s, written, cas(s, written))

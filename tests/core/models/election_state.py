@@ -18,6 +18,7 @@ What the model leaves out, and why that is safe:
 * PostgreSQL counts standbys by name, not by incarnation, and so does `acknowledge`.
 """
 
+from functools import cache
 from typing import Any, NamedTuple
 
 
@@ -79,6 +80,7 @@ class State(NamedTuple):
     changes: int
 
 
+@cache
 def name(incarnation: int) -> str:
     return "abc"[incarnation % 10] + "'" * (incarnation // 10)
 
@@ -96,28 +98,33 @@ def start(writes: int, recreations: int, changes: int) -> State:
     return State(register, None, (a, b, c), frozenset((10,)), writes, recreations, changes)
 
 
+_changed = cache(Node._replace)
+"""Millions of states consist of a few thousand different nodes."""
+
+
 def put(s: State, i: int, **changes: Any) -> State:
     """Change one node. A primary that stops disconnects its standbys."""
-    node = s.nodes[i]._replace(**changes)
+    node = _changed(s.nodes[i], **changes)
     nodes = list(s.nodes)
     nodes[i] = node
     if s.nodes[i].role == PRIMARY and node.role != PRIMARY:
-        nodes = [n._replace(source=-1) if n.source == i else n for n in nodes]
-    return s._replace(nodes=tuple(nodes))
+        nodes = [_changed(n, source=-1) if n.source == i else n for n in nodes]
+    return State(s.register, s.slot, tuple(nodes), s.acked, s.writes, s.recreations, s.changes)
 
 
 def cas(s: State, new: Register, author: int = -1, **changes: Any) -> State:
     """Store `new`: only its author has seen it, and no pending CAS can succeed any more."""
     nodes = [_outdated(n, new.electing) for n in s.nodes]
     if author >= 0:
-        nodes[author] = nodes[author]._replace(seen=new, current=True, lost=None, **changes)
-    return s._replace(register=new, slot=None, nodes=tuple(nodes))
+        nodes[author] = _changed(nodes[author], seen=new, current=True, lost=None, **changes)
+    return State(new, None, tuple(nodes), s.acked, s.writes, s.recreations, s.changes)
 
 
 def last_set_only(r: Register) -> Register:
     return r._replace(rules=r.rules[-1:], retired=0, end=None)
 
 
+@cache
 def _outdated(n: Node, electing: bool) -> Node:
     """Keep only the parts of an old register that still matter, and votes only during an
     election."""
@@ -149,6 +156,39 @@ def _flushed(s: State, j: int) -> list[int]:
     members = {m % 10 for m in names.members}
     return sorted(
         (len(n.log) for i, n in enumerate(s.nodes) if n.source == j and i in members), reverse=True
+    )
+
+
+def mirror(s: State) -> State:
+    """Return the state in which b and c have changed places."""
+    a, b, c = map(_mirrored_node, s.nodes)
+    register, slot = _mirrored_register(s.register), s.slot and _mirrored_register(s.slot)
+    return State(register, slot, (a, c, b), s.acked, s.writes, s.recreations, s.changes)
+
+
+def _other(incarnation: int) -> int:
+    return incarnation + {1: 1, 2: -1}.get(incarnation % 10, 0)
+
+
+def _mirrored_rule(rule: Rule) -> Rule:
+    members = sorted(map(_other, rule.members), key=name)
+    return Rule(_other(rule.writer), rule.k, tuple(members))
+
+
+@cache
+def _mirrored_register(r: Register) -> Register:
+    return r._replace(primary=_other(r.primary), rules=tuple(map(_mirrored_rule, r.rules)))
+
+
+@cache
+def _mirrored_node(n: Node) -> Node:
+    return n._replace(
+        incarnation=_other(n.incarnation),
+        seen=_mirrored_register(n.seen),
+        lost=n.lost and _mirrored_register(n.lost),
+        names=n.names and _mirrored_rule(n.names),
+        source=_other(n.source),
+        vote=n.vote and n.vote._replace(incarnation=_other(n.vote.incarnation)),
     )
 
 

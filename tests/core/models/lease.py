@@ -8,13 +8,14 @@ and a later deadline resumes it.
 
 What the model leaves out, and why that is safe:
 
-* Times are ages in ticks, and all ages beyond the lease are equal. A step takes no time, and any
-  number of steps fits between two ticks.
+* Times are ages in ticks, and all ages from the longest lease on are equal. A step takes no time,
+  and any number of steps fits between two ticks.
 * A frozen or cut-off agent or peer takes no step. The guard runs whenever the machine does.
 * The guard never kills a suspended server, and the agent always sends the latest deadline that the
   lease allows. Both let the server run as long as possible.
 * A reply is made at the moment of the request, and may arrive late: a grant made later would allow
-  more. A lost reply is replaced by the next one; a reply without a grant is ignored.
+  more. A lost reply is replaced by the next one; a reply without a grant is ignored. So is a reply
+  to a request that is no younger than the last one answered, because it would extend nothing.
 * There is one new primary, and it serves as soon as it is elected, which is the worst case.
 * Sync sets are dropped without a barrier: that loses commits (sync_set_change.py), but does not
   affect the lease.
@@ -105,7 +106,9 @@ class Lease:
         self.lease = lease
         self.suspends = suspends
         self.dcs = dcs
-        self.old = 1 + max(lease, *(r.lease for r in rules))
+        self.longest_wait = max(r.lease for r in rules)
+        """The longest time for which an election waits after a seal."""
+        self.old = max(lease, self.longest_wait)
         n = 1 + max(m for r in rules for m in r.members)
         register = Register(rules[:1])
         left = rules[0].lease or (lease if rules[0].k else FOREVER)
@@ -148,14 +151,21 @@ class Lease:
             s = s._replace(opened=min(s.opened + 1, self.old))
         if s.asleep and self.bug is Bug.CLOCK_STOPS_IN_SUSPEND:
             return s
-        asked = tuple(min(age + 1, self.old) if age >= 0 else -1 for age in s.asked)
         proved = tuple(min(age + 1, self.old) for age in s.proved)
+        asked = tuple(
+            self.under_way(min(age + 1, self.old), proved[m]) if age >= 0 else -1
+            for m, age in enumerate(s.asked)
+        )
         left = s.left if s.left == FOREVER else max(0, s.left - 1)
         sealed_for = tuple(
-            min(age + 1, self.old) if s.sees[m] == SEALED else 0
+            min(age + 1, self.longest_wait) if s.sees[m] == SEALED else 0
             for m, age in enumerate(s.sealed_for)
         )
         return s._replace(asked=asked, proved=proved, left=left, sealed_for=sealed_for)
+
+    def under_way(self, asked: int, proved: int) -> int:
+        """Return the age of a request, or -1 if its reply would change nothing."""
+        return asked if asked < proved or self.bug is Bug.COUNTED_FROM_THE_REPLY else -1
 
     def stopped(self, s: State) -> State:
         return s._replace(
@@ -210,8 +220,8 @@ class Lease:
         guard."""
         for m, asked in enumerate(s.asked):
             who = "the DCS" if m == len(s.sees) else name(m)
-            if asked != 0 and self.answers(s, m):
-                yield f"a asks {who}", s._replace(asked=put(s.asked, m, 0))
+            if (age := self.under_way(0, s.proved[m])) != asked and self.answers(s, m):
+                yield f"a asks {who}", s._replace(asked=put(s.asked, m, age))
             if asked >= 0:
                 age = 0 if self.bug is Bug.COUNTED_FROM_THE_REPLY else asked
                 proved = put(s.proved, m, min(s.proved[m], age))

@@ -6,6 +6,7 @@ Every method yields the steps that are possible now, each with the resulting sta
 
 from collections.abc import Iterator
 from enum import Enum, auto
+from functools import cache
 from itertools import combinations
 
 from quorum_state import (
@@ -15,6 +16,7 @@ from quorum_state import (
     State,
     acknowledge,
     cas,
+    changed,
     normal,
     put,
     show,
@@ -78,26 +80,27 @@ class Quorum:
     def elects(self, s: State) -> Iterator[Step]:
         """Any voters that satisfy every listed sync set seal; the furthest of them is elected. The
         new sync set is appended: its members are those that follow without a rewind, k at most."""
-        everybody = range(len(s.nodes))
-        for size in range(1, len(s.nodes) + 1):
-            for voters in combinations(everybody, size):
-                if not self.satisfied(s.rules, voters):
-                    continue
-                w = max(voters, key=lambda i: self.rank(s.nodes[i]))
-                log = s.nodes[w].log
-                followers = frozenset(
-                    i for i in voters if i != w and timeline(s.nodes[i].log) == timeline(log)
-                )
-                rule = Rule(w, min(self.k, len(followers)), followers)
-                rules = (*(r for r in s.rules if r != rule), rule)
-                if self.bug is Bug.RULES_REPLACED_AT_APPOINTMENT:
-                    rules = (rule,)
-                sealed = tuple(
-                    n._replace(follows=0, names=None, barrier=0, closed=False) if i in voters else n
-                    for i, n in enumerate(s.nodes)
-                )
-                label = f"{show(s, *voters)} vote, {show(s, w)} is elected"
-                yield label, cas(s, term=s.term + 1, primary=w, rules=rules, nodes=sealed)
+        for voters in self.electorates(s.rules, len(s.nodes)):
+            w = max(voters, key=lambda i: self.rank(s.nodes[i]))
+            log = s.nodes[w].log
+            followers = frozenset(
+                i for i in voters if i != w and timeline(s.nodes[i].log) == timeline(log)
+            )
+            rule = Rule(w, min(self.k, len(followers)), followers)
+            rules = (*(r for r in s.rules if r != rule), rule)
+            if self.bug is Bug.RULES_REPLACED_AT_APPOINTMENT:
+                rules = (rule,)
+            sealed = tuple(
+                changed(n, follows=0, names=None, barrier=0, closed=False) if i in voters else n
+                for i, n in enumerate(s.nodes)
+            )
+            label = f"{show(s, *voters)} vote, {show(s, w)} is elected"
+            yield label, cas(s, term=s.term + 1, primary=w, rules=rules, nodes=sealed)
+
+    @cache  # noqa: B019 (a test has one model)
+    def electorates(self, rules: Rules, nodes: int) -> list[tuple[int, ...]]:
+        groups = (g for size in range(1, nodes + 1) for g in combinations(range(nodes), size))
+        return [voters for voters in groups if self.satisfied(rules, voters)]
 
     def rank(self, n: Node) -> tuple[int, int]:
         term = 0 if self.bug is Bug.TERM_BLIND else timeline(n.log)

@@ -13,6 +13,7 @@ What the model leaves out beyond election_state.py, and why that is safe:
 * sync_set_change.py models the mix of old and new standby names during a reload.
 """
 
+from functools import cache
 from typing import Any, NamedTuple
 
 
@@ -68,10 +69,14 @@ def cas(s: State, **changes: Any) -> State:
     return s._replace(slot=None, **changes)
 
 
+changed = cache(Node._replace)
+"""Millions of states consist of a few thousand different nodes."""
+
+
 def put(s: State, i: int, **changes: Any) -> State:
     nodes = list(s.nodes)
-    nodes[i] = nodes[i]._replace(**changes)
-    return s._replace(nodes=tuple(nodes))
+    nodes[i] = changed(nodes[i], **changes)
+    return State(s.term, s.primary, s.rules, tuple(nodes), *s[4:])
 
 
 def streaming(s: State, j: int) -> list[int]:
@@ -116,34 +121,39 @@ def broken(s: State) -> str | None:
 
 def show(s: State, *ids: int) -> str:
     """Nodes by what they have, since states do not keep their names."""
-    return "+".join(sorted(_title(s, i) for i in ids)) or "nobody"
-
-
-def _title(s: State, i: int) -> str:
     last = s.rules[-1]
-    role = "primary" if i == s.primary else "member" if i in last.members else "node"
-    return f"{role} at {timeline(s.nodes[i].log)}/{len(s.nodes[i].log)}"
+    titles = [_title(i == s.primary, i in last.members, s.nodes[i].log) for i in ids]
+    return "+".join(sorted(titles)) or "nobody"
+
+
+@cache
+def _title(is_primary: bool, is_member: bool, log: tuple[int, ...]) -> str:
+    role = "primary" if is_primary else "member" if is_member else "node"
+    return f"{role} at {timeline(log)}/{len(log)}"
 
 
 def normal(s: State) -> State:
     """The one state that stands for all that differ from it in nothing but the nodes' names."""
-    names = sorted((n.log, n.names) for n in s.nodes if n.names)
-    rules = (*s.rules, *(rule for _, rule in names), *((s.slot,) if s.slot else ()))
-
-    def look(i: int) -> tuple[Any, ...]:
-        n = s.nodes[i]
-        roles = tuple((r.writer == i) + 2 * (i in r.members) for r in rules)
-        return (i != s.primary, n.log, n.follows, n.names is None, n.barrier, n.closed, roles)
-
-    order = sorted(range(len(s.nodes)), key=look)
-    if all(i == j for i, j in enumerate(order)):
+    names = [rule for _, rule in sorted([(n.log, n.names) for n in s.nodes if n.names])]
+    roles = _roles((*s.rules, *names, *((s.slot,) if s.slot else ())), len(s.nodes))
+    looks = [
+        (i != s.primary, n.log, n.follows, n.names is None, n.barrier, n.closed, roles[i])
+        for i, n in enumerate(s.nodes)
+    ]
+    if looks == sorted(looks):
         return s
-    to = {old: new for new, old in enumerate(order)}
+    order = tuple(sorted(range(len(looks)), key=looks.__getitem__))
+    nodes = [s.nodes[i] for i in order]
+    nodes = [changed(n, names=_renamed((n.names,), order)[0]) if n.names else n for n in nodes]
+    return State(s.term, order.index(s.primary), _renamed(s.rules, order), tuple(nodes), *s[4:])
 
-    def renamed(rule: Rule) -> Rule:
-        return Rule(to[rule.writer], rule.k, frozenset(to[m] for m in rule.members))
 
-    nodes = tuple(
-        n._replace(names=renamed(n.names)) if n.names else n for n in (s.nodes[i] for i in order)
-    )
-    return s._replace(primary=to[s.primary], rules=tuple(renamed(r) for r in s.rules), nodes=nodes)
+@cache
+def _roles(rules: Rules, nodes: int) -> list[tuple[int, ...]]:
+    return [tuple((r.writer == i) + 2 * (i in r.members) for r in rules) for i in range(nodes)]
+
+
+@cache
+def _renamed(rules: Rules, order: tuple[int, ...]) -> Rules:
+    to = order.index
+    return tuple(Rule(to(r.writer), r.k, frozenset(map(to, r.members))) for r in rules)

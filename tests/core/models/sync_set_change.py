@@ -49,9 +49,10 @@ class SyncSetChange:
         self.rules = rules
         self.max_lsn = 1 + writes + barriers
         n = 1 + max(m for r in rules for m in r.members)
+        keeps_older = bug is Bug.OLD_NAMES_AT_RESTART
         self.initial = [
-            State((r,), None, (r,), True, r, r, True, (r,) * n, (NEVER,) * n, r.k > 0, False, 0, 1,
-                  (1,) * n, 1, writes, changes)
+            State((r,), None, (r,), True, r, r if keeps_older else None, True, (r,) * n,
+                  (NEVER,) * n, r.k > 0, False, 0, 1, (1,) * n, 1, writes, changes)
             for r in rules
         ]  # fmt: skip
 
@@ -59,7 +60,7 @@ class SyncSetChange:
         if s.slot:
             yield "the CAS without a reply lands", s._replace(register=s.slot, slot=None)
         if s.up:
-            yield "crashes", s._replace(up=False)
+            yield "crashes", self.crashed(s)
             for part in (self.agent_decides, self.agent_applies, self.server, self.wrong):
                 yield from part(s)
         else:
@@ -130,10 +131,17 @@ class SyncSetChange:
             due = s.names.k == 0
         if self.bug is Bug.NO_CHECKPOINT:
             due = False
-        older = s.names if self.bug is Bug.OLD_NAMES_AT_RESTART else s.older
+        older = s.older and s.names
         return s._replace(
             names=rule, older=older, reloaded=False, barrier=0, checkpoint_due=due and rule.k > 0
         )
+
+    def crashed(self, s: State) -> State:
+        """What a restart sets again is cleared, so that it does not tell states apart."""
+        return s._replace(
+            up=False, names=s.seen[-1], reloaded=True, views=(), due=(), waiting=False,
+            checkpoint_due=False, barrier=0,
+        )  # fmt: skip
 
     def restarted(self, s: State) -> State:
         """A CAS of its own first: it settles the lost one. The names are those of what it wrote."""
@@ -142,11 +150,10 @@ class SyncSetChange:
             slot = s.slot
         if self.bug is Bug.RESTART_FROM_OWN_COPY:
             seen, slot = s.seen, s.slot
-        names = s.older if self.bug is Bug.OLD_NAMES_AT_RESTART else seen[-1]
+        names, n = s.older or seen[-1], len(s.standbys)
         return s._replace(
-            up=True, seen=seen, slot=slot, names=names, reloaded=True,
-            views=(names,) * len(s.views), due=(NEVER,) * len(s.due), waiting=names.k > 0,
-            checkpoint_due=False, barrier=0,
+            up=True, seen=seen, slot=slot, names=names, views=(names,) * n, due=(NEVER,) * n,
+            waiting=names.k > 0,
         )  # fmt: skip
 
     # -- PostgreSQL --------------------------------------------------------------------------

@@ -15,6 +15,7 @@ does not wait at all while `waiting`, which only the checkpointer sets, says tha
 empty.
 """
 
+from functools import cache
 from itertools import combinations
 from typing import Any, NamedTuple
 
@@ -40,7 +41,7 @@ class State(NamedTuple):
     seen: Rules  # the newest register that the primary has seen (durable)
     up: bool
     names: Rule  # in the configuration file
-    older: Rule  # the names before those, for a file that was not fsynced (a bug)
+    older: Rule | None  # the names before those, only with the bug that the file is not fsynced
     reloaded: bool  # a connection opened now shows them
     views: Rules  # the names of the walsenders to b, c and d
     due: tuple[int, ...]  # a reply beyond this LSN makes sure that a walsender read them
@@ -55,12 +56,17 @@ class State(NamedTuple):
 
 
 def broken(s: State) -> str | None:
-    for size in range(1, len(s.standbys) + 1):
-        for voters in combinations(range(len(s.standbys)), size):
-            winner = max(s.standbys[v] for v in voters)
-            if winner < s.acked and all(satisfied(rule, voters) for rule in s.register):
+    return _loss(s.register, s.standbys, s.acked)
+
+
+@cache
+def _loss(register: Rules, standbys: tuple[int, ...], acked: int) -> str | None:
+    for size in range(1, len(standbys) + 1):
+        for voters in combinations(range(len(standbys)), size):
+            winner = max(standbys[v] for v in voters)
+            if winner < acked and all(satisfied(rule, voters) for rule in register):
                 who = "+".join("bcd"[v] for v in voters)
-                return f"S1: {who} may win an election without LSN {s.acked}"
+                return f"S1: {who} may win an election without LSN {acked}"
     return None
 
 

@@ -1,13 +1,14 @@
 """Tests that the election model loses no commit within its bounds, and that the search finds each
 injected bug."""
 
+import random
 from typing import Any
 
 import pytest
-from bfs import search
+from bfs import Result, search
 from election import Election
 from election_nodes import Bug
-from election_state import State, broken
+from election_state import State, broken, mirror
 
 pytestmark = pytest.mark.slow
 
@@ -68,12 +69,31 @@ DEEP = {Bug.ADMITS_AFTER_AN_UNFINISHED_TERM}
 HARMLESS = {Bug.START_WITHOUT_CAS}
 
 
+def explore(model: Election, max_states: int = 2_000_000) -> Result:
+    """The standbys are alike, unless one of them cannot be elected."""
+    return search(
+        [model.initial], model.actions, broken, max_states, None if model.ineligible else mirror
+    )
+
+
+@pytest.mark.parametrize("bounds", [b for b in BOUNDS + WIDER if "ineligible" not in b], ids=str)
+def test_the_standbys_are_alike(bounds: dict[str, Any]) -> None:
+    """Otherwise the search would leave out states. Random paths get deeper than a short search."""
+    model, chance = Election(**bounds), random.Random(1)
+    for _ in range(30):
+        state = model.initial
+        for _ in range(40):
+            following = [after for _, after in model.actions(state)]
+            assert {after for _, after in model.actions(mirror(state))} == {*map(mirror, following)}
+            assert broken(mirror(state)) == broken(state)
+            state = chance.choice(following or [model.initial])
+
+
 @pytest.mark.parametrize(
     "bounds", [*BOUNDS, *(pytest.param(b, marks=pytest.mark.exhaustive) for b in WIDER)], ids=str
 )
 def test_the_protocol_holds(bounds: dict[str, Any]) -> None:
-    model = Election(**bounds)
-    result = search([model.initial], model.actions, broken)
+    result = explore(Election(**bounds))
     print(bounds, result)
     assert result.complete, result
     assert result.broken is None, result
@@ -85,8 +105,7 @@ def test_the_protocol_holds(bounds: dict[str, Any]) -> None:
     ids=lambda m: m.name,
 )
 def test_an_injected_bug_is_found(bug: Bug) -> None:
-    model = Election(bug, **BUGS[bug])
-    result = search([model.initial], model.actions, broken, max_states=400_000)
+    result = explore(Election(bug, **BUGS[bug]), max_states=400_000)
     print(bug.name, result)
     assert result.broken, result
     assert result.path
@@ -94,8 +113,7 @@ def test_an_injected_bug_is_found(bug: Bug) -> None:
 
 def test_a_start_without_a_cas_of_its_own_loses_nothing_here() -> None:
     """Seals keep a superseded primary from acknowledging; the CAS keeps it from serving at all."""
-    model = Election(Bug.START_WITHOUT_CAS)
-    result = search([model.initial], model.actions, broken)
+    result = explore(Election(Bug.START_WITHOUT_CAS))
     print(result)
     assert result.complete, result
     assert result.broken is None, result

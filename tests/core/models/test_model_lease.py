@@ -66,7 +66,7 @@ BUGS: dict[Bug, dict[str, Any]] = {
 )
 def test_the_protocol_holds(bounds: dict[str, Any]) -> None:
     model = Lease(**bounds)
-    result = search([model.initial], model.actions, model.broken, max_states=12_000_000)
+    result = search([model.initial], model.actions, model.broken)
     print(bounds, result)
     assert result.complete, result
     assert result.broken is None, result
