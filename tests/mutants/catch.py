@@ -46,7 +46,8 @@ class Failures:
 def run_test(node: str) -> dict[str, Any]:
     """Run a test, or all cases of one."""
     failures = Failures()
-    arguments = ["-x", "--tb=no", "-p", "no:cacheprovider", "--rootdir", str(HERE), node]
+    options = ["-x", "--tb=no", "--no-header", "--no-record", "-pno:cacheprovider", "-pno:xdist"]
+    arguments = [*options, "--rootdir", str(HERE), node]
     code = pytest.main(arguments, plugins=[failures])
     if not failures.ran and not failures.errors:
         failures.errors.append(f"nothing was run (pytest's exit code {int(code)})")
