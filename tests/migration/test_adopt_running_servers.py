@@ -101,6 +101,7 @@ async def test_a_primary_that_has_crashed_is_refused(host: Host) -> None:
 async def test_the_check_lists_what_would_change(host: Host) -> None:
     parameters = {"work_mem": "1500kB", "temp_file_limit": "2GB", "vacuum_cost_delay": 0.5}
     host.put(config={**CONFIG, "postgresql": {"parameters": parameters}})
+    host.put(leader="a")  # Patroni still runs.
     host.write(bootstrap={"users": {"admin": {}}})
     everyone = "host all,replication all all scram-sha-256"
     configure_postgresql(host, pg_hba=[KEPT_HBA.replace(" ", "   "), everyone])
@@ -140,6 +141,7 @@ async def test_the_check_warns_if_lag_would_prevent_an_asynchronous_failover(
     host.put(config=ASYNCHRONOUS)
     shown = await succeed(host, "adopt", "--check")
     assert len(warnings(shown)) == 1 and "NAME@ID" not in shown
+    assert section(shown, "pg_hba.conf") == ["nothing"], "the operator manages the file"
     standby = await servers.standby("b", host.server)
     assert len(warnings(await succeed(host, "adopt", "--check"))) == 1
     standby.signal_all(signal.SIGSTOP)

@@ -1,14 +1,19 @@
 """What `pgregent adopt` writes on a host and in the DCS, and what `--check` shows of it."""
 
 import os
+import shutil
 from collections.abc import Awaitable, Callable
+from dataclasses import replace
 from typing import Any
 
 import pytest
 
 from pgregent.adapters.postgres.wal.control_file import controldata
+from pgregent.agent.state_file import StateFile
+from pgregent.core.codec import encode
 from pgregent.migration.scope import Scope
 from pgregent.utilities.atomic_files import write_file
+from tests.migration.decisions.facts import RELEASED
 from tests.migration.stopped_hosts import (
     configure_postgresql,
     json_key,
@@ -89,6 +94,35 @@ async def test_a_standby(primary: Host, standby: Host) -> None:
     assert not creates_roles(standby) and (standby.state_dir / "patroni/pg_hba.conf").exists()
 
 
+async def test_the_name_under_which_a_standby_streams_has_to_be_its_own(
+    primary: Host, standby: Host
+) -> None:
+    def stream_as(host: Host, name: str) -> None:
+        setting = f"primary_conninfo = 'application_name={name}'\n"
+        write_data_file(host, "postgresql.auto.conf", setting)
+
+    stream_as(primary, "c")  # It was once copied from c.
+    await succeed(primary, "adopt")
+    stream_as(standby, "c")
+    await standby.assert_refused("adopt", "belongs to member c")
+    stream_as(standby, "b")
+    await succeed(standby, "adopt")
+    # Its agent has run since.
+    store = StateFile(standby.state_dir)
+    store.save(member := replace(store.load("b"), register=primary.register()))
+    stream_as(standby, member.incarnation.label)
+    assert "nothing to be done" in await succeed(standby, "adopt")
+
+
+async def test_after_a_release_patronis_keys_count_again(standby: Host) -> None:
+    standby.put(pgregent__register=encode(RELEASED).decode(), config=FOLLOWING, leader="a")
+    await standby.assert_refused("adopt", "Patroni still runs")
+    standby.remove("leader")
+    await succeed(standby, "adopt")
+    register = standby.register()
+    assert register is not None and register.is_standby_cluster and register.seq > RELEASED.seq
+
+
 async def test_a_second_primary_is_refused(primary: Host, servers: pg.Servers) -> None:
     await succeed(primary, "adopt")
     await stopped_host(primary.etcd, servers, "b").assert_refused("adopt", "is a primary's")
@@ -139,9 +173,27 @@ async def test_the_members_own_callbacks_replace_those_in_the_dcs(primary: Host)
     assert json_key(primary, "config")["postgresql"]["callbacks"] == shared["callbacks"]
 
 
-async def test_a_data_directory_of_another_major_version_is_refused(primary: Host) -> None:
+@pytest.mark.parametrize("options", [(), ("--standalone",)])
+@pytest.mark.parametrize(
+    ("settings", "named"),
+    [
+        ({"parameters": {"fsync": False}}, "fsync"),
+        ({"pg_hba": ["host all all all reject"]}, "pg_hba"),
+    ],
+)
+async def test_a_configuration_with_which_no_agent_starts_is_refused(
+    primary: Host, options: tuple[str, ...], settings: dict[str, Any], named: str
+) -> None:
+    configure_postgresql(primary, **settings)
+    done = await primary.run("adopt", *options)
+    assert done.code == 2 and named in done.err, done.message
+
+
+async def test_data_of_another_major_version_or_no_data_is_refused(primary: Host) -> None:
     write_data_file(primary, "PG_VERSION", "13\n")
     await primary.assert_refused("adopt", "PostgreSQL 13")
+    shutil.rmtree(primary.data_dir)
+    await primary.assert_refused("adopt", "no data directory")
 
 
 @pytest.mark.needs("root")

@@ -149,6 +149,19 @@ async def test_a_primary_that_runs_or_has_crashed_is_refused(primary: Host) -> N
     await primary.assert_refused("release", "not shut down cleanly")
 
 
+async def test_a_primary_that_last_ran_as_a_standby_is_refused(primary: Host) -> None:
+    write_data_file(primary, "standby.signal", "")
+    await primary.server.start()
+    primary.server.stop()
+    (primary.data_dir / "standby.signal").unlink()
+    await primary.assert_refused("release", "not shut down cleanly")
+
+
+async def test_a_scope_without_a_register_is_refused(primary: Host) -> None:
+    primary.remove("pgregent/register")
+    await primary.assert_refused("release", "no register")
+
+
 async def test_a_host_whose_guard_runs_is_refused(standby: Host) -> None:
     with (standby.state_dir / "guard.lock").open("w") as lock:
         fcntl.flock(lock, fcntl.LOCK_EX)

@@ -6,7 +6,7 @@ from collections.abc import Mapping
 from dataclasses import dataclass, replace
 from typing import Any
 
-from pgregent.adapters.postgres.preflight import check_data_dir, check_files, check_parameters
+from pgregent.adapters.postgres.preflight import check_data_dir
 from pgregent.adapters.postgres.server_config import ServerConfig
 from pgregent.config.dynamic import Dcs as Dynamic
 from pgregent.config.parameters import is_weak_commit
@@ -66,7 +66,7 @@ async def plan_adoption(scope: Scope, *, patroni_runs: bool = False) -> Adoption
     before, _ = await scope.dynamic.read()
     changed = dynamic_config_changes(before)
     dynamic = await scope.dynamic.preview(_changes_for_this_member(scope, changed))
-    server = await check_server(scope, dynamic.dcs)
+    server = check_server(scope, dynamic.dcs)
     seen = await inspection.inspect(server)
     own = scope.store.load(name)
     if seen.data.is_standby and own.register is None:
@@ -120,15 +120,14 @@ async def _check_member_name(name: str, server: ServerConfig) -> None:
         )
 
 
-async def check_server(scope: Scope, dynamic: Dynamic) -> ServerConfig:
-    """Run an agent's startup checks, and return the server's settings. Raises Refused."""
+def check_server(scope: Scope, dynamic: Dynamic) -> ServerConfig:
+    """Check the data directory as an agent does at its start, and return the server's settings.
+    `scope.dynamic` has checked the configuration. Raises Refused."""
     data_dir = scope.data_dir
     check_data_dir(data_dir, scope.bin_dir, "")
     if not (data_dir / "PG_VERSION").exists():
         raise Refused("no data directory to adopt; start the agent, which clones the primary")
     server = scope.server(dynamic)
-    check_parameters(server.parameters)
-    await check_files(server)
     runs_as = server.owner.uid if server.owner is not None else os.geteuid()
     if (owner := data_dir.stat().st_uid) != runs_as:
         raise Refused(

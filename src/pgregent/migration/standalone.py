@@ -25,7 +25,7 @@ async def adopt_standalone(config: AgentConfig) -> None:
         stored = scope.dynamic.document
         document = merge_patch(stored, dynamic_config_changes(stored))
         dynamic = await scope.dynamic.validate(document)
-        server = await check_server(scope, dynamic)
+        server = check_server(scope, dynamic)
         _check_conf_file(server)
         document = merge_patch(_current_cluster_wide_config(server), document)
         data = await _inspect_data_dir(server)
