@@ -124,7 +124,12 @@ async def test_the_check_lists_what_would_change(host: Host) -> None:
 async def test_the_check_does_not_mistake_its_own_sessions_settings_for_the_servers(
     host: Host,
 ) -> None:
-    host.server.configure(synchronous_commit="local", log_statement="ddl", bytea_output="escape")
+    host.server.configure(
+        synchronous_commit="local",
+        log_statement="ddl",
+        bytea_output="escape",
+        wal_buffers=-1,  # PostgreSQL replaces this value by one of its own.
+    )
     await host.server.execute("SELECT pg_reload_conf()")
     await host.server.execute("ALTER ROLE admin SET work_mem = '1GB'")
     parameters = {"log_statement": "ddl", "jit": "off", "work_mem": "4MB"}
@@ -132,7 +137,8 @@ async def test_the_check_does_not_mistake_its_own_sessions_settings_for_the_serv
     changed = section(await succeed(host, "adopt", "--check"), "parameters")
     expected = {"synchronous_commit: local -> on", "jit: on -> off", "bytea_output: escape -> hex"}
     assert expected <= set(changed)
-    assert not [line for line in changed if line.startswith(("log_statement:", "work_mem:"))]
+    unchanged = ("log_statement:", "work_mem:", "wal_buffers:")
+    assert not [line for line in changed if line.startswith(unchanged)]
 
 
 async def test_the_check_warns_if_lag_would_prevent_an_asynchronous_failover(

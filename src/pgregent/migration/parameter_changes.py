@@ -20,8 +20,8 @@ _BLOCKS = re.compile(r"(\d*)([kM]?B)")
 _UNKNOWN = "unknown"
 _PARAMETERS = """
 SELECT name, setting, unit,
-       source IN ('configuration file', 'command line')
-           OR lower(name) IN (SELECT lower(f.name) FROM pg_file_settings f) AS given,
+       source IN ('configuration file', 'command line') AS given,
+       lower(name) IN (SELECT lower(f.name) FROM pg_file_settings f) AS in_file,
        source IN ('global', 'database', 'user', 'database user', 'client', 'session') AS of_session
 FROM pg_settings
 """
@@ -34,6 +34,7 @@ async def find_changes(config: ServerConfig) -> Mapping[str, tuple[str, str]]:
     running = {str(row["name"]): str(row["setting"]) for row in rows}
     units = {str(row["name"]): str(row["unit"] or "") for row in rows}
     names = {str(row["name"]) for row in rows if row["given"]}
+    names |= {str(row["name"]) for row in rows if row["in_file"] and row["of_session"]}
     names |= config.all_parameters(config.name).keys()
     names -= _ROLE_PARAMETERS | _PATH_PARAMETERS
     new_values = await dry_run.effective_values(config, sorted(names & running.keys()))
