@@ -121,8 +121,10 @@ async def test_a_seal_waits_for_a_walreceiver_that_is_still_to_come(trio: Trio) 
 
 async def test_a_sealed_standby_restores_nothing_from_the_operators_archive(trio: Trio) -> None:
     _, n2 = await pair(trio, base_conf="restore_command = 'cp /nowhere/%f %p'\n")
-    await n2.seal(1, NOBODY)
-    assert await ask(trio, "n2", "SHOW restore_command") == [("",)]
+    try:
+        await n2.seal(1, NOBODY)
+    finally:  # On a busy machine, a restore_command that still runs also makes the seal time out.
+        assert await ask(trio, "n2", "SHOW restore_command") == [("",)]
 
 
 async def test_a_barrier_waits_also_where_the_operators_sessions_do_not(
