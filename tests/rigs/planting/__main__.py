@@ -88,6 +88,7 @@ def main() -> int:
         print(f"{error}\nThe tests cannot run even without a bug.", file=sys.stderr)
         return 1
     except KeyboardInterrupt:
+        print("Interrupted. The next run keeps the finished surveys.", file=sys.stderr)
         return 130
     survivors = [result for result in results if not result.caught_by]
     for result in survivors:
