@@ -8,7 +8,7 @@ from pathlib import Path
 
 FIRST = "e2f6530"
 """The first release: format 1 of the register, the state directory and cluster.json."""
-EARLIER = (FIRST, "16854a1", "7fdf951", "f8e04bb4", "dff01be7")
+EARLIER = (FIRST, "16854a1", "7fdf951", "f8e04bb4", "dff01be7", "00767c99")
 """Every earlier release, from each of which a rolling upgrade has to work. `IN_CI` of
 rigs/suites/areas.py names the last."""
 _ROOT = Path(__file__).resolve().parents[2]

@@ -67,14 +67,19 @@ IN_CI = (
     "failover/test_services.py::test_everything_is_killed_at_once",
     "failover/test_standby.py::test_the_primary_is_killed_while_a_standby_is_away",
     "failover/test_two_nodes.py::test_the_standby_takes_over_from_a_killed_primary",
-    # One test from end to end of each other area.
+    "failover/test_stale_walsender.py::test_a_restarted_standby_gets_its_slot_back[pg15",
+    # What a restore chooses, and what an adoption writes.
+    "backups/restore/test_restore_plan.py",
+    "backups/restore/test_restore_wal_search.py",
+    "migration/test_adopt_writes.py",
+    # At least one slow test of each other area.
     "up/test_tutorial.py",
     "chaos/test_chaos_dcs.py::test_agents_take_the_files[etcd",
     "adapters/dcs/etcd/test_etcd.py::test_the_primary_killed",
     "adapters/postgres/slots/test_logical_slots.py::test_a_subscriber_misses_nothing[pg15-publisher-pg18",
     "adapters/entry/pgbouncer/test_pooler.py::test_planned_changes_fail_no_transaction",
     "hosts/test_production.py::test_installed_hosts_fail_over_without_losing_a_commit",
-    "releases/test_releases.py::test_failovers_on_the_way_there_and_back[dff01be7",
+    "releases/test_releases.py::test_failovers_on_the_way_there_and_back[00767c99",
     "backups/restore/test_restore.py::test_restores_an_undo_a_failover_and_new_hosts",
     "standby_cluster/test_standby_cluster.py::test_the_sites_change_places[",
     "upgrade/test_upgrade.py::test_a_major_upgrade_keeps_data_files_and_redundancy",
