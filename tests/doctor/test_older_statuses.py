@@ -54,7 +54,9 @@ def kinds(statuses: Statuses) -> set[str]:
 @pytest.mark.needs("git")
 @pytest.mark.parametrize("commit", releases.EARLIER)
 def test_the_checks_understand_an_earlier_release(commit: str, tmp_path: Path) -> None:
-    show = ["git", "show", f"{commit}:tests/api/members.py"]
+    is_before_rigs = releases.EARLIER.index(commit) <= releases.EARLIER.index("dff01be7")
+    helper = "tests/api/members.py" if is_before_rigs else "tests/rigs/api/members.py"
+    show = ["git", "show", f"{commit}:{helper}"]
     states = subprocess.check_output(show, cwd=Path(__file__).parent, text=True)
     written = releases.run_with(releases.source_of(commit, tmp_path), states + WRITE_STATUSES)
     healthy, electing, without_cluster, stopped = json.loads(written)

@@ -40,7 +40,7 @@ def test_an_old_report_ends_no_walsender() -> None:
     server = story["n2"].server
     assert server is not None
     story.heal()
-    story.block("peers", "n1", "n2")
+    story.isolate("n2", "peers", "dcs")  # A newer report would also arrive through the DCS.
     story.until("n2 connects", lambda: server.receiver is not None, 1.0)
     link = server.receiver
     story.block("sql", "n1", "n2")
