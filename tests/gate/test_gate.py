@@ -802,6 +802,7 @@ def test_the_longest_startup_packet_that_postgresql_takes() -> None:
 # --- limits ------------------------------------------------------------------------------------
 
 
+@pytest.mark.slow
 async def test_a_thousand_idle_sessions(stage: Staging) -> None:
     s = await stage()
     assert len(set(resource.getrlimit(resource.RLIMIT_NOFILE))) == 1, "raised to the hard limit"

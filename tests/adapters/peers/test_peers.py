@@ -721,6 +721,7 @@ async def test_a_flood_of_idle_connections_delays_nobody(nodes):
 
 
 @pytest.mark.parametrize("child_name", ["n1", "n3"])
+@pytest.mark.slow
 async def test_a_killed_process_is_noticed_by_its_reset(nodes, children, child_name):
     """The kernel's reset is the evidence, not a timeout."""
     two = await nodes("n2")
@@ -765,6 +766,7 @@ async def test_a_frozen_process_costs_nothing_and_resumes(nodes, children, child
     assert two.closed() == []
 
 
+@pytest.mark.slow
 async def test_a_peer_that_stays_frozen_is_closed_in_the_end(nodes, children, monkeypatch):
     monkeypatch.setattr(channel, "STALLED_S", 0.5)
     two = await nodes("n2")

@@ -57,6 +57,9 @@ NOT_IN_CI = frozenset({"debian-13"})
 IN_CI = (
     # Fixed seeds, the remaining stories, and the mutants of the safety rules.
     "core/simulator/schedules/test_schedules.py::test_the_first_200",
+    "core/simulator/schedules/test_regressions.py",
+    "core/simulator/schedules/test_sim.py::test_false_alarms_break_no_invariant",
+    "core/simulator/schedules/test_cli.py",
     "core/simulator/stories/",
     "mutants/test_mutants.py::test_a_broken_safety_rule_is_caught",
     # Failovers on real servers.
@@ -98,6 +101,8 @@ IN_CI = (
     "migration/test_adopt_asynchronous.py",
     "scenario/test_scenario.py::test_backup_and_consumers_survive_a_switchover",
     "adapters/peers/test_reconnect.py::test_a_probe_waits_for_a_distant_member",
+    "adapters/peers/test_peers.py",
+    "gate/test_gate.py::test_a_thousand_idle_sessions",
     "api/test_cluster.py::test_agents_with_tls_are_asked_with_it",
     "cli/test_cli.py::test_a_port_that_is_taken_names_its_process",
     "client/test_older_agents.py",

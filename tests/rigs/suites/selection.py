@@ -44,10 +44,10 @@ def _area(item: pytest.Item) -> str:
 
 
 def is_quick(item: pytest.Item) -> bool:
-    if needs_of(item) or any(item.get_closest_marker(name) for name in _MARKS):
-        return False
-    starts_postgresql = "bin_dir" in getattr(item, "fixturenames", ())
-    return not starts_postgresql or _name(item).startswith(SHARED_CLUSTER)
+    marks = {name for name in _MARKS if item.get_closest_marker(name)}
+    if _name(item).startswith(SHARED_CLUSTER):
+        marks.discard("slow")  # Every test that uses `bin_dir` gets this mark.
+    return not marks and not needs_of(item)
 
 
 def _is_in(suite: str, item: pytest.Item) -> bool:
@@ -62,8 +62,8 @@ def _is_in(suite: str, item: pytest.Item) -> bool:
 
 
 def _check_ci(items: list[pytest.Item]) -> None:
-    """Check that each entry of IN_CI selects a test, and that the areas are covered. Otherwise a
-    renamed test would drop out of `.ci/run` unnoticed."""
+    """Check that each entry of IN_CI selects a test, that the areas are covered, and that
+    `make test` has its real cluster. Otherwise tests would drop out of `.ci/run` unnoticed."""
     chosen = [item for item in items if _is_in("ci", item)]
     with_slow_tests = {_area(item) for item in items if not is_quick(item)}
     untested = with_slow_tests - NOT_IN_CI - set(map(_area, chosen))
@@ -71,8 +71,10 @@ def _check_ci(items: list[pytest.Item]) -> None:
         *(f"{one} selects no test" for one in IN_CI if not _has_prefix(chosen, one)),
         *(f"the area {area} has no test" for area in untested),
     ]
+    if not _has_prefix([item for item in items if is_quick(item)], SHARED_CLUSTER):
+        problems.append(f"`make test` has no test of {SHARED_CLUSTER}")
     if problems:
-        raise pytest.UsageError(f"IN_CI of tests/rigs/suites/areas.py: {'; '.join(problems)}")
+        raise pytest.UsageError(f"tests/rigs/suites/areas.py: {'; '.join(problems)}")
 
 
 def _has_prefix(items: list[pytest.Item], prefix: str) -> bool:

@@ -11,7 +11,7 @@ import pytest
 
 from tests.conftest import pytest_plugins as plugins
 from tests.rigs.cluster.processes import alive
-from tests.rigs.suites.areas import IN_CI
+from tests.rigs.suites.areas import IN_CI, SHARED_CLUSTER
 
 ROOT = Path(__file__).resolve().parents[3]
 HEAD = "import os, signal, subprocess, sys, time, pytest\nfrom pathlib import Path\n"
@@ -69,6 +69,14 @@ def test_an_area_has_all_its_tests_and_make_test_the_quick_ones(run: Run) -> Non
     assert listed("--suite=tools") == embedded | {"with_needs", "server[pg15]"}
     assert listed("--suite=tools", "--without=etcd", "--without=postgresql-15") == embedded
     assert listed("--suite=backups") == set()
+
+
+def test_make_test_has_one_real_cluster(run: Run, tmp_path: Path) -> None:
+    (tmp_path / SHARED_CLUSTER).parent.mkdir()
+    (tmp_path / SHARED_CLUSTER).write_text(HEAD + textwrap.dedent(MIXED))
+    _, output = run(MIXED, "--collect-only", "-q", "--suite=quick")
+    servers = [line for line in output.splitlines() if "::test_server" in line]
+    assert servers == [f"{SHARED_CLUSTER}::test_server[pg18]"]
 
 
 def test_the_last_lines_count_the_tests_that_were_left_out(run: Run) -> None:

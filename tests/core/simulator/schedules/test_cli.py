@@ -17,6 +17,8 @@ from tests.rigs.sim.schedule import play
 from tests.rigs.sim.tally import COVERAGE_MIN_SCHEDULES, Tally
 from tests.rigs.sim.tapefile import load, save
 
+pytestmark = pytest.mark.slow
+
 
 @pytest.fixture(autouse=True)
 def _without_other_processes(monkeypatch: pytest.MonkeyPatch) -> None:

@@ -9,6 +9,7 @@ from tests.rigs.sim.tapefile import REGRESSIONS, load
 
 
 @pytest.mark.parametrize("path", sorted(REGRESSIONS.glob("*.json")), ids=lambda path: path.stem)
+@pytest.mark.slow
 def test_a_stored_tape_passes(path: Path) -> None:
     tape, shows = load(path)
     assert shows, "it has to say what it once showed"

@@ -8,6 +8,7 @@ from tests.rigs.sim.schedule import SUCCESSORS, Outcome, play, replay
 from tests.rigs.sim.tape import Choice, Strike, Tape
 
 
+@pytest.mark.slow
 def test_false_alarms_break_no_invariant() -> None:
     for seed in range(1, 11):
         problem = play(seed, "false alarms").problem
