@@ -9,7 +9,8 @@ from tests.rigs.suites.record import Entry
 WORKERS = 3
 """Files run three at a time, because tests of servers wait much."""
 _QUICK_S = 0.1
-_SLOW_S = 15.0
+_SLOW_S = 2.0
+_WITH_NEEDS_S = 20.0
 """What a test is assumed to take until it has passed on this machine."""
 
 
@@ -81,8 +82,13 @@ def _recorded(case: Case, record: Mapping[str, Entry]) -> float | None:
 def _seconds_by_file(cases: Iterable[Case], record: Mapping[str, Entry]) -> dict[str, float]:
     files: dict[str, float] = {}
     for case in cases:
-        seconds = _recorded(case, record)
-        if seconds is None:
-            seconds = _QUICK_S if case.is_quick else _SLOW_S
+        recorded = _recorded(case, record)
+        seconds = _guessed(case) if recorded is None else recorded
         files[case.file] = files.get(case.file, 0.0) + seconds
     return files
+
+
+def _guessed(case: Case) -> float:
+    if case.is_quick:
+        return _QUICK_S
+    return _WITH_NEEDS_S if case.needs else _SLOW_S

@@ -17,7 +17,8 @@ def took(**seconds: float) -> dict[str, Entry]:
 
 def test_the_quickest_files_come_first_and_keep_their_tests_in_order() -> None:
     record = took(a1=9, b1=5, b2=1, c1=2)
-    cases = [Case(id="new::slow"), *(Case(id=name) for name in record)]
+    cases = [Case(id=name) for name in record]
+    cases.append(Case(id="new::slow", needs=frozenset({"etcd"})))
     cases.append(Case(id="other::quick", is_quick=True))
     order = [case.id for case in quickest_first(cases, record)]
     assert order == ["other::quick", "c::1", "b::1", "b::2", "a::1", "new::slow"]
