@@ -36,6 +36,8 @@ DISK_MARKER = "pgsql_tmp.pgregent-"
 """The beginning of the names of the files of storage/markers.py."""
 BEFORE_RESTORE = ".before-restore-"
 """Part of the name of a data directory that a restore has set aside. No agent removes it."""
+IN_REPAIR = ".in-repair"
+"""The suffix that the data directory's name has while it is repaired in place."""
 CLONE_DIRS_FILE = "copy.places"
 """The file in the state directory that lists the newest clone's directories on other disks."""
 WALDIR = "--waldir="
@@ -74,10 +76,14 @@ def all_links(config: ServerConfig) -> list[Path]:
 
 
 def _last_data_dir(config: ServerConfig) -> Path:
-    """Return the directory whose links show this member's disks, also just after a restore."""
+    """Return the directory whose links show this member's disks, also during a repair in place and
+    just after a restore."""
     data = real_data_dir(config)
-    before = data.parent.glob(f"{data.name}{BEFORE_RESTORE}*")
-    return data if (data / "PG_VERSION").exists() else max(before, default=data)
+    if (data / "PG_VERSION").exists():
+        return data
+    if (in_repair := data.with_name(data.name + IN_REPAIR)).exists():
+        return in_repair
+    return max(data.parent.glob(f"{data.name}{BEFORE_RESTORE}*"), default=data)
 
 
 def user_of_tablespaces(config: ServerConfig) -> Path | None:
@@ -280,7 +286,7 @@ def _directories_in_use(config: ServerConfig) -> set[str]:
     data = real_data_dir(config)
     old = (
         d
-        for kind in (".aside-", BEFORE_RESTORE)
+        for kind in (".aside-", BEFORE_RESTORE, IN_REPAIR)
         for d in list_dir(data.parent, f"{data.name}{kind}*")
     )
     return {place for directory in (data, *old) for place in _link_targets(directory)}
