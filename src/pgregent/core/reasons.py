@@ -38,3 +38,8 @@ ELECTED = Reason("is_primary", "the member was elected as the new primary")
 def not_possible(why: Reason) -> Reason:
     """The reason for refusing a request because of the member's state, which `why` describes."""
     return Reason("wrong_state", f"not possible in this state: {why}")
+
+
+def no_room(text: str) -> Reason:
+    """The reason for giving up a clone that does not fit on a disk."""
+    return Reason("no_room", text)

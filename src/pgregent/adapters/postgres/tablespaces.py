@@ -75,7 +75,7 @@ def all_links(config: ServerConfig) -> list[Path]:
     return [link for link in found if os.path.islink(link)]
 
 
-def _last_data_dir(config: ServerConfig) -> Path:
+def last_data_dir(config: ServerConfig) -> Path:
     """Return the directory whose links show this member's disks, also during a repair in place and
     just after a restore."""
     data = real_data_dir(config)
@@ -142,7 +142,7 @@ def _clone_wal_dir(config: ServerConfig) -> Path | None:
     data = real_data_dir(config)
     given = [o.removeprefix(WALDIR) for o in config.basebackup if o.startswith(WALDIR)]
     if not given:
-        return new_wal_dir(_last_data_dir(config))
+        return new_wal_dir(last_data_dir(config))
     place = Path(given[-1])
     if Path(os.path.normpath(place)).is_relative_to(config.data_dir) or (
         place.resolve().is_relative_to(data.resolve())
@@ -188,7 +188,7 @@ def _create_probe(
 ) -> tuple[Path, Path]:
     """Return the tablespace's location on this member, and a new probe file in it. If the upstream
     sees that file, both members use the same directory. Raises Refused."""
-    link = _last_data_dir(config) / "pg_tblspc" / str(space.oid)
+    link = last_data_dir(config) / "pg_tblspc" / str(space.oid)
     local_dir = without_marker(Path(os.readlink(link) if link.is_symlink() else space.location))
     if local_dir.resolve().is_relative_to(real_data_dir(config).resolve()):
         raise Refused(

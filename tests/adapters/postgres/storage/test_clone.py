@@ -154,12 +154,13 @@ async def test_an_interrupted_clone_does_not_count_as_complete(trio: RealTrio) -
             return False
 
     await pg.eventually("another copy has begun", begun)
-    copying.cancel()
-    await asyncio.wait({copying})
     assert clone.completed_clone(n2.config) is None
     record.write_bytes(complete)
     assert clone.completed_clone(n2.config) is None, "the record is of another copy"
     cut_short = label_of(n2, fresh=True)
+    copying.cancel()
+    await asyncio.wait({copying})
+    assert clone.completed_clone(n2.config) is None
     configure(n2, {})
     await n2.clone(trio.upstream("n1"))
     assert label_of(n2) not in (earlier, cut_short)

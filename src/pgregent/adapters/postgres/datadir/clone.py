@@ -9,12 +9,13 @@ import contextlib
 import logging
 import shutil
 import time
+from collections.abc import AsyncGenerator
 from dataclasses import dataclass
 from pathlib import Path
 
 from pgregent.adapters.postgres import sql, tablespaces
 from pgregent.adapters.postgres.conf.passfile import prepare_tools_login
-from pgregent.adapters.postgres.datadir import replica_method
+from pgregent.adapters.postgres.datadir import replica_method, room
 from pgregent.adapters.postgres.process import tools
 from pgregent.adapters.postgres.queries import status as status_queries
 from pgregent.adapters.postgres.queries import wal as wal_queries
@@ -26,6 +27,7 @@ from pgregent.core.errors import Refused, Unavailable
 from pgregent.ports.postgres import Donor, ReplicaMethod, Upstream
 from pgregent.utilities import state_files
 from pgregent.utilities.atomic_files import fsync_dir, make_dir, remove_file, write_file
+from pgregent.utilities.threads import start_thread
 from pgregent.utilities.timeline_history import fork_point
 from pgregent.utilities.wal_names import segment_number
 
@@ -66,7 +68,7 @@ def make_new_data_dir(config: ServerConfig) -> None:
     ours = begun.exists() or (config.state_dir / INFO_FILE).exists()
     remove_info(config)
     tablespaces.remove_abandoned(config)
-    for left in fresh.parent.glob(f"{fresh.name}-{'[0-9]' * 8}T{'[0-9]' * 12}"):
+    for left in _with_unique_names(fresh):
         shutil.rmtree(left, ignore_errors=True)
     if fresh.exists() and ours:
         shutil.rmtree(fresh)
@@ -84,6 +86,42 @@ def rename_to_unique(fresh: Path) -> Path:
     """Give the new directory a unique name while a command fills it, so that a command left running
     by a killed agent writes elsewhere."""
     return fresh.rename(f"{fresh}-{tablespaces.timestamp_name()}")
+
+
+def _with_unique_names(fresh: Path) -> list[Path]:
+    return list(fresh.parent.glob(f"{fresh.name}-{'[0-9]' * 8}T{'[0-9]' * 12}"))
+
+
+@contextlib.asynccontextmanager
+async def removed_on_failure(config: ServerConfig) -> AsyncGenerator[None]:
+    """Remove the clone from all disks if the block fails or is cancelled. Enter this only after
+    `make_new_data_dir`. A cancellation does not wait for the removal: an election may be next."""
+    try:
+        yield
+    except asyncio.CancelledError:
+        with contextlib.suppress(Refused, OSError):
+            _start_removal(config)
+        raise
+    except Exception:
+        with contextlib.suppress(Refused, OSError):
+            await _start_removal(config)
+        raise
+
+
+def _start_removal(config: ServerConfig) -> asyncio.Future[None]:
+    """The thread gets only unique names, so it cannot touch the next clone."""
+    fresh = new_data_dir(config)
+    with contextlib.suppress(FileNotFoundError):
+        rename_to_unique(fresh)
+    places = [*_with_unique_names(fresh), *room.clone_dirs(config)]
+
+    def remove() -> None:
+        for place in places:
+            shutil.rmtree(place, ignore_errors=True)
+
+    removal = start_thread(remove, "remove clone")
+    remove_info(config)
+    return removal
 
 
 def remove_info(config: ServerConfig) -> None:
@@ -115,14 +153,16 @@ async def ensure(
     """Clone `source`, or a standby in its place, unless an existing clone can follow `source`.
 
     For a new clone, return a connection to `source`. Until it is closed, `source` keeps the WAL
-    that the clone needs next, as far as max_slot_wal_keep_size allows. Raises Refused, Unavailable.
+    that the clone needs next, as far as max_slot_wal_keep_size allows. Raises Refused, such as
+    `room.NoRoom`, and Unavailable.
     """
     existing = await asyncio.to_thread(completed_clone, config)
     if existing is not None and await _is_reusable(config, existing, source):
         return None
     if not source.host:
         await _create(config, source, asyncio.Event())
-        await asyncio.to_thread(_write_info, config, source)
+        async with removed_on_failure(config):
+            await asyncio.to_thread(_write_info, config, source)
         return None  # All WAL comes from an archive.
     source = await upstream_host.choose(config, source)
     wal_is_complete = asyncio.Event()
@@ -130,11 +170,13 @@ async def ensure(
     try:
         member = original.member if original is not None else source
         await _create(config, member, wal_is_complete)
-        await asyncio.to_thread(_allow_group_access, new_data_dir(config))
-        info = await asyncio.to_thread(_write_info, config, member)
+        async with removed_on_failure(config):
+            await asyncio.to_thread(_allow_group_access, new_data_dir(config))
+            info = await asyncio.to_thread(_write_info, config, member)
         if original is not None:
             fits = info.timeline <= original.newest and await _can_follow(config, info, source)
             if not fits:
+                await _start_removal(config)
                 raise Refused(f"the clone of {member.name} cannot follow {source.name}")
     except BaseException:
         wal_holder.cancel()
@@ -147,29 +189,49 @@ async def ensure(
 
 
 async def _create(config: ServerConfig, source: Upstream, wal_is_complete: asyncio.Event) -> None:
-    """Fill a fresh `new_data_dir` using the first of create_replica_methods that works."""
+    """Fill a fresh `new_data_dir` using the first of create_replica_methods that works. If none
+    does, a lack of room is the error that counts."""
     *others, last = config.replica_methods or (ReplicaMethod(name="basebackup"),)
+    no_room: room.NoRoom | None = None
     for method in others:
         try:
             return await _create_with(method, config, source, wal_is_complete)
         except (Refused, Unavailable) as error:
             text = "create_replica_methods: %s could not clone %s, trying the next method: %s"
             log.warning(text, method.name, source.name, error)
-    return await _create_with(last, config, source, wal_is_complete)
+            no_room = error if isinstance(error, room.NoRoom) else no_room
+    try:
+        return await _create_with(last, config, source, wal_is_complete)
+    except (Refused, Unavailable) as error:
+        if no_room is None or isinstance(error, room.NoRoom):
+            raise
+        raise room.NoRoom(f"{no_room}; then {last.name} failed: {error}") from error
 
 
 async def _create_with(
     method: ReplicaMethod, config: ServerConfig, source: Upstream, wal_is_complete: asyncio.Event
 ) -> None:
-    fresh = new_data_dir(config)
-    passfile = config.state_dir / "copy.pgpass"
     # Not in the server's single file thread: the server may be running and need it.
     await asyncio.to_thread(make_new_data_dir, config)
+    async with removed_on_failure(config):
+        await room.check(config, source)
+        fresh = new_data_dir(config)
+        place = rename_to_unique(fresh) if method.command else fresh
+        await room.watched(config, _fill(method, config, source, place, wal_is_complete), place)
+        place.rename(fresh)
+
+
+async def _fill(
+    method: ReplicaMethod,
+    config: ServerConfig,
+    source: Upstream,
+    place: Path,
+    wal_is_complete: asyncio.Event,
+) -> None:
+    passfile = config.state_dir / "copy.pgpass"
     login = await prepare_tools_login(config, source, config.replication, passfile)
     if method.command:
-        place = rename_to_unique(fresh)
         await replica_method.create_replica(config, method, place, source, login)
-        place.rename(fresh)
         return
     if not source.host:
         raise Refused(
@@ -184,7 +246,7 @@ async def _create_with(
     given = (option for option in config.basebackup if not option.startswith(tablespaces.WALDIR))
     await tools.basebackup(
         config.bin_dir,
-        fresh,
+        place,
         login,
         options=(*given, *await tablespaces.prepare_clone(config, source)),
         owner=config.owner,

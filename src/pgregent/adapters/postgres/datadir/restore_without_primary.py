@@ -7,7 +7,7 @@ from dataclasses import replace
 from pathlib import Path
 
 from pgregent.adapters.postgres.archive import restore_command
-from pgregent.adapters.postgres.datadir import clone
+from pgregent.adapters.postgres.datadir import clone, room
 from pgregent.adapters.postgres.process import tools
 from pgregent.adapters.postgres.server_config import ServerConfig
 from pgregent.adapters.postgres.wal.listing import list_wal
@@ -24,9 +24,15 @@ async def restore(config: ServerConfig, system_id: str, max_timeline: int) -> No
     await clone.ensure(
         replace(config, replica_methods=methods), Upstream(name="a backup", host="", port=0)
     )
-    # Never reuse this as a clone of a primary: it was not checked against the primary's history.
-    await asyncio.to_thread(clone.invalidate, config)
     fresh = clone.new_data_dir(config)
+    async with clone.removed_on_failure(config):
+        # Never reuse it as a clone of a primary: it was not checked against the primary's history.
+        await asyncio.to_thread(clone.invalidate, config)
+        await room.watched(config, _add_wal(config, fresh, system_id, max_timeline), fresh)
+
+
+async def _add_wal(config: ServerConfig, fresh: Path, system_id: str, max_timeline: int) -> None:
+    """Check the backup in `fresh`, and add the archived WAL of its timeline."""
     start, timeline = await asyncio.to_thread(
         restore_command.check_backup, config, fresh, int(system_id)
     )
