@@ -68,7 +68,8 @@ def small_disk(place: Path, megabytes: int) -> Generator[Path]:
     try:
         yield place
     finally:
-        subprocess.run(["umount", str(place)], check=True, timeout=waiting.LIMIT_S)
+        # An agent keeps its disks open.
+        subprocess.run(["umount", "--lazy", str(place)], check=True, timeout=waiting.LIMIT_S)
 
 
 def descendants(pid: int) -> list[int]:
