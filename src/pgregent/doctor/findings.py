@@ -40,10 +40,6 @@ def worst_first(findings: Iterable[Finding]) -> list[Finding]:
     return sorted(dict.fromkeys(findings), key=lambda one: SEVERITIES.index(one.severity))
 
 
-def format_size(size: int) -> str:
-    return f"{size / (1 << 30):.1f} GB" if size >= 1 << 30 else f"{size >> 20} MB"
-
-
 def format_duration(seconds: float) -> str:
     if seconds < 3600:
         return f"{seconds:.0f} s" if seconds < 60 else f"{seconds / 60:.0f} min"

@@ -68,6 +68,17 @@ class Databases:
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
+class SmallDisk:
+    """A disk that has fewer bytes free than a clone needs."""
+
+    directory: str
+    needed: int
+    free: int
+    is_estimate: bool
+    """Whether there were too many files to measure, so that `needed` may be too high."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
 class Probes:
     """The results of one agent's trials for `pgregent doctor`. For each trial that could not run,
     `unchecked` has the reason."""
@@ -82,6 +93,7 @@ class Probes:
     """Each program that cannot be run, and the setting that names it."""
     missing_tablespaces: tuple[str, ...] = ()
     unreadable_files: tuple[str, ...] = ()
+    small_disks: tuple[SmallDisk, ...] = ()
     unapplied: tuple[Unapplied, ...] = ()
     failed_logins: tuple[FailedLogin, ...] = ()
     catalog: Catalog | None = None

@@ -8,8 +8,8 @@ from typing import Any, NamedTuple
 
 from pgregent.doctor.checks.storage import CRITICAL_FREE, MIN_FREE, check_slots
 from pgregent.doctor.facts import Cluster, Facts, ServerFacts
-from pgregent.doctor.findings import format_size
 from pgregent.ports.health import DcsFacts, DcsServer, Disk
+from pgregent.utilities.sizes import format_size
 
 MAX_SLOTS = 3
 MIN_RETAINED = 1 << 20

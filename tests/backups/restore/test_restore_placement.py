@@ -14,6 +14,7 @@ from pgregent.adapters.postgres.datadir.recovery import KEPT_SEGMENTS
 from pgregent.adapters.postgres.server_config import ServerConfig
 from pgregent.backups.repositories.repository import Tablespace
 from pgregent.backups.restore import placement, workspace
+from pgregent.utilities.sizes import format_size
 from tests.backups.decisions.facts import SIZE, backup
 from tests.backups.restore.files import link, write
 from tests.rigs.refusals import refused
@@ -169,7 +170,7 @@ def test_a_clone_has_the_written_bytes_of_tables_but_no_wal(tmp_path: Path) -> N
 
 
 def test_a_size_has_a_readable_unit() -> None:
-    assert [placement.size_text(size) for size in (GB - 1, GB)] == ["1023 MB", "1.0 GB"]
+    assert [format_size(size) for size in (GB - 1, GB)] == ["1023 MB", "1.0 GB"]
 
 
 @pytest.mark.parametrize("is_listed_later", [False, True])

@@ -7,8 +7,9 @@ from typing import Any
 import pytest
 
 from pgregent.core.types.unapplied import LOCAL, NOT_APPLIED, OVERRIDDEN, Unapplied
+from pgregent.doctor.checks.storage import check_room_for_clones
 from pgregent.doctor.facts import Cluster
-from pgregent.doctor.probe_results import Databases, FailedLogin, ReadOnly
+from pgregent.doctor.probe_results import Databases, FailedLogin, ReadOnly, SmallDisk
 from tests.doctor.checks.clusters import (
     DAY,
     found,
@@ -44,6 +45,17 @@ def unapplied(kind: str) -> dict[str, Any]:
 )
 def test_a_failed_trial(results: dict[str, Any], expected: str) -> None:
     assert found(with_probes(healthy(), "n2", **results)) == [expected]
+
+
+@pytest.mark.parametrize("is_estimate", [False, True])
+def test_a_disk_without_room_for_a_clone_is_a_note(is_estimate: bool) -> None:
+    disk = SmallDisk(directory="/fast", needed=3 << 30, free=5 << 20, is_estimate=is_estimate)
+    cluster = with_probes(healthy(), "n2", small_disks=(disk,))
+    assert found(cluster) == ["note no_room_for_clone n2"]
+    (note,) = check_room_for_clones(cluster)
+    assert all(part in note.text for part in ("/fast", "3.0 GB", "5 MB"))
+    assert ("up to" in note.text) is is_estimate
+    assert "pgregent reinit --in-place n2" in note.remedy
 
 
 def test_a_pending_restart_is_reported_once() -> None:

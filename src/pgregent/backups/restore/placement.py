@@ -18,6 +18,7 @@ from pgregent.backups.decisions.route import Backup
 from pgregent.backups.repositories.repository import Tablespace
 from pgregent.backups.restore.workspace import leftovers
 from pgregent.core.errors import Refused
+from pgregent.utilities.sizes import format_size
 
 _CLOCK_TICK_S = 0.02
 """How far the time of a file can be behind the clock."""
@@ -92,8 +93,8 @@ def _require_room(places: Sequence[Path], size: int, removable: Sequence[Path]) 
     freed = [path for path in removable if path.exists() and path.stat().st_dev in disks]
     if (room := sum(map(spare_bytes, disks.values())) + size_on_disk(freed)) < size:
         raise Refused(
-            f"the restore needs {size_text(size)} in {' and '.join(map(str, disks.values()))}, "
-            f"next to the present data, and only {size_text(max(0, room))} can be spared: make "
+            f"the restore needs {format_size(size)} in {' and '.join(map(str, disks.values()))}, "
+            f"next to the present data, and only {format_size(max(0, room))} can be spared: make "
             "room there",
             "no_space",
         )
@@ -119,7 +120,7 @@ async def watching_space(
                     if spare_bytes(place) < 0:
                         raise Refused(
                             f"the restore was stopped because the disk of {place} had only "
-                            f"{size_text(shutil.disk_usage(place).free)} left: make room, or "
+                            f"{format_size(shutil.disk_usage(place).free)} left: make room, or "
                             "restore on another member",
                             "no_space",
                         )
@@ -160,7 +161,3 @@ def size_on_disk(places: Sequence[Path]) -> int:
 
 def clone_size(data_dir: Path) -> int:
     return size_on_disk([data_dir / "base", data_dir / "global", *data_dir.glob("pg_tblspc/*")])
-
-
-def size_text(size: int) -> str:
-    return f"{size / (1 << 30):.1f} GB" if size >= 1 << 30 else f"{size >> 20} MB"

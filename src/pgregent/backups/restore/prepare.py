@@ -44,6 +44,7 @@ from pgregent.backups.restore.wal_search import WalSearch
 from pgregent.backups.restore.workspace import Prepared, discard, prepared
 from pgregent.core.errors import Refused
 from pgregent.utilities.atomic_files import file_errors, fsync_dir, remove_file, write_file
+from pgregent.utilities.sizes import format_size
 from pgregent.utilities.wal_names import format_lsn
 
 TIMELINE_MARGIN = 10
@@ -311,12 +312,10 @@ async def _fetch_partial(config: ServerConfig, place: Path, archive: Archive, ro
 async def _copy(
     copy: Awaitable[None], places: Sequence[Path], plan: RestorePlan, progress: Progress
 ) -> None:
-    total = f" of {placement.size_text(plan.size)}" if plan.size else ""
+    total = f" of {format_size(plan.size)}" if plan.size else ""
 
     def measure() -> str:
-        return (
-            f"restoring and verifying: {placement.size_text(placement.size_on_disk(places))}{total}"
-        )
+        return f"restoring and verifying: {format_size(placement.size_on_disk(places))}{total}"
 
     progress(f"restoring {plan.backup or 'a backup'} from {plan.source}")
     await recovery.reporting(copy, measure, progress)

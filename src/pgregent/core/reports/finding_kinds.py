@@ -365,6 +365,11 @@ BY_SUBJECT = {
             detail="under 20% free; critical under 5%",
             alert="DiskFillsUp",
         ),
+        "no_room_for_clone": Kind(
+            severity=NOTE,
+            summary="a clone would not fit next to a member's data",
+            remedy="grow the disk, or use `pgregent reinit --in-place` when it needs a repair",
+        ),
         kinds.TABLESPACE_STALLED: Kind(
             severity=WARNING,
             summary="the disk of a tablespace does not complete writes",

@@ -6,8 +6,9 @@ from dataclasses import replace
 from pgregent.core.reports.finding_kinds import CRITICAL, NOTE
 from pgregent.doctor.checks.storage import CRITICAL_FREE, MIN_FREE
 from pgregent.doctor.facts import Cluster
-from pgregent.doctor.findings import Finding, finding, format_size
+from pgregent.doctor.findings import Finding, finding
 from pgregent.ports.health import DcsFacts
+from pgregent.utilities.sizes import format_size
 
 
 def check_dcs(cluster: Cluster) -> Iterator[Finding]:

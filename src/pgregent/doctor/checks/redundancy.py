@@ -5,9 +5,10 @@ from collections.abc import Iterator
 from pgregent.core.reports.finding_kinds import NOTE
 from pgregent.core.reports.verdict import Condition
 from pgregent.doctor.facts import Cluster
-from pgregent.doctor.findings import Finding, finding, format_size
+from pgregent.doctor.findings import Finding, finding
 from pgregent.messages.older_agents import has_candidate
 from pgregent.messages.status import MemberStatus, Status
+from pgregent.utilities.sizes import format_size
 
 MAX_LAG = 100_000_000
 """Bytes of WAL by which a standby or an inactive slot may lag before `pgregent doctor` reports it.

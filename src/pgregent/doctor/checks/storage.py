@@ -5,7 +5,8 @@ from collections.abc import Iterator
 from pgregent.core.reports.finding_kinds import CRITICAL
 from pgregent.doctor.checks.redundancy import MAX_LAG
 from pgregent.doctor.facts import Cluster
-from pgregent.doctor.findings import Finding, finding, format_size
+from pgregent.doctor.findings import Finding, finding
+from pgregent.utilities.sizes import format_size
 
 MAX_UNARCHIVED_FOR = 300.0
 """Seconds that WAL may wait to be archived before a warning. alerts.yml has the same value."""
@@ -70,3 +71,18 @@ def check_disks(cluster: Cluster) -> Iterator[Finding]:
                     f"free ({share:.0%})"
                 )
                 yield finding("disk_space", name, text, CRITICAL if share < CRITICAL_FREE else "")
+
+
+def check_room_for_clones(cluster: Cluster) -> Iterator[Finding]:
+    for name, probes in cluster.probes.items():
+        for disk in probes.small_disks:
+            verdict, needs = ("may", "up to ") if disk.is_estimate else ("would", "")
+            text = (
+                f"a clone {verdict} not fit on the disk of {disk.directory}: it needs {needs}"
+                f"{format_size(disk.needed)}, and {format_size(disk.free)} are free"
+            )
+            remedy = (
+                f"grow the disk, or run `pgregent reinit --in-place {name}` if this member ever "
+                "needs a clone"
+            )
+            yield finding("no_room_for_clone", name, text, remedy=remedy)

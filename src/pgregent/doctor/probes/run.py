@@ -26,7 +26,7 @@ from pgregent.core.types.observation import PgState
 from pgregent.core.types.unapplied import Unapplied
 from pgregent.doctor.gather import attempt, in_own_thread
 from pgregent.doctor.probe_results import Catalog, Probes
-from pgregent.doctor.probes import start
+from pgregent.doctor.probes import clone_room, start
 from pgregent.doctor.probes.catalog import read_catalog
 from pgregent.doctor.probes.databases import visit_databases
 from pgregent.doctor.probes.loading import find_load_error
@@ -42,7 +42,7 @@ POOLERS_S = 5.0
 """Time limits: for reading files, for each of the other steps, and for the poolers' watchers."""
 SEARCH_S = 2.5
 REGULAR_SEARCH_S = 0.25
-"""Seconds of the search for unreadable files, on request and in the regular probes."""
+"""Seconds of each search of the data files, on request and in the regular probes."""
 _RUNNING = (PgState.PRIMARY, PgState.STANDBY)
 _THREAD = "probes"
 
@@ -117,13 +117,22 @@ async def run_probes(
     catalog, archive_command = shared or (None, "")
     scripts = {f"the callback {k}": v for k, v in config.postgresql.callbacks.commands.items()}
     scripts |= {PRE_PROMOTE: state.settings.pre_promote, BEFORE_STOP: state.settings.before_stop}
-    programs, unreadable = await read_files(
-        "the programs of commands, and the data directory's files",
-        lambda: (
-            missing_programs(server, archive_command, scripts),
-            start.unreadable_files(server, REGULAR_SEARCH_S if rotation else SEARCH_S),
+    search_s = REGULAR_SEARCH_S if rotation else SEARCH_S
+    files, small_disks = await asyncio.gather(
+        read_files(
+            "the programs of commands, and the data directory's files",
+            lambda: (
+                missing_programs(server, archive_command, scripts),
+                start.unreadable_files(server, search_s),
+            ),
         ),
-    ) or (None, ())
+        step(
+            "whether a clone would fit",
+            in_own_thread(lambda: clone_room.small_disks(server, search_s), "room for a clone"),
+            FILES_S,
+        ),
+    )
+    programs, unreadable = files or (None, ())
     start_error, refusal, load_error = starts or ("", "", "")
     return Probes(
         start_error=start_error,
@@ -132,6 +141,7 @@ async def run_probes(
         missing_programs=programs or {},
         missing_tablespaces=tablespaces,
         unreadable_files=unreadable,
+        small_disks=small_disks or (),
         unapplied=tuple(unapplied or ()),
         failed_logins=failed or (),
         catalog=catalog,

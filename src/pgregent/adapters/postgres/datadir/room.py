@@ -50,6 +50,7 @@ class Space:
     directory: Path
     device: int
     size: int
+    used: int
     free: int
     needed: int
 
@@ -91,6 +92,7 @@ def measure(parts: Iterable[tuple[Path, int]]) -> list[Space]:
             directory=tablespaces.without_marker(directory.resolve()),
             device=device,
             size=disk.f_blocks * disk.f_frsize,
+            used=(disk.f_blocks - disk.f_bfree) * disk.f_frsize,
             free=disk.f_bavail * disk.f_frsize,
             needed=needed[device],
         )
