@@ -346,3 +346,19 @@ async def test_a_disk_that_fills_between_two_looks_is_reported_as_such(pair: Pai
     for cleans_up in (True, False):
         with refused("no_room", COMMAND):
             await room.watched(pair.n2.config, overflow(cleans_up=cleans_up), pair.disk / "new")
+
+
+async def test_a_file_system_that_compresses_is_only_watched(
+    pair: Pair, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(room, "_COMPRESSING", ("tmpfs",))
+    leave_free(pair.disk, 20 * MB)
+    await room.check(pair.n2.config, pair.source)
+    await refusal(pair.n2.clone(pair.source))
+    assert not pair.remains()
+
+
+async def test_a_server_that_may_be_running_gets_its_reserve(pair: Pair) -> None:
+    (pair.disk / "data/postmaster.pid").mkdir(parents=True)
+    leave_free(pair.disk, await pair.size() + WAL + RESERVE - MB)
+    await refusal(room.check(pair.n2.config, pair.source))

@@ -6,7 +6,7 @@ from typing import LiteralString
 from pgregent.adapters.postgres.sql import Connection, fetch, value
 
 _TIMEOUT = 30.0
-"""Enough for several million files."""
+"""Seconds; a million files take about ten."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
