@@ -722,6 +722,29 @@ paths:
         "408": {$ref: "#/components/responses/Error"}
         "409": {$ref: "#/components/responses/Error"}
         "503": {$ref: "#/components/responses/Error"}
+  /pgregent/trust-disks:
+    post:
+      tags: [signed]
+      summary: replace the lost markers of this member's disks; sent by `pgregent disks --trust`
+      security: [{signature: []}]
+      requestBody:
+        required: true
+        content:
+          application/json:
+            schema:
+              type: object
+              required: [started_at, texts]
+              properties:
+                started_at: {type: string, description: as in /pgregent/status}
+                texts: {type: array, items: {type: string}, description: the problems of the disks that the operator was shown}
+      responses:
+        "200": {description: the disks are marked}
+        "400": {$ref: "#/components/responses/Error"}
+        "401": {$ref: "#/components/responses/Error"}
+        "403": {$ref: "#/components/responses/Forbidden"}
+        "408": {$ref: "#/components/responses/Error"}
+        "409": {$ref: "#/components/responses/Error"}
+        "503": {$ref: "#/components/responses/Error"}
   /pgregent/claim-archive:
     post:
       tags: [signed]

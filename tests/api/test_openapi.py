@@ -81,7 +81,7 @@ def test_the_document_lists_the_agents_routes(document: Any) -> None:
         processes=dict,
         reload=lambda: None,
         read_wal=read_wal,
-        accept_storage_loss=cast(Any, None),
+        disks=cast(Any, None),
         examined=cast(Any, None),
         find_unlogged=cast(Any, None),
     )

@@ -12,6 +12,7 @@ from pgregent.adapters.postgres.storage.markers import LIST_FILE
 from pgregent.core.types.problem_kinds import (
     STORAGE_INCOMPLETE,
     STORAGE_MISSING,
+    STORAGE_SUSPECT,
     TABLESPACE_STALLED,
 )
 from tests.rigs import releases
@@ -213,12 +214,14 @@ def test_a_standby_that_ran_without_its_disk_under_an_earlier_release(cluster: D
     cluster.stop("b", "c")
     cluster.stop("a")
     cluster.mount("b")
-    cluster.start("b")
-    cluster.wait_problem("b", STORAGE_INCOMPLETE)
-    assert cluster.node("b").postmaster is None
-    cluster.start("a", "c").wait_healthy()
+    cluster.start("a").start("b", "c").wait_healthy()
+    cluster.wait_problem("b", STORAGE_SUSPECT)
+    assert not any(map(cluster.was_cloned, cluster.names))
+    assert cluster.cli("reinit", "b", "--force", "--wait").code == 0
     wait_rows(cluster, 2000, *cluster.names)
-    assert [*filter(cluster.was_cloned, cluster.names)] == ["b"]
+    cluster.stop("b")
+    cluster.start("b").wait_healthy()
+    assert not any(STORAGE_SUSPECT in cluster.problems(name) for name in cluster.names)
 
 
 def start_with_link(cluster: DiskCluster, part: str) -> Path:
@@ -298,7 +301,7 @@ def test_ordinary_work_causes_no_outage(cluster: DiskCluster) -> None:
     cluster.sql("a", "CREATE DATABASE old TABLESPACE big")
     wait_recorded(cluster, has_data=True)
     for name in cluster.names:
-        (marker,) = cluster.disk(name).glob("pgsql_tmp*")
+        (marker,) = cluster.disk(name).glob("pgsql_tmp*[0-9a-f]")
         marker.unlink()
         until(f"{name} marks its disk again", marker.exists)
     cluster.sql("a", "DROP DATABASE old")

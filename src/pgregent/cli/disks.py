@@ -1,4 +1,4 @@
-"""`pgregent disks`: list the members whose storage is incomplete, and give up lost disks."""
+"""`pgregent disks`: list the members whose storage is incomplete; trust or give up disks."""
 
 import click
 
@@ -7,10 +7,12 @@ from pgregent.cli.options import confirm, force_option
 from pgregent.cli.target import target_options
 from pgregent.client.agent_requests import ask_agent
 from pgregent.client.follow import remaining_problem
-from pgregent.client.members import find_member, require_status, verdict_lines
+from pgregent.client.members import find_member, require_member, require_status, verdict_lines
 from pgregent.client.target import Target, poll_agents_or_fail
 from pgregent.core.errors import Refused, Unavailable
+from pgregent.core.storage.trust import DISPUTABLE
 from pgregent.core.types.problem_kinds import (
+    STALE_TABLESPACE,
     STORAGE_INCOMPLETE,
     STORAGE_MISSING,
     TABLESPACE_STALLED,
@@ -18,8 +20,10 @@ from pgregent.core.types.problem_kinds import (
 from pgregent.messages.operations import (
     AcceptStorage,
     ReinitializeMember,
+    TrustDisks,
 )
 
+_SHOWN = (*DISPUTABLE, TABLESPACE_STALLED, STALE_TABLESPACE)
 _ACCEPT_S = 60.0
 _PRIMARY_S = 90.0
 """Seconds to wait for a primary, besides its recovery. An election may wait for a lease."""
@@ -28,22 +32,32 @@ _PRIMARY_S = 90.0
 @click.command("disks")
 @target_options
 @click.option("--accept-loss", is_flag=True, help="Give up the missing disks, and continue.")
+@click.option("--trust", metavar="MEMBER", help="Declare this member's disks to be the right ones.")
 @force_option
-def command(target: Target, *, accept_loss: bool, force: bool) -> None:
+def command(target: Target, trust: str | None, *, accept_loss: bool, force: bool) -> None:
     """List the members that lack a disk, or have run without one. The exit code is then 1.
 
     Such a member continues by itself once its disk is mounted. If the disk of one standby is lost,
     mount a new one, and run `pgregent reinit` for that member.
 
+    If a member has the right disk, and only the agent's marker file on it is lost, --trust marks
+    the disk again, without a clone. It refuses a directory that is evidently empty, old or another
+    member's, but cannot prove that a copy is complete. It also ends the warning `storage_suspect`.
+
     If the disk is lost on the primary too, and no standby can take over, either run `pgregent
     restore`, or give up the tablespace's tables with --accept-loss. The primary then runs with an
     empty tablespace, and the listed standbys are recloned.
     """
+    if trust is not None and accept_loss:
+        raise click.UsageError("--trust and --accept-loss exclude each other")
     statuses = poll_agents_or_fail(target)
+    if trust is not None:
+        _trust(target, statuses, trust, force=force)
+        return
     faults = _faults(statuses)
-    shown = _faults(statuses, (TABLESPACE_STALLED,)) | faults
     for name, status in sorted(statuses.by_node.items()):
-        click.echo(f"{name}: {shown.get(name) or ('no fault' if status else 'no answer')}")
+        for text in _texts(statuses, name, _SHOWN) or ["no fault" if status else "no answer"]:
+            click.echo(f"{name}: {text}")
     if not faults:
         return
     if not accept_loss:
@@ -62,15 +76,28 @@ def command(target: Target, *, accept_loss: bool, force: bool) -> None:
     _adopt_data_of(target, leader)
 
 
-def _faults(
-    statuses: Statuses, kinds: tuple[str, ...] = (STORAGE_MISSING, STORAGE_INCOMPLETE)
-) -> dict[str, str]:
-    return {
-        name: problem["text"]
-        for name, problems in sorted(statuses.problems.items())
-        for problem in problems
-        if problem["kind"] in kinds
-    }
+def _texts(statuses: Statuses, name: str, kinds: tuple[str, ...]) -> tuple[str, ...]:
+    return tuple(p["text"] for p in statuses.problems.get(name, ()) if p["kind"] in kinds)
+
+
+def _faults(statuses: Statuses) -> list[str]:
+    """The members that lack a disk, or have run without one."""
+    kinds = (STORAGE_MISSING, STORAGE_INCOMPLETE)
+    return [name for name in sorted(statuses.problems) if _texts(statuses, name, kinds)]
+
+
+def _trust(target: Target, statuses: Statuses, name: str, *, force: bool) -> None:
+    """Raises Refused, Unavailable."""
+    require_member("--trust", name, statuses)
+    status = require_status(name, statuses.by_node[name])
+    if not (texts := _texts(statuses, name, DISPUTABLE)):
+        click.echo(f"{name}: its disks are not in doubt")
+        return
+    for text in texts:
+        click.echo(f"{name}: {text}")
+    confirm(f"Does {name} have the right disks, with all files? If not, rows can be lost", force)
+    ask_agent(target, name, TrustDisks(started_at=status["started_at"], texts=texts), _ACCEPT_S)
+    click.echo(f"{name}: its disks are trusted; `pgregent list` shows when it runs")
 
 
 def _serving_member(statuses: Statuses) -> str:
@@ -111,10 +138,10 @@ def _adopt_data_of(target: Target, leader: str) -> None:
     statuses = poll_agents_or_fail(target)
     faulty = _faults(statuses)
     is_primary = require_status(leader, statuses.by_node.get(leader))["serving"]
-    if faulty.pop(leader, None) and is_primary:
+    if leader in faulty and is_primary:
         _accept(target, statuses, leader)
         click.echo(f"{leader}: runs as the primary; drop or rebuild what was in the tablespace")
-    for name in faulty:
+    for name in (name for name in faulty if name != leader):
         status = require_status(name, statuses.by_node.get(name))
         kinds = {problem["kind"] for problem in statuses.problems[name]}
         if STORAGE_MISSING in kinds and not status["reinitializing"]:

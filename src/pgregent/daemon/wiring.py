@@ -188,7 +188,7 @@ async def serve(
         processes=partial(_processes, server),
         reload=reload.request,
         read_wal=server.read_wal,
-        accept_storage_loss=server.storage.accept_loss,
+        disks=server.storage,
         examined=examined,
         configured_passwords=lambda: {
             role.user: role.new_password or role.password for role in server.config.roles

@@ -123,6 +123,16 @@ class AcceptStorage(Request[StorageAccepted]):
 
 
 @dataclass(frozen=True, kw_only=True)
+class TrustDisks(Request[StorageAccepted]):
+    """Declare this member's disks to be the right ones, despite the problems with these `texts`."""
+
+    path = signing.TRUST_DISKS
+
+    started_at: str
+    texts: tuple[str, ...]
+
+
+@dataclass(frozen=True, kw_only=True)
 class RemoveMember(Request[Started]):
     """`beat` is the number of the member's last heartbeat."""
 

@@ -13,6 +13,7 @@ from pgregent.ports.keyring import Key, accepted, matching_key
 SWITCHOVER = "/pgregent/switchover"
 ACCEPT_LOSS = "/pgregent/accept-loss"
 ACCEPT_STORAGE = "/pgregent/accept-storage"
+TRUST_DISKS = "/pgregent/trust-disks"
 REMOVE = "/pgregent/remove"
 RECREATE_REGISTER = "/pgregent/restore-dcs"
 RESTORE = "/pgregent/restore"
@@ -42,7 +43,7 @@ SIGNED = frozenset(
     {SWITCHOVER, ACCEPT_LOSS, REMOVE, RECREATE_REGISTER, SHOW_CONFIG, EDIT_CONFIG, RELOAD, RESTART}
     | {REINITIALIZE, SCHEDULE, WAL, DRILL, FACTS, PROBES, UNLOGGED_TABLES, HAS_PASSWORD}
     | {UPGRADE, UPGRADE_CHECK, UPGRADE_FILES, BIN_DIR, RESET_DAMPING, RESTORE, BACKUP, UNAPPLIED}
-    | {ACCEPT_STORAGE, REGULAR_FACTS, CLAIM_ARCHIVE, WARMUP}
+    | {ACCEPT_STORAGE, TRUST_DISKS, REGULAR_FACTS, CLAIM_ARCHIVE, WARMUP}
 )
 """The paths of all signed requests."""
 

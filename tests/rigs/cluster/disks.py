@@ -32,19 +32,19 @@ class DiskCluster(UpgradeCluster):
         return self.directory(f"root-{name}")
 
     def mount(self, name: str, disk: Path | None = None) -> None:
-        self._run_on(name, "mount", "--bind", disk or self.disk(name), self.volume)
+        self.run_on(name, "mount", "--bind", disk or self.disk(name), self.volume)
 
     def unmount(self, name: str) -> None:
-        self._run_on(name, "umount", "--lazy", self.volume)
+        self.run_on(name, "umount", "--lazy", self.volume)
 
     def make_read_only(self, name: str) -> None:
-        self._run_on(name, "mount", "-o", "remount,bind,ro", self.volume)
+        self.run_on(name, "mount", "-o", "remount,bind,ro", self.volume)
 
     def list_in_fstab(self, name: str) -> None:
         """List `volume` in /etc/fstab. Only this member's mount namespace sees the entry."""
         fstab = self.base / f"fstab-{name}"
         fstab.write_text(f"/dev/sdb {self.volume} ext4 nofail 0 2\n")
-        self._run_on(name, "mount", "--bind", fstab, "/etc/fstab")
+        self.run_on(name, "mount", "--bind", fstab, "/etc/fstab")
 
     def set_tags(self, name: str, **tags: object) -> None:
         """Set the tags that the member has from its next start on."""
@@ -70,7 +70,7 @@ class DiskCluster(UpgradeCluster):
             holder.wait()
         super().close()
 
-    def _run_on(self, name: str, *command: str | Path) -> None:
+    def run_on(self, name: str, *command: str | Path) -> None:
         subprocess.run([*self._mounts(name), *command], check=True)
 
     def _mounts(self, name: str) -> list[str]:

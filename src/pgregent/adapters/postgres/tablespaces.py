@@ -248,8 +248,8 @@ def keep_clone_dirs(config: ServerConfig) -> None:
 
 
 def remove_old_data_dir(config: ServerConfig, aside: Path) -> None:
-    """Remove an old data directory, with its WAL and the tablespace directories that this module
-    created. A tablespace's data from before the first clone is directly in its location, and stays:
+    """Remove an old data directory, with its WAL and the tablespace directories that the agent
+    created. A tablespace that storage/old_tablespaces.py has left directly in its location stays:
     another server on this machine may use that directory."""
     outside = [Path(place) for place in _link_targets(aside)]
     wal = Path(os.path.realpath(aside / "pg_wal")) if (aside / "pg_wal").is_symlink() else None

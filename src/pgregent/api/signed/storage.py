@@ -1,4 +1,4 @@
-"""The signed request of `pgregent disks --accept-loss`."""
+"""The signed requests of `pgregent disks`."""
 
 from typing import Protocol
 
@@ -9,27 +9,42 @@ from pgregent.api.signed.route import Served, signed_route
 from pgregent.api.status import require_same_run
 from pgregent.core.errors import Refused
 from pgregent.core.storage.plan import storage_loss_refusal
+from pgregent.core.storage.trust import trust_refusal
 from pgregent.core.types.observation import PgState
 from pgregent.messages.operations import (
     AcceptStorage,
     StorageAccepted,
+    TrustDisks,
 )
 from pgregent.ports.keyring import Key
 
 
-class AcceptLoss(Protocol):
-    async def __call__(self, *, is_primary: bool) -> None: ...
+class Disks(Protocol):
+    async def accept_loss(self, *, is_primary: bool) -> None: ...
+
+    async def trust(self) -> None: ...
 
 
-def routes(node: Node, key: Key, accept_loss: AcceptLoss) -> list[web.RouteDef]:
-    """The route responds once the member may run on the storage that it has."""
+def routes(node: Node, key: Key, disks: Disks) -> list[web.RouteDef]:
+    """The routes respond once the member may run on the storage that it has."""
 
-    async def post(request: AcceptStorage) -> StorageAccepted:
+    async def accept_loss(request: AcceptStorage) -> StorageAccepted:
         state = node.state
         require_same_run(state, request.started_at)
         if refusal := storage_loss_refusal(state):
             raise Refused(refusal)
-        await accept_loss(is_primary=state.is_primary and state.postgres.state is PgState.PRIMARY)
+        is_primary = state.is_primary and state.postgres.state is PgState.PRIMARY
+        await disks.accept_loss(is_primary=is_primary)
         return StorageAccepted()
 
-    return [signed_route(key, Served(AcceptStorage, post))]
+    async def trust(request: TrustDisks) -> StorageAccepted:
+        require_same_run(node.state, request.started_at)
+        if refusal := trust_refusal(node.state.postgres, request.texts):
+            raise Refused(refusal)
+        await disks.trust()
+        return StorageAccepted()
+
+    return [
+        signed_route(key, Served(AcceptStorage, accept_loss)),
+        signed_route(key, Served(TrustDisks, trust)),
+    ]

@@ -14,13 +14,18 @@ from pgregent.core.state import State
 from pgregent.core.state.roles import Failback, Primary
 from pgregent.core.synchronous.sites import site_of
 from pgregent.core.timing import FAILBACK_EVERY, FAILING_BACK, GONE_AFTER, SETTLE_TIME, STEP_TIMEOUT
-from pgregent.core.types.problem_kinds import ARCHIVE_GAP, SLOT_LOST, SLOT_UNPROTECTED
+from pgregent.core.types.problem_kinds import (
+    ARCHIVE_GAP,
+    SLOT_LOST,
+    SLOT_UNPROTECTED,
+    STALE_TABLESPACE,
+)
 from pgregent.core.types.register import ANALYZING, NOBODY, Register
 from pgregent.core.types.settings import site_key
 
-_OF_THE_CLUSTER = (ARCHIVE_GAP, SLOT_LOST, SLOT_UNPROTECTED)
-"""Kinds of problems that concern the whole cluster. A preferred member that reports one still
-counts as healthy enough to get the primary role back (failback)."""
+_NO_OBSTACLES = (ARCHIVE_GAP, SLOT_LOST, SLOT_UNPROTECTED, STALE_TABLESPACE)
+"""Kinds of problems that concern the whole cluster, or only unused files. A preferred member that
+reports one still counts as healthy enough to get the primary role back (failback)."""
 
 
 def plan_failback(state: State, role: Primary, register: Register) -> None:
@@ -61,7 +66,7 @@ def _is_fit(state: State, role: Primary, name: str) -> bool:
     record = state.recent_record(name)
     if record is None or state.settings.paused:
         return False
-    has_problem = any(problem.kind not in _OF_THE_CLUSTER for problem in record.problems)
+    has_problem = any(problem.kind not in _NO_OBSTACLES for problem in record.problems)
     is_sound = not (has_problem or record.stalled or name in state.replay_lag.exceeded_at)
     return (
         role.is_upstream_of(record.incarnation) and record.eligible and record.dcs_ok and is_sound

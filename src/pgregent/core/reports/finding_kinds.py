@@ -376,6 +376,18 @@ BY_SUBJECT = {
             remedy=_see("a-tablespace-hangs"),
             has_gauge=True,
         ),
+        kinds.STORAGE_SUSPECT: Kind(
+            severity=WARNING,
+            summary="the log suggests that the server has run without a tablespace's disk",
+            remedy="`pgregent reinit` the member, after a switchover if it is the primary; if you "
+            "know that its data is complete, run `pgregent disks --trust` for it instead",
+        ),
+        kinds.STALE_TABLESPACE: Kind(
+            severity=WARNING,
+            summary="an old copy of a tablespace takes up space",
+            remedy="delete it, unless another server or a data directory that you have moved "
+            "needs it; see docs/disks.md#old-copies-of-a-tablespace",
+        ),
         kinds.WRAPAROUND: Kind(
             severity=WARNING,
             summary="a transaction ID or multixact ID is close to wraparound",

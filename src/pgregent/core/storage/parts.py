@@ -49,6 +49,10 @@ class Part:
     """INCOMPLETE or DOUBTFUL if the server has run without this part."""
     error: str = ""
     """Why the location cannot be read, or its disk is known not to be mounted."""
+    lost_marker: str = ""
+    """The name of the marker's file that the location lacks."""
+    marked_below: str = ""
+    """A subdirectory of the location that has the current marker instead."""
 
     @property
     def name(self) -> str:
@@ -60,6 +64,8 @@ def why_missing(part: Part) -> str:
     wiped at each boot."""
     if part.error:
         return part.error
+    if part.marked_below:
+        return f"its files are in {part.marked_below}, so the link has to point there"
     if part.had_data and part.content is Content.NO_LOCATION:
         return "the directory does not exist"
     # DROP DATABASE can empty a tablespace.
@@ -71,7 +77,10 @@ def why_missing(part: Part) -> str:
         return ""
     if part.marker is Marker.OUTDATED:
         return "its files are not from the same time as the data directory"
-    return "it lacks the agent's marker file, so it may be another disk than PostgreSQL last used"
+    return (
+        f"it lacks the marker file {part.lost_marker}, so it may be another disk than PostgreSQL "
+        "last used (if it is the right one, see `pgregent disks --trust`)"
+    )
 
 
 def may_have_written_elsewhere(part: Part, *, as_primary: bool) -> bool:

@@ -1,6 +1,7 @@
 """With bootstrap.method, real agents create a cluster from another cluster's backup, as
 docs/backup.md describes."""
 
+import json
 import re
 from collections.abc import AsyncIterator, Mapping
 from datetime import datetime
@@ -12,6 +13,7 @@ import yaml
 
 from pgregent.adapters.postgres import conf_format, sql
 from pgregent.adapters.postgres.process import tools
+from pgregent.adapters.postgres.storage.markers import LIST_FILE
 from pgregent.utilities.atomic_files import write_file
 from tests.adapters.postgres.archive.test_wal_archive import write_program
 from tests.agent.test_agent_post_bootstrap import serves
@@ -143,6 +145,9 @@ async def test_bootstrap_with_point_in_time_recovery(agents: Agents, backup: Bac
         "2026-12-18 16:52:00+00": backup.at,
     }
     said = documented_bootstraps("A new cluster from a backup", places)[0]
+    # A backup that was made with tar has the list of its server's disks.
+    disk = {"location": "/of/the/source", "has_data": True, "marker": "pgsql_tmp.pgregent-1"}
+    (backup.base / LIST_FILE).write_text(json.dumps({"pg_wal": disk}))
     first = start(agents, "n1", said)
     await pg.eventually("n1 serves", lambda: serves(first))
     assert await run_query(first, ROWS) == [1, 2]

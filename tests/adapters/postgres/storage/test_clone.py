@@ -248,15 +248,17 @@ async def test_cloning_leaves_the_old_tablespace_intact(
     await n1.keep_slots(("n2",))
     asides: list[Path] = []
     n2._replacement._on_set_aside = lambda path, size: asides.append(path)
+    (link,) = (data / "pg_tblspc").iterdir()
     for _ in range(2):
         await follow(trio, "n2", "n1")
         assert await has_old(trio, "n2") == [1]
-        before = sorted(p for p in here.rglob("*") if p.is_file())
+        before = {p.relative_to(link) for p in link.glob("PG_*/*/*")}
         await n2.prepare_clone(trio.upstream("n1"))
         await n2.stop(False)
         await n2.clone(trio.upstream("n1"))
-        assert set(before) <= set(here.rglob("*")), "what was there is still there"
-        (link,) = (data / "pg_tblspc").iterdir()
+        old = max(data.parent.glob("data.aside-*")) / "pg_tblspc" / link.name
+        assert before and all((old / path).exists() for path in before), "the old files are kept"
+        assert not any(here.glob("PG_*")), "a link to the location would reach old tables"
         assert link.readlink().parent == here
     await follow(trio, "n2", "n1")
     assert await has_old(trio, "n2") == [1]

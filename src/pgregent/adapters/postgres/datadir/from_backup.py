@@ -20,11 +20,12 @@ from pgregent.adapters.postgres.datadir.recovery import Progress, Recovered, Rec
 from pgregent.adapters.postgres.preflight import check_data_dir
 from pgregent.adapters.postgres.process import tools
 from pgregent.adapters.postgres.server_config import ServerConfig
+from pgregent.adapters.postgres.storage import markers
 from pgregent.adapters.postgres.wal import segments, takeovers, timelines
 from pgregent.adapters.postgres.wal.control_file import backup_start
 from pgregent.core.errors import Refused
 from pgregent.ports.postgres import BackupBootstrap
-from pgregent.utilities.atomic_files import list_dir
+from pgregent.utilities.atomic_files import list_dir, remove_file
 from pgregent.utilities.timeline_history import (
     fork_point,
     history_name,
@@ -133,6 +134,8 @@ async def recover(
 ) -> Recovered:
     """Recover, and make sure that no gap ended the recovery. Raises Refused, Unavailable."""
     output_file = config.state_dir / OUTPUT_FILE
+    # A backup of the files may have the list of another server's disks.
+    await asyncio.to_thread(remove_file, work_dir / markers.LIST_FILE)
     done = await recovery.recover(config, work_dir, wanted, progress, output_file)
     if done.stop:
         return done

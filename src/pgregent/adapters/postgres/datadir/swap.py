@@ -8,6 +8,7 @@ from pgregent.adapters.postgres.conf import access_files, tls_files
 from pgregent.adapters.postgres.datadir import clone
 from pgregent.adapters.postgres.datadir.clone import new_data_dir
 from pgregent.adapters.postgres.server_config import ServerConfig
+from pgregent.adapters.postgres.storage import old_tablespaces, suspects
 from pgregent.core.errors import Refused
 from pgregent.utilities.atomic_files import fsync_dir, write_file
 from pgregent.utilities.failure_log import warn_once
@@ -33,10 +34,15 @@ def swap(config: ServerConfig) -> Path | None:
         data.rename(aside)
     elif data.exists():
         data.rmdir()
+    fsync_dir(data.parent)
+    # Before the new directory is in place, so that an interruption makes the agent repeat this.
+    for old in _list_asides(data):
+        old_tablespaces.move_out_of_reach(config, old)
     new_data_dir(config).rename(data)
     fsync_dir(data.parent)
     clone.remove_info(config)
     tablespaces.keep_clone_dirs(config)
+    suspects.clear(config)
     return aside
 
 
@@ -64,8 +70,11 @@ def remove_older_asides(config: ServerConfig) -> None:
     proved to work."""
     asides = _list_asides(tablespaces.real_data_dir(config))
     write_file(config.state_dir / KEPT, asides[-1].name if asides else "")
-    for old in asides[:-1]:
-        _remove(config, old)
+    for old in asides:
+        # Earlier releases left the tablespaces in their locations.
+        old_tablespaces.move_out_of_reach(config, old)
+        if old != asides[-1]:
+            _remove(config, old)
 
 
 def _remove(config: ServerConfig, aside: Path) -> None:

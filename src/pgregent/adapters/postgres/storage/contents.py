@@ -8,6 +8,7 @@ import os
 import re
 from collections.abc import Iterator
 from contextlib import suppress
+from itertools import islice
 from pathlib import Path
 
 from pgregent.adapters.postgres.server_config import ServerConfig
@@ -70,8 +71,29 @@ def _tablespace_content(directory: Path | None) -> Content:
 
 def has_relation_files(directory: Path) -> bool:
     """True if a tablespace's directory holds more than temporary files."""
-    databases = (directory / name for name in _names(directory) if name.isdigit())
-    return any(_RELATION_FILE.fullmatch(name) for one in databases for name in _names(one))
+    return any(_RELATION_FILE.fullmatch(n) for one in _databases(directory) for n in _names(one))
+
+
+def last_write(directory: Path | None, at_most: int | None = None) -> int:
+    """Return when the WAL or the tables in a part's directory were last written, in seconds since
+    the epoch; 0 if it has none. With `at_most`, look only at that many files."""
+    newest = 0
+    for path in islice(_written_paths(directory), at_most) if directory else ():
+        with suppress(FileNotFoundError):
+            newest = max(newest, int(os.stat(path).st_mtime))
+    return newest
+
+
+def _written_paths(directory: Path) -> Iterator[str]:
+    yield from (f"{directory}/{name}" for name in _names(directory) if _SEGMENT.fullmatch(name))
+    for database in _databases(directory):
+        yield str(database)  # Its time replaces that of a file that has been removed.
+        yield from (f"{database}/{n}" for n in _names(database) if _RELATION_FILE.fullmatch(n))
+
+
+def _databases(directory: Path) -> Iterator[Path]:
+    names = (name for name in _names(directory) if not _SEGMENT.fullmatch(name))
+    return (directory / name for name in names if name.isdigit())
 
 
 def _names(directory: Path) -> Iterator[str]:

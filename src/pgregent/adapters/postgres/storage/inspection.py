@@ -10,10 +10,18 @@ from pathlib import Path
 
 from pgregent.adapters.postgres import tablespaces
 from pgregent.adapters.postgres.server_config import ServerConfig
-from pgregent.adapters.postgres.storage import contents, first_sight, markers, mounts
+from pgregent.adapters.postgres.storage import (
+    contents,
+    first_sight,
+    markers,
+    mounts,
+    suspects,
+    trust,
+)
 from pgregent.adapters.postgres.storage.contents import WAL
 from pgregent.adapters.postgres.storage.markers import KnownPart
 from pgregent.adapters.postgres.storage.open_directory import OpenDirectory
+from pgregent.adapters.postgres.storage.stale_copies import StaleCopies
 from pgregent.adapters.postgres.storage.upkeep import Upkeep, create_directory
 from pgregent.core.errors import Refused, Unavailable
 from pgregent.core.storage.parts import (
@@ -55,6 +63,8 @@ class Inspection:
         """Why the last inspection had to skip a part of the running server, if it had to."""
         self.read_only: tuple[str, ...] = ()
         """The locations of the tablespaces whose file systems are read-only."""
+        self.suspect: tuple[str, ...] = ()
+        """The locations of the tablespaces that were missing at a start, to judge by the log."""
         self._seen_away: set[str] = set()
         """The parts that vanished under the running server, in case the list cannot be saved."""
         self._open: dict[str, OpenDirectory] = {}
@@ -63,6 +73,7 @@ class Inspection:
         self._is_temporary: dict[str, bool] = {}
         self._data_disk: DataDisk | None = None
         self._upkeep = Upkeep()
+        self.stale_copies = StaleCopies()
 
     def run(self, config: ServerConfig, *, running: bool, marks: bool) -> Storage | None:
         """Return the storage's fault, if any. With `marks`, also record the parts that are in
@@ -80,6 +91,9 @@ class Inspection:
         parts = self._find_parts(config, known, running=running)
         fault = judge_parts([*parts.values()])
         self.read_only = tuple(p.location for p in parts.values() if _is_read_only(p))
+        self.suspect = self._suspect_locations(config, parts)
+        if running and marks and fault is None:
+            self.stale_copies.search_if_due(config, [p for p in parts.values() if not p.is_wal])
         if running or self._start_at > -math.inf:
             self._keep_open(config, parts)
         if marks or self._seen_away:
@@ -131,6 +145,14 @@ class Inspection:
             markers.write_list(config, known)
         self._seen_away.clear()
 
+    def trust(self, config: ServerConfig, *, running: bool) -> None:
+        """Take the operator's word that the disks in place are the right ones. Raises Refused,
+        OSError."""
+        known = markers.read_list(config)
+        trust.mark_again(config, known, self._find_parts(config, known, running=running))
+        suspects.clear(config)
+        self._missed_earlier = frozenset()
+
     def _keep_open(self, config: ServerConfig, parts: Mapping[str, Part]) -> None:
         self._open = {key: opened for key, opened in self._open.items() if key in parts}
         for key, part in parts.items():
@@ -138,7 +160,8 @@ class Inspection:
                 if why_missing(part) or (key in self._open and self._open[key].is_in_place()):
                     continue
                 self._open.pop(key, None)
-                if directory := contents.directory_of(config, key, Path(part.location)):
+                # The path leads through the link, which may be changed under the running server.
+                if directory := contents.directory_of(config, key, config.data_dir / key):
                     self._open[key] = OpenDirectory(directory)
 
     def _check_data_disk(self, config: ServerConfig) -> Storage | None:
@@ -188,7 +211,7 @@ class Inspection:
         running: bool,
     ) -> Part | None:
         opened = self._open.get(key) if running else None
-        error = ""
+        error = lost_marker = marked_below = ""
         had_data = known is not None and known.has_data
         try:
             # In this order, an unmount in between cannot make the right disk look empty.
@@ -202,6 +225,9 @@ class Inspection:
             elif opened is not None and marker is not Marker.CURRENT:
                 # Its first table may have been created since the last inspection.
                 had_data = had_data or opened.has_tables()
+            if known is not None and marker is Marker.ABSENT:
+                lost_marker = markers.lost_file(known, location)
+                marked_below = markers.marked_below(known, location) if had_data else ""
         except OSError as failure:
             if running:
                 self.read_error = f"could not read {location}: {failure.strerror}"
@@ -211,7 +237,7 @@ class Inspection:
             error = f"it cannot be read ({failure.strerror})"
         if known is None:
             had_data = had_data or self._may_have_data(config, key, location, content)
-        doubt = _DOUBTS.get(known.doubt) if known else self._earlier_doubt(config, key, content)
+        doubt = _DOUBTS.get(known.doubt) if known else None
         # Neither a clone nor a tablespace's first table should be written to a mount point.
         needs_mount = doubt is StorageCondition.INCOMPLETE or (
             not running
@@ -229,6 +255,8 @@ class Inspection:
             had_data=had_data,
             doubt=doubt,
             error=error if had_data else "",
+            lost_marker=lost_marker,
+            marked_below=marked_below,
         )
 
     def _may_have_data(
@@ -247,32 +275,27 @@ class Inspection:
             self._is_temporary[key] = first_sight.is_for_temporary_files(config, oid)
         return self._is_temporary[key]
 
-    def _earlier_doubt(
-        self, config: ServerConfig, key: str, content: Content
-    ) -> StorageCondition | None:
-        """Whether the server has run without this tablespace under an earlier release. It cannot
-        have written through a link to a clone's directory, which dangles without the disk."""
-        if key == WAL or content is not Content.DATA:
-            return None
-        if tablespaces.CLONE_MARKER in (config.data_dir / key).resolve().name:
-            return None
-        if self._missed_earlier is None:
-            is_searched = exists(config.state_dir / STATE_FILE)
-            missed = (
-                frozenset[str]() if is_searched else first_sight.missed_at_earlier_starts(config)
-            )
-            self._missed_earlier = missed
-        if key not in self._missed_earlier:
-            return None
-        # Stopping a primary would cure nothing that has happened.
-        is_standby = exists(config.data_dir / "standby.signal")
-        return StorageCondition.INCOMPLETE if is_standby else StorageCondition.DOUBTFUL
+    def _suspect_locations(
+        self, config: ServerConfig, parts: Mapping[str, Part]
+    ) -> tuple[str, ...]:
+        """The server cannot have written through a link to a clone's directory, which dangles
+        without the disk."""
+        possible = {
+            key: part.location
+            for key, part in parts.items()
+            if key != WAL and tablespaces.CLONE_MARKER not in Path(part.location).name
+        }
+        if possible and self._missed_earlier is None:
+            is_first_sight = not exists(config.state_dir / STATE_FILE)
+            self._missed_earlier = suspects.find(config, is_first_sight=is_first_sight)
+        missed = possible.keys() & (self._missed_earlier or ())
+        return tuple(possible[key] for key in sorted(missed) if parts[key].content is Content.DATA)
 
 
 def _is_wal_apart(config: ServerConfig, location: str, known: KnownPart | None) -> bool:
-    """True if pg_wal is a link or a mount point, or may be an empty mount point."""
+    """True if pg_wal is or was a link or a mount point, or may be an empty mount point."""
     own = config.data_dir / WAL
-    if location != str(own) or (known is not None and known.location == location):
+    if location != str(own) or known is not None:
         return True
     return own.is_mount() or not exists(own / "archive_status")
 
@@ -281,9 +304,7 @@ def _check_marker(config: ServerConfig, known: KnownPart | None, location: str) 
     # An operator's own base backup may include another member's list.
     if known is None or exists(config.data_dir / "backup_label"):
         return Marker.NOT_EXPECTED
-    found = markers.check(known, location)
-    # An operator who has moved the part and changed its link may have left the marker behind.
-    return Marker.NOT_EXPECTED if found is Marker.ABSENT and location != known.location else found
+    return markers.check(known, location)
 
 
 def _is_read_only(part: Part) -> bool:

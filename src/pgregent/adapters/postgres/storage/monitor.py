@@ -7,7 +7,7 @@ import os
 import queue
 import select
 import threading
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
 from concurrent.futures import Future
 from dataclasses import replace
 
@@ -25,7 +25,12 @@ from pgregent.core.types.observation import (
     Storage,
     StorageCondition,
 )
-from pgregent.core.types.problem_kinds import TABLESPACE_STALLED, WORK_FAILING
+from pgregent.core.types.problem_kinds import (
+    STALE_TABLESPACE,
+    STORAGE_SUSPECT,
+    TABLESPACE_STALLED,
+    WORK_FAILING,
+)
 from pgregent.ports.time_limits import time_limit
 from pgregent.utilities.asyncio_tasks import now
 from pgregent.utilities.failure_log import warn_once
@@ -92,8 +97,8 @@ class StorageMonitor:
                 seen = replace(
                     seen, problems=(*seen.problems, Problem(kind=TABLESPACE_STALLED, text=text))
                 )
-        if failing := self._failing_work(is_stopped=is_stopped):
-            seen = replace(seen, problems=(*seen.problems, *failing))
+        if warnings := (*self._failing_work(is_stopped=is_stopped), *self._warnings()):
+            seen = replace(seen, problems=(*seen.problems, *warnings))
         hangs = is_stopped and self._hangs()
         if (storage := self._fault or (_HANGS if hangs else None)) is None:
             return seen
@@ -130,6 +135,16 @@ class StorageMonitor:
 
         await self._run(accept)
 
+    async def trust(self) -> None:
+        """Replace lost markers, and end the suspicion from the log. Raises Refused, Unavailable."""
+
+        def trust() -> Storage | None:
+            running = self._observer.postmaster is not None
+            self._inspection.trust(self._observer.config, running=running)
+            return self._inspect()
+
+        await self._run(trust)
+
     def forget(self) -> None:
         """Forget all findings, because another data directory has taken the old one's place."""
         self._inspection = Inspection()
@@ -145,6 +160,18 @@ class StorageMonitor:
 
     def _hangs(self) -> bool:
         return now() - self._busy_since >= time_limit(HANGS_AFTER)
+
+    def _warnings(self) -> Iterator[Problem]:
+        if suspect := self._inspection.suspect:
+            text = (
+                "the log suggests that PostgreSQL has run without the tablespace in "
+                f"{', '.join(suspect[:3])}, so that may lack changes; `pgregent reinit` repairs it"
+            )
+            yield Problem(kind=STORAGE_SUSPECT, text=text)
+        if stale := self._inspection.stale_copies.found:
+            names = ", ".join(map(str, stale[:3]))
+            text = f"none of this member's data directories uses the old tablespace in {names}"
+            yield Problem(kind=STALE_TABLESPACE, text=text)
 
     def _failing_work(self, *, is_stopped: bool) -> tuple[Problem, ...]:
         """The warning that the disks are not watched. For a stopped server, a disk that hangs is

@@ -21,6 +21,9 @@ from pgregent.core.storage.parts import (
 from pgregent.utilities.atomic_files import exists, file_errors, fsync_dir, make_dir
 from pgregent.utilities.failure_log import warn_once
 
+_SAMPLE = 1000
+"""How many of a part's files are looked at for its `written_at`."""
+
 
 class Upkeep:
     """A new instance advances the markers at once."""
@@ -50,6 +53,8 @@ class Upkeep:
             doubt = part.doubt.value if part.doubt else ""
             if marks and not why_missing(part):
                 marked = _marked(config, part, known.get(key), advances=advances)
+                if marked.marker and (advances or part.marker is not Marker.CURRENT):
+                    marked = _described(config, key, marked)
                 if part.is_wal and marked.marker:
                     with suppress(OSError):
                         marked = replace(marked, wal_counter=markers.advance_wal(config, marked))
@@ -86,6 +91,15 @@ def _marked(
         with suppress(OSError):
             return markers.create(config, new)
     return unmarked
+
+
+def _described(config: ServerConfig, key: str, known: KnownPart) -> KnownPart:
+    """Prepare for the loss of the marker: explain it, and note how recent the part's files are."""
+    with suppress(OSError):
+        directory = contents.directory_of(config, key, Path(known.location))
+        known = replace(known, written_at=contents.last_write(directory, _SAMPLE))
+        markers.explain(config, known)
+    return known
 
 
 def _remove_markers(parts: list[KnownPart], *, kept: Mapping[str, KnownPart]) -> None:

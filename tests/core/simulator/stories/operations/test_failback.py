@@ -7,7 +7,7 @@ import pytest
 from pgregent.core.reasons import code_of
 from pgregent.core.state.roles import Failback, Primary
 from pgregent.core.types.observation import Problem, Walsender
-from pgregent.core.types.problem_kinds import ARCHIVE_FAILING, ARCHIVE_GAP
+from pgregent.core.types.problem_kinds import ARCHIVE_FAILING, ARCHIVE_GAP, STALE_TABLESPACE
 from tests.core.simulator.stories.failover.test_sites import (
     bring_back,
     configure,
@@ -104,7 +104,9 @@ def test_it_waits_for_a_base_backup(name: str) -> None:
     next_primary(story, within=AFTER)
 
 
-@pytest.mark.parametrize(("kind", "returns"), [(ARCHIVE_FAILING, False), (ARCHIVE_GAP, True)])
+@pytest.mark.parametrize(
+    ("kind", "returns"), [(ARCHIVE_FAILING, False), (ARCHIVE_GAP, True), (STALE_TABLESPACE, True)]
+)
 def test_it_waits_for_a_problem_of_that_member(kind: str, returns: bool) -> None:
     story = after_a_failover(failback_member="n2")
     story.observes("n2", problems=(Problem(kind=kind, text=""),))
