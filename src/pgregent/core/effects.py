@@ -280,7 +280,8 @@ class RevertUpgrade:
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Slots:
     """On a primary, keep physical slots for `members`, and drop those of others. On a standby, keep
-    those of `downstreams`, and drop the slots left from its time as a primary."""
+    those of `downstreams`, and for the other `members` only copies, through which nobody can
+    stream."""
 
     members: tuple[str, ...]
     downstreams: tuple[str, ...] = ()

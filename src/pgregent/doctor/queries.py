@@ -5,7 +5,7 @@ from typing import LiteralString
 
 from pgregent.adapters.postgres import sql
 from pgregent.adapters.postgres.queries.wraparound import oldest_ids
-from pgregent.adapters.postgres.server_config import ARCHIVE_SLOT, ServerConfig
+from pgregent.adapters.postgres.server_config import ARCHIVE_SLOT, COPY_PREFIX, ServerConfig
 from pgregent.doctor.archive_command import discards_wal
 from pgregent.doctor.facts import HbaLine, ServerFacts, Slot
 
@@ -26,12 +26,14 @@ SELECT CASE WHEN pg_is_in_recovery() THEN pg_is_wal_replay_paused() ELSE false E
        extract(epoch FROM now() - pg_conf_load_time())::float8 AS loaded_ago
 FROM pg_ls_archive_statusdir() WHERE name ~ '\\.ready$'
 """
+# A standby's copy of a member's slot is always inactive. The primary shows the original, and the
+# standby's agent reports a copy that does not advance.
 _SLOTS: LiteralString = """
 SELECT slot_name AS name, slot_type = 'logical' AS logical, active,
        coalesce(wal_status, '') AS wal_status, slot_name = %s AS of_archive,
        greatest(CASE WHEN pg_is_in_recovery() THEN pg_last_wal_replay_lsn()
                      ELSE pg_current_wal_lsn() END - restart_lsn, 0)::int8 AS retained
-FROM pg_replication_slots ORDER BY 1
+FROM pg_replication_slots WHERE NOT (pg_is_in_recovery() AND starts_with(slot_name, %s)) ORDER BY 1
 """
 _HBA: LiteralString = """
 SELECT coalesce(line_number, 0) AS number, coalesce(address, '') AS address,
@@ -47,7 +49,7 @@ async def server_facts(config: ServerConfig, parameters: Iterable[str]) -> Serve
         (server,) = await sql.fetch(
             conn, _SERVER, (list(parameters), sql.APPLICATION_NAME), timeout=TIMEOUT
         )
-        slots = await sql.fetch(conn, _SLOTS, (ARCHIVE_SLOT,), timeout=TIMEOUT)
+        slots = await sql.fetch(conn, _SLOTS, (ARCHIVE_SLOT, COPY_PREFIX), timeout=TIMEOUT)
         hba = await sql.fetch(conn, _HBA, timeout=TIMEOUT)
         oldest = await oldest_ids(conn)
     command = server.pop("archive_command")  # It may contain a secret.

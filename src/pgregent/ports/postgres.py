@@ -301,9 +301,9 @@ class PostgresServer(Protocol):
     ) -> None:
         """On a primary, have physical slots for exactly these members, and drop idle slots of
         others. Idle slots of `cascading` members, which may stream from elsewhere, keep WAL from
-        the given positions on. On a standby, have slots for the `downstreams`, drop those
-        of all other members, since idle ones would hold back its WAL, and copy the operator's from
-        `primary` (None: from the server that this one streams from)."""
+        the given positions on. On a standby, have slots for the `downstreams`, and copy the
+        operator's slots and those of the other members from `primary` (None: from the server that
+        this one streams from). No member can stream through the copy of its slot."""
         ...
 
     async def end_walsender(self, member: str, pid: int, flush_lsn: int) -> None:

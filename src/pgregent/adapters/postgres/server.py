@@ -46,7 +46,7 @@ from pgregent.adapters.postgres.queries import promotion as promotion_queries
 from pgregent.adapters.postgres.sealed_wal import SealedWal
 from pgregent.adapters.postgres.segment_filling import SegmentFiller
 from pgregent.adapters.postgres.server_config import ServerConfig
-from pgregent.adapters.postgres.slots import logical, physical
+from pgregent.adapters.postgres.slots import after_rewind, logical, physical
 from pgregent.adapters.postgres.slots.manager import MemberSlots
 from pgregent.adapters.postgres.standby import catch_up_from_peer, wal_repair
 from pgregent.adapters.postgres.standby.seal import wait_until_sealed
@@ -287,6 +287,7 @@ class LocalServer:
         self._archiving.stop()
         await self._files(self._archiving.before_start, config, upstream)
         if upstream is not None:
+            await after_rewind.install_copies(config, upstream, self._files)
             await self.slots.logical_copies.install(config, self._publisher(upstream))
         raised = await self._files(conf_files.prepare_start, config, role, standby)
         mark = await self._files(server_log.mark, config, time.time())
@@ -679,7 +680,9 @@ class LocalServer:
         await self.slots.maintain_member_slots(self.config, of_members, is_standby)
         if (upstream := self._root_upstream()) is None:
             await self.slots.logical.maintain(self.config)
-        elif why := await self.slots.sync_copies(self.config, upstream, self._publisher(upstream)):
+            return
+        publisher = self._publisher(upstream)
+        if why := await self.slots.sync_copies(self.config, members, upstream, publisher):
             self.request_restart(why)
 
     async def end_walsender(self, member: str, pid: int, flush_lsn: int) -> None:

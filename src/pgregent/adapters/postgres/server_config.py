@@ -72,6 +72,8 @@ DEFAULT_HBA = ("local all all scram-sha-256", *REMOTE_HBA)
 
 ARCHIVE_SLOT = "pgregent_archive"
 """The physical slot that retains WAL until it is archived."""
+COPY_PREFIX = "pgregent_for_"
+"""Begins the name of a standby's copy of a member's slot; see `copy_name`."""
 
 HOLD_COMMAND = (
     "echo pgregent: this archive may belong to another cluster, see pgregent why >&2; false"
@@ -237,6 +239,12 @@ class ServerConfig:
         return self.physical_slots - {self.slot_of(self.name)}
 
     @property
+    def copies_member_slots(self) -> bool:
+        """True if this member, as a standby, retains WAL for the others. One that does not stream
+        may have no access to the primary, so its copies could not advance."""
+        return self.use_slots and not self.nostream
+
+    @property
     def needs_logical_wal(self) -> bool:
         """True if the configuration needs wal_level = logical."""
         return bool(self.logical_slots) or self.parameters.get("wal_level", "").lower() == "logical"
@@ -396,6 +404,16 @@ class ServerConfig:
 def cluster_defaults(major: int) -> Mapping[str, Value]:
     locks = {"max_locks_per_transaction": 128} if major >= Since.HALVED_LOCK_TABLE else {}
     return {**CLUSTER_PARAMETERS, **locks}
+
+
+def copy_name(slot: str) -> str:
+    """Return the name of a standby's copy of a member's slot. Under the original's name, the member
+    could stream from an elected standby whose WAL is not known to be intact yet. Agents of all
+    releases rely on having no slot there."""
+    name = COPY_PREFIX + slot
+    if len(name) <= 63:
+        return name
+    return f"{name[:54]}_{hashlib.sha256(slot.encode()).hexdigest()[:8]}"
 
 
 def patroni_slot_name(member: str) -> str:

@@ -13,7 +13,7 @@ from pgregent.adapters.postgres.server_config import ServerConfig
 from pgregent.adapters.postgres.wal.intact_records import crc32c
 from pgregent.core.errors import Refused
 from pgregent.utilities import state_files
-from pgregent.utilities.atomic_files import file_errors, write_file
+from pgregent.utilities.atomic_files import file_errors, fsync_dir, set_owner, write_file
 from pgregent.utilities.postgresql_versions import MAJORS, SUPPORTED, Since
 from pgregent.utilities.small_files import read_small_file
 
@@ -30,6 +30,8 @@ _HEADER = struct.Struct("=I4xI")
 _MAGIC = 0x1051CA1
 _CHECKSUM = 4
 _CHECKED_FROM = 8
+_NAME = slice(16, 80)
+_XMINS = slice(88, 96)
 _SYNCED = 193
 _FAILOVER = 194
 _FIELDS = struct.Struct("=80xII8xQ4s4xQ")
@@ -104,6 +106,10 @@ def usable_logical_slots(data_dir: Path) -> dict[str, int]:
 
 
 def _logical_states(data_dir: Path) -> dict[str, bytes]:
+    return {name: state for name, state in _states(data_dir).items() if _fields(state)[0]}
+
+
+def _states(data_dir: Path) -> dict[str, bytes]:
     found: dict[str, bytes] = {}
     with suppress(OSError):  # The data directory may be being replaced.
         for name in os.listdir(f"{data_dir}/pg_replslot"):
@@ -111,7 +117,7 @@ def _logical_states(data_dir: Path) -> dict[str, bytes]:
             with suppress(FileNotFoundError, NotADirectoryError, PermissionError):
                 state = read_small_file(f"{data_dir}/pg_replslot/{name}/state")
                 named = not name.endswith(".tmp")
-                if named and len(state) >= _FIELDS.size and _fields(state)[0]:
+                if named and len(state) >= _FIELDS.size:
                     found[name] = state
     return found
 
@@ -129,6 +135,45 @@ def set_flags(config: ServerConfig) -> None:
             changed = _with_checksum(state[:_SYNCED] + flags + state[_FAILOVER + 1 :])
             if changed != state:
                 write_file(config.data_dir / "pg_replslot" / name / "state", changed, config.owner)
+
+
+def clear_feedback(config: ServerConfig) -> None:
+    """Clear the xmin of the physical slots of a stopped primary that becomes a standby. Their
+    standbys report to the next primary, to which this server would pass on the stale values. No
+    query can clear them without releasing WAL. Raises Refused."""
+    for name, state in _states(config.data_dir).items():
+        is_physical = not _fields(state)[0] and name != CONFLICT_SLOT
+        if is_physical and any(state[_XMINS]) and _with_checksum(state) == state:
+            path = config.data_dir / "pg_replslot" / name / "state"
+            write_file(path, _without_feedback(state, name), config.owner)
+
+
+def install(config: ServerConfig, name: str, state: bytes) -> None:
+    """Give a stopped server a slot. PostgreSQL removes a directory whose name ends in .tmp. Raises
+    Refused."""
+    slot = config.data_dir / "pg_replslot" / name
+    unfinished = slot.with_name(f"{name}.tmp")
+    with file_errors(f"could not create {slot}"):
+        unfinished.mkdir(mode=0o700, exist_ok=True)
+        set_owner(unfinished, config.owner)
+        write_file(unfinished / "state", state, config.owner)
+        unfinished.rename(slot)
+        fsync_dir(slot.parent)
+
+
+def install_physical(config: ServerConfig, name: str, state: bytes) -> None:
+    """Give a stopped server the slot `name`, which retains the same WAL as the slot that `state` is
+    from. Raises Refused."""
+    if _with_checksum(state) != state:
+        raise Refused(f"the file for replication slot {name} has a wrong checksum")
+    install(config, name, _without_feedback(state, name))
+
+
+def _without_feedback(state: bytes, name: str) -> bytes:
+    changed = bytearray(state)
+    changed[_NAME] = name.encode().ljust(_NAME.stop - _NAME.start, b"\0")
+    changed[_XMINS] = bytes(_XMINS.stop - _XMINS.start)
+    return _with_checksum(bytes(changed))
 
 
 def _with_checksum(state: bytes) -> bytes:

@@ -19,6 +19,15 @@ class Stage(Enum):
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
+class Absence:
+    """A member has sent no heartbeat after number `beat`, which arrived at the wall clock time
+    `since`."""
+
+    beat: int
+    since: float
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
 class Durable(Stored):
     """The state that has to survive a crash. The agent syncs each change to disk before acting on
     it.
@@ -76,3 +85,6 @@ class Durable(Stored):
     longer uses any data from before that restore."""
     api_urls: Mapping[str, str] = field(default_factory=dict[str, str])
     """The address of each member's agent, by name, for a start without the DCS."""
+    absences: Mapping[str, Absence] = field(default_factory=dict[str, Absence])
+    """The members that are absent, by name, so that a new agent does not extend the time for which
+    their slots are kept."""

@@ -14,6 +14,7 @@ from pgregent.adapters.postgres.archive import archive_status
 from pgregent.adapters.postgres.conf import dry_run
 from pgregent.adapters.postgres.process import installation
 from pgregent.adapters.postgres.server_config import ARCHIVE_SLOT, LogicalSlotConfig, ServerConfig
+from pgregent.adapters.postgres.slots import member_copies
 from pgregent.backups.repositories import pgbackrest
 from pgregent.core.errors import Refused, Unavailable
 from pgregent.upgrade.check import logins, rehearsal
@@ -87,7 +88,7 @@ class _Check:
             number = conn.info.server_version
             report.running = f"{number // 10000}.{number % 10000}"
             cluster = await facts.cluster(conn)
-            slots = await facts.slots(conn)
+            slots = [s for s in await facts.slots(conn) if not member_copies.is_copy(s.name)]
             names = await facts.database_names(conn)
             (is_standby,) = await facts.rows(conn, "SELECT pg_is_in_recovery()")
             if is_major and not is_standby:

@@ -115,7 +115,8 @@ async def test_a_former_primary_keeps_no_slots_that_nobody_uses(trio: RealTrio) 
     await n1.keep_slots(("n2", "n3", "n4"))
     conn = await session(trio, "n1")
     try:
-        assert {s.name for s in await slot_queries.physical_slots(conn)} == {"barman", "n3"}
+        names = {s.name for s in await slot_queries.physical_slots(conn)}
+        assert names == {"barman", "n3", "pgregent_for_n2", "pgregent_for_n4"}
         await slot_queries.create_slot(conn, "receiver")
         await n1.keep_slots(())
         assert "receiver" in {s.name for s in await slot_queries.physical_slots(conn)}

@@ -148,13 +148,12 @@ async def test_physical_slot_copies_advance(trio: RealTrio) -> None:
 
         async def moved() -> bool:
             await n2.keep_slots(("n1",))
-            (barman,) = await slot_queries.physical_slots(here)
-            return barman.name == "barman" and barman.restart_lsn == end
+            return (await slot_queries.physical_slots_by_name(here))["barman"].restart_lsn == end
 
         await pg.eventually("n2's copy has moved", moved)
         n2.config = replace(n2.config, physical_slots=frozenset[str]())
         await n2.keep_slots(("n1",))
-        assert await slot_queries.physical_slots(here) == ()
+        assert "barman" not in await slot_queries.physical_slots_by_name(here)
     finally:
         await sql.close(there)
         await sql.close(here)
@@ -517,7 +516,7 @@ async def test_an_invalidated_copy_of_a_physical_slot_is_recreated(trio: RealTri
     await n2.clone(trio.upstream("n1"))
     await follow(trio, "n2", "n1")
     await n2.keep_slots(("n1",))
-    lost = "SELECT wal_status = 'lost' FROM pg_replication_slots"
+    lost = "SELECT wal_status = 'lost' FROM pg_replication_slots WHERE slot_name = 'barman'"
 
     async def invalidated() -> bool:
         for name in ("n1", "n2"):

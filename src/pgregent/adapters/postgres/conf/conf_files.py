@@ -102,6 +102,8 @@ def prepare_start(config: ServerConfig, role: RoleSettings, standby: bool) -> bo
     remove_trailing_stubs(data)
     if control is not None:
         slot_files.remove_conflict_slot(config)
+        if not (data / "standby.signal").exists():
+            slot_files.clear_feedback(config)
         complete_first_segments(data)
         torn_record.erase(data, control.redo_lsn)
     for signal_file in ("promote", "promote.signal", "fallback_promote"):

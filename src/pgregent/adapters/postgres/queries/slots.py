@@ -53,6 +53,10 @@ class Slot:
     has_xmin: bool = False
     """True if feedback from its last standby holds back VACUUM."""
 
+    @property
+    def retains_wal(self) -> bool:
+        return self.restart_lsn > 0 and self.wal_status != "lost"
+
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class LogicalSlot:
@@ -72,6 +76,10 @@ class LogicalSlot:
 async def physical_slots(conn: sql.Connection) -> tuple[Slot, ...]:
     """Return the permanent physical slots."""
     return tuple(Slot(**row) for row in await sql.fetch(conn, _PHYSICAL, (CONFLICT_SLOT,)))
+
+
+async def physical_slots_by_name(conn: sql.Connection) -> dict[str, Slot]:
+    return {slot.name: slot for slot in await physical_slots(conn)}
 
 
 async def positions(conn: sql.Connection) -> dict[str, int]:
@@ -104,6 +112,26 @@ async def create_slot(conn: sql.Connection, name: str, *, timeout: float = 1.0) 
         (name, name),
         timeout=timeout,
     )
+
+
+async def duplicate_slot(conn: sql.Connection, name: str, new_name: str) -> None:
+    """Create a physical slot that retains the same WAL as `name`, however old that is."""
+    query = "SELECT pg_copy_physical_replication_slot(%s::name, %s::name, false)"
+    await sql.fetch(conn, query, (name, new_name))
+
+
+async def free_slots(conn: sql.Connection) -> int:
+    """Return how many more slots max_replication_slots allows."""
+    query = (
+        "SELECT current_setting('max_replication_slots')::int - count(*)::int"
+        " FROM pg_get_replication_slots()"
+    )
+    return await sql.value(conn, query)
+
+
+async def archives_wal(conn: sql.Connection) -> bool:
+    """True if archive_mode is not off."""
+    return await sql.value(conn, "SELECT current_setting('archive_mode') <> 'off'")
 
 
 async def drop_slot(conn: sql.Connection, name: str, why: str = "") -> None:

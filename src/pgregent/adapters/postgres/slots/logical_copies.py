@@ -31,7 +31,7 @@ from pgregent.core.types.problem_kinds import SLOT_LOST, SLOT_MISSING, SLOT_UNPR
 from pgregent.ports.postgres import Upstream
 from pgregent.ports.time_limits import time_limit
 from pgregent.utilities.asyncio_tasks import FileRunner
-from pgregent.utilities.atomic_files import file_errors, fsync_dir, set_owner, write_file
+from pgregent.utilities.atomic_files import write_file
 from pgregent.utilities.postgresql_versions import Since
 from pgregent.utilities.repeated_work import Attempts
 
@@ -421,16 +421,9 @@ async def _feedback_interval(config: ServerConfig) -> float:
 
 
 def _write_state(config: ServerConfig, original: _PrimarySlot) -> None:
-    """Put the slot's files in place. PostgreSQL removes a directory whose name ends in .tmp."""
-    slot = config.data_dir / "pg_replslot" / original.name
-    unfinished = slot.with_name(f"{original.name}.tmp")
+    """Put the slot's files in place."""
     if original.snapshot is not None:
         file = slot_queries.snapshot_name(slot_files.restart_lsn(original.state))
         path = config.data_dir / "pg_logical" / "snapshots" / file
         write_file(path, original.snapshot, config.owner)
-    with file_errors(f"could not create {slot}"):
-        unfinished.mkdir(mode=0o700, exist_ok=True)
-        set_owner(unfinished, config.owner)
-        write_file(unfinished / "state", original.state, config.owner)
-        unfinished.rename(slot)
-        fsync_dir(slot.parent)
+    slot_files.install(config, original.name, original.state)

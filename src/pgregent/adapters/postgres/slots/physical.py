@@ -9,6 +9,7 @@ from pgregent.adapters.postgres import slot_files, sql
 from pgregent.adapters.postgres.queries import slots as slot_queries
 from pgregent.adapters.postgres.queries import status as status_queries
 from pgregent.adapters.postgres.server_config import ARCHIVE_SLOT, ServerConfig
+from pgregent.adapters.postgres.slots import member_copies
 from pgregent.core.errors import Refused, Unavailable
 from pgregent.ports.postgres import KeptSlots
 from pgregent.utilities.asyncio_tasks import FileRunner
@@ -21,7 +22,8 @@ async def create_after_promotion(
     config: ServerConfig,
     standbys: tuple[str, ...],
 ) -> None:
-    """Create the slots that a new primary's first commit waits for."""
+    """Create the slots that a new primary's first commit waits for. Their copies keep older WAL
+    until the members stream, because renaming them would delay that commit."""
     if not config.use_slots:
         return
     try:
@@ -46,31 +48,38 @@ async def maintain(
     conn: sql.Connection, config: ServerConfig, request: SlotMembers, files: FileRunner
 ) -> None:
     """Create, advance and drop physical slots. A standby keeps member slots only for its downstream
-    members. Raises Refused, Unavailable."""
+    members, and copies for the others. Raises Refused, Unavailable."""
     await _drop_unconfigured(conn, config, files)
     cascaded_lsns = {config.slot_of(member): lsn for member, lsn in request.cascaded_lsns.items()}
     member_slots = set(map(config.slot_of, request.members))
     downstream = set(map(config.slot_of, request.downstream))
-    existing = {s.name: s for s in await slot_queries.physical_slots(conn)}
+    of_members = member_slots if config.use_slots else set[str]()
+    existing = await slot_queries.physical_slots_by_name(conn)
+    if any(map(member_copies.is_copy, existing)):
+        await member_copies.drop_unneeded(conn, of_members, cascaded_lsns)
+        existing = {n: slot for n, slot in existing.items() if not member_copies.is_copy(n)}
     idle = {s.name for s in existing.values() if not s.active}
     others = set(existing) - config.permanent_slots - config.ignored_slots - {ARCHIVE_SLOT}
     droppable = idle & others if "*" not in config.ignored_slots else set[str]()
     status = await status_queries.observe(conn)
     if status.in_recovery:
         for name in sorted(droppable & member_slots - downstream):
-            await slot_queries.drop_slot(conn, name)
+            if config.copies_member_slots:
+                await member_copies.replace_by_copy(conn, existing[name])
+            else:
+                await slot_queries.drop_slot(conn, name)
             log.info("dropped replication slot %s: its member does not stream from here", name)
         for name in sorted(downstream - set(existing)) if config.use_slots else ():
-            await slot_queries.create_slot(conn, name)
+            await member_copies.create_slot(conn, name)
         await _advance(conn, cascaded_lsns, {n: existing[n] for n in idle & downstream})
         return
-    wanted = (member_slots if config.use_slots else set[str]()) | config.permanent_slots
+    wanted = of_members | config.permanent_slots
     lost = {name for name in wanted & idle if existing[name].wal_status == "lost"}
     for name in sorted(lost | (droppable - wanted)):
         why = f"it is inactive, and no member needs it; {slot_queries.HOW_TO_KEEP}"
         await slot_queries.drop_slot(conn, name, slot_queries.LOST_WAL if name in lost else why)
     for name in sorted((wanted - set(existing)) | lost):
-        await slot_queries.create_slot(conn, name)
+        await member_copies.create_slot(conn, name)
     await _advance(conn, cascaded_lsns, {n: existing[n] for n in idle & wanted - lost})
 
 

@@ -1,14 +1,18 @@
-"""Keeps copies of the configured physical slots on a standby, so that their consumers can continue
-after a failover."""
+"""Keeps copies of the configured physical slots and of the members' slots on a standby, so that
+their consumers can continue after a change of primary."""
 
 import time
+from collections.abc import Mapping, Set
 from contextlib import suppress
 
 from pgregent.adapters.postgres import slot_files, sql
 from pgregent.adapters.postgres.queries import slots as slot_queries
 from pgregent.adapters.postgres.queries import status as status_queries
-from pgregent.adapters.postgres.server_config import ServerConfig
+from pgregent.adapters.postgres.server_config import ServerConfig, copy_name
+from pgregent.adapters.postgres.slots import member_copies
 from pgregent.adapters.postgres.standby import upstream_host
+from pgregent.core.types.observation import Problem
+from pgregent.core.types.problem_kinds import WORK_FAILING
 from pgregent.ports.postgres import FOLLOWED, Upstream
 from pgregent.utilities.asyncio_tasks import FileRunner
 from pgregent.utilities.atomic_files import write_file
@@ -27,13 +31,21 @@ class PhysicalCopies:
     def __init__(self, files: FileRunner) -> None:
         self._files = files
         self._idle_since: dict[str, float] = {}
+        self.followed = frozenset[str]()
+        """The copies of members' slots that the last sync has compared with their originals."""
+        self.problems: tuple[Problem, ...] = ()
 
-    async def sync(self, config: ServerConfig, source: Upstream) -> None:
+    async def sync(self, config: ServerConfig, source: Upstream, members: tuple[str, ...]) -> None:
         """Update the copies of the slots on `source`: the primary, a standby leader, or that
         leader's upstream cluster. Raises Refused, Unavailable."""
         idle_since = self._idle_since
         self._idle_since = {}
-        if not config.permanent_slots:
+        self.followed = frozenset[str]()
+        copies_members = config.copies_member_slots and source.name != FOLLOWED
+        of_members = set(map(config.slot_of, members if copies_members else ()))
+        if not of_members:
+            self.problems = ()
+        if not (config.permanent_slots or of_members):
             return
         await self._files(slot_files.add_created, config, config.permanent_slots)
         async with config.local_session() as own:
@@ -44,10 +56,46 @@ class PhysicalCopies:
                 await self._sync_as_leader(own, config, source, idle_since)
                 return
             async with upstream_host.session(config, source) as there:
-                await _sync_slots(own, there, config, source.name)
-                if config.upstream_cluster is not None:  # This member may become the leader.
-                    slots = await slot_queries.physical_slots(there)
-                    await self._files(_record_consumers, config, slots)
+                originals = await slot_queries.physical_slots_by_name(there)
+                await _sync_permanent(own, there, originals, config, source.name)
+            if config.upstream_cluster is not None:  # This member may become the leader.
+                await self._files(_record_consumers, config, tuple(originals.values()))
+            if of_members:
+                await self._sync_members(own, originals, of_members, config.slot_of(source.name))
+
+    async def _sync_members(
+        self,
+        own: sql.Connection,
+        originals: Mapping[str, slot_queries.Slot],
+        names: Set[str],
+        of_source: str,
+    ) -> None:
+        """Create and advance the copies of the members' slots `names`. The source has no slot for
+        itself. After a failover it needs the WAL from the fork on: a rewind keeps its older WAL."""
+        status = await status_queries.observe(own)
+        if not status.in_recovery:
+            return
+        needed = {name: member_copies.needed_lsn(originals, name) for name in names}
+        if of_source in names:
+            needed[of_source] = status.replay_lsn
+        reserved = await member_copies.reserved_slots(own)
+        await member_copies.make_room(own, reserved)
+        here = await slot_queries.physical_slots_by_name(own)
+        wanted = {name: lsn for name, lsn in needed.items() if lsn and name not in here}
+        lacking: list[str] = []
+        for name in sorted(wanted, key=lambda name: (wanted[name], name)):
+            if (copy := here.get(copy_name(name))) is not None:
+                await slot_queries.advance_idle(own, copy, min(wanted[name], status.replay_lsn))
+            elif await slot_queries.free_slots(own) > reserved:
+                await slot_queries.create_slot(own, copy_name(name))
+            else:
+                lacking.append(name)
+        self.followed = frozenset(map(copy_name, wanted))
+        text = (
+            f"could not copy the members' replication slots {', '.join(sorted(lacking))}, so this "
+            "standby keeps no WAL for those members: raise max_replication_slots"
+        )
+        self.problems = (Problem(kind=WORK_FAILING, text=text),) if lacking else ()
 
     async def _sync_as_leader(
         self, own: sql.Connection, config: ServerConfig, source: Upstream, since: dict[str, float]
@@ -93,20 +141,24 @@ def forget_consumers(config: ServerConfig) -> None:
         (config.state_dir / CONSUMERS).unlink(missing_ok=True)
 
 
-async def _sync_slots(
-    own: sql.Connection, upstream: sql.Connection, config: ServerConfig, source: str
+async def _sync_permanent(
+    own: sql.Connection,
+    upstream: sql.Connection,
+    there: Mapping[str, slot_queries.Slot],
+    config: ServerConfig,
+    source: str,
 ) -> None:
-    """Sync the slots with `upstream`, a session on the member `source`. That member has no slot in
-    its own name, so a copy from its time as a standby would never advance, and is dropped."""
-    there = {s.name: s for s in await slot_queries.physical_slots(upstream)}
-    here = {s.name: s for s in await slot_queries.physical_slots(own)}
+    """Sync the configured slots with those `there`, on the member `source`, where `upstream` is a
+    session. That member has no slot in its own name, so a copy from its time as a standby would
+    never advance, and is dropped."""
+    here = await slot_queries.physical_slots_by_name(own)
     if (left := config.slot_of(source)) in config.permanent_slots & here.keys() - there.keys():
         await slot_queries.drop_idle(own, left, f"this member now follows {source}")
     for name in sorted(config.permanent_slots & there.keys()):
         copy = here.get(name)
         original = there[name]
         if copy is None:
-            await slot_queries.create_slot(own, name)
+            await member_copies.create_slot(own, name)
         elif not copy.active:
             await slot_queries.advance_idle(own, copy, original.restart_lsn)
         elif not original.active:
