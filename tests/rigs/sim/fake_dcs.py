@@ -146,7 +146,8 @@ class FakeDcs:
         """Store a member's record. Return why that failed or may have failed, or "" on success."""
         yield self.world.between(0.0005, 0.01)
         if self.full or not self._reachable(member):
-            yield 0.0 if self.full else self.world.between(0.0, TIMEOUT)
+            # However slow the world is, the agent gives a call up after TIMEOUT.
+            yield 0.0 if self.full else min(self.world.between(0.0, TIMEOUT), TIMEOUT)
             return "database space exceeded" if self.full else "no reply"
         if member not in self.misled and not (if_absent and member in self.members):
             self.members[member] = record
