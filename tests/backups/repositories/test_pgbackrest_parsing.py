@@ -4,7 +4,7 @@ import json
 
 import pytest
 
-from pgregent.backups.repositories.pgbackrest import call_in
+from pgregent.adapters.postgres.process.pgbackrest_call import call_in
 from pgregent.backups.repositories.pgbackrest_output import parse_info
 from pgregent.backups.repositories.stanza import readable_stanza
 from pgregent.core.errors import Unavailable

@@ -1,4 +1,4 @@
-"""Runs pgBackRest. Only this module and `pgbackrest_output.py` know its options and output.
+"""Runs pgBackRest. In this package, only this module and `pgbackrest_output.py` know its interface.
 
 The program and its options come from one of the member's commands, usually archive_command.
 Functions that run it raise Refused, Unavailable.
@@ -10,12 +10,12 @@ import re
 import shlex
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import dataclass
-from itertools import pairwise
 from pathlib import Path
 from typing import TypeVar
 
 from pgregent.adapters.postgres.process import tools
 from pgregent.adapters.postgres.process.environment import script_environment
+from pgregent.adapters.postgres.process.pgbackrest_call import SHARED_OPTIONS, options, split_call
 from pgregent.adapters.postgres.server_config import ServerConfig
 from pgregent.backups.decisions.archived_names import ArchivedNames
 from pgregent.backups.decisions.stanzas import (
@@ -33,9 +33,7 @@ from pgregent.backups.repositories.repository import (
 )
 from pgregent.core.errors import Refused, Unavailable
 
-_SHARED_OPTIONS = ("stanza", "config", r"repo\d*-", "log-path", "log-level-file")
-"""The beginnings of the options that all commands accept."""
-_STANZA_UPGRADE_OPTIONS = (*_SHARED_OPTIONS, r"pg\d", "log-", "lock-path")
+_STANZA_UPGRADE_OPTIONS = (*SHARED_OPTIONS, r"pg\d", "log-", "lock-path")
 """stanza-upgrade accepts more of the options of archive-push."""
 _STANZA_UPGRADE_TIMEOUT_S = 300.0
 IS_LOCKED = 50
@@ -60,14 +58,6 @@ _VALUE = re.compile(r"^(?:current|default):(?: |\n +repo1: )(.+)$", re.MULTILINE
 T = TypeVar("T")
 
 
-def call_in(command: str) -> list[str] | None:
-    """Return the program and the shared options of a plain call of pgBackRest, else None."""
-    if (words := _split_call(command)) is None:
-        return None
-    program, arguments = words
-    return [*program, *_options(arguments, _SHARED_OPTIONS)]
-
-
 def with_stanza(call: Sequence[str], stanza: str) -> list[str]:
     """Return a result of `call_in` with another stanza."""
     return [*(word for word in call if not word.startswith("--stanza=")), f"--stanza={stanza}"]
@@ -78,33 +68,9 @@ def is_archive_push(command: str) -> bool:
     return _split_archive_push(command) is not None
 
 
-def _split_call(command: str) -> tuple[list[str], list[str]] | None:
-    """Split a plain call of pgBackRest: the words up to the program, and its arguments."""
-    try:
-        words = [] if re.search(r"[;&|`$<>(]", command) else shlex.split(command)
-    except ValueError:
-        return None
-    at = next((n for n, word in enumerate(words) if Path(word).name == "pgbackrest"), None)
-    return None if at is None else (words[: at + 1], words[at + 1 :])
-
-
 def _split_archive_push(command: str) -> tuple[list[str], list[str]] | None:
-    words = _split_call(command)
+    words = split_call(command)
     return words if words is not None and "archive-push" in words[1] else None
-
-
-def _options(arguments: Sequence[str], beginnings: Sequence[str]) -> list[str]:
-    """Return the options that have one of these `beginnings`, each as one word with its value."""
-    wanted = re.compile(f"--(no-)?({'|'.join(beginnings)})")
-    options: list[str] = []
-    for word, following in pairwise([*arguments, "--"]):
-        if wanted.match(word):
-            is_complete = "=" in word or word.startswith("--no-")
-            is_boolean = (
-                following.startswith("--") or following == "archive-push" or "%p" in following
-            )
-            options.append(word if is_complete or is_boolean else f"{word}={following}")
-    return options
 
 
 @dataclass(frozen=True, slots=True)
@@ -319,8 +285,8 @@ async def upgrade_stanza(config: ServerConfig, archive_command: str) -> None:
     if (words := _split_archive_push(archive_command)) is None:
         return
     program, arguments = words
-    options = [word for word in _options(arguments, _STANZA_UPGRADE_OPTIONS) if "%p" not in word]
-    command = shlex.join(["env", *program, *options, "--no-online", "stanza-upgrade"])
+    given = [word for word in options(arguments, _STANZA_UPGRADE_OPTIONS) if "%p" not in word]
+    command = shlex.join(["env", *program, *given, "--no-online", "stanza-upgrade"])
     await tools.run_command(
         tools.shell_argv(config.data_dir, command, {}),
         tools.data_dir_environment(config.data_dir),

@@ -3,10 +3,11 @@
 from collections.abc import Sequence
 
 from pgregent.adapters.postgres.conf import auto_conf
+from pgregent.adapters.postgres.process.pgbackrest_call import call_in
 from pgregent.adapters.postgres.server_config import ServerConfig
 from pgregent.backups.decisions.archive_owner import may_back_up
 from pgregent.backups.decisions.stanzas import Stanza
-from pgregent.backups.repositories.pgbackrest import Call, call_in
+from pgregent.backups.repositories.pgbackrest import Call
 from pgregent.backups.repositories.pgbackrest_output import UnparsableInfo
 from pgregent.backups.repositories.repository import READ_TIMEOUT_S
 from pgregent.core.errors import Refused, Unavailable

@@ -8,11 +8,12 @@ from typing import Any
 from pgregent.adapters.postgres.archive.lookup import archive_directory
 from pgregent.adapters.postgres.conf import auto_conf, dry_run, own_archive
 from pgregent.adapters.postgres.conf_format import AUTO_CONF, BASE_CONF, POSTGRESQL_CONF
+from pgregent.adapters.postgres.process.pgbackrest_call import call_in
 from pgregent.adapters.postgres.server_config import ServerConfig
 from pgregent.backups.decisions import archive_owner
 from pgregent.backups.decisions.archive_owner import archiver
 from pgregent.backups.decisions.stanzas import Stanza
-from pgregent.backups.repositories.pgbackrest import Call, call_in
+from pgregent.backups.repositories.pgbackrest import Call
 from pgregent.backups.repositories.pgbackrest_output import UnparsableInfo
 from pgregent.core.errors import Refused
 from pgregent.core.types.register import Restore

@@ -5,6 +5,7 @@ from pathlib import Path
 
 from pgregent.adapters.postgres import tablespaces
 from pgregent.adapters.postgres.archive.lookup import archive_directory
+from pgregent.adapters.postgres.process.pgbackrest_call import call_in
 from pgregent.adapters.postgres.server_config import ServerConfig
 from pgregent.backups.repositories import pgbackrest
 from pgregent.backups.repositories.base_backups import BaseBackups
@@ -23,7 +24,7 @@ def repository(config: ServerConfig, request: RestoreRequest, scratch: Path) -> 
         *(shlex.join(method.command) for method in config.replica_methods),
     )
     archive = request.archive or next((d for d in map(archive_directory, commands) if d), "")
-    call = next(filter(None, map(pgbackrest.call_in, commands)), None)
+    call = next(filter(None, map(call_in, commands)), None)
     if request.stanza or (call and not request.backups and not request.archive):
         words = call or ["pgbackrest"]
         if request.stanza:
