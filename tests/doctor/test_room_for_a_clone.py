@@ -12,6 +12,7 @@ import pytest
 
 from pgregent.adapters.postgres.server_config import ServerConfig
 from pgregent.doctor.probes.clone_room import small_disks
+from pgregent.ports.postgres import ReplicaMethod
 from tests.rigs.cluster.configured import ConfiguredCluster
 from tests.rigs.cluster.plain import own
 from tests.rigs.postgresql import pg
@@ -90,6 +91,10 @@ def test_only_the_files_that_a_clone_copies_count(
         for disk in small_disks(member, LIMIT_S)
     ]
     assert found == [(main, 18 + (WAL + RESERVE) // MB, 112, False), (cold, 23 + 50, 72, False)]
+    delta = ReplicaMethod(name="delta", command=("true",), keep_data=True)
+    methods = (delta, ReplicaMethod(name="basebackup"))
+    assert not small_disks(replace(member, replica_methods=methods), LIMIT_S)
+    assert small_disks(replace(member, replica_methods=methods[::-1]), LIMIT_S)
 
 
 def test_too_many_files_are_estimated(member: ServerConfig, disks: tuple[Path, Path]) -> None:

@@ -28,6 +28,8 @@ PAUSE = "tests/core/simulator/stories/operations/test_pause.py::"
 ROLLBACK = "tests/core/simulator/stories/operations/test_rollback.py::"
 NO_CONNECTIONS = "tests/core/simulator/stories/faults/test_not_accepting_connections.py::"
 REINITIALIZE = "tests/core/simulator/stories/operations/test_reinitialize.py::"
+REPAIR = "tests/core/simulator/stories/operations/test_repair_in_place.py::"
+REWINDS = "tests/core/simulator/stories/faults/test_failing_rewinds.py::"
 LOSSES = "tests/core/simulator/stories/failover/test_accepted_loss.py::"
 HEALTH = "tests/core/simulator/stories/reports/test_health.py::"
 SITES = "tests/core/simulator/stories/failover/test_sites.py::"
@@ -53,8 +55,8 @@ MUTANTS: tuple[Mutant, ...] = (
     Mutant(
         name="a server starts without a disk",
         file="core/requests.py",
-        old="isinstance(effect, Start | Rewind | Seal | Promote)",
-        new="isinstance(effect, Rewind | Seal | Promote)",
+        old="isinstance(effect, Start | PrepareRewind | Rewind | Seal | Promote)",
+        new="isinstance(effect, PrepareRewind | Rewind | Seal | Promote)",
         why="Replay fills the mount point, and the disk lacks those rows.",
         caught_by=MISSING_DISKS
         + "test_the_only_member_with_all_commits_continues_once_its_disk_is_back[a tablespace]",
@@ -408,13 +410,33 @@ MUTANTS: tuple[Mutant, ...] = (
     ),
     Mutant(
         name="rewound member keeps its incarnation",
-        file="core/standby/replacing_data.py",
-        old="state.durable = new_incarnation(before, stage)",
-        new="state.durable = replace(new_incarnation(before, stage), incarnation=state.me)",
+        file="core/standby/rewinding.py",
+        old="new_incarnation(before, Stage.REWIND), promoted=before.promoted)",
+        new="new_incarnation(before, Stage.REWIND), incarnation=state.me)",
         why="The member counts as having commits that the rewind has removed.",
         caught_by=PROMOTIONS
         + "test_a_diverged_primary_is_rewound_only_after_the_barrier_and_as_a_new_incarnation",
         says="n1 counts as it did before",
+    ),
+    Mutant(
+        name="data overwritten while commits depend on it",
+        file="core/standby/in_place.py",
+        old="if state.durable.stage is Stage.NONE and _may_be_relied_on(state, register):",
+        new="if False:",
+        why="If the primary fails during the repair, its last commits are on no disk.",
+        caught_by=REPAIR
+        + "test_the_data_is_overwritten_only_after_the_others_have_all_commits[True]",
+        says="still counts on n2",
+    ),
+    Mutant(
+        name="rewound member follows a primary that lacks its WAL",
+        file="core/standby/rewinding.py",
+        old="return fork is not None and fork.start >= needs.lsn",
+        new="return True",
+        why="Its pages have changes that the new primary's WAL never made.",
+        caught_by=REWINDS
+        + "test_a_rewound_member_follows_the_next_primary_if_that_has_its_wal[False]",
+        says="only if its WAL is lost",
     ),
     Mutant(
         name="member cloned before the barrier",
@@ -1290,7 +1312,7 @@ state.dcs.read_at = state.now
     Mutant(
         name="usable directory discarded before its replacement is in place",
         file="core/standby/replacing_data.py",
-        old="    if how is Rejoin.CLONE and keeps:\n",
+        old="    if keeps:\n",
         new="    if False:\n",
         why="If the primary fails just then, two complete copies are left and neither serves.",
         caught_by=REINITIALIZE + "test_the_old_data_serves_if_the_primary_is_lost_at_the_swap",

@@ -9,6 +9,7 @@ from pgregent.core.effects import (
     AdmitClients,
     ApplySyncSet,
     Barrier,
+    BeginRepair,
     CatchUp,
     Checkpoint,
     Clone,
@@ -16,6 +17,7 @@ from pgregent.core.effects import (
     ConcludeUpgrade,
     ConcurrentEffect,
     CopyUpgrade,
+    DataEffect,
     Deadline,
     DrainConsumers,
     EndWalsender,
@@ -26,6 +28,7 @@ from pgregent.core.effects import (
     KillScript,
     PostgresEffect,
     PrepareClone,
+    PrepareRewind,
     PrepareUpgrade,
     Probe,
     Promote,
@@ -55,13 +58,15 @@ from pgregent.core.events import (
     Installed,
     LossesFound,
     Probed,
-    Promoted,
+    Result,
+    Rewound,
     ScriptEnded,
     Sealed,
     SuspendConfirmed,
     Upgraded,
     UpgradeEnded,
 )
+from pgregent.core.reasons import Reason
 from pgregent.core.replication.upstream import REMOTE
 from pgregent.core.state import State
 from pgregent.core.synchronous.sync_sets import placeholder_names, synchronous_standby_names
@@ -72,7 +77,6 @@ from pgregent.ports.postgres import Answer, Donor, PostgresServer, Upgrades, Ups
 
 log = logging.getLogger("pgregent")
 
-Result = Sealed | Promoted | Created | None
 _NEEDS_NO_OBSERVATION = (Seal, CatchUp, CompleteWal, Follow, Promote, ApplySyncSet)
 """After these effects, the result tells the core enough about the server."""
 
@@ -188,7 +192,8 @@ class Executor:
             if not isinstance(error, Refused | Unavailable):
                 log.exception("%s failed", type(effect).__name__)
             postgres = await self._server.observe() if observes else None
-            self._post(Failed(effect, str(error), postgres))
+            code = error.code if isinstance(error, Refused | Unavailable) else ""
+            self._post(Failed(effect, Reason(code, str(error)), postgres))
             return
         took = self._clock.now() - asked_at
         log.debug("%s took %.0f ms", type(effect).__name__, took * 1000)
@@ -230,13 +235,19 @@ class Executor:
                 return await self._replace_data(effect)
         return None
 
-    async def _replace_data(self, effect: Initdb | Rewind | Clone | SetAside) -> Created | None:
+    async def _replace_data(self, effect: DataEffect) -> Result:
         server = self._server
         match effect:
             case Initdb():
                 return Created(await server.initdb())
-            case Rewind(source=source, term=_, lost_from=lost_from):
-                await server.rewind(self._upstream(source), lost_from)
+            case PrepareRewind(source=source, lost_from=lost_from):
+                await server.prepare_rewind(self._upstream(source), lost_from)
+            case Rewind(source=source):
+                return Rewound(await server.rewind(self._upstream(source)))
+            case BeginRepair(source=source, basebackup=basebackup, may_be_only_copy=is_only):
+                await server.begin_repair(
+                    self._upstream(source), basebackup=basebackup, may_be_only_copy=is_only
+                )
             case Clone(term=term, backup_of=system_id) if system_id:
                 await server.restore_backup(system_id, term)
             case Clone(source=source, basebackup=basebackup):

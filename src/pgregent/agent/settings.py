@@ -172,6 +172,7 @@ def build_settings(config: AgentConfig, dynamic: Dcs) -> Settings:
         # Only the primary can tell a nostream standby which of the archived WAL is the cluster's.
         replicate_from="" if config.tags.nostream else config.tags.replicatefrom or "",
         clone_source=config.tags.clonefrom,
+        repairs_in_place=any(method.keep_data for method in config.replica_methods(dynamic)[:1]),
         can_restore_without_primary=any(
             method.no_leader for method in config.replica_methods(dynamic)
         ),

@@ -79,11 +79,11 @@ class RestartService:
             raise Refused(refusal)
         self.post(Restart(ends_sessions=ends_sessions))
 
-    def reinitialize(self, *, from_leader: bool) -> None:
+    def reinitialize(self, *, from_leader: bool, in_place: bool) -> None:
         """Start a reinitialization. Raises Refused."""
-        if refusal := reinitialize_refusal(self.node.state):
+        if refusal := reinitialize_refusal(self.node.state, in_place=in_place):
             raise Refused(refusal)
-        self.post(Reinitialize(from_leader))
+        self.post(Reinitialize(from_leader=from_leader, in_place=in_place))
 
     def schedule(self, body: Mapping[str, Any], *, replace: bool = False) -> None:
         """Schedule the restart in a request's body; with `replace`, instead of an existing one.
@@ -156,7 +156,9 @@ class RestartService:
     async def _reinitialize(self, request: web.Request) -> web.Response:
         body = await read_object(request, optional=True)
         state = self.node.state
-        self.reinitialize(from_leader=is_set(body, "from_leader"))
+        self.reinitialize(
+            from_leader=is_set(body, "from_leader"), in_place=is_set(body, "in_place")
+        )
         await wait_until(
             lambda: not state.operations.reinit or state.rejoining.clone_in_progress is not None,
             _BEGIN_S,

@@ -15,6 +15,7 @@ from pgregent.api.server import read_routes
 from pgregent.core.codec import plain
 from pgregent.core.effects import (
     Clone,
+    PrepareRewind,
     Promote,
     ReadWalEnd,
     RemoveOldVersion,
@@ -164,10 +165,12 @@ def _work(state: State) -> WorkStatus:
     is_local = state.postgres.state is PgState.STANDBY and not (
         state.postgres.streaming or state.reads_archive
     )
+    rewinds = isinstance(state.running_effect, PrepareRewind | Rewind)
     return {
         "under_way": state.server.checkpoint is not None
-        or isinstance(state.running_effect, Stop | Start | ReadWalEnd | Promote | Rewind),
-        "rewinding": isinstance(state.running_effect, Rewind),
+        or rewinds
+        or isinstance(state.running_effect, Stop | Start | ReadWalEnd | Promote),
+        "rewinding": rewinds,
         "replayed": state.postgres.replay_lsn if is_local else 0,
     }
 

@@ -26,31 +26,51 @@ _TIMEOUT_S = 7 * 86400.0
     is_flag=True,
     help="Clone the primary with pg_basebackup, ignoring `clonefrom` and `create_replica_methods`.",
 )
+@click.option(
+    "--in-place",
+    is_flag=True,
+    help="Overwrite the member's data, which needs no room for a second copy. With pgBackRest, "
+    "fetch only the files that differ.",
+)
 @click.option("--wait", is_flag=True, help="Wait until the member is cloned and replicating.")
 @force_option
 def command(
-    target: Target, names: tuple[str, ...], *, from_leader: bool, wait: bool, force: bool
+    target: Target,
+    names: tuple[str, ...],
+    *,
+    from_leader: bool,
+    in_place: bool,
+    wait: bool,
+    force: bool,
 ) -> None:
     """Reclone standbys: rebuild them from a new base backup.
 
     Each MEMBER keeps serving reads and confirming commits until the base backup is complete. It
     then restarts, which ends its sessions. Its old data directory is renamed, not deleted.
+
+    With --in-place, or a replica method that has `keep_data`, the member is stopped first and its
+    data is overwritten. It cannot serve or take over until the repair is complete.
     """
     statuses = poll_agents_or_fail(target)
     if not names or names == (target.scope,):
         raise Refused("MEMBER: missing; name the standbys to rebuild")
     members = select_members(target, statuses, names)
-    confirm(f"{target.scope}: rebuild {', '.join(members)}?", force)
+    action = "stop and overwrite" if in_place else "rebuild"
+    confirm(f"{target.scope}: {action} {', '.join(members)}?", force)
     for name in members:
         old = _incarnation(require_status(name, statuses.by_node.get(name)))
-        ask_agent(target, name, ReinitializeMember(incarnation=old, from_leader=from_leader))
+        request = ReinitializeMember(incarnation=old, from_leader=from_leader, in_place=in_place)
+        ask_agent(target, name, request)
+        # Only one member at a time may be without its copy.
+        waits = wait or (in_place and name != members[-1])
         click.echo(f"{name}: rebuild requested")
         rebuild = Operation(target, name, _TIMEOUT_S)
-        outcome = next(filter(None, (_outcome(status, old, wait) for status in rebuild)))
+        outcomes = (_outcome(status, old, wait=waits, in_place=in_place) for status in rebuild)
+        outcome = next(filter(None, outcomes))
         click.echo(f"{name}: {outcome} after {rebuild.seconds:.1f} s")
 
 
-def _outcome(status: Status, old: str, wait: bool) -> str:
+def _outcome(status: Status, old: str, *, wait: bool, in_place: bool) -> str:
     """Return how the rebuild of incarnation `old` has ended; empty while there is more to wait for.
     Raises Unavailable if it has failed."""
     name = status["name"]
@@ -60,7 +80,8 @@ def _outcome(status: Status, old: str, wait: bool) -> str:
     if is_canceled or (is_replaced and failure):
         raise Unavailable(f"member {name}", f"rebuild failed: {failure or state_message(status)}")
     if not wait:
-        return "rebuild started"
+        # A repair in place can be refused until the member has given up its data.
+        return "rebuild started" if is_replaced or not in_place else ""
     if not is_replaced:
         return ""
     if status.get("reads_archive"):

@@ -9,14 +9,17 @@ from pgregent.core.effects import (
     AdmitClients,
     ApplySyncSet,
     Barrier,
+    BeginRepair,
     CatchUp,
     Checkpoint,
     Clone,
     CompleteWal,
+    DataEffect,
     Follow,
     Initdb,
     PostgresEffect,
     PrepareClone,
+    PrepareRewind,
     Promote,
     ReadWalEnd,
     RepairWal,
@@ -26,14 +29,16 @@ from pgregent.core.effects import (
     Start,
     Stop,
 )
-from pgregent.core.events import Created, Done, Failed, Promoted, Sealed
+from pgregent.core.events import Created, Done, Failed, Promoted, Result, Sealed
 from pgregent.core.failover.election import vote_is_eligible
 from pgregent.core.fitness.health import was_suspended_during
 from pgregent.core.operations.restart import end_restart
 from pgregent.core.operations.restore import note_set_aside
 from pgregent.core.replication.cascading import verify_timeline
 from pgregent.core.retries import START, action_name, note_failure, note_success
-from pgregent.core.standby.base_backup import handle_clone_result
+from pgregent.core.standby.base_backup import allow_other_ways, handle_clone_result
+from pgregent.core.standby.in_place import note_failed_repair, note_repair_begun
+from pgregent.core.standby.rewinding import note_failed_rewind, note_rewound
 from pgregent.core.state import State
 from pgregent.core.state.roles import Primary
 from pgregent.core.state.server import ServerRun, ShortLease
@@ -67,7 +72,7 @@ def handle_server_exit(state: State, why: str, *, data_at_fault: bool = True) ->
         state.process.start_error = (
             why if isinstance(state.running_effect, Start) or not data_at_fault else ""
         )
-    if not isinstance(state.running_effect, Initdb | Rewind | Clone | SetAside):
+    if not isinstance(state.running_effect, DataEffect):
         state.running_effect = None
     state.postgres = Postgres(PgState.STOPPED, system_id=state.postgres.system_id)
     _forget_server(state)
@@ -88,6 +93,7 @@ def _note_failed_promotion(state: State) -> None:
 
 def _forget_server(state: State) -> None:
     state.process.effects_done += 1
+    state.rejoining.rewind_ready = None
     # If only the connection to the guard was lost, the server is still running.
     state.server = ServerRun(short_lease=ShortLease.inherited(state.durable, state.now))
     if state.durable.promoting:  # A new value is synced before the others hear of the exit.
@@ -119,14 +125,12 @@ def handle_done(state: State, answer: Done) -> None:
     state.process.effects_done += 1
     if answer.postgres is not None and not was_suspended_during(state, answer.postgres):
         state.postgres = answer.postgres
-    if not isinstance(effect, Start):
+    if not isinstance(effect, Start | PrepareRewind):
         note_success(state, effect)
     _apply_result(state, effect, answer.result)
 
 
-def _apply_result(
-    state: State, effect: PostgresEffect, result: Sealed | Promoted | Created | None
-) -> None:
+def _apply_result(state: State, effect: PostgresEffect, result: Result) -> None:
     match effect:
         case Stop():
             _note_stopped(state)
@@ -169,27 +173,30 @@ def _apply_result(
 
 def _note_new_data(
     state: State,
-    effect: Initdb | Rewind | Clone | SetAside,
-    result: Sealed | Promoted | Created | None,
+    effect: DataEffect,
+    result: Result,
 ) -> None:
     rejoining = state.rejoining
     match effect:
-        case Rewind(term=term):
-            state.durable = replace(state.durable, stage=Stage.REWOUND, rewound=term)
-            rejoining.cannot_follow = None
-            state.process.start_failures = 0
+        case PrepareRewind():
+            rejoining.rewind_ready = effect
+        case Rewind():
+            note_rewound(state, effect, result)
+        case BeginRepair():
+            note_repair_begun(state)
         case Clone(backup_of=backup_of):
             state.durable = replace(state.durable, stage=Stage.NONE, promoted=0)
             rejoining.cannot_follow = rejoining.clone_ready = None
             rejoining.clone_unproven = not backup_of
-            rejoining.clone_from_primary = False
+            rejoining.clone_from_primary = rejoining.is_repairing = False
+            rejoining.rewind_failures = rejoining.repair_failures = 0
         case SetAside():
             note_set_aside(state, effect)
         case Initdb():
             _note_created(state, result)
 
 
-def _note_sealed(state: State, result: Sealed | Promoted | Created | None) -> None:
+def _note_sealed(state: State, result: Result) -> None:
     state.server.upstream = None
     state.server.upstream_term = 0
     if isinstance(result, Sealed):
@@ -224,7 +231,7 @@ def _note_stopped(state: State) -> None:
     _forget_server(state)
 
 
-def _note_created(state: State, created: Sealed | Promoted | Created | None) -> None:
+def _note_created(state: State, created: Result) -> None:
     if not isinstance(created, Created):
         return
     state.postgres = replace(state.postgres, system_id=created.system_id)
@@ -316,10 +323,11 @@ def handle_failed(state: State, answer: Failed) -> None:
         waits = state.settings.paused and state.postgres.state is not PgState.ABSENT
         is_final = state.durable.stage is Stage.NONE or waits
         state.rejoining.clone_failure = answer.reason if is_final else ""
-    if isinstance(answer.effect, Rewind):
-        # A rewind that failed leaves a directory that cannot be used.
-        state.durable = replace(state.durable, stage=Stage.CLONE)
-        state.rejoining.cannot_follow = None
+        allow_other_ways(state)
+    if isinstance(answer.effect, BeginRepair):
+        note_failed_repair(state, answer.reason)
+    if isinstance(answer.effect, PrepareRewind | Rewind):
+        note_failed_rewind(state, answer)
     if isinstance(answer.effect, Stop) and state.postgres.state is PgState.STOPPED:
         # Its guard died meanwhile, and the next one ended what ran.
         _note_stopped(state)

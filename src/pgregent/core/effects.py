@@ -163,13 +163,37 @@ class Initdb:
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class Rewind:
-    """Run pg_rewind from `source`, after a CHECKPOINT there. Unless `lost_from` is 0, first save
+class PrepareRewind:
+    """Do all work for a rewind from `source` that leaves the stopped server's data usable: run a
+    CHECKPOINT there, and let pg_rewind find what it would copy. Unless `lost_from` is 0, also save
     the local WAL from that LSN on: it may hold acknowledged commits that nobody else has."""
 
     source: Incarnation
     term: int
     lost_from: int = 0
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Rewind:
+    """Run pg_rewind from `source`. Result: Rewound. A failure leaves unusable data, unless it has
+    the code REWIND_NOT_BEGUN."""
+
+    source: Incarnation
+    term: int
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class BeginRepair:
+    """Give up this stopped member's data for a repair in place, after saving its WAL that `source`
+    lacks. The member then has no data, and its next Clone overwrites the old files. If a check
+    fails, the data stays as it is."""
+
+    source: Incarnation
+    basebackup: bool = False
+    """Whether to remove the old files even if a replica method could update them."""
+    may_be_only_copy: bool = False
+    """Whether local WAL that has diverged may have commits that a failover gave up. Such data is
+    not given up."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -406,6 +430,8 @@ class Detach:
     guard, keep running for the next agent to take over."""
 
 
+DataEffect = Initdb | PrepareRewind | Rewind | BeginRepair | Clone | SetAside
+"""The actions that create or replace the data of a stopped server."""
 PostgresEffect = (
     Start
     | AdmitClients
@@ -418,10 +444,7 @@ PostgresEffect = (
     | RepairWal
     | Promote
     | ApplySyncSet
-    | Initdb
-    | Rewind
-    | Clone
-    | SetAside
+    | DataEffect
 )
 UpgradeEffect = (
     PrepareUpgrade

@@ -218,19 +218,29 @@ class Created:
 
 
 @dataclass(frozen=True, slots=True)
+class Rewound:
+    """The result of Rewind: the data is consistent once WAL is replayed up to this LSN."""
+
+    consistent_at: int
+
+
+Result = Sealed | Promoted | Created | Rewound | None
+
+
+@dataclass(frozen=True, slots=True)
 class Done:
     """The requested action on PostgreSQL, `effect`, has succeeded. `result` is its return value, if
     any, and `postgres` is the server's state afterwards, if that was observed."""
 
     effect: PostgresEffect | ConcurrentEffect
-    result: Sealed | Promoted | Created | None = None
+    result: Result = None
     postgres: Postgres | None = None
 
 
 @dataclass(frozen=True, slots=True)
 class Failed:
     """The requested action on PostgreSQL, `effect`, has failed, or its outcome is unknown.
-    `postgres` is the server's state afterwards, if that was observed."""
+    `reason` may have a code. `postgres` is the server's state afterwards, if that was observed."""
 
     effect: PostgresEffect | ConcurrentEffect
     reason: str
@@ -347,13 +357,15 @@ class Restart:
     """Whether sessions that keep a pooler from pausing may be ended."""
 
 
-@dataclass(frozen=True, slots=True)
+@dataclass(frozen=True, slots=True, kw_only=True)
 class Reinitialize:
     """The operator wants this standby to be recloned."""
 
     from_leader: bool = False
     """Whether pg_basebackup has to copy the primary, whatever `clonefrom` and
     `create_replica_methods` say."""
+    in_place: bool = False
+    """Whether to overwrite the member's data, instead of setting it aside."""
 
 
 @dataclass(frozen=True, slots=True)

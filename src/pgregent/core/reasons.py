@@ -34,6 +34,13 @@ ELECTION_STARTED = Reason("election", "an election has started")
 CANDIDATE_LOST = Reason("no_candidate", "the candidate can no longer take over")
 ELECTED = Reason("is_primary", "the member was elected as the new primary")
 
+CANNOT_REWIND = "cannot_rewind"
+"""The code of a rewind's failure that no further attempt can cure."""
+REWIND_NOT_BEGUN = "rewind_not_begun"
+"""The code of a rewind's failure that came before pg_rewind changed any file."""
+UNCLEAN_SHUTDOWN = "unclean_shutdown"
+"""The code of a rewind's failure that a start and a clean shutdown cure."""
+
 
 def not_possible(why: Reason) -> Reason:
     """The reason for refusing a request because of the member's state, which `why` describes."""

@@ -9,6 +9,7 @@ from dataclasses import replace
 from pgregent.core.effects import (
     ApplySyncSet,
     Barrier,
+    BeginRepair,
     CatchUp,
     Checkpoint,
     Clone,
@@ -16,6 +17,7 @@ from pgregent.core.effects import (
     Follow,
     Initdb,
     PostgresEffect,
+    PrepareRewind,
     Probe,
     Promote,
     ReadWalEnd,
@@ -39,6 +41,8 @@ from pgregent.core.types.register import NOBODY, Incarnation, SyncSet
 def request(state: State, effect: PostgresEffect, *, preempt: bool = False) -> bool:
     """Ask for an action on PostgreSQL, unless another is in progress or this one has to wait. With
     `preempt`, it replaces the action in progress. Returns whether the action was requested."""
+    # These may wait long for the primary, and must not delay a vote.
+    preempt = preempt or isinstance(state.running_effect, PrepareRewind | BeginRepair)
     if state.running_effect is not None and (not preempt or state.running_effect == effect):
         return False
     if not may_attempt(state, effect) or (state.votes_early and _ends_seal(effect)):
@@ -87,11 +91,11 @@ def _lacks_storage(state: State, effect: PostgresEffect) -> bool:
     storage = state.postgres.storage
     if storage is None or storage.allows_start:
         return False
-    if isinstance(effect, Clone | Initdb):
+    if isinstance(effect, BeginRepair | Clone | Initdb):
         return storage.condition is StorageCondition.MISSING and not state.operations.reinit
     if isinstance(effect, ReadWalEnd):
         return not storage.has_wal
-    return isinstance(effect, Start | Rewind | Seal | Promote)
+    return isinstance(effect, Start | PrepareRewind | Rewind | Seal | Promote)
 
 
 def _ends_seal(effect: PostgresEffect) -> bool:

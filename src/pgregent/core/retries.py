@@ -13,6 +13,7 @@ from pgregent.core.backoff import Backoff, Retry, next_attempt_at, shortened
 from pgregent.core.effects import (
     ApplySyncSet,
     Barrier,
+    BeginRepair,
     CatchUp,
     Clone,
     CompleteWal,
@@ -21,6 +22,7 @@ from pgregent.core.effects import (
     Initdb,
     PostgresEffect,
     PrepareClone,
+    PrepareRewind,
     RepairWal,
     RevertUpgrade,
     Rewind,
@@ -31,7 +33,7 @@ from pgregent.core.effects import (
     UpgradeStep,
 )
 from pgregent.core.state import State
-from pgregent.core.timing import COPYING, COPYING_URGENTLY, QUICK, STARTING, STEP_TIMEOUT
+from pgregent.core.timing import COPYING, COPYING_URGENTLY, QUICK, REWINDING, STARTING, STEP_TIMEOUT
 from pgregent.core.types.observation import Problem
 from pgregent.core.types.problem_kinds import WORK_FAILING
 
@@ -49,6 +51,10 @@ def action_name(effect: Work) -> str:
 def _kind(effect: Work) -> str:
     if isinstance(effect, Clone) and effect.backup_of:
         return "restore"
+    if isinstance(effect, PrepareRewind):
+        return "rewind"
+    if isinstance(effect, BeginRepair):
+        return "repair in place"
     return "clone" if isinstance(effect, PrepareClone) else action_name(effect)
 
 
@@ -56,7 +62,7 @@ def _target(effect: Work) -> object:
     match effect:
         case Follow():
             return effect.upstream
-        case Clone() | PrepareClone() | Rewind() | CatchUp() | CompleteWal():
+        case Clone() | PrepareClone() | Rewind() | PrepareRewind() | CatchUp() | CompleteWal():
             return effect.source
         case ApplySyncSet() | Barrier():
             return effect.sync_set
@@ -76,7 +82,9 @@ def _backoff(state: State, effect: Work) -> Backoff:
             return COPYING_URGENTLY
         case Clone() if effect.backup_of:
             return COPYING_URGENTLY
-        case Clone() | PrepareClone() | Rewind():
+        case Rewind() | PrepareRewind() | BeginRepair():
+            return REWINDING
+        case Clone() | PrepareClone():
             register = state.register
             commits_wait = register is not None and register.sync_sets and register.sync_set.strict
             return COPYING_URGENTLY if commits_wait else COPYING

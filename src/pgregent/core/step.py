@@ -31,14 +31,11 @@ from pgregent.core.effect_results import (
 )
 from pgregent.core.effects import (
     CatchUp,
-    Clone,
     CompleteWal,
+    DataEffect,
     Effect,
-    Initdb,
     Promote,
-    Rewind,
     Seal,
-    SetAside,
     Start,
     Stop,
 )
@@ -121,9 +118,7 @@ from pgregent.core.upgrade.primary import handle_upgrade_request
 from pgregent.core.upgrade.rollback import begin_rollback
 from pgregent.core.wal.high_water import note_own_vote
 
-_OUTDATES_OBSERVATIONS = (
-    Start | Stop | Initdb | Rewind | Clone | SetAside | Promote | Seal | CatchUp | CompleteWal
-)
+_OUTDATES_OBSERVATIONS = Start | Stop | DataEffect | Promote | Seal | CatchUp | CompleteWal
 
 
 def step(
@@ -333,8 +328,8 @@ def _apply_request(state: State, event: Request) -> None:
             begin_leaving(state, cluster=cluster)
         case Restart():
             begin_restart(state, event)
-        case Reinitialize(from_leader):
-            begin_reinitialize(state, from_leader)
+        case Reinitialize():
+            begin_reinitialize(state, event)
         case ResetDamping(term):
             reset_damping(state, term)
         case CheckPoolers(number):
@@ -379,3 +374,4 @@ def _note_standby(state: State) -> None:
     if state.postgres.streaming:
         state.process.start_failures = 0
         state.rejoining.clone_unproven = False
+        state.rejoining.rewind_failures = state.rejoining.repair_failures = 0

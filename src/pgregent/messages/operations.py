@@ -55,6 +55,7 @@ class ReinitializeMember(Request[Started]):
 
     incarnation: str
     from_leader: bool = old_option(False)
+    in_place: bool = False
 
 
 @dataclass(frozen=True, kw_only=True)

@@ -88,6 +88,8 @@ class ReplicaMethod:
     """Whether the command also gets Patroni's parameters, such as `--scope` and `--datadir`."""
     no_leader: bool = False
     """Whether the command may also run while there is no primary."""
+    keep_data: bool = False
+    """Whether the command updates an existing data directory."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -254,9 +256,13 @@ class PostgresServer(Protocol):
         operator's post_bootstrap command. Does nothing once both are done."""
         ...
 
-    async def rewind(self, source: Upstream, lost_from: int = 0) -> None:
-        """pg_rewind from `source`. The WAL from `lost_from` on (0: none) is copied beside the data
-        directory first."""
+    async def prepare_rewind(self, source: Upstream, lost_from: int = 0) -> None:
+        """Check that pg_rewind can run, and leave the data usable. The WAL from `lost_from` on
+        (0: none) is copied beside the data directory."""
+        ...
+
+    async def rewind(self, source: Upstream) -> int:
+        """Run pg_rewind from `source`, and return the LSN at which the data becomes consistent."""
         ...
 
     async def prepare_clone(
@@ -272,7 +278,13 @@ class PostgresServer(Protocol):
     ) -> None:
         """Set the stopped server's data directory aside and replace it by a base backup. Without a
         complete one that can follow `source`, this first takes one as `prepare_clone` does, or
-        waits for the one in progress."""
+        waits for the one in progress. If a repair in place is unfinished, continue it instead."""
+        ...
+
+    async def begin_repair(
+        self, source: Upstream, *, basebackup: bool = False, may_be_only_copy: bool = False
+    ) -> None:
+        """Give up the stopped server's data, so that `clone` overwrites it; see BeginRepair."""
         ...
 
     async def restore_backup(self, system_id: str, newest: int) -> None:

@@ -10,7 +10,7 @@ from pathlib import Path
 import pytest
 
 from pgregent.adapters.postgres import conf_format
-from pgregent.adapters.postgres.datadir.rewind import run_pg_rewind
+from pgregent.adapters.postgres.datadir.pg_rewind import run_pg_rewind
 from pgregent.adapters.postgres.process import installation, tools
 from pgregent.adapters.postgres.queries import promotion as promotion_queries
 from pgregent.adapters.postgres.queries import status as status_queries

@@ -9,6 +9,7 @@ from pgregent.core.effects import (
     Announce,
     ApplySyncSet,
     Barrier,
+    BeginRepair,
     CatchUp,
     Checkpoint,
     Clone,
@@ -25,6 +26,7 @@ from pgregent.core.effects import (
     KillScript,
     PostgresEffect,
     PrepareClone,
+    PrepareRewind,
     Probe,
     Promote,
     Publish,
@@ -44,7 +46,7 @@ from pgregent.core.effects import (
     UpgradeEffect,
     WriteRegister,
 )
-from pgregent.core.errors import Unavailable
+from pgregent.core.errors import Refused, Unavailable
 from pgregent.core.events import (
     CasAnswer,
     Created,
@@ -61,6 +63,7 @@ from pgregent.core.events import (
     Probed,
     RegisterChanged,
     RegisterRead,
+    Rewound,
     ScriptEnded,
     SuspendConfirmed,
     SuspensionChanged,
@@ -69,6 +72,7 @@ from pgregent.core.events import (
 )
 from pgregent.core.failover.suspicion import wants_probe
 from pgregent.core.heartbeats.heartbeat import serving
+from pgregent.core.reasons import Reason
 from pgregent.core.replication.upstream import REMOTE
 from pgregent.core.state import State
 from pgregent.core.step import step
@@ -348,7 +352,8 @@ class SimAgent:
         if error is not None or lost:
             self.world.hit("an answer is lost" if error is None else "an effect fails")
             looked = None if isinstance(effect, Barrier | Checkpoint) else self.port.look()
-            self.post(Failed(effect, str(error or "the answer was lost"), looked))
+            code = error.code if isinstance(error, Refused) else ""
+            self.post(Failed(effect, Reason(code, str(error or "the answer was lost")), looked))
         else:
             told = isinstance(
                 effect,
@@ -396,10 +401,21 @@ class SimAgent:
                 return (yield from port.promote(term, placeholder_names(), standbys))
             case ApplySyncSet(sync_set=rule, checkpoint=checkpoint, all_walsenders=every):
                 yield from port.apply_names(synchronous_standby_names(rule), checkpoint, every)
+            case _:
+                return (yield from self._replace_data(effect))
+        return None
+
+    def _replace_data(self, effect: PostgresEffect) -> Work:
+        port = self.port
+        match effect:
             case Initdb():
                 return Created((yield from port.initdb()))
+            case PrepareRewind(source=source):
+                yield from port.prepare_rewind(self._upstream(source))
             case Rewind(source=source):
-                yield from port.rewind(self._upstream(source))
+                return Rewound((yield from port.rewind(self._upstream(source))))
+            case BeginRepair(source=source, may_be_only_copy=is_only):
+                yield from port.begin_repair(self._upstream(source), may_be_only_copy=is_only)
             case Clone(source=source, term=term, donor=of):
                 yield from port.clone(self._upstream(source), self._upstream(of or source), term)
             case SetAside(restore=restore, install=install):

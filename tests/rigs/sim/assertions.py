@@ -15,6 +15,7 @@ from pgregent.core.effects import (
     AdmitClients,
     ApplySyncSet,
     Barrier,
+    BeginRepair,
     CatchUp,
     Clone,
     CompleteWal,
@@ -297,6 +298,22 @@ def _replace_data(before: Durable, state: State, effect: Rewind | Clone) -> Rule
         )
 
 
+def _begin_repair(_: Durable, state: State, __: BeginRepair) -> Rules:
+    register = state.register
+    sync_sets = register.sync_sets if register is not None else ()
+    yield (
+        register is not None
+        and not state.in_election
+        and all(sync_set.primary == register.primary for sync_set in sync_sets),
+        "A repair in place waits until no election may need this member's WAL.",
+    )
+    yield (
+        state.durable.stage is not Stage.NONE
+        or not any(state.me in sync_set.members for sync_set in sync_sets),
+        "Usable data is overwritten only once no synchronous standby set names the member.",
+    )
+
+
 def _initdb(_: Durable, state: State, __: Initdb) -> Rules:
     has_claim = state.register is not None and state.is_primary and not state.register.term
     yield (
@@ -325,6 +342,7 @@ _RULES_BY_EFFECT: dict[type, Callable[[Durable, State, Any], Rules]] = {
     CatchUp: _fetch_wal,
     CompleteWal: _fetch_wal,
     Rewind: _replace_data,
+    BeginRepair: _begin_repair,
     Clone: _replace_data,
     Initdb: _initdb,
     SetAside: _set_aside,

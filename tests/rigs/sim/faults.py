@@ -21,6 +21,7 @@ FAULTS: dict[str, Fault] = {}
 AMBIENT: dict[str, tuple[float, ...]] = {
     "a message comes twice": (0.02, 0.2),
     "a promotion is slow": (0.1, 0.5),
+    "a rewind cannot log in": (0.1, 0.3),
     "a rewind fails in the middle": (0.1, 0.5),
 }
 """This maps each background fault to the probabilities that a schedule can choose for it."""

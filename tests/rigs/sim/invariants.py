@@ -461,8 +461,8 @@ class Checker:
             for r in self.newest_acked.values()
             if node.disk.has_intact(r) and not any(disk.has_intact(r) for disk in others)
         ]
-        if how == "rewind" and any(holds(log, len(log), r) for r in self.given_up):
-            self.broken(f"S8: the rewind of {node.name} destroys commits of an accepted loss")
+        if how != "clone" and any(holds(log, len(log), r) for r in self.given_up):
+            self.broken(f"S8: the {how} of {node.name} destroys commits of an accepted loss")
         before = self._before.get(node.name)
         rules = self.register.sync_sets[:-1] if self.register else ()
         counted = [r for r in rules if before and before in (r.primary, *r.members)]

@@ -38,8 +38,9 @@ def restart(chaos: Chaos) -> bool:
 def reinitialize(chaos: Chaos) -> bool:
     agent = chaos.standby().agent
     if agent is not None:
-        agent.node.say("is asked to reinitialize")
-        agent.post(Reinitialize())
+        in_place = chaos.random.random() < 0.5
+        agent.node.say("is asked to reinitialize" + " in place" * in_place)
+        agent.post(Reinitialize(in_place=in_place))
     return agent is not None
 
 

@@ -11,6 +11,7 @@ from pgregent.core.effects import FindLosses
 from pgregent.core.errors import Refused, Unavailable
 from pgregent.core.events import LossesFound, Promoted, Sealed
 from pgregent.core.fitness.responsiveness import is_state_unknown
+from pgregent.core.reasons import CANNOT_REWIND, REWIND_NOT_BEGUN, UNCLEAN_SHUTDOWN
 from pgregent.core.types.observation import (
     NEEDS_CLONE,
     Divergence,
@@ -515,11 +516,14 @@ class Port:
             raise Refused("the upstream does not reply")
         return server
 
-    def rewind(self, source: str) -> Work:
+    def prepare_rewind(self, source: str) -> Work:
+        """Run the checkpoint on the source and pg_rewind's dry run, and return the source."""
         node, disk = self.node, self.node.disk
         yield self.world.between(0.01, 0.1)
         server = self._source(source, None)
-        if server.disk.system_id != disk.system_id or node.server is not None:
+        if server.disk.system_id != disk.system_id:
+            raise Refused("pg_rewind refuses", CANNOT_REWIND)
+        if node.server is not None or node.cluster_.strikes("a rewind cannot log in"):
             raise Refused("pg_rewind refuses")
         node.checker.uses_data(node)
         node.checker.needs_storage(node, "runs pg_rewind")
@@ -527,12 +531,22 @@ class Port:
         yield self.world.between(0.01, 0.5)
         self._source(source, server)
         if disk.standby and not disk.clean:
-            raise Refused("cannot rewind a standby that was not shut down cleanly")
+            raise Refused(
+                "cannot rewind a standby that was not shut down cleanly", UNCLEAN_SHUTDOWN
+            )
+        return server
+
+    def rewind(self, source: str) -> Work:
+        node, disk = self.node, self.node.disk
+        try:
+            server = yield from self.prepare_rewind(source)
+        except Refused as error:
+            raise Refused(str(error), REWIND_NOT_BEGUN) from error
         if server.disk.control_timeline == disk.control_timeline:
             node.say("pg_rewind says: no rewind required")
             if not extends(disk.log, server.disk.log):
                 node.checker.broken(f"S5: {node.name} goes on with a log that has diverged")
-            return
+            return server.disk.end
         node.checker.destroyed(node, "rewind")
         # pg_rewind ends recovery first where that is needed; the control file is changed last.
         disk.usable, disk.clean = False, True
@@ -553,6 +567,7 @@ class Port:
         disk.control_timeline = server.timeline
         disk.usable, disk.clean, disk.foreign, disk.damaged = True, False, False, -1
         yield 0.001
+        return disk.needed_lsn
 
     def checkpoint_at(self, source: Server) -> None:
         """Run a checkpoint on the source of a rewind. Until then, a new primary's control file
@@ -605,4 +620,17 @@ class Port:
         if node.disk.exists:
             node.checker.destroyed(node, "clone")
         node.disk, node.unmounted = copied, ""
+        yield 0.001
+
+    def begin_repair(self, source: str, *, may_be_only_copy: bool) -> Work:
+        """Give up the data, as adapters/postgres/datadir/repair does."""
+        node = self.node
+        yield self.world.between(0.01, 0.1)
+        theirs = self._source(source, None).disk
+        is_foreign = node.disk.system_id != theirs.system_id
+        if is_foreign or (may_be_only_copy and not extends(node.disk.log, theirs.log)):
+            raise Refused("the data may be the only copy of commits")
+        yield self.world.between(0.001, 0.1)
+        node.checker.destroyed(node, "repair")
+        node.disk, node.unmounted = Disk(), ""
         yield 0.001

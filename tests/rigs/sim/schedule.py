@@ -376,6 +376,7 @@ class Schedule:
                 priority=priority,
                 replicate_from=relay,
                 clone_source=source,
+                repairs_in_place=tape.choose(f"{name} has keep_data", *[False] * 4, True),
                 sync_priority=rank,
             )
         return cluster

@@ -177,9 +177,9 @@ class SickPort(Port):
         yield from self._wait_for_tablespace(self.node)
         yield from super().checkpoint()
 
-    def rewind(self, source: str) -> Work:
+    def prepare_rewind(self, source: str) -> Work:
         yield from self._wait_for_tablespace(self.node.cluster[source])
-        yield from super().rewind(source)
+        return (yield from super().prepare_rewind(source))
 
     def prepare_clone(self, source: str, of: str = "", term: int = 0) -> Work:
         donor = self.node.cluster[of or source]

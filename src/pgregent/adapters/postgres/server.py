@@ -22,8 +22,9 @@ from pgregent.adapters.postgres.archive.completeness import Archiving
 from pgregent.adapters.postgres.background import BackgroundTasks
 from pgregent.adapters.postgres.conf import conf_files, post_bootstrap
 from pgregent.adapters.postgres.conf.conf_files import RoleSettings
-from pgregent.adapters.postgres.datadir import diverged_wal, rewind, roles, source_version
+from pgregent.adapters.postgres.datadir import diverged_wal, roles, source_version
 from pgregent.adapters.postgres.datadir.replacement import Replacement
+from pgregent.adapters.postgres.datadir.rewind import Rewinder
 from pgregent.adapters.postgres.live_config import RELOAD_TIMEOUT, LiveConfig
 from pgregent.adapters.postgres.monitor import end_of_wal, server_log
 from pgregent.adapters.postgres.monitor.health import HealthChecks
@@ -58,6 +59,7 @@ from pgregent.adapters.postgres.walreceiver_tuning import WalreceiverTuning
 from pgregent.core.effects import FindLosses
 from pgregent.core.errors import Bug, Refused, Unavailable
 from pgregent.core.events import LossesFound, Promoted, Sealed, SuspensionChanged
+from pgregent.core.reasons import REWIND_NOT_BEGUN
 from pgregent.core.synchronous.sync_sets import placeholder_names
 from pgregent.core.types.large_value import updated
 from pgregent.core.types.observation import PgState, Postgres, Problem
@@ -125,6 +127,7 @@ class LocalServer:
         self._replay = ReplayMonitor(self._observer)
         self._stuck = StuckStandbyMonitor(self._observer)
         self._replacement = Replacement(self._files, on_set_aside)
+        self._rewinder = Rewinder(self._files)
         self._background = BackgroundTasks(self._observer, self._files)
         self._archiving = Archiving(self._observer, self._files)
         self._health = HealthChecks(self._observer, self._files, self._supervisor.reload)
@@ -702,14 +705,22 @@ class LocalServer:
         await roles.create_if_requested(self.config)
         await post_bootstrap.run_if_due(self.config)
 
-    async def rewind(self, source: Upstream, lost_from: int = 0) -> None:
+    async def prepare_rewind(self, source: Upstream, lost_from: int = 0) -> None:
         await self._supervisor.stop_unguarded()
         await self.storage.require_for_start()
-        self._archiving.forget_data()
         if lost_from and (kept := await self._files(diverged_wal.save, self.config, lost_from)):
             size = sum(segment.stat().st_size for segment in kept.iterdir())
             self._on_set_aside(kept, size)
-        await rewind.rewind(self.config, self._files, source)
+        await self._rewinder.prepare(self.config, source)
+
+    async def rewind(self, source: Upstream) -> int:
+        try:
+            await self._supervisor.stop_unguarded()
+            await self.storage.require_for_start()
+        except (Refused, Unavailable) as error:
+            raise Refused(str(error), REWIND_NOT_BEGUN) from error
+        self._archiving.forget_data()
+        return await self._rewinder.rewind(self.config, source)
 
     async def prepare_clone(
         self, source: Upstream, donor: Donor | None = None, basebackup: bool = False
@@ -723,7 +734,19 @@ class LocalServer:
         config = await self._clone_config(source, basebackup)
         stop = self._supervisor.stop_unguarded
         self._archiving.forget_data()
-        await self._replacement.replace_with_clone(config, source, donor, stop)
+        await self._replacement.replace_with_clone(
+            config, source, donor, stop, basebackup=basebackup
+        )
+        self.storage.forget()
+
+    async def begin_repair(
+        self, source: Upstream, *, basebackup: bool = False, may_be_only_copy: bool = False
+    ) -> None:
+        await self._supervisor.stop_unguarded()
+        self._archiving.forget_data()
+        await self._replacement.begin_repair(
+            self.config, source, basebackup=basebackup, may_be_only_copy=may_be_only_copy
+        )
         self.storage.forget()
 
     async def restore_backup(self, system_id: str, newest: int) -> None:

@@ -265,13 +265,14 @@ def remove_old_data_dir(config: ServerConfig, aside: Path) -> None:
             remove_wal(place)
 
 
-def remove_wal(place: Path) -> None:
+def remove_wal(place: Path, *, keep_directory: bool = False) -> None:
     """Remove PostgreSQL's files from a directory that the operator made and may use for more."""
     for child in place.iterdir():
         if _WAL.fullmatch(child.name):
             _remove(child)
-    with contextlib.suppress(OSError):
-        place.rmdir()
+    if not keep_directory:
+        with contextlib.suppress(OSError):
+            place.rmdir()
 
 
 def _remove(path: Path) -> None:

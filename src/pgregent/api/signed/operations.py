@@ -97,7 +97,7 @@ class SignedOperations:
     async def _reinitialize(self, request: ReinitializeMember) -> Started:
         if request.incarnation != self.node.state.me.id:
             raise Refused("the member has been recloned in the meantime", "state_changed")
-        self.restarts.reinitialize(from_leader=request.from_leader)
+        self.restarts.reinitialize(from_leader=request.from_leader, in_place=request.in_place)
         return Started()
 
     async def _schedule_restart(self, request: ScheduleRestart) -> Scheduled:

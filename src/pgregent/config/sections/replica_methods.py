@@ -74,6 +74,7 @@ def _method(name: object, section: object) -> ReplicaMethod:
         command=words,
         gets_parameters=with_params,
         no_leader=bool(options.get("no_leader")),
+        keep_data=bool(options.get("keep_data")),
     )
 
 

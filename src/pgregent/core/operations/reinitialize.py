@@ -3,7 +3,8 @@
 Changes: durable, operations, rejoining.
 """
 
-from pgregent.core.effects import Clone, Rewind, Stop
+from pgregent.core.effects import BeginRepair, Clone, Rewind, Stop
+from pgregent.core.events import Reinitialize
 from pgregent.core.operations.restart import end_restart
 from pgregent.core.operations.shutdown import is_still_in_sync_set
 from pgregent.core.reasons import ELECTED, NO_CLUSTER, SHUTTING_DOWN, Reason, not_possible
@@ -11,6 +12,7 @@ from pgregent.core.replication.upstream import primary_serves, why_upstream_unav
 from pgregent.core.requests import request
 from pgregent.core.retries import reset_pauses
 from pgregent.core.standby.base_backup import ensure_clone
+from pgregent.core.standby.in_place import is_indispensable
 from pgregent.core.standby.replacing_data import can_be_spared
 from pgregent.core.state import State
 from pgregent.core.state.operations import Reinitializing
@@ -18,7 +20,7 @@ from pgregent.core.types.observation import PgState
 from pgregent.core.types.register import Register
 
 
-def reinitialize_refusal(state: State) -> str:
+def reinitialize_refusal(state: State, *, in_place: bool = False) -> str:
     """Why this member refuses `pgregent reinit`, which replaces a standby's data with a new base
     backup; empty if it agrees."""
     register = state.register
@@ -37,11 +39,21 @@ def reinitialize_refusal(state: State) -> str:
             "foreign_data",
             "the data directory belongs to another cluster: move it away, or correct data_dir",
         )
-    if state.operations.reinit or isinstance(state.running_effect, Clone | Rewind):
+    if state.operations.reinit or isinstance(state.running_effect, BeginRepair | Clone | Rewind):
         return Reason("busy", "a clone or rewind is already in progress")
     if state.operations.restart is not None and not state.operations.restart.stopped:
         return Reason("busy", "PostgreSQL is being restarted")
-    return why_cannot_clone(state, register)
+    return why_cannot_clone(state, register) or _why_not_in_place(state, register, in_place)
+
+
+def _why_not_in_place(state: State, register: Register, in_place: bool) -> str:
+    if not in_place or not is_indispensable(state, register):
+        return ""
+    return Reason(
+        "still_needed",
+        "synchronous_mode_strict relies on this member's copy of the commits, and all writes would "
+        "wait for the repair: start another standby, or turn that mode off meanwhile",
+    )
 
 
 def why_cannot_clone(state: State, register: Register) -> str:
@@ -64,15 +76,17 @@ def why_cannot_clone(state: State, register: Register) -> str:
     return ""
 
 
-def begin_reinitialize(state: State, from_leader: bool) -> None:
+def begin_reinitialize(state: State, asked: Reinitialize) -> None:
     """Begin to replace this standby's data with a new base backup (`pgregent reinit`), or log why
-    that is refused. With `from_leader`, the backup must come directly from the primary."""
-    if refusal := reinitialize_refusal(state):
+    that is refused."""
+    if refusal := reinitialize_refusal(state, in_place=asked.in_place):
         state.announce("refused", f"reinitialize: {refusal}")
         return
     # A restart may still be waiting to start the data directory that is replaced now.
     end_restart(state, Reason("reinitializing", "the member is being reinitialized"))
-    state.operations.reinit = Reinitializing(state.now, from_leader)
+    state.operations.reinit = Reinitializing(
+        since=state.now, from_leader=asked.from_leader, in_place=asked.in_place
+    )
     state.rejoining.clone_failure = ""
     reset_pauses(state)
     why = "reinitialization requested by the operator: cloning the primary"
@@ -87,11 +101,9 @@ def plan_reinitialize(state: State, register: Register) -> bool:
     if (reinit := state.operations.reinit) is None:
         return False
     why = ELECTED if state.is_primary else why_cannot_clone(state, register)
-    if (
-        why
-        and state.rejoining.clone_in_progress is not None
-        and not (state.is_primary or state.in_election)
-    ):
+    why = why or _why_not_in_place(state, register, reinit.in_place)
+    works = state.rejoining.clone_in_progress or isinstance(state.running_effect, BeginRepair)
+    if why and works and not (state.is_primary or state.in_election):
         return False  # The clone may take hours, and continues while the primary is silent.
     if why:
         state.announce("refused", f"reinitialize: cancelled: {why}")

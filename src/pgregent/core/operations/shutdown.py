@@ -5,7 +5,7 @@ primary has failed.
 Changes: agent, operations.
 """
 
-from pgregent.core.effects import Clone, Exit, Initdb, Rewind, Stop
+from pgregent.core.effects import BeginRepair, Clone, Exit, Initdb, PrepareRewind, Rewind, Stop
 from pgregent.core.failover.election import renew_eligibility
 from pgregent.core.fencing.lease import has_lease
 from pgregent.core.fitness.scripts import ensure_before_stop
@@ -27,6 +27,9 @@ from pgregent.core.types.observation import PgState
 from pgregent.core.types.register import Register
 
 _SHUTTING_DOWN = Reason("shutting_down", "shutting down")
+
+_ABANDONED = Initdb | PrepareRewind | Rewind | BeginRepair | Clone
+"""The actions that a shutdown does not wait for."""
 
 
 def begin_leaving(state: State, *, cluster: bool) -> None:
@@ -52,7 +55,7 @@ def plan_leaving(state: State, leaving: Leaving) -> bool:
     """Do the next step of stopping this member. Returns False until PostgreSQL is told to stop, so
     that the member goes on with its ordinary work."""
     register = state.register
-    idle = state.running_effect is None or isinstance(state.running_effect, Clone | Rewind | Initdb)
+    idle = isinstance(state.running_effect, _ABANDONED | None)
     if state.stopped and idle:
         hands_over = state.is_primary and not state.stays_stopped
         if hands_over and register is not None and hand_over(state, register, leaving):

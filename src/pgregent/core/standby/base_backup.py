@@ -8,6 +8,8 @@ from pgregent.core.events import Done, Failed
 from pgregent.core.replication.cascading import can_be_upstream
 from pgregent.core.replication.upstream import clone_upstream
 from pgregent.core.retries import may_attempt, note_failure
+from pgregent.core.standby.in_place import repairs_in_place
+from pgregent.core.standby.rewinding import REWIND_ATTEMPTS
 from pgregent.core.state import State
 from pgregent.core.synchronous.sites import is_local
 from pgregent.core.timing import NEWS_WITHIN
@@ -17,7 +19,9 @@ from pgregent.core.types.register import Incarnation, Register
 
 def ensure_clone(state: State, register: Register) -> bool:
     """Start a base backup unless a suitable one is complete or running; returns whether one is
-    complete. The member keeps its own data until then."""
+    complete. The member keeps its own data until then. A repair in place needs none."""
+    if repairs_in_place(state, register):
+        return True
     source = clone_upstream(state, register)
     donor = clone_donor(state, register)
     wanted = PrepareClone(
@@ -81,8 +85,16 @@ def handle_clone_result(state: State, answer: Done | Failed) -> None:
     else:
         note_failure(state, effect, answer.reason)
         state.announce("failed", f"base backup: {answer.reason}")
+        allow_other_ways(state)
         if state.operations.reinit:
             # The member's own data is intact: the operator decides whether to try again.
             state.rejoining.clone_failure = answer.reason
             state.operations.reinit = None
             state.announce("refused", "reinitialize: cancelled: the base backup failed")
+
+
+def allow_other_ways(state: State) -> None:
+    """After a failed clone, try the rewind or the repair in place again: its obstacle may go away
+    before the clone's does, such as a lack of room."""
+    state.rejoining.rewind_failures = min(state.rejoining.rewind_failures, REWIND_ATTEMPTS - 1)
+    state.rejoining.repair_failures = 0

@@ -33,7 +33,7 @@ from pgregent.core.timing import CLIENT_WAIT, CLIENTS_RECONNECT, LONG_WAIT, STEP
 from pgregent.core.types.durable import Stage
 from pgregent.core.types.observation import PgState
 from pgregent.core.types.register import Register
-from pgregent.core.wal.timelines import Rejoin
+from pgregent.core.wal.timelines import Rejoin, is_takeover_complete
 
 
 def plan_standby(state: State, role: Standby, register: Register) -> None:
@@ -103,7 +103,8 @@ def _plan_server(state: State, role: Standby, register: Register) -> None:
         case PgState.ABSENT if try_restore_backup(state, register):
             pass
         case PgState.ABSENT:
-            replace_data(state, register, Rejoin.CLONE, "the data directory is empty")
+            condition = "being repaired in place" if state.rejoining.is_repairing else "empty"
+            replace_data(state, register, Rejoin.CLONE, f"the data directory is {condition}")
         case PgState.STARTING if (
             register.is_standby_cluster or state.durable.stage is not Stage.REWOUND
         ):
@@ -161,12 +162,14 @@ def _start_standby(state: State, role: Standby, register: Register) -> None:
         )
     elif (needed := new_data_needed(state, register)) is not None:
         replace_data(state, register, *needed)
+    elif stage is Stage.REWOUND and not is_takeover_complete(register):
+        state.explain("starting", f"waiting for the promotion of {register.primary.name}")
     elif not has_upstream(state):
         state.why = NO_UPSTREAM
         request(state, Start(register.term, None, None))
     elif (
         register.is_standby_cluster
-        or stage is Stage.REWOUND
+        or (stage is Stage.REWOUND and state.durable.rewound == register.term)
         or (state.postgres.disk_timeline == register.term and not is_detached)
     ):
         source = (

@@ -5,21 +5,22 @@ Changes: durable, operations, rejoining.
 
 from dataclasses import replace
 
-from pgregent.core.effects import Clone, Rewind
+from pgregent.core.effects import Clone
 from pgregent.core.reasons import Reason
 from pgregent.core.replication.upstream import (
-    REMOTE,
     clone_upstream,
     primary_serves,
     why_upstream_unavailable,
 )
 from pgregent.core.requests import new_incarnation, request
 from pgregent.core.standby.base_backup import awaits_donor, clone_donor, ensure_clone
+from pgregent.core.standby.in_place import begin_repair, repairs_in_place
+from pgregent.core.standby.rewinding import begin_rewind
 from pgregent.core.state import State
 from pgregent.core.types.durable import Stage
 from pgregent.core.types.observation import PgState
-from pgregent.core.types.register import Register
-from pgregent.core.wal.timelines import Rejoin, fork_from, is_takeover_complete
+from pgregent.core.types.register import Incarnation, Register
+from pgregent.core.wal.timelines import Rejoin, is_takeover_complete
 
 
 def can_be_spared(state: State, register: Register) -> bool:
@@ -84,44 +85,41 @@ def replace_data(state: State, register: Register, how: Rejoin, because: str) ->
         ready = ready and not (how is Rejoin.CLONE and awaits_donor(state))
     if not ready or state.operations.leaving is not None or state.running_effect is not None:
         return
-    before = state.durable
-    keeps = before.stage is Stage.NONE and has_data
-    if how is Rejoin.CLONE and keeps and not ensure_clone(state, register):
-        state.explain("cloning", f"{because}; taking a base backup of {source.name}")
+    if how is Rejoin.CLONE and repairs_in_place(state, register):
+        begin_repair(state, register, cause)
         return
     if how is Rejoin.REWIND:
-        effect = _rewind(state, register)
-        stage = Stage.REWIND
-        donor = effect.source
+        donor = begin_rewind(state, register, cause)
     else:
-        stage = Stage.CLONE
-        donor = clone_donor(state, register)
-        effect = Clone(source=source, term=term, donor=donor, basebackup=state.reinit_from_leader)
-    state.durable = new_incarnation(before, stage)
-    if how is Rejoin.CLONE and keeps:
+        donor = _begin_clone(state, register, cause)
+    if donor is None:
+        return
+    state.operations.reinit = None
+    state.rejoining.clone_failure = ""
+    state.why = cause + f"; {cause.code} from {donor.name}"
+    state.announce("rejoin", state.why, how=how.value)
+
+
+def _begin_clone(state: State, register: Register, cause: Reason) -> Incarnation | None:
+    """Take the next step towards a clone. Returns the donor once the data is being replaced."""
+    before = state.durable
+    source = clone_upstream(state, register)
+    keeps = before.stage is Stage.NONE and state.postgres.state is not PgState.ABSENT
+    if keeps and not ensure_clone(state, register):
+        state.why = cause + f"; taking a base backup of {source.name}"
+        return None
+    donor = clone_donor(state, register)
+    effect = Clone(
+        source=source, term=register.term, donor=donor, basebackup=state.reinit_from_leader
+    )
+    state.durable = new_incarnation(before, Stage.CLONE)
+    if keeps:
         # One rename replaces a usable directory by a complete clone. Whichever of the two
         # is there after a failure can be started, and may be all that is left of the cluster.
         state.durable = replace(state.durable, stage=Stage.NONE, promoted=before.promoted)
     if not request(state, effect):
         state.durable = before
         state.why = cause
-        return
-    state.operations.reinit = None
+        return None
     state.rejoining.diverged_at = 0
-    state.rejoining.clone_failure = ""
-    state.why = cause + f"; {cause.code} from {donor.name}"
-    state.announce("rejoin", state.why, how=how.value)
-
-
-def _rewind(state: State, register: Register) -> Rewind:
-    """The request to run pg_rewind against the primary, or a standby cluster's upstream. It asks to
-    save the diverged WAL if that may hold the only copy of acknowledged commits, or if this member
-    reported that WAL in an election."""
-    if register.is_standby_cluster:
-        return Rewind(source=REMOTE, term=0, lost_from=state.rejoining.diverged_at)
-    left = fork_from(register, state.postgres.disk_timeline)
-    lost_from = left.start if left is not None and left.lossy else 0
-    voted = state.rejoining.voted_end
-    if voted and (fork := fork_from(register, voted.timeline)) and voted.lsn > fork.start:
-        lost_from = lost_from or fork.start
-    return Rewind(source=register.primary, term=register.term, lost_from=lost_from)
+    return donor

@@ -19,6 +19,7 @@ from pgregent.core.replication.upstream import primary_serves, why_upstream_unav
 from pgregent.core.requests import request
 from pgregent.core.standby.base_backup import ensure_clone
 from pgregent.core.standby.replacing_data import can_be_spared
+from pgregent.core.standby.rewinding import rewind_or_clone, survives_new_primary
 from pgregent.core.state import State
 from pgregent.core.state.rejoining import CannotFollow
 from pgregent.core.state.roles import Standby
@@ -139,8 +140,7 @@ def _rejoin_method(state: State, lsn: int) -> tuple[Rejoin, str]:
     the reason. `lsn` is where its WAL diverged, or NEEDS_CLONE if a rewind cannot help."""
     if lsn == NEEDS_CLONE:
         return Rejoin.CLONE, LACKS_WAL
-    how = Rejoin.REWIND if state.settings.use_pg_rewind else Rejoin.CLONE
-    return how, "local WAL has diverged from the upstream cluster"
+    return rewind_or_clone(state, "local WAL has diverged from the upstream cluster")
 
 
 def reclone_if_promoted_manually(state: State, register: Register) -> None:
@@ -164,11 +164,13 @@ def reclone_if_promoted_manually(state: State, register: Register) -> None:
 
 def reclone_if_source_replaced(state: State, register: Register) -> bool:
     """Mark this member to be cloned if the primary changed between its pg_rewind and its first
-    successful start; returns whether it did. Recovery would need WAL that only the old primary
-    has."""
+    successful start, and recovery needs WAL that only the old primary has; returns whether it
+    did."""
     if state.durable.stage is not Stage.REWOUND or register.term == state.durable.rewound:
         return False
     if state.postgres.state in (PgState.UNKNOWN, PgState.STANDBY):
+        return False
+    if not is_takeover_complete(register) or survives_new_primary(state, register):
         return False
     state.explain("cloning", "the primary changed during pg_rewind; this member will be recloned")
     state.durable = replace(state.durable, stage=Stage.CLONE)
@@ -285,8 +287,7 @@ def new_data_needed(state: State, register: Register) -> tuple[Rejoin, str] | No
     if stage is Stage.REWOUND:
         return None
     if diverged:
-        how = Rejoin.REWIND if state.settings.use_pg_rewind else Rejoin.CLONE
-        return how, "local WAL has diverged from the primary"
+        return rewind_or_clone(state, "local WAL has diverged from the primary")
     if fails and not state.rejoining.clone_unproven:
         return Rejoin.CLONE, "PostgreSQL repeatedly fails to start"
     return None

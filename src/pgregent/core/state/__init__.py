@@ -196,7 +196,8 @@ class State:
     def is_withdrawing(self) -> bool:
         """Whether this member asks to be left out of the synchronous standby set and of elections,
         because it is shutting down or `pgregent reinit` is about to replace its data."""
-        replaced = self.operations.reinit is not None and self.rejoining.clone_ready is not None
+        reinit = self.operations.reinit
+        replaced = reinit is not None and (reinit.in_place or bool(self.rejoining.clone_ready))
         return self.operations.leaving is not None or replaced
 
     @property

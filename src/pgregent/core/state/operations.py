@@ -163,13 +163,14 @@ class RestoreWork:
     newest backup is usually of the abandoned timeline."""
 
 
-@dataclass(slots=True)
+@dataclass(slots=True, kw_only=True)
 class Reinitializing:
     """A `reinit` in progress: a new base backup replaces this standby's data. `since` is the last
     time at which that backup was still incomplete."""
 
     since: float
     from_leader: bool = False
+    in_place: bool = False
 
 
 @dataclass(slots=True, kw_only=True)

@@ -2,7 +2,7 @@
 
 from dataclasses import dataclass
 
-from pgregent.core.effects import PrepareClone
+from pgregent.core.effects import PrepareClone, PrepareRewind
 from pgregent.core.types.register import Position
 
 
@@ -26,6 +26,16 @@ class Rejoining:
     upstream's; 0: nowhere. It is remembered while the server is stopped."""
     voted_end: Position | None = None
     """The end of WAL in this member's last vote. A rewind saves the WAL up to there."""
+    rewind_ready: PrepareRewind | None = None
+    """The preparation that has succeeded since the server last ran."""
+    rewind_failures: int = 0
+    """How often a rewind has failed without changing the data since this member last streamed."""
+    rewind_error: str = ""
+    """Why the last of those rewinds failed."""
+    is_repairing: bool = False
+    """Whether this agent has given up the member's data for a repair that is not complete."""
+    repair_failures: int = 0
+    """How often the checks before a repair with `keep_data` have failed in a row."""
     clone_in_progress: PrepareClone | None = None
     """The base backup that is being taken next to the data directory."""
     clone_ready: PrepareClone | None = None

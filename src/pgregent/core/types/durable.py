@@ -4,7 +4,7 @@ from collections.abc import Mapping
 from dataclasses import dataclass, field
 from enum import Enum
 
-from pgregent.core.types.register import NOBODY, Incarnation, Register, Stored, stored_as
+from pgregent.core.types.register import NOBODY, Incarnation, Position, Register, Stored, stored_as
 
 
 class Stage(Enum):
@@ -46,6 +46,9 @@ class Durable(Stored):
     stage: Stage = Stage.NONE
     rewound: int = 0
     """While the stage is REWOUND, the term of the primary that the data was rewound from."""
+    consistent_at: Position | None = None
+    """While the stage is REWOUND, the end of the WAL that the data needs. It counts only if its
+    timeline is `rewound`, because an older release does not update it."""
     handover_seq: int = field(default=0, metadata=stored_as("handing"))
     """The version (`seq`) of the register that this member last tried to overwrite to begin a new
     term without an election, as in a switchover or an upgrade; 0: never. That write may have

@@ -83,6 +83,8 @@ class Settings:
     """The cascading upstream (tag replicatefrom); empty: the primary."""
     clone_source: bool = False
     """Whether other members clone this one instead of the primary (tag clonefrom)."""
+    repairs_in_place: bool = False
+    """Whether this member's first replica method has `keep_data`, and so updates the old files."""
     can_restore_without_primary: bool = False
     """Whether this member has a command that restores a backup, and that works without a
     primary."""

@@ -57,11 +57,11 @@ def rejoin(register: Register, position: Position) -> Rejoin:
     left = fork_from(register, position.timeline)
     if left is not None and position.lsn <= left.start:
         return Rejoin.FOLLOW
-    only_copy = _may_be_only_copy(register, position.timeline)
+    only_copy = may_be_only_copy(register, position.timeline)
     return Rejoin.CLONE if only_copy else Rejoin.REWIND
 
 
-def _may_be_only_copy(register: Register, timeline: int) -> bool:
+def may_be_only_copy(register: Register, timeline: int) -> bool:
     """Whether WAL that ends on `timeline`, past the fork, may have the only copy of commits whose
     loss the operator accepted. Such WAL is set aside by a clone, not rewound in place."""
     if timeline not in {t.term for t in register.terms if t.primary != NOBODY}:

@@ -22,6 +22,8 @@ def small_disks(config: ServerConfig, seconds: float) -> tuple[SmallDisk, ...]:
     are measured for at most `seconds`. If that is not enough, the database is large, and is assumed
     to be all that the disk holds.
     """
+    if config.replica_methods and config.replica_methods[0].keep_data:
+        return ()  # Such a member is repaired in place.
     data = tablespaces.real_data_dir(config)
     until = time.monotonic() + seconds
     roots = [data / "base", data / "global", *data.glob(f"pg_tblspc/*/PG_{config.major}_*")]

@@ -15,7 +15,7 @@ from typing import Any
 import pytest
 
 from pgregent.adapters.postgres import conf_format
-from pgregent.adapters.postgres.datadir.rewind import run_pg_rewind
+from pgregent.adapters.postgres.datadir.pg_rewind import run_pg_rewind
 from pgregent.adapters.postgres.process.installation import postgres_version
 from pgregent.adapters.postgres.queries import promotion as promotion_queries
 from pgregent.adapters.postgres.queries import status as status_queries
@@ -71,7 +71,9 @@ class Pair:
         os.kill(self.checkpointer, signal.SIGCONT)
         server = LocalServer(self.config(), lambda path, size: None)
         try:
-            await server.rewind(Upstream(name="b", host="127.0.0.1", port=self.primary.port))
+            source = Upstream(name="b", host="127.0.0.1", port=self.primary.port)
+            await server.prepare_rewind(source)
+            await server.rewind(source)
         finally:
             await end(server)
 

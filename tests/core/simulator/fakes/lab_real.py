@@ -12,7 +12,7 @@ from typing import TypeVar
 import psycopg
 
 from pgregent.adapters.postgres import conf_format, sql
-from pgregent.adapters.postgres.datadir.rewind import run_pg_rewind
+from pgregent.adapters.postgres.datadir.pg_rewind import run_pg_rewind
 from pgregent.adapters.postgres.process import installation
 from pgregent.adapters.postgres.queries import promotion as promotion_queries
 from pgregent.adapters.postgres.queries import status as status_queries

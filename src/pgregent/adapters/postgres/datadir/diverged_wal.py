@@ -1,9 +1,10 @@
-"""Saves the WAL that a rewind removes from a former primary, if no other member may have it.
+"""Saves the WAL that a rewind or a repair removes, if no other member may have it.
 
 With asynchronous replication that WAL can contain acknowledged commits. `pg_waldump` shows what
 they changed.
 """
 
+import os
 import shutil
 from pathlib import Path
 
@@ -24,13 +25,17 @@ def save(config: ServerConfig, lost_from: int) -> Path | None:
     if kept.exists():
         return None
     temporary = kept.with_name(f"{kept.name}.new")
-    with file_errors(f"could not save the diverged WAL in {kept} before the rewind"):
+    with file_errors(f"could not save the diverged WAL in {kept}"):
         shutil.rmtree(temporary, ignore_errors=True)
         temporary.mkdir(mode=0o700)
         for segment in torn_record.readable_segments(data, lost_from).values():
             shutil.copy2(segment, temporary)
         for path in (temporary, *temporary.iterdir()):
             set_owner(path, config.owner)
+        for segment in temporary.iterdir():
+            with segment.open("rb") as file:
+                os.fsync(file.fileno())
+        fsync_dir(temporary)
         temporary.rename(kept)
         fsync_dir(kept.parent)
     return kept

@@ -10,7 +10,10 @@ from pathlib import Path
 
 from pgregent.adapters.postgres import sql
 from pgregent.adapters.postgres.datadir import clone, initdb, restore_without_primary, swap
+from pgregent.adapters.postgres.datadir.repair import directory as repaired
+from pgregent.adapters.postgres.datadir.repair.steps import Repair
 from pgregent.adapters.postgres.server_config import ServerConfig
+from pgregent.core.errors import Refused
 from pgregent.ports.postgres import Donor, Upstream
 from pgregent.utilities.asyncio_tasks import FileRunner
 
@@ -24,6 +27,7 @@ class Replacement:
     def __init__(self, files: FileRunner, on_set_aside: Callable[[Path, int], None]) -> None:
         self._files = files
         self._on_set_aside = on_set_aside
+        self._repair = Repair(on_set_aside)
         self._lock = asyncio.Lock()
         self._is_confirmed = False
         self._background: set[asyncio.Task[None]] = set()
@@ -54,20 +58,41 @@ class Replacement:
         source: Upstream,
         original: Donor | None,
         stop_unmanaged: Callable[[], Awaitable[object]],
+        *,
+        basebackup: bool = False,
     ) -> None:
         """Replace the data directory with a clone that can follow `source`. `stop_unmanaged` stops
-        a server that was started in it manually."""
+        a server that was started in it manually. An unfinished repair in place is continued."""
         async with self._lock:
             await stop_unmanaged()
-            await self._ensure_clone(config, source, original)
+            if not repaired.is_unfinished(config):
+                await self._ensure_clone(config, source, original)
+            elif for_clone := await self._repair.resume(config, source, basebackup=basebackup):
+                await self._ensure_clone(for_clone, source, original)
+                await asyncio.to_thread(repaired.remove_emptied, config)
+            else:
+                self._after_swap(config, None)
+                return
             await stop_unmanaged()
             aside = await self._files(swap.swap, config)
         self._after_swap(config, aside)
+
+    async def begin_repair(
+        self, config: ServerConfig, source: Upstream, *, basebackup: bool, may_be_only_copy: bool
+    ) -> None:
+        """Give up the stopped server's data, so that `replace_with_clone` overwrites it."""
+        async with self._lock:
+            swap.check_replaceable(config)
+            await self._repair.begin(
+                config, source, basebackup=basebackup, may_be_only_copy=may_be_only_copy
+            )
 
     async def restore_backup(self, config: ServerConfig, system_id: str, newest: int) -> None:
         """Restore a backup for a member that has no data; see `restore_without_primary`."""
         async with self._lock:
             swap.check_replaceable(config)
+            if repaired.is_unfinished(config):
+                raise Refused("the repair in place can continue only once there is a primary")
             await restore_without_primary.restore(config, system_id, newest)
             aside = await self._files(swap.swap, config)
         self._after_swap(config, aside)

@@ -7,7 +7,7 @@ substituted.
 """
 
 import re
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from functools import partial
 from pathlib import Path
 
@@ -20,6 +20,8 @@ from pgregent.adapters.postgres.server_config import ServerConfig
 from pgregent.core.errors import Refused
 from pgregent.ports.postgres import ReplicaMethod, Upstream
 from pgregent.utilities.atomic_files import make_dir
+
+_OUTPUT_FILE = "create_replica.log"
 
 
 async def create_replica(
@@ -38,17 +40,60 @@ async def create_replica(
         )
     if source.host:
         await backup_check.check(config, method, source, fresh)
-    target = conf_format.script_conninfo(conf_format.upstream_options(login)) if source.host else ""
+    arguments, environ = _parameters(config, fresh, login)
+    await run(config, method, fresh, arguments, environ, output_file=_OUTPUT_FILE)
+    if source.host:  # Otherwise PostgreSQL itself restores all WAL from the archive.
+        await restore_command.complete_backup(config, fresh, source)
+
+
+async def update_replica(
+    config: ServerConfig, method: ReplicaMethod, place: Path, login: conf_format.Upstream, lock: int
+) -> None:
+    """Run the command on the existing files in `place`. It inherits the descriptor `lock`. Raises
+    Refused, Unavailable."""
+    arguments, environ = _parameters(config, place, login)
+    await _call(
+        config, method, place, arguments, environ, output_file=_OUTPUT_FILE, pass_fds=(lock,)
+    )
+
+
+def _parameters(
+    config: ServerConfig, place: Path, login: conf_format.Upstream
+) -> tuple[dict[str, str], dict[str, str]]:
+    """Return the arguments and the variables that Patroni gives a replica method."""
+    target = conf_format.script_conninfo(conf_format.upstream_options(login)) if login.host else ""
     arguments = {
         "scope": config.scope,
         "role": "replica",
-        "datadir": str(fresh),
+        "datadir": str(place),
         "connstring": target,
     }
     environ = {"PGPASSFILE": str(login.passfile), "PGPASSWORD": ""}  # It would override the file.
-    await run(config, method, fresh, arguments, environ, output_file="create_replica.log")
-    if source.host:  # Otherwise PostgreSQL itself restores all WAL from the archive.
-        await restore_command.complete_backup(config, fresh, source)
+    return arguments, environ
+
+
+async def _call(
+    config: ServerConfig,
+    method: ReplicaMethod,
+    place: Path,
+    arguments: Mapping[str, str],
+    environ: Mapping[str, str],
+    *,
+    output_file: str,
+    pass_fds: Sequence[int] = (),
+) -> None:
+    own = re.compile(re.escape(str(config.data_dir)) + r"(?![\w.-])")
+    argv = [own.sub(lambda _: str(place), word) for word in method.command]
+    if method.gets_parameters:
+        argv += [f"--{name}={value}" for name, value in arguments.items()]
+    await tools.run_command(
+        argv,
+        {**environ, **tools.data_dir_environment(place)},
+        config.owner,
+        output_file=config.state_dir / output_file,
+        timeout=tools.LONG_TIMEOUT_S,
+        pass_fds=pass_fds,
+    )
 
 
 async def run(
@@ -62,17 +107,8 @@ async def run(
 ) -> None:
     """Run the command, passing `arguments` as `--name=value`. If it fails, its last lines are in
     `output_file` in the state directory. Raises Refused, Unavailable."""
-    own = re.compile(re.escape(str(config.data_dir)) + r"(?![\w.-])")
-    argv = [own.sub(lambda _: str(fresh), word) for word in method.command]
-    if method.gets_parameters:
-        argv += [f"--{name}={value}" for name, value in arguments.items()]
     command = partial(
-        tools.run_command,
-        argv,
-        {**(environ or {}), **tools.data_dir_environment(fresh)},
-        config.owner,
-        output_file=config.state_dir / output_file,
-        timeout=tools.LONG_TIMEOUT_S,
+        _call, config, method, fresh, arguments, environ or {}, output_file=output_file
     )
     if not _is_empty_dir(config.data_dir) and may_write(fresh.parent, config.owner):
         fresh.rmdir()  # As in Patroni, the command creates the directory.

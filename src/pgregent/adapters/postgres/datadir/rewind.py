@@ -11,23 +11,22 @@ from pathlib import Path
 from pgregent.adapters.postgres import conf_format, sql
 from pgregent.adapters.postgres.conf import tls_files
 from pgregent.adapters.postgres.conf.passfile import prepare_tools_login
-from pgregent.adapters.postgres.datadir import clone, rewind_wal
+from pgregent.adapters.postgres.datadir import clone, pg_rewind, rewind_archive, rewind_wal
 from pgregent.adapters.postgres.postmaster import remove_stale_pid_file
-from pgregent.adapters.postgres.process import tools
 from pgregent.adapters.postgres.process.shutdown import NO_LIMIT
 from pgregent.adapters.postgres.queries import promotion as promotion_queries
 from pgregent.adapters.postgres.queries import status as status_queries
 from pgregent.adapters.postgres.server_config import ServerConfig
-from pgregent.adapters.postgres.wal.control_file import controldata
+from pgregent.adapters.postgres.wal.control_file import ControlData
 from pgregent.adapters.postgres.wal.records import is_record_end
-from pgregent.adapters.postgres.wal.timelines import set_aside_above
-from pgregent.core.errors import Refused
+from pgregent.core.errors import Refused, Unavailable
+from pgregent.core.reasons import CANNOT_REWIND, REWIND_NOT_BEGUN
 from pgregent.ports.postgres import Upstream
 from pgregent.utilities.asyncio_tasks import FileRunner
-from pgregent.utilities.atomic_files import Owner, file_errors
+from pgregent.utilities.atomic_files import file_errors
 
 SOURCE_TIMEOUT = 60.0
-"""Seconds for a login or query on the source, which may be very busy. A failure costs a clone."""
+"""Seconds for a login or query on the source, which may be very busy."""
 WARN_EVERY = 300.0
 """Seconds between warnings while the source's checkpoint has not ended."""
 _KEEPALIVES = {"keepalives_idle": "10", "keepalives_interval": "5", "keepalives_count": "10"}
@@ -36,108 +35,92 @@ _CHECKPOINT_TIMELINE = "SELECT timeline_id FROM pg_control_checkpoint()"
 log = logging.getLogger("pgregent")
 
 
-async def rewind(config: ServerConfig, files: FileRunner, source: Upstream) -> None:
-    """Undo what this server wrote since it diverged from `source`, so that it can follow `source`.
-    Raises Refused, Unavailable."""
-    theirs = await _checkpoint_at(config, source)
-    await files(remove_stale_pid_file, config.data_dir, config.state_dir)
-    control = await files(config.control_data)
-    if control.shut_down and control.min_recovery_end_timeline == theirs.timeline:
-        # This server reached the source's timeline before it was stopped, so there is nothing to
-        # undo. `run_pg_rewind` would end its recovery, which appends a record to that timeline.
-        return
-    await files(_check_no_shared_files, config)
-    # pg_rewind removes what it does not know from a tablespace's location, such as a clone's files.
-    await files(clone.invalidate, config)
-    cleanup = ExitStack()
-    try:
-        held = await files(rewind_wal.hold_open, config.data_dir, cleanup)
-        await files(tls_files.save, config)
-        await files(cleanup.enter_context, tls_files.make_writable(config.data_dir))
-        login = await prepare_tools_login(config, source, config.rewind_role, config.tools_passfile)
-        config_file = config.conf_file if config.config_dir else None
-        if await run_pg_rewind(config.bin_dir, config.data_dir, login, config.owner, config_file):
-            await files(rewind_wal.put_back, config, held, theirs.timeline, theirs.flush_lsn)
-    finally:
-        await files(cleanup.close)  # Frees the space of removed segments, which can be slow.
+class Rewinder:
+    """Undoes what the stopped server wrote since it diverged from a source."""
+
+    def __init__(self, files: FileRunner) -> None:
+        self._files = files
+        self._announces_writing = False
+        """Whether the last dry run has shown that pg_rewind says when it begins to write."""
+        self._may_have_written = False
+
+    async def prepare(self, config: ServerConfig, source: Upstream) -> None:
+        """Do the part of a rewind that leaves the data usable. Raises Refused, Unavailable."""
+        self._announces_writing = False
+        theirs = await _checkpoint_at(config, source)
+        control = await self._files(config.control_data)
+        if _has_reached(control, theirs):
+            return
+        pg_rewind.check_shutdown(config.data_dir, control)
+        await self._files(_check_no_shared_files, config)
+        await rewind_archive.check_source_wal(config, source, control)
+        login = await _login(config, source)
+        if control.shut_down and not pg_rewind.needs_end_of_recovery(control):
+            await self._files(remove_stale_pid_file, config.data_dir, config.state_dir)
+            self._announces_writing = await rewind_archive.dry_run(config, control, login)
+        else:
+            # pg_rewind can examine this data only after a recovery, which changes it.
+            server = sql.Server(source.host, source.port)
+            async with sql.session(server, config.rewind_role, timeout=SOURCE_TIMEOUT):
+                pass
+
+    async def rewind(self, config: ServerConfig, source: Upstream) -> int:
+        """Return the LSN at which the data becomes consistent. Raises Refused, Unavailable; with
+        the code REWIND_NOT_BEGUN if the data is still usable."""
+        self._may_have_written = False
+        try:
+            theirs = await _checkpoint_at(config, source)
+            await self._files(remove_stale_pid_file, config.data_dir, config.state_dir)
+            if not _has_reached(await self._files(config.control_data), theirs):
+                await self._run(config, source, theirs.timeline)
+            control = await self._files(config.control_data)
+        except (Refused, Unavailable) as error:
+            if self._may_have_written:
+                raise
+            raise Refused(str(error), REWIND_NOT_BEGUN) from error
+        finally:
+            self._announces_writing = False
+        return max(control.min_recovery_end_lsn, theirs.flush_lsn)
+
+    async def _run(self, config: ServerConfig, source: Upstream, timeline: int) -> None:
+        files = self._files
+        await files(_check_no_shared_files, config)
+        # pg_rewind removes what it does not know from a tablespace's location, such as a clone.
+        await files(clone.invalidate, config)
+        cleanup = ExitStack()
+        try:
+            held = await files(rewind_wal.hold_open, config.data_dir, cleanup)
+            await files(tls_files.save, config)
+            await files(cleanup.enter_context, tls_files.make_writable(config.data_dir))
+            login = await _login(config, source)
+            config_file = config.conf_file if config.config_dir else None
+            self._may_have_written = not self._announces_writing
+            is_rewound = await pg_rewind.run_pg_rewind(
+                config.bin_dir,
+                config.data_dir,
+                login,
+                config.owner,
+                config_file=config_file,
+                on_line=self._note_line,
+            )
+            self._may_have_written = True
+            if is_rewound:
+                await files(rewind_wal.put_back, config, held, timeline)
+        finally:
+            await files(cleanup.close)  # Frees the space of removed segments, which can be slow.
+
+    def _note_line(self, line: str) -> None:
+        self._may_have_written |= pg_rewind.BEGINS_WRITING in line
 
 
-async def run_pg_rewind(
-    bin_dir: Path,
-    data_dir: Path,
-    source: conf_format.Upstream,
-    owner: Owner | None,
-    config_file: Path | None = None,
-) -> bool:
-    """Run pg_rewind on the stopped `data_dir`. Return True if it was rewound; it then has the
-    source's configuration files. Raises Refused or Unavailable, perhaps half-way: the data
-    directory must then be cloned, never started.
-
-    Run CHECKPOINT on the source first, or pg_rewind may wrongly find no rewind required.
-    `config_file` locates a postgresql.conf outside `data_dir`, and needs PostgreSQL 15. This also
-    fails for a standby that has replayed WAL of the source's timeline, and so needs no rewind.
-    """
-    argv = [
-        str(bin_dir / "pg_rewind"),
-        f"--target-pgdata={data_dir.absolute()}",
-        f"--source-server={tools.tool_conninfo(source, 'pgregent_rewind')}",
-        "--progress",
-        *([f"--config-file={config_file}"] if config_file else []),
-    ]
-    control = await asyncio.to_thread(controldata, bin_dir, data_dir)
-    if (data_dir / "standby.signal").exists() and not control.shut_down:
-        # Recovery in single-user mode would append to a timeline that is not this server's.
-        raise Refused(
-            f"cannot rewind a standby that was not shut down cleanly ({control.state})",
-            "unclean_shutdown",
-        )
-    unfinished = control.shut_down and control.min_recovery_end_timeline > control.timeline
-    if unfinished:
-        await _finish_recovery(bin_dir, data_dir, owner, config_file)
-    ended = await tools.run(
-        argv, owner=owner, timeout=tools.LONG_TIMEOUT_S, idle=tools.IDLE_TIMEOUT_S
-    )
-    if ended.code != 0:
-        raise Refused(f"pg_rewind failed: {ended.output_tail}{tools.hint(ended)}")
-    if "no rewind required" not in ended.output_tail:
-        return True
-    if unfinished:
-        # If this server started, it would look for its next record where the source wrote another.
-        raise Refused(
-            "pg_rewind did not undo local WAL records on the source's timeline "
-            f"{control.min_recovery_end_timeline}",
-            "not_rewound",
-        )
-    if control.state == "shut down in recovery":
-        # A walreceiver starts a timeline with a new segment. If it stopped before the replay
-        # position, that segment has a hole there, and recovery would prefer it to the complete one.
-        set_aside_above(data_dir, control.newest_timeline)
-    return False
+def _has_reached(control: ControlData, theirs: status_queries.PgStatus) -> bool:
+    """Whether this server reached the source's timeline before it was stopped, so that there is
+    nothing to undo. Ending its recovery would append a record to that timeline."""
+    return control.shut_down and control.min_recovery_end_timeline == theirs.timeline
 
 
-async def _finish_recovery(
-    bin_dir: Path, data_dir: Path, owner: Owner | None, config_file: Path | None
-) -> None:
-    """End a stopped standby's recovery on its current timeline, in single-user mode.
-
-    Call this only before a rewind, which must undo the records that this appends. pg_rewind before
-    16 takes the last checkpoint's timeline as the target's, and then searches for the last common
-    checkpoint in the wrong place. Raises Refused, Unavailable.
-    """
-    conf_format.set_standby_signal(data_dir, False, owner)
-    argv = [
-        str(bin_dir / "postgres"),
-        "--single",
-        "-F",
-        "-D",
-        str(data_dir.absolute()),
-        f"--data_directory={data_dir.absolute()}",
-        *([f"--config_file={config_file}"] if config_file else []),
-        "template1",
-    ]
-    ended = await tools.run(argv, owner=owner, timeout=tools.LONG_TIMEOUT_S)
-    if ended.code != 0:
-        raise Refused(f"recovery of {data_dir} in single-user mode failed: {ended.output_tail}")
+async def _login(config: ServerConfig, source: Upstream) -> conf_format.Upstream:
+    return await prepare_tools_login(config, source, config.rewind_role, config.tools_passfile)
 
 
 def _check_no_shared_files(config: ServerConfig) -> None:
@@ -148,7 +131,8 @@ def _check_no_shared_files(config: ServerConfig) -> None:
             if not folder.name.startswith(f"PG_{config.major}_") and _has_hard_links(folder):
                 raise Refused(
                     f"pg_rewind could damage the tables whose files are also linked in "
-                    f"{folder.resolve()}: remove that directory if an upgrade has left it"
+                    f"{folder.resolve()}: remove that directory if an upgrade has left it",
+                    CANNOT_REWIND,
                 )
 
 

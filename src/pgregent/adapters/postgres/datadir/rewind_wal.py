@@ -20,7 +20,6 @@ from pgregent.adapters.postgres.wal.listing import list_wal
 from pgregent.adapters.postgres.wal.segment_files import NewSegment
 from pgregent.adapters.postgres.wal.segments import segment_size
 from pgregent.adapters.postgres.wal.timelines import read_history, segment_in_history
-from pgregent.core.errors import Refused
 from pgregent.utilities.atomic_files import file_errors, list_dir, remove_file, write_file
 from pgregent.utilities.timeline_history import parse_history
 from pgregent.utilities.wal_names import segment_number
@@ -69,24 +68,23 @@ def _state(directory: Path, name: str) -> str:
     return next((state for state in _STATES if (status / f"{name}.{state}").exists()), "")
 
 
-def put_back(config: ServerConfig, held: Mapping[str, HeldFile], timeline: int, end: int) -> None:
-    """Restore the files that the rewind removed and this server still needs. `timeline` and `end`
-    are the source's end of WAL before the rewind. Raises Refused if recovery needs WAL that neither
-    server has. Closes each file as early as possible, because it occupies the disk until then."""
+def put_back(config: ServerConfig, held: Mapping[str, HeldFile], timeline: int) -> None:
+    """Restore the files that the rewind removed and this server still needs. `timeline` is the
+    source's. WAL that neither server has comes from the archive after the start. Closes each file
+    as early as possible, because it occupies the disk until then. Raises Refused."""
     data = config.data_dir
     size = segment_size(config.data_dir)
     history = read_history(data, timeline)
     first = backup_start(data)[0] // size
-    there = frozenset(list_wal(data).segments)
+    # Later segments of the source's timeline may be here only as recycled files.
+    last = (config.control_data().min_recovery_end_lsn - 1) // size
     segments = {name: one for name, one in held.items() if "." not in name}
-    waiting = {segment_number(name, size) for name, one in segments.items() if one.is_unarchived}
     needed: list[str] = []
-    for number in sorted({*waiting, *range(first, (end - 1) // size + 1)}):
-        name = segment_in_history(history, timeline, number, size)
-        if name in segments:
+    for name in sorted(segments):
+        number = segment_number(name, size)
+        is_inherited = name == segment_in_history(history, timeline, number, size)
+        if is_inherited and (segments[name].is_unarchived or first <= number <= last):
             needed.append(name)
-        elif name not in there and number >= first:
-            raise Refused(f"recovery needs WAL segment {name}, which both servers have removed")
     lineage = {timeline, *(entry.timeline for entry in parse_history(history))}
     needed += (name for name in held.keys() - segments.keys() if int(name[:8], 16) in lineage)
     removed = {name for name in needed if not (data / "pg_wal" / name).exists()}
@@ -97,6 +95,19 @@ def put_back(config: ServerConfig, held: Mapping[str, HeldFile], timeline: int, 
             _write(config, name, held[name].file)
         if name in removed or held[name].is_unarchived:
             _restore_status(config, name, held[name].state)
+    _remove_diverged(config, history, timeline)
+
+
+def _remove_diverged(config: ServerConfig, history: bytes, timeline: int) -> None:
+    """Remove each segment of an older timeline whose successor has to come from the archive.
+    Recovery would read it instead, and replay the records after the fork that the rewind has just
+    undone."""
+    size = segment_size(config.data_dir)
+    there = frozenset(list_wal(config.data_dir).segments)
+    for name in there:
+        if segment_in_history(history, timeline, segment_number(name, size), size) not in there:
+            remove_file(config.data_dir / "pg_wal" / name)
+            _restore_status(config, name, "")
 
 
 def _write(config: ServerConfig, name: str, file: BinaryIO) -> None:

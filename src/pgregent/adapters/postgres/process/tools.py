@@ -188,6 +188,7 @@ async def run_command(
     *,
     output_file: Path,
     timeout: float = 3600.0,
+    pass_fds: Sequence[int] = (),
 ) -> None:
     """Run the operator's command in the agent's working directory, with `env` added to the
     environment (an empty value removes a variable). Raises Refused on failure, Unavailable on
@@ -195,7 +196,7 @@ async def run_command(
     given = {**script_environment(owner), **env}
     full_env = {name: value for name, value in given.items() if value or name not in env}
     cwd = working_directory(owner)
-    ended = await run(argv, owner=owner, timeout=timeout, env=full_env, cwd=cwd)
+    ended = await run(argv, owner=owner, timeout=timeout, env=full_env, cwd=cwd, pass_fds=pass_fds)
     if ended.code != 0:
         write_file(output_file, "".join(f"{line}\n" for line in ended.lines))
         text = f"{argv[0]} failed with exit code {ended.code}; its output is in {output_file}"

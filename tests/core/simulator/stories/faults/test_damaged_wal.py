@@ -7,7 +7,7 @@ from typing import Any
 import pytest
 
 from pgregent.api.status import estimate_loss
-from pgregent.core.effects import Clone, Rewind
+from pgregent.core.effects import Clone, PrepareRewind
 from pgregent.core.heartbeats.heartbeat import record_of
 from pgregent.core.types.durable import Stage
 from pgregent.core.types.observation import NEEDS_CLONE, Divergence, PgState
@@ -296,9 +296,9 @@ def test_a_standby_is_cloned_only_if_the_damage_returns_after_a_restart() -> Non
     story.expect("n2 restart", "n2 rejoin")
 
 
-def rewinds(story: Story, name: str) -> Rewind:
+def rewinds(story: Story, name: str) -> PrepareRewind:
     story.until(
-        "the rewind", lambda: isinstance(state_of(story, name).running_effect, Rewind), 20.0
+        "the rewind", lambda: isinstance(state_of(story, name).running_effect, PrepareRewind), 20.0
     )
     return state_of(story, name).running_effect
 

@@ -128,7 +128,7 @@ def test_reinit_gives_a_lost_disk_up(part: str) -> None:
     story.run(5.0)
     assert storage_loss_refusal(state_of(story, "n2")), "the primary has all data"
     assert story["n2"].agent is not None
-    story["n2"].agent.post(Reinitialize(False))
+    story["n2"].agent.post(Reinitialize())
     story.well()
 
 

@@ -16,7 +16,7 @@ from pgregent.core.effects import (
     Stop,
     WriteRegister,
 )
-from pgregent.core.events import Done, Sealed
+from pgregent.core.events import Done, Reinitialize, Sealed
 from pgregent.core.failover.standby_leader import as_standby_cluster, led_by
 from pgregent.core.heartbeats.problems import note_problems, problems
 from pgregent.core.operations.reinitialize import begin_reinitialize
@@ -168,7 +168,7 @@ def test_a_server_runs_until_its_clone_is_complete(leader: Incarnation, reinit: 
     )
     hear(state, B)
     if reinit:
-        begin_reinitialize(state, from_leader=False)
+        begin_reinitialize(state, Reinitialize())
     source = REMOTE if leader == A else B
     assert plan(state) == [] and state.rejoining.clone_in_progress == PrepareClone(
         source=source, term=0

@@ -1,0 +1,113 @@
+"""Tests in the simulator that a member's data is overwritten only when no commit depends on it."""
+
+from dataclasses import replace
+
+import pytest
+
+from pgregent.core.errors import Refused
+from pgregent.core.events import Reinitialize
+from pgregent.core.operations.reinitialize import reinitialize_refusal
+from pgregent.core.reasons import code_of
+from tests.rigs.sim.port import Port
+from tests.rigs.sim.story import Story
+from tests.rigs.sim.world import Work
+
+
+def ask(story: Story, name: str, *, in_place: bool = True) -> str:
+    """Ask this member's agent, and return the code of its refusal."""
+    story.checker.ways.clear()
+    agent = story[name].agent
+    assert agent is not None
+    refusal = reinitialize_refusal(agent.state, in_place=in_place)
+    agent.post(Reinitialize(in_place=in_place))
+    return code_of(refusal)
+
+
+def keep_data(story: Story, name: str) -> None:
+    node = story[name]
+    node.settings = replace(node.settings, repairs_in_place=True)
+    node.kill_agent()
+    node.start_agent()
+    story.well()
+
+
+def refuse_repairs(monkeypatch: pytest.MonkeyPatch) -> None:
+    def refuse(self: Port, source: str, *, may_be_only_copy: bool) -> Work:
+        yield 0.1
+        raise Refused("the repository cannot be read")
+
+    monkeypatch.setattr(Port, "begin_repair", refuse)
+
+
+@pytest.mark.parametrize("by_itself", [False, True])
+def test_the_data_is_overwritten_only_after_the_others_have_all_commits(by_itself: bool) -> None:
+    story = Story()
+    if by_itself:
+        keep_data(story, "n2")
+    story.block("sql", "n1", "n3")
+    story.run(0.5)
+    assert ask(story, "n2", in_place=not by_itself) == ""
+    story.run(0.5)
+    story.heal()
+    story.until("n2 has given up its data", lambda: not story["n2"].disk.exists, 20.0)
+    assert "n2" not in story.rule(), "a synchronous standby set still counts on n2"
+    story["n1"].kill()
+    story.primary_is("n3", within=10.0)
+    story["n1"].start_agent()
+    story.well()
+    assert "repair" in story.checker.ways
+
+
+def test_an_interrupted_repair_continues() -> None:
+    story = Story()
+    assert ask(story, "n2") == ""
+    story.until("n2 has given up its data", lambda: not story["n2"].disk.exists, 20.0)
+    story["n2"].kill()
+    story["n2"].start_agent()
+    story.well()
+
+
+def test_the_last_standby_of_strict_mode_keeps_its_data() -> None:
+    story = Story(nodes=2, minimum_k=1)
+    server = story["n2"].server
+    assert ask(story, "n2") == "still_needed"
+    story.run(5.0)
+    assert story["n2"].server is server
+
+    keep_data(story, "n2")
+    before = story["n2"].store.incarnation
+    assert ask(story, "n2", in_place=False) == ""
+    story.until("n2 has a new copy", lambda: story["n2"].store.incarnation != before, 20.0)
+    story.well()
+    assert story.checker.ways >= {"clone"} and "repair" not in story.checker.ways
+
+
+def test_a_failover_before_the_overwriting_finds_the_data_intact() -> None:
+    story = Story(nodes=2)
+    disk = story["n2"].disk
+    story["n1"].kill()
+    assert ask(story, "n2") == ""
+    story.primary_is("n2", within=15.0)
+    assert story["n2"].disk is disk
+
+
+def test_a_refused_repair_leaves_the_member_as_it_was(monkeypatch: pytest.MonkeyPatch) -> None:
+    refuse_repairs(monkeypatch)
+    story = Story()
+    disk, before = story["n2"].disk, story["n2"].store.incarnation
+    assert ask(story, "n2") == ""
+    story.run(10.0)
+    story.well()
+    agent = story["n2"].agent
+    assert agent is not None and "repository" in agent.state.rejoining.clone_failure
+    assert story["n2"].disk is disk and story["n2"].store.incarnation == before
+
+
+def test_keep_data_gives_way_to_an_ordinary_clone(monkeypatch: pytest.MonkeyPatch) -> None:
+    refuse_repairs(monkeypatch)
+    story = Story()
+    keep_data(story, "n2")
+    disk = story["n2"].disk
+    assert ask(story, "n2", in_place=False) == ""
+    story.until("n2 has a new copy", lambda: story["n2"].disk is not disk, 40.0)
+    story.well()
