@@ -189,7 +189,7 @@ class Dcs(Section):
     )
     member_slots_ttl: Annotated[float, DURATION] = Field(
         default=1800,
-        description="seconds for which the primary keeps the replication slot of an absent member, "
+        description="seconds for which the members keep WAL for an absent member, "
         "and a standby keeps an unused slot; at least `ttl`",
     )
     slots: Slots = Field(
