@@ -576,6 +576,7 @@ paths:
               properties:
                 force: {type: boolean, description: accepted and ignored}
                 from_leader: {type: boolean, description: "clone the primary with pg_basebackup, regardless of clonefrom and create_replica_methods"}
+                in_place: {type: boolean, description: "overwrite the data, which needs no room for a second copy"}
       responses:
         "200": {$ref: "#/components/responses/Text"}
         "400": {$ref: "#/components/responses/Error"}
@@ -806,6 +807,8 @@ paths:
               required: [incarnation]
               properties:
                 incarnation: {type: string, description: "this member's `incarnation` in /pgregent/status"}
+                from_leader: {type: boolean, description: as for /reinitialize}
+                in_place: {type: boolean, description: as for /reinitialize}
       responses:
         "202": {description: the operation has started}
         "400": {$ref: "#/components/responses/Error"}
