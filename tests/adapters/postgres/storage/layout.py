@@ -79,7 +79,7 @@ def rows_of(directory: Path) -> str:
 
 def move(config: ServerConfig, key: str, name: str = "larger") -> Path:
     """Copy a part with its markers, and point its link at the copy."""
-    copy = shutil.copytree(config.data_dir / key, config.data_dir.with_name(name))
+    copy = shutil.copytree(config.data_dir / key, config.data_dir.parent / name)
     link(config.data_dir / key, copy)
     return copy
 

@@ -47,11 +47,13 @@ def test_a_clone_ends_the_warning_also_if_its_tablespace_moves(config: ServerCon
     assert not has_run(config).suspect
 
 
-def test_rotated_logs_are_searched(config: ServerConfig, tmp_path: Path) -> None:
+def test_rotated_logs_are_searched(
+    config: ServerConfig, tmp_path: Path, caplog: pytest.LogCaptureFixture
+) -> None:
     config.log_file.write_text("")
     (tmp_path / "log.1.gz").write_text("damaged")
     (tmp_path / "log.2.gz").write_bytes(gzip.compress(MISSED.encode()))
-    assert has_run(config).suspect
+    assert has_run(config).suspect and "log.1.gz" in caplog.text
 
 
 def test_a_line_across_two_reads_is_found(config: ServerConfig) -> None:
