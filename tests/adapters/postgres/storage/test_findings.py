@@ -81,6 +81,9 @@ async def test_a_primary_has_a_fault_for_as_long_as_its_disk_is_missing(
         await monitor.record_shutdown()
         return (await monitor.with_finding(PRIMARY)).fault
 
+    has_run(server.config)
+    lose_markers(tmp_path / "tables")
+    await monitor.accept_loss(is_primary=False)  # The doubt that remains does not start the time.
     server.postmaster = 1
     for _ in range(2):
         assert await fault_after(1) is None
@@ -243,3 +246,17 @@ async def test_a_read_only_tablespace_is_reported_once_and_keeps_its_marker(
         assert str(disk / "tables") in seen.problems[0].text
         assert await monitor.with_finding(seen) == seen
         assert markers.read_list(server.config) == known
+
+
+@pytest.mark.needs("root")
+def test_a_full_disk_gets_no_empty_marker(server: Server, tmp_path: Path) -> None:
+    """That would count as an outdated one."""
+    with small_disk(tmp_path / "disk", 1) as disk:
+        tables = layout.move(server.config, LINK, "disk/tables")
+        with pytest.raises(OSError, match="space"):
+            (disk / "filler").write_bytes(bytes(2 << 20))
+        has_run(server.config)
+        assert not any(tables.glob("pgsql_tmp*"))
+        (disk / "filler").unlink()
+        has_run(server.config)
+        assert markers.read_list(server.config)[LINK].marker

@@ -214,3 +214,14 @@ def test_trust_applies_only_to_what_the_operator_was_shown(
 ) -> None:
     postgres = Postgres(PgState.STOPPED, problems=(Problem(kind=kind, text="this disk"),))
     assert bool(trust_refusal(postgres, confirmed)) is not agrees
+
+
+def test_a_tablespace_without_tables_may_leave_the_directory_of_its_clone(
+    config: ServerConfig, tmp_path: Path
+) -> None:
+    layout.reclone(config, "new")
+    (config.data_dir / LINK / layout.TABLE).unlink()
+    has_run(config)
+    (tmp_path / "tables/PG_18_1").mkdir()
+    layout.link(config.data_dir / LINK, tmp_path / "tables")
+    assert not why_no_start(config)

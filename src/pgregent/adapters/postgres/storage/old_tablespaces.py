@@ -40,11 +40,11 @@ def _move(config: ServerConfig, aside: Path, link: Path) -> None:
     copy = location / f"{tablespaces.CLONE_MARKER}{digest[:8]}"
     if not any(copy.glob(pattern)):
         found = list(location.glob(pattern))
-        if len(found) != 1 or not _belongs_only_to(config, aside, known, found[0]):
+        if len(found) != 1 or not _belongs_only_to(config, aside, known, old := found.pop()):
             return
         with suppress(FileExistsError):
             make_dir(copy, config.owner, location.stat().st_mode & 0o750)
-        found[0].rename(copy / found[0].name)
+        old.rename(copy / old.name)
     for name in markers.files_of(known):
         if exists(location / name):
             (location / name).rename(copy / name)
