@@ -2,6 +2,7 @@
 
 import os
 import shutil
+from concurrent.futures import ThreadPoolExecutor
 from dataclasses import replace
 from pathlib import Path
 
@@ -323,3 +324,57 @@ def test_an_accepted_loss_leaves_a_doubt_except_on_the_primary(
 def test_the_loss_of_pg_wal_cannot_be_accepted(config: ServerConfig, tmp_path: Path) -> None:
     with unmounted(tmp_path / "wal"), refused("no_data"):
         Inspection().accept_loss(config, is_primary=False)
+
+
+def test_a_refused_start_leaves_the_other_disks_alone(config: ServerConfig, tmp_path: Path) -> None:
+    has_run(config)
+    shutil.rmtree(tmp_path / "tables")
+    before, inspection = files(tmp_path), Inspection()
+    assert condition(inspection.prepare_start(config)) is MISSING
+    assert files(tmp_path) == before and not is_open(tmp_path / "wal")
+    assert not inspection.read_only
+
+
+@pytest.mark.parametrize("is_new_agent", [False, True])
+def test_another_disk_under_a_running_server_never_becomes_its_own(
+    config: ServerConfig, tables: Path, is_new_agent: bool
+) -> None:
+    inspection = has_run(config)
+    tables.rename(tables.with_name("own"))
+    layout.write(tables / TABLE, "of another member")
+    inspection = Inspection() if is_new_agent else inspection
+    assert [while_running(inspection, config) for _ in range(3)] == [MISSING] * 3
+    assert not any(tables.glob("pgsql_tmp*"))
+
+
+def test_a_tablespace_that_is_dropped_during_the_inspection_is_not_missed(
+    config: ServerConfig, tables: Path
+) -> None:
+    inspection = has_run(config)
+    marker = tables / markers.read_list(config)[LINK].marker
+    marker.unlink()
+    os.mkfifo(marker)
+    with ThreadPoolExecutor() as threads:
+        found = threads.submit(while_running, inspection, config)
+        with marker.open("w"):  # This waits until the inspection reads the marker.
+            (config.data_dir / LINK).unlink()
+        assert found.result() is None
+
+
+def test_a_marked_disk_may_have_a_copy_of_itself(config: ServerConfig, tables: Path) -> None:
+    has_run(config)
+    shutil.copytree(tables, tables.with_name("copy")).rename(tables / "pgregent-copy-1")
+    assert at_start(config) is None
+
+
+def test_a_disk_that_was_away_is_remembered_if_the_list_cannot_be_written(
+    config: ServerConfig, tables: Path
+) -> None:
+    (config.data_dir / "standby.signal").touch()
+    inspection = has_run(config)
+    (obstacle := (config.data_dir / markers.LIST_FILE).with_suffix(".new")).mkdir()
+    with unmounted(tables):
+        inspection.run(config, running=True, marks=True)
+    obstacle.rmdir()
+    assert condition(inspection.run(config, running=False, marks=False)) is INCOMPLETE
+    assert at_start(config) is INCOMPLETE

@@ -202,3 +202,23 @@ def test_an_unfinished_clone_is_not_reported(config: ServerConfig, location: Pat
     tablespaces.create_listed(config, tablespaces.CLONE_DIRS_FILE, [location / "pgregent-copy-1"])
     layout.write(location / "pgregent-copy-1" / TABLE)
     assert not reported(config)
+
+
+@pytest.mark.parametrize("running", [False, True])
+def test_the_right_tables_are_not_called_old_while_the_link_is_wrong(
+    config: ServerConfig, location: Path, running: bool
+) -> None:
+    reclone(config, "second")
+    inspection = has_run(config)
+    layout.link(config.data_dir / LINK, location)
+    for _ in range(2):
+        assert inspection.run(config, running=running, marks=True) is not None
+    assert not inspection.stale_copies.found
+
+
+def test_the_search_for_old_tables_pauses(
+    config: ServerConfig, location: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(stale_copies, "SEARCH_EVERY", 3600.0)
+    layout.write(location / "pgregent-copy-1" / TABLE)
+    assert not reported(config)

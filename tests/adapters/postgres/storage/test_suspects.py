@@ -6,7 +6,7 @@ from pathlib import Path
 import pytest
 
 from pgregent.adapters.postgres.server_config import ServerConfig
-from pgregent.adapters.postgres.storage import markers
+from pgregent.adapters.postgres.storage import first_sight, markers
 from pgregent.adapters.postgres.storage.inspection import Inspection
 from tests.adapters.postgres.storage import layout
 from tests.adapters.postgres.storage.layout import LINK, has_run
@@ -82,4 +82,13 @@ def test_no_warning_for_a_directory_of_a_clone(config: ServerConfig) -> None:
 
 def test_no_warning_for_a_tablespace_without_tables(config: ServerConfig) -> None:
     (config.data_dir / LINK / layout.TABLE).unlink()
+    assert not has_run(config).suspect
+
+
+def test_only_the_newest_part_of_large_logs_is_searched(
+    config: ServerConfig, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(first_sight, "MAX_LOG_BYTES", 100)
+    config.log_file.rename(tmp_path / "log.1")
+    config.log_file.write_text("\n" * 100)
     assert not has_run(config).suspect
