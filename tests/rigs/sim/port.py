@@ -373,6 +373,7 @@ class Port:
         yield from self._reconfigure("", names, None)
         self._running().end_readers()
         yield self.world.between(0.0, 0.02)
+        yield from self._wait_for_hanging_replay()
         server = self._running()
         while server.is_stuck:
             if self._knows_damage():
@@ -391,6 +392,15 @@ class Port:
                 self.node.disk.slots |= set(standbys)
                 return Promoted(timeline=server.timeline, parent=server.parent, start=server.start)
         raise Unavailable("postgres", "promotion has not completed")
+
+    def _wait_for_hanging_replay(self) -> Work:
+        """Wait as `finish_replay` in adapters/postgres/promotion.py does, while a tablespace keeps
+        replay from reaching the end of WAL."""
+        until = self.world.now + 15.0
+        while self.node.tablespace_hangs and self._running().replayed < self.node.disk.end:
+            if self.world.now > until:
+                raise Unavailable("postgres", "cannot promote: WAL replay is stuck")
+            yield 10 * POLL
 
     # --- a running primary ---------------------------------------------------------------------
 
