@@ -421,11 +421,11 @@ MUTANTS: tuple[Mutant, ...] = (
     Mutant(
         name="data overwritten while commits depend on it",
         file="core/standby/in_place.py",
-        old="if state.durable.stage is Stage.NONE and _may_be_relied_on(state, register):",
-        new="if False:",
+        old="return any(state.me in (s.primary, *s.members) for s in register.sync_sets)",
+        new="return False",
         why="If the primary fails during the repair, its last commits are on no disk.",
         caught_by=REPAIR
-        + "test_the_data_is_overwritten_only_after_the_others_have_all_commits[True]",
+        + "test_keep_data_waits_until_the_primary_has_removed_a_standby_that_cannot_start",
         says="still counts on n2",
     ),
     Mutant(

@@ -128,6 +128,7 @@ def status(node: Node, processes: Processes) -> Status:
         "poolers": sorted(state.poolers.reports),
         "reinitializing": state.operations.reinit is not None
         or isinstance(state.running_effect, Clone),
+        "repairs_in_place": state.settings.repairs_in_place,
         "clone_failure": state.rejoining.clone_failure,
         "reads_archive": state.reads_archive,
         "started_at": run_id(state),

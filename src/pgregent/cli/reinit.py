@@ -55,14 +55,16 @@ def command(
     if not names or names == (target.scope,):
         raise Refused("MEMBER: missing; name the standbys to rebuild")
     members = select_members(target, statuses, names)
-    action = "stop and overwrite" if in_place else "rebuild"
+    shown = {name: require_status(name, statuses.by_node.get(name)) for name in members}
+    keeps_data = not from_leader and any(s.get("repairs_in_place") for s in shown.values())
+    action = "stop and overwrite" if in_place or keeps_data else "rebuild"
     confirm(f"{target.scope}: {action} {', '.join(members)}?", force)
     for name in members:
-        old = _incarnation(require_status(name, statuses.by_node.get(name)))
+        old = _incarnation(shown[name])
         request = ReinitializeMember(incarnation=old, from_leader=from_leader, in_place=in_place)
         ask_agent(target, name, request)
         # Only one member at a time may be without its copy.
-        waits = wait or (in_place and name != members[-1])
+        waits = wait or ((in_place or keeps_data) and name != members[-1])
         click.echo(f"{name}: rebuild requested")
         rebuild = Operation(target, name, _TIMEOUT_S)
         outcomes = (_outcome(status, old, wait=waits, in_place=in_place) for status in rebuild)

@@ -374,4 +374,6 @@ def _note_standby(state: State) -> None:
     if state.postgres.streaming:
         state.process.start_failures = 0
         state.rejoining.clone_unproven = False
-        state.rejoining.rewind_failures = state.rejoining.repair_failures = 0
+        state.rejoining.rewind_failures = 0
+        if state.operations.reinit is None:
+            state.rejoining.repair_failures = 0

@@ -187,6 +187,7 @@ class Status(VerdictFields):
     restart_failure_code: str
     poolers: list[str]
     reinitializing: bool
+    repairs_in_place: bool
     clone_failure: str
     reads_archive: bool
     started_at: str

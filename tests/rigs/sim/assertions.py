@@ -308,9 +308,8 @@ def _begin_repair(_: Durable, state: State, __: BeginRepair) -> Rules:
         "A repair in place waits until no election may need this member's WAL.",
     )
     yield (
-        state.durable.stage is not Stage.NONE
-        or not any(state.me in sync_set.members for sync_set in sync_sets),
-        "Usable data is overwritten only once no synchronous standby set names the member.",
+        not any(state.me in sync_set.members for sync_set in sync_sets),
+        "Data is overwritten only once no synchronous standby set names the member.",
     )
 
 

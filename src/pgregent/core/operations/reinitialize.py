@@ -12,12 +12,21 @@ from pgregent.core.replication.upstream import primary_serves, why_upstream_unav
 from pgregent.core.requests import request
 from pgregent.core.retries import reset_pauses
 from pgregent.core.standby.base_backup import ensure_clone
-from pgregent.core.standby.in_place import is_indispensable
+from pgregent.core.standby.in_place import (
+    STILL_COUNTED,
+    give_up_repair,
+    is_counted,
+    is_indispensable,
+    repairs_in_place,
+)
 from pgregent.core.standby.replacing_data import can_be_spared
 from pgregent.core.state import State
 from pgregent.core.state.operations import Reinitializing
+from pgregent.core.timing import RECOVERY_LIMIT
 from pgregent.core.types.observation import PgState
 from pgregent.core.types.register import Register
+
+_AWAITS_REMOVAL = "reinitializing: waiting to be removed from the synchronous standbys"
 
 
 def reinitialize_refusal(state: State, *, in_place: bool = False) -> str:
@@ -109,14 +118,19 @@ def plan_reinitialize(state: State, register: Register) -> bool:
         state.announce("refused", f"reinitialize: cancelled: {why}")
         state.operations.reinit = None
         return False
+    reinit.overwrites = repairs_in_place(state, register)
+    if reinit.overwrites and is_counted(state, register):
+        # The member goes on confirming commits, for as long as they may depend on it.
+        if state.now - reinit.since > RECOVERY_LIMIT:
+            give_up_repair(state, STILL_COUNTED)
+        state.explain("reinitializing", _AWAITS_REMOVAL)
+        return True
     if state.postgres.state is not PgState.ABSENT and not ensure_clone(state, register):
         # The member serves, votes and confirms commits until the clone is complete.
         reinit.since = state.now
         return False
     if is_still_in_sync_set(state, register, reinit.since):
-        state.explain(
-            "reinitializing", "reinitializing: waiting to be removed from the synchronous standbys"
-        )
+        state.explain("reinitializing", _AWAITS_REMOVAL)
         return True
     state.allow_start(True)
     if state.stopped:

@@ -8,7 +8,7 @@ from pgregent.core.events import Done, Failed
 from pgregent.core.replication.cascading import can_be_upstream
 from pgregent.core.replication.upstream import clone_upstream
 from pgregent.core.retries import may_attempt, note_failure
-from pgregent.core.standby.in_place import repairs_in_place
+from pgregent.core.standby.in_place import REPAIR_ATTEMPTS, repairs_in_place
 from pgregent.core.standby.rewinding import REWIND_ATTEMPTS
 from pgregent.core.state import State
 from pgregent.core.synchronous.sites import is_local
@@ -97,4 +97,4 @@ def allow_other_ways(state: State) -> None:
     """After a failed clone, try the rewind or the repair in place again: its obstacle may go away
     before the clone's does, such as a lack of room."""
     state.rejoining.rewind_failures = min(state.rejoining.rewind_failures, REWIND_ATTEMPTS - 1)
-    state.rejoining.repair_failures = 0
+    state.rejoining.repair_failures = min(state.rejoining.repair_failures, REPAIR_ATTEMPTS - 1)

@@ -197,7 +197,7 @@ class State:
         """Whether this member asks to be left out of the synchronous standby set and of elections,
         because it is shutting down or `pgregent reinit` is about to replace its data."""
         reinit = self.operations.reinit
-        replaced = reinit is not None and (reinit.in_place or bool(self.rejoining.clone_ready))
+        replaced = reinit is not None and (reinit.overwrites or bool(self.rejoining.clone_ready))
         return self.operations.leaving is not None or replaced
 
     @property

@@ -171,6 +171,8 @@ class Reinitializing:
     since: float
     from_leader: bool = False
     in_place: bool = False
+    overwrites: bool = False
+    """Whether the data will be repaired in place, which `keep_data` can also cause."""
 
 
 @dataclass(slots=True, kw_only=True)

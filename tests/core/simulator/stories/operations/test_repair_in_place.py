@@ -8,6 +8,7 @@ from pgregent.core.errors import Refused
 from pgregent.core.events import Reinitialize
 from pgregent.core.operations.reinitialize import reinitialize_refusal
 from pgregent.core.reasons import code_of
+from tests.rigs.sim.fake_postgres import Server
 from tests.rigs.sim.port import Port
 from tests.rigs.sim.story import Story
 from tests.rigs.sim.world import Work
@@ -58,6 +59,27 @@ def test_the_data_is_overwritten_only_after_the_others_have_all_commits(by_itsel
     assert "repair" in story.checker.ways
 
 
+def test_keep_data_waits_until_the_primary_has_removed_a_standby_that_cannot_start(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    story = Story(standby_grace=90.0, clients=False)
+    keep_data(story, "n2")
+    broken, boots = story["n2"].disk, Server._booted
+
+    def fails(server: Server) -> None:
+        if server.disk is broken:
+            server.die("could not locate a valid checkpoint record")
+        else:
+            boots(server)
+
+    monkeypatch.setattr(Server, "_booted", fails)
+    story["n2"].kill_server()
+    story.until("n2 has given up its data", lambda: story["n2"].disk is not broken, 140.0)
+    assert "n2" not in story.rule(), "a synchronous standby set still counts on n2"
+    story.well()
+    assert "repair" in story.checker.ways
+
+
 def test_an_interrupted_repair_continues() -> None:
     story = Story()
     assert ask(story, "n2") == ""
@@ -80,6 +102,45 @@ def test_the_last_standby_of_strict_mode_keeps_its_data() -> None:
     story.until("n2 has a new copy", lambda: story["n2"].store.incarnation != before, 20.0)
     story.well()
     assert story.checker.ways >= {"clone"} and "repair" not in story.checker.ways
+
+
+def test_a_repair_in_strict_mode_never_stops_the_standby_that_commits_need() -> None:
+    """The other standby has just died, so the primary removes neither from its set."""
+    story = Story(minimum_k=1)
+    server = story["n2"].server
+    story["n3"].kill()
+    ask(story, "n2")
+    for _ in range(10):
+        story.run(3.0)
+        story.acknowledges("n1")
+    agent = story["n2"].agent
+    assert story["n2"].server is server and agent and agent.state.operations.reinit is None
+
+
+def test_keep_data_repairs_a_member_that_cannot_be_rewound() -> None:
+    story = Story(use_pg_rewind=False)
+    keep_data(story, "n1")
+    story.isolate("n1", "sql")
+    story.run(0.3)
+    story["n1"].kill()
+    story.run(0.02)
+    story.heal()
+    story.primary_is("n2", within=10.0)
+    story["n1"].start_agent()
+    story.well()
+    assert "repair" in story.checker.ways
+
+
+def test_keep_data_spares_a_standby_that_was_promoted_manually() -> None:
+    story = Story()
+    keep_data(story, "n2")
+    disk, server = story["n2"].disk, story["n2"].server
+    assert server is not None
+    server.by_hand = True
+    server.request_promotion()
+    story.until("n2 has a new copy", lambda: story["n2"].disk is not disk, 40.0)
+    story.well()
+    assert "repair" not in story.checker.ways
 
 
 def test_a_failover_before_the_overwriting_finds_the_data_intact() -> None:
