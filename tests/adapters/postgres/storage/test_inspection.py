@@ -378,3 +378,14 @@ def test_a_disk_that_was_away_is_remembered_if_the_list_cannot_be_written(
     obstacle.rmdir()
     assert condition(inspection.run(config, running=False, marks=False)) is INCOMPLETE
     assert at_start(config) is INCOMPLETE
+
+
+def test_accepting_the_loss_lets_a_server_start_that_ran_without_its_disk(
+    config: ServerConfig, tables: Path
+) -> None:
+    (config.data_dir / "standby.signal").touch()
+    inspection = has_run(config)
+    with unmounted(tables):
+        inspection.run(config, running=True, marks=True)
+    inspection.accept_loss(config, is_primary=False)
+    assert condition(inspection.prepare_start(config)) is StorageCondition.DOUBTFUL

@@ -222,3 +222,11 @@ def test_the_search_for_old_tables_pauses(
     monkeypatch.setattr(stale_copies, "SEARCH_EVERY", 3600.0)
     layout.write(location / "pgregent-copy-1" / TABLE)
     assert not reported(config)
+
+
+def test_a_server_with_another_location_keeps_no_old_tables_here(
+    config: ServerConfig, location: Path, tmp_path: Path
+) -> None:
+    with running_in(layout.data_dir(tmp_path / "other", tmp_path / "wal")):
+        reclone(config, "second")
+    assert not (location / TABLE).exists()
