@@ -107,6 +107,15 @@ def plan_copy(state: State, register: Register, upgrade: Upgrade) -> None:
         ensure_step(state, CopyUpgrade(upgrade, register.primary))
 
 
+def report_if_unusable(state: State, upgrade: Upgrade) -> None:
+    """Tell the stopped primary not to wait for this standby, if only a clone can help it: that
+    needs a running primary."""
+    own = state.operations.upgrade_work
+    has_reported = own.report is not None and own.report.id == upgrade.id
+    if state.durable.stage in (Stage.CLONE, Stage.REWIND) and not has_reported:
+        own.report = UpgradeReport(upgrade.id, "its data has to be recloned")
+
+
 def plan_removal_of_old_version(state: State, upgrade: Upgrade) -> None:
     """Remove the old version's data after a finished upgrade, unless this agent process already
     has."""

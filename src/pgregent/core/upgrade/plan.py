@@ -15,6 +15,7 @@ from pgregent.core.upgrade.member import (
     plan_install,
     plan_removal_of_old_version,
     plan_revert,
+    report_if_unusable,
 )
 from pgregent.core.upgrade.primary import plan_conclusion, plan_pending, store_beginning
 from pgregent.core.upgrade.rollback import awaits_new_version, plan_kept, report_when_complete
@@ -53,10 +54,12 @@ def _plan(state: State, register: Register) -> bool:
         state.operations.upgrade_work.report = None
     if pending is not None and state.is_primary:
         return plan_pending(state, register, pending)
-    if pending is not None and pending.phase == UPGRADING and pending.kept == state.me.name:
-        report_when_complete(state, pending)
-    elif pending is not None and pending.phase == UPGRADING:
-        plan_copy(state, register, pending)
+    if pending is not None and pending.phase == UPGRADING:
+        report_if_unusable(state, pending)
+        if pending.kept == state.me.name:
+            report_when_complete(state, pending)
+        else:
+            plan_copy(state, register, pending)
     elif committed is not None and committed.phase == ANALYZING:
         plan_conclusion(state, register, committed)
     elif committed is not None and committed.phase == FINISHED:

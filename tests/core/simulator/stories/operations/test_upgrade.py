@@ -380,6 +380,17 @@ def test_the_stopped_primary_does_not_wait_for_a_standby_that_needs_a_clone() ->
     ends_with(story, OLD)
 
 
+def test_the_stopped_primary_does_not_wait_for_a_standby_that_was_promoted_manually() -> None:
+    story = Story(2)
+    begin(story, until="stopping")
+    server = story["n2"].server
+    assert server is not None
+    server.by_hand = server.disk.foreign = True
+    server.request_promotion()
+    story.until("the cancellation", lambda: stored(story).phase == CANCELLED, 20.0)
+    ends_with(story, OLD)
+
+
 def test_the_stopped_primary_does_not_wait_for_a_standby_without_data() -> None:
     story = Story(2)
     begin(story, until="stopping")
