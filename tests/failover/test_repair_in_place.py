@@ -8,7 +8,7 @@ import pytest
 
 from pgregent.core.types.problem_kinds import WORK_FAILING
 from tests.rigs.cluster.disks import DiskCluster
-from tests.rigs.cluster.plain import as_servers_user
+from tests.rigs.cluster.plain import as_servers_user, own
 from tests.rigs.waiting import until
 
 pytestmark = pytest.mark.needs("namespaces", "pgbackrest")
@@ -98,14 +98,9 @@ def takes_over_with(cluster: BackedUpCluster, name: str, rows: int) -> None:
 def test_pgbackrest_fetches_only_the_files_that_differ(cluster: BackedUpCluster) -> None:
     cluster.pgbackrest("a", "backup")
     cluster.sql("a", "INSERT INTO orders VALUES (10)")
-    later = cluster.volume / "later"
-    for name in cluster.names:
-        cluster.directory(f"disk-{name}", later.name)
-    cluster.sql("a", f"CREATE TABLESPACE later LOCATION '{later}'")
-    cluster.sql("a", "CREATE TABLE recent TABLESPACE later AS SELECT 1")
-    cluster.wait_sql("b", "SELECT count(*) FROM recent", [(1,)])
+    cluster.wait_sql("b", ROWS, [(10, 9)])
     intact, damaged = cluster.file_of("b", "unchanged"), cluster.file_of("b", "orders")
-    stale = cluster.file_of("b", "recent").with_name("999999")
+    stale = damaged.with_name("999999")
     stale.touch()
     cluster.sql("b", "CHECKPOINT")
     damaged.write_bytes(b"x" * 8192)
@@ -119,7 +114,46 @@ def test_pgbackrest_fetches_only_the_files_that_differ(cluster: BackedUpCluster)
     assert not cluster.was_cloned("b") and not stale.exists()
     cluster.wait_healthy()
     takes_over_with(cluster, "b", 10)
-    assert cluster.sql("b", "SELECT count(*) FROM recent") == [(1,)]
+
+    # Recovery would create a later tablespace at the primary's path, so all files are copied.
+    later = cluster.volume / "later"
+    for name in cluster.names:
+        cluster.directory(f"disk-{name}", later.name)
+    cluster.sql("b", f"CREATE TABLESPACE later LOCATION '{later}'")
+    cluster.sql("b", "CREATE TABLE recent TABLESPACE later AS SELECT 1")
+    cluster.wait_sql("c", "SELECT count(*) FROM recent", [(1,)])
+    repaired = cluster.cli("reinit", "c", "--in-place", "--wait", "--force")
+    assert repaired.code == 0, repaired.message
+    assert "pgBackRest" not in (cluster.data("c") / "backup_label.old").read_text()
+    cluster.wait_sql("c", "SELECT count(*) FROM recent", [(1,)])
+
+
+def test_keep_data_leaves_other_directories_alone(cluster: BackedUpCluster) -> None:
+    """The backup's link for pg_wal names a directory that has other files on the repaired host."""
+    wal = cluster.volume / "wal"
+    cluster.stop("c")
+    (cluster.data("c") / "pg_wal").rename(cluster.disk("c") / wal.name)
+    (cluster.data("c") / "pg_wal").symlink_to(wal)
+    cluster.start("c").wait_healthy()
+    takes_over_with(cluster, "c", 9)
+    cluster.pgbackrest("c", "backup")
+    notes = cluster.directory("disk-b", wal.name) / "notes"
+    notes.write_text("mine")
+    own(notes)
+    call = f"pgbackrest --config {cluster.conf} --stanza=demo --link-all --db-include postgres"
+    method = {"command": f"{call} --delta restore", "keep_data": True, "no_params": True}
+    cluster.postgresql = {
+        **cluster.postgresql,
+        "create_replica_methods": ["delta"],
+        "delta": method,
+    }
+    cluster.stop("b")
+    cluster.start("b").wait_healthy()
+    repaired = cluster.cli("reinit", "b", "--wait", "--force")
+    assert repaired.code == 0, repaired.message
+    assert notes.exists() and not cluster.was_cloned("b")
+    cluster.wait_healthy()
+    takes_over_with(cluster, "b", 9)
 
 
 def test_without_a_backup_the_old_files_make_room_for_a_clone(cluster: BackedUpCluster) -> None:

@@ -187,7 +187,8 @@ def _note_new_data(
         case Clone(backup_of=backup_of):
             state.durable = replace(state.durable, stage=Stage.NONE, promoted=0)
             rejoining.cannot_follow = rejoining.clone_ready = None
-            rejoining.clone_unproven = not backup_of
+            rejoining.clone_unproven = not backup_of and not rejoining.is_repairing
+            rejoining.repair_unproven = rejoining.is_repairing
             rejoining.clone_from_primary = rejoining.is_repairing = False
             rejoining.rewind_failures = rejoining.repair_failures = 0
         case SetAside():

@@ -373,7 +373,7 @@ def _note_standby(state: State) -> None:
         state.durable = replace(state.durable, stage=Stage.NONE)
     if state.postgres.streaming:
         state.process.start_failures = 0
-        state.rejoining.clone_unproven = False
+        state.rejoining.clone_unproven = state.rejoining.repair_unproven = False
         state.rejoining.rewind_failures = 0
         if state.operations.reinit is None:
             state.rejoining.repair_failures = 0

@@ -188,9 +188,11 @@ class State:
     @property
     def reinit_from_leader(self) -> bool:
         """Whether this member's next base backup must come from the primary by pg_basebackup: the
-        operator asked for that in `pgregent reinit`, or the cluster has just been restored."""
+        operator asked for that in `pgregent reinit`, the cluster has just been restored, or a
+        repair in place has not worked."""
         requested = self.operations.reinit is not None and self.operations.reinit.from_leader
-        return requested or self.operations.restore_work.is_emptied
+        is_unproven = self.rejoining.repair_unproven
+        return requested or self.operations.restore_work.is_emptied or is_unproven
 
     @property
     def is_withdrawing(self) -> bool:

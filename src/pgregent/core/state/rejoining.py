@@ -47,6 +47,9 @@ class Rejoining:
     clone_unproven: bool = False
     """Whether this standby has not streamed since it was cloned. Failed starts then lead to no
     further clone."""
+    repair_unproven: bool = False
+    """Whether this standby has not streamed since it was repaired in place. Its next clone then
+    does not use the method again whose result did not work."""
     stuck_clones: int = 0
     """How often this standby was cloned for lack of WAL since it last streamed."""
     restarted_for_damage_at: int = -1

@@ -9,6 +9,7 @@ from pgregent.core.events import Reinitialize
 from pgregent.core.operations.reinitialize import reinitialize_refusal
 from pgregent.core.reasons import code_of
 from tests.rigs.sim.fake_postgres import Server
+from tests.rigs.sim.fake_wal import Disk
 from tests.rigs.sim.port import Port
 from tests.rigs.sim.story import Story
 from tests.rigs.sim.world import Work
@@ -40,6 +41,18 @@ def refuse_repairs(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(Port, "begin_repair", refuse)
 
 
+def break_starts(monkeypatch: pytest.MonkeyPatch, disk: Disk) -> None:
+    boots = Server._booted
+
+    def fails(server: Server) -> None:
+        if server.disk is disk:
+            server.die("could not locate a valid checkpoint record")
+        else:
+            boots(server)
+
+    monkeypatch.setattr(Server, "_booted", fails)
+
+
 @pytest.mark.parametrize("by_itself", [False, True])
 def test_the_data_is_overwritten_only_after_the_others_have_all_commits(by_itself: bool) -> None:
     story = Story()
@@ -64,20 +77,27 @@ def test_keep_data_waits_until_the_primary_has_removed_a_standby_that_cannot_sta
 ) -> None:
     story = Story(standby_grace=90.0, clients=False)
     keep_data(story, "n2")
-    broken, boots = story["n2"].disk, Server._booted
-
-    def fails(server: Server) -> None:
-        if server.disk is broken:
-            server.die("could not locate a valid checkpoint record")
-        else:
-            boots(server)
-
-    monkeypatch.setattr(Server, "_booted", fails)
+    broken = story["n2"].disk
+    break_starts(monkeypatch, broken)
     story["n2"].kill_server()
     story.until("n2 has given up its data", lambda: story["n2"].disk is not broken, 140.0)
     assert "n2" not in story.rule(), "a synchronous standby set still counts on n2"
     story.well()
     assert "repair" in story.checker.ways
+
+
+def test_a_repair_whose_result_does_not_start_is_followed_by_an_ordinary_clone(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    story = Story(clients=False)
+    keep_data(story, "n2")
+    assert ask(story, "n2") == ""
+    story.until("n2 has given up its data", lambda: not story["n2"].disk.exists, 20.0)
+    story.until("n2 is repaired", lambda: story["n2"].disk.exists, 20.0)
+    break_starts(monkeypatch, story["n2"].disk)
+    story.checker.ways.clear()
+    story.well(120.0)
+    assert "clone" in story.checker.ways and "repair" not in story.checker.ways
 
 
 def test_an_interrupted_repair_continues() -> None:

@@ -187,8 +187,8 @@ def remove_own_state(config: ServerConfig, record: Record) -> None:
     replaced disk its directory."""
     place = path(config)
     with file_errors("could not prepare the repair", name_file=True):
-        (place / "backup_label").unlink(missing_ok=True)
-        (place / markers.LIST_FILE).unlink(missing_ok=True)
+        for name in ("backup_label", "tablespace_map", markers.LIST_FILE):
+            (place / name).unlink(missing_ok=True)
         for location in map(Path, record.links.values()):
             if not location.exists():
                 make_dir(location, config.owner)
@@ -198,8 +198,7 @@ def remove_own_state(config: ServerConfig, record: Record) -> None:
 
 def remove_leftovers(config: ServerConfig, record: Record) -> None:
     """After an update, remove what a backup does not have and a method may have left: the old WAL,
-    the slots, and the tablespaces that are newer than the backup. Recovery creates those again, and
-    must not find their later pages."""
+    the slots, and the tablespaces that the method has dropped or put elsewhere."""
     place = path(config)
     with file_errors("could not remove the old data", name_file=True):
         for slot in list_dir(place / "pg_replslot"):

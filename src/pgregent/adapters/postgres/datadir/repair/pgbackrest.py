@@ -2,9 +2,11 @@
 
 import asyncio
 import os
+import re
 import shutil
 import uuid
 from dataclasses import replace
+from itertools import pairwise
 from pathlib import Path
 
 from pgregent.adapters.postgres import tablespaces
@@ -19,38 +21,47 @@ from pgregent.ports.postgres import ReplicaMethod, Upstream
 from pgregent.utilities.sizes import format_size
 from pgregent.utilities.timeline_history import fork_point
 
-_WHOLE_BACKUP = (
-    "--type=none",
+_OWN_PLACES = (
+    "--delta",
     "--no-link-all",
     "--reset-link-map",
     "--reset-tablespace-map-all",
     "--reset-db-include",
     "--reset-db-exclude",
-    "--archive-mode=preserve",
 )
-"""Overrides what pgBackRest's configuration may say about the operator's own restores."""
+"""Overrides the operator's options. pgBackRest would clean the directories that the links of the
+backup's own host point to, which here may belong to data that was set aside."""
+_OVERRIDDEN = re.compile(r"--(no-|reset-)?(delta|link-|tablespace-map|db-include|db-exclude)")
+_TAKES_VALUE = re.compile(r"--(link-map|tablespace-map(-all)?|db-include|db-exclude)")
 
 
 def method_of(command: str) -> ReplicaMethod | None:
     """Return a restore from the repository that this restore_command reads, if it is pgBackRest."""
     if (call := call_in(command)) is None:
         return None
-    words = ("env", *call, *_WHOLE_BACKUP, "restore")
+    words = ("env", *call, "--type=none", "--archive-mode=preserve", "restore")
     return ReplicaMethod(name="pgBackRest", command=words, gets_parameters=False)
 
 
-async def why_useless(config: ServerConfig, backup: Backup | None, source: Upstream) -> str:
-    """Why this backup cannot become a standby of `source` here; empty if it can. Raises
+async def why_useless(
+    config: ServerConfig, method: ReplicaMethod, backup: Backup | None, source: Upstream
+) -> str:
+    """Why this backup cannot become a standby of `source` here; empty if it can. Raises Refused,
     Unavailable."""
     if backup is None:
         return "pgBackRest has no backup"
     async with restore_command.primary_session(config, source) as primary:
         wal = (await status_queries.observe(primary.conn)).flush_lsn - backup.start_lsn
+        spaces = await status_queries.tablespaces(primary.conn)
     if backup.system_id != primary.system_id:
         return f"the backup {backup.label} is from another cluster or major version"
     fork = fork_point(primary.history, backup.timeline)
     if backup.timeline != primary.timeline and (fork is None or backup.stop_lsn > fork):
         return f"the backup {backup.label} is not in the timeline history of {source.name}"
+    stored = await pgbackrest_info.tablespaces(config, method.command, backup)
+    # Recovery would create it at the primary's path of that time, not where this member has it.
+    if newer := next((space for space in spaces if space.oid not in stored), None):
+        return f"the tablespace {newer.name} is newer than the backup {backup.label}"
     if wal > await asyncio.to_thread(_room_for_wal, config):
         return f"the {format_size(wal)} of WAL since the backup {backup.label} do not fit"
     return ""
@@ -69,12 +80,14 @@ async def with_delta(config: ServerConfig, method: ReplicaMethod, place: Path) -
     locations of the member that it was taken from, which differ after a clone. Raises Refused."""
     if (backup := await pgbackrest_info.chosen_backup(config, method.command)) is None:
         raise Refused("pgBackRest has no backup")
-    options = [] if "--delta" in method.command else ["--delta"]
-    if not any(word.startswith("--tablespace-map") for word in method.command):
-        spaces = await pgbackrest_info.tablespaces(config, method.command, backup)
-        for oid, theirs in spaces.items():
-            options.append(f"--tablespace-map={oid}={_own_location(place, oid, theirs)}")
-    return replace(method, command=(*method.command, *options))
+    spaces = await pgbackrest_info.tablespaces(config, method.command, backup)
+    maps = [f"--tablespace-map={oid}={_own_location(place, oid, at)}" for oid, at in spaces.items()]
+    kept = (
+        word
+        for before, word in pairwise(("", *method.command))
+        if not _OVERRIDDEN.match(word) and not _TAKES_VALUE.fullmatch(before)
+    )
+    return replace(method, command=(*kept, *_OWN_PLACES, *(maps or ["--reset-tablespace-map"])))
 
 
 def _own_location(place: Path, oid: int, theirs: Path) -> Path:

@@ -12,7 +12,12 @@ from pgregent.adapters.postgres.conf import tls_files
 from pgregent.adapters.postgres.conf.passfile import prepare_tools_login
 from pgregent.adapters.postgres.datadir import clone, replica_method, room
 from pgregent.adapters.postgres.datadir.pgbackrest_info import chosen_backup, is_restore
-from pgregent.adapters.postgres.datadir.repair import directory, own_wal, pgbackrest
+from pgregent.adapters.postgres.datadir.repair import (
+    directory,
+    own_wal,
+    pgbackrest,
+    restored_tablespaces,
+)
 from pgregent.adapters.postgres.datadir.repair.command_lock import command_lock, require_no_command
 from pgregent.adapters.postgres.postmaster import remove_stale_pid_file
 from pgregent.adapters.postgres.queries import status as status_queries
@@ -125,7 +130,7 @@ async def _can_update(config: ServerConfig, source: Upstream) -> bool:
         backup = await chosen_backup(config, method.command)
     except Refused as error:
         raise Refused(f"{error}; add --from-leader to copy all files from the primary") from error
-    why = await pgbackrest.why_useless(config, backup, source)
+    why = await pgbackrest.why_useless(config, method, backup, source)
     if why and method.keep_data:
         raise Refused(f"{why}: take a backup, or add --from-leader to copy all files")
     if why:
@@ -181,3 +186,6 @@ async def _restore(config: ServerConfig, method: ReplicaMethod, source: Upstream
     with command_lock(config) as lock:
         await replica_method.update_replica(config, method, place, login, lock)
     await asyncio.to_thread(backup_start, place)  # It fails unless a backup was restored.
+    async with config.remote_session(source) as conn:
+        expected = await status_queries.tablespaces(conn)
+    await asyncio.to_thread(restored_tablespaces.link_all, place, expected)
