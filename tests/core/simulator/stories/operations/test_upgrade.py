@@ -2,6 +2,7 @@
 whichever phase."""
 
 from collections.abc import Callable
+from dataclasses import replace
 from typing import Any
 
 import pytest
@@ -381,12 +382,11 @@ def test_the_stopped_primary_does_not_wait_for_a_standby_that_needs_a_clone() ->
 
 
 def test_the_stopped_primary_does_not_wait_for_a_standby_that_was_promoted_manually() -> None:
+    """Such a standby is marked for a clone, and keeps its identity until then."""
     story = Story(2)
     begin(story, until="stopping")
-    server = story["n2"].server
-    assert server is not None
-    server.by_hand = server.disk.foreign = True
-    server.request_promotion()
+    state(story, "n2").durable = replace(state(story, "n2").durable, stage=Stage.CLONE)
+    story["n2"].kill_server()
     story.until("the cancellation", lambda: stored(story).phase == CANCELLED, 20.0)
     ends_with(story, OLD)
 
