@@ -162,3 +162,27 @@ def test_the_old_data_directory_starts_and_its_tablespace_is_not_forgotten(
     assert orphan.name in cluster.cli("disks").out
     shutil.rmtree(orphan)
     until("the warning ends", lambda: STALE_TABLESPACE not in cluster.problems("b"))
+
+
+def test_a_clone_does_not_replay_the_creation_of_its_tablespace(bin_dir: Path) -> None:
+    """A standby's base backup begins at its last restartpoint. Replaying CREATE TABLESPACE would
+    link the tablespace to another directory than the one that has the clone's marker."""
+    with DiskCluster(bin_dir) as cluster:
+        cluster.set_tags("c", clonefrom=True)
+        start_with_tablespace(cluster)
+        cluster.sql("c", "CHECKPOINT")
+        later = cluster.volume / "later"
+        for name in cluster.names:
+            cluster.directory(f"disk-{name}", later.name)
+        cluster.sql("a", f"CREATE TABLESPACE later LOCATION '{later}'")
+        cluster.sql("a", "CREATE TABLE recent TABLESPACE later AS SELECT 1")
+        cluster.wait_sql("c", "SELECT count(*) FROM recent", [(1,)])
+        reclone(cluster, "b")
+        links = (cluster.base / "b/data/pg_tblspc").iterdir()
+        assert {link.readlink().parent for link in links} == {cluster.volume, later}
+        assert "BACKUP FROM: primary" in (cluster.base / "b/data/backup_label.old").read_text()
+
+        cluster.sql("c", "CHECKPOINT")
+        reclone(cluster, "b")
+        assert "BACKUP FROM: standby" in (cluster.base / "b/data/backup_label.old").read_text()
+        take_over(cluster, "b", 1000)

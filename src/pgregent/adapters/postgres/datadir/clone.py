@@ -165,6 +165,8 @@ async def ensure(
             await asyncio.to_thread(_write_info, config, source)
         return None  # All WAL comes from an archive.
     source = await upstream_host.choose(config, source)
+    if original is not None:
+        await _check_donor(config, original.member)
     wal_is_complete = asyncio.Event()
     wal_holder = asyncio.create_task(_hold_wal(config, source, wal_is_complete))
     try:
@@ -186,6 +188,14 @@ async def ensure(
         raise
     wal_is_complete.set()
     return await wal_holder
+
+
+async def _check_donor(config: ServerConfig, donor: Upstream) -> None:
+    """A standby's base backup begins at its last restartpoint. A clone that replayed a later CREATE
+    TABLESPACE would link to the primary's location, instead of its own marked directory."""
+    async with config.remote_session(donor) as conn:
+        if await status_queries.has_new_tablespace(conn):
+            raise Refused(f"a tablespace is newer than the last restartpoint of {donor.name}")
 
 
 async def _create(config: ServerConfig, source: Upstream, wal_is_complete: asyncio.Event) -> None:

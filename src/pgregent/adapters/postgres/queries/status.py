@@ -206,6 +206,17 @@ async def tablespaces(conn: Connection) -> tuple[Tablespace, ...]:
     return tuple(Tablespace(**row) for row in await fetch(conn, query, timeout=5.0))
 
 
+async def has_new_tablespace(conn: Connection) -> bool:
+    """True if a tablespace may have been created since the last checkpoint or restartpoint. A
+    shutdown checkpoint has no oldest active transaction. Raises Unavailable."""
+    query = """
+        SELECT count(*) > 0 FROM pg_tablespace t, pg_control_checkpoint() c
+        WHERE pg_tablespace_location(t.oid) LIKE '/%%' AND age(t.xmin) BETWEEN 0 AND age(
+            CASE WHEN c.oldest_active_xid = '0' THEN split_part(c.next_xid, ':', 2)::xid
+            ELSE c.oldest_active_xid END)"""
+    return await value(conn, query, timeout=5.0)
+
+
 async def has_file(conn: Connection, path: str) -> bool:
     """True if `path` exists on the server's host. Raises Unavailable."""
     query = "SELECT (pg_stat_file(%s, true)).size IS NOT NULL"
