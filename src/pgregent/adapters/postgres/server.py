@@ -708,10 +708,11 @@ class LocalServer:
     async def prepare_rewind(self, source: Upstream, lost_from: int = 0) -> None:
         await self._supervisor.stop_unguarded()
         await self.storage.require_for_start()
+        # This comes first, because it restores the WAL that only the archive has.
+        await self._rewinder.prepare(self.config, source)
         if lost_from and (kept := await self._files(diverged_wal.save, self.config, lost_from)):
             size = sum(segment.stat().st_size for segment in kept.iterdir())
             self._on_set_aside(kept, size)
-        await self._rewinder.prepare(self.config, source)
 
     async def rewind(self, source: Upstream) -> int:
         try:

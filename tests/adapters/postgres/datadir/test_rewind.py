@@ -6,9 +6,12 @@ from pathlib import Path
 
 import pytest
 
+from pgregent.adapters.postgres.datadir import diverged_wal
 from pgregent.adapters.postgres.server import LocalServer
+from pgregent.adapters.postgres.wal.timelines import read_history
 from pgregent.core.errors import Refused
 from pgregent.core.reasons import CANNOT_REWIND, REWIND_NOT_BEGUN, UNCLEAN_SHUTDOWN
+from pgregent.utilities.timeline_history import parse_history
 from tests.adapters.postgres.archive.test_restore_command import add, recycle_wal
 from tests.adapters.postgres.datadir.diverging import files_of, follows, fork, start_pair
 from tests.rigs.postgresql import pg
@@ -43,7 +46,11 @@ async def test_the_archive_has_the_wal_that_both_sides_have_removed(members: Mem
     await recycle_wal(n2)
     await n1.stop(False)
     kept = (n1.config.data_dir / "base/1/1259").stat().st_ino
-    await n1.prepare_rewind(upstream(n2))
+    [entry] = parse_history(read_history(n2.config.data_dir, 2))
+    with refused(CANNOT_REWIND):
+        diverged_wal.save(n1.config, entry.switch_lsn)
+    await n1.prepare_rewind(upstream(n2), entry.switch_lsn)
+    assert len(list(n1.config.data_dir.parent.glob("data.lost-wal-*/*"))) >= 4
     ((before,),) = await shown(n2, "SELECT pg_current_wal_flush_lsn() - '0/0'")
     consistent_at = await n1.rewind(upstream(n2))
     assert consistent_at == n1.config.control_data().min_recovery_end_lsn >= before

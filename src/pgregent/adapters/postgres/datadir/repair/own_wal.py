@@ -11,7 +11,6 @@ from pgregent.adapters.postgres.server_config import ServerConfig
 from pgregent.adapters.postgres.standby.divergence import divergence_point
 from pgregent.adapters.postgres.wal.listing import list_wal
 from pgregent.adapters.postgres.wal.timelines import read_history
-from pgregent.adapters.postgres.wal.torn_record import readable_segments
 from pgregent.adapters.postgres.wal.written_end import written_end
 from pgregent.core.errors import Refused
 from pgregent.core.types.register import Position
@@ -33,21 +32,19 @@ async def save_diverged(
     if status.in_recovery and config.upstream_cluster is None:
         raise Refused(f"{source.name} is not the primary")
     with file_errors(f"could not read the WAL of {config.data_dir}"):
-        fork, end = await asyncio.to_thread(_find_fork, config, status, history)
-        if not fork:
-            return None
-        if may_be_only_copy:
-            raise _needed(config, "may have the only copy of commits that a failover gave up")
-        segments = await asyncio.to_thread(readable_segments, config.data_dir, fork)
-    if (end - 1) // status.wal_segment_size not in segments:
-        raise _needed(config, f"has diverged at {format_lsn(fork)}, and lacks the WAL since then")
-    return await asyncio.to_thread(diverged_wal.save, config, fork)
+        fork = await asyncio.to_thread(_find_fork, config, status, history)
+    if not fork:
+        return None
+    if may_be_only_copy:
+        raise _needed(config, "may have the only copy of commits that a failover gave up")
+    try:
+        return await asyncio.to_thread(diverged_wal.save, config, fork)
+    except diverged_wal.Incomplete as error:
+        raise _needed(config, f"may have the only copy of commits ({error})") from error
 
 
-def _find_fork(
-    config: ServerConfig, theirs: status_queries.PgStatus, history: bytes
-) -> tuple[int, int]:
-    """Return where this server's WAL leaves that of the source, or else 0, and where it ends."""
+def _find_fork(config: ServerConfig, theirs: status_queries.PgStatus, history: bytes) -> int:
+    """Return where this server's WAL leaves that of the source, or else 0."""
     data = config.data_dir
     control = None
     with suppress(Refused):
@@ -58,7 +55,7 @@ def _find_fork(
         same = newest == theirs.timeline and read_history(data, newest) == history
         if not (same and (data / "standby.signal").exists()):
             raise _needed(config, "has no readable control file, so its WAL cannot be compared")
-        return 0, 0
+        return 0
     if control.system_identifier != theirs.system_identifier:
         raise _needed(config, "belongs to another cluster or major version")
     if control.state in _PRIMARY_STATES and control.timeline == theirs.timeline:
@@ -71,7 +68,7 @@ def _find_fork(
     if end.timeline == theirs.timeline and end.lsn > theirs.end_lsn and not theirs.in_recovery:
         raise _needed(config, f"has WAL up to {format_lsn(end.lsn)}, which the primary lacks")
     ours = read_history(data, end.timeline)
-    return divergence_point(end, ours, theirs.timeline, history), end.lsn
+    return divergence_point(end, ours, theirs.timeline, history)
 
 
 def _needed(config: ServerConfig, why: str) -> Refused:
