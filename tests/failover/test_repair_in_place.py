@@ -197,3 +197,37 @@ def test_an_interrupted_repair_waits_for_its_disk_and_continues(cluster: BackedU
     cluster.wait_healthy()
     assert "pgBackRest" in (cluster.data("b") / "backup_label.old").read_text()
     takes_over_with(cluster, "b", 10)
+
+
+def test_a_tablespace_that_only_the_map_names_keeps_its_rows(cluster: BackedUpCluster) -> None:
+    """A backup in tar format has no links. Replay would silently create a tablespace that is
+    missing, with only the rows that were added during the repair."""
+    work = cluster.directory("work")
+    script = cluster.base / "from-tar"
+    script.write_text(
+        f"""#!/bin/sh -e
+        for a; do case $a in --connstring=*) from="${{a#*=}}";; esac; done
+        {cluster.bin_dir}/pg_basebackup -c fast -Ft -X none -d "$from" -D {work}/backup
+        rm "$PGDATA"/pg_tblspc/*
+        tar -C "$PGDATA" -xf {work}/backup/base.tar
+        while read oid place; do
+            mkdir -p $place; tar -C $place -xf {work}/backup/$oid.tar
+        done < "$PGDATA/tablespace_map"
+        touch {work}/copied
+        until test -e {work}/go; do sleep 0.1; done
+        """
+    )
+    script.chmod(0o755)
+    method = {"command": str(script), "keep_data": True}
+    cluster.postgresql = {**cluster.postgresql, "create_replica_methods": ["tar"], "tar": method}
+    takes_over_with(cluster, "b", 9)
+    cluster.stop("a")
+    cluster.start("a").wait_healthy()
+    cluster.sql("b", "CHECKPOINT")
+    assert cluster.cli("reinit", "a", "--force").code == 0
+    until("the backup is unpacked", (work / "copied").exists)
+    cluster.sql("b", "INSERT INTO orders VALUES (10)")
+    (work / "go").touch()
+    until("a is repaired", (cluster.data("a") / "backup_label.old").exists)
+    cluster.wait_healthy()
+    takes_over_with(cluster, "a", 10)
