@@ -155,6 +155,12 @@ async def test_nothing_is_given_up_for_a_clone_that_could_not_begin(members: Mem
     await run(n1, "ALTER ROLE replicator LOGIN")
     with pytest.raises(Refused):
         await n2.begin_repair(replace(upstream(n1), host=""))
+    wal = n2.config.data_dir / "pg_wal"
+    wal.symlink_to(inside := wal.rename(wal.with_name("inside")))
+    with refused("inside_data_dir"):
+        await n2.begin_repair(upstream(n1))
+    wal.unlink()
+    inside.rename(wal)
     location = n1.config.data_dir.parent / "log"
     await run(n1, f"CREATE TABLESPACE shared LOCATION '{location}'")
     with refused("shared_tablespace"):

@@ -92,7 +92,15 @@ def check_disks(config: ServerConfig) -> None:
                 f"cannot repair {data} in place, because a disk is mounted at {mounted}: mount it "
                 "elsewhere, and link to it"
             )
-        require_disks(config, _describe(data, can_update=False))
+        record = _describe(data, can_update=False)
+        for link, location in record.links.items():
+            if Path(os.path.realpath(location)).is_relative_to(data.resolve()):
+                raise Refused(
+                    f"cannot repair {data} in place, because {link} links into that directory: "
+                    "move its files elsewhere",
+                    "inside_data_dir",
+                )
+        require_disks(config, record)
 
 
 def require_disks(config: ServerConfig, record: Record) -> None:

@@ -16,7 +16,6 @@ from pgregent.adapters.postgres.datadir.pgbackrest_info import Backup
 from pgregent.adapters.postgres.process.pgbackrest_call import call_in
 from pgregent.adapters.postgres.queries import status as status_queries
 from pgregent.adapters.postgres.server_config import ServerConfig
-from pgregent.core.errors import Refused
 from pgregent.ports.postgres import ReplicaMethod, Upstream
 from pgregent.utilities.sizes import format_size
 from pgregent.utilities.timeline_history import fork_point
@@ -68,18 +67,18 @@ async def why_useless(
 
 
 def _room_for_wal(config: ServerConfig) -> float:
-    wal = config.data_dir / "pg_wal"
+    wal = tablespaces.last_data_dir(config) / "pg_wal"
     try:
         return shutil.disk_usage(wal).free + sum(file.stat().st_size for file in wal.iterdir())
     except OSError:
         return float("inf")  # The repair stops before it fills a disk.
 
 
-async def with_delta(config: ServerConfig, method: ReplicaMethod, place: Path) -> ReplicaMethod:
+async def with_delta(
+    config: ServerConfig, method: ReplicaMethod, backup: Backup, place: Path
+) -> ReplicaMethod:
     """Return the method with the options that update `place`. The backup has the tablespace
     locations of the member that it was taken from, which differ after a clone. Raises Refused."""
-    if (backup := await pgbackrest_info.chosen_backup(config, method.command)) is None:
-        raise Refused("pgBackRest has no backup")
     spaces = await pgbackrest_info.tablespaces(config, method.command, backup)
     maps = [f"--tablespace-map={oid}={_own_location(place, oid, at)}" for oid, at in spaces.items()]
     kept = (

@@ -178,7 +178,11 @@ async def _update(
 async def _restore(config: ServerConfig, method: ReplicaMethod, source: Upstream) -> None:
     place = directory.path(config)
     if is_restore(method.command):
-        method = await pgbackrest.with_delta(config, method, place)
+        # There may have been a failover or a new backup since the repair began.
+        backup = await chosen_backup(config, method.command)
+        if (why := await pgbackrest.why_useless(config, method, backup, source)) or not backup:
+            raise Refused(why)
+        method = await pgbackrest.with_delta(config, method, backup, place)
     elif user := tablespaces.user_of_tablespaces(config):
         raise Refused(f"the command could overwrite the tablespaces of {user}")
     passfile = config.state_dir / "copy.pgpass"
