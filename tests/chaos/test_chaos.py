@@ -23,6 +23,7 @@ from tests.rigs.chaos.disks import Disk, make_base, remove_base
 from tests.rigs.chaos.hooked_agent import kind_of_write
 from tests.rigs.chaos.leftovers import NEEDS
 from tests.rigs.chaos.rounds import Round, longest_silence
+from tests.rigs.cluster.checkers.clones import REINIT, Clone
 from tests.rigs.cluster.processes import alive
 from tests.rigs.waiting import LIMIT_S, until
 
@@ -332,7 +333,9 @@ def test_the_totals_count_the_worst_entry_point_of_each_round() -> None:
     first = Round(["kill-node"], "bank", "zookeeper", outages=outages, acknowledged=7)
     outages = {"entry": 1.5}
     second = Round(["kill-node", "ring"], "bank", "etcd", outages=outages, violations=["lost"])
+    first.clones = second.clones = [Clone("n1", "", REINIT)]
     text = tally.summary([first, second])
+    assert text.endswith("2 clones (reinit: 2)")
     assert "2 rounds, 1 of them failed; etcd, zookeeper; 2 kinds of fault, 7 acknowledged" in text
     assert "median 1.00 s, worst 1.50 s" in text
     assert tally.summary([])

@@ -88,6 +88,7 @@ def main() -> int:
             sites,
             given.wal_segment_size,
             findings=not given.release,
+            judges_clones=not given.release,
         )
         preloaded.enabled = True
         try:

@@ -8,6 +8,7 @@ from dataclasses import dataclass
 
 import psycopg
 
+from pgregent.adapters.postgres.server_config import copy_name
 from pgregent.drill.verdict import LOST
 from tests.rigs.cluster.checkers.rows import lost_or_repeated
 from tests.scenario import findings
@@ -75,7 +76,7 @@ class Checks:
                 say(f"    checking again: {str(error).splitlines()[0]}")
             else:
                 system.warned.clear()
-                system.rolled_back = False
+                system.rolled_back = system.diverged = False
                 system.loss_accepted, system.was_asynchronous = False, not system.synchronous
                 return
         raise AssertionError("the primary does not stay for the length of a check")
@@ -198,6 +199,9 @@ class Checks:
         system = self._system
         found = system.warned.get(self._primary, set()) & {"slot_missing"}
         found |= set().union(*system.warned.values()) & {"slot_unprotected"}
+        if system.diverged and "slot_unprotected" in found:
+            # The new primary cannot know whether a consumer has received the discarded WAL.
+            self._excused.add("slot_lost")
         if system.loss_accepted:
             found.add("accepted loss")
         for consumer in self._consumers.all:
@@ -274,6 +278,7 @@ class Checks:
     def _slots(self, mark: _Mark) -> None:
         system = self._system
         idle = system.absent | {c.slot for c in self._consumers.all if c.paused}
+        idle |= {copy_name(name) for name in system.absent}
         query = (
             "SELECT slot_name, restart_lsn::text FROM pg_replication_slots"
             f" WHERE restart_lsn < '{mark.lsn}' OR wal_status = 'lost'"

@@ -18,10 +18,11 @@ from tests.rigs import timeouts
 from tests.rigs.cluster import sickness
 from tests.rigs.cluster.processes import belonging_to, send, working_in
 from tests.rigs.waiting import until
-from tests.scenario import cluster_stop, copies, findings, forgotten_rows
+from tests.scenario import cluster_stop, copies, findings, forgotten_rows, repair
 from tests.scenario.backups import PgBackRest
 from tests.scenario.consumers import TABLE, Consumers
 from tests.scenario.contents import stored_keys
+from tests.scenario.lost_marker import lose_marker_and_trust
 from tests.scenario.missing_disk import reboot_without_disk
 from tests.scenario.system import CLUSTER_SLOT, TAGS, Cluster, System, say, wait_through_errors
 from tests.scenario.upgrades import Upgrades
@@ -44,6 +45,7 @@ class Operations:
         self._system, self._decoder = system, consumers.decoder
         self._random = random.Random(seed)
         self._count = self._member_returns = self._consumer_returns = 0
+        self._repair_victims = itertools.cycle(("", *repair.VICTIMS))
 
     def apply(self, name: str) -> None:
         self._count += 1
@@ -260,7 +262,22 @@ class Operations:
         if standbys := self._standbys(cluster):
             name = self._random.choice(standbys)
             say(f"    {name}")
-            cluster.command("reinit", cluster.scope, name, "--wait")
+            cluster.reinit(name, "--wait")
+
+    def repair_in_place(self) -> None:
+        """Each call kills the next of these during the repair: nothing, the agent, the host."""
+        self._start_absent()
+        # A repair needs a server to compare the member's WAL with.
+        cluster = self._system.active if self._system.by_archive else self._cluster()
+        if standbys := self._standbys(cluster):
+            name = self._random.choice(standbys)
+            repair.repair_in_place(self._system, cluster, name, next(self._repair_victims))
+
+    def lost_marker(self) -> None:
+        self._start_absent()
+        cluster = self._cluster()
+        if standbys := self._standbys(cluster):
+            lose_marker_and_trust(self._system, cluster, self._random.choice(standbys))
 
     def rewind(self) -> None:
         """Kill the primary's host while it has WAL that no standby has, and let it rejoin."""
@@ -276,7 +293,7 @@ class Operations:
         system, cluster = self._system, self._system.active
         linked, clone = system.primary(), self._random.choice(self._candidates(cluster))
         say(f"    {clone} is cloned")
-        cluster.insist("reinit", cluster.scope, clone, "--wait")
+        cluster.reinit(clone, "--wait", insist=True)
         self._switch_to(clone)
         self._diverge(linked)
         self._insert_rows()
@@ -324,6 +341,7 @@ class Operations:
         with faults.frozen(senders):
             system.machine.run(cluster.base / name, psql)
             self._kill(cluster, name)
+        system.diverged = True
         self._switch_to(source)
         cluster.start(name)
         system.wait_replayed(name)
@@ -393,6 +411,9 @@ class Operations:
         candidates = itertools.cycle([*standbys, *set(self._standbys(cluster)) - set(standbys)])
         say(f"    {primary} is lost")
         system.loss_accepted = True
+        # A member that reads the archive may have the lost WAL, too.
+        readers = set(self._standbys(cluster)) - set(standbys)
+        system.journal.allow("accepted loss", primary, *readers)
         for name in standbys:
             cluster.stop(name)
         system.execute(f"INSERT INTO {TABLE} VALUES ({-self._count}, 'doomed')")
@@ -515,6 +536,8 @@ class Operations:
         system.wait_replayed(*system.running())
         name = self._random.choice([system.primary(), *self._candidates(cluster)])
         say(f"    on {name}, to {now}")
+        # The standby cluster has replayed WAL that is given up, too.
+        system.journal.allow("restore", *(n for n in system.running() if n != name))
         done = cluster.command("restore", "--time", now, "--member", name)
         assert done.code == 0 and "WARNING" not in done.err, done.message
         system.loss_accepted = system.rolled_back = True
@@ -538,7 +561,7 @@ class Operations:
         system.follow(streaming=True)
         second = system.passive
         for member in (system.leader(second), *self._standbys(second)):
-            second.insist("reinit", second.scope, member, "--wait")
+            second.reinit(member, "--wait", insist=True)
         system.wait_replayed(*second.names)
         if system.by_archive:
             system.follow(streaming=False)
@@ -665,6 +688,8 @@ OPERATIONS: dict[str, tuple[Callable[[Operations], None], int]] = {
     "damage": (Operations.damage, 1),
     "restart": (Operations.restart, 2),
     "reinit": (Operations.reinit, 2),
+    "repair-in-place": (Operations.repair_in_place, 3),
+    "lost-marker": (Operations.lost_marker, 1),
     "rewind": (Operations.rewind, 2),
     "rewind-twice": (Operations.rewind_twice, 0),
     "mode": (Operations.mode, 1),
@@ -715,6 +740,8 @@ NOT_IN_RELEASES = (
     "minor",
     "stop-cluster",
     "missing-disk",
+    "lost-marker",
+    "repair-in-place",
     "warmup",
     "lose-successor",
     "agent-without-dcs",

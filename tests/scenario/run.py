@@ -11,6 +11,8 @@ from tempfile import TemporaryDirectory
 
 from pgregent.adapters.postgres.process import installation
 from pgregent.drill.writers import Client, Pace, Writers, create_table
+from tests.rigs.cluster.checkers import clones
+from tests.rigs.cluster.clone_journal import CloneJournal
 from tests.rigs.cluster.plain import reap
 from tests.rigs.cluster.processes import kill_all_of
 from tests.rigs.places import make_directory
@@ -61,6 +63,8 @@ class Plan:
     findings: bool = False
     """Whether the agents check often, and their findings are checked. Earlier releases export
     none."""
+    judges_clones: bool = True
+    """Whether a needless clone fails the run. Earlier releases clone more often."""
 
 
 def draw(seed: int, count: int, names: Sequence[str]) -> list[str]:
@@ -103,8 +107,9 @@ def run(plan: Plan) -> None:
         tool = PgBackRest if version.major <= LAST_FOR_PGBACKREST else BaseBackup
         backups = tool(machine, plan.inline_environment)
         dcs, store = stack.enter_context(plan.store.running())
+        journal = CloneJournal()
         first, second = (
-            Cluster(names, machine, backups, store)
+            Cluster(names, machine, backups, store, journal)
             for names in (("a1", "a2", "a3", "a4"), ("b1", "b2"))
         )
         first.sites = SITES if plan.sites else {}
@@ -173,6 +178,8 @@ def _build(plan: Plan, machine: Machine, system: System, consumers: Consumers) -
     for name in patronis:
         wait_for_slot(name)
     system.backups.take(first.base / "a1", first.ports["a1"])
+    if not plan.store.has_patroni:
+        system.journal.allow(clones.FIRST_START, "a2")
     start("a2")
     for name in patronis:
         wait_for_slot(name, "a2")  # Patroni restarts a standby to copy a logical slot.
@@ -194,6 +201,7 @@ def _build(plan: Plan, machine: Machine, system: System, consumers: Consumers) -
 
     source = first.address | ({} if system.by_archive else {"primary_slot_name": CLUSTER_SLOT})
     second.dynamic = {**common, **mode, "slots": slots, "standby_cluster": source}
+    system.journal.allow(clones.FIRST_START, "a3", "a4", *second.names)
     first.start("a3", "a4")
     second.start()
     for name in system.running():
@@ -215,6 +223,7 @@ def _operate(
     gate: LocalGate,
 ) -> None:
     checks.run(restore=False)
+    _check_clones(plan, system)
     for number, name in enumerate(plan.operations, 1):
         say(f"{number}/{len(plan.operations)} {name} (the primary is {system.primary()})")
         with pooled.no_failure(writers) if plan.pooler and name in PLANNED else nullcontext():
@@ -226,12 +235,21 @@ def _operate(
             gate.check_serves(writers)
         is_due = number % _RESTORE_EVERY == 0 or name in USING_BACKUPS
         checks.run(restore=is_due and number < len(plan.operations))
+        _check_clones(plan, system)
     say("the last check")
     operations.finish()
     checks.run(restore=True, last=True)
+    _check_clones(plan, system)
     if plan.findings:
         checks.check_findings()
-    say("passed")
+    say(f"passed, with {clones.totals(system.journal.clones)}" if plan.judges_clones else "passed")
+
+
+def _check_clones(plan: Plan, system: System) -> None:
+    found = system.journal.recovered()
+    if plan.judges_clones and found:
+        say(f"    {clones.totals(found)}")
+        assert not (needless := clones.needless(found)), "; ".join(needless)
 
 
 def _keep_logs(to: Path, base: Path, system: System) -> None:

@@ -5,12 +5,14 @@ import re
 import time
 import urllib.request
 from collections.abc import Callable, Mapping, Sequence
-from contextlib import suppress
+from contextlib import nullcontext, suppress
 from pathlib import Path
 from typing import Any, TypeVar
 
 import psycopg
 
+from tests.rigs.cluster.checkers.clones import REINIT
+from tests.rigs.cluster.clone_journal import CloneJournal
 from tests.rigs.cluster.command import Finished
 from tests.rigs.cluster.configured import HOST, PASSWORD, ConfiguredCluster
 from tests.rigs.server_process import ServerProcess
@@ -35,6 +37,8 @@ _PARAMETERS = {
     "wal_keep_size": "32MB",
     "wal_receiver_status_interval": "1s",
 }
+REPAIR = "repair in place"
+_STOP_A_PRIMARY = ("switchover", "restart")
 _GAUGE = re.compile(r"^pgregent_(\w+)(?:\{.*\})? (\S+)$", re.MULTILINE)
 _ALERTS = (Path(__file__).parents[2] / "deploy" / "monitoring" / "alerts.yml").read_text()
 _BEGAN = time.monotonic()
@@ -56,13 +60,20 @@ class Cluster(ConfiguredCluster):
     """A cluster whose members each have a simulated host, and archive WAL with the backup tool."""
 
     def __init__(
-        self, names: Sequence[str], machine: Machine, backups: Backups, store: Mapping[str, Any]
+        self,
+        names: Sequence[str],
+        machine: Machine,
+        backups: Backups,
+        store: Mapping[str, Any],
+        journal: CloneJournal,
     ) -> None:
         # The waits are Patroni's, for the times when it runs the cluster.
         dcs = {"ttl": 20, "loop_wait": 1, "retry_timeout": 9}
         postgresql = {"parameters": _PARAMETERS, "use_pg_rewind": True}
         super().__init__(machine.bin_dir, names, {**dcs, "postgresql": postgresql}, TAGS)
         self.store = store
+        self.journal = journal
+        journal.data_dirs |= {name: member.data_dir for name, member in self.members.items()}
         self.sites: Mapping[str, str] = {}
         """Each member's site."""
         self.machine, self._backups = machine, backups
@@ -109,6 +120,14 @@ class Cluster(ConfiguredCluster):
     def _mounts(self, name: str) -> Sequence[str]:
         return self.machine.on(self.base / name)
 
+    def stop(self, *names: str) -> None:
+        with self.journal.fault(names):
+            super().stop(*names)
+
+    def kill(self, name: str) -> None:
+        with self.journal.fault([name]):
+            super().kill(name)
+
     @property
     def address(self) -> dict[str, str]:
         """The hosts and ports of all members, as libpq takes them."""
@@ -132,10 +151,16 @@ class Cluster(ConfiguredCluster):
 
     def command(self, *words: str) -> Finished:
         """Run a command that may be refused."""
-        done = self.cli(*words, "--force", timeout=2 * WITHIN_S)
+        with self.journal.fault(self.names) if words[0] in _STOP_A_PRIMARY else nullcontext():
+            done = self.cli(*words, "--force", timeout=2 * WITHIN_S)
         if done.code:
             say(f"    {words[0]}: exit code {done.code}: {done.message.strip()[-300:]}")
         return done
+
+    def reinit(self, name: str, *options: str, insist: bool = False) -> None:
+        """Run `pgregent reinit`, which justifies one clone. With `insist`, repeat a failure."""
+        self.journal.allow(REPAIR if "--in-place" in options else REINIT, name)
+        (self.insist if insist else self.command)("reinit", self.scope, name, *options)
 
     def insist(self, *words: str) -> str:
         """Repeat a command until it succeeds; returns its output."""
@@ -195,7 +220,7 @@ class System:
     ) -> None:
         self.active, self.passive = first, second
         """The cluster that has the primary, and the standby cluster."""
-        self.first, self.dcs = first, dcs
+        self.first, self.dcs, self.journal = first, dcs, first.journal
         self.by_archive, self.backups, self.machine = by_archive, backups, first.machine
         self.backups_replaced = 0
         """How often a new backup has replaced the oldest one."""
@@ -208,8 +233,9 @@ class System:
         """What each member reported before the current operation's faults."""
         self.loss_accepted = False
         self.rolled_back = False
+        self.diverged = False
         self.was_asynchronous = False
-        """Each of these three flags says that this was the case at some time since the last
+        """Each of these four flags says that this was the case at some time since the last
         check."""
 
     @property

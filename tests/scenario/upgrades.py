@@ -10,6 +10,7 @@ from pathlib import Path
 from pgregent.adapters import faults
 from pgregent.adapters.postgres.process.installation import postgres_version
 from tests.rigs.cluster import servers
+from tests.rigs.cluster.checkers.clones import FIRST_START
 from tests.rigs.cluster.command import COMMAND, clean_environment
 from tests.rigs.cluster.processes import belonging_to
 from tests.rigs.postgresql.versions import LAST_FOR_PGBACKREST
@@ -84,6 +85,7 @@ class Upgrades:
         system.wait_replayed(*system.running(cluster))
         system.execute("INSERT INTO spaced VALUES ('given up')")
         ((end,),) = system.execute("SELECT (pg_current_wal_lsn() + 2 * 16 * 1024 * 1024)::text")
+        system.journal.allow("rollback", *system.running(cluster))
         done = cluster.command("upgrade", "--rollback")
         assert done.code == 0 and system.primary() == keep, done.message
         system.kept.clear()
@@ -122,6 +124,7 @@ class Upgrades:
             return
         (cluster, old), self._unfinished = self._unfinished, None
         self._system.wait_replayed(*self._system.running(cluster))
+        self._system.journal.allow("kept on the old version", *self._system.kept)
         assert cluster.command("upgrade", "--finish").code == 0
         self._system.kept.clear()
         self._system.wait_replayed(*self._system.running(cluster))
@@ -141,7 +144,7 @@ class Upgrades:
             say("    no newer version is left")
             return None
         system, new = self._system, self._versions[0]
-        cluster = system.active
+        cluster, primary = system.active, system.primary()
         self._replace_old_backup_tool(new)
         rows = {key for (key,) in system.execute(_KEYS)}
         file = cluster.file(cluster.names[0])
@@ -163,6 +166,9 @@ class Upgrades:
             assert strike, f"an undisturbed upgrade was cancelled: {said}"
             return None
         assert not outcome["why"] and "physical replication to" in said, said
+        if strike:  # Standbys that have not linked their files by the commit are left out.
+            standbys = set(cluster.names) - {primary}
+            system.journal.allow("interrupted upgrade", *standbys)
         system.kept = {keep} if keep else set()
         return rows
 
@@ -243,6 +249,7 @@ class Upgrades:
         slot = {} if system.by_archive else {"primary_slot_name": CLUSTER_SLOT}
         cluster.dynamic = {**stored, "standby_cluster": source | slot}
         cluster.scope, cluster.bin_dir = f"{cluster.scope}-next", self._machine.bin_dir
+        system.journal.allow(FIRST_START, *cluster.names)
         cluster.start()
         system.wait_replayed(*cluster.names)
         if system.by_archive:

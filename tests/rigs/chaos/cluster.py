@@ -31,7 +31,9 @@ from tests.rigs.chaos.settings import (
     Settings,
     agent_yaml,
 )
+from tests.rigs.cluster.checkers.clones import FIRST_START
 from tests.rigs.cluster.checkers.redundancy import why_not_redundant
+from tests.rigs.cluster.clone_journal import CloneJournal
 from tests.rigs.cluster.command import COMMAND, Finished, run_cli
 from tests.rigs.cluster.nodes import Member, NodeProcesses, Nodes
 from tests.rigs.cluster.plain import own
@@ -63,6 +65,7 @@ class ChaosCluster(Nodes):
         self.base = self.dir = make_base()
         self.net = net.Net()
         self.services = Services()
+        self.journal = CloneJournal()
         self.disks: dict[str, Disk] = {}
         self._dcs = DCS[settings.dcs]
         self.dcs_servers = [f"dcs{number}" for number in range(1, settings.dcs_servers + 1)]
@@ -117,6 +120,8 @@ class ChaosCluster(Nodes):
         own(place)
         api_url = f"http://{host.address}:{REST_PORT}"
         self.members[name] = Member(name, place / "data", PORT, api_url, host.address)
+        self.journal.data_dirs[name] = place / "data"
+        self.journal.allow(FIRST_START, name)
 
     def _file(self, name: str) -> Path:
         return self.base / f"{name}.yml"

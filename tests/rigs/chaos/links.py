@@ -15,6 +15,7 @@ class Partition(Nemesis):
 
     def __init__(self, cluster: ChaosCluster, rng: random.Random, primary: str) -> None:
         super().__init__(cluster, rng, primary)
+        self.endanger_rewinds(None)
         self.undo.callback(cluster.net.mend)
 
     def split(self, one: list[str], other: list[str]) -> None:

@@ -12,6 +12,7 @@ from tests.rigs.chaos.dcs import DCS
 from tests.rigs.chaos.hooked_agent import POINTS
 from tests.rigs.chaos.nemesis import AGENT_START_S, DCS_START_S, Nemesis, are_gone, is_stopped
 from tests.rigs.chaos.settings import SCOPE
+from tests.rigs.cluster.checkers.clones import REINIT
 from tests.rigs.cluster.command import COMMAND, clean_environment
 from tests.rigs.cluster.processes import alive
 from tests.rigs.waiting import until
@@ -28,6 +29,7 @@ class DiskFull(Nemesis):
     def strike(self) -> None:
         disk = self.cluster.disks[self.victim()]
         self.description = f"{self.name} of {disk.place.name}"
+        self.endanger_rewinds([disk.place.name])
         self.undo.callback(disk.empty)
         disk.fill()
         assert disk.free_bytes() < 1 << 20, f"{disk.free_bytes()} bytes are free"
@@ -41,6 +43,7 @@ class DiskFrozen(Nemesis):
     def strike(self) -> None:
         disk = self.cluster.disks[self.victim()]
         self.description = f"{self.name} of {disk.place.name}"
+        self.endanger_rewinds([disk.place.name])
         disk.freeze()
         self.undo.callback(disk.thaw)
 
@@ -61,7 +64,7 @@ class ClockJump(Nemesis):
         agent = self.cluster.node(victim).agent
         if agent is not None and self.rng.random() < 0.5:
             self.description += ", its agent killed"
-            kill_at_once([agent])
+            self.kill(victim, [agent])
 
 
 class _Dcs(Nemesis):
@@ -157,7 +160,7 @@ class AgentKilledAt(Nemesis):
         new.rename(file)
         self.description = f"{self.name}: {self.point}"
         pids = self.cluster.postgres_processes(self.primary)
-        kill_at_once(sorted(pids))
+        self.kill(self.primary, pids)
         until(f"{self.primary}'s server is gone", lambda: are_gone(pids))
 
     def is_due(self) -> bool:
@@ -207,6 +210,7 @@ class Switchover(Operator):
 
     def wants(self) -> list[str]:
         to = self.rng.choice(["", *self.standbys()])
+        self.endanger_rewinds(None)  # It stops whichever member is the primary by then.
         self.description = f"{self.name} from {self.primary}" + (f" to {to}" if to else "")
         return ["--candidate", to]
 
@@ -219,6 +223,7 @@ class Restart(Operator):
     def wants(self) -> list[str]:
         victim = self.victim()
         self.description = f"{self.name} of {victim}"
+        self.endanger_rewinds([victim])
         return ["--timeout", "60", victim]
 
 
@@ -230,6 +235,7 @@ class Reinit(Operator):
     def wants(self) -> list[str]:
         victim = self.rng.choice(self.standbys())
         self.description = f"{self.name} of {victim}"
+        self.cluster.journal.allow(REINIT, victim)
         return ["--wait", victim]
 
 

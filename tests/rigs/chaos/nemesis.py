@@ -48,6 +48,16 @@ class Nemesis(ABC):
         """Undo the fault. All steps are tried, even if one of them fails."""
         self.undo.close()
 
+    def endanger_rewinds(self, hosts: Iterable[str] | None) -> None:
+        """Record that, until it is healed, this fault can break a rewind to or from these hosts, or
+        any rewind if that is None. Call this before injecting it."""
+        self.undo.enter_context(self.cluster.journal.fault(hosts))
+
+    def kill(self, host: str, pids: Iterable[int]) -> None:
+        """Kill processes of a member. That can break only a rewind which has already begun."""
+        with self.cluster.journal.fault([host]):
+            kill_at_once(sorted(pids))
+
     def standbys(self) -> list[str]:
         """Return the members that were standbys before the fault."""
         return [name for name in self.cluster.names if name != self.primary]
@@ -113,7 +123,7 @@ class Kill(_Signal):
         if self.what == "node":
             self.cluster.services.down.add(victim)
             self.undo.callback(self.cluster.services.down.discard, victim)
-        kill_at_once(pids)
+        self.kill(victim, pids)
         until(f"{self.description}: gone", lambda: are_gone(pids))
 
 
@@ -121,7 +131,8 @@ class Freeze(_Signal):
     """Suspends processes with SIGSTOP. Healing resumes them with SIGCONT."""
 
     def strike(self) -> None:
-        _, pids = self.choose()
+        victim, pids = self.choose()
+        self.endanger_rewinds([victim])
         self.undo.enter_context(frozen(pids))
         until(f"{self.description}: stopped", lambda: all(map(is_stopped, pids)))
 

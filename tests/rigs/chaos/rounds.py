@@ -19,6 +19,7 @@ from tests.rigs.chaos.machines import AgentKilledAt, Operator
 from tests.rigs.chaos.nemesis import AGENT_START_S, DCS_START_S, Nemesis
 from tests.rigs.cluster.checkers import late_acknowledgements, shared_terms
 from tests.rigs.cluster.checkers.asynchronous import lawfully_lost
+from tests.rigs.cluster.checkers.clones import Clone, needless
 from tests.rigs.cluster.checkers.rows import lost_or_repeated
 from tests.rigs.cluster.writers import CREATE, TABLE, Writers
 from tests.rigs.waiting import eventually
@@ -38,6 +39,7 @@ faults the short lease does not apply."""
 _EVADE_THE_GUARD = {"freeze-node", "freeze-guard", "freeze-postgres", "freeze-postmaster"}
 """Faults after which an old primary may acknowledge commits beside the new one: its guard was
 frozen, or the SIGCONT that ends the fault resumes a server that the guard has suspended."""
+_NO_REWIND = "new timeline without use_pg_rewind"
 _ENOUGH = 20
 _LOOK_EVERY_S = 0.1
 _POINT_WITHIN_S = 8.0
@@ -62,6 +64,8 @@ class Round:
     lost: int = 0
     """The number of rows that an asynchronous cluster has lost, and was allowed to lose."""
     violations: list[str] = field(default_factory=list[str])
+    clones: list[Clone] = field(default_factory=list[Clone])
+    """The first round on a cluster also has the clones of the first start."""
 
 
 @dataclass(slots=True)
@@ -86,6 +90,8 @@ class Player:
         """Play one round. Raise AssertionError if the cluster does not recover."""
         found = Round([kind.name for kind in kinds], workload, self.cluster.settings.dcs)
         primary = await self.cluster.wait_redundant(REDUNDANT_WITHIN_S)
+        found.clones += self.cluster.journal.recovered()
+        timeline = await self._timeline(primary)
         await self._make_table()
         writers = Writers(
             self.cluster.with_password(host="127.0.0.1", port=6432),
@@ -109,6 +115,12 @@ class Player:
         if not self.cluster.settings.synchronous:
             await self._excuse_losses(found, primary)
         found.violations += await self._violations()
+        if not self.cluster.settings.use_pg_rewind:
+            later = await self._timeline(primary)
+            # Each new timeline may leave any member with diverged WAL, also a standby.
+            self.cluster.journal.allow(_NO_REWIND, *self.cluster.names * (later - timeline))
+        found.clones += self.cluster.journal.recovered()
+        found.violations += needless(found.clones)
         found.unknown = clients.unknown + sum(a.outcome == "unknown" for a in writers.history)
         found.stale = clients.stale
         found.acknowledged = sum(a.outcome == "ok" for a in writers.history) + clients.acknowledged
@@ -187,6 +199,13 @@ class Player:
         while (left := end - time.monotonic()) > 0:
             self.cluster.services.look()
             await asyncio.sleep(min(left, _LOOK_EVERY_S))
+
+    async def _timeline(self, primary: str) -> int:
+        query = "SELECT pg_walfile_name(pg_current_wal_lsn())"
+        async with await connect(self.cluster.direct(primary)) as conn:
+            row = await (await conn.execute(query)).fetchone()
+        assert row
+        return int(row[0][:8], 16)
 
     async def _make_table(self) -> None:
         async with await connect(self.cluster.dsn) as conn:

@@ -20,6 +20,7 @@ from tests.rigs.chaos.settings import drawn, in_sites
 from tests.rigs.chaos.sick_servers import SICK_SERVERS
 from tests.rigs.chaos.sites import SITES
 from tests.rigs.chaos.twice import DoubleStrike
+from tests.rigs.cluster.checkers.clones import totals
 from tests.rigs.cluster.workloads import WORKLOADS
 
 NEMESES = {kind.name: kind for kind in (*SIGNALS, *LINKS, *MACHINES, *SICK_SERVERS, DoubleStrike)}
@@ -132,6 +133,7 @@ class Run:
             f" doubt, {len(found.violations)} violations ({time.monotonic() - began:.0f} s)"
             + (f" point: {found.point}" if found.point else "")
             + (f" lost as announced: {found.lost}" if found.lost else "")
+            + (f" {totals(found.clones)}" if found.clones else "")
         )
         if found.violations:
             self.failures += 1

@@ -4,6 +4,7 @@ from collections.abc import Sequence
 from statistics import median
 
 from tests.rigs.chaos.rounds import Round
+from tests.rigs.cluster.checkers.clones import totals
 
 
 def summary(rounds: Sequence[Round]) -> str:
@@ -18,5 +19,6 @@ def summary(rounds: Sequence[Round]) -> str:
         f"{', '.join(sorted({played.dcs for played in rounds}))}; {len(kinds)} kinds of fault, "
         f"{sum(played.acknowledged for played in rounds):,} acknowledged commits; "
         f"write downtime: median {median(downtimes):.2f} s, worst {max(downtimes):.2f} s; "
-        f"redundant again after at most {max(played.redundant_s for played in rounds):.2f} s"
+        f"redundant again after at most {max(played.redundant_s for played in rounds):.2f} s; "
+        f"{totals([clone for played in rounds for clone in played.clones])}"
     )

@@ -6,7 +6,7 @@ import time
 from contextlib import ExitStack
 from pathlib import Path
 
-from pgregent.adapters.faults import frozen, kill_at_once
+from pgregent.adapters.faults import frozen
 from tests.rigs.chaos.nemesis import AGENT_START_S, Nemesis, are_gone
 from tests.rigs.waiting import until
 
@@ -26,7 +26,7 @@ class DoubleStrike(Nemesis):
     def strike(self) -> None:
         names = self.standbys()
         before = {name: self._newest_timeline(name) for name in names}
-        kill_at_once(self.cluster.postgres_processes(self.primary))
+        self.kill(self.primary, self.cluster.postgres_processes(self.primary))
         with ExitStack() as held:
             turning = self._hold(before, held)
             second = next((n for n in names if n != turning), self.primary)
@@ -51,7 +51,7 @@ class DoubleStrike(Nemesis):
         pids = self.cluster.all_processes_of(name)
         self.cluster.services.down.add(name)
         self.undo.callback(self.cluster.services.down.discard, name)
-        kill_at_once(pids)
+        self.kill(name, pids)
         until(f"{name} is gone", lambda: are_gone(pids))
 
     def _newest_timeline(self, name: str) -> int:
