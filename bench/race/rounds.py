@@ -8,6 +8,7 @@ from dataclasses import dataclass, replace
 
 import psycopg
 
+from bench.race import clones
 from bench.race.competitor import STREAMING, Competitor, Node, conninfo
 from bench.wal_position import move_to_middle, position_for_fault
 from bench.workloads import BULK_LOAD, DELAYS, EMPTY, IN_USE, Workload, value
@@ -93,12 +94,17 @@ class Round:
     """Commits that the old primary acknowledged after the new one's first; None if unknown."""
     unfenced: bool = False
     """Whether a thawed primary was still acknowledging commits when it was killed."""
+    cloned: bool | None = None
+    """Whether a node's data directory was replaced; None if unknown."""
 
 
 def run_round(competitor: Competitor, workload: Workload, fault: Fault, phase: float) -> Round:
     """Inject one fault while clients write, and wait until the cluster is fully redundant."""
     primary = _prepare(competitor, workload)
-    with Writers(TABLE, _clients(competitor)) as writers:
+    with (
+        clones.watching(node.data_dir for node in competitor.nodes) as is_cloned,
+        Writers(TABLE, _clients(competitor)) as writers,
+    ):
         with workload.running(competitor.bin_dir, competitor.dsn):
             _wait_writes(competitor, writers)
             competitor.wait_for_phase(primary, phase)
@@ -113,6 +119,7 @@ def run_round(competitor: Competitor, workload: Workload, fault: Fault, phase: f
         fault.repair(competitor, primary)
         new_primary = competitor.wait_healthy()
         healthy_at = time.monotonic()
+        cloned = is_cloned()
     keys = [int(key) for (key,) in competitor.run_query(new_primary, f"SELECT key FROM {TABLE}")]
     history = writers.history
     return Round(
@@ -127,6 +134,7 @@ def run_round(competitor: Competitor, workload: Workload, fault: Fault, phase: f
         new_primary != primary,
         count_late(history, primary.name),
         unfenced,
+        cloned,
     )
 
 

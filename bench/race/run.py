@@ -4,6 +4,7 @@ import ctypes
 import os
 import shutil
 import subprocess
+import tempfile
 from collections.abc import Generator, Iterable, Sequence
 from contextlib import closing, contextmanager, nullcontext
 from dataclasses import replace
@@ -20,6 +21,7 @@ from bench.race.packages import POSTGRES, Packages
 from bench.race.plan import COMPETITORS, Entrant, Plan
 from bench.race.results import Failure, Results
 from bench.race.rounds import Fault, run_round
+from bench.race.slowest import SlowestRounds
 from bench.race.table import mode_name
 from bench.tables import describe_machine, print_progress
 from bench.workloads import EMPTY, Workload
@@ -103,7 +105,12 @@ class Lane:
             with self._step(cluster, workload, fault.name):
                 found = run_round(cluster, workload, fault, phase)
                 self._race.results.rounds.append(found)
-                print_progress(f"{_label(cluster, workload)}, {fault.name}: {found.outage_s:.2f} s")
+                print_progress(
+                    f"{_label(cluster, workload)}, {fault.name}: {found.outage_s:.2f} s, redundant "
+                    f"{found.whole_s:.1f} s later{', by a clone' if found.cloned else ''}"
+                )
+                name = f"{cluster.name}-{mode_name(cluster.synchronous)}"
+                self._race.slowest.offer(name, found, cluster.base)
             if cluster.is_closed:
                 self._failed.add((workload, fault))
 
@@ -124,8 +131,9 @@ class Lane:
 class Race:
     """Measures entrants, and keeps their results in a file."""
 
-    def __init__(self, packages: Packages, results: Results, file: Path) -> None:
+    def __init__(self, packages: Packages, results: Results, file: Path, logs: Path) -> None:
         self.packages = packages
+        self.slowest = SlowestRounds(logs)
         self.results = results
         self._file = file
 
@@ -169,7 +177,9 @@ def run(plan: Plan, file: Path) -> None:
             for mode in plan.modes
         ]
         available = {kind: n for kind, n in plan.rounds.items() if kind.title not in missing}
-        race = Race(packages, results, file)
+        logs = Path(tempfile.mkdtemp(prefix="pgregent-slowest-rounds-"))
+        print_progress(f"the logs of each competitor's slowest round are kept in {logs}")
+        race = Race(packages, results, file, logs)
         for entrant in replace(plan, rounds=available).entrants():
             race.measure(entrant, plan.faults)
         results.save(file)

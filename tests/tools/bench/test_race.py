@@ -7,6 +7,7 @@ from xml.etree import ElementTree
 
 import pytest
 
+from bench.race import clones
 from bench.race.__main__ import parse, report
 from bench.race.competitor import Competitor, Node
 from bench.race.costs import Cost
@@ -17,6 +18,7 @@ from bench.race.plan import Entrant
 from bench.race.results import Failure, Results, read
 from bench.race.rounds import FAULTS, NODE_FROZEN, Fault, Round, count_late
 from bench.race.run import Race
+from bench.race.slowest import SlowestRounds
 from bench.race.table import excerpt, text
 from bench.workloads import BULK_LOAD, EMPTY, Workload
 from pgregent.drill.history import Attempt
@@ -141,7 +143,7 @@ def test_a_race_goes_on_after_failures(bin_dir: Path, tmp_path: Path) -> None:
     failing = Fault(
         "", "false", lambda its, node: its.run(["false"], node.folder), Competitor.repair
     )
-    race = Race(packages, Results("", "", 0.0, {}), tmp_path / "race.json")
+    race = Race(packages, Results("", "", 0.0, {}), tmp_path / "race.json", tmp_path / "logs")
     for kind in (Unstartable, Floor):
         race.measure(Entrant(kind, False, [Workload(EMPTY)], 1), [failing, NODE_FROZEN])
     results = read(tmp_path / "race.json")
@@ -150,4 +152,27 @@ def test_a_race_goes_on_after_failures(bin_dir: Path, tmp_path: Path) -> None:
         (Floor.title, ["false:", "false", "failed:"]),
     ]
     (frozen,) = results.rounds
-    assert frozen.moved
+    assert frozen.moved and frozen.cloned is not None
+    assert list(tmp_path.glob("logs/floor-asynchronous/*.log"))
+
+
+def test_only_the_logs_of_the_slowest_round_are_kept(tmp_path: Path) -> None:
+    slowest, log = SlowestRounds(tmp_path / "kept"), tmp_path / "n1" / "race.log"
+    log.parent.mkdir()
+    for seconds in (2.0, 17.0, 5.0):
+        log.write_text(str(seconds))
+        slowest.offer("tool", replace(make_rounds(QUICK, True, 1.0)[0], whole_s=seconds), tmp_path)
+    assert (tmp_path / "kept/tool/n1-race.log").read_text() == "17.0"
+    assert '"whole_s": 17.0' in (tmp_path / "kept/tool/round.json").read_text()
+
+
+def test_a_new_control_file_shows_a_clone(tmp_path: Path) -> None:
+    control = tmp_path / "global" / "pg_control"
+    control.parent.mkdir()
+    control.write_text("old")
+    with clones.watching([tmp_path]) as is_cloned:
+        control.write_text("rewound")
+        assert not is_cloned()
+        control.unlink()
+        control.write_text("rewound")
+        assert is_cloned()
