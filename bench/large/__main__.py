@@ -1,6 +1,7 @@
-"""Measure failover, switchover, rewind, clone, `doctor`, a backup test and `upgrade --check` on two
-members, beside the bare tools: with many gigabytes, and with many tables in 50 databases, each at
-one tenth and at full size. The clusters are created in $TMPDIR, one at a time."""
+"""Measure failover, switchover, rewind, a return after a long absence, clone, a repair in place,
+`doctor`, a backup test and `upgrade --check` on two members, beside the bare tools: with many
+gigabytes, and with many tables in 50 databases, each at one tenth and at full size. The clusters
+are created in $TMPDIR, one at a time."""
 
 import argparse
 import shutil
@@ -28,8 +29,10 @@ from tests.rigs.cluster.servers import bin_dir_of
 from tests.rigs.postgresql import prerelease
 
 _DATABASES = ("size", "tables")
-_STEPS = ("failover", "switchover", "clone", "doctor", "backup", "upgrade")
-_REPEATED = ("failover", "switchover")
+_STEPS = ("failover", "switchover", "absence", "clone", "repair", "doctor", "backup", "upgrade")
+_REPEATED = ("failover", "switchover", "absence", "repair")
+_LEAST_WAL_MEGABYTES = 320
+"""The primary must remove WAL during an absence, in spite of its `wal_keep_size`."""
 _COPIES = 3
 """Two members, and a clone or a restored backup."""
 _WAL_BYTES, _LEFT_FREE = GB, 5 * GB
@@ -47,7 +50,7 @@ def main() -> None:
     try:
         for data in databases:
             columns = results.databases[data.name] = []
-            for tenths in (1, 10):
+            for tenths in (10,) if given.full_size else (1, 10):
                 columns.append(Column(data.label(tenths)))
                 _measure(data, tenths, given, columns[-1], partial(results.save, given.json))
     except KeyboardInterrupt:
@@ -61,7 +64,10 @@ def _parser() -> argparse.ArgumentParser:
     add = parser.add_argument
     add("--gigabytes", type=float, help="of one member; default: what the disk allows")
     add("--tables", type=int, default=100_000, help="default: %(default)s")
-    add("--rounds", type=int, default=3, help="failovers and switchovers; default: %(default)s")
+    add("--rounds", type=int, default=3, help=f"of {', '.join(_REPEATED)}; default: %(default)s")
+    add("--wal-megabytes", type=int, default=1024, help="of an absence; default: %(default)s")
+    add("--full-size", action="store_true", help="leave out the run at one tenth of the size")
+    add("--step", choices=_STEPS, action="append", default=[], help="run only these steps")
     add("--only", choices=_DATABASES, help="measure one database, and keep the other's results")
     add("--without", choices=_STEPS, action="append", default=[], help="leave out this step")
     add("--bin-dir", type=Path, default=bin_dir_of(15), help="default: %(default)s")
@@ -83,6 +89,8 @@ def _choose_databases(parser: argparse.ArgumentParser, given: argparse.Namespace
         parser.error(f"--pgbackrest: {given.pgbackrest} does not exist")
     if given.tables < DATABASES or (given.gigabytes is not None and given.gigabytes < 0.001):
         parser.error(f"expected --tables of at least {DATABASES}, and --gigabytes of 0.001 or more")
+    if given.wal_megabytes < _LEAST_WAL_MEGABYTES:
+        parser.error(f"expected --wal-megabytes of at least {_LEAST_WAL_MEGABYTES}")
     free = shutil.disk_usage(place).free
     room = (free - _LEFT_FREE) // _COPIES - _WAL_BYTES
     every = (ManyBytes(given.gigabytes or max(1, room // GB)), ManyTables(given.tables))
@@ -107,7 +115,7 @@ def _measure(
         pgbackrest = given.pgbackrest or prerelease.bin_dir() / "pgbackrest"
         cluster = LargeCluster(bin_dir=given.bin_dir, pgbackrest=pgbackrest.absolute())
         with cluster, show_logs_on_failure(cluster):
-            operations = Operations(cluster, new_bin_dir)
+            operations = Operations(cluster, new_bin_dir, given.wal_megabytes)
             primary = cluster.wait_healthy()
             run_program(*cluster.pgbackrest(primary), "stanza-create", cwd=cluster.work_dir)
             with _announced(f"{column.label}: building"):
@@ -116,7 +124,7 @@ def _measure(
             _run_steps(f"{column.label}, pgregent", operations.steps, given, column.pgregent, save)
             with _announced(f"{column.label}: verifying both members, and stopping the agents"):
                 _verify(cluster, data, tenths)
-                bare = Bare(cluster, cluster.primary(), new_bin_dir)
+                bare = Bare(cluster, cluster.primary(), new_bin_dir, given.wal_megabytes)
                 assert cluster.stop(LIMIT_S) == 0, "the cluster did not stop cleanly"
                 bare.start()
             _run_steps(f"{column.label}, bare tools", bare.steps, given, column.bare, save)
@@ -133,7 +141,7 @@ def _run_steps(
     title: str, steps: Steps, given: argparse.Namespace, rounds: Rounds, save: Callable[[], None]
 ) -> None:
     for name, step in steps.items():
-        if name in given.without:
+        if name in given.without or name not in (given.step or _STEPS):
             continue
         with _announced(f"{title}: {name}"):
             for _ in range(given.rounds if name in _REPEATED else 1):

@@ -6,12 +6,13 @@ import shutil
 import signal
 import time
 from collections.abc import Callable
+from dataclasses import replace
 from pathlib import Path
 
 from psycopg.conninfo import conninfo_to_dict
 
 from bench import floor
-from bench.large import steps
+from bench.large import rejoining, steps
 from bench.large.cluster import PARAMETERS, LargeCluster
 from bench.large.results import Figure
 from bench.large.steps import LIMIT_S, Figures, Steps, since, wait_commits
@@ -27,11 +28,15 @@ _DISPOSABLE = "-c fsync=off -c full_page_writes=off -c synchronous_commit=off"
 
 
 class Bare:
-    def __init__(self, cluster: LargeCluster, primary: str, new_bin_dir: Path) -> None:
+    def __init__(
+        self, cluster: LargeCluster, primary: str, new_bin_dir: Path, wal_megabytes: int
+    ) -> None:
         [standby] = cluster.members.keys() - {primary}
         self._primary = _plain_server(cluster, primary)
         self._standby = _plain_server(cluster, standby)
         self._pgbackrest = cluster.pgbackrest(standby)
+        self._cluster = cluster
+        self._wal_megabytes = wal_megabytes
         self._work_dir = cluster.work_dir
         self._bin_dir = self._primary.bin_dir
         self._new_bin_dir = new_bin_dir
@@ -44,6 +49,8 @@ class Bare:
             "clone": self._clone,
             "switchover": self._switch_over,
             "failover": self._fail_over,
+            "absence": self._return_after_absence,
+            "repair": self._repair,
         }
 
     def start(self) -> None:
@@ -103,6 +110,47 @@ class Bare:
         self._run("pg_rewind", "-D", old.data_dir, "--source-server", source)
         self._start_standby()
         return {"failover": downtime, "rewind": since(fault)}
+
+    def _return_after_absence(self) -> Figures:
+        self._settle()
+        old, new = self._primary, self._standby
+        steps.crash_after_local_commit(old.conninfo, old.postmaster(), old.processes)
+        old.wait_stopped()
+        with connect(new.conninfo) as conn:
+            conn.execute("SELECT pg_promote()")
+        self._primary, self._standby = new, old
+        rejoining.write_and_remove_wal(new.conninfo, self._wal_megabytes)
+        began = time.monotonic()
+        self._run("pg_rewind", "-D", old.data_dir, "--source-server", self._local(new.port))
+        self._catch_up_with_archive()
+        return {"absence": since(began)}
+
+    def _repair(self) -> Figures:
+        standby, cluster = self._standby, self._cluster
+        self._settle()
+        rejoining.back_up(cluster.pgbackrest(self._member(self._primary)), self._work_dir)
+        self._settle()
+        right = rejoining.damage(standby.conninfo, standby.data_dir)
+        restore = (*cluster.pgbackrest(self._member(standby)), "--delta", "--type=standby")
+        began = time.monotonic()
+        send([standby.postmaster()], signal.SIGINT)
+        standby.wait_stopped()
+        steps.run_program(*restore, "restore", cwd=self._work_dir)
+        self._catch_up_with_archive()
+        repair = since(began)
+        rejoining.check_repaired(right)
+        return {"repair": repair}
+
+    def _catch_up_with_archive(self) -> None:
+        """Start the standby with a restore_command, and wait until it has caught up."""
+        restoring = self._cluster.restoring(self._member(self._standby))
+        standby = replace(self._standby, parameters={**self._standby.parameters, **restoring})
+        standby.make_standby_of(self._primary)
+        standby.start(LIMIT_S)
+        steps.wait_caught_up(self._primary.conninfo)
+
+    def _member(self, server: PlainServer) -> str:
+        return next(name for name, one in self._cluster.members.items() if one.port == server.port)
 
     def _clone(self) -> Figures:
         self._settle()

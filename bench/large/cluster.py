@@ -25,6 +25,7 @@ class LargeCluster(ManagedCluster):
             file = self._files.agent_file(node.name)
             content = yaml.safe_load(file.read_text())
             content["postgresql"]["parameters"] |= self.archiving(node.name)
+            content["postgresql"]["recovery_conf"] = self.restoring(node.name)
             content["postgresql"]["pg_hba"].insert(0, "local all all trust")
             file.write_text(yaml.safe_dump(content))
 
@@ -40,6 +41,10 @@ class LargeCluster(ManagedCluster):
             "archive_mode": "on",
             "archive_command": " ".join([*self.pgbackrest(name), "archive-push", "%p"]),
         }
+
+    def restoring(self, name: str) -> dict[str, str]:
+        """Return the setting with which this member reads the archive."""
+        return {"restore_command": " ".join([*self.pgbackrest(name), "archive-get", "%f", "%p"])}
 
     def _configure_pgbackrest(self, name: str, port: int) -> None:
         data_dir = self._files.data_dir(name)

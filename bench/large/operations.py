@@ -5,20 +5,25 @@ import shutil
 import time
 from functools import partial
 from pathlib import Path
+from typing import Any
 
-from bench.large import steps
+from bench.large import rejoining, steps
 from bench.large.cluster import LargeCluster
 from bench.large.steps import LIMIT_S, Figures, Steps, since, wait_commits
 from bench.measurement import empty_table
 from pgregent.drill.writers import Pace
 from tests.rigs.cluster.command import run_cli
 from tests.rigs.cluster.writers import Writers
+from tests.rigs.waiting import until
 
 _PACE = Pace(query_timeout=60.0)
+_TTL_S = 10
+"""A slot stays for at least `ttl`."""
 
 
 class Operations:
-    def __init__(self, cluster: LargeCluster, new_bin_dir: Path) -> None:
+    def __init__(self, cluster: LargeCluster, new_bin_dir: Path, wal_megabytes: int) -> None:
+        self._wal_megabytes = wal_megabytes
         self._cluster = cluster
         self._new_bin_dir = new_bin_dir
 
@@ -31,6 +36,8 @@ class Operations:
             "clone": self._clone,
             "switchover": self._switch_over,
             "failover": self._fail_over,
+            "absence": self._return_after_absence,
+            "repair": self._repair,
             "backup": self._test_backup,
         }
 
@@ -62,6 +69,45 @@ class Operations:
         assert ways == ["rewind"], f"{old} has rejoined by {ways}"
         failover = steps.downtime(writers.history, fault, cluster.with_password())
         return {"failover": failover, "rewind": rewind}
+
+    def _return_after_absence(self) -> Figures:
+        cluster = self._cluster
+        cluster.configure(member_slots_ttl=1, ttl=_TTL_S)
+        old, new = self.settle()
+        mark, agent = cluster.events.mark(), cluster.node(old).agent
+
+        def is_serving(status: dict[str, Any]) -> bool:
+            return status.get("primary") == new and status["serving"]
+
+        with cluster.restarting_afterwards(old):
+            host = partial(cluster.all_processes_of, old)
+            steps.crash_after_local_commit(cluster.superuser(old), cluster.postmaster(old), host)
+            until(f"{new} accepts writes", lambda: is_serving(cluster.status(new)))
+            rejoining.write_and_remove_wal(cluster.superuser(new), self._wal_megabytes)
+        until("a new agent", lambda: cluster.node(old).agent not in (None, agent), every=0.01)
+        began = time.monotonic()
+        steps.wait_caught_up(cluster.superuser(new))
+        absence = since(began)
+        ways = [event.body["how"] for event in cluster.events.named("rejoin", mark)]
+        assert ways == ["rewind"], f"{old} has rejoined by {ways}"
+        cluster.configure(member_slots_ttl=None, ttl=None)
+        return {"absence": absence}
+
+    def _repair(self) -> Figures:
+        cluster = self._cluster
+        primary, standby = self.settle()
+        rejoining.back_up(cluster.pgbackrest(primary), cluster.work_dir)
+        self.settle()
+        data_dir = cluster.members[standby].data_dir
+        right = rejoining.damage(cluster.superuser(standby), data_dir)
+        began = time.monotonic()
+        self._run("reinit", "--in-place", "--wait", "--force", standby)
+        steps.wait_caught_up(cluster.superuser(primary))
+        repair = since(began)
+        rejoining.check_repaired(right)
+        label = (data_dir / "backup_label.old").read_text()
+        assert "pgBackRest" in label, f"{standby} has copied all files"
+        return {"repair": repair}
 
     def _switch_over(self) -> Figures:
         self.settle()

@@ -14,7 +14,9 @@ ROWS = {
     "switchover": "switchover, write downtime",
     "command": "`switchover`, whole command",
     "rewind": "crash recovery and rewind",
+    "absence": "return after the slot has expired",
     "clone": "clone",
+    "repair": "repair in place, 1 % of the files",
     "doctor": "`doctor`",
     "backup": "`backup test`",
     "upgrade": "`upgrade --check`",
@@ -70,7 +72,8 @@ class Results:
     def table(self) -> str:
         columns = [column for _, found in sorted(self.databases.items()) for column in found]
         header = ["seconds (bare tools)", *(column.label for column in columns)]
-        rows = [[title, *(column.cell(key) for column in columns)] for key, title in ROWS.items()]
+        measured = {key for column in columns for key in (*column.pgregent, *column.bare)}
+        rows = [[ROWS[key], *(c.cell(key) for c in columns)] for key in ROWS if key in measured]
         parts = [f"Measured on {self.date}: {self.machine}.\n", markdown(header, rows)]
         for column in columns:
             notes = (one.note for rounds in column.pgregent.values() for one in rounds if one.note)

@@ -71,8 +71,23 @@ def settle(*, primary: str, standby: str) -> None:
     wait_until(standby, f"SELECT pg_last_wal_replay_lsn() >= '{end}'")
     with connect(standby) as conn:
         conn.execute("CHECKPOINT")
-    wait_until(primary, "SELECT count(*) = 0 FROM pg_ls_archive_statusdir() WHERE name ~ 'ready'")
+    wait_archived(primary)
     os.sync()
+
+
+def wait_archived(primary: str) -> None:
+    wait_until(primary, "SELECT count(*) = 0 FROM pg_ls_archive_statusdir() WHERE name ~ 'ready'")
+
+
+def wait_caught_up(primary: str) -> None:
+    """Wait until the standby streams, and has replayed the WAL that the primary has now."""
+    with connect(primary) as conn:
+        end = value(conn, "SELECT pg_current_wal_flush_lsn()")
+    wait_until(
+        primary,
+        "SELECT count(*) = 1 FROM pg_stat_replication"
+        f" WHERE state = 'streaming' AND replay_lsn >= '{end}'",
+    )
 
 
 def crash_after_local_commit(dsn: str, postmaster: int, processes: Callable[[], set[int]]) -> float:

@@ -7,6 +7,7 @@ from pathlib import Path
 
 import pytest
 
+from bench.large.rejoining import files_to_change
 from bench.large.results import ROWS, Column, Figure, Results, read
 from tests.rigs.cluster.command import Finished, run_command
 from tests.rigs.suites.postgresql import reachable
@@ -42,6 +43,15 @@ def test_results_of_release_0_4_are_read(tmp_path: Path) -> None:
     assert read(tmp_path / "large.json").databases == {"size": [expected]}
 
 
+def test_a_repair_follows_changes_in_a_hundredth_of_the_files(tmp_path: Path) -> None:
+    sizes = {f"base/5/{16384 + number}": number for number in range(1, 101)}
+    sizes |= {f"base/5/{number}": 500 for number in range(1000, 1100)}
+    (tmp_path / "base/5").mkdir(parents=True)
+    for name, size in sizes.items():
+        (tmp_path / name).write_bytes(bytes(size))
+    assert [path.stat().st_size for path in files_to_change(tmp_path, template0=4)] == [100, 50]
+
+
 @pytest.mark.exhaustive
 @pytest.mark.needs("prerelease")
 def test_what_fits_on_the_disk_is_measured_and_verified(bin_dir: Path, tmp_path: Path) -> None:
@@ -49,9 +59,10 @@ def test_what_fits_on_the_disk_is_measured_and_verified(bin_dir: Path, tmp_path:
     done = run(tmp_path, *programs, "--gigabytes", 1e9)
     assert done.code == 2 and "GB free" in done.err and not (tmp_path / "large.json").exists()
 
-    done = run(tmp_path, *programs, "--gigabytes", 0.01, "--rounds", 1, "--only", "size")
+    small = ("--gigabytes", 0.01, "--wal-megabytes", 320)
+    done = run(tmp_path, *programs, *small, "--rounds", 1, "--only", "size")
     assert done.code == 0, done.message
-    others = ("--without=upgrade", "--without=backup", "--without=clone")
+    others = ("--step=failover", "--step=switchover", "--step=doctor")
     done = run(tmp_path, *programs, "--tables", 50, "--rounds", 1, "--only", "tables", *others)
     assert done.code == 0, done.message
     columns = [c for found in read(tmp_path / "large.json").databases.values() for c in found]
