@@ -9,11 +9,13 @@ pg_wal.
 import asyncio
 import contextlib
 import logging
+from collections.abc import Awaitable, Callable
 from dataclasses import replace
 from pathlib import Path
 
 from pgregent.adapters.postgres import incidents, sql
 from pgregent.adapters.postgres.archive import restore_command
+from pgregent.adapters.postgres.monitor import end_of_wal
 from pgregent.adapters.postgres.monitor.observer import RECOVERY_POLLS_WITHIN, Observer
 from pgregent.adapters.postgres.queries import promotion as promotion_queries
 from pgregent.adapters.postgres.queries import status as status_queries
@@ -27,6 +29,7 @@ from pgregent.core.types.problem_kinds import ARCHIVE_GAP
 from pgregent.core.types.register import Position
 from pgregent.ports.postgres import Upstream
 from pgregent.utilities.asyncio_tasks import FileRunner, Poll, now
+from pgregent.utilities.atomic_files import file_errors
 from pgregent.utilities.timeline_history import fork_point
 from pgregent.utilities.wal_names import format_lsn, segment_number
 
@@ -45,6 +48,9 @@ MAX_HISTORY_GAP = 56
 """How many missing history files a promotion searches past: earlier releases did not archive those
 of skipped timelines."""
 
+_FETCHED = "xlogtemp.0"
+"""The name of a segment between its fetch and its installation. PostgreSQL removes such a file
+after a crash; its own have a process ID in their names."""
 _RESTORE_FAILED = "%s has removed WAL that this standby needs, and restoring it failed: %s"
 
 log = logging.getLogger("pgregent")
@@ -214,10 +220,11 @@ async def _has_removed(upstream: sql.Connection, number: int) -> bool:
 async def restore_during_startup(
     config: ServerConfig, files: FileRunner, observer: Observer, source: Upstream, first: int
 ) -> None:
-    """Restore a batch of segments from `first` on that `source` has removed, or all with nostream,
-    for a server that does not accept connections yet. A standby cluster uses a newer timeline only
-    if replay is certainly before its fork: otherwise its segments would hide that a rewind is
-    needed. Elsewhere the core has ruled that out. Raises Refused, Unavailable."""
+    """Restore the segments from `first` on that `source` has removed, or all with nostream, for a
+    server that does not accept connections yet; only one batch if the timeline to follow may
+    change. A standby cluster uses a newer timeline only if replay is certainly before its fork:
+    otherwise its segments would hide that a rewind is needed. Elsewhere the core has ruled that
+    out. Raises Refused, Unavailable."""
     control = await files(config.control_data)
     timeline = control.newest_timeline
     history = await files(read_history, config.data_dir, timeline)
@@ -228,7 +235,8 @@ async def restore_during_startup(
     async with upstream_host.session(config, source) as upstream:
         status = await status_queries.observe(upstream)
         newer = status.timeline
-        end = first + max(STARTING_BATCH // size, 2)
+        count = max(STARTING_BATCH // size, 2)
+        end = first + count
         theirs = await wal_queries.history(upstream, newer)
         fork = fork_point(theirs, timeline) or 0
         is_before_fork = first < fork // size and control.min_recovery_end_lsn <= fork
@@ -244,17 +252,65 @@ async def restore_during_startup(
         # Until its promotion, the archive may have WAL of the old primary that `source` lacks.
         has_forked = not status.in_recovery or config.upstream_cluster is not None
         takes_all = config.nostream and has_forked and lineage.timeline == newer
-        for number in range(first, end):
-            if not observer.is_starting() or not (
-                takes_all or await _has_removed(upstream, number)
-            ):
+        is_final = not status.in_recovery and lineage.timeline == newer
+
+        async def is_needed(number: int) -> bool:
+            return observer.is_starting() and (takes_all or await _has_removed(upstream, number))
+
+        batch = range(first, end)
+        while await restore_batch(config, files, observer, lineage, batch, is_needed=is_needed):
+            if not is_final or not await recovery_reaches(config, observer, batch[-1]):
                 return
+            batch = range(batch.stop, batch.stop + count)
+
+
+async def restore_batch(
+    config: ServerConfig,
+    files: FileRunner,
+    observer: Observer,
+    lineage: restore_command.Lineage,
+    numbers: range,
+    *,
+    is_needed: Callable[[int], Awaitable[bool]],
+) -> bool:
+    """Restore these segments in order, and return False at the first one that is not needed. Each
+    is fetched while the one before is checked and written to disk. Only one restore_command runs
+    at a time, as under PostgreSQL. Raises Refused, Unavailable."""
+
+    async def fetch(number: int) -> Path | None:
+        if number not in numbers or not await is_needed(number):
+            return None
+        return await restore_command.fetch(config, config.data_dir, lineage.segment_name(number))
+
+    fetching = asyncio.create_task(fetch(numbers.start))
+    try:
+        for number in numbers:
+            if (path := await fetching) is None:
+                return False
             name = lineage.segment_name(number)
-            path = await restore_command.fetch(config, config.data_dir, name)
-            observer.restored_lsn = (number + 1) * size
+            with file_errors(f"could not install {name}"):
+                path = await files(path.replace, path.with_name(_FETCHED))
+            fetching = asyncio.create_task(fetch(number + 1))
+            observer.restored_lsn = (number + 1) * lineage.segment_size
             await files(restore_command.install, config, path, name, lineage)
             observer.restored_at = now()
             observer.starting_wal_end = None
+        return True
+    finally:
+        fetching.cancel()
+        await asyncio.gather(fetching, return_exceptions=True)
+
+
+async def recovery_reaches(config: ServerConfig, observer: Observer, number: int) -> bool:
+    """Wait until a starting server has read its WAL up to this segment, so that restored WAL does
+    not pile up. Return False if it stops starting, or takes long. Raises Refused."""
+    async for _ in Poll(timeout=REPLAY_TIMEOUT, interval=divergence.AWAITED_CHECK_INTERVAL):
+        if (postmaster := observer.postmaster) is None or not observer.is_starting():
+            break
+        awaited = await asyncio.to_thread(end_of_wal.awaited_segment, config, postmaster)
+        if awaited is not None and awaited >= number:
+            return True
+    return False
 
 
 async def replay_whole_archive(config: ServerConfig, files: FileRunner, observer: Observer) -> int:
