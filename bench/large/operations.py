@@ -24,6 +24,7 @@ _TTL_S = 10
 class Operations:
     def __init__(self, cluster: LargeCluster, new_bin_dir: Path, wal_megabytes: int) -> None:
         self._wal_megabytes = wal_megabytes
+        self._has_equal_files = False
         self._cluster = cluster
         self._new_bin_dir = new_bin_dir
 
@@ -97,6 +98,10 @@ class Operations:
         cluster = self._cluster
         primary, standby = self.settle()
         rejoining.back_up(cluster.pgbackrest(primary), cluster.work_dir)
+        if not self._has_equal_files:
+            # A standby's pages differ from the primary's in bytes that replay does not restore.
+            self._run("reinit", "--in-place", "--wait", "--force", standby)
+            self._has_equal_files = True
         self.settle()
         data_dir = cluster.members[standby].data_dir
         right = rejoining.damage(cluster.superuser(standby), data_dir)
