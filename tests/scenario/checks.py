@@ -8,7 +8,6 @@ from dataclasses import dataclass
 
 import psycopg
 
-from pgregent.adapters.postgres.server_config import copy_name
 from pgregent.drill.verdict import LOST
 from tests.rigs.cluster.checkers.rows import lost_or_repeated
 from tests.scenario import findings
@@ -278,7 +277,7 @@ class Checks:
     def _slots(self, mark: _Mark) -> None:
         system = self._system
         idle = system.absent | {c.slot for c in self._consumers.all if c.paused}
-        idle |= {copy_name(name) for name in system.absent}
+        idle |= {f"pgregent_for_{name}" for name in system.absent}  # The standbys' copies.
         query = (
             "SELECT slot_name, restart_lsn::text FROM pg_replication_slots"
             f" WHERE restart_lsn < '{mark.lsn}' OR wal_status = 'lost'"
