@@ -37,7 +37,7 @@ from pgregent.core.state import State
 from pgregent.core.state.operations import Shutdown
 from pgregent.core.state.roles import Standby
 from pgregent.core.synchronous.sync_sets import make_sync_set
-from pgregent.core.timing import DCS_FRESH, STEP_TIMEOUT
+from pgregent.core.timing import DCS_FRESH, HEARD_WITHIN, STEP_TIMEOUT
 from pgregent.core.types.durable import Stage
 from pgregent.core.types.observation import PgState
 from pgregent.core.types.record import Vote
@@ -176,6 +176,8 @@ def plan_demotion(state: State, register: Register) -> bool:
     postgres = state.postgres
     wanted = state.settings.is_standby_cluster and not state.settings.paused
     if wanted and not register.electing and _has_not_served(state):
+        if state.now - state.process.exited_at < HEARD_WITHIN:
+            return True  # This agent took over a running primary, whose sessions may not be gone.
         why = (
             f"the cluster was demoted to a standby cluster; {state.me.name} stays read-only and "
             "is its leader"
