@@ -179,15 +179,26 @@ def move_own_files_out(config: ServerConfig, record: Record) -> None:
         for entry in list_dir(place):
             if entry.name not in _POSTGRESQL_FILES:
                 entry.rename(kept / entry.name)
-        for status in list_dir(place / _WAL / "archive_status", "*.ready"):
-            if (waiting := place / _WAL / status.stem).exists():
-                if not (kept / _WAL).exists():
-                    make_dir(kept / _WAL, config.owner)
-                shutil.move(waiting, kept / _WAL / waiting.name)
+        statuses = list_dir(place / _WAL / "archive_status", "*.ready")
+        for waiting in filter(Path.exists, (place / _WAL / status.stem for status in statuses)):
+            if not (kept / _WAL).exists():
+                make_dir(kept / _WAL, config.owner)
+            shutil.move(waiting, kept / _WAL / waiting.name, copy_function=_copy_durably)
+        if (kept / _WAL).exists():
+            fsync_dir(kept / _WAL)
         fsync_dir(kept)
         fsync_dir(kept.parent)
     _change_record(config, has_moved_own_files=True)
     log.info("moved the files that are not PostgreSQL's data to %s", kept)
+
+
+def _copy_durably(source: str, target: str) -> None:
+    """A move to another disk removes the original next."""
+    shutil.copy2(source, target)
+    with open(target, "rb") as file:
+        os.fsync(file.fileno())
+    for directory in Path(target).parents[:3]:
+        fsync_dir(directory)
 
 
 def remove_own_state(config: ServerConfig, record: Record) -> None:
