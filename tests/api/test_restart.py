@@ -223,7 +223,7 @@ def healthy_standby() -> State:
 
 
 def waits(state: State) -> None:
-    state.operations.reinit = Reinitializing(0.0)
+    state.operations.reinit = Reinitializing(since=0.0)
 
 
 def copies(state: State) -> None:

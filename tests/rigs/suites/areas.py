@@ -68,7 +68,7 @@ IN_CI = (
     "failover/test_missing_disks.py::test_a_standby_waits_for_its_disk",
     "failover/test_primary.py",
     "failover/test_repair_in_place.py::test_an_interrupted_repair",
-    "adapters/postgres/datadir/test_rewind.py::test_the_archive_has_the_wal_that_both_sides_have_removed[pg15",
+    "adapters/postgres/datadir/test_rewind.py::test_the_archive_has_the_wal_that_both_sides_have_removed[pg18",
     "failover/test_services.py::test_everything_is_killed_at_once",
     "failover/test_standby.py::test_the_primary_is_killed_while_a_standby_is_away",
     "failover/test_two_nodes.py::test_the_standby_takes_over_from_a_killed_primary",
