@@ -6,7 +6,7 @@ from dataclasses import replace
 
 import pytest
 
-from pgregent.adapters.postgres.datadir import clone, room, source_version
+from pgregent.adapters.postgres.datadir import clone, replacement, room, source_version
 from pgregent.adapters.postgres.server import LocalServer
 from pgregent.adapters.postgres.server_config import UpstreamCluster
 from pgregent.core.errors import Refused, Unavailable
@@ -48,8 +48,9 @@ async def temporary_slots(server: LocalServer) -> int:
 
 
 async def test_a_clone_is_not_reused_for_another_cluster_or_without_its_wal(
-    members: Members,
+    members: Members, monkeypatch: pytest.MonkeyPatch
 ) -> None:
+    monkeypatch.setattr(replacement, "UNUSED_AFTER", 3600.0)
     n1, n2, stranger = [await add(members, name, "") for name in ("n1", "n2", "stranger")]
     await members.start_primary(n1)
     await run(n1, "CREATE TABLE public.t (t int)")
@@ -175,13 +176,14 @@ async def test_without_a_primary_a_backup_gets_the_archived_wal_of_its_timeline(
         await follows(members, n1, n2)
     await n3.prepare_clone(upstream(n1 if of_standby else n2))
     clone.new_data_dir(n3.config).rename(backup)
-    for file in backup.glob("pg_wal/0*"):
-        file.unlink()
     system_id = (await n2.observe()).system_id
     copy = script(f'cp -aT {backup} "$PGDATA"', no_leader=True)
     needs_primary = script(f"touch {archive}/ran; exit 1")
     complete = replace(n3.config, replica_methods=(needs_primary, copy))
     n3.config = replace(complete, restore_command="")
+    await n3.restore_backup(system_id, 2)  # The backup's own WAL is enough.
+    for file in backup.glob("pg_wal/0*"):
+        file.unlink()
     with refused("wal_missing"):
         await n3.restore_backup(system_id, 2)
     assert not list(n3.config.data_dir.parent.glob("data.new*"))

@@ -9,9 +9,10 @@ import pytest
 
 from pgregent.adapters.postgres import sql
 from pgregent.adapters.postgres.datadir import clone, from_backup, initdb, recovery
-from pgregent.adapters.postgres.datadir.recovery import Recovery
+from pgregent.adapters.postgres.datadir.recovery import Recovered, Recovery
 from pgregent.adapters.postgres.process import tools
 from pgregent.adapters.postgres.server_config import ServerConfig
+from pgregent.adapters.postgres.storage.markers import LIST_FILE
 from pgregent.adapters.postgres.wal.timelines import history_files
 from pgregent.ports.postgres import BackupBootstrap, ReplicaMethod
 from pgregent.utilities.atomic_files import make_dir
@@ -217,3 +218,59 @@ async def test_initdb_leaves_no_password_behind(config: ServerConfig, password: 
     assert (int(system_id), aside) == (config.control_data().system_identifier, None)
     assert not list(config.state_dir.glob("*.pw"))
     assert len(list(config.data_dir.glob("*.due"))) == 2
+
+
+@pytest.fixture
+async def segments(config: ServerConfig, servers: pg.Servers) -> list[Path]:
+    """The archive's four segments, which continue the fixture `backup`."""
+    source = await servers.primary("source", fsync="off")
+    for _ in range(3):
+        await source.execute("SELECT pg_logical_emit_message(true, 'test', repeat('x', 30000))")
+        await source.execute("SELECT pg_switch_wal()")
+    source.stop()
+    files = [servers.root / "archive" / f"00000001{number:016X}" for number in range(1, 5)]
+    for file in files:
+        (source.data_dir / "pg_wal" / file.name).rename(file)
+    return files
+
+
+async def replay(config: ServerConfig, backup: Path, before: str = "") -> Recovered:
+    """Recover with a restore_command that first runs the commands `before`."""
+    settings = {"restore_command": f"{before}{archived(config, {})}"}
+    wanted = await from_backup.plan_recovery(config, backup, settings)
+    return await from_backup.recover(config, backup, wanted, lambda _: None)
+
+
+@pytest.mark.parametrize("fault", ["missing", "damaged"])
+async def test_a_gap_is_not_taken_for_the_end_of_the_archive(
+    config: ServerConfig, backup: Path, segments: list[Path], fault: str
+) -> None:
+    if fault == "missing":
+        segments[2].unlink()
+    else:
+        with segments[2].open("r+b") as file:
+            file.seek(20000)
+            file.write(b"damage")
+    with refused("", f"{segments[2].name} is {fault}"):
+        await replay(config, backup)
+
+
+async def test_wal_that_is_archived_after_the_recovery_is_no_gap(
+    config: ServerConfig, backup: Path, segments: list[Path]
+) -> None:
+    write(backup / LIST_FILE, "{}")
+    late = f"test %f = {segments[2].name} && test -e recovery.signal && exit 1; "
+    done = await replay(config, backup, late)
+    assert (done.missed, done.end_lsn) == (3, 3 << 24) and done.last_commit is not None
+    assert not (backup / LIST_FILE).exists()
+
+
+async def test_replayed_wal_is_removed_but_for_the_last_segments(
+    config: ServerConfig, backup: Path, segments: list[Path], monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(recovery, "KEPT_SEGMENTS", 1)
+    monkeypatch.setattr(recovery, "REPORT_EVERY", 0.05)
+    first, second, _, last = (segment.name for segment in segments)
+    removed = f"while ls pg_wal/{first} || ls pg_wal/*/{first}.done; do sleep 0.05; done"
+    check = f"if test %f = {last}; then {removed}; test -e pg_wal/{second} || exit 7; fi; "
+    assert (await replay(config, backup, check)).end_lsn > 4 << 24

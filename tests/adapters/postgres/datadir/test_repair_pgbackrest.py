@@ -200,6 +200,8 @@ async def test_a_clone_takes_a_backup_unless_it_is_known_to_need_more_wal_than_d
         site.use(method, *others)
         await backup_check.check(site.n2.config, method, upstream(site.n1), site.root)
 
+    rows = "SELECT generate_series(1, 2560), repeat('x', 900)"
+    await run(site.n1, f"CREATE TABLE public.of_20_mb WITH (fillfactor=10) AS {rows}")
     await site.back_up()
     await check(site.restore(), BASEBACKUP)
     for _ in range(3):
