@@ -39,7 +39,8 @@ def all_synced(root: Path, *ignored: str) -> Generator[None]:
 
 
 def _below(root: Path) -> list[Path]:
-    return [root, *(path for path in root.rglob("*") if not path.is_symlink())]
+    found = (path for path in root.rglob("*") if path.is_file() or path.is_dir())
+    return [root, *(path for path in found if not path.is_symlink())]
 
 
 def _content(path: Path) -> _Content:

@@ -116,12 +116,27 @@ def test_of_the_unproven_directories_the_first_and_the_last_are_kept(
     assert "".join(path.name[-1] for path in asides if path.exists()) == kept
 
 
+def test_the_last_directory_that_worked_is_kept_after_several_incidents(
+    config: ServerConfig, tmp_path: Path
+) -> None:
+    asides = [tmp_path / f"main.aside-{number}" for number in range(5)]
+    for aside in asides:
+        aside.mkdir()
+        if aside == asides[1]:
+            swap.remove_older_asides(config)
+    swap.prune_and_measure(config, asides[-1])
+    assert [aside.name[-1] for aside in asides if aside.exists()] == ["1", "2", "4"]
+
+
 async def test_old_directories_are_reported_and_go_each_time_that_new_data_has_worked(
     config: ServerConfig, tmp_path: Path
 ) -> None:
     reported: list[Path] = []
     replacement = Replacement(asyncio.to_thread, lambda path, _: reported.append(path))
-    write(tmp_path / "main.aside-0/PG_VERSION")
+    before_restart = write(tmp_path / "main.aside-0/PG_VERSION")
+    write(tmp_path / "main.aside-00/PG_VERSION")
+    await replacement.confirm_working(config)
+    await eventually("the older one is gone", lambda: not before_restart.parent.exists())
     for number in (1, 2):
         aside = write(tmp_path / f"main.aside-{number}/PG_VERSION").parent
         await replacement.set_aside(config, lambda aside=aside: aside)

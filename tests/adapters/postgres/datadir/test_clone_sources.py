@@ -13,6 +13,7 @@ from pgregent.core.errors import Refused, Unavailable
 from pgregent.ports.postgres import Donor, ReplicaMethod, Upstream
 from tests.adapters.postgres.archive.test_restore_command import add, recycle_wal, rows
 from tests.adapters.postgres.datadir.diverging import follows, fork, start_pair
+from tests.rigs.durability import all_synced
 from tests.rigs.postgresql import pg
 from tests.rigs.postgresql.members import NOBODY, Members, run, shown, upstream
 from tests.rigs.refusals import refused
@@ -102,6 +103,9 @@ async def test_a_donors_clone_is_used_only_if_it_can_follow_the_primary(members:
     await n3.prepare_clone(upstream(n1), Donor(upstream(n2), 1))
     assert "FROM: standby" in (clone.new_data_dir(n3.config) / clone.BACKUP_LABEL).read_text()
     await fork(n1, n2)
+    # The new primary has WAL at the positions of the old one's clone.
+    await run(n2, "SELECT pg_create_physical_replication_slot('keeps_wal', true)")
+    await run(n2, *("SELECT pg_switch_wal()", "INSERT INTO public.t VALUES (0)") * 3)
     for primary, donor in ((n2, Donor(upstream(n1), 2)), (n1, Donor(upstream(n2), 2))):
         with refused("", "cannot follow"):
             await n3.prepare_clone(upstream(primary), donor, basebackup=True)
@@ -139,7 +143,9 @@ async def test_without_a_server_a_command_restores_a_clone_that_expires(members:
     assert not list(n1.config.data_dir.parent.glob("data.new*"))
     labelled = script(f'{copy}; touch "$PGDATA"/backup_label')
     n1.config = replace(n1.config, replica_methods=(labelled,))
-    await n1.prepare_clone(ARCHIVE)
+    commands_files = (f"data.new{'/*' * depth}" for depth in (1, 2, 3))
+    with all_synced(n1.config.data_dir.parent, *commands_files, "data.pgregent/copy.pgpass"):
+        await n1.prepare_clone(ARCHIVE)
     assert await is_reused(n1, ARCHIVE)
     let_expire(n1)
     assert not await is_reused(n1, ARCHIVE)

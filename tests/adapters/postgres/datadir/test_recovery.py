@@ -206,6 +206,7 @@ async def test_a_new_cluster_notes_when_it_took_over_from_its_backup(
     before = datetime.now(UTC).replace(microsecond=0)
     await initdb.initdb(restoring("true"), asyncio.to_thread)
     assert not clone.new_data_dir(config).exists()
+    assert [file.name for file in config.data_dir.glob("*.due")] == ["roles.due"]
     noted = takeover_time(history_files(config.data_dir)[2], 2)
     assert noted is not None and noted >= before
 

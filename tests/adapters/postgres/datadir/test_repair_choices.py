@@ -8,11 +8,12 @@ import pytest
 from pgregent.adapters.postgres.datadir import clone
 from pgregent.adapters.postgres.datadir.repair import directory
 from pgregent.adapters.postgres.datadir.repair.steps import Repair
+from pgregent.adapters.postgres.storage import mounts
 from pgregent.ports.postgres import ReplicaMethod
 from pgregent.utilities.atomic_files import make_dir
 from tests.adapters.postgres.datadir.diverging import fork
-from tests.adapters.postgres.datadir.test_repair import pair
-from tests.adapters.postgres.storage.layout import link
+from tests.adapters.postgres.datadir.test_repair import move_wal, pair
+from tests.adapters.postgres.storage.layout import link, write
 from tests.rigs.postgresql import pg
 from tests.rigs.postgresql.members import Members, run, upstream
 from tests.rigs.refusals import refused
@@ -78,3 +79,26 @@ async def test_old_files_go_only_for_a_clone_that_fits_and_after_a_failed_update
     older = updating('cp "$PGDATA"/backup_label.old "$PGDATA"/backup_label')
     with refused("", "lacks the tablespace cold"):
         await repair.resume(replace(config, replica_methods=(older,)), source, basebackup=False)
+
+
+async def test_nothing_is_given_up_or_removed_without_a_disk_for_each_part(
+    members: Members, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    n1, n2 = await pair(members)
+    await n2.stop(False)
+    wal, fstab = move_wal(members, n2), write(members.root / "fstab")
+    monkeypatch.setattr(mounts, "FSTAB", fstab)
+    make_dir(members.root / "cold", members.owner)
+    await run(n1, f"CREATE TABLESPACE cold LOCATION '{members.root}/cold'")
+    with refused("shared_tablespace"):
+        await n2.begin_repair(upstream(n1))
+    await run(n1, "DROP TABLESPACE cold")
+    fstab.write_text(f"/dev/b {wal}")
+    with refused("storage_missing", wal):
+        await n2.begin_repair(upstream(n1))
+    fstab.write_text("")
+    await n2.begin_repair(upstream(n1))
+    fstab.write_text(f"/dev/b {wal}")
+    with refused("storage_missing", wal):
+        await n2.clone(upstream(n1))
+    assert (directory.path(n2.config) / "base").exists()

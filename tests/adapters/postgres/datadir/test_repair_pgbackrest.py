@@ -115,7 +115,9 @@ async def test_the_files_are_updated_where_this_member_has_them(site: Site) -> N
     assert [path.read_text() for path in data.parent.glob("data.before-repair-*/notes")] == ["mine"]
     await follows(site.members, n2, n1)
 
-    lacking = await pgbackrest.with_delta(n2.config, site.restore(), site.root / "no links")
+    backup = await pgbackrest_info.chosen_backup(n2.config, site.restore().command)
+    assert backup is not None
+    lacking = await pgbackrest.with_delta(n2.config, site.restore(), backup, site.root / "no links")
     assert f"={site.root}/cold/pgregent-copy-" in lacking.command[-1]
 
 
@@ -123,8 +125,6 @@ async def test_without_a_backup_all_is_copied_unless_the_operator_wants_an_updat
     site: Site,
 ) -> None:
     n1, n2 = site.n1, site.n2
-    with refused("", "no backup"):
-        await pgbackrest.with_delta(n2.config, site.restore(), n2.config.data_dir)
     site.use(site.restore(keep_data=True))
     with refused("", "no backup", "--from-leader"):
         await n2.begin_repair(upstream(n1))

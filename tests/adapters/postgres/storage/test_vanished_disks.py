@@ -1,5 +1,7 @@
 """Tests what a member may do after a disk has vanished. Directories stand in for the disks."""
 
+import os
+import shutil
 from collections.abc import Generator, Iterator
 from contextlib import contextmanager
 from pathlib import Path
@@ -86,3 +88,30 @@ async def test_a_stopped_server_needs_only_its_wal_to_vote(
         await monitor.require_for_vote(only_wal=True)
     with unmounted(tmp_path / "wal"), refused("storage_missing", tmp_path / "wal"):
         await monitor.require_for_vote(only_wal=True)
+
+
+def test_a_tablespace_whose_directory_was_replaced_by_an_empty_one_is_missing(
+    config: ServerConfig, tmp_path: Path
+) -> None:
+    inspection = Inspection()
+    for _ in range(2):
+        assert inspection.run(config, running=True, marks=True) is None
+    shutil.rmtree(tmp_path / "tables")
+    (tmp_path / "tables/PG_18_1").mkdir(parents=True)
+    fault = inspection.run(config, running=True, marks=True)
+    assert fault is not None and fault.condition is StorageCondition.MISSING
+
+
+def test_a_copy_from_before_a_checkpoint_is_refused_although_a_vote_saw_that_first(
+    config: ServerConfig, tmp_path: Path
+) -> None:
+    inspection = Inspection()
+    inspection.run(config, running=True, marks=True)
+    copy = shutil.copytree(tmp_path / "tables", tmp_path / "copy")
+    os.utime(config.data_dir / "global/pg_control", (1, 1))
+    for marks in (False, True):
+        assert inspection.run(config, running=True, marks=marks) is None
+    shutil.rmtree(tmp_path / "tables")
+    copy.rename(tmp_path / "tables")
+    fault = Inspection().prepare_start(config)
+    assert fault is not None and not fault.allows_start

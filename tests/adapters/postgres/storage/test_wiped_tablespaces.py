@@ -56,6 +56,8 @@ async def test_another_tablespace_is_created_again_only_if_its_loss_is_accepted(
 ) -> None:
     setting = "ALTER SYSTEM SET temp_tablespaces = pg_default, Scratch"
     server, config = await with_wiped_tablespace(servers, setting)
+    # ALTER SYSTEM has written the name in lower case, but an operator need not.
+    (server.data_dir / "postgresql.auto.conf").write_text("temp_tablespaces = 'Scratch'\n")
     fault = Inspection().prepare_start(config)
     assert fault and not fault.allows_start and not (servers.root / "scratch").exists()
     Inspection().accept_loss(config, is_primary=False)
