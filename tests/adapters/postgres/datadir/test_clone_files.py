@@ -164,6 +164,7 @@ async def test_a_mount_point_is_never_replaced(config: ServerConfig, tmp_path: P
 
 
 @pytest.mark.parametrize(("mode", "then"), [("755", 0o700), ("750", 0o750)])
+@pytest.mark.slow
 async def test_a_command_fills_the_new_directory_in_place_of_the_members_own(
     config: ServerConfig, tmp_path: Path, mode: str, then: int
 ) -> None:
@@ -184,6 +185,7 @@ async def test_a_command_fills_the_new_directory_in_place_of_the_members_own(
         ('mkdir "$PGDATA"', 1, False),
     ],
 )
+@pytest.mark.slow
 async def test_a_command_is_repeated_only_if_it_has_lacked_its_directory(
     config: ServerConfig, tmp_path: Path, text: str, runs: int, is_restored: bool
 ) -> None:
