@@ -9,15 +9,17 @@ from tests.rigs.sim.tally import Tally
 pytestmark = [pytest.mark.slow, pytest.mark.timeout(1800)]
 
 RARE = {
-    "a rewind fails in the middle": ("short leases", 66),
-    "a successor loses its data before its promotion": ("lost successors", 1),
+    "a rewind cannot log in": ("short leases", 66),
+    "a rewind fails in the middle": ("standby cluster", 76),
+    "a successor loses its data before its promotion": ("lost successors", 3),
     "a tablespace hangs": ("sick servers", 2),
     "cancel a commit": ("readers", 74),
     "clones fail": ("sick servers", 2),
     "damaged WAL": ("sick servers", 5),
-    "finish the upgrade": ("upgrade", 39),
+    "finish the upgrade": ("upgrade", 70),
     "restored from a snapshot": ("snapshots", 2),
     "roll the upgrade back": ("upgrade", 29),
+    "while there was: upgrade: analysis": ("upgrade", 7),
 }
 """Faults that 200 seeds may miss, each with a theme and the seed at which its search begins."""
 BLOCK = 200
