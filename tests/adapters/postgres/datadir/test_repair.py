@@ -177,12 +177,15 @@ async def test_a_command_with_keep_data_updates_the_old_files(members: Members) 
     (data / "pg_replslot" / "stale").mkdir()
     (disk / "00000007.history").write_text("1\t0/3000000\tnot this cluster's\n")
     inode = (data / "base/1/1259").stat().st_ino
+    waiting = max(disk.glob("0*[0-9A-F]")).name
+    (disk / "archive_status" / f"{waiting}.ready").touch()
     await recycle_wal(n1)
     await n2.begin_repair(upstream(n1))
     await n2.clone(upstream(n1))
     await follows(members, n2, n1)
     assert (data / "base/1/1259").stat().st_ino == inode and (data / "notes").exists()
-    assert (data / "pg_wal").resolve() == disk and not beside(n2)
+    assert (data / "pg_wal").resolve() == disk and beside(n2) == {".before-repair-"}
+    assert list(data.parent.glob(f"data.before-repair-*/pg_wal/{waiting}"))
     assert not (disk / "00000007.history").exists() and not (data / "pg_replslot/stale").exists()
 
 

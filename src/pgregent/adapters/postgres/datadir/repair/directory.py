@@ -179,17 +179,27 @@ def move_own_files_out(config: ServerConfig, record: Record) -> None:
         for entry in list_dir(place):
             if entry.name not in _POSTGRESQL_FILES:
                 entry.rename(kept / entry.name)
-        statuses = list_dir(place / _WAL / "archive_status", "*.ready")
-        for waiting in filter(Path.exists, (place / _WAL / status.stem for status in statuses)):
-            if not (kept / _WAL).exists():
-                make_dir(kept / _WAL, config.owner)
-            shutil.move(waiting, kept / _WAL / waiting.name, copy_function=_copy_durably)
-        if (kept / _WAL).exists():
-            fsync_dir(kept / _WAL)
+        _move_unarchived_wal(config, record)
         fsync_dir(kept)
         fsync_dir(kept.parent)
     _change_record(config, has_moved_own_files=True)
     log.info("moved the files that are not PostgreSQL's data to %s", kept)
+
+
+def _move_unarchived_wal(config: ServerConfig, record: Record) -> None:
+    """Raises OSError."""
+    wal = Path(record.links.get(_WAL, path(config) / _WAL))
+    kept = Path(record.own_files) / _WAL
+    statuses = list_dir(wal / "archive_status", "*.ready")
+    if not (waiting := [file for status in statuses if (file := wal / status.stem).exists()]):
+        return
+    for directory in (kept.parent, kept):
+        if not directory.exists():
+            make_dir(directory, config.owner)
+    for file in waiting:
+        shutil.move(file, kept / file.name, copy_function=_copy_durably)
+    for directory in (kept, *kept.parents[:2]):
+        fsync_dir(directory)
 
 
 def _copy_durably(source: str, target: str) -> None:
@@ -222,6 +232,7 @@ def remove_leftovers(config: ServerConfig, record: Record) -> None:
     with file_errors("could not remove the old data", name_file=True):
         for slot in list_dir(place / "pg_replslot"):
             _remove(slot)
+        _move_unarchived_wal(config, record)  # The operator's command has got it in place.
         _clear_wal(config, record)
         in_use = {os.path.realpath(link) for link in list_dir(place / "pg_tblspc")}
         for location in _tablespaces(record):
