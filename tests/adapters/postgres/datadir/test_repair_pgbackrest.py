@@ -133,33 +133,35 @@ async def test_without_a_backup_all_is_copied_unless_the_operator_wants_an_updat
         await n2.begin_repair(upstream(n1))
     (site.root / "repository").chmod(0o700)
     site.use()
+    (site.root / "repository/backup").rename(site.root / "not mounted")
+    with refused("", "could not read its repository", "--from-leader"):
+        await n2.begin_repair(upstream(n1))
+    (site.root / "not mounted").rename(site.root / "repository/backup")
     await n2.begin_repair(upstream(n1))
     await site.back_up()
     await n2.clone(upstream(n1))
     assert not site.restored_by_pgbackrest(), "the backup has not been checked"
 
 
-@pytest.mark.parametrize("fault", ["short outage", "long outage", "damaged backup"])
-async def test_the_old_files_are_kept_only_for_a_short_outage_of_the_repository(
-    site: Site, monkeypatch: pytest.MonkeyPatch, fault: str
+@pytest.mark.parametrize("is_short", [True, False], ids=["short", "long"])
+@pytest.mark.parametrize("lacking", ["repository", "repository/backup/main/*F/bundle"])
+async def test_the_old_files_are_kept_only_for_a_short_fault_of_the_repository(
+    site: Site, monkeypatch: pytest.MonkeyPatch, lacking: str, is_short: bool
 ) -> None:
-    n1, n2, repository = site.n1, site.n2, site.root / "repository"
-    monkeypatch.setattr(steps, "REPOSITORY_ATTEMPTS", 2)
+    n1, n2 = site.n1, site.n2
+    monkeypatch.setattr(steps, "REPOSITORY_ATTEMPTS", steps.UPDATE_RETRIES)
     await site.back_up()
     (n2.config.data_dir / "base/1/1259").unlink()
     await n2.begin_repair(upstream(n1))
-    if fault == "damaged backup":
-        for bundle in repository.glob("backup/main/*F/bundle/*"):
-            bundle.unlink()
-    else:
-        repository.chmod(0)
-        for _ in range(2):
-            with refused("", "repository"):
-                await n2.clone(upstream(n1))
-    if fault == "short outage":
-        repository.chmod(0o700)
+    [unreadable] = site.root.glob(lacking)
+    unreadable.chmod(0)
+    for _ in range(steps.UPDATE_RETRIES):
+        with refused(""):
+            await n2.clone(upstream(n1))
+    if is_short:
+        unreadable.chmod(0o700)
     await n2.clone(upstream(n1))
-    assert site.restored_by_pgbackrest() is (fault == "short outage")
+    assert site.restored_by_pgbackrest() is is_short
 
 
 async def test_only_a_backup_that_can_follow_the_primary_is_of_use(site: Site) -> None:

@@ -15,8 +15,9 @@ from pgregent.ports.time_limits import time_limit
 from pgregent.utilities.wal_names import parse_lsn
 
 INFO_TIMEOUT_S = 60.0
-_OTHER_ERROR = 99
-"""The status code of a repository that cannot be read."""
+_READABLE = (0, 2)
+"""The status codes of a repository that has the stanza, with and without backups. One that is not
+mounted says that the stanza is missing."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -60,7 +61,7 @@ async def chosen_backup(config: ServerConfig, command: Sequence[str]) -> Backup 
 
 def _require_readable(stanza: Any) -> None:
     for repository in stanza["repo"]:
-        if repository["status"]["code"] == _OTHER_ERROR:
+        if repository["status"]["code"] not in _READABLE:
             reason = repository["status"]["message"].partition("\n")[0]
             raise Refused(f"pgBackRest could not read its repository: {reason}")
 

@@ -30,6 +30,9 @@ from pgregent.ports.postgres import ReplicaMethod, Upstream
 REPOSITORY_ATTEMPTS = 8
 """How often a repair fails for an unreadable repository before it gives up the old files. That
 takes about four minutes."""
+UPDATE_RETRIES = 2
+"""How often a failed update is repeated although the repository can be read afterwards. Each time,
+pgBackRest reads all the old files again."""
 _LOGIN_TIMEOUT_S = 10.0
 
 log = logging.getLogger("pgregent")
@@ -41,6 +44,7 @@ class Repair:
     def __init__(self, on_saved: Callable[[Path, int], None]) -> None:
         self._on_saved = on_saved
         self._repository_failures = 0
+        self._update_failures = 0
 
     async def begin(
         self, config: ServerConfig, source: Upstream, *, basebackup: bool, may_be_only_copy: bool
@@ -68,6 +72,7 @@ class Repair:
         await asyncio.to_thread(tls_files.save, config)
         await asyncio.to_thread(remove_stale_pid_file, config.data_dir, config.state_dir)
         self._repository_failures = 0
+        self._update_failures = 0
         # Not in a thread, which could do it after the core has cancelled the repair for a vote.
         directory.take_away(config, can_update=can_update)
 
@@ -87,7 +92,7 @@ class Repair:
                 await asyncio.to_thread(directory.put_back, config)
                 return None
             is_only_method = config.replica_methods and not others
-            if is_only_method or await self._waits_for_repository(config, method):
+            if is_only_method or await self._is_worth_repeating(config, method):
                 raise error
             log.warning("could not update the files with %s, copying all: %s", method.name, error)
             # The command may have left processes that still write.
@@ -97,16 +102,17 @@ class Repair:
         await asyncio.to_thread(directory.empty, config, record)
         return replace(config, replica_methods=others)
 
-    async def _waits_for_repository(self, config: ServerConfig, method: ReplicaMethod) -> bool:
+    async def _is_worth_repeating(self, config: ServerConfig, method: ReplicaMethod) -> bool:
         """Whether the failure may be a short outage, which costs less than copying everything."""
-        if self._repository_failures >= REPOSITORY_ATTEMPTS or not is_restore(method.command):
+        if not is_restore(method.command):
             return False
         try:
             await chosen_backup(config, method.command)
         except Refused:
             self._repository_failures += 1
-            return True
-        return False
+            return self._repository_failures <= REPOSITORY_ATTEMPTS
+        self._update_failures += 1
+        return self._update_failures <= UPDATE_RETRIES
 
 
 def _updating_method(config: ServerConfig) -> ReplicaMethod | None:
