@@ -707,8 +707,8 @@ groups:
         for: 5m
         labels: {severity: "{{ $labels.severity }}", kind: foreign_archive}
         annotations:
-          summary: "{{ $labels.scope }}{{ with $labels.member }}, {{ . }}{{ end }}: the archive belongs to another cluster"
-          remedy: "give this cluster its own archive; only if the other cluster is gone, run `pgregent claim-archive`"
+          summary: "{{ $labels.scope }}{{ with $labels.member }}, {{ . }}{{ end }}: the archive belongs to another cluster, or may do so"
+          remedy: "if this cluster is the archive's owner or replaces it for good, run `pgregent claim-archive`; if it is a copy, give it its own archive, or none: `pgregent edit-config --pg archive_mode=off --pg archive_command=null`"
           runbook: docs/monitoring.md#doctor
 
       - alert: PgregentForeignTimeline
@@ -761,6 +761,36 @@ groups:
           summary: "{{ $labels.scope }}{{ with $labels.member }}, {{ . }}{{ end }}: a backup has damaged pages"
           remedy: "see docs/troubleshooting.md#a-backup-has-damaged-pages"
           runbook: docs/troubleshooting.md#a-backup-has-damaged-pages
+
+      - alert: PgregentBackupIncomplete
+        expr: >-
+          max by (scope, member) (pgregent_finding{kind="backup_incomplete",severity!="note"})
+        for: 5m
+        labels: {severity: warning, kind: backup_incomplete}
+        annotations:
+          summary: "{{ $labels.scope }}{{ with $labels.member }}, {{ . }}{{ end }}: files of a backup are missing"
+          remedy: "stop whatever deletes files in the repository, and remove the backup with `pgbackrest expire --set=LABEL`"
+          runbook: docs/monitoring.md#doctor
+
+      - alert: PgregentBackupsNeverExpire
+        expr: >-
+          max by (scope, member) (pgregent_finding{kind="backups_never_expire",severity!="note"})
+        for: 5m
+        labels: {severity: warning, kind: backups_never_expire}
+        annotations:
+          summary: "{{ $labels.scope }}{{ with $labels.member }}, {{ . }}{{ end }}: no retention applies to the agent's backups"
+          remedy: "set repo1-retention-full in pgBackRest's file on each database host, also if a repository host has it, and run `pgregent backup run`"
+          runbook: docs/monitoring.md#doctor
+
+      - alert: PgregentPgbackrestWarning
+        expr: >-
+          max by (scope, member) (pgregent_finding{kind="pgbackrest_warning",severity!="note"})
+        for: 5m
+        labels: {severity: warning, kind: pgbackrest_warning}
+        annotations:
+          summary: "{{ $labels.scope }}{{ with $labels.member }}, {{ . }}{{ end }}: pgBackRest warns about its configuration"
+          remedy: "correct the line of pgBackRest's file, or the variable, that it names"
+          runbook: docs/monitoring.md#doctor
 
       - alert: PgregentBackupFailing
         expr: >-
@@ -1553,7 +1583,7 @@ groups:
 
       - alert: PgregentFinding
         expr: >-
-          max by (scope, member, kind) (pgregent_finding{severity!="note",kind!~"no_agent|no_primary|commits_blocked|no_candidate|paused|agent_unreachable|postgres_down|not_streaming|member_unfit|standby_stuck|work_failing|slow_failover|host_critical|site_critical|site_unknown|site_unprotected|replication_limit|asynchronous|replay_lag|replay_paused|warmup_failing|cache_cold|failover_lag|catalog_locked|cpu_throttled|archive_gap|foreign_archive|foreign_timeline|archive_failing|archive_backlog|archive_discarded|no_archive|backup_damaged|backup_failing|backup_test_overdue|no_backup|backup_old|backup_test_failed|repository_unreadable|repository_not_shared|backup_untested|backup_unknown|slot_lost|slot_invalidated|slot_retains_wal|slot_missing|slot_unprotected|storage_missing|checksum_failure|storage_incomplete|disk_space|no_room_for_clone|tablespace_stalled|storage_suspect|stale_tablespace|wraparound|certificate_expiry|certificate_not_loaded|dcs_unreachable|dcs_lost|dcs_alarm|dcs_quota|dcs_server_down|dcs_not_redundant|agent_version_skew|postgres_version_skew|postgres_outdated|member_kept|upgrade_unfinished|command_differs|setting_differs|pending_restart|config_invalid|hba_invalid|unsafe_setting|durability_reduced|drill_enabled|setting_not_applied|setting_overridden|setting_local|start_would_fail|tablespace_missing|reload_would_fail|file_not_loaded|login_failed|database_unusable|gate_blocked|gate_lacks_ca|gate_has_rival|pooler_blocked|role_expiry|read_only|library_missing|locale_missing|program_missing|slot_plugin_refused|file_unreadable|collation_mismatch|not_checked|internal_error|private"})
+          max by (scope, member, kind) (pgregent_finding{severity!="note",kind!~"no_agent|no_primary|commits_blocked|no_candidate|paused|agent_unreachable|postgres_down|not_streaming|member_unfit|standby_stuck|work_failing|slow_failover|host_critical|site_critical|site_unknown|site_unprotected|replication_limit|asynchronous|replay_lag|replay_paused|warmup_failing|cache_cold|failover_lag|catalog_locked|cpu_throttled|archive_gap|foreign_archive|foreign_timeline|archive_failing|archive_backlog|archive_discarded|no_archive|backup_damaged|backup_incomplete|backups_never_expire|pgbackrest_warning|backup_failing|backup_test_overdue|no_backup|backup_old|backup_test_failed|repository_unreadable|repository_not_shared|backup_untested|backup_unknown|slot_lost|slot_invalidated|slot_retains_wal|slot_missing|slot_unprotected|storage_missing|checksum_failure|storage_incomplete|disk_space|no_room_for_clone|tablespace_stalled|storage_suspect|stale_tablespace|wraparound|certificate_expiry|certificate_not_loaded|dcs_unreachable|dcs_lost|dcs_alarm|dcs_quota|dcs_server_down|dcs_not_redundant|agent_version_skew|postgres_version_skew|postgres_outdated|member_kept|upgrade_unfinished|command_differs|setting_differs|pending_restart|config_invalid|hba_invalid|unsafe_setting|durability_reduced|drill_enabled|setting_not_applied|setting_overridden|setting_local|start_would_fail|tablespace_missing|reload_would_fail|file_not_loaded|login_failed|database_unusable|gate_blocked|gate_lacks_ca|gate_has_rival|pooler_blocked|role_expiry|read_only|library_missing|locale_missing|program_missing|slot_plugin_refused|file_unreadable|collation_mismatch|not_checked|internal_error|private"})
         for: 5m
         labels: {severity: warning}
         annotations:

@@ -185,3 +185,11 @@ def test_the_summary_distinguishes_no_backup_from_an_unknown_one() -> None:
     for cluster in (backed_up(last_backup=None), None):
         unknown = build_report("demo", (), cluster).backups
         assert (unknown.last_backup, "unknown" in unknown.text) == (None, True)
+
+
+def test_missing_files_a_lack_of_retention_and_pgbackrests_warnings_are_warnings() -> None:
+    assert found(with_second_repository(incomplete=("a",))) == ["warning backup_incomplete"]
+    piling_up = with_backups(backed_up(), "n1", work=BackupWork(without_retention=(2,)))
+    assert found(piling_up) == ["warning backups_never_expire"]
+    misspelt = with_backups(backed_up(), "n2", warnings=("invalid option 'process_max'",))
+    assert found(misspelt) == ["warning pgbackrest_warning n2"]

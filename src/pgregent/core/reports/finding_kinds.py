@@ -216,9 +216,10 @@ BY_SUBJECT = {
         ),
         kinds.FOREIGN_ARCHIVE: Kind(
             severity=CRITICAL,
-            summary="the archive belongs to another cluster",
-            remedy="give this cluster its own archive; only if the other cluster is gone, run "
-            "`pgregent claim-archive`",
+            summary="the archive belongs to another cluster, or may do so",
+            remedy="if this cluster is the archive's owner or replaces it for good, run "
+            "`pgregent claim-archive`; if it is a copy, give it its own archive, or none: "
+            "`pgregent edit-config --pg archive_mode=off --pg archive_command=null`",
         ),
         "foreign_timeline": Kind(
             severity=CRITICAL,
@@ -253,6 +254,24 @@ BY_SUBJECT = {
             severity=CRITICAL,
             summary="a backup has damaged pages",
             remedy=_see("a-backup-has-damaged-pages"),
+        ),
+        "backup_incomplete": Kind(
+            severity=WARNING,
+            summary="files of a backup are missing",
+            remedy="stop whatever deletes files in the repository, and remove the backup with "
+            "`pgbackrest expire --set=LABEL`",
+        ),
+        "backups_never_expire": Kind(
+            severity=WARNING,
+            summary="no retention applies to the agent's backups",
+            remedy="set repo1-retention-full in pgBackRest's file on each database host, also if "
+            "a repository host has it, and run `pgregent backup run`",
+        ),
+        "pgbackrest_warning": Kind(
+            severity=WARNING,
+            summary="pgBackRest warns about its configuration",
+            quotes_errors=True,
+            remedy="correct the line of pgBackRest's file, or the variable, that it names",
         ),
         "backup_failing": Kind(
             severity=WARNING,

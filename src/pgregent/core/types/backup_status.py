@@ -14,6 +14,8 @@ class RepositoryStatus:
     """The file that the archive lacks after the newest backup."""
     damaged: str = ""
     """The label of the newest backup, if that has damaged pages."""
+    incomplete: tuple[str, ...] = ()
+    """The labels of the backups of which files are missing."""
     foreign_timeline: int = 0
     """A timeline that another server has written there."""
 
@@ -45,6 +47,8 @@ class BackupWork:
     ended_at: float = 0.0
     """When the last attempt at a backup ended."""
     failures: tuple[FailedBackup, ...] = ()
+    without_retention: tuple[int, ...] = ()
+    """The keys of the repositories in which no retention applied to the last backup."""
     backup_error: str = ""
     """Why the schedule's last attempt has failed, also if it did not get to a repository."""
     test_error: str = ""
@@ -63,6 +67,8 @@ class BackupStatus:
     """The oldest `last_backup` of the readable repositories."""
     error: str = ""
     """Why one of pgBackRest's repositories could not be read."""
+    warnings: tuple[str, ...] = ()
+    """What pgBackRest warns about in this member's configuration."""
     last_archived: float | None = None
     last_test: float | None = None
     last_successful_test: float | None = None

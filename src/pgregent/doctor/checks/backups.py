@@ -65,6 +65,8 @@ def check_backups(cluster: Cluster) -> Iterator[Finding]:
             yield finding("repository_unreadable", name, text)
         elif one.last_backup is None:
             yield finding("not_checked", name, "the backup repository has not answered yet")
+        for warning in one.warnings:
+            yield finding("pgbackrest_warning", name, f"pgBackRest warns: {warning}")
     yield from _check_configured(readers)
     primary = _primarys(cluster)
     yield from _check_shared(readers, primary)
@@ -130,6 +132,12 @@ def _check_repository(repository: RepositoryStatus, now: float) -> Iterator[Find
     if repository.damaged:
         text = f"the backup {repository.damaged} in {name} has damaged pages, so nothing expires"
         yield finding("backup_damaged", None, text)
+    for label in repository.incomplete:
+        text = (
+            f"files of the backup {label} in {name} are missing, so neither it nor a backup that "
+            "depends on it can be restored"
+        )
+        yield finding("backup_incomplete", None, text)
     if repository.gap:
         text = f"{name} lacks {repository.gap}, so none of its backups can be restored up to now"
         yield finding(ARCHIVE_GAP, None, text)
@@ -147,6 +155,9 @@ def _check_work(primary: BackupStatus) -> Iterator[Finding]:
         yield finding("backup_failing", None, f"{text}: {failure.error}")
     if work.backup_error and not work.failures and not primary.error:
         yield finding("backup_failing", None, f"the scheduled backup failed: {work.backup_error}")
+    for key in work.without_retention:
+        text = f"this host sets no repo{key}-retention-full, so the backups in repo{key} pile up"
+        yield finding("backups_never_expire", None, text)
     if work.test_error:
         text = f"the scheduled backup test has no result: {work.test_error}"
         yield finding("backup_test_overdue", None, text)
