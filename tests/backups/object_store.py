@@ -33,9 +33,11 @@ def object_store(place: Path) -> Generator[dict[str, object]]:
         "-filer.localSocket=filer.sock", *(f"-{name}={port}" for name, port in ports.items()),
     ]  # fmt: skip
 
+    url = f"http://{HOST}:{ports['filer.port']}/buckets/backups/"
+    (place / "url").write_text(url)
+
     def create_bucket() -> bool:
         socket.create_connection((HOST, ports["s3.port"]), LIMIT_S).close()
-        url = f"http://{HOST}:{ports['filer.port']}/buckets/backups/"
         urllib.request.urlopen(urllib.request.Request(url, method="POST"), timeout=LIMIT_S).close()
         return True
 
@@ -58,3 +60,9 @@ def object_store(place: Path) -> Generator[dict[str, object]]:
             }
         finally:
             server.kill()
+
+
+def delete_object(place: Path, key: str) -> None:
+    """Delete a file in the bucket of the store that runs in `place`, as a lifecycle rule would."""
+    url = (place / "url").read_text() + key.lstrip("/")
+    urllib.request.urlopen(urllib.request.Request(url, method="DELETE"), timeout=LIMIT_S).close()

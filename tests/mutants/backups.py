@@ -5,8 +5,8 @@ from tests.mutants.mutant import Mutant
 BACKUP = "tests/backups/decisions/test_backup_choice.py::"
 TIMELINE = "tests/backups/decisions/test_timeline_choice.py::"
 USABLE = "tests/backups/decisions/test_usable.py::"
-OWNER = "tests/backups/decisions/test_archive_owner.py::"
-CLAIM = "tests/backups/decisions/test_archive_claim.py::"
+OWNER = "tests/backups/decisions/test_ownership.py::"
+RESTORED = "tests/backups/restore/test_restore_archive.py::"
 ROUTE = "tests/backups/decisions/test_route.py::"
 GUARD = "tests/backups/ownership/test_archive_guard.py::"
 
@@ -206,38 +206,38 @@ BACKUP_MUTANTS: tuple[Mutant, ...] = (
     # The owner of an archive
     Mutant(
         name="stanza is checked in one repository only",
-        file="backups/decisions/archive_owner.py",
-        old="if any(ids[-1]",
-        new="if all(ids[-1]",
+        file="backups/restore/ownership.py",
+        old="in await _read_archives(config, call):",
+        new="in (await _read_archives(config, call))[:1]:",
         why="A copy archives into the original's second repository.",
-        caught_by=OWNER + "test_a_stanza_must_be_new_or_ours_in_every_repository",
+        caught_by=RESTORED + "test_a_stanza_must_be_new_or_ours_in_every_repository",
         says="DID NOT RAISE",
     ),
     Mutant(
         name="stanza in an unreadable repository counts as new",
-        file="backups/decisions/archive_owner.py",
-        old="if stanza.errors:",
+        file="backups/restore/ownership.py",
+        old="if any(stanza.errors for stanza in stanzas):",
         new="if False:",
         why="A copy archives into the original's repository once that is back.",
-        caught_by=OWNER + "test_a_stanza_must_be_new_or_ours_in_every_repository",
+        caught_by=RESTORED + "test_a_stanza_must_be_new_or_ours_in_every_repository",
         says="DID NOT RAISE",
     ),
     Mutant(
         name="stanza is taken back by a former owner",
-        file="backups/decisions/archive_owner.py",
-        old="ids[-1] == old_id",
-        new="old_id in ids",
+        file="backups/decisions/ownership.py",
+        old="archive.system_ids[-1] != member.system_id",
+        new="member.system_id not in archive.system_ids",
         why="The present owner can no longer archive.",
         caught_by=OWNER + "test_only_our_stanza_gets_the_restored_system_identifier",
         says="not True",
     ),
     Mutant(
         name="restore trusts an unknown archive_command",
-        file="backups/decisions/archive_owner.py",
+        file="backups/restore/ownership.py",
         old='former in ("", digest(command))',
         new="former == digest(command)",
         why="A copy overwrites the original's archived WAL.",
-        caught_by=OWNER + "test_another_command_must_differ_from_the_originals",
+        caught_by=RESTORED + "test_another_command_must_differ_from_the_originals",
         says="DID NOT RAISE",
     ),
     Mutant(
@@ -252,27 +252,27 @@ BACKUP_MUTANTS: tuple[Mutant, ...] = (
     # The owner of a stanza
     Mutant(
         name="hold the WAL of a member that has been archiving",
-        file="backups/decisions/archive_claim.py",
-        old="    if member.is_admitted:\n        return False\n",
-        new="",
+        file="backups/decisions/ownership.py",
+        old="if member.is_admitted or ownership.is_ours:",
+        new="if ownership.is_ours:",
         why="A copy's claim fills the disk of production.",
-        caught_by=CLAIM + "test_who_may_archive",
+        caught_by=OWNER + "test_who_may_archive",
         says="True != False",
     ),
     Mutant(
         name="let any copy take a released stanza",
-        file="backups/decisions/archive_claim.py",
+        file="backups/decisions/ownership.py",
         old="record.is_released and member.is_admitted",
         new="record.is_released",
         why="A copy expires the backups of a cluster whose sites are changing places.",
-        caught_by=CLAIM + "test_who_may_archive",
+        caught_by=OWNER + "test_who_may_archive",
         says="Ownership.UNCLAIMED",
     ),
     Mutant(
         name="back up into a foreign stanza",
         file="backups/ownership/guard.py",
         old="Ownership.FOREIGN:\n            raise Refused(",
-        new="Ownership.UNUSED:\n            raise Refused(",
+        new="Ownership.MISSING:\n            raise Refused(",
         why="A copy backs up, and expires backups, in its original's stanza.",
         caught_by=GUARD + "test_a_copy_takes_no_backup_in_its_originals_stanza",
         says="DID NOT RAISE",

@@ -1,5 +1,5 @@
-"""Unpacks programs of Debian's unstable suite into the tests' cache, together with the C library
-that they need. No installed package changes."""
+"""Unpacks programs of Debian's unstable suite, or of another one, into the tests' cache, together
+with the C library that they need. No installed package changes."""
 
 import fcntl
 import shutil
@@ -19,13 +19,19 @@ _KEYRING = "/usr/share/keyrings/debian-archive-keyring.gpg"
 _INSTALL_S = 600
 
 
-def unpacked(name: str, packages: Sequence[str], bin_dir: str, further: Sequence[str]) -> Path:
+def unpacked(
+    name: str,
+    packages: Sequence[str],
+    bin_dir: str,
+    further: Sequence[str],
+    suites: Sequence[str] = ("sid", "experimental"),
+) -> Path:
     """Return `bin_dir` in a recent copy of these packages. The `further` programs are moved into
     it. All paths are relative to the packages' root. Raises SubprocessError."""
 
     def unpack(root: Path) -> None:
         with tempfile.TemporaryDirectory() as folder:
-            for package in _download(packages, Path(folder)):
+            for package in _download(packages, suites, Path(folder)):
                 _run("dpkg-deb", "--extract", package, root)
         (root / bin_dir).mkdir(exist_ok=True)
         for program in further:
@@ -52,12 +58,12 @@ def recent_copy(copies: Path, today: date, make: Callable[[Path], None]) -> Path
         return copy
 
 
-def _download(packages: Sequence[str], folder: Path) -> list[Path]:
+def _download(packages: Sequence[str], suites: Sequence[str], folder: Path) -> list[Path]:
     """Let apt resolve the dependencies for a system on which nothing is installed. It takes from
     the experimental suite only what the unstable one lacks."""
     folder.chmod(0o755)  # As root, apt downloads as another user.
     mirror = _run("apt-get", "indextargets", "--format=$(REPO_URI)", "Label: Debian").split()[0]
-    lines = (f"deb [signed-by={_KEYRING}] {mirror} {one} main" for one in ("sid", "experimental"))
+    lines = (f"deb [signed-by={_KEYRING}] {mirror} {one} main" for one in suites)
     (folder / "sources.list").write_text("\n".join(lines) + "\n")
     for name in ("lists", "archives"):
         (folder / name / "partial").mkdir(parents=True)

@@ -1,6 +1,8 @@
 """Archives WAL, takes the scenario's base backup, and restores it with standard tools."""
 
 import json
+import re
+import secrets
 import shutil
 from abc import ABC, abstractmethod
 from pathlib import Path
@@ -138,9 +140,14 @@ class PgBackRest(Backups):
 
     def give_to_another_cluster(self) -> None:
         """Change the owner's record as a copy's mistaken `claim-archive` would."""
-        file = self._archive / "pgregent/main.json"
-        other = {"scope": "staging", "identity": "another", "members": []}
-        file.write_text(json.dumps(json.loads(file.read_text()) | other))
+        info = (self._archive / "backup/main/backup.info").read_text()
+        [*_, system_id] = re.findall(r"^db-system-id=(\d+)", info, re.MULTILINE)
+        owner = {"scope": "staging", "system_id": system_id, "members": []}
+        owner["identity"] = secrets.token_hex(16)
+        label = max(path.name for path in self._archive.glob("backup/main/*F"))
+        annotation = f"--annotation=pgregent-owner={json.dumps(owner)}"
+        words = ["pgbackrest", "annotate", f"--set={label}", annotation]
+        self._machine.run(self._host, words, self.variables(self._host / "data"))
 
     def _unpack(self, host: Path) -> None:
         # Without --set, pgBackRest refuses a backup from before an upgrade.

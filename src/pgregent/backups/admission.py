@@ -17,7 +17,7 @@ class Admission:
     original_is_gone: bool = False
     """True from the operator's statement that the owner is gone, until the archive is claimed."""
     owner_at: str = ""
-    """The member's fingerprint at the last check that found its cluster to be the owner."""
+    """The member's fingerprint at the last check that found the archive to be its cluster's."""
     foreign_key: str = ""
     """The `key` of a command whose archive was last known to be another cluster's."""
 

@@ -39,8 +39,7 @@ async def list_backups(
     spans: list[Span] = []
     if stanza.backups_of(stanza.system_id):
         names = ArchivedNames.union(found.names for found in contents.values())
-        lost = {label for found in contents.values() for label in found.lost}
-        gone = {b.stored.label for b in stanza.listed if not lost.isdisjoint(b.needed_labels)}
+        gone = {b.stored.label for b in stanza.listed if contents[b.repository].lacks_files_of(b)}
         spans = await _restorable_spans(config, stanza.system_id, names, gone, progress)
     return BackupList(
         stanza=stanza.name,

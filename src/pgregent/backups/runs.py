@@ -40,7 +40,7 @@ class BackupRuns:
         self._node = node
         self._server = server
         self._before_writing = before_writing
-        self._surveyor = Surveyor()
+        self._surveyor = Surveyor(before_changes=True)
         self._running = asyncio.Lock()
         self._is_backing_up = False
         self._replaced_at: defaultdict[int, list[float]] = defaultdict(list)
@@ -134,6 +134,7 @@ class BackupRuns:
         work = partial(take.take_backup, config, self._system_id, found, kind, progress)
         backup, retention = await self._while_primary(work)
         log.info("took the backup %s in repo%d", backup.label, found.key)
+        self._note_retention(found.key, has_retention="full" in retention)
         # The survey also checks that this member still has the right to write.
         now = next((one for one in await self._survey(progress) if one.key == found.key), found)
         if backup_plan.may_expire(now, backup.label):
@@ -148,6 +149,12 @@ class BackupRuns:
         work = self._node.backups.work
         kept = [f for f in work.failures if f.repository != key or f.type not in replaced]
         work = replace(work, ended_at=time.time(), failures=(*kept, *new))
+        self._node.backups = replace(self._node.backups, work=work)
+
+    def _note_retention(self, key: int, *, has_retention: bool) -> None:
+        work = self._node.backups.work
+        others = tuple(other for other in work.without_retention if other != key)
+        work = replace(work, without_retention=others if has_retention else (*others, key))
         self._node.backups = replace(self._node.backups, work=work)
 
     async def _require_right_to_write(self) -> None:

@@ -1,7 +1,7 @@
 """Reads the facts by which `decisions/usable.py` judges each repository."""
 
 import time
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, replace
 
 from pgregent.adapters.postgres.archive import saved_state
@@ -14,7 +14,8 @@ from pgregent.backups.decisions.archived_names import ArchivedNames
 from pgregent.backups.decisions.lineage import Lineage
 from pgregent.backups.decisions.stanzas import ListedBackup, Stanza, StanzaRepository
 from pgregent.backups.decisions.usable import Assessment, Contents, OwnHistory
-from pgregent.backups.repositories.pgbackrest import Call
+from pgregent.backups.repositories.completeness import Files, RepeatedChecks, check_files
+from pgregent.backups.repositories.pgbackrest import LISTING_TIMEOUT_S, Call
 from pgregent.backups.repositories.stanza import require_call
 from pgregent.core.errors import Refused, Unavailable
 from pgregent.utilities.timeline_history import HISTORY_NAME, is_stub
@@ -59,10 +60,17 @@ async def whole_contents(
     Raises Refused, Unavailable."""
     call = require_call(config)
     backups = stanza.listed_in(repository.key)
-    labels = [backup.stored.label for backup in backups]
-    lost = await call.without_manifest(stanza.name, repository.key, labels)
+    files = {one.stored.label: await check_files(call, stanza.name, one) for one in backups}
     clusters = [one for one in repository.clusters if one.system_id == stanza.system_id]
-    return Contents(backups=backups, lost=lost, names=await call.archived(stanza.name, clusters))
+    return replace(_with_files(backups, files), names=await call.archived(stanza.name, clusters))
+
+
+def _with_files(backups: Sequence[ListedBackup], files: Mapping[str, Files]) -> Contents:
+    return Contents(
+        backups=backups,
+        lost={label for label, state in files.items() if state is Files.GONE},
+        incomplete={label for label, state in files.items() if state is Files.INCOMPLETE},
+    )
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -74,14 +82,18 @@ class _Survey:
 
 class Surveyor:
     """Lists only the WAL that follows the newest backups. It remembers the directories that were
-    complete, because a busy database fills a thousand in a day. Run one survey at a time."""
+    complete, because a busy database fills a thousand in a day. Run one survey at a time.
 
-    def __init__(self) -> None:
+    With `before_changes`, no earlier listing of a backup's files is relied on."""
+
+    def __init__(self, *, before_changes: bool = False) -> None:
+        self._before_changes = before_changes
+        self._files = RepeatedChecks()
         self._complete: dict[tuple[int, str], list[str]] = {}
         """For each repository and archive; the one that was listed longest ago comes first."""
         self._last: _Survey | None = None
         self.progress_at = 0.0
-        """When a call last returned, on the monotonic clock."""
+        """When a call last returned, on the monotonic clock; later during one that may be slow."""
 
     async def survey(
         self, config: ServerConfig, stanza: Stanza, own: OwnHistory, *, max_age: float = 0.0
@@ -96,6 +108,7 @@ class Surveyor:
         return self._last.found
 
     async def _assess(self, call: Call, stanza: Stanza, own: OwnHistory) -> list[Assessment]:
+        self._files.keep_only(stanza.listed)
         found: list[Assessment] = []
         for repository in stanza.repositories:
             key = repository.key
@@ -116,13 +129,8 @@ class Surveyor:
         self, call: Call, stanza: Stanza, repository: StanzaRepository, own: OwnHistory
     ) -> Contents:
         key = repository.key
-        contents = Contents(backups=stanza.listed_in(key))
-        while (newest := usable.newest_candidate(own, contents)) is not None:
-            lost = await call.without_manifest(stanza.name, key, newest.needed_labels)
-            self.progress_at = time.monotonic()
-            if not lost:
-                break
-            contents = replace(contents, lost={*contents.lost, *lost})
+        contents = await self._check_backups(call, stanza.name, stanza.listed_in(key), own)
+        newest = usable.newest_candidate(own, contents)
         parts: list[ArchivedNames] = []
         with_wal: set[int] = set()
         later: dict[int, bytes] = {}
@@ -139,6 +147,30 @@ class Surveyor:
             parts.append(await self._segments(call, key, path, wanted, own.lineage.size))
         names = ArchivedNames.union(parts)
         return replace(contents, names=names, timelines=with_wal, later_histories=later)
+
+    async def _check_backups(
+        self, call: Call, stanza: str, backups: Sequence[ListedBackup], own: OwnHistory
+    ) -> Contents:
+        """Check the files of the full backups, which the retention counts, of those that have
+        lacked files before, and of all that the newest usable one needs."""
+        ours = [backup for backup in backups if usable.is_in_history(backup, own)]
+        due = [one for one in ours if one.stored.type == "full" or self._files.was_incomplete(one)]
+        files: dict[str, Files] = {}
+        while True:
+            for backup in due:
+                self.progress_at = time.monotonic() + LISTING_TIMEOUT_S
+                try:
+                    state = await self._files.check(
+                        call, stanza, backup, afresh=self._before_changes
+                    )
+                finally:
+                    self.progress_at = time.monotonic()
+                files[backup.stored.label] = state
+            contents = _with_files(backups, files)
+            newest = usable.newest_candidate(own, contents)
+            unchecked = set(newest.needed_labels if newest else ()) - files.keys()
+            if not (due := [backup for backup in backups if backup.stored.label in unchecked]):
+                return contents
 
     async def _segments(
         self, call: Call, key: int, path: str, wanted: set[str], size: int

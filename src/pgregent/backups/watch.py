@@ -133,7 +133,9 @@ class BackupWatch:
             found = replace(found, repositories=tuple(map(_repository_status, assessments)))
             work = self._node.backups.work
             failures = tuple(one for one in work.failures if not _is_over(one, assessments))
-            self._node.backups = replace(self._node.backups, work=replace(work, failures=failures))
+            keys = tuple(key for key in work.without_retention if key in found.configured)
+            work = replace(work, failures=failures, without_retention=keys)
+            self._node.backups = replace(self._node.backups, work=work)
         elif situation.is_primary and not found.error:
             self._situation = None  # Try again soon.
         self._found = found
@@ -154,7 +156,8 @@ class BackupWatch:
         if is_new and stanza.system_id:
             await remember_directory(config, stanza)
         configured = tuple(one.key for one in stanza.repositories)
-        found = replace(found, configured=configured, views=_views(stanza, system_id, began))
+        views = _views(stanza, system_id, began)
+        found = replace(found, configured=configured, views=views, warnings=stanza.warnings)
         try:
             own = await own_history(config, system_id, is_primary=situation.is_primary)
         except (Refused, Unavailable):
@@ -195,13 +198,14 @@ def _repository_status(found: Assessment) -> RepositoryStatus:
         last_backup=None if found.error else _last_backup(found),
         gap=found.gap,
         damaged=found.own[-1].label if is_damaged else "",
+        incomplete=tuple(found.incomplete),
         foreign_timeline=found.foreign_timeline,
     )
 
 
 def _is_in_trouble(found: BackupStatus) -> bool:
-    is_harmed = any(one.damaged or one.foreign_timeline for one in found.repositories)
-    return is_harmed or bool(found.error) or not found.last_backup
+    harms = (one.damaged or one.incomplete or one.foreign_timeline for one in found.repositories)
+    return any(harms) or bool(found.warnings) or bool(found.error) or not found.last_backup
 
 
 def _is_over(failure: FailedBackup, assessments: Sequence[Assessment]) -> bool:

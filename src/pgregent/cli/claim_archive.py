@@ -1,4 +1,4 @@
-"""`pgregent claim-archive`: take the WAL archive over from a cluster that is gone."""
+"""`pgregent claim-archive`: declare the WAL archive this cluster's own."""
 
 import click
 
@@ -17,16 +17,17 @@ _CLAIM_S = 120.0
 @target_options
 @force_option
 def command(target: Target, force: bool) -> None:
-    """Take the WAL archive over from a cluster that is permanently gone.
+    """Declare the WAL archive this cluster's own.
 
-    A copy of a cluster leaves its original's archive alone, and reports `foreign_archive`.
-    After this command it archives and backs up there, and its backups make the original's expire.
-    If the original still runs, give the copy its own archive instead.
+    A cluster that is a copy, or cannot tell whether it is one, leaves the archive alone and
+    reports `foreign_archive`. After this command it archives and backs up there, and its backups
+    make the older ones expire. If the original still runs, give the copy its own archive instead.
     """
     statuses = poll_agents_or_fail(target)
     if (primary := statuses.primary) is None:
         raise Unavailable("backup", "the cluster has no primary: see `pgregent why`")
     status = require_status(primary, statuses.by_node.get(primary))
-    confirm(f"Is the other cluster gone, so that {target.scope} may replace its backups?", force)
+    question = f"Is {target.scope} the only cluster that still uses this archive and its backups?"
+    confirm(question, force)
     ask_agent(target, primary, ClaimArchive(started_at=status["started_at"]), _CLAIM_S)
     click.echo(f"The archive now belongs to {target.scope}. Take a backup now.")

@@ -46,6 +46,7 @@ from pgregent.api.signed.wal import fetch_wal
 from pgregent.api.switchover import SwitchoverService
 from pgregent.api.tls import client_context, server_context
 from pgregent.backups.endpoints import SignedBackup
+from pgregent.backups.ownership.cluster_keys import ClusterKeys
 from pgregent.backups.ownership.guard import ArchiveGuard
 from pgregent.backups.restore import cut_over
 from pgregent.backups.restore.endpoints import SignedRestore
@@ -155,7 +156,8 @@ async def serve(
     )
     watch = BackupWatch(server, node, is_playground=config.local is not None)
     backup_jobs = SignedBackup(node, server, forward)
-    archive_guard = ArchiveGuard.attach(node, server, backup_jobs.service, dcs, config.dcs_path)
+    cluster_keys = ClusterKeys(dcs=dcs, namespace=config.namespace, scope=config.scope)
+    archive_guard = ArchiveGuard.attach(node, server, backup_jobs.service, cluster_keys)
     examined = ExaminedMember(
         agent=agent,
         node=node,

@@ -4,12 +4,12 @@ Unavailable."""
 from contextlib import suppress
 from functools import partial
 
-from pgregent.backups.decisions.archive_owner import may_back_up
 from pgregent.backups.repositories import pgbackrest
 from pgregent.backups.repositories.pgbackrest_output import parse_info
 from pgregent.backups.repositories.stanza import readable_stanza
 from pgregent.client.agent_requests import ask_agent
 from pgregent.core.errors import Refused, Unavailable
+from pgregent.core.types.problem_kinds import FOREIGN_ARCHIVE
 from pgregent.kubernetes.chart_values import ChartValues
 from pgregent.kubernetes.configuration import (
     AGENT_S,
@@ -47,7 +47,7 @@ def choose_stanza(
             members = release.members()
             system_id, _ = _identify(release, members)
             found = readable_stanza(parse_info(_info(release, stanza, members)))
-            if not may_back_up(found, system_id):
+            if not found.accepts(system_id):
                 raise Refused(f"backup.stanza: {stanza} belongs to another cluster; choose another")
     return with_stanza(wanted, stanza)
 
@@ -66,11 +66,10 @@ def prepare_repository(release: Release, stanza: str, *, restore_follows: bool) 
     cluster stays as it is."""
     system_id, is_empty = release.wait_for(partial(_identify, release))
     found = readable_stanza(parse_info(release.wait_for(partial(_info, release, stanza))))
-    if may_back_up(found, system_id):
+    if found.accepts(system_id):
         if not all(repository.clusters for repository in found.repositories):
             release.wait_for(partial(_create_stanza, release, stanza))
-        primary = release.wait_for(lambda members: members.leader_status()["name"])
-        release.api.execute(primary, pgbackrest.pod_argv(stanza, "check"))
+        _check_archiving(release, stanza)
         return
     problem = f"the stanza {stanza} belongs to another cluster, so this one cannot archive"
     restore = f"`kubectl exec -it {release.name}-0 -- pgregent restore --original-is-gone`"
@@ -80,6 +79,29 @@ def prepare_repository(release: Release, stanza: str, *, restore_follows: bool) 
             f"lost, set backup.restore.follows for an empty cluster, and run {restore}"
         )
     release.steps.show(f"warning: {problem} until you run {restore}")
+
+
+def _check_archiving(release: Release, stanza: str) -> None:
+    """If the primary holds its WAL back, pgBackRest only says that archive_command is wrong."""
+    primary = release.wait_for(lambda members: members.leader_status()["name"])
+    try:
+        release.api.execute(primary, pgbackrest.pod_argv(stanza, "check"))
+    except Unavailable:
+        status = release.wait_for(Members.leader_status)
+        own = (member for member in status["members"] if member["name"] == status["name"])
+        for problem in (problem for member in own for problem in member["problems"]):
+            if problem["kind"] == FOREIGN_ARCHIVE:
+                raise Refused(_whose_archive(release, problem["text"])) from None
+        raise
+
+
+def _whose_archive(release: Release, why: str) -> str:
+    return (
+        f"backup: {why}. If this cluster is the archive's owner or replaces it for good, run "
+        f"`kubectl exec -it {release.name}-0 -- pgregent claim-archive`, and repeat this with "
+        "`helm upgrade`. If it is a copy, run `helm upgrade` with `--set backup.stanza=NAME`, for "
+        "a stanza of its own"
+    )
 
 
 def _identify(release: Release, members: Members) -> tuple[str, bool]:

@@ -248,3 +248,26 @@ def test_each_scheduled_backup_ends_the_pause_between_replacements() -> None:
     assert backup_plan.replacement_time(unusable, due, [20, 99]) <= 100
     pauses = [backup_plan.replacement_time(unusable, due, [100] * n) - 100 for n in (1, 2, 3)]
     assert pauses == [10 * 60, 20 * 60, 40 * 60]
+
+
+def without_files_of(label: str, *backups: ListedBackup) -> Assessment:
+    return assess(1, cluster(9), replace(contents(backups, {1: range(9)}), incomplete={label}))
+
+
+def test_a_backup_with_missing_files_is_not_usable_and_neither_is_one_that_depends_on_it() -> None:
+    found = without_files_of("2", taken(1), taken(2), replace(taken(3, "diff"), references=("2",)))
+    assert (found.usable, found.incomplete) == (taken(1).stored, ["2"])
+    assert backup_plan.types_to_try(found, {"full": 2, "diff": 3}, 4) == ["full"]
+
+
+def test_nothing_is_built_on_missing_files() -> None:
+    backups = (taken(1), replace(taken(2, "diff"), references=("1",)))
+    assert backup_plan.effective_type(without_files_of("1", *backups), "diff") == "full"
+    assert backup_plan.effective_type(without_files_of("2", *backups), "incr") == "diff"
+
+
+def test_a_full_backup_with_missing_files_does_not_count_for_the_retention() -> None:
+    backups = (taken(1), taken(2), taken(3))
+    assert backup_plan.retention(without_files_of("2", *backups), 2) == 3
+    forgotten = replace(contents(backups, {1: range(9)}), lost={"2"})
+    assert backup_plan.retention(assess(1, cluster(9), forgotten), 2) == 2

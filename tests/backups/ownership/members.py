@@ -16,6 +16,7 @@ from typing import Any, cast
 from pgregent.adapters.postgres.server import LocalServer
 from pgregent.adapters.postgres.server_config import ServerConfig
 from pgregent.adapters.postgres.sql import Credentials
+from pgregent.backups.ownership.cluster_keys import ClusterKeys
 from pgregent.backups.ownership.guard import ArchiveGuard
 from pgregent.core.state import State
 from pgregent.utilities.timeline_history import with_takeover
@@ -32,6 +33,7 @@ class Member:
         self.place = place
         self.dcs = MemoryDcs()
         self.address = place.name
+        self.scope = "demo"
         self._has_run = False
 
     def create_data(self) -> "Member":
@@ -57,9 +59,10 @@ class Member:
 
     async def start(self, command: str, state: State | None = None, **parameters: str) -> None:
         """Start a new agent with this archive_command, by default as the primary."""
-        state = state or primary()
+        if state is None:
+            state = primary()
+            state.peers.clear()
         state.settings = replace(state.settings, api_url=f"http://{self.address}/patroni")
-        state.peers.clear()
         role = Credentials(user="postgres", password="")
         config = ServerConfig(
             name=state.me.name,
@@ -79,9 +82,9 @@ class Member:
         durable = state.durable
         if not self._has_run:
             state.durable = replace(durable, register=None)
-        self.guard = ArchiveGuard.attach(
-            node(state), self._server, self._backups, self.dcs, "/demo"
-        )
+        keys = ClusterKeys(dcs=self.dcs, namespace="/service", scope=self.scope)
+        agent = replace(node(state), scope=self.scope)
+        self.guard = ArchiveGuard.attach(agent, self._server, self._backups, keys)
         state.durable = durable
         self._has_run = True
         await self._server.reconfigure(config)
@@ -114,6 +117,10 @@ class Member:
         return given == config.parameters["archive_command"]
 
     @property
+    def config(self) -> ServerConfig:
+        return self._server.config
+
+    @property
     def findings(self) -> list[str]:
         return [problem.kind for problem in self.guard.problems]
 
@@ -128,13 +135,14 @@ class Directory:
         self.command = f"pgregent wal-archive push --archive {path} %p"
 
 
-_PGBACKREST = """#!/bin/sh
+_PGBACKREST = r"""#!/bin/sh
 cd "${0%/*}" || exit 2
 for last; do :; done
 case "$*" in
-*" info "*) exec cat info.json ;;
+*" info "*) exec sed "s|OWNER|$(cat owner)|" info.json ;;
 *" repo-get "*) exec cat "$last" ;;
-*" repo-put "*) exec cat > "$last" ;;
+*" annotate "*) [ -e refusal ] && exit "$(cat refusal)"
+  printf %s "${last#*=*=}" | sed 's|"|\\\\"|g' > owner; exit ;;
 esac
 exit 2
 """
@@ -152,7 +160,11 @@ class Stanza:
         program.write_text(_PGBACKREST)
         program.chmod(0o755)
         (path / "info.json").write_text(json.dumps([_info(system_ids or (SYSTEM_ID,))]))
-        self.record = path / "pgregent/main.json"
+        self.record = path / "owner"
+        self.record.touch()
+        self.file_of_release_5 = path / "pgregent/main.json"
+        self.refusal = path / "refusal"
+        """If this file exists, it has the exit code of `annotate`."""
         self.command = f"{shlex.quote(str(program))} --stanza=main archive-push %p"
 
 
@@ -170,7 +182,8 @@ def _info(system_ids: tuple[int, ...]) -> dict[str, Any]:
             "database": cluster,
             "archive": {"start": segment, "stop": segment},
             "timestamp": {"start": 1, "stop": 2},
-            "info": {"size": 3},
+            "info": {"size": 3, "repository": {"delta": 3}},
+            "annotation": {"pgregent-owner": "OWNER"},
         }
         for cluster in clusters
     ]

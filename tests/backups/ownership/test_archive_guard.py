@@ -1,15 +1,18 @@
 """A copy neither archives nor backs up in its original's archive, and the original always does.
 These tests need no server."""
 
+import json
 from pathlib import Path
 
 import pytest
 
+from pgregent.backups.admission import Admission, save_admission
 from pgregent.backups.ownership import guard
+from pgregent.backups.repositories.pgbackrest import upgrade_stanza
 from pgregent.core.errors import Refused, Unavailable
 from pgregent.core.types.problem_kinds import FOREIGN_ARCHIVE
 from tests.backups.ownership.members import SYSTEM_ID, Directory, Member, Stanza
-from tests.rigs.api.members import standby
+from tests.rigs.api.members import primary, standby
 from tests.rigs.dcs.memory_dcs import MemoryDcs
 from tests.rigs.refusals import refused
 from tests.rigs.waiting import LIMIT_S, eventually
@@ -169,8 +172,7 @@ async def test_a_claim_fails_without_the_dcs(original: Member, directory: Direct
 async def test_a_standby_records_no_owner(original: Member, tmp_path: Path) -> None:
     directory = Directory(tmp_path / "archive")
     await original.start(directory.command, standby())
-    with pytest.raises(Unavailable):
-        await original.guard.claim()
+    await original.guard.claim()
     assert not directory.record.exists()
 
 
@@ -182,3 +184,108 @@ async def test_a_claim_of_no_archive_is_refused(original: Member, tmp_path: Path
         with pytest.raises(Refused):
             await original.guard.claim()
     assert not directory.record.exists()
+
+
+async def test_a_claim_of_an_unreadable_archive_fails(original: Member, stanza: Stanza) -> None:
+    copy = original.restored_copy()
+    stanza.record.write_text('"')
+    await copy.start(stanza.command)
+    with pytest.raises(Unavailable):
+        await copy.guard.claim()
+    assert not copy.archives
+
+
+@pytest.mark.parametrize("code", ["50", "72"], ids=["during a backup", "repository host"])
+async def test_a_claim_serves_all_members_while_it_cannot_be_written_to_the_archive(
+    original: Member, stanza: Stanza, code: str
+) -> None:
+    stanza.refusal.write_text(code)
+    copy = original.restored_copy()
+    await copy.start(stanza.command)
+    await copy.guard.claim()
+    (copy.config.state_dir / "archive-admission.json").write_text("as on a new member")
+    await copy.start(stanza.command, standby())
+    assert (copy.archives, copy.findings) == (True, [])
+
+
+async def test_a_displaced_owner_can_claim_its_archive_again(
+    original: Member, stanza: Stanza
+) -> None:
+    copy = original.restored_copy()
+    await copy.start(stanza.command)
+    for owner, other in ((copy, original), (original, copy), (copy, original)):
+        await owner.guard.claim()
+        await owner.begin_backup()
+        with refused("foreign_archive"):
+            await other.begin_backup()
+
+
+async def test_a_displaced_owner_does_not_upgrade_the_stanza(
+    original: Member, stanza: Stanza
+) -> None:
+    copy = original.restored_copy()
+    await copy.start(stanza.command)
+    await copy.guard.claim()
+    with refused("foreign_archive"):
+        await original.begin_backup()
+    with refused("foreign_archive"):
+        await upgrade_stanza(original.config, stanza.command)
+
+
+async def test_a_restore_displaces_the_original_once(original: Member, stanza: Stanza) -> None:
+    copy = original.restored_copy()
+    save_admission(copy.place / "data.pgregent", Admission(original_is_gone=True))
+    copy.dcs.set_unavailable()
+    await copy.start(stanza.command)
+    with pytest.raises(Unavailable):
+        await copy.begin_backup()
+    copy.dcs = MemoryDcs()
+    await copy.start(stanza.command)
+    await copy.begin_backup()
+    assert (copy.archives, copy.findings) == (True, [])
+    await original.guard.claim()
+    with refused("foreign_archive"):
+        await copy.begin_backup()
+
+
+async def test_the_record_of_release_5_counts_until_a_backup_has_one(
+    original: Member, stanza: Stanza
+) -> None:
+    stanza.record.write_text("")
+    owner = {"scope": "old", "system_id": str(SYSTEM_ID), "identity": "old", "members": []}
+    stanza.file_of_release_5.write_text(json.dumps(owner))
+    with refused("foreign_archive", "'old'"):
+        await original.begin_backup()
+    await original.guard.claim()
+    stanza.record.write_text("")  # A backup of the operator's has expired the annotated one.
+    await original.begin_backup()
+    original.dcs = MemoryDcs()
+    await original.start(stanza.command)
+    await original.begin_backup()
+
+
+async def test_a_moved_member_of_a_known_cluster_needs_no_record(
+    original: Member, stanza: Stanza
+) -> None:
+    stanza.record.write_text("")
+    original.address = "elsewhere"
+    await original.start(stanza.command)
+    assert (original.archives, original.findings) == (True, [])
+    (stanza.record.parent / "info.json").unlink()
+    original.address = "further away"
+    await original.start(stanza.command)
+    assert (original.archives, original.findings) == (True, [])
+
+
+@pytest.mark.parametrize("case", ["renamed", "with another DCS", "split off"])
+async def test_another_scope_keeps_the_archive_only_if_the_whole_cluster_was_renamed(
+    original: Member, stanza: Stanza, case: str
+) -> None:
+    if case == "split off":
+        await original.start(stanza.command, primary())
+        await original.begin_backup()
+    if case == "with another DCS":
+        original.dcs = MemoryDcs()
+    original.scope = "renamed"
+    await original.start(stanza.command)
+    assert original.archives is (case == "renamed")

@@ -5,6 +5,7 @@ import json
 import pytest
 
 from pgregent.adapters.postgres.process.pgbackrest_call import call_in
+from pgregent.adapters.postgres.process.pgbackrest_warnings import split_warnings
 from pgregent.backups.repositories.pgbackrest_output import parse_info
 from pgregent.backups.repositories.stanza import readable_stanza
 from pgregent.core.errors import Unavailable
@@ -17,7 +18,7 @@ BACKUP = {
     "database": {"id": 1, "repo-key": 2},
     "archive": {"start": None, "stop": None},
     "timestamp": {"start": 1, "stop": 2},
-    "info": {"size": 3},
+    "info": {"size": 3, "repository": {"delta": 1}},
 }
 
 
@@ -55,3 +56,18 @@ def test_an_unreadable_repository_is_not_taken_for_an_empty_one() -> None:
 def test_shared_options_keep_their_values() -> None:
     command = "pgbackrest --no-config --stanza main --pg1-path /data --repo1-local archive-push %p"
     assert call_in(command) == ["pgbackrest", "--no-config", "--stanza=main", "--repo1-local"]
+
+
+@pytest.mark.parametrize(
+    ("printed", "warnings"),
+    [
+        (b"P00   WARN: first\nP00   WARN: second\n", ["first", "second"]),
+        (b"2027-01-04 04:27:02.123 P00   WARN: one\n            goes on\n", ["one goes on"]),
+        (b"WARN: first\nHINT: do this\nWARN: second\n", ["first HINT: do this", "second"]),
+        (b"", []),
+    ],
+)
+def test_warnings_are_not_read_as_data(printed: bytes, warnings: list[str]) -> None:
+    history = b"1\t0/3000000\tat restore point WARN: mine\nWARN: is data here\n"
+    assert split_warnings(printed + history) == (warnings, history)
+    assert parse_info(printed + info(BACKUP)) == parse_info(info(BACKUP))

@@ -11,7 +11,7 @@ import pytest
 from pgregent.adapters.postgres import conf_format
 from pgregent.adapters.postgres.datadir import replica_method
 from pgregent.adapters.postgres.server_config import ServerConfig
-from pgregent.backups.decisions.archive_owner import digest
+from pgregent.backups.decisions.archiver import digest
 from pgregent.backups.repositories.base_backups import BaseBackups
 from pgregent.backups.repositories.repository import SCRATCH_PREFIX
 from pgregent.backups.restore import own_files, ownership, sources, workspace

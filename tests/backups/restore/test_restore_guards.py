@@ -9,7 +9,7 @@ from pgregent.adapters.postgres import sql
 from pgregent.adapters.postgres.conf import own_archive
 from pgregent.adapters.postgres.datadir import clone, swap
 from pgregent.adapters.postgres.server_config import ServerConfig
-from pgregent.backups.decisions.archive_owner import archiver
+from pgregent.backups.decisions.archiver import archiver
 from pgregent.backups.repositories.stanza import read_stanza
 from pgregent.backups.restore import ownership
 from pgregent.backups.restore.service import update_stanza

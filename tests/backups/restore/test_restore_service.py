@@ -18,7 +18,7 @@ from pgregent.adapters.postgres import sql
 from pgregent.adapters.postgres.conf.auto_conf import parse_settings
 from pgregent.adapters.postgres.postmaster import postmaster_of
 from pgregent.adapters.postgres.server_config import ServerConfig
-from pgregent.backups.decisions.archive_owner import digest
+from pgregent.backups.decisions.archiver import digest
 from pgregent.backups.restore import local_copy, ownership, prepare, workspace
 from pgregent.backups.restore.cut_over import old_data_dir
 from pgregent.backups.restore.messages import (

@@ -86,6 +86,7 @@ IN_CI = (
     "hosts/test_production.py::test_installed_hosts_fail_over_without_losing_a_commit",
     "releases/test_releases.py::test_failovers_on_the_way_there_and_back[00767c99",
     "backups/restore/test_restore.py::test_restores_an_undo_a_failover_and_new_hosts",
+    "backups/test_versions.py::test_backups_go_on_after_the_loss_of_all_hosts[pg15-newest-directory",
     "standby_cluster/test_standby_cluster.py::test_the_sites_change_places[",
     "upgrade/test_upgrade.py::test_a_major_upgrade_keeps_data_files_and_redundancy",
     "adapters/dcs/zookeeper/test_zookeeper.py::test_zookeeper_comes_back_empty_under_a_running_cluster",

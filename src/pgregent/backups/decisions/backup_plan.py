@@ -35,13 +35,14 @@ def replacement_time(
 
 
 def effective_type(found: Assessment, wanted: str) -> str:
-    """pgBackRest builds on the newest backup, whichever history that belongs to. Return `wanted`,
-    or a more complete type that depends on no backup of another history."""
-    backups = sorted([*found.own, *found.strays], key=lambda backup: backup.finished_at)
+    """pgBackRest builds on the newest backup, whichever history that belongs to, and whether or not
+    it has its files. Return `wanted`, or a more complete type that depends on no such backup."""
+    unfit = [*found.strays, *found.broken]
+    backups = sorted([*found.own, *unfit], key=lambda backup: backup.finished_at)
     fulls = [backup for backup in backups if backup.type == "full"]
-    if fulls and fulls[-1] in found.strays:
+    if fulls and fulls[-1] in unfit:
         return "full"
-    return "diff" if wanted == "incr" and backups and backups[-1] in found.strays else wanted
+    return "diff" if wanted == "incr" and backups and backups[-1] in unfit else wanted
 
 
 def may_expire(found: Assessment, new: str) -> bool:
@@ -53,7 +54,7 @@ def may_expire(found: Assessment, new: str) -> bool:
 def unsound_fulls(found: Assessment) -> list[StoredBackup]:
     """Return the full backups that must not count towards the retention."""
     damaged = (backup for backup in found.own if backup.has_checksum_errors)
-    return [backup for backup in (*damaged, *found.strays) if backup.type == "full"]
+    return [backup for backup in (*damaged, *found.strays, *found.broken) if backup.type == "full"]
 
 
 def retention(found: Assessment, configured: int) -> int:

@@ -37,6 +37,8 @@ class StanzaCluster:
     major: int
     archives: tuple[str, ...] = ()
     """The directories that hold its WAL, such as 15-1."""
+    first_timeline: int = 0
+    """That of its oldest archived segment; 0 if there is none."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -70,6 +72,10 @@ class ListedBackup:
     """None if pgBackRest lists no LSNs, as for the backup of a stopped server."""
     references: tuple[str, ...] = ()
     """The labels of the backups from which it takes files."""
+    own_bytes: int = 0
+    """What its own files took in the repository when it was made."""
+    owner: str = ""
+    """The annotation that names the archive's owner, if this backup has one."""
 
     @property
     def needed_labels(self) -> tuple[str, ...]:
@@ -88,6 +94,8 @@ class Stanza:
     """The backups of all readable repositories, oldest first, also from before a major upgrade."""
     status: str = "ok"
     """pgBackRest's own summary, such as "missing stanza path"."""
+    warnings: tuple[str, ...] = ()
+    """What pgBackRest said about its configuration."""
 
     @property
     def errors(self) -> dict[int, str]:
@@ -107,6 +115,10 @@ class Stanza:
     @property
     def backups(self) -> tuple[StoredBackup, ...]:
         return tuple(backup.stored for backup in self.listed)
+
+    def accepts(self, system_id: str) -> bool:
+        """True if the stanza takes WAL of this system identifier, or has not been created yet."""
+        return self.system_id in ("", system_id)
 
     def listed_in(self, repository: int) -> list[ListedBackup]:
         return [backup for backup in self.listed if backup.repository == repository]

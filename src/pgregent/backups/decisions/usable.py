@@ -1,7 +1,7 @@
 """Defines a usable backup: one from which its repository alone can restore the cluster up to now.
 
 `doctor`, the metrics, `backup list`, the schedule and the expiry all depend on `flaw_of`. It judges
-by the names of files. Only a test, or `pgbackrest verify`, finds damaged contents.
+by the names and sizes of files. Only a test, or `pgbackrest verify`, finds damaged contents.
 """
 
 from collections.abc import Mapping, Sequence, Set
@@ -40,12 +40,17 @@ class Contents:
     backups: Sequence[ListedBackup]
     lost: Set[str] = frozenset()
     """The labels of the backups that pgBackRest still lists, but whose manifest is gone."""
+    incomplete: Set[str] = frozenset()
+    """The labels of those that have their manifest, but lack other files of their own."""
     names: ArchivedNames = field(default_factory=ArchivedNames)
     """It must have all archived files from the start of a backup on for that to be judged."""
     timelines: Set[int] = frozenset()
     """Those of which the archive has WAL."""
     later_histories: Mapping[int, bytes] = field(default_factory=dict[int, bytes])
     """The history files of timelines above the cluster's."""
+
+    def lacks_files_of(self, backup: ListedBackup) -> bool:
+        return any(label in self.lost or label in self.incomplete for label in backup.needed_labels)
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -62,13 +67,17 @@ class Assessment:
     """The existing backups of the cluster's history, oldest first, also the unusable ones."""
     strays: Sequence[StoredBackup] = ()
     """The backups with the cluster's system identifier that are outside of its history."""
+    broken: Sequence[StoredBackup] = ()
+    """The existing backups of the cluster's history that need a missing file."""
+    incomplete: Sequence[str] = ()
+    """The labels of the backups to which those files belong."""
     foreign_timeline: int = 0
     has_foreign_backup: bool = False
 
 
 def flaw_of(backup: ListedBackup, own: OwnHistory, contents: Contents) -> str:
     """Return why a backup is not usable; empty if it is."""
-    if flaw := _flaw_in_itself(backup, own, contents.lost):
+    if flaw := _flaw_in_itself(backup, own, contents):
         return flaw
     return GAP if _first_missing(backup, own, contents.names) else ""
 
@@ -79,12 +88,12 @@ def is_in_history(backup: ListedBackup, own: OwnHistory) -> bool:
     return own.lineage.contains(backup.stored.timeline, backup.wal.end_lsn)
 
 
-def _flaw_in_itself(backup: ListedBackup, own: OwnHistory, lost: Set[str]) -> str:
+def _flaw_in_itself(backup: ListedBackup, own: OwnHistory, contents: Contents) -> str:
     if backup.stored.system_id != own.system_id:
         return OTHER_CLUSTER
     if not is_in_history(backup, own):
         return OTHER_HISTORY
-    if not lost.isdisjoint(backup.needed_labels):
+    if contents.lacks_files_of(backup):
         return LOST
     # pgBackRest also flags a differential backup that takes a damaged file from its full backup.
     return DAMAGED if backup.stored.has_checksum_errors else ""
@@ -112,14 +121,15 @@ def _needed_histories(backup: ListedBackup, own: OwnHistory) -> list[str]:
 def newest_candidate(own: OwnHistory, contents: Contents) -> ListedBackup | None:
     """Return the newest backup that only a gap could make unusable. That gap would follow all older
     backups too, so a regular check need not list the WAL before this one."""
-    candidates = (b for b in contents.backups if not _flaw_in_itself(b, own, contents.lost))
+    candidates = (b for b in contents.backups if not _flaw_in_itself(b, own, contents))
     return max(candidates, key=lambda b: b.wal.start_lsn if b.wal else 0, default=None)
 
 
 def assess(key: int, own: OwnHistory, contents: Contents) -> Assessment:
-    flaws = {b: _flaw_in_itself(b, own, contents.lost) for b in contents.backups}
+    flaws = {b: _flaw_in_itself(b, own, contents) for b in contents.backups}
     taken = [b.stored for b, flaw in flaws.items() if flaw in ("", DAMAGED)]
     strays = [b.stored for b, flaw in flaws.items() if flaw == OTHER_HISTORY and b.wal]
+    existing = (b for b in contents.backups if contents.lost.isdisjoint(b.needed_labels))
     foreign = [backup.timeline for backup in strays if _is_foreign(backup, own, taken)]
     promoted = [number for number, text in contents.later_histories.items() if not is_stub(text)]
     later = [number for number in (*contents.timelines, *promoted) if number > own.lineage.timeline]
@@ -130,6 +140,8 @@ def assess(key: int, own: OwnHistory, contents: Contents) -> Assessment:
         gap=_first_missing(newest, own, contents.names) if newest else "",
         own=taken,
         strays=strays,
+        broken=[backup.stored for backup in existing if flaws[backup] == LOST],
+        incomplete=sorted(contents.incomplete),
         foreign_timeline=max([*foreign, *later], default=0),
         has_foreign_backup=bool(foreign),
     )

@@ -4,6 +4,7 @@ backup, and regularly. The primary keeps the owner's record up to date."""
 import asyncio
 import logging
 import time
+from collections.abc import Iterable
 from contextlib import suppress
 from dataclasses import dataclass, replace
 from functools import partial
@@ -15,28 +16,28 @@ from pgregent.adapters.postgres.server_config import ServerConfig
 from pgregent.adapters.postgres.wal.timelines import newest_timeline
 from pgregent.api.node import Node
 from pgregent.backups.admission import Admission, load_admission, save_admission
-from pgregent.backups.decisions.archive_claim import (
+from pgregent.backups.decisions.ownership import (
+    Archive,
     Claimant,
     OwnerRecord,
     Ownership,
-    Repository,
     describe,
+    displaced_by_a_claim,
     fingerprint,
-    judge,
     must_hold_wal,
     outdated_records,
     overall,
 )
-from pgregent.backups.ownership.identity import fetch_identity
-from pgregent.backups.ownership.records import has_records, read_repositories, write_owner
+from pgregent.backups.ownership.cluster_keys import ClusterKeys
+from pgregent.backups.repositories.owner_records import has_records, read_archives, write_owner
 from pgregent.backups.repositories.stanza import require_call
 from pgregent.backups.restore.own_files import system_id_of
 from pgregent.backups.service import BackupService
 from pgregent.core.backoff import Backoff
 from pgregent.core.errors import Refused, Unavailable
+from pgregent.core.reports.finding_kinds import KINDS
 from pgregent.core.types.observation import Problem
 from pgregent.core.types.problem_kinds import FOREIGN_ARCHIVE
-from pgregent.ports.dcs import Dcs
 from pgregent.ports.time_limits import time_limit
 from pgregent.utilities.repeated_work import Attempts
 from pgregent.utilities.timeline_history import restored_timeline
@@ -51,10 +52,7 @@ OWNER_EVERY_S = 300.0
 """Seconds between the checks of a primary that owns its archive, or of an admitted standby."""
 PAUSES = Backoff(first=LOOK_S, limit=30.0)
 """After a check that has found no archive of this cluster, or could not write the record."""
-_ADVICE = (
-    "give this cluster its own archive; only if the other cluster is permanently gone, run "
-    "`pgregent claim-archive`"
-)
+_ADVICE = KINDS[FOREIGN_ARCHIVE].remedy
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -64,16 +62,16 @@ class _Check:
     member: Claimant
     ownership: Ownership
     why: str
-    repositories: list[Repository]
+    archives: list[Archive]
 
 
 class ArchiveGuard:
     """Create it before the agent's loop runs."""
 
-    def __init__(self, node: Node, server: LocalServer, dcs: Dcs, dcs_path: str) -> None:
+    def __init__(self, node: Node, server: LocalServer, keys: ClusterKeys) -> None:
         self._node = node
         self._server = server
-        self._fetch_identity = partial(fetch_identity, dcs, dcs_path)
+        self._keys = keys
         self._one_at_a_time = asyncio.Lock()
         self._first_check: asyncio.Task[_Check] | None = None
         self._last: tuple[str, _Check] | None = None
@@ -86,10 +84,10 @@ class ArchiveGuard:
 
     @classmethod
     def attach(
-        cls, node: Node, server: LocalServer, backups: BackupService, dcs: Dcs, dcs_path: str
+        cls, node: Node, server: LocalServer, backups: BackupService, keys: ClusterKeys
     ) -> Self:
         """Return one that is asked before each start, reload and backup."""
-        made = cls(node, server, dcs, dcs_path)
+        made = cls(node, server, keys)
         server.must_hold_wal = made.must_hold
         backups.require_own_archive = made.require_own
         return made
@@ -128,15 +126,18 @@ class ArchiveGuard:
             self._admission = saved
         if self._is_admitted(config):
             return False
-        member = await self._claimant(config, identity="")
+        member = await self._claimant(config)
         found = self._last_check(config)
         if found is None or found.member.system_id != member.system_id:
             found = await self._check_briefly(config)
-        if found is not None and found.ownership is Ownership.UNCLAIMED:
+        if found is None:
+            return must_hold_wal(Ownership.UNKNOWN, member)
+        if found.ownership is Ownership.UNCLAIMED:
             # Otherwise the member could take its own first WAL for that of another cluster.
             with suppress(Refused):
                 await self._remember(config, found)
-        return must_hold_wal(found.ownership if found else Ownership.UNKNOWN, member)
+        member = replace(member, has_used_command=found.member.has_used_command)
+        return must_hold_wal(found.ownership, member)
 
     async def _check_briefly(self, config: ServerConfig) -> _Check | None:
         """A check that hangs in a lost mount cannot be cancelled, and no second one is started."""
@@ -151,7 +152,7 @@ class ArchiveGuard:
         require_call(self._server.config)
         found = await self._refresh()
         if found.ownership is Ownership.FOREIGN:
-            raise Refused(f"{found.why}: {_ADVICE}", "foreign_archive")
+            raise Refused(f"{found.why}; {_ADVICE}", "foreign_archive")
         # If only the repository is unreadable, the backup itself fails with a better message.
         has_doubt = self._server.config.holds_wal or not found.member.identity
         if found.ownership is Ownership.UNKNOWN and has_doubt:
@@ -169,19 +170,12 @@ class ArchiveGuard:
             raise Refused("archive_mode is off, so this cluster needs no archive")
         async with self._one_at_a_time:
             found = await self._check(config)
-            await self._record(config, found, original_is_gone=True)
-            is_empty = any(one.may_be_unmounted for one in found.repositories)
-            if is_empty and found.ownership is not Ownership.UNUSED:
-                await self._save(Admission(key=self._key(config)))
+            _require_claimable(found)
+            await self._store_claim(config, found, displaces=True)
+            await self._save(Admission(key=self._key(config)))
         found = await self._refresh()
-        if found.ownership is Ownership.UNUSED:
-            raise Refused(
-                "there is nothing to claim: the archive is missing, or has another system "
-                "identifier"
-            )
-        if found.ownership is not Ownership.OWN and not is_empty:
-            why = found.why or self._writes.error or "the DCS is unreachable"
-            raise Unavailable("could not claim the archive", why)
+        if not found.ownership.is_ours:
+            raise Unavailable("could not claim the archive", found.why)
 
     async def run(self) -> None:
         """Until cancelled, repeat the check when it is due."""
@@ -197,13 +191,15 @@ class ArchiveGuard:
             as_owner = Admission(key=self._key(config), owner_at=self._own_fingerprint)
             if self._admission == as_owner and not leads and not self.problems:
                 continue
-            situation = (self._key(config), leads, node.serving, self._fingerprints())
+            situation = (self._key(config), leads, node.serving, self._fingerprints(node.scope))
             if situation == seen and time.monotonic() < due_at:
                 continue
             seen = situation
             found = await self._refresh()
             is_settled = not leads and found.member.is_admitted and not self.problems
-            if is_settled or (found.ownership is Ownership.OWN and not self._writes.error):
+            awaits_wal = any(archive.may_be_unmounted for archive in found.archives)
+            is_recorded = found.ownership.is_ours and not awaits_wal and not self._writes.error
+            if is_settled or is_recorded:
                 self._checks.reset()
             else:
                 self._checks.note_failure(found.ownership)
@@ -215,9 +211,9 @@ class ArchiveGuard:
             config = self._server.config
             found = await self._check(config)
             try:
-                is_gone = self._admission.original_is_gone
-                if await self._record(config, found, original_is_gone=is_gone):
+                if await self._claim_if_due(config, found):
                     found = await self._check(config)
+                await self._record(config, found)
                 self._writes.reset()
             except (Refused, Unavailable, OSError) as error:
                 self._writes.note_failure(error)
@@ -241,59 +237,94 @@ class ArchiveGuard:
     async def _remember(self, config: ServerConfig, found: _Check) -> None:
         """Raises Refused."""
         key = self._key(config)
-        if found.ownership is Ownership.OWN:
+        if found.ownership.is_ours and not self._is_claim_due(found):
             await self._save(Admission(key=key, owner_at=self._own_fingerprint))
-        elif found.ownership is Ownership.UNCLAIMED or self._is_standby_cluster:
+        elif self._is_standby_cluster:
             await self._save(replace(self._admission, key=key, foreign_key=""))
         elif found.ownership is Ownership.FOREIGN or found.member.was_foreign:
             await self._save(replace(self._admission, foreign_key=key))
+        elif found.ownership is not Ownership.UNKNOWN:
+            await self._save(replace(self._admission, foreign_key=""))
 
     async def _check(self, config: ServerConfig) -> _Check:
-        member = await self._claimant(config, identity=await self._fetch_identity())
+        member = await self._claimant(config)
+        identity, claim = await self._keys.fetch()
         try:
-            read = partial(read_repositories, config, member.system_id)
-            repositories = await in_own_loop(config.data_dir, read)
+            read = partial(read_archives, config, member.system_id)
+            archives = await in_own_loop(config.data_dir, read)
         except (Refused, Unavailable, OSError):
-            repositories = []  # The finding repository_unreadable or archive_failing has the cause.
-        ownership = overall(judge(repository, member) for repository in repositories)
-        why = describe(repositories, member)
+            archives = []  # The finding repository_unreadable or archive_failing has the cause.
+        member = replace(
+            member,
+            identity=identity,
+            former_identities=await self._former_identities(archives),
+            displaced=frozenset(claim.displaced),
+            has_used_command=claim.command == _key_at(identity, config),
+        )
+        ownership = overall(archives, member)
+        why = describe(archives, member)
         before = self._last_check(config)
         is_news = before is None or before.why != why
         if is_news and ownership is Ownership.FOREIGN and not self._is_standby_cluster:
-            log.warning("%s: %s", why, _ADVICE)
-        found = _Check(member=member, ownership=ownership, why=why, repositories=repositories)
+            log.warning("%s; %s", why, _ADVICE)
+        found = _Check(member=member, ownership=ownership, why=why, archives=archives)
         self._last = self._key(config), found
         return found
 
-    async def _record(self, config: ServerConfig, found: _Check, *, original_is_gone: bool) -> bool:
-        """Write the records that are missing or outdated. Return True if there was any."""
+    async def _former_identities(self, archives: Iterable[Archive]) -> set[str]:
+        """Return the identities that the DCS has for this cluster's former scopes. A scope is one
+        only if all of its members are here: a member that was split off is a copy."""
+        found: set[str] = set()
+        for record in (archive.record for archive in archives if archive.record):
+            are_all_here = set(record.members) <= set(self._fingerprints(record.scope))
+            if record.scope != self._node.scope and record.members and are_all_here:
+                with suppress(Unavailable):
+                    found.add(await self._keys.identity_of(record.scope))
+        return found
+
+    def _is_claim_due(self, found: _Check) -> bool:
+        """True from a restore with --original-is-gone until the DCS has its claim."""
+        is_stored = found.ownership.is_ours and found.member.has_used_command
+        return self._admission.original_is_gone and not is_stored
+
+    async def _claim_if_due(self, config: ServerConfig, found: _Check) -> bool:
+        """Let the DCS tell all members that the archive is the cluster's. Return True if it did not
+        say so yet."""
+        if not self._node.serving or not found.member.identity or not _archives(config):
+            return False
+        displaces = found.ownership is Ownership.FOREIGN and self._admission.original_is_gone
+        is_due = displaces or (found.ownership.is_ours and not found.member.has_used_command)
+        if is_due:
+            await self._store_claim(config, found, displaces=displaces)
+        return is_due
+
+    async def _store_claim(self, config: ServerConfig, found: _Check, *, displaces: bool) -> None:
+        displaced = displaced_by_a_claim(found.archives, found.member) if displaces else ()
+        await self._keys.claim(_key_at(found.member.identity, config), displaced)
+
+    async def _record(self, config: ServerConfig, found: _Check) -> None:
+        """Write the records that are missing or outdated."""
         member = found.member
         leads = self._node.serving or self._node.is_standby_leader
         if not leads or not member.identity or not _archives(config):
-            return False
+            return
         record = OwnerRecord(
             scope=self._node.scope,
             system_id=member.system_id,
             identity=member.identity,
-            members=self._fingerprints(),
+            members=self._fingerprints(self._node.scope),
             is_released=self._is_standby_cluster,
+            claims=len(member.displaced),
         )
-        outdated = outdated_records(
-            found.repositories,
-            member,
-            record,
-            is_primary=self._node.serving,
-            original_is_gone=original_is_gone,
-        )
-        for repository in outdated:
-            await in_own_loop(config.data_dir, partial(write_owner, config, repository, record))
-        return bool(outdated)
+        is_primary = self._node.serving
+        for archive in outdated_records(found.archives, member, record, is_primary=is_primary):
+            await in_own_loop(config.data_dir, partial(write_owner, config, archive, record))
 
-    async def _claimant(self, config: ServerConfig, *, identity: str) -> Claimant:
+    async def _claimant(self, config: ServerConfig) -> Claimant:
+        """Return what the member knows without the DCS."""
         system_id, timeline = await asyncio.to_thread(_read_origin, config)
         return Claimant(
             system_id=system_id,
-            identity=identity,
             fingerprint=self._own_fingerprint,
             restored_timeline=timeline,
             is_admitted=self._is_admitted(config),
@@ -334,17 +365,32 @@ class ArchiveGuard:
         state = self._node.state
         return fingerprint(self._node.scope, state.me.base, state.settings.api_url)
 
-    def _fingerprints(self) -> tuple[str, ...]:
-        scope = self._node.scope
-        peers = (fingerprint(scope, r.incarnation.base, r.api_url) for r in self._node.peer_records)
-        return tuple(sorted({self._own_fingerprint, *peers}))
+    def _fingerprints(self, scope: str) -> tuple[str, ...]:
+        """Return those that the present members have, or had, in this scope."""
+        state = self._node.state
+        peers = ((one.incarnation.base, one.api_url) for one in self._node.peer_records)
+        members = {(state.me.base, state.settings.api_url), *peers}
+        return tuple(sorted(fingerprint(scope, *member) for member in members))
 
     def _key(self, config: ServerConfig) -> str:
         return _key_at(self._own_fingerprint, config)
 
 
-def _key_at(member: str, config: ServerConfig) -> str:
-    return fingerprint(member, config.parameters.get("archive_command", ""))
+def _require_claimable(found: _Check) -> None:
+    """Raises Refused, Unavailable."""
+    if found.ownership.refuses_wal:
+        raise Refused(
+            "there is nothing to claim: the archive is missing, or has another system identifier"
+        )
+    if not found.member.identity:
+        raise Unavailable("could not claim the archive", "the DCS is unreachable")
+    if not any(archive.is_readable for archive in found.archives):
+        raise Unavailable("could not claim the archive", "it is unreadable: see `pgregent doctor`")
+
+
+def _key_at(user: str, config: ServerConfig) -> str:
+    """Return a fingerprint of the archive_command and of the member or cluster that uses it."""
+    return fingerprint(user, config.parameters.get("archive_command", ""))
 
 
 def _archives(config: ServerConfig) -> bool:

@@ -1,4 +1,4 @@
-"""Reads the names of a WAL archive in a child process.
+"""Reads the listing of a WAL archive, or of a backup, in a child process.
 
 An archive has millions of names. In the agent, they would take hundreds of megabytes, and hold the
 GIL for so long that the primary could lose its lease.
@@ -11,8 +11,6 @@ from pgregent.adapters.postgres.process import tools
 from pgregent.backups.decisions.archived_names import ArchivedNames
 from pgregent.backups.repositories.repository import READ_TIMEOUT_S
 from pgregent.core.errors import Refused
-
-_PROGRAM = Path(__file__).with_name("reduce_listing.py")
 
 
 async def read_names(path: Path) -> ArchivedNames:
@@ -29,8 +27,21 @@ async def read_names(path: Path) -> ArchivedNames:
             case _:
                 pass
 
-    argv = [sys.executable, "-I", "-S", str(_PROGRAM), str(path.absolute())]
+    await _reduce("reduce_listing.py", path, on_line)
+    return ArchivedNames(directories, frozenset(others))
+
+
+async def read_size(path: Path) -> int | None:
+    """Return the bytes of data in this listing of a backup; None if it has no manifest. Raises
+    Refused, Unavailable."""
+    lines: list[str] = []
+    await _reduce("reduce_sizes.py", path, lines.append)
+    return int(lines[-1]) if lines[-1].isdecimal() else None
+
+
+async def _reduce(program: str, path: Path, on_line: tools.OnLine) -> None:
+    script = Path(__file__).with_name(program)
+    argv = [sys.executable, "-I", "-S", str(script), str(path.absolute())]
     ended = await tools.run(argv, owner=None, timeout=READ_TIMEOUT_S, on_line=on_line)
     if ended.code:
         raise Refused(f"could not list {path}: {ended.output_tail}")
-    return ArchivedNames(directories, frozenset(others))

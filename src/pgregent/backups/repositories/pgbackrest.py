@@ -1,5 +1,6 @@
 """Runs pgBackRest. In this package, only this module and `pgbackrest_output.py` know its interface.
 
+Use only commands and options that `pgbackrest help` lists: internal ones have been removed before.
 The program and its options come from one of the member's commands, usually archive_command.
 Functions that run it raise Refused, Unavailable.
 """
@@ -8,23 +9,29 @@ import asyncio
 import os
 import re
 import shlex
-from collections.abc import Callable, Iterable, Mapping, Sequence
-from dataclasses import dataclass
+from collections.abc import AsyncGenerator, Callable, Iterable, Mapping, Sequence
+from contextlib import asynccontextmanager
+from dataclasses import dataclass, replace
 from pathlib import Path
-from typing import TypeVar
 
 from pgregent.adapters.postgres.process import tools
 from pgregent.adapters.postgres.process.environment import script_environment
 from pgregent.adapters.postgres.process.pgbackrest_call import SHARED_OPTIONS, options, split_call
+from pgregent.adapters.postgres.process.pgbackrest_warnings import split_warnings
 from pgregent.adapters.postgres.server_config import ServerConfig
+from pgregent.backups.admission import load_admission
 from pgregent.backups.decisions.archived_names import ArchivedNames
 from pgregent.backups.decisions.stanzas import (
     ListedBackup,
     Stanza,
     StanzaCluster,
 )
-from pgregent.backups.repositories.listing import read_names
-from pgregent.backups.repositories.pgbackrest_output import parse_info, read_tablespaces
+from pgregent.backups.repositories.listing import read_names, read_size
+from pgregent.backups.repositories.pgbackrest_output import (
+    OWNER_ANNOTATION,
+    parse_info,
+    read_tablespaces,
+)
 from pgregent.backups.repositories.repository import (
     READ_TIMEOUT_S,
     Tablespace,
@@ -32,12 +39,17 @@ from pgregent.backups.repositories.repository import (
     scratch_dir,
 )
 from pgregent.core.errors import Refused, Unavailable
+from pgregent.utilities.failure_log import warn_once
 
 _STANZA_UPGRADE_OPTIONS = (*SHARED_OPTIONS, r"pg\d", "log-", "lock-path")
 """stanza-upgrade accepts more of the options of archive-push."""
 _STANZA_UPGRADE_TIMEOUT_S = 300.0
+LISTING_TIMEOUT_S = 1800.0
+"""For the files of one backup. An object store lists a thousand with each request."""
 IS_LOCKED = 50
 """The exit code of a command whose lock another one holds."""
+_NEEDS_REPOSITORY_HOST = 72
+"""The exit code of a command that this version runs only on the repository host."""
 _IS_MISSING = 1
 """The exit code of `repo-get --ignore-missing`."""
 _ONLY_INTO_THE_NEW_DIRECTORY = (
@@ -54,8 +66,6 @@ _RETENTION_OPTIONS = ("full", "full-type", "diff", "archive", "archive-type", "h
 _COPIED = re.compile(r"DETAIL: .*, (\d+)[.\d]*%\)")
 _VALUE = re.compile(r"^(?:current|default):(?: |\n +repo1: )(.+)$", re.MULTILINE)
 """With several repositories, pgBackRest 2.55 has a line for each that does not use the default."""
-
-T = TypeVar("T")
 
 
 def with_stanza(call: Sequence[str], stanza: str) -> list[str]:
@@ -83,17 +93,14 @@ class Call:
     async def info(self, *, timeout: float = READ_TIMEOUT_S, failure: str = "") -> list[Stanza]:
         """An unreadable repository raises nothing here: see `Stanza.errors`. `failure` begins the
         message if the program fails."""
-        return await self._read(
-            ["info", "--output=json"],
-            lambda output: parse_info(output.read_bytes()),
-            timeout=timeout,
-            failure=failure,
-        )
+        output, said = await self._ask(["info", "--output=json"], timeout=timeout, failure=failure)
+        stanzas = await asyncio.to_thread(parse_info, output)
+        return [replace(stanza, warnings=tuple(said)) for stanza in stanzas]
 
     async def option(self, name: str) -> str:
         """Return the value that results from pgBackRest's files, variables and arguments. Of the
         repositories, 2.45 shows only the first."""
-        text = await self._read(["help", "info", name], Path.read_bytes)
+        text, _ = await self._ask(["help", "info", name])
         if (found := _VALUE.search(os.fsdecode(text))) is None:
             raise Refused(f"`pgbackrest help info {name}` shows no value")
         return found[1]
@@ -101,7 +108,8 @@ class Call:
     async def tablespaces(self, stanza: str, backup: ListedBackup) -> list[Tablespace]:
         manifest = f"backup/{stanza}/{backup.stored.label}/backup.manifest"
         arguments = ["repo-get", f"--repo={backup.repository}", manifest]
-        return await self._read(arguments, read_tablespaces)
+        async with self._output(arguments, timeout=READ_TIMEOUT_S) as (output, _):
+            return await asyncio.to_thread(read_tablespaces, output)
 
     async def archived(self, stanza: str, clusters: Iterable[StanzaCluster]) -> ArchivedNames:
         """Return the names of the WAL files that these clusters have archived."""
@@ -121,41 +129,45 @@ class Call:
 
     async def entries(self, repository: int, path: str, *, timeout: float) -> list[str]:
         """List a directory, which must not be one of segments. A file has the one entry "."."""
-        arguments = ["repo-ls", f"--repo={repository}", path]
-        text = await self._read(arguments, Path.read_bytes, timeout=timeout)
+        text, _ = await self._ask(["repo-ls", f"--repo={repository}", path], timeout=timeout)
         return os.fsdecode(text).splitlines()
 
-    async def without_manifest(
-        self, stanza: str, repository: int, labels: Iterable[str]
-    ) -> set[str]:
-        """Return the labels of those backups that are gone. `info` reads only backup.info."""
-        paths = {label: f"backup/{stanza}/{label}/backup.manifest" for label in labels}
-        return {
-            label
-            for label, path in paths.items()
-            if not await self.entries(repository, path, timeout=READ_TIMEOUT_S)
-        }
+    async def stored_bytes(self, stanza: str, backup: ListedBackup) -> int | None:
+        """Return what the backup's own files take now; None if its manifest is gone. `info` reads
+        only backup.info."""
+        path = f"backup/{stanza}/{backup.stored.label}"
+        arguments = ["repo-ls", f"--repo={backup.repository}", "--recurse", "--output=json", path]
+        async with self._output(arguments, timeout=LISTING_TIMEOUT_S) as (output, _):
+            return await read_size(output)
 
     async def history(self, repository: int, path: str) -> bytes:
         """Return an archived history file, which pgBackRest does not compress."""
-        return await self._read(["repo-get", f"--repo={repository}", path], Path.read_bytes)
+        return (await self._ask(["repo-get", f"--repo={repository}", path]))[0]
 
     async def read_file(self, repository: int, path: str, *, timeout: float) -> bytes | None:
-        """Return a file that `write_file` has stored in this repository; None if there is none."""
+        """Return a small file that is not encrypted; None if there is none."""
         arguments = ["repo-get", f"--repo={repository}", "--raw", "--ignore-missing", path]
         try:
-            return await self._read(arguments, Path.read_bytes, timeout=timeout)
+            return (await self._ask(arguments, timeout=timeout))[0]
         except tools.CommandFailed as error:
             if error.exit_code == _IS_MISSING:
                 return None
             raise
 
-    async def write_file(self, repository: int, path: str, text: str, *, timeout: float) -> None:
-        """Store a short text without secrets. It is not encrypted. repo-put is an internal command
-        of pgBackRest."""
-        call = self._argv("repo-put", f"--repo={repository}", "--raw", path)
-        argv = ["/bin/sh", "-c", 'text=$1; shift; printf %s "$text" | "$@"', "sh", text, *call]
-        await run(self.config, argv, f"could not write {path} to repo{repository}", timeout=timeout)
+    async def annotate_owner(
+        self, repository: int, label: str, owner: str, *, timeout: float
+    ) -> bool:
+        """Set `ListedBackup.owner`. Return False if pgBackRest does not allow that now: during a
+        backup, and in older versions through a repository host."""
+        annotation = f"--annotation={OWNER_ANNOTATION}={owner}"
+        arguments = ["annotate", f"--repo={repository}", f"--set={label}", annotation]
+        try:
+            await self._ask(arguments, timeout=timeout)
+        except tools.CommandFailed as error:
+            if error.exit_code in (IS_LOCKED, _NEEDS_REPOSITORY_HOST):
+                return False
+            raise
+        return True
 
     async def _names(self, argv: Sequence[str]) -> ArchivedNames:
         async with scratch_dir(self.config) as scratch:
@@ -165,8 +177,7 @@ class Call:
             return await read_names(output)
 
     async def create_stanza(self) -> None:
-        argv = self._argv("stanza-create")
-        await run(self.config, argv, "could not create the stanza", timeout=READ_TIMEOUT_S)
+        await self._ask(["stanza-create"], failure="could not create the stanza")
 
     async def backup(
         self, repository: int, kind: str, on_copied: Callable[[int], None], *, may_resume: bool
@@ -182,6 +193,8 @@ class Call:
         def on_line(line: str) -> None:
             if copied := _COPIED.search(line):
                 on_copied(int(copied[1]))
+            elif "WARN: " in line:
+                _log_warnings(line.encode())
             elif "INFO: backup command begin" in line:
                 retention.update(re.findall(rf" --repo{repository}-retention-(\S+)=(\S+)", line))
 
@@ -205,7 +218,7 @@ class Call:
         return retention
 
     async def expires_automatically(self) -> bool:
-        text = await self._read(["help", "backup", "expire-auto"], Path.read_bytes)
+        text, _ = await self._ask(["help", "backup", "expire-auto"])
         return re.search(rb"^current: (false|n)$", text, re.MULTILINE) is None
 
     async def expire(self, repository: int, retention: Mapping[str, str]) -> None:
@@ -217,8 +230,11 @@ class Call:
             else f"--reset-{prefix}-{name}"
             for name in _RETENTION_OPTIONS
         )
-        argv = self._argv(f"--repo={repository}", *options, "expire")
-        await run(self.config, argv, "the backup is complete, but `pgbackrest expire` failed")
+        await self._ask(
+            ["expire", f"--repo={repository}", *options],
+            timeout=tools.LONG_TIMEOUT_S,
+            failure="the backup is complete, but `pgbackrest expire` failed",
+        )
 
     async def archive_get(self, name: str, path: Path, *, data_dir: Path) -> None:
         """Copy an archived file to `path`. The control file in `data_dir` selects the archive."""
@@ -255,28 +271,41 @@ class Call:
             f"--spool-path={spool}",
             "restore",
         )
-        await run(self.config, argv, f"pgBackRest could not restore {backup.stored.label}")
+        said = await run(self.config, argv, f"pgBackRest could not restore {backup.stored.label}")
+        _log_warnings("\n".join(said).encode())
 
     def _argv(self, *arguments: str, log_level: str = "off") -> list[str]:
-        logging = (f"--log-level-console={log_level}", "--log-level-stderr=error")
+        logging = (f"--log-level-console={log_level}", "--log-level-stderr=warn")
         return ["env", *self.words, *logging, *arguments]
 
-    async def _read(
-        self,
-        arguments: Sequence[str],
-        parse: Callable[[Path], T],
-        *,
-        timeout: float = READ_TIMEOUT_S,
-        failure: str = "",
-        log_level: str = "off",
-    ) -> T:
-        """Run a command, and parse the file with its output in another thread."""
+    async def _ask(
+        self, arguments: Sequence[str], *, timeout: float = READ_TIMEOUT_S, failure: str = ""
+    ) -> tuple[bytes, list[str]]:
+        """Run a command with little output. Return that output, and the command's warnings."""
+        async with self._output(arguments, timeout=timeout, failure=failure) as (output, errors):
+            warnings, answer = _log_warnings(await asyncio.to_thread(output.read_bytes))
+        return answer, [*warnings, *errors]
+
+    @asynccontextmanager
+    async def _output(
+        self, arguments: Sequence[str], *, timeout: float, failure: str = ""
+    ) -> AsyncGenerator[tuple[Path, list[str]]]:
+        """Run a command. Yield the file with its output, which may begin with warnings, and the
+        warnings on its standard error."""
         failure = failure or f"`pgbackrest {arguments[0]}` failed"
         async with scratch_dir(self.config) as scratch:
             output = scratch / "output"
-            argv = self._argv(*arguments, log_level=log_level)
-            await run(self.config, argv, failure, output=output, timeout=timeout)
-            return await asyncio.to_thread(parse, output)
+            argv = self._argv(*arguments)
+            said = await run(self.config, argv, failure, output=output, timeout=timeout)
+            yield output, _log_warnings("\n".join(said).encode())[0]
+
+
+def _log_warnings(output: bytes) -> tuple[list[str], bytes]:
+    """Return the result of `split_warnings`."""
+    warnings, answer = split_warnings(output)
+    for warning in warnings:
+        warn_once(f"pgBackRest warns: {warning}")
+    return warnings, answer
 
 
 async def upgrade_stanza(config: ServerConfig, archive_command: str) -> None:
@@ -284,6 +313,12 @@ async def upgrade_stanza(config: ServerConfig, archive_command: str) -> None:
     pgBackRest accept WAL of another major version or system identifier."""
     if (words := _split_archive_push(archive_command)) is None:
         return
+    if (admission := load_admission(config.state_dir)) and admission.foreign_key:
+        raise Refused(
+            "the stanza belongs to another cluster, which could no longer archive: give this "
+            "cluster its own, or if that one is gone, run `pgbackrest stanza-upgrade` yourself",
+            "foreign_archive",
+        )
     program, arguments = words
     given = [word for word in options(arguments, _STANZA_UPGRADE_OPTIONS) if "%p" not in word]
     command = shlex.join(["env", *program, *given, "--no-online", "stanza-upgrade"])

@@ -7,6 +7,7 @@ from collections.abc import Iterable
 from pathlib import Path
 from typing import Any
 
+from pgregent.adapters.postgres.process.pgbackrest_warnings import split_warnings
 from pgregent.backups.decisions.stanzas import (
     ListedBackup,
     Stanza,
@@ -21,6 +22,7 @@ from pgregent.backups.repositories.repository import (
 from pgregent.core.errors import Refused
 from pgregent.utilities.wal_names import parse_lsn
 
+OWNER_ANNOTATION = "pgregent-owner"
 _UNREADABLE = 99
 """The status of a repository that pgBackRest could not read."""
 _TABLESPACE = re.compile(r"pg_tblspc/(\d+)(/.*?)?=(\{.*\})")
@@ -35,29 +37,34 @@ class UnparsableInfo(Refused):
 
 def parse_info(output: bytes) -> list[Stanza]:
     """Parse the output of `pgbackrest info --output=json`. Raises UnparsableInfo."""
+    _, answer = split_warnings(output)
     try:
-        text = output.decode(errors="replace")  # An error may quote an encrypted file.
+        text = answer.decode(errors="replace")  # An error may quote an encrypted file.
         return [_stanza(info) for info in json.loads(text, strict=False)]
     except (ValueError, LookupError, TypeError) as error:
         raise UnparsableInfo(repr(error)) from error
 
 
 def _stanza(info: Any) -> Stanza:
-    clusters = {
-        _key(db): StanzaCluster(
-            number=db["id"],
-            repository=db["repo-key"],
-            system_id=str(db["system-id"]),
-            major=int(float(db["version"])),
-            archives=tuple(a["id"] for a in info["archive"] if _key(a["database"]) == _key(db)),
-        )
-        for db in sorted(info["db"], key=_key)
-    }
+    clusters = {_key(db): _cluster(db, info["archive"]) for db in sorted(info["db"], key=_key)}
     return Stanza(
         name=info["name"],
         repositories=tuple(_repository(repo, clusters.values()) for repo in info["repo"]),
         listed=tuple(_backup(found, clusters[_key(found["database"])]) for found in info["backup"]),
         status=info["status"]["message"],
+    )
+
+
+def _cluster(db: Any, all_archives: Iterable[Any]) -> StanzaCluster:
+    archives = [one for one in all_archives if _key(one["database"]) == _key(db)]
+    timelines = (int(one["min"][:8], 16) for one in archives if one.get("min"))
+    return StanzaCluster(
+        number=db["id"],
+        repository=db["repo-key"],
+        system_id=str(db["system-id"]),
+        major=int(float(db["version"])),
+        archives=tuple(one["id"] for one in archives),
+        first_timeline=min(timelines, default=0),
     )
 
 
@@ -105,8 +112,14 @@ def _backup(found: Any, cluster: StanzaCluster) -> ListedBackup:
             end_lsn=parse_lsn(found["lsn"]["stop"]),
             end_segment=found["archive"]["stop"],
         )
-    references = tuple(found.get("reference") or ())
-    return ListedBackup(stored=stored, cluster=cluster, wal=wal, references=references)
+    return ListedBackup(
+        stored=stored,
+        cluster=cluster,
+        wal=wal,
+        references=tuple(found.get("reference") or ()),
+        own_bytes=found["info"]["repository"]["delta"],
+        owner=found.get("annotation", {}).get(OWNER_ANNOTATION, ""),
+    )
 
 
 def read_tablespaces(manifest: Path) -> list[Tablespace]:

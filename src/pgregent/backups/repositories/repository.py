@@ -68,7 +68,9 @@ class Repository(Protocol):
 
     async def backups(self) -> Sequence[Backup]: ...
 
-    async def tablespaces(self, backup: Backup) -> Sequence[Tablespace]: ...
+    async def tablespaces(self, backup: Backup) -> Sequence[Tablespace]:
+        """Raises DamagedBackup if it notices that files of the backup are missing."""
+        ...
 
     async def archived(self, backup: Backup) -> ArchivedNames:
         """Return the names of the files in the archive."""
@@ -97,9 +99,10 @@ async def run(
     env: Mapping[str, str] | None = None,
     timeout: float = NO_TIMEOUT_S,
     idle: float | None = None,
-) -> None:
-    """Run a program as PostgreSQL's user. Its standard output goes to the file `output`: many lines
-    would hold up the agent's loop. Raises CommandFailed, Unavailable."""
+) -> Sequence[str]:
+    """Run a program as PostgreSQL's user, and return its last messages. Its standard output goes to
+    the file `output`: many lines would hold up the agent's loop. Raises CommandFailed, Unavailable.
+    """
     words = [str(word) for word in argv]
     if output is not None:
         words = ["/bin/sh", "-c", f"exec {shlex.join(words)} > {shlex.quote(str(output))}"]
@@ -109,6 +112,7 @@ async def run(
         # pgBackRest quotes a malformed line of its configuration, which may have a passphrase.
         said = re.sub(r"(\[029\]: .*? at line \d+): .*", r"\1", ended.output_tail)
         raise tools.CommandFailed(f"{failure}: {said}", ended.code)
+    return ended.lines
 
 
 @asynccontextmanager

@@ -5,7 +5,6 @@ from collections.abc import Sequence
 from pgregent.adapters.postgres.conf import auto_conf
 from pgregent.adapters.postgres.process.pgbackrest_call import call_in
 from pgregent.adapters.postgres.server_config import ServerConfig
-from pgregent.backups.decisions.archive_owner import may_back_up
 from pgregent.backups.decisions.stanzas import Stanza
 from pgregent.backups.repositories.pgbackrest import Call
 from pgregent.backups.repositories.pgbackrest_output import UnparsableInfo
@@ -63,7 +62,7 @@ def _require_no_override(config: ServerConfig) -> None:
 async def read_own_stanza(config: ServerConfig, system_id: str) -> Stanza:
     """Like `read_stanza`, but refuse the stanza of another cluster."""
     stanza = await read_stanza(config)
-    if not may_back_up(stanza, system_id):
+    if not stanza.accepts(system_id):
         raise Refused(
             f"the stanza {stanza.name} belongs to another cluster: use another repository, or if "
             "that cluster is lost, restore it with `pgregent restore --original-is-gone`"

@@ -19,9 +19,10 @@ from pgregent.backups.decisions.stanzas import (
     StanzaCluster,
     infer_segment_size,
 )
+from pgregent.backups.repositories.completeness import Files, check_files
 from pgregent.backups.repositories.pgbackrest import Call
 from pgregent.backups.repositories.pgbackrest_output import UnparsableInfo
-from pgregent.backups.repositories.repository import Tablespace
+from pgregent.backups.repositories.repository import DamagedBackup, Tablespace
 from pgregent.core.errors import Refused
 from pgregent.utilities.atomic_files import set_owner, write_file
 
@@ -83,7 +84,14 @@ class StanzaBackups:
         return next(b for b in self._stanza.listed if b.stored.label == backup.label)
 
     async def tablespaces(self, backup: Backup) -> Sequence[Tablespace]:
-        return await self._call.tablespaces(self._stanza.name, self._listed(backup))
+        listed = self._listed(backup)
+        name = self._stanza.name
+        for part in self._stanza.listed_in(listed.repository):
+            label = part.stored.label
+            is_needed = label in listed.needed_labels
+            if is_needed and await check_files(self._call, name, part) is not Files.COMPLETE:
+                raise DamagedBackup(backup.label, f"files of {label} are missing")
+        return await self._call.tablespaces(name, listed)
 
     async def archived(self, backup: Backup) -> ArchivedNames:
         clusters = [c for c in self._stanza.clusters if c.system_id == str(backup.system_id)]

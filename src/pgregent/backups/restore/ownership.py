@@ -1,7 +1,13 @@
-"""Reads the archive settings and the archives that `decisions/archive_owner.py` judges."""
+"""Keeps a restore from giving the cluster the archive of another one.
+
+Unless the operator says that the original is gone, a restore leaves the cluster's archive settings
+as they are. That is not enough if the system identifier changes: `wal-archive` and pgBackRest tell
+clusters apart by it, so the same settings can then lead into the original's archive.
+"""
 
 import json
 from contextlib import suppress
+from dataclasses import replace
 from pathlib import Path
 from typing import Any
 
@@ -10,14 +16,23 @@ from pgregent.adapters.postgres.conf import auto_conf, dry_run, own_archive
 from pgregent.adapters.postgres.conf_format import AUTO_CONF, BASE_CONF, POSTGRESQL_CONF
 from pgregent.adapters.postgres.process.pgbackrest_call import call_in
 from pgregent.adapters.postgres.server_config import ServerConfig
-from pgregent.backups.decisions import archive_owner
-from pgregent.backups.decisions.archive_owner import archiver
-from pgregent.backups.decisions.stanzas import Stanza
+from pgregent.backups.decisions.archiver import archiver, digest
+from pgregent.backups.decisions.ownership import (
+    Archive,
+    Claimant,
+    Ownership,
+    archive_in,
+    judge,
+    may_get_system_id,
+)
+from pgregent.backups.repositories.owner_records import read_directory
 from pgregent.backups.repositories.pgbackrest import Call
 from pgregent.backups.repositories.pgbackrest_output import UnparsableInfo
 from pgregent.core.errors import Refused
 from pgregent.core.types.register import Restore
-from pgregent.utilities.atomic_files import list_dir
+from pgregent.utilities.atomic_files import file_errors
+
+_UNKNOWN_OWNER = "could not find out whose stanza archive_command writes to; see `pgbackrest info`"
 
 
 async def own_settings(config: ServerConfig) -> dict[str, str]:
@@ -42,24 +57,42 @@ def former_archiver(place: Path, dynamic_config: str | None, *, is_set_aside: bo
     given = read(POSTGRESQL_CONF) if is_set_aside else {}
     with suppress(ValueError, LookupError, TypeError):
         given |= json.loads(dynamic_config or "")["postgresql"]["parameters"]
-    return archive_owner.digest(archiver(read(BASE_CONF) | given | read(AUTO_CONF)))
+    return digest(archiver(read(BASE_CONF) | given | read(AUTO_CONF)))
 
 
 async def check(
     config: ServerConfig, present_id: str, new_id: str, former: str | None, *, undo: bool
 ) -> None:
     """Raise Refused if this member could write to another cluster's archive once it has the system
-    identifier `new_id`. `former` is from `former_archiver`; None before the backup is restored."""
+    identifier `new_id`. `former` is from `former_archiver`; None before the backup is restored. An
+    undo may return to that archive."""
     command = "" if new_id == present_id else archiver(await own_settings(config))
-    if not archive_owner.needs_check(command, former, undo=undo):
+    if not command or (undo and former == digest(command)):
         return
     if directory := archive_directory(command):
-        path = Path(directory, new_id)
-        archive_owner.check_directory(str(path), has_files=bool(list_dir(path)))
+        with file_errors("could not read", name_file=True):
+            archive = replace(read_directory(Path(directory), new_id), record=None)
+        # The restore begins a timeline after the first.
+        verdict = judge(archive, Claimant(system_id=new_id, restored_timeline=2))
+        if not verdict.is_ours and not verdict.refuses_wal:
+            raise _foreign(f"{archive.description}, which has the WAL of another cluster")
     elif call := call_in(command):
-        archive_owner.check_stanza(await _read_stanzas(config, call), present_id)
-    else:
-        archive_owner.check_other_command(command, former, undo=undo)
+        present = Claimant(system_id=present_id, is_admitted=True)
+        for archive in await _read_archives(config, call):
+            if judge(archive, present) is Ownership.OTHER_DATA:
+                raise _foreign(f"{archive.description}, which belongs to another cluster")
+    elif not undo and former in ("", digest(command)):
+        raise _foreign("a place that cannot be told from the archive of the backup's cluster")
+
+
+def _foreign(where: str) -> Refused:
+    return Refused(
+        f"the restored cluster would archive WAL into {where}. To make a copy, first give "
+        "this cluster its own archive, or none: "
+        "`pgregent edit-config --pg archive_mode=off --pg archive_command=null`. Only if the "
+        "backup's cluster is permanently gone, add --original-is-gone",
+        "foreign_archive",
+    )
 
 
 async def owns_stanza(config: ServerConfig, command: str, restore: Restore, new_id: str) -> bool:
@@ -67,17 +100,21 @@ async def owns_stanza(config: ServerConfig, command: str, restore: Restore, new_
     `restore`. Raises Refused, Unavailable."""
     if (call := call_in(command)) is None:
         return False
-    stanzas = await _read_stanzas(config, call)
-    return archive_owner.may_upgrade_stanza(
-        stanzas, old_id=restore.old_system_id, new_id=new_id, undo=restore.is_undo
+    archives = await _read_archives(config, call)
+    return may_get_system_id(
+        archives, old_id=restore.old_system_id, new_id=new_id, undo=restore.is_undo
     )
 
 
-async def _read_stanzas(config: ServerConfig, call: list[str]) -> list[Stanza]:
+async def _read_archives(config: ServerConfig, call: list[str]) -> list[Archive]:
+    """Raise Refused if any repository is unreadable, because it may be another cluster's."""
     try:
-        return await Call(config, call).info(failure=archive_owner.UNKNOWN_OWNER)
+        stanzas = await Call(config, call).info(failure=_UNKNOWN_OWNER)
     except UnparsableInfo as error:
-        raise Refused(archive_owner.UNKNOWN_OWNER) from error
+        raise Refused(_UNKNOWN_OWNER) from error
+    if any(stanza.errors for stanza in stanzas):
+        raise Refused(_UNKNOWN_OWNER)
+    return [archive_in(stanza, one) for stanza in stanzas for one in stanza.repositories]
 
 
 def inherited(dynamic_config: str, *, archive: bool, others: bool) -> str:

@@ -15,7 +15,7 @@ from pgregent.adapters.postgres.own_thread import in_own_loop
 from pgregent.adapters.postgres.server import LocalServer
 from pgregent.adapters.postgres.server_config import ServerConfig
 from pgregent.api.node import Node
-from pgregent.backups.decisions.archive_owner import archiver
+from pgregent.backups.decisions.archiver import archiver
 from pgregent.backups.repositories.pgbackrest import upgrade_stanza
 from pgregent.backups.restore import own_files, ownership, placement, workspace
 from pgregent.backups.restore.cut_over import old_data_dir, undo_warnings

@@ -198,6 +198,17 @@ async def test_a_command_is_repeated_only_if_it_has_lacked_its_directory(
     assert (len((tmp_path / "runs").read_text()), has_returned) == (runs, is_restored)
 
 
+@pytest.mark.slow
+async def test_a_command_that_could_not_create_its_directory_gets_it_at_once(
+    config: ServerConfig, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(replica_method, "may_write", lambda *_: False)
+    clone.make_new_data_dir(config)
+    method = script(f'echo >> {tmp_path}/runs; test -d "$PGDATA" || exit 1; {RESTORES}')
+    await replica_method.run(config, method, clone.new_data_dir(config), {}, output_file="said")
+    assert (tmp_path / "runs").read_text() == "\n"
+
+
 def test_the_copy_of_the_configuration_is_written_only_into_data_and_for_a_change(
     config: ServerConfig,
 ) -> None:

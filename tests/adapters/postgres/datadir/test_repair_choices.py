@@ -102,3 +102,17 @@ async def test_nothing_is_given_up_or_removed_without_a_disk_for_each_part(
     with refused("storage_missing", wal):
         await n2.clone(upstream(n1))
     assert (directory.path(n2.config) / "base").exists()
+
+
+async def test_all_files_are_copied_from_a_standby_because_it_cannot_complete_a_backup(
+    members: Members,
+) -> None:
+    n1, n2 = await pair(members)
+    await n2.stop(False)
+    n3 = await members.add("n3")
+    await n3.clone(upstream(n1))
+    await members.restart_standby(n3, n1)
+    config = replace(n2.config, replica_methods=(updating("true"),))
+    repair = Repair(lambda *_: None)
+    await repair.begin(config, upstream(n3), basebackup=False, may_be_only_copy=False)
+    assert not directory.read_record(config).can_update

@@ -9,6 +9,7 @@ from typing import Any
 from pgregent.adapters.postgres.process import tools
 from pgregent.adapters.postgres.process.environment import script_environment
 from pgregent.adapters.postgres.process.pgbackrest_call import SHARED_OPTIONS, options, split_words
+from pgregent.adapters.postgres.process.pgbackrest_warnings import split_warnings
 from pgregent.adapters.postgres.server_config import ServerConfig
 from pgregent.core.errors import Refused, Unavailable
 from pgregent.ports.time_limits import time_limit
@@ -94,8 +95,9 @@ async def _info(config: ServerConfig, command: Sequence[str], *more: str) -> Any
         )
     except Unavailable as error:
         raise Refused(f"pgBackRest's repository does not respond: {error.reason}") from error
+    _, answer = split_warnings("\n".join(lines).encode())
     try:
-        [stanza] = json.loads("".join(lines))
+        [stanza] = json.loads(answer, strict=False)
     except (ValueError, TypeError):
         raise Refused(f"`pgbackrest info` failed with exit code {ended.code}") from None
     return stanza

@@ -4,28 +4,35 @@ from dataclasses import replace
 
 import pytest
 
-from pgregent.backups.decisions.archive_claim import (
+from pgregent.backups.decisions.ownership import (
+    Archive,
     Claimant,
     OwnerRecord,
     Ownership,
-    Repository,
+    archive_in,
     describe,
+    displaced_by_a_claim,
     fingerprint,
     judge,
+    may_get_system_id,
     must_hold_wal,
     outdated_records,
     overall,
 )
+from tests.backups.decisions.facts import listed, stanza_of
 
 RECORD = OwnerRecord(scope="main", system_id="1", identity="original", members=("a", "b"))
-COPY = Claimant(
-    system_id="1", identity="copy", fingerprint="c", restored_timeline=2, is_admitted=False
-)
+COPY = Claimant(system_id="1", identity="copy", fingerprint="c", restored_timeline=2)
 ADMITTED = replace(COPY, is_admitted=True)
 NEVER_RESTORED = replace(COPY, restored_timeline=0)
 KNOWN_CLONE = replace(NEVER_RESTORED, was_foreign=True)
 MOVED = replace(NEVER_RESTORED, has_moved=True)
-USED = Repository(description="repo1", path="", system_id="1", first_timeline=1)
+MOVED_WITH_ITS_DCS = replace(MOVED, identity="original", has_used_command=True)
+SUCCESSOR = replace(COPY, displaced={RECORD.tenure}, has_used_command=True)
+USED = Archive(
+    description="repo1", system_ids=("1",), first_timeline=1, place="backup", is_in_place=True
+)
+EMPTY = replace(USED, first_timeline=0, may_be_unmounted=True, place="")
 RELEASED = replace(RECORD, is_released=True)
 
 
@@ -51,12 +58,37 @@ RELEASED = replace(RECORD, is_released=True)
         pytest.param(
             replace(RECORD, system_id="0"), ADMITTED, Ownership.UNCLAIMED, False, id="major upgrade"
         ),
-        pytest.param(RECORD, replace(COPY, system_id="2"), Ownership.UNUSED, False, id="initdb"),
+        pytest.param(
+            RECORD, replace(COPY, system_id="2"), Ownership.OTHER_DATA, False, id="initdb"
+        ),
         pytest.param(
             RECORD, replace(KNOWN_CLONE, identity=""), Ownership.UNKNOWN, True, id="failed check"
         ),
         pytest.param(
-            RECORD, replace(KNOWN_CLONE, system_id="2"), Ownership.UNUSED, True, id="stanza is gone"
+            RECORD,
+            replace(KNOWN_CLONE, system_id="2"),
+            Ownership.OTHER_DATA,
+            True,
+            id="stanza is gone",
+        ),
+        pytest.param(
+            replace(RECORD, system_id="2"), MOVED_WITH_ITS_DCS, Ownership.OWN, False, id="rollback"
+        ),
+        pytest.param(
+            replace(RECORD, system_id="2"), MOVED, Ownership.FOREIGN, True, id="clone, upgraded"
+        ),
+        pytest.param(None, MOVED_WITH_ITS_DCS, Ownership.UNCLAIMED, False, id="no backup yet"),
+        pytest.param(None, replace(MOVED, identity=""), Ownership.UNKNOWN, True, id="no facts"),
+        pytest.param(
+            RECORD,
+            replace(MOVED, former_identities={"original"}),
+            Ownership.OWN,
+            False,
+            id="renamed",
+        ),
+        pytest.param(RECORD, SUCCESSOR, Ownership.UNCLAIMED, False, id="claimed"),
+        pytest.param(
+            replace(RECORD, claims=1), SUCCESSOR, Ownership.FOREIGN, True, id="taken back"
         ),
     ],
 )
@@ -69,11 +101,9 @@ def test_who_may_archive(
 
 @pytest.mark.parametrize("member", [COPY, MOVED], ids=["copy", "clone"])
 def test_a_copy_claims_a_new_archive_unless_it_also_names_the_originals(member: Claimant) -> None:
-    def claimed(*repositories: Repository) -> list[Repository]:
+    def claimed(*archives: Archive) -> list[Archive]:
         record = replace(RECORD, identity="copy", members=("c",))
-        return outdated_records(
-            repositories, member, record, is_primary=True, original_is_gone=False
-        )
+        return outdated_records(archives, member, record, is_primary=True)
 
     new = replace(USED, first_timeline=0)
     assert claimed(new) == [new]
@@ -81,25 +111,26 @@ def test_a_copy_claims_a_new_archive_unless_it_also_names_the_originals(member: 
 
 
 def test_an_empty_directory_releases_no_known_copy_and_no_clone() -> None:
-    empty = replace(USED, first_timeline=0, may_be_unmounted=True)
     members = (KNOWN_CLONE, replace(MOVED, has_same_command=True), MOVED, COPY)
-    holds = [must_hold_wal(judge(empty, one), one) for one in members]
+    holds = [must_hold_wal(judge(EMPTY, one), one) for one in members]
     assert holds == [True, True, False, False]
-    assert not outdated_records([empty], COPY, RECORD, is_primary=True, original_is_gone=True)
+    assert not outdated_records([EMPTY], COPY, RECORD, is_primary=True)
 
 
 def test_one_foreign_repository_decides() -> None:
-    assert overall([Ownership.OWN, Ownership.FOREIGN]) is Ownership.FOREIGN
-    assert overall([Ownership.OWN, Ownership.UNKNOWN]) is Ownership.OWN
+    assert overall([PLACES["current"], PLACES["foreign"]], COPY) is Ownership.FOREIGN
+    assert overall([PLACES["current"], PLACES["unreadable"]], COPY) is Ownership.OWN
 
 
 def test_an_unreadable_repository_has_no_known_owner() -> None:
     assert judge(replace(USED, is_readable=False), COPY) is Ownership.UNKNOWN
-    assert overall([]) is Ownership.UNKNOWN
+    assert overall([], COPY) is Ownership.UNKNOWN
+    assert not must_hold_wal(Ownership.UNKNOWN, MOVED_WITH_ITS_DCS), "a pod was only replaced"
 
 
 def test_a_member_without_data_claims_no_stanza_that_is_yet_to_be_created() -> None:
-    assert judge(replace(USED, system_id=""), replace(COPY, system_id="")) is Ownership.UNUSED
+    assert judge(replace(USED, system_ids=()), replace(COPY, system_id="")) is Ownership.MISSING
+    assert not must_hold_wal(Ownership.MISSING, COPY)
 
 
 def test_a_restored_cluster_claims_an_archive_that_began_with_its_restore() -> None:
@@ -107,9 +138,8 @@ def test_a_restored_cluster_claims_an_archive_that_began_with_its_restore() -> N
 
 
 def test_an_empty_directory_is_not_doubted_by_a_member_that_may_archive() -> None:
-    empty = replace(USED, first_timeline=0, may_be_unmounted=True)
-    assert judge(empty, replace(KNOWN_CLONE, is_admitted=True)) is Ownership.UNCLAIMED
-    assert judge(empty, replace(COPY, has_same_command=True)) is Ownership.UNCLAIMED
+    assert judge(EMPTY, replace(KNOWN_CLONE, is_admitted=True)) is Ownership.UNCLAIMED
+    assert judge(EMPTY, replace(COPY, has_same_command=True)) is Ownership.UNCLAIMED
 
 
 def test_a_known_copy_archives_once_the_archive_is_its_own_or_new() -> None:
@@ -133,31 +163,38 @@ NEW_RECORD = replace(RECORD, identity="copy", members=("c", "d"))
 PLACES = {
     "current": replace(USED, record=NEW_RECORD),
     "outdated": replace(USED, record=replace(NEW_RECORD, members=("c",))),
+    "with an older backup": replace(USED, record=NEW_RECORD, is_in_place=False),
+    "without a backup": replace(USED, place=""),
     "unclaimed": USED,
     "foreign": replace(USED, record=RECORD),
     "unreadable": replace(USED, is_readable=False),
-    "unused": replace(USED, system_id="2"),
+    "unused": replace(USED, system_ids=("1", "2")),
 }
 
 
+OWN = ["outdated", "with an older backup"]
+
+
 @pytest.mark.parametrize(
-    ("is_primary", "original_is_gone", "left_out", "written"),
+    ("is_primary", "displaced", "left_out", "written"),
     [
-        pytest.param(True, False, "foreign", ["outdated", "unclaimed"], id="primary"),
-        pytest.param(True, False, "", ["outdated"], id="beside a foreign repository"),
-        pytest.param(True, True, "", ["outdated", "unclaimed", "foreign"], id="claim"),
-        pytest.param(False, False, "foreign", ["outdated"], id="standby leader"),
-        pytest.param(False, True, "", ["outdated"], id="standby leader after a restore"),
+        pytest.param(True, set(), "foreign", [*OWN, "unclaimed"], id="primary"),
+        pytest.param(True, set(), "", OWN, id="beside a foreign repository"),
+        pytest.param(True, {RECORD.tenure}, "", [*OWN, "unclaimed", "foreign"], id="claim"),
+        pytest.param(False, set(), "foreign", OWN, id="standby leader"),
     ],
 )
 def test_whose_record_a_leader_replaces(
-    is_primary: bool, original_is_gone: bool, left_out: str, written: list[str]
+    is_primary: bool, displaced: set[str], left_out: str, written: list[str]
 ) -> None:
-    repositories = [one for name, one in PLACES.items() if name != left_out]
-    found = outdated_records(
-        repositories, ADMITTED, NEW_RECORD, is_primary=is_primary, original_is_gone=original_is_gone
-    )
+    archives = [one for name, one in PLACES.items() if name != left_out]
+    member = replace(ADMITTED, displaced=displaced)
+    found = outdated_records(archives, member, NEW_RECORD, is_primary=is_primary)
     assert found == [PLACES[name] for name in written]
+
+
+def test_a_claim_displaces_only_other_owners() -> None:
+    assert displaced_by_a_claim(PLACES.values(), COPY) == {RECORD.tenure}
 
 
 @pytest.mark.parametrize(
@@ -194,3 +231,44 @@ def test_the_reason_names_the_foreign_repository_and_its_owner() -> None:
 def test_the_reason_blames_the_dcs_only_if_that_is_away() -> None:
     assert "DCS" in describe([PLACES["foreign"]], replace(COPY, identity=""))
     assert "DCS" not in describe([PLACES["unreadable"]], COPY)
+
+
+def test_a_member_that_has_lost_both_proofs_says_that_it_cannot_tell() -> None:
+    assert "cannot tell" in describe([PLACES["foreign"]], MOVED)
+    assert "cannot tell" not in describe([PLACES["foreign"]], COPY)
+    assert "cannot tell" not in describe([PLACES["foreign"]], replace(MOVED, has_used_command=True))
+
+
+def may_upgrade(*owners: list[str], undo: bool = False) -> bool:
+    stanza = stanza_of(*owners)
+    archives = [archive_in(stanza, repository) for repository in stanza.repositories]
+    return may_get_system_id(archives, old_id="old", new_id="new", undo=undo)
+
+
+def test_only_our_stanza_gets_the_restored_system_identifier() -> None:
+    assert may_upgrade(["old"])
+    assert may_upgrade(["new", "old"], undo=True)
+    assert not may_upgrade(["old", "theirs"])
+    assert not may_upgrade(["old"], undo=True)
+
+
+def test_a_stanza_is_upgraded_only_if_it_is_ours_in_every_repository() -> None:
+    assert may_upgrade(["older", "old"], ["old"], [])
+    assert not may_upgrade(["older", "old"], ["theirs"])
+
+
+def test_only_the_newest_cluster_of_a_stanza_backs_up() -> None:
+    assert stanza_of([]).accepts("ours")
+    assert not stanza_of(["ours", "theirs"]).accepts("ours")
+    assert stanza_of(["theirs", "ours"]).accepts("ours")
+
+
+def test_an_archive_begins_with_the_present_clusters_oldest_wal_or_backup() -> None:
+    stanza = stanza_of(["theirs", "ours"])
+    [repository] = stanza.repositories
+    theirs, ours = repository.clusters
+    ours = replace(ours, first_timeline=3)
+    repository = replace(repository, clusters=(replace(theirs, first_timeline=2), ours))
+    for owner, first in ((theirs, 3), (ours, 1)):
+        with_backup = replace(stanza, listed=(listed(owner, "full", 0),))
+        assert archive_in(with_backup, repository).first_timeline == first

@@ -1,0 +1,16 @@
+"""Says what archives a server's WAL."""
+
+import hashlib
+from collections.abc import Mapping
+
+
+def archiver(settings: Mapping[str, object]) -> str:
+    """Return the library or command that archives WAL; empty if none does."""
+    if str(settings.get("archive_mode", "off")).lower() in ("off", "false", "no", "0"):
+        return ""
+    return str(settings.get("archive_library") or settings.get("archive_command") or "")
+
+
+def digest(command: str) -> str:
+    """A command may contain a secret, so it does not leave the agent."""
+    return command and hashlib.sha256(" ".join(command.split()).encode()).hexdigest()
