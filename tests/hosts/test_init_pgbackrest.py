@@ -75,3 +75,14 @@ def test_backups_are_cloned_only_if_the_operator_names_that_method(out: Path) ->
     run("init")
     own = yaml.safe_load((out / "db1/agent.yml").read_text())["postgresql"]
     assert own["pgbackrest"]["command"] == "pgbackrest --stanza=main restore"
+
+
+def test_only_new_backups_get_a_weekly_test(out: Path) -> None:
+    def scheduled() -> set[str]:
+        return set(yaml.safe_load((out / "db1/agent.yml").read_text())["pgregent"]["backup"])
+
+    run("init", *HOSTS, "--pgbackrest", "/backup")
+    assert scheduled() == {"full", "diff", "test"}
+    edit(out / "cluster.yml", "  test: 0 4 * * 0\n", "")
+    run("init", "--pgbackrest", "/other")
+    assert scheduled() == {"full", "diff"}

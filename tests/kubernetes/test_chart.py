@@ -255,6 +255,25 @@ def test_the_agents_get_each_schedule_that_they_can_follow(cluster: Cluster) -> 
     ]
 
 
+def test_only_backups_that_begin_with_this_chart_get_a_weekly_test(cluster: Cluster) -> None:
+    def is_tested(verb: str, namespace: str, *options: str) -> bool:
+        done = helm(cluster, verb, namespace, *options)
+        assert done.returncode == 0, done.stderr
+        files = cluster.get(f"/api/v1/namespaces/{namespace}/configmaps/pg-files")["data"]
+        return "test" in json.loads(files["schedule.yml"])["pgregent"]["backup"]
+
+    cluster.create_namespace("weekly")
+    assert is_tested("install", "weekly", *BACKUP)
+    assert is_tested("upgrade", "weekly", *BACKUP)
+    assert not is_tested("upgrade", "weekly", *BACKUP, "--set", "backup.schedules.test=")
+
+    # An earlier chart has left no such key.
+    patch = ("kubectl", "patch", "configmap", "pg-files", "-n", "weekly", "--type=merge", "-p")
+    cluster.output(*patch, json.dumps({"data": {"default-test-schedule": None}}))
+    assert not is_tested("upgrade", "weekly", *BACKUP)
+    assert "test" not in rendered(cluster, *BACKUP)["ConfigMap/pg-files"]["data"]["schedule.yml"]
+
+
 def test_members_are_on_different_nodes_by_default(cluster: Cluster) -> None:
     template = rendered(cluster)["StatefulSet/pg"]["spec"]["template"]
     anti_affinity = template["spec"]["affinity"]["podAntiAffinity"]

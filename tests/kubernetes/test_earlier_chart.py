@@ -59,6 +59,8 @@ def test_helm_upgrades_a_release_with_backups_and_its_own_ca(
         pg.upgrade(image={"tag": TAG}, storage={"size": "20Gi"})
     assert (pg.claim_uids(), pg.claims(), pg.stanza) == (claims, ["20Gi"] * 3, "pg")
     assert pg.healthy()["term"] == term + 1
+    files = cluster.get(f"/api/v1/namespaces/helm/configmaps/{pg.name}-files")["data"]
+    assert "test" not in files["schedule.yml"], "a test needs room that nobody has granted"
     assert pg.helm("upgrade", {"backup": {**backup, "stanza": "other"}}).returncode == 0
     cluster.output("helm", "rollback", pg.name, "--namespace", pg.namespace, "--timeout=280s")
     pg.values["backup"] = backup

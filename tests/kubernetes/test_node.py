@@ -22,7 +22,7 @@ pytestmark = [pytest.mark.needs(*NODE_NEEDS), pytest.mark.timeout(1500)]
 BACKUP = {
     "enabled": True,
     "existingClaim": "backups",
-    "schedules": {"full": "0 1 29 2 *", "diff": ""},
+    "schedules": {"full": "0 1 29 2 *", "diff": "", "test": ""},
 }
 
 

@@ -156,7 +156,10 @@ backup:
   # A Secret whose key secret.conf has a section [global] with options such as repo1-s3-key-secret.
   existingSecret: ""
   # When the agents take each type of backup (full, diff, incr), and run `pgregent backup test` (test).
-  # They retry a failed backup, and make up for a missed one.
+  # They retry a failed backup, and make up for a missed one. A test needs room for a second copy of
+  # the data on a standby's volume; "" turns it off. Without the key `test`, Helm schedules it for
+  # 0 4 * * 0, except in a cluster whose backups began with a chart up to 0.5.0. Under Argo CD and
+  # with `helm template`, set it yourself.
   schedules:
     full: 0 1 * * 0
     diff: 0 1 * * 1-6

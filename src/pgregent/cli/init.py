@@ -114,6 +114,8 @@ def command(
         click.echo(
             f"Scheduled backups (UTC): {jobs or 'none'}; see backup_schedule in cluster.yml."
         )
+        if cluster.backup_schedule.test:
+            click.echo("A test needs room for a second copy of the data on a standby's disk.")
     if any(changes.values()):
         click.echo("Copy each folder to its host, and run `pgregent install FOLDER` there.")
     if advice:

@@ -28,6 +28,7 @@ NAME = "cluster.yml"
 DEFAULT_SEGMENT_MB = 16
 _DCS_SERVERS = 3
 _LABEL = "[A-Za-z0-9]([A-Za-z0-9-]{0,61}[A-Za-z0-9])?"
+_BACKUP_SCHEDULE = {"full": "0 1 * * 0", "diff": "0 1 * * 1-6", "test": "0 4 * * 0"}
 _HEADER = """\
 # After a change, run `pgregent init` again. See docs/cluster-file.md.
 # Keys under `agent` go into every member's agent.yml. For example, to let HAProxy hold new
@@ -262,7 +263,7 @@ def apply(request: Request, before: Cluster | None, file: Path) -> Cluster:
             raise Refused(f"--pgbackrest: found {request.pgbackrest!r}, expected an absolute path")
         if not values.get("pgbackrest"):
             # A cluster that uses pgBackRest already may have a schedule of the operator's own.
-            values["backup_schedule"] = {"full": "0 1 * * 0", "diff": "0 1 * * 1-6"}
+            values["backup_schedule"] = dict(_BACKUP_SCHEDULE)
         options = values.get("pgbackrest") or {"repo1-retention-full": 2, "start-fast": True}
         values["pgbackrest"] = {**options, "repo1-path": request.pgbackrest}
     values["aliases"] = [*dict.fromkeys((*values["aliases"], *request.aliases))]

@@ -2,6 +2,7 @@
 
 import json
 import shlex
+from typing import Any
 
 from tests.rigs.hosts.demo import Demo
 from tests.rigs.hosts.hosts import Host
@@ -16,7 +17,7 @@ def _as_postgres(host: Host, script: str) -> str:
 
 
 def back_up(demo: Demo) -> None:
-    """Set up archiving, wait for the first scheduled backup, and test it."""
+    """Set up archiving, wait for the first scheduled backup and its test, and repeat both."""
     demo.admin.sh(recipe(_PAGE, "pgBackRest", "pgregent init"))
     demo.copy_folders()
     demo.on_each(
@@ -29,10 +30,11 @@ def back_up(demo: Demo) -> None:
     demo.wait_healthy()
     host = demo.standby()
 
-    def types() -> list[str]:
-        return [b["type"] for b in json.loads(host.sh("pgregent backup list -f json"))["backups"]]
+    def listing() -> Any:
+        return json.loads(host.sh("pgregent backup list -f json"))
 
-    assert until("the scheduled backup is complete", types, timeout=300, every=5) == ["full"]
+    test = until("the scheduled test", lambda: listing()["tests"]["last"], timeout=600, every=5)
+    assert (test["failure"], [one["type"] for one in listing()["backups"]]) == ("", ["full"])
     print(host.sh(recipe(_PAGE, "List, take and test backups")))
 
 

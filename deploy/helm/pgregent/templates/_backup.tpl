@@ -6,12 +6,31 @@ release's name in that stanza, unless backup.stanza is set.
 {{- .Values.backup.stanza | default (print .Release.Namespace "_" .Release.Name) }}
 {{- end }}
 
+{{/*
+The schedule of tests if backup.schedules has no key `test`. A test needs room on a volume, so a
+cluster whose backups began without this default does not get it. The ConfigMap remembers the choice.
+Without `lookup`, as under Argo CD, every cluster could be such a one.
+*/}}
+{{- define "pgregent.defaultTestSchedule" -}}
+{{- if and .Values.backup.enabled (include "pgregent.online" .) }}
+{{- $files := (lookup "v1" "ConfigMap" .Release.Namespace (print .Release.Name "-files")).data }}
+{{- if $files }}
+{{- if or (hasKey $files "default-test-schedule") (not (hasKey $files "pgbackrest.conf")) }}0 4 * * 0{{ end }}
+{{- else if not (lookup "v1" "PersistentVolumeClaim" .Release.Namespace (print "data-" .Release.Name "-0")) }}0 4 * * 0{{ end }}
+{{- end }}
+{{- end }}
+
 {{/* The agents' schedule. The update Job reloads it, so a change replaces no pod. */}}
 {{- define "pgregent.scheduleFile" -}}
 {{- $schedules := dict }}
 {{- range $type, $schedule := .Values.backup.enabled | ternary .Values.backup.schedules dict }}
 {{- if and $schedule (not (hasPrefix "@every" $schedule)) (not (include "pgregent.scheduleFlaw" $schedule)) }}
 {{- $_ := set $schedules $type $schedule }}
+{{- end }}
+{{- end }}
+{{- with include "pgregent.defaultTestSchedule" . }}
+{{- if not (hasKey ($.Values.backup.schedules | default dict) "test") }}
+{{- $_ := set $schedules "test" . }}
 {{- end }}
 {{- end }}
 {{- dict "pgregent" (dict "backup" $schedules) | toJson }}

@@ -28,6 +28,9 @@ data:
   bootstrap.yml: |
     {{- include "pgregent.bootstrapFile" . | nindent 4 }}
   schedule.yml: {{ include "pgregent.scheduleFile" . | quote }}
+  {{- with include "pgregent.defaultTestSchedule" . }}
+  default-test-schedule: {{ quote . }}
+  {{- end }}
   size: {{ quote .Values.storage.size }}
   {{- /* Some values only reach the Jobs. Argo CD would not sync if nothing but a hook has changed. */}}
   checksum: {{ toJson .Values | sha256sum | quote }}
