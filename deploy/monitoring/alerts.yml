@@ -33,8 +33,8 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }}: the agent is down or not responding"
-          remedy: "Read the agent's log."
-          runbook: docs/troubleshooting.md#an-agent-does-not-start
+          remedy: "Check the host. If it is lost, see docs/operations.md#replace-a-host; otherwise read the agent's log."
+          runbook: docs/troubleshooting.md#a-host-or-its-agent-is-down
 
       - alert: PgregentGateBroken
         expr: >-
@@ -527,8 +527,8 @@ groups:
         labels: {severity: warning, kind: agent_unreachable}
         annotations:
           summary: "{{ $labels.scope }}{{ with $labels.member }}, {{ . }}{{ end }}: an agent does not answer the other agents"
-          remedy: "start the agent and check its REST port; `pgregent remove` only a member that will never return"
-          runbook: docs/troubleshooting.md#an-agent-does-not-start
+          remedy: "check its host: if that is lost, see docs/operations.md#replace-a-host; otherwise start the agent, and check its REST port"
+          runbook: docs/troubleshooting.md#a-host-or-its-agent-is-down
 
       - alert: PgregentPostgresDown
         expr: >-
@@ -708,7 +708,7 @@ groups:
         labels: {severity: "{{ $labels.severity }}", kind: foreign_archive}
         annotations:
           summary: "{{ $labels.scope }}{{ with $labels.member }}, {{ . }}{{ end }}: the archive belongs to another cluster, or may do so"
-          remedy: "if this cluster is the archive's owner or replaces it for good, run `pgregent claim-archive`; if it is a copy, give it its own archive, or none: `pgregent edit-config --pg archive_mode=off --pg archive_command=null`"
+          remedy: "if this cluster is the archive's owner or replaces it permanently, run `pgregent claim-archive`; if it is a copy, give it its own archive, or none: `pgregent edit-config --pg archive_mode=off --pg archive_command=null`"
           runbook: docs/monitoring.md#doctor
 
       - alert: PgregentForeignTimeline
@@ -866,25 +866,15 @@ groups:
           remedy: "mount the same storage on all hosts, or use an object store"
           runbook: docs/monitoring.md#doctor
 
-      - alert: PgregentBackupUntested
-        expr: >-
-          max by (scope, member) (pgregent_finding{kind="backup_untested",severity!="note"})
-        for: 5m
-        labels: {severity: warning, kind: backup_untested}
-        annotations:
-          summary: "{{ $labels.scope }}{{ with $labels.member }}, {{ . }}{{ end }}: no backup has been tested"
-          remedy: "run `pgregent backup test`"
-          runbook: docs/monitoring.md#doctor
-
       - alert: PgregentBackupUnknown
         expr: >-
           max by (scope, member) (pgregent_finding{kind="backup_unknown",severity!="note"})
-        for: 5m
+        for: 60m
         labels: {severity: warning, kind: backup_unknown}
         annotations:
-          summary: "{{ $labels.scope }}{{ with $labels.member }}, {{ . }}{{ end }}: the backups are not pgBackRest's, and were not checked"
-          remedy: "monitor the backups with the tool that takes them"
-          runbook: docs/monitoring.md#doctor
+          summary: "{{ $labels.scope }}{{ with $labels.member }}, {{ . }}{{ end }}: archive_command is no plain call of pgBackRest, so no backup is checked"
+          remedy: "call pgBackRest directly, or monitor your backup tool yourself and list backup_unknown in pgregent.doctor.ignore; see docs/troubleshooting.md#the-backups-are-unknown"
+          runbook: docs/troubleshooting.md#the-backups-are-unknown
 
       - alert: PgregentSlotLost
         expr: >-
@@ -1096,6 +1086,16 @@ groups:
           summary: "{{ $labels.scope }}{{ with $labels.member }}, {{ . }}{{ end }}: the DCS has fewer than three servers"
           remedy: "run three servers on three hosts"
           runbook: docs/monitoring.md#doctor
+
+      - alert: PgregentDcsMajorityUnknown
+        expr: >-
+          max by (scope, member) (pgregent_finding{kind="dcs_majority_unknown",severity!="note"})
+        for: 5m
+        labels: {severity: warning, kind: dcs_majority_unknown}
+        annotations:
+          summary: "{{ $labels.scope }}{{ with $labels.member }}, {{ . }}{{ end }}: it is unknown whether a failover could use the DCS after the loss of a host"
+          remedy: "give each member the address of every server of the DCS; see docs/troubleshooting.md#the-majority-of-the-dcs-is-unknown"
+          runbook: docs/troubleshooting.md#the-majority-of-the-dcs-is-unknown
 
       - alert: PgregentAgentVersionSkew
         expr: >-
@@ -1427,6 +1427,17 @@ groups:
           remedy: "repair archive_command, or make it faster; see docs/troubleshooting.md#archiving-fails"
           runbook: docs/troubleshooting.md#archiving-fails
 
+      - alert: PgregentBackupUntested
+        expr: >-
+          max by (scope, member) (pgregent_finding{kind="backup_untested",severity!="note"})
+          unless on (scope) ALERTS{alertname="PgregentBackupTestOverdue",alertstate="firing"}
+        for: 60m
+        labels: {severity: warning, kind: backup_untested}
+        annotations:
+          summary: "{{ $labels.scope }}{{ with $labels.member }}, {{ . }}{{ end }}: no recent test has shown that a backup can be restored"
+          remedy: "schedule a weekly backup test; see docs/troubleshooting.md#the-backups-are-not-tested"
+          runbook: docs/troubleshooting.md#the-backups-are-not-tested
+
       - alert: PgregentDcsLost
         expr: >-
           max by (scope, member, severity) (pgregent_finding{kind="dcs_lost",severity!="note"})
@@ -1527,6 +1538,18 @@ groups:
           remedy: "see docs/sites.md"
           runbook: docs/monitoring.md#doctor
 
+      - alert: PgregentArchiveWouldFail
+        expr: >-
+          max by (scope, member) (pgregent_finding{kind="archive_would_fail",severity!="note"})
+          unless on (scope) ALERTS{alertname="PgregentArchiveFailing",alertstate="firing"}
+          unless on (scope) ALERTS{alertname="PgregentRepositoryUnreadable"}
+        for: 5m
+        labels: {severity: warning, kind: archive_would_fail}
+        annotations:
+          summary: "{{ $labels.scope }}{{ with $labels.member }}, {{ . }}{{ end }}: a member could not archive WAL as the primary"
+          remedy: "correct the path or the access that `pgregent doctor` names; see docs/troubleshooting.md#a-member-could-not-archive"
+          runbook: docs/troubleshooting.md#a-member-could-not-archive
+
       - alert: PgregentHostCritical
         expr: >-
           max by (scope, member) (pgregent_finding{kind="host_critical",severity!="note"})
@@ -1583,7 +1606,7 @@ groups:
 
       - alert: PgregentFinding
         expr: >-
-          max by (scope, member, kind) (pgregent_finding{severity!="note",kind!~"no_agent|no_primary|commits_blocked|no_candidate|paused|agent_unreachable|postgres_down|not_streaming|member_unfit|standby_stuck|work_failing|slow_failover|host_critical|site_critical|site_unknown|site_unprotected|replication_limit|asynchronous|replay_lag|replay_paused|warmup_failing|cache_cold|failover_lag|catalog_locked|cpu_throttled|archive_gap|foreign_archive|foreign_timeline|archive_failing|archive_backlog|archive_discarded|no_archive|backup_damaged|backup_incomplete|backups_never_expire|pgbackrest_warning|backup_failing|backup_test_overdue|no_backup|backup_old|backup_test_failed|repository_unreadable|repository_not_shared|backup_untested|backup_unknown|slot_lost|slot_invalidated|slot_retains_wal|slot_missing|slot_unprotected|storage_missing|checksum_failure|storage_incomplete|disk_space|no_room_for_clone|tablespace_stalled|storage_suspect|stale_tablespace|wraparound|certificate_expiry|certificate_not_loaded|dcs_unreachable|dcs_lost|dcs_alarm|dcs_quota|dcs_server_down|dcs_not_redundant|agent_version_skew|postgres_version_skew|postgres_outdated|member_kept|upgrade_unfinished|command_differs|setting_differs|pending_restart|config_invalid|hba_invalid|unsafe_setting|durability_reduced|drill_enabled|setting_not_applied|setting_overridden|setting_local|start_would_fail|tablespace_missing|reload_would_fail|file_not_loaded|login_failed|database_unusable|gate_blocked|gate_lacks_ca|gate_has_rival|pooler_blocked|role_expiry|read_only|library_missing|locale_missing|program_missing|slot_plugin_refused|file_unreadable|collation_mismatch|not_checked|internal_error|private"})
+          max by (scope, member, kind) (pgregent_finding{severity!="note",kind!~"no_agent|no_primary|commits_blocked|no_candidate|paused|agent_unreachable|postgres_down|not_streaming|member_unfit|standby_stuck|work_failing|slow_failover|host_critical|site_critical|site_unknown|site_unprotected|replication_limit|asynchronous|replay_lag|replay_paused|warmup_failing|cache_cold|failover_lag|catalog_locked|cpu_throttled|archive_gap|foreign_archive|foreign_timeline|archive_failing|archive_backlog|archive_discarded|no_archive|backup_damaged|backup_incomplete|backups_never_expire|pgbackrest_warning|backup_failing|backup_test_overdue|no_backup|backup_old|backup_test_failed|repository_unreadable|repository_not_shared|backup_untested|backup_unknown|slot_lost|slot_invalidated|slot_retains_wal|slot_missing|slot_unprotected|storage_missing|checksum_failure|storage_incomplete|disk_space|no_room_for_clone|tablespace_stalled|storage_suspect|stale_tablespace|wraparound|certificate_expiry|certificate_not_loaded|dcs_unreachable|dcs_lost|dcs_alarm|dcs_quota|dcs_server_down|dcs_not_redundant|dcs_majority_unknown|agent_version_skew|postgres_version_skew|postgres_outdated|member_kept|upgrade_unfinished|command_differs|setting_differs|pending_restart|config_invalid|hba_invalid|unsafe_setting|durability_reduced|drill_enabled|setting_not_applied|setting_overridden|setting_local|start_would_fail|tablespace_missing|reload_would_fail|file_not_loaded|login_failed|database_unusable|gate_blocked|gate_lacks_ca|gate_has_rival|pooler_blocked|role_expiry|read_only|library_missing|locale_missing|program_missing|archive_would_fail|slot_plugin_refused|file_unreadable|collation_mismatch|not_checked|internal_error|private"})
         for: 5m
         labels: {severity: warning}
         annotations:

@@ -157,3 +157,11 @@ def test_zookeeper_with_a_server_down(tmp_path: Path) -> None:
     )
     assert ("dcs_not_redundant", "warning") in texts
     assert "does not report its free space" in texts["not_checked", "note"]
+
+
+@pytest.mark.needs("zookeeper")
+def test_an_observer_of_zookeeper_does_not_vote(tmp_path: Path) -> None:
+    with zookeeper_servers.ensemble(observers=1) as servers:
+        dcs = gather(tmp_path, {"zookeeper": {"hosts": [one.host for one in servers]}}).dcs
+    assert dcs is not None
+    assert [server.votes for server in dcs.servers] == [True, True, False]

@@ -113,6 +113,9 @@ class Facts:
     short_lease_standbys: int = 0
     failover_without_short_lease: float = 0.0
     backups: BackupStatus = field(default_factory=BackupStatus)
+    test_awaited_for: float | None = None
+    """For how long this agent has known of a backup, and of a schedule for tests, but of no result.
+    None if it does not wait for the first test."""
     warmup: WarmupStatus = field(default_factory=WarmupStatus)
     gates: tuple[GateStatus, ...] = ()
     has_all_gates: bool = False

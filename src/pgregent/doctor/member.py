@@ -54,6 +54,7 @@ class ExaminedMember:
     latest_probes: Probes | None = None
     """The results of the last regular probes."""
     _probed_at: float = field(default_factory=time.monotonic)
+    _test_awaited_since: float | None = None
     _rotation: Rotation = field(default_factory=Rotation)
     _probing: asyncio.Lock = field(default_factory=asyncio.Lock)
     _gathering: Shared[Facts] = field(init=False)
@@ -68,7 +69,7 @@ class ExaminedMember:
     async def current_facts(self) -> Facts:
         """Return the facts, after reading the backup repository again."""
         facts, backups = await asyncio.gather(self._gathering.get(), self.backups.refresh())
-        return replace(facts, backups=backups)
+        return self._with_backups(facts, backups)
 
     async def regular_facts(self) -> Facts:
         """Return the facts with the last probes. The backup repository is read only seldom."""
@@ -79,9 +80,17 @@ class ExaminedMember:
         pause = 3 * settings.interval if self.latest_probes is None else settings.probe_interval
         if time.monotonic() - self._probed_at > pause + OVERDUE_S:
             unchecked.append(Unchecked(what="starts and logins", why="the probes are overdue"))
-        return replace(
-            facts, backups=backups, probes=self.latest_probes, unchecked=tuple(unchecked)
-        )
+        facts = replace(facts, probes=self.latest_probes, unchecked=tuple(unchecked))
+        return self._with_backups(facts, backups)
+
+    def _with_backups(self, facts: Facts, backups: BackupStatus) -> Facts:
+        is_scheduled = bool(self.reload.config.pgregent.backup.test)
+        if not (is_scheduled and backups.last_backup) or backups.last_test:
+            self._test_awaited_since = None
+            return replace(facts, backups=backups)
+        now = time.monotonic()
+        self._test_awaited_since = self._test_awaited_since or now
+        return replace(facts, backups=backups, test_awaited_for=now - self._test_awaited_since)
 
     async def _recent_backups(self) -> BackupStatus:
         """With the default interval, the watch's own readings are recent enough."""

@@ -91,6 +91,8 @@ class Probes:
     """Why an installed library of a role, a database, the archiver or a slot cannot be loaded."""
     missing_programs: Mapping[str, str] = field(default_factory=dict[str, str])
     """Each program that cannot be run, and the setting that names it."""
+    archive_obstacles: tuple[str, ...] = ()
+    """Why archive_command would fail on this member."""
     missing_tablespaces: tuple[str, ...] = ()
     unreadable_files: tuple[str, ...] = ()
     small_disks: tuple[SmallDisk, ...] = ()

@@ -28,6 +28,8 @@ class DcsServer:
     size: int = 0
     quota: int = 0
     host: str = ""
+    votes: bool = True
+    """False for an observer of ZooKeeper."""
 
 
 @dataclass(frozen=True, slots=True)

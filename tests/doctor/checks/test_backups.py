@@ -14,7 +14,16 @@ from pgregent.core.types.backup_status import (
 )
 from pgregent.doctor.facts import Cluster
 from pgregent.doctor.report import build_report, run_checks
-from tests.doctor.checks.clusters import DAY, MINUTE, found, healthy, with_facts, with_settings
+from pgregent.ports.health import DcsFacts
+from tests.doctor.checks.clusters import (
+    DAY,
+    MINUTE,
+    found,
+    healthy,
+    with_facts,
+    with_server,
+    with_settings,
+)
 
 NOW = 100 * DAY
 YESTERDAY = NOW - DAY
@@ -57,7 +66,9 @@ def with_second_repository(**changes: Any) -> Cluster:
         ({"last_backup": 0.0, **NEVER_TESTED}, ["warning no_backup"]),
         ({"last_test": YESTERDAY}, ["warning backup_test_failed"]),
         ({"last_test": YESTERDAY, "last_successful_test": 0.0}, ["warning backup_test_failed"]),
-        (NEVER_TESTED, ["note backup_untested"]),
+        (NEVER_TESTED, ["warning backup_untested"]),
+        (dict.fromkeys(NEVER_TESTED, NOW - 35 * DAY), []),
+        (dict.fromkeys(NEVER_TESTED, NOW - 35 * DAY - 1), ["warning backup_untested"]),
     ],
     ids=str,
 )
@@ -69,6 +80,20 @@ def test_a_successful_test_on_one_member_makes_up_for_an_earlier_failure_on_anot
     cluster = with_backups(backed_up(), "n2", last_successful_test=0.0, last_test=NOW - 3 * DAY)
     assert found(cluster) == []
     assert found(with_backups(cluster, "n2", last_test=NOW)) == ["warning backup_test_failed"]
+
+
+def test_a_scheduled_test_gets_a_day_for_its_first_result() -> None:
+    cluster = with_facts(backed_up(**NEVER_TESTED), "n1", test_awaited_for=0.0)
+    assert found(cluster) == ["note backup_untested"]
+    late = with_facts(cluster, "n2", test_awaited_for=DAY + 1)
+    assert found(late) == ["warning backup_untested"], "a restart of one agent hides nothing"
+
+
+def test_a_playground_needs_neither_known_backups_nor_tests() -> None:
+    unknown = with_facts(healthy(), "n1 n2 n3", backups=BackupStatus(at=NOW))
+    for cluster in (unknown, backed_up(**NEVER_TESTED)):
+        playground = with_facts(cluster, "n1 n2 n3", dcs=DcsFacts("local"))
+        assert {one.severity for one in run_checks(playground)} == {"note"}
 
 
 def test_a_member_that_cannot_read_the_repository() -> None:
@@ -96,8 +121,11 @@ def test_a_cluster_without_pgbackrest_is_told_how_to_accept_that() -> None:
 
 def test_backups_of_another_tool_are_unknown() -> None:
     cluster = with_facts(healthy(), "n1 n2 n3", backups=BackupStatus(at=NOW))
-    assert found(cluster) == ["note backup_unknown"]
-    assert found(with_facts(cluster, "n1", server=None)) == ["note backup_unknown"]
+    assert found(cluster) == ["warning backup_unknown"]
+    assert found(with_facts(cluster, "n1", server=None)) == ["warning backup_unknown"]
+    assert build_report("demo", run_checks(cluster), cluster, ["backup_unknown"]).status == "ok"
+    discarding = with_server(cluster, "n1 n2 n3", discards_wal=True)
+    assert {one.kind for one in run_checks(discarding)} == {"archive_discarded"}
     assert found(with_settings(cluster, "n1 n2 n3", archive_mode="off")) == ["note no_archive"]
 
 

@@ -191,3 +191,9 @@ def test_a_member_without_the_archive_command_of_the_others() -> None:
     assert found(with_settings(cluster, "n2", archive_mode="off")) == once
     assert found(with_facts(cluster, "n2", server=None)) == []
     assert found(with_catalog(cluster, "n1 n3", has_archiver=False)) == []
+
+
+def test_a_member_that_could_not_archive() -> None:
+    cluster = with_probes(healthy(), "n3", archive_obstacles=("no access",))
+    assert found(cluster) == ["warning archive_would_fail n3"]
+    assert found(never_promoted(cluster, "n3")) == ["note archive_would_fail n3"]

@@ -35,6 +35,4 @@ def test_the_site_of_a_dcs_server_is_known_only_on_a_members_host() -> None:
 
 
 def test_a_file_as_the_dcs_has_no_site() -> None:
-    assert found(with_facts(in_sites(), "n1", dcs=dcs_on("file", "local"))) == [
-        "note dcs_not_redundant"
-    ]
+    assert found(with_facts(in_sites(), "n1", dcs=DcsFacts("local"))) == ["note dcs_not_redundant"]

@@ -90,11 +90,13 @@ def running(
 
 
 @contextmanager
-def ensemble(count: int = 3) -> Iterator[list[ZookeeperServer]]:
-    """Run servers that form one ensemble, and yield them once they have a leader."""
+def ensemble(count: int = 3, observers: int = 0) -> Iterator[list[ZookeeperServer]]:
+    """Run servers that form one ensemble, and yield them once they have a leader. The last ones are
+    the `observers`."""
     ports = {i: (free_port(), free_port()) for i in range(1, count + 1)}
     config: dict[str, object] = {
-        f"server.{i}": f"127.0.0.1:{peer}:{election}" for i, (peer, election) in ports.items()
+        f"server.{i}": f"127.0.0.1:{peer}:{election}" + ":observer" * (i > count - observers)
+        for i, (peer, election) in ports.items()
     } | {"initLimit": 40, "syncLimit": 10, "tickTime": 500, "minSessionTimeout": 4000}
     with tempfile.TemporaryDirectory(prefix="pgregent-zookeeper-", dir=fast_parent()) as folder:
         servers = [ZookeeperServer(Path(folder) / str(i), config, myid=i) for i in ports]

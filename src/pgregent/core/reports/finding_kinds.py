@@ -85,8 +85,8 @@ BY_SUBJECT = {
         "agent_unreachable": Kind(
             severity=WARNING,
             summary="an agent does not answer the other agents",
-            remedy="start the agent and check its REST port; `pgregent remove` only a member that "
-            "will never return",
+            remedy="check its host: if that is lost, see docs/operations.md#replace-a-host; "
+            "otherwise start the agent, and check its REST port",
             alert="AgentDown",
         ),
         "postgres_down": Kind(
@@ -217,7 +217,7 @@ BY_SUBJECT = {
         kinds.FOREIGN_ARCHIVE: Kind(
             severity=CRITICAL,
             summary="the archive belongs to another cluster, or may do so",
-            remedy="if this cluster is the archive's owner or replaces it for good, run "
+            remedy="if this cluster is the archive's owner or replaces it permanently, run "
             "`pgregent claim-archive`; if it is a copy, give it its own archive, or none: "
             "`pgregent edit-config --pg archive_mode=off --pg archive_command=null`",
         ),
@@ -314,12 +314,19 @@ BY_SUBJECT = {
             minutes=15,
         ),
         "backup_untested": Kind(
-            severity=NOTE, summary="no backup has been tested", remedy="run `pgregent backup test`"
+            severity=WARNING,
+            summary="no recent test has shown that a backup can be restored",
+            remedy=f"schedule a weekly backup test; {_see('the-backups-are-not-tested')}",
+            detail="never, or over 35 days ago",
+            explained_by=("BackupTestOverdue",),
+            minutes=60,
         ),
         "backup_unknown": Kind(
-            severity=NOTE,
-            summary="the backups are not pgBackRest's, and were not checked",
-            remedy="monitor the backups with the tool that takes them",
+            severity=WARNING,
+            summary="archive_command is no plain call of pgBackRest, so no backup is checked",
+            remedy="call pgBackRest directly, or monitor your backup tool yourself and list "
+            f"backup_unknown in pgregent.doctor.ignore; {_see('the-backups-are-unknown')}",
+            minutes=60,
         ),
     },
     "slots": {
@@ -465,6 +472,12 @@ BY_SUBJECT = {
             severity=WARNING,
             summary="the DCS has fewer than three servers",
             remedy="run three servers on three hosts",
+        ),
+        "dcs_majority_unknown": Kind(
+            severity=WARNING,
+            summary="it is unknown whether a failover could use the DCS after the loss of a host",
+            remedy="give each member the address of every server of the DCS; "
+            f"{_see('the-majority-of-the-dcs-is-unknown')}",
         ),
     },
     "versions": {
@@ -649,6 +662,13 @@ BY_SUBJECT = {
             severity=WARNING,
             summary="the program of a command is missing",
             remedy="install it on this member, or correct the setting",
+        ),
+        "archive_would_fail": Kind(
+            severity=WARNING,
+            summary="a member could not archive WAL as the primary",
+            remedy="correct the path or the access that `pgregent doctor` names; "
+            f"{_see('a-member-could-not-archive')}",
+            explained_by=("ArchiveFailing", "RepositoryUnreadable"),
         ),
         "slot_plugin_refused": Kind(
             severity=WARNING,

@@ -1,9 +1,9 @@
 """Checks who can reach the agents, the DCS and PostgreSQL without proving an identity."""
 
-import ipaddress
 from collections.abc import Iterator
 
 from pgregent.core.reports.finding_kinds import NOTE
+from pgregent.doctor.addresses import is_local
 from pgregent.doctor.facts import AccessFacts, Cluster
 from pgregent.doctor.findings import Finding, finding
 
@@ -14,11 +14,7 @@ def check_access(cluster: Cluster) -> Iterator[Finding]:
             yield from _check_agent(name, facts.access)
     for name, server in cluster.servers().items():
         for line in server.hba:
-            if (
-                line.method == "trust"
-                and line.address
-                and not _is_local(line.address, line.netmask)
-            ):
+            if line.method == "trust" and line.address and not is_local(line.address, line.netmask):
                 text = (
                     f"line {line.number} of pg_hba.conf lets other hosts ({line.address}) "
                     "log in without a password"
@@ -30,7 +26,7 @@ def check_access(cluster: Cluster) -> Iterator[Finding]:
 
 
 def _check_agent(name: str, access: AccessFacts) -> Iterator[Finding]:
-    if not _is_local(access.rest_host):
+    if not is_local(access.rest_host):
         if not access.rest_authenticates:
             hosts = "the allowed hosts" if access.rest_has_allowlist else "the members' hosts"
             text = f"every user of {hosts} can change the cluster through the REST API"
@@ -44,16 +40,6 @@ def _check_agent(name: str, access: AccessFacts) -> Iterator[Finding]:
         yield finding(
             "tls_unverified", name, f"with {setting}, any server's certificate is accepted"
         )
-    if not access.dcs_authenticates and not all(map(_is_local, access.dcs_hosts)):
+    if not access.dcs_authenticates and not all(map(is_local, access.dcs_hosts)):
         text = "whoever reaches the DCS can choose the primary and change the configuration"
         yield finding("dcs_without_authentication", None, text)
-
-
-def _is_local(host: str, netmask: str = "") -> bool:
-    """Whether this name, address or network means only the member's own host."""
-    try:
-        bits = int(ipaddress.ip_address(netmask)).bit_count() if netmask else None
-        network = ipaddress.ip_network(host if bits is None else f"{host}/{bits}", strict=False)
-    except ValueError:
-        return host in ("localhost", "samehost")
-    return network.is_loopback

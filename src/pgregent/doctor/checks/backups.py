@@ -3,14 +3,19 @@
 from collections.abc import Iterator, Mapping
 from dataclasses import dataclass
 
+from pgregent.core.reports.finding_kinds import NOTE
 from pgregent.core.types.backup_status import BackupStatus, RepositoryStatus, RepositoryView
 from pgregent.core.types.problem_kinds import ARCHIVE_GAP
-from pgregent.doctor.facts import Cluster
+from pgregent.doctor.facts import Cluster, Facts
 from pgregent.doctor.findings import DAY, Finding, finding, format_duration
 
 MAX_BACKUP_AGE = 8 * DAY
 """The age in seconds above which the last backup is reported as too old. The value allows for
 weekly backups, and is the same in alerts.yml."""
+MAX_TEST_AGE = 35 * DAY
+"""The same for the last successful backup test. The value allows for monthly tests."""
+FIRST_TEST_S = DAY
+"""The time that a scheduled test gets for its first result, once there is a backup."""
 LISTED_WITHIN_S = 60.0
 """The time from a backup's end until every host lists it. NFS caches attributes that long."""
 _SHOWN = {
@@ -85,18 +90,45 @@ def check_backups(cluster: Cluster) -> Iterator[Finding]:
         yield finding("no_backup", None, "no backups with a WAL archive are set up", remedy=remedy)
     elif age > MAX_BACKUP_AGE:
         yield finding("backup_old", None, f"the last backup is {format_duration(age)} old")
-    elif not readers and any(
-        f.backups.at and f.server and f.server.settings["archive_mode"] != "off"
-        for f in cluster.facts.values()
-    ):
+    elif not readers and any(map(_archives, cluster.facts.values())):
         text = "backups were not checked, because archive_command is no plain call of pgBackRest"
-        yield finding("backup_unknown", None, text)
+        yield finding("backup_unknown", None, text, "" if _needs_backups(cluster) else NOTE)
+    yield from _check_tests(cluster, has_backup=bool(last))
+
+
+def _archives(facts: Facts) -> bool:
+    """Another check reports a command that discards the WAL."""
+    if not facts.backups.at or facts.server is None:
+        return False
+    return facts.server.settings["archive_mode"] != "off" and not facts.server.discards_wal
+
+
+def _needs_backups(cluster: Cluster) -> bool:
+    """A playground, whose DCS is a file, needs none. A standby cluster has those of its
+    upstream."""
+    if cluster.register is not None and cluster.register.is_standby_cluster:
+        return False
+    return not any(one.dcs and one.dcs.product == "local" for one in cluster.facts.values())
+
+
+def _check_tests(cluster: Cluster, *, has_backup: bool) -> Iterator[Finding]:
     tested, age = _newest(cluster, "last_test")
+    severity = "" if _needs_backups(cluster) else NOTE
     if tested != _newest(cluster, "last_successful_test")[0]:
         text = f"the last backup test failed {format_duration(age)} ago"
         yield finding("backup_test_failed", None, text)
-    elif last and not tested:
-        yield finding("backup_untested", None, "no test has shown that a backup can be restored")
+    elif has_backup and not tested:
+        text = "no test has shown that a backup can be restored"
+        awaited = (facts.test_awaited_for for facts in cluster.facts.values())
+        waits = [seconds for seconds in awaited if seconds is not None]
+        if waits and max(waits) <= FIRST_TEST_S:
+            remedy = "wait for the scheduled test, which follows the first backup"
+            yield finding("backup_untested", None, text, NOTE, remedy)
+        else:
+            yield finding("backup_untested", None, text, severity)
+    elif has_backup and age > MAX_TEST_AGE:
+        text = f"the last backup test was {format_duration(age)} ago"
+        yield finding("backup_untested", None, text, severity)
 
 
 def _check_configured(readers: Mapping[str, BackupStatus]) -> Iterator[Finding]:

@@ -156,6 +156,14 @@ def check_archivers(cluster: Cluster) -> Iterator[Finding]:
             yield finding("archive_discarded", name, text, remedy="set it on all members")
 
 
+def check_archive_access(cluster: Cluster) -> Iterator[Finding]:
+    for name, probes in cluster.probes.items():
+        is_idle = name != cluster.leader and cluster.is_never_promoted(name)
+        for obstacle in probes.archive_obstacles:
+            text = f"it could not archive WAL as the primary: {obstacle}"
+            yield finding("archive_would_fail", name, text, NOTE if is_idle else "")
+
+
 def check_poolers(cluster: Cluster) -> Iterator[Finding]:
     for probes in cluster.probes.values():
         for pooler, why in probes.blocked_poolers.items():

@@ -4,6 +4,7 @@ from collections.abc import Iterator
 
 from pgregent.core.reports.finding_kinds import NOTE
 from pgregent.core.reports.verdict import Condition
+from pgregent.doctor.addresses import is_local
 from pgregent.doctor.facts import Cluster
 from pgregent.doctor.findings import Finding, finding
 from pgregent.messages.older_agents import has_candidate
@@ -47,6 +48,15 @@ def check_hosts(cluster: Cluster) -> Iterator[Finding]:
         elif is_harmful and has_candidate(cluster.status):
             remedy = "start the members that are down, or add a standby on another host"
             yield finding("host_critical", name, text, remedy=remedy)
+
+
+def check_shared_host(cluster: Cluster) -> Iterator[Finding]:
+    """The forecasts take members that all have one address for hosts of their own. That suits only
+    a playground, which no other host can reach."""
+    hosts = {member["host"].lower() for member in cluster.members}
+    if len(cluster.members) > 1 and len(hosts) == 1 and not is_local(host := hosts.pop()):
+        text = f"all members run on {host}, so the cluster does not survive the loss of that host"
+        yield finding("host_critical", None, text)
 
 
 def check_commits(cluster: Cluster) -> Iterator[Finding]:

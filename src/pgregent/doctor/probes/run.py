@@ -26,7 +26,7 @@ from pgregent.core.types.observation import PgState
 from pgregent.core.types.unapplied import Unapplied
 from pgregent.doctor.gather import attempt, in_own_thread
 from pgregent.doctor.probe_results import Catalog, Probes
-from pgregent.doctor.probes import clone_room, start
+from pgregent.doctor.probes import archiver, clone_room, start
 from pgregent.doctor.probes.catalog import read_catalog
 from pgregent.doctor.probes.databases import visit_databases
 from pgregent.doctor.probes.loading import find_load_error
@@ -118,7 +118,8 @@ async def run_probes(
     scripts = {f"the callback {k}": v for k, v in config.postgresql.callbacks.commands.items()}
     scripts |= {PRE_PROMOTE: state.settings.pre_promote, BEFORE_STOP: state.settings.before_stop}
     search_s = REGULAR_SEARCH_S if rotation else SEARCH_S
-    files, small_disks = await asyncio.gather(
+    system_id = state.register.system_id if state.register is not None else ""
+    files, small_disks, archive_obstacles = await asyncio.gather(
         read_files(
             "the programs of commands, and the data directory's files",
             lambda: (
@@ -131,6 +132,11 @@ async def run_probes(
             in_own_thread(lambda: clone_room.small_disks(server, search_s), "room for a clone"),
             FILES_S,
         ),
+        step(
+            "whether WAL could be archived",
+            archiver.find_obstacles(server, archive_command, system_id),
+            FILES_S,
+        ),
     )
     programs, unreadable = files or (None, ())
     start_error, refusal, load_error = starts or ("", "", "")
@@ -139,6 +145,7 @@ async def run_probes(
         agent_error=agent_error or refusal,
         load_error=load_error,
         missing_programs=programs or {},
+        archive_obstacles=archive_obstacles or (),
         missing_tablespaces=tablespaces,
         unreadable_files=unreadable,
         small_disks=small_disks or (),

@@ -34,7 +34,8 @@ async def health(options: ZookeeperOptions) -> DcsFacts:
                 )
             )
         standalone = standalone or mode == "standalone"
-        servers.append(DcsServer(name=name, error=error, host=host_of(address)))
+        votes = mode != "observer"
+        servers.append(DcsServer(name=name, error=error, host=host_of(address), votes=votes))
     return DcsFacts("zookeeper", tuple(servers), int(standalone), unchecked=tuple(unchecked))
 
 
@@ -43,7 +44,9 @@ async def survey(options: ZookeeperOptions) -> Ensemble:
     facts = await health(options)
     unknown = {one.what for one in facts.unchecked}
     servers = tuple(
-        Server(one.host, None if one.name in unknown else not one.error) for one in facts.servers
+        Server(one.host, None if one.name in unknown else not one.error)
+        for one in facts.servers
+        if one.votes
     )
     return Ensemble(servers, facts.ensemble)
 
