@@ -30,7 +30,7 @@ _SAME_FOLDER = 'test "$(cd "$1" && pwd -P)" = "$(cd "$2" && pwd -P)"'
 _CHECK = 'check() { test -w "$1" && test -x "$1" || printf "%s\\n" "$1"; }'
 _OR_PARENT = """
 for folder; do
-    while ! test -e "$folder"; do folder=$(dirname "$folder"); done
+    while ! test -e "$folder"; do folder=${folder%/*}; folder=${folder:-/}; done
     check "$folder"
 done"""
 """A missing folder would be created in the nearest one that exists."""
