@@ -77,7 +77,6 @@ def test_tls_and_access() -> None:
         ("hosts: [a], srv: example.org", "srv", "not supported yet"),
         ("hosts: [a], srv_suffix: x", "srv_suffix", "not supported yet"),
         ("hosts: [a], proxy: 'http://b'", "proxy", "not supported yet"),
-        ("hosts: [a], use_proxies: true", "use_proxies", "not supported yet"),
         ("hosts: [a], ca_cert: /c", "ca_cert", 'did you mean "cacert"?'),
     ],
 )

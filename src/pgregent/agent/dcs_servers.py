@@ -4,11 +4,12 @@ import asyncio
 from collections.abc import Awaitable, Callable
 from functools import partial
 
-from pgregent.agent.open_dcs import consul_options, etcd_options, zookeeper_options
+from pgregent.agent.open_dcs import consul_options, etcd_servers, zookeeper_options
 from pgregent.api.dcs_survey import DcsSurvey
 from pgregent.config.schema import AgentConfig
 from pgregent.core.errors import Refused, Unavailable
 from pgregent.core.reports.dcs_majority import Ensemble
+from pgregent.ports.dcs import Dcs
 from pgregent.ports.time_limits import time_limit
 
 SURVEY_S = 5.0
@@ -17,12 +18,13 @@ SURVEY_S = 5.0
 Ask = Callable[[], Awaitable[Ensemble]]
 
 
-def dcs_survey(config: AgentConfig) -> DcsSurvey:
-    """Return the survey for this configuration. Kubernetes tells nothing about its servers."""
+def dcs_survey(config: AgentConfig, dcs: Dcs | None = None) -> DcsSurvey:
+    """Return the survey for this configuration, and the servers that its client `dcs` has learned.
+    Kubernetes tells nothing about its servers."""
     if config.local is not None:
         return DcsSurvey()
     configured = Ensemble.unchecked(config.dcs_hosts)
-    if config.consul is None and len(configured.servers) < 2:
+    if config.consul is None and config.etcd3 is None and len(configured.servers) < 2:
         return DcsSurvey(configured)
     ask: Ask | None = None
 
@@ -30,7 +32,7 @@ def dcs_survey(config: AgentConfig) -> DcsSurvey:
         nonlocal ask
         try:
             async with asyncio.timeout(time_limit(SURVEY_S)):
-                ask = ask or await asyncio.to_thread(_prepare, config)
+                ask = ask or await asyncio.to_thread(_prepare, config, dcs)
                 return await ask()
         except (OSError, Refused, Unavailable):
             return configured
@@ -38,7 +40,7 @@ def dcs_survey(config: AgentConfig) -> DcsSurvey:
     return DcsSurvey(configured, ask_in_time)
 
 
-def _prepare(config: AgentConfig) -> Ask:
+def _prepare(config: AgentConfig, dcs: Dcs | None) -> Ask:
     """Blocks, because it imports modules and reads certificates. Raises Refused."""
     if config.zookeeper is not None:
         from pgregent.adapters.dcs.zookeeper import health as zookeeper
@@ -48,7 +50,7 @@ def _prepare(config: AgentConfig) -> Ask:
         from pgregent.adapters.dcs.etcd import health as etcd
         from pgregent.adapters.dcs.etcd.connection import SharedToken
 
-        return partial(etcd.survey, etcd_options(config.etcd3), SharedToken())
+        return partial(etcd.survey, etcd_servers(config.etcd3, dcs), SharedToken())
     from pgregent.adapters.dcs.consul import health as consul
 
     assert config.consul is not None

@@ -17,13 +17,17 @@ from pgregent.ports.dcs import Dcs
 if TYPE_CHECKING:
     from pgregent.adapters.dcs.consul.options import ConsulOptions
     from pgregent.adapters.dcs.etcd.options import EtcdOptions
+    from pgregent.adapters.dcs.etcd.servers import Servers
     from pgregent.adapters.dcs.kubernetes.options import KubernetesOptions
     from pgregent.adapters.dcs.zookeeper.options import ZookeeperOptions
 
 
-async def open_dcs(config: AgentConfig, client: str, *, skip_dns: bool = False) -> Dcs:
+async def open_dcs(
+    config: AgentConfig, client: str, *, skip_dns: bool = False, is_agent: bool = False
+) -> Dcs:
     """Open the DCS. `client` is a name that no other process uses. With `skip_dns`, do not wait for
-    a slow name service or distant servers: the lease of a running PostgreSQL could expire.
+    a slow name service or distant servers: the lease of a running PostgreSQL could expire. Only an
+    agent learns etcd's other servers; a command uses what the member's agent has learned.
 
     The servers may be unreachable: calls then raise Unavailable until they respond. Raises
     Refused, and Unavailable if the file of `local` is locked.
@@ -32,21 +36,22 @@ async def open_dcs(config: AgentConfig, client: str, *, skip_dns: bool = False) 
         from pgregent.adapters.dcs.local import LocalDcs
 
         return await LocalDcs.open(config.local.path)
-    dcs = await _network_client(config, client).open(wait_for_dns=not skip_dns)
+    dcs = await _network_client(config, client, is_agent).open(wait_for_dns=not skip_dns)
     if not skip_dns:
         await dcs.await_distant_servers()
     return dcs
 
 
-def _network_client(config: AgentConfig, client: str) -> NetworkDcs[Any]:
+def _network_client(config: AgentConfig, client: str, is_agent: bool) -> NetworkDcs[Any]:
     if config.zookeeper is not None:
         from pgregent.adapters.dcs.zookeeper.store import ZookeeperDcs
 
         return ZookeeperDcs(zookeeper_options(config.zookeeper), client)
     if config.etcd3 is not None:
+        from pgregent.adapters.dcs.etcd.servers import FILE
         from pgregent.adapters.dcs.etcd.store import EtcdDcs
 
-        return EtcdDcs(etcd_options(config.etcd3), client)
+        return EtcdDcs(etcd_options(config.etcd3), client, config.state_dir / FILE, learns=is_agent)
     if config.consul is not None:
         from pgregent.adapters.dcs.consul.store import ConsulDcs
 
@@ -106,7 +111,16 @@ def zookeeper_options(zookeeper: Zookeeper) -> "ZookeeperOptions":
 def etcd_options(etcd: Etcd3) -> "EtcdOptions":
     from pgregent.adapters.dcs.etcd.options import EtcdOptions
 
-    return EtcdOptions(tuple(map(str, etcd.members)), tls_context(etcd), etcd.login)
+    hosts = tuple(map(str, etcd.members))
+    return EtcdOptions(hosts, tls_context(etcd), etcd.login, etcd.use_proxies)
+
+
+def etcd_servers(etcd: Etcd3, dcs: Dcs | None) -> "Servers":
+    """Return the addresses that the client `dcs` uses; without a client, the given ones."""
+    from pgregent.adapters.dcs.etcd.servers import Servers
+    from pgregent.adapters.dcs.etcd.store import EtcdDcs
+
+    return dcs.servers if isinstance(dcs, EtcdDcs) else Servers(etcd_options(etcd))
 
 
 def consul_options(consul: Consul) -> "ConsulOptions":

@@ -16,7 +16,8 @@ UNSUPPORTED_DCS = frozenset({"exhibitor", "raft"})
 UNSUPPORTED_KEYS: Mapping[Keys, str] = {
     **{(dcs,): _DCS for dcs in sorted(UNSUPPORTED_DCS)},
     ("citus",): "keep Citus clusters on Patroni",
-    **{("etcd3", key): _MEMBERS for key in ("proxy", "use_proxies", "srv", "srv_suffix")},
+    **{("etcd3", key): _MEMBERS for key in ("srv", "srv_suffix")},
+    ("etcd3", "proxy"): "give its address as `url`, and set `use_proxies: true`",
     ("postgresql", "bin_name"): _PROGRAMS,
     ("postgresql", "krbsrvname"): "agents authenticate by password or certificate: remove it",
     ("postgresql", "config_base_name"): _PARAMETERS,

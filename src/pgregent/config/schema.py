@@ -541,6 +541,12 @@ class AgentConfig(Section):
         return self.postgresql.authentication.replication.secret
 
     @property
+    def state_dir(self) -> Path:
+        """The directory of the agent's own files."""
+        data_dir = self.postgresql.data_dir
+        return data_dir.with_name(f"{data_dir.name}.pgregent")
+
+    @property
     def dcs_hosts(self) -> tuple[str, ...]:
         """The host of each listed server of etcd or ZooKeeper."""
         if self.zookeeper is not None:

@@ -61,7 +61,7 @@ def run_agent(loaded: Loaded, load_config: Callable[[], Loaded]) -> int:
     with suppress(ValueError, OSError):  # The hard limit may be above fs.nr_open.
         resource.setrlimit(resource.RLIMIT_NOFILE, (hard, hard))
     bin_dir = upgraded_bin_dir.find(config.postgresql.bin_dir, config.postgresql.data_dir)
-    state_dir = config.postgresql.data_dir.with_name(f"{config.postgresql.data_dir.name}.pgregent")
+    state_dir = config.state_dir
     make_dir(state_dir)
     with ExitStack() as locks:
         locks.callback(hold_lock(state_dir / "agent.lock").release)
@@ -108,7 +108,7 @@ async def _run(
 
     store = StateFile(state_dir)
     durable = store.load(config.name)
-    dcs = await open_dcs(config, config.name, skip_dns=is_guard_running(state_dir))
+    dcs = await open_dcs(config, config.name, skip_dns=is_guard_running(state_dir), is_agent=True)
     try:
         guarded = is_guard_running(state_dir)
         at_start = await check_dcs(config, dcs, durable, guarded=guarded)

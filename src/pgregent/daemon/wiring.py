@@ -124,7 +124,7 @@ async def serve(
         server_version=server.version,
         slots=lambda: server.slots.kept,
         upgrade_step=lambda: upgrader.step,
-        dcs_survey=dcs_survey(config),
+        dcs_survey=dcs_survey(config, dcs),
     )
     access = build_access(config, agent, key, [a.host for a in config.pgregent.peers.values()])
     port_tls = server_context(config.restapi)
@@ -165,7 +165,7 @@ async def serve(
         access=access,
         backups=watch,
         config_at_start=config,
-        dcs_health=DcsHealth(config),
+        dcs_health=DcsHealth(config, dcs),
         reload=reload,
         dynamic_config=dynamic_config,
         load_config=load_config,

@@ -6,32 +6,35 @@ from functools import partial
 
 from pgregent.agent.open_dcs import (
     consul_options,
-    etcd_options,
+    etcd_servers,
     kubernetes_options,
     zookeeper_options,
 )
 from pgregent.config.schema import AgentConfig
+from pgregent.ports.dcs import Dcs
 from pgregent.ports.health import DcsFacts
 
 _Ask = Callable[[], Awaitable[DcsFacts]]
 
 
 class DcsHealth:
-    """Keeps the TLS context and etcd's token from one question to the next: both are costly."""
+    """Keeps the TLS context and etcd's token from one question to the next: both are costly.
+    `dcs` is the agent's client, which may have learned further servers."""
 
-    def __init__(self, config: AgentConfig) -> None:
+    def __init__(self, config: AgentConfig, dcs: Dcs | None = None) -> None:
         self._config = config
+        self._dcs = dcs
         self._ask: _Ask | None = None
 
     async def ask(self) -> DcsFacts:
         """Raises Refused if a certificate cannot be read."""
         if self._config.local is not None:
             return DcsFacts("local")
-        self._ask = self._ask or await asyncio.to_thread(_prepare, self._config)
+        self._ask = self._ask or await asyncio.to_thread(_prepare, self._config, self._dcs)
         return await self._ask()
 
 
-def _prepare(config: AgentConfig) -> _Ask:
+def _prepare(config: AgentConfig, dcs: Dcs | None) -> _Ask:
     """Blocks, because it imports modules and reads certificates."""
     if config.zookeeper is not None:
         from pgregent.adapters.dcs.zookeeper import health as zookeeper
@@ -41,7 +44,7 @@ def _prepare(config: AgentConfig) -> _Ask:
         from pgregent.adapters.dcs.etcd import health as etcd
         from pgregent.adapters.dcs.etcd.connection import SharedToken
 
-        return partial(etcd.health, etcd_options(config.etcd3), SharedToken())
+        return partial(etcd.health, etcd_servers(config.etcd3, dcs), SharedToken())
     if config.consul is not None:
         from pgregent.adapters.dcs.consul import health as consul
 

@@ -20,7 +20,8 @@ from tests.rigs.suites import per_file
 
 
 class EtcdServer(ServerProcess):
-    """One etcd member and its folder. `options` are added to its command line."""
+    """One etcd member and its folder. `options` are added to its command line. It listens at `url`
+    and at any `listen-client-urls`."""
 
     def __init__(
         self,
@@ -48,6 +49,8 @@ class EtcdServer(ServerProcess):
             "logger": "zap",
             **(options or {}),
         }
+        if given["listen-client-urls"] != self.url:
+            given["listen-client-urls"] = f"{self.url},{given['listen-client-urls']}"
         super().__init__(folder, ["etcd", *(f"--{k}={v}" for k, v in given.items())])
 
     def ask(self, path: str, message: Mapping[str, Any], timeout_s: float = 30.0) -> dict[str, Any]:
@@ -206,8 +209,13 @@ def _sender(head: bytes) -> int:
 
 
 @asynccontextmanager
-async def ensemble(count: int = 3) -> AsyncGenerator[tuple[list[EtcdServer], Peers]]:
-    """Run an etcd cluster. Once it has a leader, yield its members and the proxy between them."""
+async def ensemble(
+    count: int = 3,
+    own_options: Mapping[str, Mapping[str, object]] | None = None,
+    context: ssl.SSLContext | None = None,
+) -> AsyncGenerator[tuple[list[EtcdServer], Peers]]:
+    """Run an etcd cluster. Once it has a leader, yield its members and the proxy between them.
+    `own_options` has further options for the members, whose names are "1", "2" and so on."""
     peers, real = Peers(), {str(i): free_port() for i in range(1, count + 1)}
     listeners = [await peers.add(name, port) for name, port in real.items()]
     urls = {name: f"http://127.0.0.1:{port}" for name, port in peers.ports.items()}
@@ -217,7 +225,9 @@ async def ensemble(count: int = 3) -> AsyncGenerator[tuple[list[EtcdServer], Pee
         try:
             for name, port in real.items():
                 options = {"initial-advertise-peer-urls": urls[name], "initial-cluster": cluster}
-                servers.append(EtcdServer(Path(folder) / name, options, peer_port=port))
+                options |= (own_options or {}).get(name, {})
+                place = Path(folder) / name
+                servers.append(EtcdServer(place, options, context=context, peer_port=port))
                 servers[-1].start()
             for server in servers:
                 await asyncio.to_thread(server.wait_ready)

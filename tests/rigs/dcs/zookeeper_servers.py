@@ -168,6 +168,10 @@ class Proxy:
     def host(self) -> str:
         return f"127.0.0.1:{self.port}"
 
+    def lead_to(self, target_port: int) -> None:
+        """Send new connections to another server."""
+        self._target_port = target_port
+
     def release(self) -> None:
         self.up.set()
         self.down.set()

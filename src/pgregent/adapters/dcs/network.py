@@ -163,12 +163,15 @@ class NetworkDcs(Dcs, Generic[L]):
     tries all servers in parallel, and takes the first that is part of a majority. It prefers one on
     this host, which is the nearest, and is not lost with another host. With CALLS_MAX calls in
     progress, further ones raise Unavailable at once.
+
+    An adapter may learn further servers. They never delay an attempt on a given one.
     """
 
     def __init__(self, client: str, servers: Sequence[str], link_to: Callable[[str], L]) -> None:
         """`client` is the agent's name, for the log."""
         self._client = client
         self._servers = random.sample(servers, len(servers))
+        self._learned: Sequence[str] = ()
         self._new_link = link_to
         self._link: L | None = None
         self._server = ""
@@ -195,6 +198,9 @@ class NetworkDcs(Dcs, Generic[L]):
             await self._wait_or_close(self._tried_all, longer)
         return self
 
+    async def _keep_learning(self) -> None:
+        """Keep `_learned` up to date until cancelled, if this DCS tells its servers."""
+
     @abstractmethod
     def _new_watcher(self, prefix: str) -> Watcher[L]: ...
 
@@ -216,7 +222,7 @@ class NetworkDcs(Dcs, Generic[L]):
         try:
             if self._link is not None:
                 watcher.start(self._link)
-                await _wait(watcher.complete, self._link.limit.seconds)
+                await wait_at_most(watcher.complete, self._link.limit.seconds)
             while not self._closed:
                 watcher.changed.clear()
                 value = watcher.value
@@ -231,6 +237,7 @@ class NetworkDcs(Dcs, Generic[L]):
         self._closed = True
         self._failure = "the client is closed"
         self._connecting.cancel()
+        self._connected.clear()
         for watcher in self._watchers:
             watcher.stop()
             watcher.changed.set()
@@ -246,20 +253,20 @@ class NetworkDcs(Dcs, Generic[L]):
 
     async def _wait_or_close(self, event: asyncio.Event, seconds: float) -> None:
         try:
-            await _wait(event, seconds)
+            await wait_at_most(event, seconds)
         except BaseException:
             await self.close()
             raise
 
     async def _keep_connected(self) -> None:
-        dns.prefetch(map(host_of, self._servers))
+        dns.prefetch(map(host_of, (*self._servers, *self._learned)))
         async with asyncio.TaskGroup() as group:
             group.create_task(self._return_to_this_host())
+            group.create_task(self._keep_learning())
             while True:
-                if self._link is None:
+                while self._link is None:
                     await self._connect_to_any(group)
                 link = self._link
-                assert link is not None
                 await link.ended.wait()
                 if link is self._link:
                     self._failure = link.why
@@ -270,16 +277,21 @@ class NetworkDcs(Dcs, Generic[L]):
                 group.create_task(link.close())
 
     async def _connect_to_any(self, group: asyncio.TaskGroup) -> None:
-        """Dial all servers, each a little later than the one before, until there is a link."""
-        # The one that has just failed comes last: it may accept connections, and then stall again.
-        order = sorted(self._servers, key=lambda one: (one == self._server, not _is_local(one)))
-        dialers = [
-            group.create_task(self._dial(server, after_s=place * REDIAL_S / len(order)))
-            for place, server in enumerate(order)
-        ]
-        await self._connected.wait()
+        """Dial all servers, each a little later than the one before, until there is a link, or
+        other servers have been learned."""
+        learned = self._learned
+        turns = self._take_turns(self._servers, first=0) | self._take_turns(learned, first=0.5)
+        dialers = [group.create_task(self._dial(*turn)) for turn in turns.items()]
+        while self._link is None and self._learned == learned:
+            await wait_at_most(self._connected, RETURN_S)
         for dialer in dialers:
             dialer.cancel()
+
+    def _take_turns(self, servers: Sequence[str], first: float) -> dict[str, float]:
+        """Return the seconds after which each server is dialed; `first` is a part of one turn."""
+        # The one that has just failed comes last: it may accept connections, and then stall again.
+        order = sorted(servers, key=lambda one: (one == self._server, not _is_local(one)))
+        return {one: (first + place) * REDIAL_S / len(order) for place, one in enumerate(order)}
 
     async def _dial(self, server: str, after_s: float) -> None:
         await asyncio.sleep(after_s)
@@ -292,7 +304,7 @@ class NetworkDcs(Dcs, Generic[L]):
     async def _return_to_this_host(self) -> None:
         while True:
             await asyncio.sleep(RETURN_S)
-            for server in filter(_is_local, self._servers):
+            for server in filter(_is_local, (*self._servers, *self._learned)):
                 if self._link is not None and not _is_local(self._server):
                     await self._attempt(server, replaces=self._link)
 
@@ -327,9 +339,10 @@ class NetworkDcs(Dcs, Generic[L]):
         self._tried_all.set()
 
     def _note_failure(self, server: str, reason: str, retry_at: float) -> None:
-        self._failure = reason
+        if server in self._servers:
+            self._failure = reason
         self._retry_at[server] = max(retry_at, self._retry_at.get(server, 0.0))
-        if self._retry_at.keys() >= set(self._servers):
+        if self._retry_at.keys() >= {*self._servers, *self._learned}:
             self._tried_all.set()
         if reason not in self._logged:
             log.warning("%s: could not connect to %s", self._client, reason)
@@ -368,7 +381,7 @@ def _is_local(server: str) -> bool:
     return dns.is_this_host(host_of(server))
 
 
-async def _wait(event: asyncio.Event, seconds: float) -> None:
+async def wait_at_most(event: asyncio.Event, seconds: float) -> None:
     with suppress(TimeoutError):
         async with asyncio.timeout(seconds):
             await event.wait()

@@ -17,7 +17,7 @@ class Etcd3(Section):
 
     hosts: Annotated[tuple[HostPort, ...], ETCD_HOSTS] = Field(
         default=(),
-        description="all etcd members: a list, or `host1:2379,host2:2379`; default port: 2379",
+        description="etcd's members: a list, or `host1:2379,host2:2379`; default port: 2379",
     )
     host: Annotated[HostPort, ETCD_HOST] | None = Field(
         default=None, description="a single member, instead of hosts"
@@ -26,6 +26,11 @@ class Etcd3(Section):
         default=None,
         description="a single member as `https://user:password@host:port`, instead of hosts, "
         "protocol, username and password",
+    )
+    use_proxies: Flag = Field(
+        default=False,
+        description="use only the given addresses, and do not [learn etcd's other "
+        "servers](configuration.md#etcds-servers)",
     )
     protocol: Annotated[str, choice("http", "https")] = Field(
         default="http", description="`https`: connect with TLS"

@@ -7,7 +7,7 @@ import time
 from collections.abc import AsyncIterator, Mapping
 from contextlib import AbstractAsyncContextManager
 from dataclasses import dataclass, field
-from typing import Any, cast
+from typing import Any, NamedTuple, cast
 
 from pgregent.adapters.dcs.etcd.options import EtcdOptions
 from pgregent.adapters.dcs.http_link import DENIED_RETRY_S, HttpLink, Request, Response
@@ -16,6 +16,7 @@ from pgregent.core.errors import Unavailable
 
 ALARMS = "maintenance/alarm"
 """The only request whose response has no header in etcd 3.4."""
+MEMBERS = "cluster/member/list"
 
 Message = Mapping[str, Any]
 """An etcd message in proto3 JSON: int64 is a string; false, zero and empty fields are omitted."""
@@ -35,6 +36,7 @@ _INVALID_TOKEN = (
     "etcdserver: user name is empty",
 )
 _ANY_READ = {"key": base64.b64encode(b"/").decode(), "keys_only": True}
+_ANY_WATCH = json.dumps({"create_request": {"key": _ANY_READ["key"]}}).encode()
 _AUTH_DISABLED = "etcdserver: authentication is not enabled"
 _NO_PERMISSION = "etcdserver: permission denied"
 _WRONG_PASSWORD = "etcdserver: authentication failed"
@@ -58,11 +60,32 @@ class SharedToken:
     lock: asyncio.Lock = field(default_factory=asyncio.Lock)
 
 
-class Link(HttpLink):
-    """A connection to one member, with the user's token. Implements network.Link."""
+class Identity(NamedTuple):
+    """The IDs of a server's cluster, and of the server as its member."""
 
-    def __init__(self, url: str, options: EtcdOptions, shared: SharedToken | None = None) -> None:
+    cluster: str
+    member: str
+
+
+class Link(HttpLink):
+    """A connection to one member, with the user's token. Implements network.Link.
+
+    With the ID of a `cluster`, the link ends if the server belongs to another one, and before it
+    logs in there.
+    """
+
+    def __init__(
+        self,
+        url: str,
+        options: EtcdOptions,
+        shared: SharedToken | None = None,
+        *,
+        cluster: str | None = None,
+    ) -> None:
         super().__init__(product="etcd", url=url, tls=options.tls)
+        self.cluster = cluster
+        self.identity: Identity | None = None
+        """Who has sent the last response. Errors do not tell."""
         self._login = options.login
         self._token = ""
         self._shared = shared or SharedToken()
@@ -80,6 +103,7 @@ class Link(HttpLink):
             except Rejected as rejected:
                 if self._login is None or not rejected.etcd_error.startswith(_INVALID_TOKEN):
                     raise
+                await self._confirm_cluster(deadline)
                 await self._log_in(deadline)
         except Rejected as rejected:
             if rejected.etcd_error.startswith((*_INVALID_TOKEN, _WRONG_PASSWORD)):
@@ -125,6 +149,7 @@ class Link(HttpLink):
             if self._login is None or not rejected.etcd_error.startswith(_INVALID_TOKEN):
                 raise
             try:
+                await self._confirm_cluster(deadline)
                 await self._authenticate(token, deadline)
             except OutcomeUnknown as error:
                 raise Unavailable("dcs", f"could not renew the auth token: {error}") from None
@@ -136,6 +161,37 @@ class Link(HttpLink):
         """Send a request whose response is a stream of messages. Raises OutcomeUnknown."""
         return self._stream(self._request_to(path, body))
 
+    async def identify(self, deadline: float) -> Identity:
+        """Ask who the server is, without credentials. Raises OutcomeUnknown, and ends the link.
+
+        Newer releases of etcd want a login for their status and their members, but even the refusal
+        of a watch has a header.
+        """
+        request = Request(method="POST", path="/v3/watch", body=_ANY_WATCH)
+        try:
+            async with (
+                asyncio.timeout(deadline - time.monotonic()),
+                self._stream(request) as stream,
+            ):
+                first = await anext(stream)
+            return self._note_identity(first["result"]["header"])
+        except (OutcomeUnknown, TimeoutError, StopAsyncIteration, LookupError, TypeError):
+            self.end("it has not told which etcd cluster it belongs to")
+            raise OutcomeUnknown(self.why) from None
+
+    async def _confirm_cluster(self, deadline: float) -> None:
+        if self.cluster is not None:
+            await self.identify(deadline)
+
+    def _note_identity(self, header: Message) -> Identity:
+        """Raises OutcomeUnknown if the server belongs to the wrong cluster."""
+        found = Identity(str(header.get("cluster_id")), str(header.get("member_id")))
+        if self.cluster not in (None, found.cluster):
+            self.end("it belongs to another etcd cluster")
+            raise OutcomeUnknown(self.why)
+        self.identity = found
+        return found
+
     # --- one request ---------------------------------------------------------------------------
 
     def _request_to(self, path: str, body: bytes) -> Request:
@@ -146,6 +202,8 @@ class Link(HttpLink):
         request = self._request_to(path, json.dumps(message).encode())
         response = await self._exchange(request, deadline)
         answer = self._parse_response(response, needs_header=path != ALARMS)
+        if path != ALARMS:
+            self._note_identity(answer["header"])
         if path == "kv/txn":
             self.revision = answer["header"].get("revision")
             self.revision_at = time.monotonic()
@@ -223,6 +281,11 @@ def has_revision(key: str, revision: int) -> Message:
     if revision == 0:
         return {"key": to_base64(key), "target": "CREATE", "create_revision": "0"}
     return {"key": to_base64(key), "target": "MOD", "mod_revision": str(revision)}
+
+
+def voters(answer: Message) -> list[Message]:
+    """Return the voting members in the response to MEMBERS. Learners serve no clients."""
+    return [member for member in answer.get("members", ()) if not member.get("isLearner")]
 
 
 def found_keys(answer: Message) -> list[Message]:

@@ -1,17 +1,18 @@
-"""Asks each configured etcd member about its health, on connections of their own."""
+"""Asks each given or learned etcd server about its health, on connections of their own."""
 
 import asyncio
 import ssl
 import time
+from collections.abc import Awaitable, Callable
 from dataclasses import replace
 from functools import partial
-from urllib.parse import urlsplit
+from typing import NamedTuple
 
 from pgregent.adapters.dcs.etcd import metrics
-from pgregent.adapters.dcs.etcd.connection import ALARMS, Link, SharedToken
-from pgregent.adapters.dcs.etcd.options import EtcdOptions
+from pgregent.adapters.dcs.etcd.connection import ALARMS, MEMBERS, Link, SharedToken, voters
+from pgregent.adapters.dcs.etcd.servers import Servers
 from pgregent.adapters.dcs.health import examine
-from pgregent.adapters.dcs.network import CALL_TIMEOUT_S, OutcomeUnknown
+from pgregent.adapters.dcs.network import CALL_TIMEOUT_S, OutcomeUnknown, host_of
 from pgregent.core.errors import Unavailable
 from pgregent.core.reports.dcs_majority import Ensemble, Server
 from pgregent.ports.health import DcsFacts, DcsServer
@@ -21,33 +22,76 @@ from pgregent.ports.unchecked import Unchecked
 _SIZE = "etcd_mvcc_db_total_size_in_bytes"
 
 
-async def health(options: EtcdOptions, token: SharedToken | None = None) -> DcsFacts:
+class _Answer(NamedTuple):
+    """What an address has reported. `member` is the ID of the server there; empty if unknown."""
+
+    url: str
+    member: str
+    facts: DcsFacts
+
+    @property
+    def serves(self) -> bool:
+        return not any(server.error for server in self.facts.servers)
+
+
+async def health(servers: Servers, token: SharedToken) -> DcsFacts:
     """Return what the members report. `token` spares etcd a login for each call."""
-    links = (Link(url, options, token) for url in options.urls)
-    ask = partial(_ask, tls=options.tls)
-    answers = await asyncio.gather(*(examine("etcd3", link, ask) for link in links))
+    answers = await _ask_all(servers, token, partial(_ask, tls=servers.options.tls))
     return DcsFacts(
         "etcd3",
         servers=tuple(
-            replace(server, host=urlsplit(url).hostname or "")
-            for url, one in zip(options.urls, answers, strict=True)
-            for server in one.servers
+            replace(server, host=host_of(one.url))
+            for one in answers
+            for server in one.facts.servers
         ),
-        ensemble=max(one.ensemble for one in answers),
-        alarms=tuple(sorted({alarm for one in answers for alarm in one.alarms})),
-        unchecked=tuple(gap for one in answers for gap in one.unchecked),
+        ensemble=_count_voters(answers),
+        alarms=tuple(sorted({alarm for one in answers for alarm in one.facts.alarms})),
+        unchecked=tuple(gap for one in answers for gap in one.facts.unchecked),
     )
 
 
-async def survey(options: EtcdOptions, token: SharedToken) -> Ensemble:
+async def survey(servers: Servers, token: SharedToken) -> Ensemble:
     """Return which members serve. `token` spares etcd a login for each survey."""
-    links = (Link(url, options, token) for url in options.urls)
-    answers = await asyncio.gather(*(examine("etcd3", link, _ask_about_cluster) for link in links))
-    servers = tuple(
-        Server(urlsplit(url).hostname or "", not any(server.error for server in one.servers))
-        for url, one in zip(options.urls, answers, strict=True)
-    )
-    return Ensemble(servers, max(one.ensemble for one in answers))
+    answers = await _ask_all(servers, token, _ask_about_cluster)
+    found = tuple(Server(host_of(one.url), one.serves) for one in answers)
+    return Ensemble(found, _count_voters(answers))
+
+
+async def _ask_all(
+    servers: Servers, token: SharedToken, ask: Callable[[Link], Awaitable[DcsFacts]]
+) -> list[_Answer]:
+    """Ask every address that the client would use, and leave out second ones of a server."""
+    given = servers.options.urls
+    learned = [address.url for address in servers.learned.addresses]
+    links = {url: servers.link_to(url, token) for url in (*given, *learned)}
+    facts = await asyncio.gather(*(examine("etcd3", link, ask) for link in links.values()))
+    answers = {
+        url: _Answer(url, link.identity.member if link.identity else "", one)
+        for (url, link), one in zip(links.items(), facts, strict=True)
+    }
+    return _choose([answers[url] for url in given], [answers[url] for url in learned])
+
+
+def _choose(given: list[_Answer], learned: list[_Answer]) -> list[_Answer]:
+    """If the configuration lists as many addresses as there are servers, they are the operator's
+    names for them, and learned ones only stand in for those that fail. Otherwise a given address
+    may be `localhost` or a proxy's, and the learned ones tell better where the servers are."""
+    total = _count_voters([*given, *learned])
+    if len(given) < total:
+        return [*_other_servers(given, than=learned), *learned]
+    missing = max(0, total - sum(one.serves for one in given))
+    further = [one for one in _other_servers(learned, than=given) if one.serves]
+    return [*given, *further[:missing]]
+
+
+def _other_servers(answers: list[_Answer], *, than: list[_Answer]) -> list[_Answer]:
+    urls = {one.url for one in than}
+    members = {one.member for one in than if one.serves and one.member}
+    return [one for one in answers if one.url not in urls and one.member not in members]
+
+
+def _count_voters(answers: list[_Answer]) -> int:
+    return max(one.facts.ensemble for one in answers)
 
 
 async def _ask(link: Link, tls: ssl.SSLContext | None) -> DcsFacts:
@@ -58,7 +102,7 @@ async def _ask(link: Link, tls: ssl.SSLContext | None) -> DcsFacts:
 async def _ask_about_cluster(link: Link) -> DcsFacts:
     deadline = time.monotonic() + time_limit(CALL_TIMEOUT_S)
     try:
-        members = await link.request("cluster/member/list", {}, deadline)
+        members = await link.request(MEMBERS, {}, deadline)
         alarms = await link.request(ALARMS, {"action": "GET"}, deadline)
     except (Unavailable, OutcomeUnknown) as error:
         return DcsFacts(
@@ -66,7 +110,7 @@ async def _ask_about_cluster(link: Link) -> DcsFacts:
         )
     return DcsFacts(
         "etcd3",
-        ensemble=sum(not member.get("isLearner") for member in members.get("members", ())),
+        ensemble=len(voters(members)),
         alarms=tuple(str(alarm.get("alarm")) for alarm in alarms.get("alarms", ())),
     )
 

@@ -4,8 +4,11 @@ A CAS is a transaction that compares the key's mod_revision, which changes when 
 and recreated, and its value (../versions.py explains why).
 """
 
+import asyncio
+import logging
 from collections.abc import Mapping
 from functools import partial
+from pathlib import Path
 
 from pgregent.adapters.dcs.etcd.connection import (
     Link,
@@ -16,20 +19,66 @@ from pgregent.adapters.dcs.etcd.connection import (
     has_revision,
     to_base64,
 )
+from pgregent.adapters.dcs.etcd.discovery import Discovery
 from pgregent.adapters.dcs.etcd.options import EtcdOptions
 from pgregent.adapters.dcs.etcd.patroni_keys import EtcdKeys
+from pgregent.adapters.dcs.etcd.servers import Servers
 from pgregent.adapters.dcs.etcd.watch import Watcher, ranges
-from pgregent.adapters.dcs.network import Call, NetworkDcs
+from pgregent.adapters.dcs.network import Call, NetworkDcs, wait_at_most
 from pgregent.adapters.dcs.versions import Entry, Versions
 from pgregent.ports.dcs import CasConflict, CasDone, CasResult, Versioned
+from pgregent.utilities.failure_log import warn_once
+
+LEARN_EVERY_S = 60.0
+LEARN_SOON_S = 2.0
+"""The pause after the loss of a link, and the first one while something is left to learn."""
+
+log = logging.getLogger("pgregent")
 
 
 class EtcdDcs(NetworkDcs[Link]):
-    """A client of one etcd cluster. A CAS conflicts until this client has read the key."""
+    """A client of one etcd cluster. A CAS conflicts until this client has read the key.
 
-    def __init__(self, options: EtcdOptions, client: str) -> None:
-        super().__init__(client, options.urls, partial(Link, options=options, shared=SharedToken()))
+    It also uses the learned addresses in `file`. If it `learns`, it keeps them up to date.
+    """
+
+    def __init__(
+        self, options: EtcdOptions, client: str, file: Path | None = None, *, learns: bool = False
+    ) -> None:
+        token = SharedToken()
+        self.servers = Servers(options, file)
+        super().__init__(client, options.urls, partial(self.servers.link_to, token=token))
+        self._learned = self.servers.learned_urls
+        self._discovery = Discovery(self.servers, token) if learns and options.may_learn else None
         self._versions = Versions()
+
+    async def _keep_learning(self) -> None:
+        pause = LEARN_SOON_S
+        while self._discovery is not None:
+            await self._connected.wait()
+            if (link := self._link) is None:
+                continue
+            is_complete = await self._learn(self._discovery, link.url)
+            await wait_at_most(link.ended, LEARN_EVERY_S if is_complete else pause)
+            pause = LEARN_SOON_S if is_complete else min(2 * pause, LEARN_EVERY_S)
+            if link.ended.is_set():
+                await asyncio.sleep(LEARN_SOON_S)  # A failover may be going on.
+
+    async def _learn(self, discovery: Discovery, url_in_use: str) -> bool:
+        """Return False if something may be left to learn."""
+        try:
+            is_complete = await discovery.learn(url_in_use)
+        except (AttributeError, LookupError, TypeError, ValueError) as error:
+            warn_once(f"could not learn etcd's other servers from a malformed response: {error!r}")
+            is_complete = False
+        if self._learned != self.servers.learned_urls:
+            self._learned = self.servers.learned_urls
+            urls = ", ".join(self._learned) or "none"
+            log.info("%s: the learned addresses of etcd are now: %s", self._client, urls)
+        if self._link and self._link.cluster not in (None, self.servers.learned.cluster):
+            self._link.end("the configured address now leads to another etcd cluster")
+        await self.servers.save()
+        return is_complete
 
     def _new_watcher(self, prefix: str) -> Watcher:
         return Watcher(prefix)
