@@ -28,7 +28,6 @@ async def find_obstacle(config: ServerConfig) -> str:
         found = await asyncio.to_thread(_host_problem, config) or await dry_run.run_trial(config)
     except OSError as error:
         raise Unavailable("disk", f"{error.filename}: {error.strerror}") from error
-    found = re.sub(r"/\.([^/]+)\.trial-\w+/", r"/\1/", found)
     # PostgreSQL quotes the text near a syntax error, which may be a secret.
     return re.sub(r", near [^;]*", "", found)
 

@@ -4,6 +4,9 @@
 certificates, and reads pg_hba.conf. A postmaster does all that before it launches the startup
 process. Here that process exits by itself, because there is a recovery.signal but no
 restore_command. No client can connect meanwhile.
+
+The member's own server may be running, so the trial gets copies of its files (`trial_files.py`),
+and settings that lead to these copies (`trial_paths.py`).
 """
 
 import asyncio
@@ -14,12 +17,14 @@ import re
 import shutil
 import tempfile
 import time
-from collections.abc import AsyncGenerator, Iterable, Mapping, Sequence
+from collections.abc import AsyncGenerator, Callable, Iterable, Mapping, Sequence
 from dataclasses import replace
+from functools import partial
 from pathlib import Path
+from typing import TypeVar
 
-from pgregent.adapters.postgres import conf_format
-from pgregent.adapters.postgres.conf import conf_files, wal_sizes
+from pgregent.adapters.postgres import conf_format, layout
+from pgregent.adapters.postgres.conf import conf_files, trial_files, trial_paths, wal_sizes
 from pgregent.adapters.postgres.conf.auto_conf import strip_auto_conf
 from pgregent.adapters.postgres.process import installation, tools
 from pgregent.adapters.postgres.server_config import ServerConfig
@@ -28,41 +33,14 @@ from pgregent.ports.time_limits import time_limit
 from pgregent.utilities import control_groups
 from pgregent.utilities.atomic_files import Owner, set_owner, write_file
 from pgregent.utilities.postgresql_versions import Since
+from pgregent.utilities.threads import start_thread
+
+T = TypeVar("T")
 
 TIMEOUT_S = 10.0
 TRIAL_TTL_S = 600.0
 """The age at which a trial's directory counts as left behind by a killed process."""
 
-_DIRECTORIES = (
-    "base",
-    "base/1",
-    "global",
-    "pg_commit_ts",
-    "pg_dynshmem",
-    "pg_logical",
-    "pg_logical/mappings",
-    "pg_logical/snapshots",
-    "pg_multixact",
-    "pg_multixact/members",
-    "pg_multixact/offsets",
-    "pg_notify",
-    "pg_replslot",
-    "pg_serial",
-    "pg_snapshots",
-    "pg_stat",
-    "pg_stat_tmp",
-    "pg_subtrans",
-    "pg_tblspc",
-    "pg_twophase",
-    "pg_wal",
-    "pg_wal/archive_status",
-    "pg_xact",
-)
-_NOT_LINKED = re.compile(
-    r"PG_VERSION|(postmaster|postgresql|pgregent)\..*|pg_(hba|ident)\.((base|copy)\.)?conf"
-    r"|.*\.signal|\.s\.PGSQL\..*|backup_label.*|backup_manifest|tablespace_map.*|current_logfiles|log"
-)
-"""The files that are not linked from the member's directory, because the trial needs its own."""
 _OPTIONS = (
     "--listen_addresses=",
     "--unix_socket_directories=.",
@@ -122,12 +100,25 @@ async def run_trial(
         size = await asyncio.to_thread(wal_sizes.segment_size, config)
         # Each trial writes a segment, so keep it small: the real size can be 1 GB.
         await _write_control_file(folder, config, major, min(size, wal_sizes.INITDB_DEFAULT))
+        incomplete = await _with_time_limit(partial(trial_files.copy_files, config, folder))
         trial = await asyncio.to_thread(_configure, folder, config)
+        await _with_time_limit(partial(trial_paths.redirect_settings, config, folder))
         options = await _preload_options(trial, also_preload)
         error = await _start(trial, major, server_stopped, options)
+    error = _name_real_files(error, config, folder)
+    _check_not_for_lack_of(incomplete, error)
     if error or size <= wal_sizes.INITDB_DEFAULT:
         return error
     return wal_sizes.size_problem(await effective_values(config, wal_sizes.BUILT_IN_MB), size)
+
+
+async def _with_time_limit(work: Callable[[], T]) -> T:
+    """Run `work`, which follows paths to other disks. Raises Unavailable if one of them hangs."""
+    try:
+        async with asyncio.timeout(time_limit(TIMEOUT_S)):
+            return await start_thread(work, "trial")
+    except TimeoutError:
+        raise Unavailable("disk", "a file that a trial start may need cannot be reached") from None
 
 
 @contextlib.asynccontextmanager
@@ -156,7 +147,7 @@ def _remove_stale(parent: Path, prefix: str) -> None:
 def _make_skeleton(folder: Path, owner: Owner | None, major: int) -> None:
     (folder / "PG_VERSION").write_text(f"{major}\n")
     (folder / conf_format.POSTGRESQL_CONF).touch()
-    for name in _DIRECTORIES:
+    for name in layout.DIRECTORIES:
         (folder / name).mkdir(mode=0o700)
     for path in (folder, *folder.rglob("*")):
         set_owner(path, owner)
@@ -173,16 +164,13 @@ async def _write_control_file(folder: Path, config: ServerConfig, major: int, si
         "-F",
     )
     options = ("-c", "shared_buffers=1MB", "-D", str(folder))
-    code, output = await _run_postgres(config, (*first, *options))
+    code, output = await _run_postgres(replace(config, data_dir=folder), (*first, *options))
     if code:
-        raise Unavailable("postgres", _summarize(output, folder))
+        raise Unavailable("postgres", _summarize(output))
 
 
 def _configure(folder: Path, config: ServerConfig) -> ServerConfig:
     """Write the configuration files that a start of the member's server would find."""
-    for source in {config.data_dir, config.conf_dir}:
-        with contextlib.suppress(OSError):
-            _link_files(folder, source)
     trial = replace(config, data_dir=folder, config_dir=None, custom_conf=_read_base(config))
     auto = config.data_dir / conf_format.AUTO_CONF
     if auto.exists():
@@ -191,7 +179,7 @@ def _configure(folder: Path, config: ServerConfig) -> ServerConfig:
     configured = {conf_format.HBA_CONF: config.pg_hba, conf_format.IDENT_CONF: config.pg_ident}
     for name, given in configured.items():
         if not given and (config.conf_dir / name).exists():
-            (folder / name).symlink_to(config.conf_dir / name)
+            trial_files.copy_file(config, name, folder)
     conf_files.write_static(trial, segment_size=wal_sizes.segment_size(config))
     if not (folder / conf_format.HBA_CONF).exists():
         lines = conf_format.records_conf(config.initial_hba)
@@ -200,14 +188,6 @@ def _configure(folder: Path, config: ServerConfig) -> ServerConfig:
     write_file(folder / conf_format.ROLE_CONF, role, config.owner, durably=False)
     write_file(folder / "recovery.signal", b"", config.owner, durably=False)
     return trial
-
-
-def _link_files(folder: Path, source: Path) -> None:
-    """Link the files that the configuration may name, such as certificates and lists of names."""
-    for path in source.iterdir():
-        link = folder / path.name
-        if not _NOT_LINKED.fullmatch(path.name) and not link.exists():
-            link.symlink_to(path)
 
 
 def _read_base(config: ServerConfig) -> bytes:
@@ -237,9 +217,9 @@ async def _start(
     arguments = (*trial.path_arguments, *_OPTIONS, *small, *old, *options)
     _, output = await _run_postgres(trial, arguments)
     if any(os.strerror(errno.ENOSPC) in line for line in output):
-        raise Unavailable("postgres", _summarize(output, trial.data_dir))
+        raise Unavailable("postgres", _summarize(output))
     if not any(_STARTUP_MESSAGE in line for line in output):
-        return _summarize(output, trial.data_dir)
+        return _summarize(output)
     if server_stopped or major < Since.SHARED_MEMORY_SIZE:
         return ""
     needed = await _setting(trial, "shared_memory_size", *_OPTIONS) or ""
@@ -252,23 +232,42 @@ async def _setting(trial: ServerConfig, name: str, *options: str) -> str | None:
     return None if code else "".join(output[-1:])
 
 
-async def _run_postgres(config: ServerConfig, args: tuple[str, ...]) -> tuple[int, tuple[str, ...]]:
+async def _run_postgres(trial: ServerConfig, args: tuple[str, ...]) -> tuple[int, tuple[str, ...]]:
+    env = {"PGDATA": str(trial.data_dir.absolute())}
     return await tools.run_postgres(
-        config.bin_dir, args, config.owner, timeout=time_limit(TIMEOUT_S)
+        trial.bin_dir, args, trial.owner, timeout=time_limit(TIMEOUT_S), env=env
     )
 
 
-def _summarize(output: tuple[str, ...], folder: Path) -> str:
+def _summarize(output: tuple[str, ...]) -> str:
     """Join PostgreSQL's messages about the trial into one line, omitting follow-on messages."""
+    lines = [line.partition(": ")[2].strip() for line in output if not _NOISE.search(line)]
+    return "; ".join(line for line in lines if line)
+
+
+def _name_real_files(error: str, config: ServerConfig, folder: Path) -> str:
+    """Replace the trial's files in the message with those that the operator has to correct."""
 
     def place(found: re.Match[str]) -> str:
-        if (file := folder / f"{found[2]}.conf").is_symlink():
-            return f"line {found[1]} of {file.readlink()}"
+        file = config.conf_dir / f"{found[2]}.conf"
+        configured = config.pg_hba if file.name == conf_format.HBA_CONF else config.pg_ident
+        if not configured and file.exists():
+            return f"line {found[1]} of {file}"
         # pgregent writes one line above the first record, so entry N is in line N + 1.
         return f"entry {int(found[1]) - 1} of {found[2]}"
 
-    lines = [line.partition(": ")[2].strip() for line in output if not _NOISE.search(line)]
-    return _FILE_LINE.sub(place, "; ".join(line for line in lines if line))
+    return _FILE_LINE.sub(place, error).replace(folder.name, config.data_dir.name)
+
+
+def _check_not_for_lack_of(incomplete: Iterable[str], error: str) -> None:
+    """Raise Unavailable if the error names an entry of which the trial had no complete copy."""
+    for name in sorted(incomplete):
+        if re.search(rf"""(?<![^\s"'/]){re.escape(name)}(?=["'/:])""", error):
+            raise Unavailable(
+                "postgres",
+                f"a trial start needs {name}, of which it has no complete copy: keep only small, "
+                "readable files there, or move it out of the data directory",
+            )
 
 
 def _memory_problem(needed_mb: int, parameters: Mapping[str, str]) -> str:

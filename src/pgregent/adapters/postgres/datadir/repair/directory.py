@@ -9,7 +9,7 @@ import shutil
 from dataclasses import dataclass, replace
 from pathlib import Path
 
-from pgregent.adapters.postgres import tablespaces
+from pgregent.adapters.postgres import layout, tablespaces
 from pgregent.adapters.postgres.process.installation import postgres_version
 from pgregent.adapters.postgres.server_config import ServerConfig
 from pgregent.adapters.postgres.storage import markers, mounts, suspects
@@ -21,38 +21,6 @@ RECORD_FILE = "repair.json"
 OWN_FILES_INFIX = ".before-repair-"
 """Part of the name of the directory with the operator's files. No agent removes it."""
 _WAL = "pg_wal"
-_POSTGRESQL_FILES = frozenset(
-    [
-        "PG_VERSION",
-        "base",
-        "global",
-        "pg_commit_ts",
-        "pg_dynshmem",
-        "pg_logical",
-        "pg_multixact",
-        "pg_notify",
-        "pg_replslot",
-        "pg_serial",
-        "pg_snapshots",
-        "pg_stat",
-        "pg_stat_tmp",
-        "pg_subtrans",
-        "pg_tblspc",
-        "pg_twophase",
-        "pg_wal",
-        "pg_xact",
-        "postmaster.opts",
-        "postmaster.pid",
-        "backup_label",
-        "backup_label.old",
-        "backup_manifest",
-        "tablespace_map",
-        "tablespace_map.old",
-        "current_logfiles",
-        "standby.signal",
-        "recovery.signal",
-    ]
-)
 
 log = logging.getLogger("pgregent")
 
@@ -177,7 +145,7 @@ def move_own_files_out(config: ServerConfig, record: Record) -> None:
         if not kept.exists():
             make_dir(kept, config.owner)
         for entry in list_dir(place):
-            if entry.name not in _POSTGRESQL_FILES:
+            if entry.name not in layout.OWN_NAMES:
                 entry.rename(kept / entry.name)
         _move_unarchived_wal(config, record)
         fsync_dir(kept)
