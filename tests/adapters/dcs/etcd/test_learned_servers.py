@@ -10,15 +10,17 @@ from pathlib import Path
 
 import pytest
 
+from pgregent.adapters.dcs import network
 from pgregent.adapters.dcs.etcd import health, metrics, store
 from pgregent.adapters.dcs.etcd.connection import MEMBERS, SharedToken
 from pgregent.adapters.dcs.etcd.discovery import Discovery
 from pgregent.adapters.dcs.etcd.options import EtcdOptions
-from pgregent.adapters.dcs.etcd.servers import FILE, Servers
+from pgregent.adapters.dcs.etcd.servers import FILE, Address, Learned, Servers
 from pgregent.adapters.dcs.etcd.store import EtcdDcs
 from pgregent.core.errors import Unavailable
 from pgregent.core.reports.dcs_majority import Ensemble, Server
-from tests.adapters.dcs.dcs_faults import read_when_back, until_stored
+from pgregent.utilities import state_files
+from tests.adapters.dcs.dcs_faults import read_when_back, until_refused, until_stored
 from tests.adapters.dcs.etcd.test_dcs_etcd import KEY, PASSWORD, configured, enable_users, settle
 from tests.rigs.certificates import Authority
 from tests.rigs.dcs import etcd_servers
@@ -123,7 +125,7 @@ async def test_the_given_address_comes_back_as_another_cluster(
 async def test_addresses_that_do_not_work_are_neither_used_nor_reported(
     other_cluster: EtcdServer, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr("pgregent.adapters.dcs.network.LONGEST_CONNECT_S", 2.0)
+    monkeypatch.setattr(network, "LONGEST_CONNECT_S", 2.0)
     with socket.create_server(("127.0.0.1", 0)) as silent:
         advertised = {
             "1": other_cluster.url,
@@ -197,6 +199,27 @@ async def test_learners_and_removed_members_are_left_out(file: Path, tmp_path: P
                 assert await reported(dcs.servers) == {given.url: True, kept.url: True}
             finally:
                 learner.kill()
+
+
+async def test_silent_learned_servers_do_not_hold_up_the_given_one(
+    file: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """Here, any server but the first would wait for hours for its turn."""
+    monkeypatch.setattr(network, "REDIAL_S", 86400.0)
+    with etcd_servers.running() as given, socket.create_server(("127.0.0.1", 0)) as silent:
+        options = configured(host=given.host)
+        address = Address(url=f"http://127.0.0.1:{silent.getsockname()[1]}", member="2")
+        state_files.save(file, Learned(given=options.urls, cluster="1", addresses=(address,)))
+        dcs = await EtcdDcs(options, "node1", file).open()
+        try:
+            assert dcs.servers.learned_urls == (address.url,)
+            await read_when_back(dcs)
+            given.kill()
+            await until_refused(dcs, given.url)
+            given.start()
+            await read_when_back(dcs)
+        finally:
+            await dcs.close()
 
 
 async def count_logins(server: EtcdServer, tls: ssl.SSLContext) -> int:
