@@ -197,6 +197,7 @@ async def test_learners_and_removed_members_are_left_out(file: Path, tmp_path: P
                 await until_saved(options, file, [kept])
                 await read_when_back(dcs)
                 assert await reported(dcs.servers) == {given.url: True, kept.url: True}
+                assert (await health.survey(dcs.servers, SharedToken())).voters == 2
             finally:
                 learner.kill()
 

@@ -7,6 +7,7 @@ from pathlib import Path
 import pytest
 
 from pgregent.adapters.dcs.etcd.servers import FILE
+from pgregent.api.client import FORECAST_PATH
 from tests.rigs.cluster.configured import ConfiguredCluster
 from tests.rigs.dcs.etcd_servers import EtcdServer
 from tests.rigs.ports import free_ports
@@ -39,6 +40,10 @@ def test_a_standby_takes_over_without_the_given_server(
     with ConfiguredCluster(bin_dir, ("n1", "n2"), {"synchronous_mode": True}) as cluster:
         cluster.store = {"etcd3": {"host": given.host}}
         cluster.start("n1").wait_passing("/primary")
+        until(
+            "the forecast knows that all of etcd's servers are on the only member's host",
+            lambda: cluster.get("n1", FORECAST_PATH)[1]["hosts"]["n1"]["stops_dcs"],
+        )
         cluster.start("n2").wait_passing("/sync", "n2")
         cluster.sql("n1", "CREATE TABLE orders ()")
         files = [cluster.base / name / "data.pgregent" / FILE for name in cluster.names]
