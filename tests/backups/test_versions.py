@@ -55,7 +55,7 @@ class Program:
 
     def undocumented(self) -> set[str]:
         """Return the commands and options that were used although `help` does not list them."""
-        commands = set(re.findall(r"^    (\S+) ", self._help(), re.MULTILINE))
+        commands = set(re.findall(r"^    (\S+) ", self._help(), re.MULTILINE)) - {"pgbackrest"}
         helps = {command: self._help(command) for command in commands}
         found: set[str] = set()
         for words in map(str.split, set(self._calls.read_text().splitlines())):
@@ -120,10 +120,10 @@ def expect(site: Site, *kinds: str) -> None:
 
 def back_up_on_the_repository_host(site: Site) -> None:
     """That host is this machine, so the operator's backup goes to the directory."""
-    direct = (f"--reset-{name}" for name in site.options if name.startswith("repo1-host"))
-    options = (*direct, f"--repo1-path={site.repository}", "--repo1-retention-full=1")
-    for command in (["stanza-create"], ["--type=full", "backup"]):
-        site.pgbackrest(*options, *command)
+    direct = [f"--reset-{name}" for name in site.options if name.startswith("repo1-host")]
+    direct.append(f"--repo1-path={site.repository}")
+    site.pgbackrest(*direct, "stanza-create")
+    site.pgbackrest(*direct, "--repo1-retention-full=1", "--type=full", "backup")
 
 
 def restore_on_new_hosts(setting: Setting) -> None:

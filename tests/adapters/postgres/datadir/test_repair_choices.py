@@ -8,6 +8,7 @@ import pytest
 from pgregent.adapters.postgres.datadir import clone
 from pgregent.adapters.postgres.datadir.repair import directory
 from pgregent.adapters.postgres.datadir.repair.steps import Repair
+from pgregent.adapters.postgres.server_config import UpstreamCluster
 from pgregent.adapters.postgres.storage import mounts
 from pgregent.ports.postgres import ReplicaMethod
 from pgregent.utilities.atomic_files import make_dir
@@ -104,7 +105,7 @@ async def test_nothing_is_given_up_or_removed_without_a_disk_for_each_part(
     assert (directory.path(n2.config) / "base").exists()
 
 
-async def test_all_files_are_copied_from_a_standby_because_it_cannot_complete_a_backup(
+async def test_all_files_are_copied_from_a_standby_leader_which_cannot_complete_a_backup(
     members: Members,
 ) -> None:
     n1, n2 = await pair(members)
@@ -112,7 +113,9 @@ async def test_all_files_are_copied_from_a_standby_because_it_cannot_complete_a_
     n3 = await members.add("n3")
     await n3.clone(upstream(n1))
     await members.restart_standby(n3, n1)
-    config = replace(n2.config, replica_methods=(updating("true"),))
+    standby_cluster = UpstreamCluster(host="127.0.0.1", port=str(n1.config.port), slot="")
+    methods = (updating("true"),)
+    config = replace(n2.config, replica_methods=methods, upstream_cluster=standby_cluster)
     repair = Repair(lambda *_: None)
     await repair.begin(config, upstream(n3), basebackup=False, may_be_only_copy=False)
     assert not directory.read_record(config).can_update
