@@ -22,7 +22,7 @@ class Watched(WithBackups):
 
         def texts() -> list[str]:
             findings = json.loads(self.cli("doctor", "-f", "json").out)["findings"]
-            found = [f for f in findings if f["severity"] != "note"]
+            found = [f for f in findings if f["kind"] != "backup_untested"]
             found = [f for f in found if any(word in f["kind"] for word in KINDS)]
             assert sorted(one["kind"] for one in found) == sorted(kinds), found
             return ["", *(one["text"] for one in found)]

@@ -15,7 +15,7 @@ from tests.backups.object_store import delete_object, object_store
 from tests.backups.repository_host import repository_host
 from tests.backups.sites import LONG_S, Site
 from tests.rigs import unstable
-from tests.rigs.cluster.plain import own
+from tests.rigs.cluster.plain import as_servers_user, own
 from tests.rigs.places import make_directory
 from tests.rigs.waiting import until
 
@@ -87,6 +87,7 @@ def setting(bin_dir: Path, version: str, layout: str) -> Iterator[Setting]:
     with ExitStack() as stack:
         sites = [stack.enter_context(Site(bin_dir, repository, str(program.path))) for _ in "ab"]
         options: dict[str, object] = {**sites[0].options, "process_max": 2}
+        options["spool-path"] = place / "spool"
         if layout == "s3":
             options |= stack.enter_context(object_store(place / "s3"))
             options |= {"repo1-storage-verify-tls": "n", "repo1-path": "/main"}
@@ -120,16 +121,26 @@ def expect(site: Site, *kinds: str) -> None:
 
 def back_up_on_the_repository_host(site: Site) -> None:
     """That host is this machine, so the operator's backup goes to the directory."""
-    direct = [f"--reset-{name}" for name in site.options if name.startswith("repo1-host")]
-    direct.append(f"--repo1-path={site.repository}")
-    site.pgbackrest(*direct, "stanza-create")
-    site.pgbackrest(*direct, "--repo1-retention-full=1", "--type=full", "backup")
+    lines = (site.base / "a/pgbackrest.conf").read_text().splitlines()
+    direct = site.base / "a/direct.conf"
+    direct.write_text("\n".join(line for line in lines if not line.startswith("repo1-host")))
+    call = [*as_servers_user(), site.program, f"--config={direct}", "--stanza=main"]
+    call.append(f"--repo1-path={site.repository}")
+    subprocess.run([*call, "stanza-create"], cwd="/", check=True)
+    subprocess.run(
+        [*call, "--repo1-retention-full=1", "--type=full", "backup"], cwd="/", check=True
+    )
 
 
 def restore_on_new_hosts(setting: Setting) -> None:
     original, successor = setting.original, setting.successor
     original.sql("a", "CREATE TABLE orders AS SELECT generate_series(1, 1000)")
+    spool = Path(str(original.options["spool-path"]), "archive/main/out")
+    spool.mkdir(parents=True)
+    for folder in (spool, *spool.parents[:3]):
+        own(folder)
     original.run("backup", "test", "--member=a")
+    assert spool.exists(), "the test has emptied the running server's spool"
     original.stop("a")
     successor.start().wait_passing("/primary")
     successor.run("restore", "--original-is-gone", "--force")

@@ -104,6 +104,7 @@ class PgBackRest(Backups):
         options = {
             "STANZA": "main",
             "REPO1_PATH": self._archive,
+            "REPO1_RETENTION_FULL": 9999999,
             "PG1_PATH": data_dir,
             "LOCK_PATH": self._host,
             "LOG_LEVEL_FILE": "off",
@@ -137,6 +138,13 @@ class PgBackRest(Backups):
     def delete(self, segment: str) -> None:
         (file,) = self._archive.rglob(f"{segment}-*")
         file.unlink()
+
+    def delete_a_file_of(self, label: str) -> None:
+        next(self._archive.glob(f"backup/main/{label}/pg_data/base/1/1259.*")).unlink()
+
+    def expire(self, label: str) -> None:
+        words = ["pgbackrest", "expire", f"--set={label}"]
+        self._machine.run(self._host, words, self.variables(self._host / "data"))
 
     def give_to_another_cluster(self) -> None:
         """Change the owner's record as a copy's mistaken `claim-archive` would."""

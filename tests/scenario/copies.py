@@ -12,6 +12,7 @@ from tests.rigs.cluster.command import COMMAND
 from tests.scenario.backups import PgBackRest
 from tests.scenario.consumers import TABLE
 from tests.scenario.contents import INTACT_KEYS, stored_keys
+from tests.scenario.findings import warnings
 from tests.scenario.system import WITHIN_S, Cluster, System, say, wait_through_errors
 
 
@@ -66,6 +67,21 @@ def claim_archive(system: System) -> None:
     assert refused.code == 2, f"a backup into a foreign archive: {refused.message}"
     _succeed(system.active, "claim-archive", "--force")
     backup(system, "last_backup", "run")
+
+
+def cleanup_job(system: System) -> None:
+    """Delete a file of a new full backup. The cluster has to report that until the backup is gone,
+    and must not build on it."""
+    cluster, backups = system.active, system.backups
+    assert isinstance(backups, PgBackRest)
+    _succeed(cluster, "backup", "run", "--type", "full")
+    emptied = backups.newest_backup()
+    backups.delete_a_file_of(emptied)
+    wait_through_errors("the file is missed", lambda: "backup_incomplete" in warnings(cluster))
+    _succeed(cluster, "backup", "run", "--type", "diff")
+    assert not backups.newest_backup().startswith(emptied), "a backup depends on a missing file"
+    backups.expire(emptied)
+    wait_through_errors("the report ends", lambda: "backup_incomplete" not in warnings(cluster))
 
 
 def restore_copy(system: System, name: str) -> None:

@@ -592,6 +592,9 @@ class Operations:
     def claim_archive(self) -> None:
         copies.claim_archive(self._system)
 
+    def cleanup_job(self) -> None:
+        copies.cleanup_job(self._system)
+
     def swap(self) -> None:
         """Exchange the roles of the active and the standby cluster, as docs/operations.md
         describes."""
@@ -710,6 +713,7 @@ OPERATIONS: dict[str, tuple[Callable[[Operations], None], int]] = {
     "backup-test": (Operations.backup_test, 1),
     "archive-gap": (Operations.archive_gap, 0),
     "claim-archive": (Operations.claim_archive, 0),
+    "cleanup-job": (Operations.cleanup_job, 0),
     "swap": (Operations.swap, 2),
     "patroni": (Operations.patroni, 1),
     "minor": (Operations.minor, 1),
@@ -732,6 +736,7 @@ USING_BACKUPS = (
     "backup-test",
     "archive-gap",
     "claim-archive",
+    "cleanup-job",
 )
 """After each of these, the archive is checked by a restore."""
 WITH_PGBACKREST = ("restore", *USING_BACKUPS)

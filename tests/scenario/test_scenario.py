@@ -35,8 +35,8 @@ def test_copies_and_backup_tests_leave_the_archive_intact(tmp_path: Path) -> Non
     play(["backup-run", "staging", "restore-copy", "backup-test", "restore"], [15], tmp_path)
 
 
-def test_a_gap_in_the_archive_and_another_owner_are_repaired(tmp_path: Path) -> None:
-    play(["archive-gap", "claim-archive"], [15], tmp_path, findings=True)
+def test_a_gap_another_owner_and_missing_files_are_repaired(tmp_path: Path) -> None:
+    play(["archive-gap", "claim-archive", "cleanup-job"], [15], tmp_path, findings=True)
 
 
 @pytest.mark.timing

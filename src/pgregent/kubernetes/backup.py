@@ -97,8 +97,8 @@ def _check_archiving(release: Release, stanza: str) -> None:
 
 def _whose_archive(release: Release, why: str) -> str:
     return (
-        f"backup: {why}. If this cluster is the archive's owner or replaces it for good, run "
-        f"`kubectl exec -it {release.name}-0 -- pgregent claim-archive`, and repeat this with "
+        f"backup: {why}. If this cluster is the archive's owner or replaces it permanently, "
+        f"run `kubectl exec -it {release.name}-0 -- pgregent claim-archive`, and then "
         "`helm upgrade`. If it is a copy, run `helm upgrade` with `--set backup.stanza=NAME`, for "
         "a stanza of its own"
     )

@@ -77,7 +77,8 @@ def test_each_repository_has_its_own_backups() -> None:
 def test_init_schedules_backups_only_for_a_new_repository(tmp_path: Path) -> None:
     init, agent = ("init", "-o", str(tmp_path), "--pgbackrest", "/backup"), tmp_path / "a/agent.yml"
     assert run_cli(*init, "a=192.0.2.1", "b=192.0.2.2", "c=192.0.2.3").code == 0
-    assert BackupSchedule(**yaml.safe_load(agent.read_text())["pgregent"]["backup"]) == WEEKLY
+    with_test = WEEKLY.model_copy(update={"test": BackupSchedule(test="0 4 * * 0").test})
+    assert BackupSchedule(**yaml.safe_load(agent.read_text())["pgregent"]["backup"]) == with_test
     assert "archive_timeout" in agent.read_text()
     values = yaml.safe_load((tmp_path / "cluster.yml").read_text())
     del values["backup_schedule"]

@@ -268,10 +268,13 @@ class Call:
             *_ONLY_INTO_THE_NEW_DIRECTORY,
             *(f"--tablespace-map={oid}={path}" for oid, path in spaces.items()),
             *([] if spaces else ["--reset-tablespace-map"]),
-            f"--spool-path={spool}",
             "restore",
         )
-        said = await run(self.config, argv, f"pgBackRest could not restore {backup.stored.label}")
+        # `restore` reads this option, but does not document it. Unlike an argument, a variable
+        # that a command does not take is ignored.
+        env = {"PGBACKREST_SPOOL_PATH": str(spool)}
+        failure = f"pgBackRest could not restore {backup.stored.label}"
+        said = await run(self.config, argv, failure, env=env)
         _log_warnings("\n".join(said).encode())
 
     def _argv(self, *arguments: str, log_level: str = "off") -> list[str]:
