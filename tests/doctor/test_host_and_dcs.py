@@ -22,6 +22,8 @@ from pgregent.doctor.facts import Cluster, Facts
 from pgregent.doctor.findings import Finding
 from pgregent.doctor.gather import gather_facts
 from pgregent.doctor.report import run_checks
+from tests.api.test_forecast import on_hosts
+from tests.doctor.checks.clusters import found, healthy, with_facts
 from tests.rigs.api.members import REGISTER, node, primary
 from tests.rigs.certificates import Authority
 from tests.rigs.cluster.servers import bin_dir_of
@@ -143,6 +145,15 @@ def test_etcd_with_a_server_down_fills_its_quota(tmp_path: Path) -> None:
         until("the alarm", lambda: {"dcs_alarm", "dcs_quota"} <= kinds().keys())
         assert "NOSPACE" in kinds()["dcs_alarm"]
         assert "of its quota of 2 MB" in kinds()["dcs_quota"]
+
+
+@pytest.mark.needs("etcd")
+async def test_one_address_of_etcd_leaves_its_majority_unknown(tmp_path: Path) -> None:
+    async with etcd_servers.ensemble() as (servers, _):
+        etcd = {"host": servers[0].host, "use_proxies": True}
+        facts = await asyncio.to_thread(gather, tmp_path, {"etcd3": etcd})
+    cluster = with_facts(healthy(on_hosts()), "n2", dcs=facts.dcs)
+    assert "warning dcs_majority_unknown n2" in found(cluster)
 
 
 @pytest.mark.needs("zookeeper")
