@@ -15,7 +15,9 @@ are kinds of `pgregent doctor`, or were found in reviews. These come from public
 
 import json
 import os
+import re
 import shutil
+import subprocess
 from collections.abc import Callable, Iterable, Iterator
 from contextlib import AbstractContextManager, contextmanager
 from dataclasses import dataclass
@@ -130,8 +132,9 @@ def _pgbackrest_files(cluster: Production, names: Iterable[str]) -> list[Path]:
     return [cluster.base / name / "pgbackrest.conf" for name in names]
 
 
-def _without_far(text: str) -> str:
-    return "".join(line for line in text.splitlines(True) if not line.startswith("repo2-"))
+def _without(part: str) -> Callable[[str], str]:
+    """Return a change that removes the lines with this part."""
+    return lambda text: "".join(line for line in text.splitlines(True) if part not in line)
 
 
 @contextmanager
@@ -219,6 +222,17 @@ def compression_changed(cluster: Production) -> Steps:
 
     with _rewritten(_pgbackrest_files(cluster, cluster.names), use_gzip):
         yield
+
+
+@harmless
+def files_name_one_etcd_server(cluster: Production) -> Steps:
+    """Many of Patroni's files do. It is the server on the primary's host, which will be lost."""
+    only = {"host": cluster.etcd[cluster.primary()].host}
+    for name in cluster.names:
+        document = yaml.safe_load(cluster.file(name).read_text())
+        _replace(cluster.file(name), yaml.safe_dump(document | {"etcd3": only}))
+        cluster.renew_agent(name)
+    yield
 
 
 # --- faults that prevent a failover --------------------------------------------------------------
@@ -349,6 +363,77 @@ def standbys_would_not_archive(cluster: Production) -> Steps:
         yield
 
 
+@lasts("PgregentArchiveWouldFail")
+def standbys_have_a_wrong_pg1_path(cluster: Production) -> Steps:
+    files = _pgbackrest_files(cluster, cluster.standbys())
+    with _rewritten(files, lambda text: re.sub("(?m)^pg1-path=.*", r"\g<0>-old", text)):
+        yield
+
+
+@lasts("PgregentArchiveWouldFail")
+def standbys_mount_a_repository_read_only(cluster: Production) -> Steps:
+    near, mount_point = cluster.repositories[0], directory(cluster.base / "read-only")
+    subprocess.run(["mount", "--bind", "-o", "ro", near, mount_point], check=True)
+    files = _pgbackrest_files(cluster, cluster.standbys())
+    with _rewritten(files, lambda text: text.replace(f"={near}\n", f"={mount_point}\n")):
+        yield
+    subprocess.run(["umount", "--lazy", mount_point], check=True)
+    mount_point.rmdir()
+
+
+@lasts("PgregentBackupUnknown", Turn.LAST)
+def archive_command_wraps_pgbackrest(cluster: Production) -> Steps:
+    """The agents can then neither take backups, nor see that they are missing."""
+    command = "pgbackrest --stanza=main archive-push %p >>../archive.log 2>&1"
+    with _edited(cluster, list(cluster.names), _parameters(archive_command=command)):
+        yield
+
+
+@lasts("PgregentBackupUntested", Turn.FIRST)
+def backups_were_never_tested(cluster: Production) -> Steps:
+    """The repair is the schedule, which makes up for the test at once."""
+
+    def drop_tests(document: Any) -> None:
+        del document["pgregent"]["backup"]["test"]
+
+    with _edited(cluster, list(cluster.names), drop_tests):
+        for file in cluster.test_results():
+            file.unlink()
+        yield
+    until("the scheduled test has a result", cluster.test_results, timeout=LONG_S)
+
+
+@lasts("PgregentBackupIncomplete", Turn.FIRST)
+def cleanup_job_deletes_data_files(cluster: Production) -> Steps:
+    """A job like `find -name '*.zst' -mtime +3 -delete` leaves the manifests."""
+    backups = sorted(cluster.repositories[0].glob("backup/main/*F"))
+    for backup_folder in backups:
+        for file in backup_folder.glob("pg_data/**/*.zst"):
+            file.unlink()
+    yield
+    _back_up(cluster, "full")
+    expire = ("pgbackrest", "--stanza=main", "--repo=1", "expire")
+    for label in (folder.name for folder in backups if folder.exists()):
+        done = cluster.run_on(cluster.base / cluster.primary(), *expire, f"--set={label}")
+        assert done.returncode == 0, done.stdout
+
+
+@lasts("PgregentBackupsNeverExpire", Turn.FIRST)
+def no_retention(cluster: Production) -> Steps:
+    """As when the retention is set only on a repository host. The repository would fill up."""
+    with _rewritten(_pgbackrest_files(cluster, cluster.names), _without("repo2-retention")):
+        _back_up(cluster)
+        yield
+    _back_up(cluster)
+
+
+@lasts("PgregentPgbackrestWarning")
+def option_misspelt(cluster: Production) -> Steps:
+    files = _pgbackrest_files(cluster, cluster.names)
+    with _rewritten(files, lambda text: text.replace("[global]\n", "[global]\nprocess_max=2\n")):
+        yield
+
+
 @heals
 def segment_lost_off_site(cluster: Production) -> Steps:
     segment = cluster.commit_and_archive()
@@ -425,7 +510,7 @@ def wrong_passphrase_on_standbys(cluster: Production) -> Steps:
 @lasts("PgregentRepositoryUnreadable", Turn.FIRST)
 def primary_lacks_a_repository(cluster: Production) -> Steps:
     """An old copy of pgbackrest.conf was installed on one host."""
-    with _rewritten(_pgbackrest_files(cluster, [cluster.primary()]), _without_far):
+    with _rewritten(_pgbackrest_files(cluster, [cluster.primary()]), _without("repo2-")):
         yield
     _back_up(cluster)
 

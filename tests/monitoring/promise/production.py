@@ -71,7 +71,12 @@ class Production(ConfiguredCluster):
             lambda: all(any(r.glob("backup/main/*F/backup.manifest")) for r in self.repositories),
             timeout=LONG_S,
         )
+        until("the scheduled test has a result", self.test_results, timeout=LONG_S)
         self.prometheus.wait_silent(ENDED_S)
+
+    def test_results(self) -> list[Path]:
+        """Return the files in which the agents have saved the results of backup tests."""
+        return [*self.base.glob("*/data.pgregent/backup-tests.json")]
 
     def close(self) -> None:
         for server in (self.prometheus, *self.etcd.values()):
@@ -140,6 +145,13 @@ class Production(ConfiguredCluster):
 
     def reload(self, name: str) -> None:
         send([self._managers[name].pid], signal.SIGHUP)
+
+    def renew_agent(self, name: str) -> None:
+        """Restart an agent, while its PostgreSQL keeps running."""
+        send([self._managers[name].pid], signal.SIGUSR1)
+        self.restart_agent(name)
+        until("the agent answers", lambda: self.get(name, "/patroni")[0])
+        self.wait_healthy()
 
     def destroy_host(self, name: str) -> None:
         """Kill all that runs on a host, and delete its disk."""
