@@ -37,9 +37,9 @@ class Site(ConfiguredCluster):
     def _document(self, name: str, place: Path) -> dict[str, Any]:
         options = "".join(f"{option}={value}\n" for option, value in self.options.items())
         (place / "pgbackrest.conf").write_text(
-            f"[global]\n{options}"
+            "[global]\n"
             f"compress-type=lz4\nstart-fast=y\nlock-path={place}/lock\nlog-level-file=off\n"
-            f"[main]\npg1-user=postgres\npg1-path={place}/data\npg1-socket-path={place}\n"
+            f"[main]\n{options}pg1-user=postgres\npg1-path={place}/data\npg1-socket-path={place}\n"
             f"pg1-port={self.ports[name]}\n"
         )
         hosts = (f"host {what} all 127.0.0.1/32 scram-sha-256" for what in ("all", "replication"))

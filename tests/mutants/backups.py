@@ -289,8 +289,8 @@ BACKUP_MUTANTS: tuple[Mutant, ...] = (
     Mutant(
         name="keep the verdict about an earlier archive_command",
         file="backups/ownership/guard.py",
-        old='fingerprint(user, config.parameters.get("archive_command", ""))',
-        new="fingerprint(user)",
+        old='fingerprint(member, config.parameters.get("archive_command", ""))',
+        new="fingerprint(member)",
         why="A copy that gets its original's archive_command archives there.",
         caught_by=GUARD + "test_a_changed_archive_command_is_checked_before_postgresql_gets_it",
         says="the copy archives",

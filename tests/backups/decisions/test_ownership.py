@@ -6,17 +6,18 @@ import pytest
 
 from pgregent.backups.decisions.ownership import (
     Archive,
+    Claim,
     Claimant,
     OwnerRecord,
     Ownership,
     archive_in,
     describe,
-    displaced_by_a_claim,
+    due_records,
     fingerprint,
     judge,
     may_get_system_id,
     must_hold_wal,
-    outdated_records,
+    next_claim,
     overall,
 )
 from tests.backups.decisions.facts import listed, stanza_of
@@ -27,8 +28,8 @@ ADMITTED = replace(COPY, is_admitted=True)
 NEVER_RESTORED = replace(COPY, restored_timeline=0)
 KNOWN_CLONE = replace(NEVER_RESTORED, was_foreign=True)
 MOVED = replace(NEVER_RESTORED, has_moved=True)
-MOVED_WITH_ITS_DCS = replace(MOVED, identity="original", has_used_command=True)
-SUCCESSOR = replace(COPY, displaced={RECORD.tenure}, has_used_command=True)
+MOVED_WITH_ITS_DCS = replace(MOVED, identity="original", has_claim=True)
+SUCCESSOR = replace(COPY, displaced={RECORD.tenure}, has_claim=True)
 USED = Archive(
     description="repo1", system_ids=("1",), first_timeline=1, place="backup", is_in_place=True
 )
@@ -88,7 +89,7 @@ RELEASED = replace(RECORD, is_released=True)
         ),
         pytest.param(RECORD, SUCCESSOR, Ownership.UNCLAIMED, False, id="claimed"),
         pytest.param(
-            replace(RECORD, claims=1), SUCCESSOR, Ownership.FOREIGN, True, id="taken back"
+            replace(RECORD, takeover="later"), SUCCESSOR, Ownership.FOREIGN, True, id="taken back"
         ),
     ],
 )
@@ -103,7 +104,7 @@ def test_who_may_archive(
 def test_a_copy_claims_a_new_archive_unless_it_also_names_the_originals(member: Claimant) -> None:
     def claimed(*archives: Archive) -> list[Archive]:
         record = replace(RECORD, identity="copy", members=("c",))
-        return outdated_records(archives, member, record, is_primary=True)
+        return list(due_records(archives, member, record, is_primary=True))
 
     new = replace(USED, first_timeline=0)
     assert claimed(new) == [new]
@@ -114,7 +115,7 @@ def test_an_empty_directory_releases_no_known_copy_and_no_clone() -> None:
     members = (KNOWN_CLONE, replace(MOVED, has_same_command=True), MOVED, COPY)
     holds = [must_hold_wal(judge(EMPTY, one), one) for one in members]
     assert holds == [True, True, False, False]
-    assert not outdated_records([EMPTY], COPY, RECORD, is_primary=True)
+    assert not due_records([EMPTY], COPY, RECORD, is_primary=True)
 
 
 def test_one_foreign_repository_decides() -> None:
@@ -143,8 +144,9 @@ def test_an_empty_directory_is_not_doubted_by_a_member_that_may_archive() -> Non
 
 
 def test_a_known_copy_archives_once_the_archive_is_its_own_or_new() -> None:
-    for repository in (replace(USED, record=replace(RECORD, identity="copy")), USED):
-        assert not must_hold_wal(judge(repository, KNOWN_CLONE), KNOWN_CLONE)
+    for archive in (PLACES["current"], replace(USED, first_timeline=0)):
+        assert not must_hold_wal(judge(archive, KNOWN_CLONE), KNOWN_CLONE)
+    assert must_hold_wal(judge(USED, KNOWN_CLONE), KNOWN_CLONE), "only the record has expired"
 
 
 def test_a_member_that_has_never_been_checked_is_no_suspect() -> None:
@@ -189,12 +191,23 @@ def test_whose_record_a_leader_replaces(
 ) -> None:
     archives = [one for name, one in PLACES.items() if name != left_out]
     member = replace(ADMITTED, displaced=displaced)
-    found = outdated_records(archives, member, NEW_RECORD, is_primary=is_primary)
-    assert found == [PLACES[name] for name in written]
+    found = due_records(archives, member, NEW_RECORD, is_primary=is_primary)
+    assert list(found) == [PLACES[name] for name in written]
 
 
-def test_a_claim_displaces_only_other_owners() -> None:
-    assert displaced_by_a_claim(PLACES.values(), COPY) == {RECORD.tenure}
+def test_a_claim_displaces_only_other_owners_and_only_at_the_operators_word() -> None:
+    archives = list(PLACES.values())
+    claim = Claim(archive="name", displaced=(RECORD.tenure,))
+    assert next_claim(archives, COPY, "name", displaces=True) == claim
+    assert next_claim(archives, COPY, "name", displaces=False) == Claim()
+    assert next_claim([PLACES["unreadable"]], SUCCESSOR, "name", displaces=False) is None
+    assert next_claim([PLACES["current"]], SUCCESSOR, "name", displaces=False) == claim
+
+
+def test_only_a_change_of_the_owner_is_a_takeover() -> None:
+    archives = [PLACES["outdated"], PLACES["foreign"]]
+    due = due_records(archives, SUCCESSOR, replace(NEW_RECORD, takeover="new"), is_primary=True)
+    assert [record.takeover for record in due.values()] == ["", "new"]
 
 
 @pytest.mark.parametrize(
@@ -236,7 +249,7 @@ def test_the_reason_blames_the_dcs_only_if_that_is_away() -> None:
 def test_a_member_that_has_lost_both_proofs_says_that_it_cannot_tell() -> None:
     assert "cannot tell" in describe([PLACES["foreign"]], MOVED)
     assert "cannot tell" not in describe([PLACES["foreign"]], COPY)
-    assert "cannot tell" not in describe([PLACES["foreign"]], replace(MOVED, has_used_command=True))
+    assert "cannot tell" not in describe([PLACES["foreign"]], replace(MOVED, has_claim=True))
 
 
 def may_upgrade(*owners: list[str], undo: bool = False) -> bool:

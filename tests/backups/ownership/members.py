@@ -141,7 +141,7 @@ for last; do :; done
 case "$*" in
 *" info "*) exec sed "s|OWNER|$(cat owner)|" info.json ;;
 *" repo-get "*) exec cat "$last" ;;
-*" annotate "*) [ -e refusal ] && exit "$(cat refusal)"
+*" annotate "*) [ -e refusal ] && code=$(cat refusal) && touch refused && exit "$code"
   printf %s "${last#*=*=}" | sed 's|"|\\\\"|g' > owner; exit ;;
 esac
 exit 2

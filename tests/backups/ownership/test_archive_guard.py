@@ -9,6 +9,7 @@ import pytest
 from pgregent.backups.admission import Admission, save_admission
 from pgregent.backups.ownership import guard
 from pgregent.backups.repositories.pgbackrest import upgrade_stanza
+from pgregent.core.backoff import Backoff
 from pgregent.core.errors import Refused, Unavailable
 from pgregent.core.types.problem_kinds import FOREIGN_ARCHIVE
 from tests.backups.ownership.members import SYSTEM_ID, Directory, Member, Stanza
@@ -277,15 +278,79 @@ async def test_a_moved_member_of_a_known_cluster_needs_no_record(
     assert (original.archives, original.findings) == (True, [])
 
 
-@pytest.mark.parametrize("case", ["renamed", "with another DCS", "split off"])
+@pytest.mark.parametrize("case", ["renamed", "with another DCS", "split off", "split off, unheard"])
 async def test_another_scope_keeps_the_archive_only_if_the_whole_cluster_was_renamed(
     original: Member, stanza: Stanza, case: str
 ) -> None:
-    if case == "split off":
-        await original.start(stanza.command, primary())
+    if case.startswith("split off"):
+        state = primary()
+        for peer in state.peers.values():
+            peer.record = None if case.endswith("unheard") else peer.record
+        await original.start(stanza.command, state)
         await original.begin_backup()
     if case == "with another DCS":
         original.dcs = MemoryDcs()
     original.scope = "renamed"
     await original.start(stanza.command)
     assert original.archives is (case == "renamed")
+
+
+async def test_an_old_claim_does_not_take_the_archive_from_an_owner_that_has_returned(
+    original: Member, stanza: Stanza
+) -> None:
+    second = original.restored_copy()
+    await second.start(stanza.command)
+    await second.guard.claim()
+    await original.guard.claim()  # `second` does not look until its record is gone again.
+    with refused("foreign_archive"):
+        await second.begin_backup()
+    await original.begin_backup()
+
+
+async def test_a_displaced_owner_stays_out_after_the_record_has_expired(
+    original: Member, stanza: Stanza
+) -> None:
+    successor = original.restored_copy()
+    await successor.start(stanza.command)
+    await successor.guard.claim()
+    for _ in ("with the record", "without it"):
+        with refused("foreign_archive"):
+            await original.begin_backup()
+        stanza.record.write_text("")
+    await successor.begin_backup()
+
+
+async def test_a_restored_owner_without_a_record_may_change_its_commands_options(
+    original: Member, stanza: Stanza
+) -> None:
+    stanza.record.write_text("")
+    stanza.refusal.write_text("72")
+    restored = original.restored_copy()
+    await restored.start(stanza.command)
+    await restored.guard.claim()
+    await restored.reload(f"{stanza.command} --log-level-console=info --log-level-file=off")
+    assert restored.archives
+    await restored.reload(stanza.command.replace("--stanza=main", "--stanza=other"))
+    assert not restored.archives
+
+
+async def test_a_record_is_written_soon_after_the_backup_that_held_the_lock(
+    original: Member, stanza: Stanza, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(guard, "PAUSES", Backoff(first=0.001, limit=0.001))
+    stanza.record.write_text("")
+    stanza.refusal.write_text("50")
+    await original.start(stanza.command)
+    async with original.checking():
+        await eventually("the agent has tried", stanza.refusal.with_name("refused").exists)
+        stanza.refusal.unlink()
+        await eventually("the owner is recorded", stanza.record.read_text)
+    assert not original.findings
+
+
+async def test_the_file_of_release_5_does_not_come_back(original: Member, stanza: Stanza) -> None:
+    owner = {"scope": "demo", "system_id": str(SYSTEM_ID), "identity": "lost", "members": []}
+    stanza.file_of_release_5.write_text(json.dumps(owner))
+    await original.begin_backup()
+    stanza.record.write_text("")
+    await original.begin_backup()

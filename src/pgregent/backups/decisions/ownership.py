@@ -12,7 +12,7 @@ names two things, because no single one both survives ordinary events and differ
 
 import hashlib
 from collections.abc import Iterable, Sequence, Set
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from enum import Enum, auto
 
 from pgregent.backups.decisions.stanzas import Stanza, StanzaRepository
@@ -28,13 +28,24 @@ class OwnerRecord:
     members: tuple[str, ...]
     is_released: bool = False
     """True if the owner has become a standby cluster, so that its successor may take over."""
-    claims: int = 0
-    """How many owners this one has displaced."""
+    takeover: str = ""
+    """A random value, which is new each time that the archive changes its owner."""
 
     @property
     def tenure(self) -> str:
-        """What a claim displaces. It differs after the displaced owner has made a claim itself."""
-        return f"{self.identity}/{self.claims}"
+        """What a claim displaces. It does not cover the same owner after a later takeover."""
+        return f"{self.identity}/{self.takeover}"
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Claim:
+    """What the DCS remembers for all members, for times when the archive has no record, or still
+    that of its former owner."""
+
+    archive: str = ""
+    """A fingerprint of the identity, and of the archive that was last found to be the cluster's."""
+    displaced: tuple[str, ...] = ()
+    """The tenures of the owners that this cluster has replaced."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -53,6 +64,8 @@ class Archive:
     may_be_unmounted: bool = False
     """True for a directory with nothing of that cluster."""
     record: OwnerRecord | None = None
+    superseded: OwnerRecord | None = None
+    """An older record that cannot be removed, and would count again if `record` expired."""
     place: str = ""
     """Where the record belongs: a file, or the newest full backup. An archive without a backup has
     no place, and neither has a directory that may be unmounted."""
@@ -70,9 +83,8 @@ class Claimant:
     former_identities: Set[str] = frozenset()
     """Those that the cluster had under other scopes."""
     displaced: Set[str] = frozenset()
-    """The tenures of the owners that the operator has declared gone."""
-    has_used_command: bool = False
-    """True if the DCS says that this cluster has been allowed its present archive_command."""
+    has_claim: bool = False
+    """True if the cluster's `Claim` names the archive of the present archive_command."""
     fingerprint: str = ""
     restored_timeline: int = 0
     """The last timeline in its history that a restore has begun; 0 if there is none."""
@@ -88,7 +100,7 @@ class Claimant:
     @property
     def is_known(self) -> bool:
         """True if a recorded fact says that it is no new copy, whatever its address and history."""
-        return self.is_admitted or self.has_used_command
+        return self.is_admitted or self.has_claim
 
 
 class Ownership(Enum):
@@ -140,7 +152,9 @@ def judge(archive: Archive, member: Claimant) -> Ownership:
 
 def _judge_by_the_past(archive: Archive, member: Claimant) -> Ownership:
     """Patroni and the releases up to 0.4.0 write no record, a stanza has none before its first full
-    backup, and a record can get lost."""
+    backup, and a record can expire or get lost."""
+    if member.was_foreign and archive.first_timeline and not member.has_claim:
+        return Ownership.FOREIGN if member.identity else Ownership.UNKNOWN
     if member.is_known:
         return Ownership.UNCLAIMED
     if archive.may_be_unmounted:
@@ -174,26 +188,40 @@ def must_hold_wal(ownership: Ownership, member: Claimant) -> bool:
     return ownership is Ownership.UNKNOWN and may_be_a_copy and not member.is_known
 
 
-def displaced_by_a_claim(archives: Iterable[Archive], member: Claimant) -> set[str]:
-    """Return the tenures that end when the operator says that the archives are this cluster's."""
-    foreign = (one for one in archives if judge(one, member) is Ownership.FOREIGN)
-    return {archive.record.tenure for archive in foreign if archive.record}
+def next_claim(
+    archives: Sequence[Archive], member: Claimant, name: str, *, displaces: bool
+) -> Claim | None:
+    """Return what the primary must have in the DCS; None if it cannot tell. `name` becomes
+    `Claim.archive`. `displaces`: the operator has said that the archives are this cluster's."""
+    ownership = overall(archives, member)
+    if ownership is Ownership.FOREIGN and not displaces:
+        return Claim()
+    if not ownership.is_ours and not displaces:
+        return None
+    displaced = set(member.displaced)
+    for archive in archives:
+        is_foreign = judge(archive, member) is Ownership.FOREIGN
+        records = (archive.record if is_foreign else None, archive.superseded)
+        displaced |= {one.tenure for one in records if one and one.identity != member.identity}
+    return Claim(archive=name, displaced=tuple(sorted(displaced)))
 
 
-def outdated_records(
+def due_records(
     archives: Sequence[Archive], member: Claimant, record: OwnerRecord, *, is_primary: bool
-) -> list[Archive]:
-    """Return the archives to which the cluster's leader must write `record`."""
+) -> dict[Archive, OwnerRecord]:
+    """Return what the cluster's leader must write to each archive. `record` has a new takeover."""
     replaceable = {Ownership.OWN}
     if is_primary and overall(archives, member) is not Ownership.FOREIGN:
         replaceable.add(Ownership.UNCLAIMED)
-    return [
-        archive
-        for archive in archives
-        if archive.place
-        and judge(archive, member) in replaceable
-        and not (archive.record == record and archive.is_in_place)
-    ]
+    due: dict[Archive, OwnerRecord] = {}
+    for archive in archives:
+        old = archive.record
+        is_same_owner = old is not None and old.identity == record.identity
+        new = replace(record, takeover=old.takeover) if old and is_same_owner else record
+        is_current = old == new and archive.is_in_place
+        if archive.place and not is_current and judge(archive, member) in replaceable:
+            due[archive] = new
+    return due
 
 
 def describe(archives: Sequence[Archive], member: Claimant) -> str:
@@ -208,10 +236,10 @@ def describe(archives: Sequence[Archive], member: Claimant) -> str:
         return ""
     foreign = next(one for one in archives if judge(one, member) is Ownership.FOREIGN)
     doubt = f"cannot tell whether this cluster owns {foreign.description} or is a copy of its owner"
-    if member.has_moved and not member.has_used_command:
+    if member.has_moved and not member.has_claim:
         return f"{doubt}: its identity in the DCS is new, and so is its address or scope"
     if (record := foreign.record) is None or record.system_id != member.system_id:
-        return f"{doubt}: its data was restored, and the archive names no owner"
+        return f"{doubt}: the archive names no owner, and has older data"
     return (
         f"{foreign.description} belongs to another cluster with the same data, named "
         f"{record.scope!r}"

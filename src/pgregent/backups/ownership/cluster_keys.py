@@ -3,29 +3,17 @@ member's disk, with which it would be copied."""
 
 import json
 import secrets
-from collections.abc import Iterable
 from contextlib import suppress
 from dataclasses import asdict, dataclass
 
 from pydantic import TypeAdapter
 
+from pgregent.backups.decisions.ownership import Claim
 from pgregent.core.errors import Unavailable
 from pgregent.ports.dcs import CasDone, Dcs
 
 _IDENTITY = "pgregent-identity"
 _CLAIM = "pgregent-archive"
-
-
-@dataclass(frozen=True, slots=True, kw_only=True)
-class Claim:
-    """It lets every member archive while the archive has no record, or still its former owner's."""
-
-    command: str = ""
-    """A fingerprint of the identity and of the archive_command that the cluster may use."""
-    displaced: tuple[str, ...] = ()
-    """See `OwnerRecord.tenure`."""
-
-
 _CLAIMS = TypeAdapter(Claim)
 
 
@@ -52,11 +40,10 @@ class ClusterKeys:
         found = (await self.dcs.read(key)).get(key)
         return found.value.decode(errors="replace") if found else ""
 
-    async def claim(self, command: str, displaced: Iterable[str]) -> None:
-        """Store `command`, and add to the displaced owners. Raises Unavailable."""
-        old, version = await self._read_claim()
-        new = Claim(command=command, displaced=tuple(sorted({*old.displaced, *displaced})))
-        value = json.dumps(asdict(new)).encode()
+    async def store(self, claim: Claim) -> None:
+        """Raises Unavailable."""
+        _, version = await self._read_claim()
+        value = json.dumps(asdict(claim)).encode()
         if not isinstance(await self.dcs.cas(self._key(_CLAIM), version, value), CasDone):
             raise Unavailable("dcs", "could not store the claim to the archive")
 

@@ -3,6 +3,7 @@ backup, and regularly. The primary keeps the owner's record up to date."""
 
 import asyncio
 import logging
+import secrets
 import time
 from collections.abc import Iterable
 from contextlib import suppress
@@ -18,18 +19,24 @@ from pgregent.api.node import Node
 from pgregent.backups.admission import Admission, load_admission, save_admission
 from pgregent.backups.decisions.ownership import (
     Archive,
+    Claim,
     Claimant,
     OwnerRecord,
     Ownership,
     describe,
-    displaced_by_a_claim,
+    due_records,
     fingerprint,
     must_hold_wal,
-    outdated_records,
+    next_claim,
     overall,
 )
 from pgregent.backups.ownership.cluster_keys import ClusterKeys
-from pgregent.backups.repositories.owner_records import has_records, read_archives, write_owner
+from pgregent.backups.repositories.owner_records import (
+    has_records,
+    read_archives,
+    selector,
+    write_owner,
+)
 from pgregent.backups.repositories.stanza import require_call
 from pgregent.backups.restore.own_files import system_id_of
 from pgregent.backups.service import BackupService
@@ -60,6 +67,7 @@ class _Check:
     """The result of one check. `why` describes a foreign or unknown owner."""
 
     member: Claimant
+    claim: Claim
     ownership: Ownership
     why: str
     archives: list[Archive]
@@ -78,6 +86,8 @@ class ArchiveGuard:
         """The last check, with the key of the command that it concerned."""
         self._checks = Attempts(PAUSES)
         self._writes = Attempts(PAUSES)
+        self._awaits_lock = False
+        """True if a backup has kept the last record from being written."""
         self._is_applied = False
         """False while the server's files may still be those of an earlier agent."""
         self._admission = load_admission(server.config.state_dir) or self._first_admission()
@@ -136,7 +146,7 @@ class ArchiveGuard:
             # Otherwise the member could take its own first WAL for that of another cluster.
             with suppress(Refused):
                 await self._remember(config, found)
-        member = replace(member, has_used_command=found.member.has_used_command)
+        member = replace(member, has_claim=found.member.has_claim)
         return must_hold_wal(found.ownership, member)
 
     async def _check_briefly(self, config: ServerConfig) -> _Check | None:
@@ -171,7 +181,7 @@ class ArchiveGuard:
         async with self._one_at_a_time:
             found = await self._check(config)
             _require_claimable(found)
-            await self._store_claim(config, found, displaces=True)
+            await self._update_claim(config, found, displaces=True)
             await self._save(Admission(key=self._key(config)))
         found = await self._refresh()
         if not found.ownership.is_ours:
@@ -197,8 +207,8 @@ class ArchiveGuard:
             seen = situation
             found = await self._refresh()
             is_settled = not leads and found.member.is_admitted and not self.problems
-            awaits_wal = any(archive.may_be_unmounted for archive in found.archives)
-            is_recorded = found.ownership.is_ours and not awaits_wal and not self._writes.error
+            waits = self._awaits_lock or any(one.may_be_unmounted for one in found.archives)
+            is_recorded = found.ownership.is_ours and not waits and not self._writes.error
             if is_settled or is_recorded:
                 self._checks.reset()
             else:
@@ -211,9 +221,12 @@ class ArchiveGuard:
             config = self._server.config
             found = await self._check(config)
             try:
-                if await self._claim_if_due(config, found):
-                    found = await self._check(config)
-                await self._record(config, found)
+                if self._may_write(config, found):
+                    is_foreign = found.ownership is Ownership.FOREIGN
+                    displaces = is_foreign and self._admission.original_is_gone
+                    if await self._update_claim(config, found, displaces=displaces):
+                        found = await self._check(config)
+                    self._awaits_lock = not await self._record(config, found)
                 self._writes.reset()
             except (Refused, Unavailable, OSError) as error:
                 self._writes.note_failure(error)
@@ -259,7 +272,7 @@ class ArchiveGuard:
             identity=identity,
             former_identities=await self._former_identities(archives),
             displaced=frozenset(claim.displaced),
-            has_used_command=claim.command == _key_at(identity, config),
+            has_claim=claim.archive == fingerprint(identity, selector(config)),
         )
         ownership = overall(archives, member)
         why = describe(archives, member)
@@ -267,7 +280,7 @@ class ArchiveGuard:
         is_news = before is None or before.why != why
         if is_news and ownership is Ownership.FOREIGN and not self._is_standby_cluster:
             log.warning("%s; %s", why, _ADVICE)
-        found = _Check(member=member, ownership=ownership, why=why, archives=archives)
+        found = _Check(member=member, claim=claim, ownership=ownership, why=why, archives=archives)
         self._last = self._key(config), found
         return found
 
@@ -284,41 +297,39 @@ class ArchiveGuard:
 
     def _is_claim_due(self, found: _Check) -> bool:
         """True from a restore with --original-is-gone until the DCS has its claim."""
-        is_stored = found.ownership.is_ours and found.member.has_used_command
+        is_stored = found.ownership.is_ours and found.member.has_claim
         return self._admission.original_is_gone and not is_stored
 
-    async def _claim_if_due(self, config: ServerConfig, found: _Check) -> bool:
-        """Let the DCS tell all members that the archive is the cluster's. Return True if it did not
-        say so yet."""
-        if not self._node.serving or not found.member.identity or not _archives(config):
-            return False
-        displaces = found.ownership is Ownership.FOREIGN and self._admission.original_is_gone
-        is_due = displaces or (found.ownership.is_ours and not found.member.has_used_command)
-        if is_due:
-            await self._store_claim(config, found, displaces=displaces)
-        return is_due
-
-    async def _store_claim(self, config: ServerConfig, found: _Check, *, displaces: bool) -> None:
-        displaced = displaced_by_a_claim(found.archives, found.member) if displaces else ()
-        await self._keys.claim(_key_at(found.member.identity, config), displaced)
-
-    async def _record(self, config: ServerConfig, found: _Check) -> None:
-        """Write the records that are missing or outdated."""
-        member = found.member
+    def _may_write(self, config: ServerConfig, found: _Check) -> bool:
         leads = self._node.serving or self._node.is_standby_leader
-        if not leads or not member.identity or not _archives(config):
-            return
+        return leads and bool(found.member.identity) and _archives(config)
+
+    async def _update_claim(self, config: ServerConfig, found: _Check, *, displaces: bool) -> bool:
+        """Return True if the DCS had another claim. A standby cluster has given its own up."""
+        name = fingerprint(found.member.identity, selector(config))
+        claim = next_claim(found.archives, found.member, name, displaces=displaces)
+        claim = Claim() if self._is_standby_cluster else claim
+        if claim is None or claim == found.claim:
+            return False
+        await self._keys.store(claim)
+        return True
+
+    async def _record(self, config: ServerConfig, found: _Check) -> bool:
+        """Write the records that are missing or outdated. Return False if any has to wait."""
+        node = self._node
+        # A member that has not been heard since this agent's start still belongs to the cluster.
+        unheard = (fingerprint(name) for name, peer in node.state.peers.items() if not peer.record)
         record = OwnerRecord(
-            scope=self._node.scope,
-            system_id=member.system_id,
-            identity=member.identity,
-            members=self._fingerprints(self._node.scope),
+            scope=node.scope,
+            system_id=found.member.system_id,
+            identity=found.member.identity,
+            members=(*self._fingerprints(node.scope), *sorted(unheard)),
             is_released=self._is_standby_cluster,
-            claims=len(member.displaced),
+            takeover=secrets.token_hex(4),
         )
-        is_primary = self._node.serving
-        for archive in outdated_records(found.archives, member, record, is_primary=is_primary):
-            await in_own_loop(config.data_dir, partial(write_owner, config, archive, record))
+        due = due_records(found.archives, found.member, record, is_primary=node.serving)
+        writes = (partial(write_owner, config, *pair) for pair in due.items())
+        return all([await in_own_loop(config.data_dir, write) for write in writes])
 
     async def _claimant(self, config: ServerConfig) -> Claimant:
         """Return what the member knows without the DCS."""
@@ -388,9 +399,8 @@ def _require_claimable(found: _Check) -> None:
         raise Unavailable("could not claim the archive", "it is unreadable: see `pgregent doctor`")
 
 
-def _key_at(user: str, config: ServerConfig) -> str:
-    """Return a fingerprint of the archive_command and of the member or cluster that uses it."""
-    return fingerprint(user, config.parameters.get("archive_command", ""))
+def _key_at(member: str, config: ServerConfig) -> str:
+    return fingerprint(member, config.parameters.get("archive_command", ""))
 
 
 def _archives(config: ServerConfig) -> bool:

@@ -9,6 +9,7 @@ from pathlib import Path
 from pydantic import TypeAdapter
 
 from pgregent.adapters.postgres.archive.lookup import archive_directory
+from pgregent.adapters.postgres.process.pgbackrest_call import call_in
 from pgregent.adapters.postgres.server_config import ServerConfig
 from pgregent.backups.decisions.ownership import Archive, OwnerRecord, archive_in
 from pgregent.backups.decisions.stanzas import Stanza, StanzaRepository
@@ -26,6 +27,12 @@ def has_records(config: ServerConfig) -> bool:
     return uses_pgbackrest(config) or bool(_directory(config))
 
 
+def selector(config: ServerConfig) -> str:
+    """Return the part of archive_command that says where the archive is."""
+    words = call_in(config.parameters.get("archive_command", "")) or ()
+    return _directory(config) or " ".join(word for word in words if not word.startswith("--log-"))
+
+
 async def read_archives(config: ServerConfig, system_id: str) -> list[Archive]:
     if directory := _directory(config):
         return [read_directory(Path(directory), system_id)]
@@ -37,7 +44,7 @@ async def read_archives(config: ServerConfig, system_id: str) -> list[Archive]:
 
 
 async def write_owner(config: ServerConfig, archive: Archive, record: OwnerRecord) -> bool:
-    """Return False if pgBackRest does not allow that at present."""
+    """Return False if that has to be repeated after a running backup."""
     text = json.dumps(asdict(record))
     if not _directory(config):
         call = require_call(config)
@@ -73,12 +80,13 @@ async def _read_stanza(call: Call, stanza: Stanza, repository: StanzaRepository)
         return archive
     fulls = [one for one in stanza.listed_in(repository.key) if one.stored.type == "full"][::-1]
     archive = replace(archive, place=fulls[0].stored.label if fulls else "")
+    path = f"pgregent/{stanza.name}.json"
+    in_file = _parse(await call.read_file(repository.key, path, timeout=TIMEOUT_S))
     for backup in fulls:
         if record := _parse(backup.owner):
-            return replace(archive, record=record, is_in_place=backup is fulls[0])
-    path = f"pgregent/{stanza.name}.json"
-    content = await call.read_file(repository.key, path, timeout=TIMEOUT_S)
-    return replace(archive, record=_parse(content))
+            is_newest = backup is fulls[0]
+            return replace(archive, record=record, superseded=in_file, is_in_place=is_newest)
+    return replace(archive, record=in_file)
 
 
 def _parse(content: str | bytes | None) -> OwnerRecord | None:

@@ -157,15 +157,15 @@ class Call:
     async def annotate_owner(
         self, repository: int, label: str, owner: str, *, timeout: float
     ) -> bool:
-        """Set `ListedBackup.owner`. Return False if pgBackRest does not allow that now: during a
-        backup, and in older versions through a repository host."""
+        """Set `ListedBackup.owner`. Return False if a backup holds the lock. Through a repository
+        host, older versions refuse, and the backup stays without it."""
         annotation = f"--annotation={OWNER_ANNOTATION}={owner}"
         arguments = ["annotate", f"--repo={repository}", f"--set={label}", annotation]
         try:
             await self._ask(arguments, timeout=timeout)
         except tools.CommandFailed as error:
             if error.exit_code in (IS_LOCKED, _NEEDS_REPOSITORY_HOST):
-                return False
+                return error.exit_code != IS_LOCKED
             raise
         return True
 
@@ -279,7 +279,8 @@ class Call:
 
     def _argv(self, *arguments: str, log_level: str = "off") -> list[str]:
         logging = (f"--log-level-console={log_level}", "--log-level-stderr=warn")
-        return ["env", *self.words, *logging, *arguments]
+        words = _stanza_as_variable(self.words) if arguments[0].startswith("repo-") else self.words
+        return ["env", *words, *logging, *arguments]
 
     async def _ask(
         self, arguments: Sequence[str], *, timeout: float = READ_TIMEOUT_S, failure: str = ""
@@ -301,6 +302,16 @@ class Call:
             argv = self._argv(*arguments)
             said = await run(self.config, argv, failure, output=output, timeout=timeout)
             yield output, _log_warnings("\n".join(said).encode())[0]
+
+
+def _stanza_as_variable(call: Sequence[str]) -> Sequence[str]:
+    """repo-ls and repo-get need the stanza's options, but 2.60 no longer documents --stanza for
+    them. The argument stays behind a program such as sudo, which may drop the variable."""
+    if Path(call[0]).name != "pgbackrest":
+        return call
+    given = [word for word in call if word.startswith("--stanza=")]
+    variables = (f"PGBACKREST_STANZA={word.partition('=')[2]}" for word in given)
+    return [*variables, *(word for word in call if word not in given)]
 
 
 def _log_warnings(output: bytes) -> tuple[list[str], bytes]:
