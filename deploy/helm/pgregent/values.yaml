@@ -43,7 +43,8 @@ parameters:
   log_rotation_size: 0
 # true: PostgreSQL logs to its container's output instead of the volume. Kubelet rotates that.
 logToStdout: false
-# Lines of pg_hba.conf for applications. PostgreSQL sees a gate's address, not the client's.
+# Lines of pg_hba.conf for applications. Through a Service, PostgreSQL sees a gate's address, not the
+# client's.
 pgHba:
   - hostssl all all all scram-sha-256
 

@@ -11,10 +11,11 @@ import secrets
 from dataclasses import dataclass
 from urllib.parse import quote
 
+from pgregent.config.connection_strings import DRIVERS, Destination, connection_string
 from pgregent.core.errors import Refused
 from pgregent.kubernetes.chart_values import ChartValues
 from pgregent.kubernetes.release import Members, Release
-from pgregent.kubernetes.secret_store import SecretStore
+from pgregent.kubernetes.secret_store import AGENTS_CA, SecretStore
 
 _COMMENT = "Created by the Helm chart of pgregent"
 _ITERATIONS = 4096
@@ -75,13 +76,29 @@ def create(release: Release, store: SecretStore, values: ChartValues, members: M
     if needed := statements(values, found, has_secret=bool(stored.get("password"))):
         run("\n".join([_DO_NOT_LOG, *needed]).format(verifier=_verifier(password)))
         release.steps.show(f"set up the role and the database {name}")
-    login = {"host": values.host, "port": "5432", "dbname": name, "user": name}
-    uri = f"postgresql://{name}:{quote(password, safe='')}@{values.host}:5432/{name}"
-    texts = {**login, "password": password, "uri": f"{uri}?sslmode=verify-full"}
-    data = {key: text.encode() for key, text in texts.items()}
+    data = {key: text.encode() for key, text in _login(values.host, name, password).items()}
+    data[AGENTS_CA] = store.active["ca.crt"]
     # A copy of the user's own root would miss its renewal.
     roots = {} if values.ca or values.server_certificate else {"ca.crt": store.members_ca["ca.crt"]}
     store.write(values.application_secret, data | roots)
+
+
+def _login(host: str, name: str, password: str) -> dict[str, str]:
+    """Return the Secret's texts. Each driver's string has the timeouts that detect a gate on a lost
+    node. `uri` has none, because it is for any driver, and some reject the options of others."""
+    to = Destination(
+        addresses=((host, 5432),), dbname=name, user=name, password=password, sslmode="verify-full"
+    )
+    uri = f"postgresql://{name}:{quote(password, safe='')}@{host}:5432/{name}"
+    return {
+        "host": host,
+        "port": "5432",
+        "dbname": name,
+        "user": name,
+        "password": password,
+        "uri": f"{uri}?sslmode=verify-full",
+        **{driver: connection_string(driver, to, timeouts=True) for driver in DRIVERS},
+    }
 
 
 def _verifier(password: str) -> str:

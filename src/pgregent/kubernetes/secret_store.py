@@ -7,6 +7,7 @@ The members' CA is always a generated one. A user's CA expires and is renewed un
 issues the certificates that clients get: see the chart's certificates.sh.
 """
 
+import base64
 import secrets
 from collections.abc import Collection
 
@@ -23,6 +24,8 @@ UNFINISHED = "unfinished"
 FORMER_STANZA = "former-stanza"
 """A key that is not empty once the cluster has archived under the release's name, as with charts up
 to 0.4.0. That stanza stays its default, also after a time with another one, or without backups."""
+AGENTS_CA = "agents-ca.crt"
+"""The key of the application's Secret with the roots by which its sidecar trusts the agents."""
 _ACTIVE = {
     "active-passwords": ("superuser", "replication", "restapi", UNFINISHED, FORMER_STANZA),
     "active-client": ("ca.crt", "key"),
@@ -74,12 +77,20 @@ class SecretStore:
 
     def activate(self, changes: Files) -> None:
         """Store these keys in the active Secrets. Kubelet takes up to a minute to pass them on."""
+        if "ca.crt" in changes:
+            self._tell_sidecars(changes["ca.crt"])
         for suffix, keys in _ACTIVE.items():
             data = {key: changes[key] if key in changes else self.active[key] for key in keys}
             if data != {key: self.active.get(key) for key in keys}:
                 self.write(f"{self._release.name}-{suffix}", data)
         self.active = {**self.active, **changes}
         self._release.credentials.replace(self.active)
+
+    def _tell_sidecars(self, roots: bytes) -> None:
+        """They need a new CA as early as the chart's gates: the update then moves the primary."""
+        if name := self._values.application_secret:
+            patch = {"data": {AGENTS_CA: base64.b64encode(roots).decode()}}
+            self._release.api.patch_secret_if_present(name, patch)
 
     def differs(self, wanted: Files) -> bool:
         return any(self.active[key] != content for key, content in wanted.items())
