@@ -1,4 +1,4 @@
-"""Runs a real Kubernetes with one node, or only its API server.
+"""Runs a real Kubernetes with one node, or only its API server. nodes.py adds further nodes.
 
 The cluster runs in Kubernetes' rootless mode, as an unprivileged user, so kubelet cannot change the
 machine's kernel settings. It has its own namespaces, no route out, and cgroups below the caller's.
@@ -32,6 +32,7 @@ _ROOT_UID = 2_000_000
 """The uid on this machine to which the cluster's root user is mapped."""
 _CGROUPS = Path("/sys/fs/cgroup")
 _CLONE_NEWNET = 0x40000000
+_PIPES: dict[str, Any] = {"stdin": subprocess.PIPE, "stdout": subprocess.PIPE, "text": True}
 _CONFINE = """
 holder=$1 mode=$2
 shift 2
@@ -126,16 +127,33 @@ class Cluster:
             self.create(volume, {**claim, "spec": spec})
 
     def load_image(self, variant: image.Variant | None = None) -> None:
-        """Build the image of the working tree, and give it to the node."""
+        """Build the image of the working tree, and give it to the first node."""
         archive = self.directory / "image.tar"
         image.write_archive(archive, variant or image.Variant())
-        until(
-            "containerd listens",
-            Path(f"/proc/{self.pid}/root/run/containerd/containerd.sock").exists,
-        )
-        inside = ("nsenter", "--target", str(self.pid), "--user", "--mount", "--net", "--pid")
-        self.output(*inside, "ctr", "--namespace", "k8s.io", "images", "import", archive)
+        self.ctr(self.pid, "images", "import", archive)
         archive.unlink()
+
+    def ctr(self, node: int, *arguments: str | Path) -> None:
+        """Run containerd's client on the node with this process 1."""
+        until(
+            "containerd listens", Path(f"/proc/{node}/root/run/containerd/containerd.sock").exists
+        )
+        inside = ("nsenter", "--target", str(node), "--user", "--mount", "--net", "--pid")
+        self.output(*inside, "ctr", "--namespace", "k8s.io", *arguments)
+
+    @contextmanager
+    def further_servers(self, name: str) -> Generator[int]:
+        """Run the servers of a further node, and yield its process 1. Its files are kept."""
+        directory = self.directory / name
+        if not directory.exists():
+            directory.mkdir()
+            files.write_for_further_node(directory, self.directory)
+            _give_to_root(directory)
+        with (
+            _new_cgroups(f"{self.directory.name}-{name}") as cgroups,
+            _confined(directory, self.pid, name, cgroups) as pid,
+        ):
+            yield pid
 
     def kill_pod(self, uid: str) -> None:
         """Kill all processes of a pod. Kubelet starts it again, with a new address."""
@@ -168,8 +186,9 @@ class Cluster:
 
     def logs(self) -> str:
         """Return the end of each server's and each container's log."""
-        found = sorted((self.directory / "log").glob("*.log"))
-        found += sorted((self.directory / "log").glob("pods/*/*/*.log"))
+        nodes = [self.directory / "log", *sorted(self.directory.glob("node*/log"))]
+        found = [file for node in nodes for file in sorted(node.glob("*.log"))]
+        found += [file for node in nodes for file in sorted(node.glob("pods/*/*/*.log"))]
         ends = ((f, f.read_text().splitlines()[-40 if "pods" in f.parts else -3 :]) for f in found)
         return "\n".join(line[:300] for file, end in ends for line in (f"== {file}", *end))
 
@@ -185,8 +204,7 @@ def running(*, node: bool) -> Generator[Cluster]:
         volumes = places.make_directory("volumes-")
         stack.callback(shutil.rmtree, volumes)
         files.write_all(directory)
-        for path in (directory, *directory.rglob("*")):
-            os.chown(path, _ROOT_UID, _ROOT_UID)
+        _give_to_root(directory)
         cgroups = stack.enter_context(_new_cgroups(directory.name)) if node else []
         pid = stack.enter_context(_servers(directory, cgroups))
         stack.enter_context(network_of(pid))
@@ -212,6 +230,11 @@ def running(*, node: bool) -> Generator[Cluster]:
         yield cluster
 
 
+def _give_to_root(directory: Path) -> None:
+    for path in (directory, *directory.rglob("*")):
+        os.chown(path, _ROOT_UID, _ROOT_UID)
+
+
 def _local_volume(path: Path, storage_class: str) -> dict[str, Any]:
     anywhere = {"matchExpressions": [{"key": "kubernetes.io/os", "operator": "Exists"}]}
     spec = {
@@ -235,23 +258,30 @@ def _environment(directory: Path, home: str) -> dict[str, str]:
 
 @contextmanager
 def _servers(directory: Path, cgroups: list[Path]) -> Generator[int]:
-    """Run servers.sh, with a node if there are cgroups, and yield its pid."""
-    pipes: dict[str, Any] = {"stdin": subprocess.PIPE, "stdout": subprocess.PIPE, "text": True}
+    """Run servers.sh in a new user namespace, with a node if there are cgroups."""
     with ExitStack() as stack:
-        with subprocess.Popen(["unshare", "--user", "sh", "-c", "echo; read _"], **pipes) as holder:
+        with subprocess.Popen(
+            ["unshare", "--user", "sh", "-c", "echo; read _"], **_PIPES
+        ) as holder:
             assert holder.stdout and holder.stdout.readline(), "cannot create a user namespace"
             for name in ("uid_map", "gid_map"):
                 Path(f"/proc/{holder.pid}/{name}").write_text(f"0 {_ROOT_UID} 65536")
-            arguments = (str(holder.pid), "node" if cgroups else "api", *cgroups)
-            outer = subprocess.Popen(
-                ["unshare", "--mount", "sh", "-ec", _CONFINE, "sh", *arguments],
-                cwd=directory,
-                env=_environment(directory, "home"),
-                start_new_session=True,
-                **pipes,
-            )
-            stack.enter_context(outer)  # Its exit closes the input of servers.sh, and waits.
-            assert outer.stdout and outer.stdout.readline(), "servers.sh has failed"
+            mode = "node" if cgroups else "api"
+            pid = stack.enter_context(_confined(directory, holder.pid, mode, cgroups))
+        yield pid
+
+
+@contextmanager
+def _confined(directory: Path, holder: int, mode: str, cgroups: list[Path]) -> Generator[int]:
+    """Run servers.sh in the user namespace of the process `holder`, and yield its pid."""
+    with subprocess.Popen(  # Its exit closes the input of servers.sh, and waits.
+        ["unshare", "--mount", "sh", "-ec", _CONFINE, "sh", str(holder), mode, *cgroups],
+        cwd=directory,
+        env=_environment(directory, "home"),
+        start_new_session=True,
+        **_PIPES,
+    ) as outer:
+        assert outer.stdout and outer.stdout.readline(), "servers.sh has failed"
         [pid] = (p.pid for p in processes.all_processes().values() if p.parent == outer.pid)
         yield pid
 

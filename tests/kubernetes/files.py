@@ -3,19 +3,20 @@
 import json
 import secrets
 import subprocess
+from collections.abc import Mapping
 from pathlib import Path
 
 NODE = "10.244.0.1"
 API_SERVICE = "10.96.0.1"
 REPOSITORY, TAG = "localhost/pgregent", "test"
+FURTHER_NODES = {"node2": 128, "node3": 160}
+"""The last byte of each node's address. Its pods get the addresses that follow."""
 _PODS = "10.244.0.0/24"
 _ROOTLESS = {"KubeletInUserNamespace": True}
 
 
 def write_all(directory: Path) -> None:
-    """Write the files, and create the directories that become /var/lib and /var/log."""
-    for name in ("lib", "log", "cni"):
-        (directory / name).mkdir()
+    """Write the first node's files."""
     subprocess.run(
         [
             *("openssl", "req", "-x509", "-nodes", "-days", "365", "-subj", "/CN=kubernetes"),
@@ -27,16 +28,34 @@ def write_all(directory: Path) -> None:
         capture_output=True,
     )
     token = secrets.token_hex(16)
+    further = "".join(f"{_address(last)} {name}\n" for name, last in FURTHER_NODES.items())
     files = {
-        "servers.sh": Path(__file__).with_name("servers.sh").read_text(),
-        "hosts": f"127.0.0.1 localhost\n{NODE} node\n",
+        "hosts": f"127.0.0.1 localhost\n{NODE} node\n{further}",
         "tokens.csv": f"{token},admin,admin,system:masters\n",
         "admin.conf": _kubeconfig(directory, token),
         "kubelet.json": _kubelet(directory),
         "proxy.json": _proxy(directory),
         "cni/pods.conflist": _pod_network(),
-        "containerd.toml": _containerd(directory),
         "Corefile": _corefile(directory),
+    }
+    _write(directory, files)
+
+
+def write_for_further_node(directory: Path, first: Path) -> None:
+    """Write the files of the node that is named like `directory`. `first` has the first node's."""
+    files = {name: (first / name).read_text() for name in ("hosts", "admin.conf", "kubelet.json")}
+    own = FURTHER_NODES[directory.name]
+    _write(directory, {**files, "cni/pods.conflist": _bridge(own + 1, own + 31, is_gateway=False)})
+
+
+def _write(directory: Path, own: Mapping[str, object]) -> None:
+    """Add what all nodes have, also the directories that become /var/lib and /var/log."""
+    for name in ("lib", "log", "cni"):
+        (directory / name).mkdir()
+    files = {
+        "servers.sh": Path(__file__).with_name("servers.sh").read_text(),
+        "containerd.toml": _containerd(directory),
+        **own,
     }
     for name, content in files.items():
         (directory / name).write_text(content if isinstance(content, str) else json.dumps(content))
@@ -100,8 +119,22 @@ def _proxy(directory: Path) -> object:
 
 
 def _pod_network() -> object:
-    ipam = {"type": "host-local", "subnet": _PODS, "routes": [{"dst": "10.96.0.0/24"}]}
-    bridge = {"type": "bridge", "bridge": "pods", "isGateway": True, "hairpinMode": True}
+    return _bridge(2, min(FURTHER_NODES.values()) - 1, is_gateway=True)
+
+
+def _address(last_byte: int) -> str:
+    return f"10.244.0.{last_byte}"
+
+
+def _bridge(first: int, last: int, *, is_gateway: bool) -> object:
+    """All nodes share one subnet, and the first node's kube-proxy serves them all."""
+    own = {"rangeStart": _address(first), "rangeEnd": _address(last)}
+    ipam = {
+        "type": "host-local",
+        "ranges": [[{"subnet": _PODS, "gateway": NODE, **own}]],
+        "routes": [{"dst": "10.96.0.0/24", "gw": NODE}],
+    }
+    bridge = {"type": "bridge", "bridge": "pods", "isGateway": is_gateway, "hairpinMode": True}
     return {"cniVersion": "1.0.0", "name": "pods", "plugins": [{**bridge, "ipam": ipam}]}
 
 

@@ -11,6 +11,7 @@ from typing import Any
 
 import yaml
 
+from tests.kubernetes.files import REPOSITORY, TAG
 from tests.kubernetes.release import CHART, ONE_NODE, Release
 from tests.rigs.hosts.page import recipe
 
@@ -57,10 +58,17 @@ def install(pg: Release, **values: Any) -> None:
 
 def psql(pg: Release, sql: str) -> str:
     """Run a statement as the application of the manual's example, and return the output."""
-    commands = _named(pg, recipe(PAGE, "Connect"))
+    commands = _named(pg, recipe(PAGE, "Connect", "port-forward"))
     done = _run(pg, commands.replace(" &\n", _AWAIT_FORWARDING), sql)
     _require(done)
     return done.stdout
+
+
+def pod_with_sidecar(pg: Release) -> dict[str, Any]:
+    """Return the spec of the application's pod. Both containers get the tests' image."""
+    text = _named(pg, recipe(PAGE, "Connect", "initContainers"))
+    text = text.replace(".db.svc", f".{pg.namespace}.svc")
+    return yaml.safe_load(re.sub(r"image: .*", f"image: {REPOSITORY}:{TAG}", text))
 
 
 def upgrade(pg: Release, **values: Any) -> None:

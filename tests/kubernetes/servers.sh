@@ -1,10 +1,12 @@
 #!/bin/bash
-# Process 1 of the cluster that cluster.py starts, in the directory with its files. It ends when its
+# Process 1 of a node that cluster.py starts, in the directory with its files. It ends when its
 # standard input does, and the kernel then ends all other processes.
 #   servers.sh api     etcd and the API server
 #   servers.sh node    also a node that runs pods
+#   servers.sh node2   a further node, which joins once it has the network interface `uplink`
 set -euo pipefail
-node=10.244.0.1
+name=${1/api/node}
+node=$(grep " $name$" hosts | cut -d" " -f1)
 
 if [ -w /proc/sys/vm/overcommit_memory ]; then
     echo "kubelet could change the machine's kernel settings" >&2
@@ -14,7 +16,7 @@ fi
 serve() { "$@" &>"log/$1.log" </dev/null & }
 after() { until kubectl "$@" &>/dev/null; do sleep 0.2; done; }
 
-hostname node
+hostname "$name"
 mount -t tmpfs tmpfs /run
 mount --bind lib /var/lib
 mount --bind log /var/log
@@ -22,23 +24,32 @@ mount --bind hosts /etc/hosts
 [ ! -e /etc/resolv.conf ] || mount --bind /dev/null /etc/resolv.conf
 ip link set lo up
 # Without an address of its own, a bridge takes that of a pod, and changes it when the pod goes.
-ip link add pods address 02:00:00:00:00:01 up type bridge
+ip link add pods address "$(printf 02:00:00:00:00:%02x "${node##*.}")" up type bridge
 ip address add $node/24 dev pods
 ip route add 10.96.0.0/24 dev pods
 
-serve etcd --data-dir /run/etcd
-serve kube-apiserver --etcd-servers http://127.0.0.1:2379 \
-    --bind-address $node --advertise-address $node --service-cluster-ip-range 10.96.0.0/24 \
-    --tls-cert-file api.crt --tls-private-key-file api.key \
-    --kubelet-client-certificate api.crt --kubelet-client-key api.key \
-    --authorization-mode RBAC --token-auth-file tokens.csv \
-    --service-account-issuer https://kubernetes.default.svc \
-    --service-account-key-file api.crt --service-account-signing-key-file api.key
+if [ "$name" = node ]; then
+    serve etcd --data-dir /run/etcd
+    serve kube-apiserver --etcd-servers http://127.0.0.1:2379 \
+        --bind-address $node --advertise-address $node --service-cluster-ip-range 10.96.0.0/24 \
+        --tls-cert-file api.crt --tls-private-key-file api.key \
+        --kubelet-client-certificate api.crt --kubelet-client-key api.key \
+        --authorization-mode RBAC --token-auth-file tokens.csv \
+        --service-account-issuer https://kubernetes.default.svc \
+        --service-account-key-file api.crt --service-account-signing-key-file api.key
+fi
 
-start_node() {
+start_kubelet() { serve kubelet --config kubelet.json --kubeconfig "$KUBECONFIG" --node-ip $node; }
+
+start_further_node() {
+    until ip link set uplink master pods up 2>/dev/null; do sleep 0.2; done
+    start_kubelet
+}
+
+start_first_node() {
     local alone=(--kubeconfig "$KUBECONFIG" --leader-elect=false --secure-port 0)
     after get --raw /readyz
-    serve kubelet --config kubelet.json --kubeconfig "$KUBECONFIG" --node-ip $node
+    start_kubelet
     serve kube-controller-manager "${alone[@]}" --root-ca-file api.crt \
         --service-account-private-key-file api.key --flex-volume-plugin-dir /var/lib/plugins
     serve kube-scheduler "${alone[@]}"
@@ -47,7 +58,7 @@ start_node() {
     serve kube-proxy --config proxy.json
 }
 
-if [ "$1" = node ]; then
+if [ "$1" != api ]; then
     mount -t sysfs sysfs /sys
     mount -t tmpfs tmpfs /sys/fs/cgroup
     for controller in $(cut -d: -f2 /proc/self/cgroup); do
@@ -56,7 +67,7 @@ if [ "$1" = node ]; then
     done
     mount --make-rshared /
     serve containerd --config containerd.toml
-    start_node &
+    if [ "$name" = node ]; then start_first_node; else start_further_node; fi &
 fi
 echo started
 read -r || true

@@ -1,12 +1,14 @@
 """Each of these values does what it says, in a release of its own."""
 
+import json
 from collections.abc import Iterator
 from typing import Any
 
 import psycopg
 import pytest
 
-from tests.kubernetes import faults, files, maintenance, manual
+from pgregent.config.connection_strings import DRIVERS
+from tests.kubernetes import application, faults, files, maintenance, manual
 from tests.kubernetes.cluster import NODE_NEEDS, SLOW_S, Cluster
 from tests.kubernetes.image import Variant
 from tests.kubernetes.release import ROWS, Release
@@ -16,6 +18,8 @@ from tests.rigs.waiting import until
 
 pytestmark = [pytest.mark.needs(*NODE_NEEDS), pytest.mark.timeout(1500)]
 
+_FIRST_KEYS = ("uri", "host", "port", "dbname", "user", "password", "ca.crt")
+"""The keys of the application's Secret in release 0.5.0."""
 _SERVER_CERTIFICATE = """
 mv tls.crt ca.crt; mv tls.key ca.key
 openssl req -new -newkey rsa:2048 -nodes -keyout tls.key -subj /CN=db.example.org |
@@ -64,7 +68,7 @@ def test_the_manuals_example_serves_an_application_but_not_the_superuser(pg: Rel
     assert "leaves it alone" in pg.helm("upgrade", {"application": "taken"}).stderr
     pg.upgrade(**manual.example(), sidecars=[sidecar])
     secret = pg.data("user-shop")
-    assert secret.keys() == {"uri", "host", "port", "dbname", "user", "password", "ca.crt"}
+    assert secret.keys() == {*_FIRST_KEYS, *DRIVERS, "agents-ca.crt"}
     with pytest.raises(psycopg.OperationalError, match="requires a valid client certificate"):
         psycopg.connect(pg.conninfo())
     with log_in_as_application(pg, "shop") as connection:
@@ -85,6 +89,29 @@ def test_the_manuals_example_serves_an_application_but_not_the_superuser(pg: Rel
     assert "4711" in manual.psql(pg, "TABLE orders")
     pg.upgrade(service={"admitSuperuser": True})
     assert pg.query("SELECT 1") == [1]
+
+
+def test_an_earlier_secret_gets_the_new_keys_and_a_sidecar_follows_a_new_ca(pg: Release) -> None:
+    backup = {"enabled": True, "existingClaim": "backups", "schedules": {"test": ""}}
+    pg.cluster.create_shared_claim("backups", pg.namespace)
+    pg.install(replicas=2, application="shop", backup=backup)
+    secret = pg.data("user-shop")
+    earlier = {"data": dict.fromkeys(secret.keys() - _FIRST_KEYS)}
+    pg.kubectl("patch", "secret", "pg-user-shop", "--type=merge", "-p", json.dumps(earlier))
+    pg.upgrade()
+    assert pg.data("user-shop") == secret
+
+    ca = maintenance.make_ca(maintenance.NEW_CA, {})
+    pg.write_secret("own-ca", ca)
+    with application.running(pg, sessions=1, roots=secret["ca.crt"] + ca["ca.crt"]):
+        term = pg.healthy()["term"]
+        # Before a restore, the Job ends before it writes the whole Secret again. So the sidecar has
+        # only what it had during the update.
+        pg.upgrade(
+            tls={"existingSecret": "own-ca"}, backup={**backup, "restore": {"follows": True}}
+        )
+        assert pg.healthy()["term"] > term
+    assert pg.data("user-shop")["agents-ca.crt"] != secret["agents-ca.crt"]
 
 
 def test_a_server_certificate_is_renewed_by_itself(pg: Release) -> None:
