@@ -33,6 +33,7 @@ def cluster(bin_dir: Path) -> Iterator[Watched]:
         (path := found.base / "repo").mkdir()
         own(path)
         found.options = f"[global]\nrepo1-path={path}\nstart-fast=y\ncompress-type=lz4\n"
+        found.options += "repo1-retention-full=9\n"
         found.schedule = {}
         found.start("a").wait_passing("/primary")
         found.run("backup", "run")

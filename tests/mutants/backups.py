@@ -280,8 +280,8 @@ BACKUP_MUTANTS: tuple[Mutant, ...] = (
     Mutant(
         name="record an owner without its identity",
         file="backups/ownership/guard.py",
-        old="if not leads or not member.identity or ",
-        new="if not leads or ",
+        old="leads and bool(found.member.identity) and",
+        new="leads and",
         why="After an outage of the DCS, a copy that reaches no DCS passes for the owner.",
         caught_by=GUARD + "test_an_outage_of_the_owners_dcs_does_not_open_the_archive_to_a_copy",
         says="the copy archives",

@@ -62,6 +62,7 @@ class Member:
         if state is None:
             state = primary()
             state.peers.clear()
+        self.state = state
         state.settings = replace(state.settings, api_url=f"http://{self.address}/patroni")
         role = Credentials(user="postgres", password="")
         config = ServerConfig(
@@ -83,7 +84,7 @@ class Member:
         if not self._has_run:
             state.durable = replace(durable, register=None)
         keys = ClusterKeys(dcs=self.dcs, namespace="/service", scope=self.scope)
-        agent = replace(node(state), scope=self.scope)
+        self.node = agent = replace(node(state), scope=self.scope)
         self.guard = ArchiveGuard.attach(agent, self._server, self._backups, keys)
         state.durable = durable
         self._has_run = True
@@ -138,8 +139,9 @@ class Directory:
 _PGBACKREST = r"""#!/bin/sh
 cd "${0%/*}" || exit 2
 for last; do :; done
+[ -e hangs ] && echo >> hanging && while [ -e hangs ]; do sleep 0.01; done
 case "$*" in
-*" info "*) exec sed "s|OWNER|$(cat owner)|" info.json ;;
+*" info "*) echo >> readings; exec sed "s|OWNER|$(cat owner)|" info.json ;;
 *" repo-get "*) exec cat "$last" ;;
 *" annotate "*) [ -e refusal ] && code=$(cat refusal) && touch refused && exit "$code"
   printf %s "${last#*=*=}" | sed 's|"|\\\\"|g' > owner; exit ;;
@@ -163,9 +165,17 @@ class Stanza:
         self.record = path / "owner"
         self.record.touch()
         self.file_of_release_5 = path / "pgregent/main.json"
+        self.path = path
         self.refusal = path / "refusal"
         """If this file exists, it has the exit code of `annotate`."""
         self.command = f"{shlex.quote(str(program))} --stanza=main archive-push %p"
+
+    def was_read(self) -> bool:
+        """True if `info` has run since the last call."""
+        file = self.path / "readings"
+        found = file.exists()
+        file.unlink(missing_ok=True)
+        return found
 
 
 def _info(system_ids: tuple[int, ...]) -> dict[str, Any]:

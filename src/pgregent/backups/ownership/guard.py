@@ -84,6 +84,9 @@ class ArchiveGuard:
         self._first_check: asyncio.Task[_Check] | None = None
         self._last: tuple[str, _Check] | None = None
         """The last check, with the key of the command that it concerned."""
+        self._situation: object = None
+        """A check is due when this changes."""
+        self._due_at = 0.0
         self._checks = Attempts(PAUSES)
         self._writes = Attempts(PAUSES)
         self._awaits_lock = False
@@ -189,31 +192,32 @@ class ArchiveGuard:
 
     async def run(self) -> None:
         """Until cancelled, repeat the check when it is due."""
-        seen = None
-        due_at = 0.0
         while True:
             await asyncio.sleep(LOOK_S)
-            config = self._server.config
-            node = self._node
-            if not has_records(config) or not node.state.running:
-                continue
-            leads = node.serving or node.is_standby_leader
-            as_owner = Admission(key=self._key(config), owner_at=self._own_fingerprint)
-            if self._admission == as_owner and not leads and not self.problems:
-                continue
-            situation = (self._key(config), leads, node.serving, self._fingerprints(node.scope))
-            if situation == seen and time.monotonic() < due_at:
-                continue
-            seen = situation
-            found = await self._refresh()
-            is_settled = not leads and found.member.is_admitted and not self.problems
-            waits = self._awaits_lock or any(one.may_be_unmounted for one in found.archives)
-            is_recorded = found.ownership.is_ours and not waits and not self._writes.error
-            if is_settled or is_recorded:
-                self._checks.reset()
-            else:
-                self._checks.note_failure(found.ownership)
-            due_at = time.monotonic() + (self._checks.pause_left or OWNER_EVERY_S)
+            await self.check_if_due()
+
+    async def check_if_due(self) -> None:
+        config = self._server.config
+        node = self._node
+        if not has_records(config) or not node.state.running:
+            return
+        leads = node.serving or node.is_standby_leader
+        as_owner = Admission(key=self._key(config), owner_at=self._own_fingerprint)
+        if self._admission == as_owner and not leads and not self.problems:
+            return
+        situation = (self._key(config), leads, node.serving, self._fingerprints(node.scope))
+        if situation == self._situation and time.monotonic() < self._due_at:
+            return
+        self._situation = situation
+        found = await self._refresh()
+        is_settled = not leads and found.member.is_admitted and not self.problems
+        waits = self._awaits_lock or any(one.may_be_unmounted for one in found.archives)
+        is_recorded = found.ownership.is_ours and not waits and not self._writes.error
+        if is_settled or is_recorded:
+            self._checks.reset()
+        else:
+            self._checks.note_failure(found.ownership)
+        self._due_at = time.monotonic() + (self._checks.pause_left or OWNER_EVERY_S)
 
     async def _refresh(self) -> _Check:
         """Check, bring the record up to date, and hold or release the server's WAL."""

@@ -1,0 +1,258 @@
+"""When an agent looks at its archive's owner by itself. These tests need no server."""
+
+import json
+import time
+from dataclasses import replace
+from pathlib import Path
+from types import SimpleNamespace
+
+import pytest
+
+from pgregent.api.status import run_id
+from pgregent.backups.admission import Admission, save_admission
+from pgregent.backups.ownership import endpoints, guard
+from pgregent.backups.ownership.messages import ClaimArchive
+from pgregent.core.errors import Refused, Unavailable
+from pgregent.core.state import State
+from pgregent.core.types.observation import PgState
+from pgregent.core.types.problem_kinds import FOREIGN_ARCHIVE, WORK_FAILING
+from pgregent.utilities import repeated_work
+from tests.backups.ownership.members import SYSTEM_ID, Directory, Member, Stanza
+from tests.backups.ownership.test_archive_guard import frequent_checks, original, stanza
+from tests.rigs.api.members import N1, STANDBY, primary, standby, state, with_register
+from tests.rigs.dcs.memory_dcs import MemoryDcs
+from tests.rigs.refusals import refused
+from tests.rigs.waiting import eventually
+
+__all__ = ["frequent_checks", "original", "stanza"]
+SOON_S = guard.PAUSES.limit + 1
+LATER_S = guard.OWNER_EVERY_S + 1
+
+
+class Clock:
+    now = 1000.0
+
+    async def looks(self, member: Member, after: float = 0.0) -> None:
+        self.now += after
+        await member.guard.check_if_due()
+
+
+@pytest.fixture(autouse=True)
+def clock(monkeypatch: pytest.MonkeyPatch) -> Clock:
+    made = Clock()
+    for module in (guard, repeated_work):
+        monkeypatch.setattr(
+            module, "time", SimpleNamespace(monotonic=lambda: made.now, time=time.time)
+        )
+    return made
+
+
+def standby_leader() -> State:
+    made = with_register(state(N1, STANDBY), is_standby_cluster=True, term=0, sync_sets=())
+    made.peers.clear()
+    return made
+
+
+async def test_the_owner_looks_rarely_and_at_once_after_a_change_of_members(
+    original: Member, stanza: Stanza, clock: Clock
+) -> None:
+    for after, is_due in ((0, True), (SOON_S, False), (LATER_S, True)):
+        await clock.looks(original, after)
+        assert stanza.was_read() is is_due
+    original.state.peers.update(primary().peers)
+    await clock.looks(original)
+    assert len(json.loads(stanza.record.read_text().replace("\\", ""))["members"]) == 3
+
+
+async def test_a_standby_of_the_owner_looks_once_and_a_stopped_server_not_at_all(
+    original: Member, stanza: Stanza, clock: Clock
+) -> None:
+    await original.start(stanza.command, standby())
+    postgres = original.state.postgres
+    original.state.postgres = replace(postgres, state=PgState.STOPPED)
+    stanza.was_read()
+    await clock.looks(original)
+    assert not stanza.was_read()
+    original.state.postgres = postgres
+    for is_due in (True, False):
+        await clock.looks(original, LATER_S)
+        assert stanza.was_read() is is_due
+
+
+async def test_an_unreadable_archive_is_retried_soon_only_by_the_primary(
+    original: Member, stanza: Stanza, clock: Clock
+) -> None:
+    stanza.record.write_text('"')
+    for role, is_due in ((primary(), True), (standby(), False)):
+        await original.start(stanza.command, role)
+        save_admission(
+            original.config.state_dir, Admission(key=original.guard._key(original.config))
+        )
+        await original.start(stanza.command, role)
+        await clock.looks(original)
+        stanza.was_read()
+        await clock.looks(original, SOON_S)
+        assert (stanza.was_read(), original.archives) == (is_due, True)
+
+
+async def test_a_copys_standby_archives_soon_after_the_claim_of_its_primary(
+    original: Member, stanza: Stanza, clock: Clock, tmp_path: Path
+) -> None:
+    copy = original.restored_copy()
+    second = Member(tmp_path / "second").create_data()
+    second.dcs = copy.dcs
+    await copy.start(stanza.command)
+    await second.start(stanza.command, standby())
+    await clock.looks(second)
+    assert (second.archives, second.findings) == (False, [FOREIGN_ARCHIVE])
+    await copy.guard.claim()
+    await clock.looks(second, SOON_S)
+    assert (second.archives, second.findings) == (True, [])
+
+
+async def test_a_record_that_cannot_be_written_is_reported_until_it_is(
+    original: Member, stanza: Stanza, clock: Clock
+) -> None:
+    stanza.record.write_text("")
+    stanza.refusal.write_text("1")
+    for findings in ([], [], [WORK_FAILING]):
+        await clock.looks(original, SOON_S)
+        assert (original.archives, original.findings) == (True, findings)
+    stanza.refusal.unlink()
+    await clock.looks(original, SOON_S)
+    assert stanza.record.read_text() and not original.findings
+
+
+async def test_a_directory_gets_its_record_soon_after_its_first_wal(
+    original: Member, clock: Clock, tmp_path: Path
+) -> None:
+    directory = Directory(tmp_path / "archive")
+    directory.record.parent.rmdir()
+    await original.start(directory.command)
+    await clock.looks(original)
+    (directory.path / str(SYSTEM_ID)).mkdir()
+    await clock.looks(original, SOON_S)
+    assert directory.record.exists()
+
+
+async def test_a_demoted_cluster_hands_its_archive_to_its_standby_cluster(
+    original: Member, stanza: Stanza, clock: Clock, tmp_path: Path
+) -> None:
+    second = Member(tmp_path / "second").create_data()
+    await second.start(stanza.command, standby_leader())
+    await clock.looks(second)
+    assert (second.archives, second.findings) == (True, [])
+    await second.start(stanza.command)
+    with refused("foreign_archive"):
+        await second.begin_backup()
+    assert second.archives, "a promoted standby cluster keeps archiving"
+    await original.start(stanza.command, standby_leader())
+    await clock.looks(original)
+    await second.begin_backup()
+    await original.start(stanza.command)
+    with refused("foreign_archive"):
+        await original.begin_backup()
+
+
+async def test_a_repository_that_hangs_delays_no_start_and_releases_no_copy(
+    original: Member, stanza: Stanza, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(guard, "START_WAIT_S", 0.001)
+    (stanza.path / "hangs").touch()
+    copy = original.restored_copy()
+    try:
+        await copy.start(stanza.command)
+        await eventually("pgBackRest runs", (stanza.path / "hanging").exists)
+        first = copy.guard._first_check
+        await copy.reload(stanza.command)
+        assert not copy.archives and copy.guard._first_check is first
+    finally:
+        (stanza.path / "hangs").unlink()
+    assert first is not None and await first
+
+
+async def test_a_restores_statement_counts_from_the_next_start_of_postgresql(
+    original: Member, stanza: Stanza
+) -> None:
+    copy = original.restored_copy()
+    await copy.start(stanza.command)
+    for admission, archives in ((Admission(), False), (Admission(original_is_gone=True), True)):
+        save_admission(copy.config.state_dir, admission)
+        await copy.reload(stanza.command)
+        assert copy.archives is archives
+
+
+async def test_a_reload_does_not_read_the_archive_again_unless_the_data_has_changed(
+    original: Member, stanza: Stanza
+) -> None:
+    copy = original.restored_copy()
+    await copy.start(stanza.command)
+    stanza.was_read()
+    for member in (original, copy):
+        await member.reload(stanza.command)
+    assert not stanza.was_read()
+    (copy.place / "data/global/pg_control").write_bytes(bytes([7]) * 8)
+    await copy.reload(stanza.command)
+    assert stanza.was_read()
+
+
+async def test_a_member_of_an_older_release_keeps_archiving(
+    original: Member, stanza: Stanza
+) -> None:
+    original.dcs, original.address = MemoryDcs(), "elsewhere"
+    (original.config.state_dir / "archive-admission.json").unlink()
+    await original.start(stanza.command)
+    assert original.archives
+
+
+async def test_other_archivers_are_left_alone(original: Member, clock: Clock) -> None:
+    copy = original.restored_copy()
+    await copy.start("cp %p /archive")
+    await clock.looks(copy)
+    assert (copy.archives, copy.findings) == (True, [])
+    with pytest.raises(Refused):
+        await copy.begin_backup()
+
+
+async def test_without_archive_mode_nothing_is_recorded_or_reported(
+    original: Member, stanza: Stanza, clock: Clock
+) -> None:
+    copy = original.restored_copy()
+    await copy.start(stanza.command, archive_mode="off")
+    await clock.looks(copy)
+    assert (copy.archives, copy.findings) == (False, [])
+    stanza.record.write_text("")
+    await original.start(stanza.command, archive_mode="off")
+    await clock.looks(original)
+    assert not stanza.record.read_text()
+
+
+async def test_the_owner_backs_up_beside_an_unreadable_record_but_a_copy_does_not(
+    original: Member, stanza: Stanza
+) -> None:
+    stanza.record.write_text('"')
+    await original.begin_backup()
+    copy = original.restored_copy()
+    await copy.start(stanza.command)
+    with pytest.raises(Unavailable):
+        await copy.begin_backup()
+
+
+async def test_only_the_running_primary_takes_a_claim(
+    original: Member, stanza: Stanza, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    async def claim(member: Member, started_at: str = "") -> None:
+        monkeypatch.setattr(endpoints, "signed_route", lambda _, served: served)
+        monkeypatch.setattr(endpoints, "Served", lambda _, handler: handler)
+        [handler] = endpoints.routes(member.node, b"key", member.guard)
+        await handler(ClaimArchive(started_at=started_at or run_id(member.state)))
+
+    copy = original.restored_copy()
+    await copy.start(stanza.command, standby())
+    with refused("not_primary"):
+        await claim(copy)
+    await copy.start(stanza.command)
+    with refused("state_changed"):
+        await claim(copy, "an earlier run")
+    await claim(copy)
+    assert copy.archives
