@@ -37,8 +37,9 @@ class Watched(WithBackups):
     def archive_a_segment(self, primary: str) -> str:
         self.sql(primary, "SELECT pg_create_restore_point('point')")
         [(name,)] = self.sql(primary, "SELECT pg_walfile_name(pg_switch_wal())")
-        query = f"SELECT last_archived_wal >= '{name}' FROM pg_stat_archiver"
-        self.wait_sql(primary, query, [(True,)])
+        # Not last_archived_wal: a new primary may archive files of the old timeline afterwards.
+        query = f"SELECT name FROM pg_ls_archive_statusdir() WHERE name = '{name}.ready'"
+        self.wait_sql(primary, query, [])
         return name
 
 
