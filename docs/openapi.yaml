@@ -701,6 +701,28 @@ paths:
         "403": {$ref: "#/components/responses/Forbidden"}
         "408": {$ref: "#/components/responses/Error"}
         "409": {$ref: "#/components/responses/Error"}
+  /pgregent/promotion:
+    post:
+      tags: [signed]
+      summary: record whether a standby cluster's promotion replaces its upstream; sent by `pgregent promote-cluster`
+      security: [{signature: []}]
+      requestBody:
+        required: true
+        content:
+          application/json:
+            schema:
+              type: object
+              required: [term]
+              properties:
+                term: {type: integer, description: the current term}
+                kind: {type: string, description: "`replacement` or `rehearsal`; by default a replacement, unless the upstream accepts writes"}
+      responses:
+        "202": {description: the register is about to get the `kind` of the answer}
+        "400": {$ref: "#/components/responses/Error"}
+        "401": {$ref: "#/components/responses/Error"}
+        "403": {$ref: "#/components/responses/Forbidden"}
+        "408": {$ref: "#/components/responses/Error"}
+        "409": {$ref: "#/components/responses/Error"}
   /pgregent/accept-storage:
     post:
       tags: [signed]

@@ -11,6 +11,7 @@ from pgregent.api.events import Events
 from pgregent.api.forward import SignedClient
 from pgregent.api.route_stream import RouteStream
 from pgregent.api.signed.config import SignedConfig
+from pgregent.api.signed.promotion import SignedPromotion
 from pgregent.backups.endpoints import SignedBackup
 from pgregent.backups.restore.endpoints import SignedRestore
 from pgregent.daemon import routes as app
@@ -74,6 +75,7 @@ def test_the_document_lists_the_agents_routes(document: Any) -> None:
         SignedUpgrade(subject, b"key", cast(Any, None), cast(Any, None), lambda _: None),
         backup=SignedBackup(subject, cast(Any, None), SignedClient(b"key", None)),
         archive_guard=cast(Any, None),
+        promotion=SignedPromotion(subject, b"key", cast(Any, None), lambda _: None),
         restore=SignedRestore(subject, b"key", cast(Any, None), lambda _: None),
         gates=RouteStream(subject),
         cache=CacheEndpoints(subject.state, cast(Any, None), SignedClient(b"key", None)),

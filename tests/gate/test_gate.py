@@ -22,10 +22,10 @@ import pytest
 import uvloop
 from psycopg.conninfo import make_conninfo
 
-from pgregent.adapters.entry import protocol
-from pgregent.adapters.entry.gate import Gate
 from pgregent.core.errors import Refused
 from pgregent.core.routing.routes import Address, Routes
+from pgregent.gate.proxy import protocol
+from pgregent.gate.proxy.server import Gate
 from tests.rigs.cluster.plain import as_postgres, own
 from tests.rigs.places import make_directory
 from tests.rigs.ports import free_port

@@ -7,12 +7,12 @@ from typing import Any
 import pytest
 from aiohttp.test_utils import TestClient, TestServer
 
-from pgregent.adapters.entry.gate import Gate
 from pgregent.adapters.entry.route_feed import RouteFeed
 from pgregent.core.routing.routes import Routes
 from pgregent.gate import health as health_module
 from pgregent.gate.cluster import FollowedCluster
 from pgregent.gate.health import GateHealth
+from pgregent.gate.proxy.server import Gate
 from tests.rigs.api.members import LOOPBACK
 from tests.rigs.waiting import eventually
 
@@ -32,7 +32,7 @@ async def test_a_gate_is_healthy_only_while_it_reaches_a_primary(
 
     monkeypatch.setattr(health_module, "_LOOK_S", 0.001)
     gate = Gate()
-    cluster = FollowedCluster([], RouteFeed(gate.set_routes), None, lambda _: None)
+    cluster = FollowedCluster([], RouteFeed(gate.set_routes))
     health = GateHealth(gate, cluster, name="gate", cacert=None)
     checks = asyncio.create_task(health.run())
     try:

@@ -11,8 +11,8 @@ from pathlib import Path
 import psycopg
 import pytest
 
-from pgregent.adapters.entry.sockets import listen_addresses
 from pgregent.adapters.faults import frozen
+from pgregent.gate.proxy.sockets import listen_addresses
 from tests.rigs.cluster.configured import ConfiguredCluster
 from tests.rigs.cluster.faults import HeldSession, some
 from tests.rigs.cluster.local_gate import local_gate

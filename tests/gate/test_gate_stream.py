@@ -16,14 +16,14 @@ import psycopg
 import pytest
 
 from pgregent.adapters.entry.route_feed import RouteFeed
-from pgregent.adapters.entry.sockets import raise_descriptor_limit
 from pgregent.adapters.tls_reload import new_context
 from pgregent.api import server
 from pgregent.api.route_stream import KEEP_ALIVE_S, MAX_GATES, RouteStream
-from pgregent.core.routing.route_reports import PATH, RouteReport
+from pgregent.core.routing.route_reports import PATH
 from pgregent.core.routing.routes import Routes
 from pgregent.core.types.register import Incarnation, Register, Term
-from pgregent.gate.cluster import FollowedCluster
+from pgregent.gate.cluster import NOTHING, FollowedCluster, Memory
+from pgregent.gate.proxy.sockets import raise_descriptor_limit
 from pgregent.gate.route_streams import RouteStreams
 from tests.rigs.api.members import EPOCH, LOOPBACK, N2, PRIMARY, REGISTER, node, record, state
 from tests.rigs.certificates import Authority
@@ -86,9 +86,9 @@ async def agent(register: Register, tls: ssl.SSLContext | None = None) -> AsyncG
 
 @asynccontextmanager
 async def following(
-    *agents: Agent, saved: RouteReport | None = None, scope: str = ""
-) -> AsyncGenerator[tuple[list[Routes], list[RouteReport]]]:
-    routes, known = list[Routes](), list[RouteReport]()
+    *agents: Agent, saved: Memory = NOTHING, scope: str = ""
+) -> AsyncGenerator[tuple[list[Routes], list[Memory]]]:
+    routes, known = list[Routes](), list[Memory]()
     urls, feed = [one.url for one in agents], RouteFeed(routes.append)
     streams = RouteStreams(
         FollowedCluster(urls, feed, saved, known.append), new_context(), scopes=scope.split()
@@ -107,29 +107,36 @@ async def test_a_deposed_primary_never_wins_and_removes_no_member() -> None:
         async with agent(NEXT) as new:
             new.lists(n2=new.url)
             old.lists(n1=old.url, n2=new.url)
-            await eventually("n1 is removed", lambda: known[-1].api_urls == {"n2": new.url})
+            await eventually(
+                "n1 is removed", lambda: known[-1].clusters[0].report.api_urls == {"n2": new.url}
+            )
             assert routes[-1].primary == new.server
             routes.clear()
         old.lists(n1=old.url)
         await eventually("n2 is silent", lambda: routes and routes[-1].primary is None)
         assert old.server not in {one.primary for one in routes}
-        assert "n2" in known[-1].api_urls
+        assert "n2" in known[-1].clusters[0].report.api_urls
 
 
-async def test_another_cluster_of_the_same_name_is_ignored(
-    caplog: pytest.LogCaptureFixture,
-) -> None:
-    async with (
-        agent(FOREIGN) as foreign,
-        agent(REGISTER) as one,
-        agent(NEXT) as two,
-        following(foreign, one, two) as (routes, _),
-    ):
-        await eventually("it is noticed", lambda: foreign.url in caplog.text or routes[100:])
-        assert {found.primary for found in routes} == {two.server}
+async def test_a_gate_that_starts_beside_two_clusters_names_their_primaries(tmp_path: Path) -> None:
+    async with agent(FOREIGN) as foreign, agent(NEXT) as own:
+        foreign.node.state.peers.clear()
+        status = free_port()
+        options = (f"--agent={foreign.url}", f"--agent={own.url}", f"--listen-status={status}")
+        addresses = sorted(f"{LOOPBACK}:{one.server[1]}" for one in (foreign, own))
+        with local_gate(tmp_path, *options) as gate:
+            await eventually(
+                "the agents know",
+                lambda: [list(one.primaries) for one in own.node.gates()] == [addresses],
+            )
+            with pytest.raises(psycopg.OperationalError) as refusal:
+                await psycopg.AsyncConnection.connect(host=LOOPBACK, port=gate.port)
+            assert all(address in str(refusal.value) for address in addresses)
+            async with aiohttp.request("GET", f"http://{LOOPBACK}:{status}/health") as health:
+                assert (health.status, (await health.json())["rival_primaries"]) == (503, addresses)
 
 
-async def test_a_restarted_gate_remembers_that_a_primary_was_deposed() -> None:
+async def test_a_gate_that_continues_its_sessions_remembers_that_a_primary_was_deposed() -> None:
     async with agent(NEXT) as new, following(new) as (_, known):
         saved = known[-1]
     async with agent(REGISTER) as old, following(old, saved=saved) as (routes, _):

@@ -11,9 +11,9 @@ import pytest
 
 from pgregent.adapters import http
 from pgregent.adapters.entry.route_feed import RouteFeed
-from pgregent.adapters.entry.sockets import raise_descriptor_limit
 from pgregent.api.route_stream import MAX_GATES
 from pgregent.gate.cluster import FollowedCluster
+from pgregent.gate.proxy.sockets import raise_descriptor_limit
 from pgregent.gate.route_streams import RouteStreams
 from tests.rigs.certificates import Authority
 from tests.rigs.cluster.configured import HOST, ConfiguredCluster
@@ -59,10 +59,7 @@ async def test_health_checks_pass_while_all_gates_return(bin_dir: Path) -> None:
         url = f"https://{HOST}:{cluster.rest['n1']}"
         tls = ssl.create_default_context(cafile=cluster.authority.file)
         await eventually("a primary", passes, ignoring=OSError)
-        gates = [
-            FollowedCluster([url], RouteFeed(lambda _: None), None, lambda _: None)
-            for _ in range(MAX_GATES)
-        ]
+        gates = [FollowedCluster([url], RouteFeed(lambda _: None)) for _ in range(MAX_GATES)]
         async with asyncio.TaskGroup() as group:
             tasks = [group.create_task(RouteStreams(gate, tls).run()) for gate in gates]
             await eventually("all gates subscribe", lambda: connected() == MAX_GATES)

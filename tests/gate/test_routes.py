@@ -1,22 +1,14 @@
-"""Where clients go, and which cluster a gate follows. These tests need no server."""
+"""Where the clients of a cluster go. These tests need no server."""
 
-import asyncio
 from dataclasses import replace
-from pathlib import Path
 
 import pytest
 
-from pgregent.adapters.entry.route_feed import RouteFeed
 from pgregent.adapters.entry.route_table import Port, RouteTable
-from pgregent.core.routing.cluster_choice import Followed, choose_cluster, successor
-from pgregent.core.routing.route_reports import RouteReport
 from pgregent.core.routing.routes import Routes, TimedRecord, route
 from pgregent.core.types.observation import PgState
 from pgregent.core.types.record import Record
 from pgregent.core.types.register import Incarnation, Register, Term
-from pgregent.gate.cluster import FollowedCluster
-from pgregent.gate.state_file import StateFile
-from tests.rigs.waiting import until
 
 NAMES = ("n1", "n2", "n3")
 N1, N2, N3 = ((name, 5432) for name in NAMES)
@@ -110,93 +102,3 @@ def test_gates_with_different_numbers_prefer_different_standbys_for_tls() -> Non
     for table.number in range(4):
         chosen.append(table.pick(Port.RO, 0, begins_tls=True))
     assert chosen == [N2, N3, N2, N3]
-
-
-def report(known: Register) -> RouteReport:
-    member = Record(known.primary, 0, PgState.PRIMARY)
-    return RouteReport(scope="main", register=known, member=member, api_urls={}, hold_timeout=1)
-
-
-OLD, PROMOTED = report(FIRST), report(register("b1", 30))
-DEMOTED = report(replace(FIRST, is_standby_cluster=True))
-STANDBY = report(register("b1", 0, is_standby_cluster=True))
-NEW = report(register("c1", 1, system_id="2"))
-SERVING = Followed(report=OLD, without_primary=1.0, is_heard=True, strangers=())
-LOST = replace(SERVING, without_primary=60.0, is_heard=False)
-
-
-@pytest.mark.parametrize(
-    ("followed", "given", "expected"),
-    [
-        pytest.param(replace(SERVING, report=DEMOTED), [DEMOTED, PROMOTED], PROMOTED, id="switch"),
-        pytest.param(LOST, [None, None, PROMOTED], PROMOTED, id="lost site"),
-        pytest.param(replace(LOST, is_heard=True), [OLD, PROMOTED], PROMOTED, id="no election"),
-        pytest.param(LOST, [None, STANDBY], None, id="not promoted"),
-        pytest.param(SERVING, [OLD, PROMOTED], None, id="failover during a rehearsal"),
-        pytest.param(replace(LOST, strangers=["b1"]), [None, PROMOTED], None, id="rehearsal"),
-        pytest.param(replace(LOST, report=PROMOTED), [OLD, OLD, None], None, id="never back"),
-        pytest.param(LOST, [NEW, NEW, None], NEW, id="created again"),
-        pytest.param(LOST, [NEW, None, None], None, id="one reused address"),
-    ],
-)
-def test_a_gate_changes_only_to_its_clusters_successor(
-    followed: Followed, given: list[RouteReport | None], expected: RouteReport | None
-) -> None:
-    assert successor(followed, given) == expected
-
-
-def test_a_new_gate_chooses_neither_a_standby_cluster_nor_a_replaced_one() -> None:
-    assert choose_cluster([OLD, STANDBY, STANDBY], 3) == OLD
-    assert choose_cluster([STANDBY], 1) == STANDBY
-    assert choose_cluster([OLD, OLD, PROMOTED], 3) is None
-
-
-def following(state: StateFile, applied: list[Routes]) -> FollowedCluster:
-    def save(known: RouteReport) -> None:
-        state.update(known, cluster.strangers)
-
-    feed = RouteFeed(applied.append, last=HEALTHY)
-    cluster = FollowedCluster(["a", "b"], feed, state.report, save, state.strangers)
-    feed.refresh()
-    return cluster
-
-
-def test_a_remembered_address_gets_no_clients_once_another_cluster_has_it() -> None:
-    applied: list[Routes] = []
-    cluster = following(StateFile(None, (), ()), applied)
-    assert applied[-1].primary == N1
-    cluster.check_address(replace(NEW, member=heard("n1", 0).record))
-    assert (applied[-1].primary, applied[-1].standbys) == (None, (N2, N3))
-
-
-async def test_a_gate_remembers_the_cluster_that_it_has_left(tmp_path: Path) -> None:
-    path = tmp_path / "state.json"
-    state = StateFile(path, ["a", "b"], ())
-    state.update(DEMOTED, ())
-    cluster = following(state, [])
-    cluster.reports["b"] = PROMOTED
-    cluster.receive("b", ())
-    saving = asyncio.create_task(state.keep_saved())
-    await asyncio.to_thread(until, "the file is written", path.exists)
-    saving.cancel()
-    again = StateFile(path, ["a", "b", "added"], ["main"])
-    assert (again.report, again.strangers) == (PROMOTED, ("n1",))
-    assert StateFile(path, ["a", "changed"], ()).report is None
-    assert StateFile(path, ["a", "b"], ["staging"]).report is None
-
-
-def test_no_client_stays_with_the_cluster_that_a_gate_has_left() -> None:
-    def hear(url: str, name: str, known: Register) -> None:
-        cluster.reports[url] = replace(report(known), member=heard(name, 0, known).record)
-        cluster.receive(url, ())
-
-    table = RouteTable(1.0, pooler_port=6432)
-    cluster = FollowedCluster(["a", "b"], RouteFeed(table.change), OLD, lambda _: None)
-    hear("a", "n1", FIRST)
-    hear("a2", "n2", FIRST)
-    assert (table.pick(Port.RW, 0), table.pick(Port.RO, 0)) == (N1, N2)
-    # Each cluster numbers its registers by itself, so the successor's may have a lower number.
-    hear("a2", "n2", replace(DEMOTED.register, seq=99))
-    hear("b", "b1", PROMOTED.register)
-    assert table.pick(Port.RW, 0) == table.pick(Port.RO, 0) == ("b1", 5432), "the old cluster"
-    assert not table.may_stay(Port.RW, N1, 1) and not table.may_stay(Port.RO, N2, 1)

@@ -35,6 +35,7 @@ _UNSENT_BYTES = 65_536
 _UNACKNOWLEDGED_MS = 15_000
 _MAX_CAS = 4
 """A file with more is a general bundle, of which a gate needs only a part."""
+_MAX_PRIMARIES = 4
 _NAME = re.compile(r"[A-Za-z0-9._:-]{1,80}")
 _HEADERS = {"Content-Type": "application/x-ndjson", "Cache-Control": "no-store"}
 
@@ -103,17 +104,18 @@ class RouteStream:
         records = (own, *(peer.record for peer in state.peers.values() if peer.record))
         identities = tuple(sorted({record.incarnation.base for record in records} - {""}))
         member = routing_record(own)
-        hold = node.hold_timeout
+        upgrade = own.register.committed_upgrade
         return encode(
             RouteReport(
                 scope=node.scope,
                 register=register,
                 member=member,
                 api_urls=urls,
-                hold_timeout=hold,
+                hold_timeout=node.hold_timeout,
                 primary=relayed,
                 identities=identities,
                 trusted_cas=node.trusted_cas if len(node.trusted_cas) <= _MAX_CAS else (),
+                former_system_id=upgrade.old_system_id if upgrade else "",
             )
         )
 
@@ -159,11 +161,12 @@ class RouteStream:
         return response
 
     def _status_of(self, request: web.Request) -> GateStatus:
-        """Anyone may subscribe, so only a plain name and the members' addresses are accepted."""
+        """Anyone may subscribe, so only plain names and addresses are accepted."""
         address = request.remote or ""
         if not _NAME.fullmatch(name := request.query.get("name", "")):
             return GateStatus(address=address)
         unreachable = request.query.get("unreachable", "").split(",")
+        primaries = request.query.get("primaries", "").split(",")
         records = self._node.records.items() if any(unreachable) else ()
         return GateStatus(
             address=address,
@@ -171,6 +174,7 @@ class RouteStream:
             unreachable=tuple(sorted(n for n, r in records if f"{r.host}:{r.port}" in unreachable)),
             lacks_ca="lacks_ca" in request.query,
             has_rival="rival" in request.query,
+            primaries=tuple(filter(_NAME.fullmatch, primaries[:_MAX_PRIMARIES])),
         )
 
 

@@ -9,42 +9,102 @@ import click
 from pgregent.api.client import Statuses
 from pgregent.cli.options import confirm, force_option
 from pgregent.cli.target import cluster_argument, target_options
+from pgregent.client.agent_requests import ask_agent
 from pgregent.client.dynamic_config import read_stored, store_config
 from pgregent.client.follow import polls, remaining_problem, require_commits
 from pgregent.client.members import find_member, warnings
 from pgregent.client.output import warn
 from pgregent.client.target import Target, poll_agents_or_fail
 from pgregent.core.errors import Refused, Unavailable
+from pgregent.core.types.register import REHEARSAL, REPLACEMENT
+from pgregent.messages.operations import PromotionKind, SetPromotionKind
 
 KEY = "standby_cluster"
 _WAIT_S = 60.0
 _STREAMS_S = 5.0
+_RECORD_S = 15.0
+_ASK_UPSTREAM_S = 15.0
 
 
 @click.command("promote-cluster")
 @target_options
 @cluster_argument
+@click.option("--rehearsal", is_flag=True, help="Replace no cluster, so that no gate moves here.")
+@click.option(
+    "--replace",
+    is_flag=True,
+    help="Replace the upstream cluster even if it accepts writes. This also works after the "
+    "promotion.",
+)
 @force_option
-def promote_cluster(target: Target, force: bool) -> None:
+def promote_cluster(target: Target, rehearsal: bool, replace: bool, force: bool) -> None:
     """Promote a standby cluster, so that it accepts writes.
 
     The standby leader becomes the primary. Demote or stop the upstream cluster first: commits made
-    there after the promotion do not reach this cluster.
+    there after the promotion do not reach this cluster. The cluster then replaces its upstream, and
+    gates move to it. If the upstream still accepts writes, the promotion is a rehearsal.
     """
+    if rehearsal and replace:
+        raise Refused("--rehearsal and --replace exclude each other; omit one")
+    asked = REHEARSAL if rehearsal else REPLACEMENT if replace else ""
     statuses = poll_agents_or_fail(target)
     if statuses.standby_leader is None:
-        raise Refused(f"{target.scope} is not a standby cluster", "no_change")
+        if not asked:
+            raise Refused(f"{target.scope} is not a standby cluster", "no_change")
+        confirm(f"Make the promotion of {target.scope} a {asked}?", force)
+        _explain(_set_kind(target, asked))
+        return
     for line in warnings(statuses):
         click.echo(line, err=True)
     confirm(f"Promote {target.scope}, so that it accepts writes?", force)
+    try:
+        recorded = _set_kind(target, asked)
+    except (Refused, Unavailable) as error:
+        if asked:
+            raise
+        # An agent of release 0.5, or a caller without the cluster's key, can still promote.
+        recorded = None
+        warn(f"warning: could not record that this cluster replaces its upstream: {error}")
     _set_standby_cluster(target, {})
     _wait_for_role(target, "primary")
     require_commits(target, "it is promoted")
-    click.echo(
-        "Gates that were given this cluster's agents follow it, once the upstream cluster is "
-        "demoted or has had no primary for 10 s. A gate that has seen both accept writes waits for "
-        "the demotion. To move any gate now, give it only this cluster's agents with --agent."
-    )
+    _explain(recorded)
+
+
+def _set_kind(target: Target, kind: str) -> PromotionKind:
+    """Ask the leader until the register has the kind. Raises Refused, Unavailable."""
+    answer = None
+    for statuses in polls(target, _RECORD_S):
+        register = statuses.judged.get("register")
+        if register is None:
+            continue
+        if answer and register.get("promotion", {}).get("kind") == answer.kind:
+            return answer
+        request = SetPromotionKind(term=register["term"], kind=answer.kind if answer else kind)
+        again = ask_agent(target, register["primary"]["name"], request, _ASK_UPSTREAM_S)
+        answer = answer or again
+    raise Unavailable("dcs", "the kind of the promotion was not stored; see `pgregent why`")
+
+
+def _explain(recorded: PromotionKind | None) -> None:
+    if recorded is None:
+        click.echo(
+            "Gates that were given both clusters move here while the upstream cluster is lost or "
+            "demoted. If it accepts writes again, a gate that starts admits no writer."
+        )
+    elif recorded.kind == REPLACEMENT:
+        click.echo(
+            "This cluster replaces its upstream, so gates that were given both move here. A gate "
+            "that has used the upstream's primary all along stays there until that one stops."
+        )
+    else:
+        if server := recorded.writing_upstream:
+            warn(f"warning: the upstream cluster still accepts writes, at {server}")
+        click.echo(
+            "This is a rehearsal, so no gate moves here. To make this cluster the replacement, "
+            "run `pgregent promote-cluster --replace`, or demote the upstream so that it follows "
+            "this cluster."
+        )
 
 
 @click.command("demote-cluster")

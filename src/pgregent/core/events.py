@@ -376,6 +376,17 @@ class RecreateRegister:
     seq: int
 
 
+@dataclass(frozen=True, slots=True, kw_only=True)
+class DeclarePromotion:
+    """The promotion of this standby cluster is, or was, of this `kind`; see `Promotion`. `term` is
+    the cluster's term in which that was decided."""
+
+    term: int
+    kind: str
+    upstream_host: str = ""
+    upstream_port: str = ""
+
+
 @dataclass(frozen=True, slots=True)
 class AcceptLoss:
     """The operator wants this member to become the primary although it may lack commits, and
@@ -414,6 +425,7 @@ Request = (
     | Restart
     | Reinitialize
     | RecreateRegister
+    | DeclarePromotion
     | AcceptLoss
     | CutOver
     | Remove

@@ -47,6 +47,7 @@ from pgregent.core.events import (
     CutOver,
     DcsFailed,
     DeadlineConfirmed,
+    DeclarePromotion,
     Done,
     Event,
     Failed,
@@ -91,6 +92,7 @@ from pgregent.core.heartbeats.problems import note_problems
 from pgregent.core.operations.accepted_loss import begin_accepted_loss, plan_accepted_loss
 from pgregent.core.operations.failback import plan_failback
 from pgregent.core.operations.failback_losses import handle_losses
+from pgregent.core.operations.promotion import declare_promotion
 from pgregent.core.operations.reinitialize import begin_reinitialize, plan_reinitialize
 from pgregent.core.operations.removal import begin_removal, plan_removal
 from pgregent.core.operations.restart import begin_restart, plan_restart
@@ -324,6 +326,8 @@ def _apply_request(state: State, event: Request) -> None:
             begin_switchover(state, event)
         case RecreateRegister(seq):
             recreate_register_on_request(state, seq)
+        case DeclarePromotion():
+            declare_promotion(state, event)
         case Leave(cluster):
             begin_leaving(state, cluster=cluster)
         case Restart():

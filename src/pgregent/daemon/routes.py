@@ -10,6 +10,7 @@ from pgregent.api.route_stream import RouteStream
 from pgregent.api.signed import drill, passwords, storage, wal
 from pgregent.api.signed.config import SignedConfig
 from pgregent.api.signed.operations import SignedOperations
+from pgregent.api.signed.promotion import SignedPromotion
 from pgregent.backups.endpoints import SignedBackup
 from pgregent.backups.ownership import endpoints as ownership
 from pgregent.backups.ownership.guard import ArchiveGuard
@@ -31,6 +32,7 @@ def routes(
     backup: SignedBackup,
     archive_guard: ArchiveGuard,
     restore: SignedRestore,
+    promotion: SignedPromotion,
     gates: RouteStream,
     cache: CacheEndpoints,
     tls: ssl.SSLContext | None,
@@ -63,6 +65,7 @@ def routes(
         *backup.routes(),
         *ownership.routes(node, key, archive_guard),
         *restore.routes(),
+        *promotion.routes(),
         *gates.routes(),
         *cache.routes(),
         *site.routes(),

@@ -42,6 +42,7 @@ from pgregent.api.route_stream import RouteStream
 from pgregent.api.signed import passwords
 from pgregent.api.signed.config import SignedConfig
 from pgregent.api.signed.operations import SignedOperations
+from pgregent.api.signed.promotion import SignedPromotion
 from pgregent.api.signed.wal import fetch_wal
 from pgregent.api.switchover import SwitchoverService
 from pgregent.api.tls import client_context, server_context
@@ -184,6 +185,7 @@ async def serve(
         backup=backup_jobs,
         archive_guard=archive_guard,
         restore=SignedRestore(node, key, server, agent.post),
+        promotion=(promotion := SignedPromotion(node, key, server, agent.post)),
         gates=(gates := RouteStream(node)),
         cache=cache,
         tls=tls,
@@ -213,6 +215,7 @@ async def serve(
         failover.run(),
         site.run(),
         gates.run(),
+        promotion.run(),
         BackupScheduler(node, server, backup_jobs, lambda: reload.config.pgregent.backup).run(),
         keep_key_saved(key, server_config.state_dir, state, tls),
         watch_certificates(config, server, node),

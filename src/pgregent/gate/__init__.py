@@ -1,6 +1,7 @@
 """The gate's process, which is the same in `up`, in the Helm chart and on an application's host.
 
-`main.py` is the entry point. `adapters/entry` forwards the connections, and `core/routing` decides
-where they go. To restart without closing sessions, the gate passes its sockets on: waiting for the
-sessions was rejected, because a pool's sessions never end, and TLS hides their transactions.
+`main.py` is the entry point. `choice.py` decides which cluster the gate follows, `core/routing`
+where that cluster's clients go, and `proxy` forwards them. Two designs were rejected. Inferring a
+successor from timers sent commits to the wrong cluster, so the clusters say who replaces whom.
+Waiting for the sessions before a restart never ends with a pool, so the gate passes its sockets on.
 """

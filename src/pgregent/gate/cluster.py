@@ -1,139 +1,173 @@
-"""Passes the reports of the gate's cluster to the routes, and changes to a successor."""
+"""Applies `choice.py` to the agents' reports, and passes the chosen cluster's to the routes."""
 
 import logging
 import time
-from collections.abc import Callable, Collection
-from dataclasses import replace
+from collections.abc import Callable, Collection, Sequence
+from dataclasses import dataclass, replace
 
-from pgregent.adapters.entry.route_feed import RouteFeed
-from pgregent.core.errors import Refused
-from pgregent.core.routing.cluster_choice import Followed, choose_cluster, members_of, successor
-from pgregent.core.routing.route_reports import RouteReport, is_of_cluster, newest_report
+from pgregent.adapters.entry.route_feed import STALE_AFTER, RouteFeed
+from pgregent.core.routing.route_reports import RouteReport
+from pgregent.gate.choice import Following, accepts_writes, choose, primary_address
+from pgregent.gate.clusters import Cluster, is_of_cluster, reports_of, with_reports
 
 log = logging.getLogger("pgregent")
 
-_STRANGER_AFTER_S = 5.0
-"""Seconds after a promotion for which the predecessor's last reports may still say that it
-serves."""
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Memory:
+    """What a gate passes on to its next start."""
+
+    clusters: tuple[Cluster, ...] = ()
+    is_following: bool = False
+    """True if the gate follows the first of `clusters`. This and `seen_as_standbys` count only for
+    a process that continues the sessions."""
+    seen_as_standbys: tuple[str, ...] = ()
+
+
+NOTHING = Memory()
 
 
 class FollowedCluster:
-    """`known` is the cluster's newest report, and `on_known` gets it whenever it or
-    `strangers` changes. Agents are identified by their URLs, of which the operator has named the
-    `given` ones."""
+    """`on_change` gets the new `memory` whenever that changes."""
 
     def __init__(
         self,
         given: Collection[str],
         feed: RouteFeed,
-        known: RouteReport | None,
-        on_known: Callable[[RouteReport], None],
-        strangers: Collection[str] = (),
+        memory: Memory = NOTHING,
+        on_change: Callable[[Memory], None] = lambda _: None,
+        *,
+        clock: Callable[[], float] = time.monotonic,
     ) -> None:
         self.given = frozenset(given)
-        self.known = known
+        self.memory = memory
         self.reports: dict[str, RouteReport] = {}
         """The last report of each connected agent."""
-        self.strangers = frozenset(strangers)
-        """See `Followed.strangers`."""
+        self.why_none = ""
+        self.primary_responds = True
+        """Whether the primary responds, while the gate sends clients there for lack of news."""
         self._feed = feed
-        self._on_known = on_known
-        self._served_at = time.monotonic()
-        self._writable_since: dict[str, float] = {}
-        if known is not None:
+        self._on_change = on_change
+        self._clock = clock
+        self._untried = set(self.given)
+        """A gate that starts chooses only when each given agent has answered or failed."""
+        self._outdated = list(memory.clusters[memory.is_following :])
+        self._heard: Sequence[Cluster] = ()
+        self._lost: dict[str, tuple[RouteReport, float]] = {}
+        """The last report of each agent that was connected a moment ago, and until when it was."""
+        if (known := self.known) is not None:
             feed.note_register(known.register, time.monotonic())
 
     @property
-    def own_reports(self) -> dict[str, RouteReport]:
-        known = self.known
-        return {u: r for u, r in sorted(self.reports.items()) if known and is_of_cluster(r, known)}
+    def known(self) -> RouteReport | None:
+        """The newest report of the cluster that the gate follows."""
+        return self.memory.clusters[0].report if self.memory.is_following else None
 
     @property
-    def has_rival(self) -> bool:
-        """True if another cluster with the same data accepts writes beside this one."""
-        own = self.known.register.system_id if self.known else ""
-        return any(
-            report.register.system_id == own and not report.register.is_standby_cluster
-            for report in self.reports.values()
-            if members_of(report) & self.strangers
-        )
+    def own_reports(self) -> dict[str, RouteReport]:
+        return reports_of(self.memory.clusters[0], self.reports) if self.memory.is_following else {}
+
+    @property
+    def rival_primaries(self) -> list[str]:
+        """The primaries of the clusters that accept writes, if there are several."""
+        primaries = sorted(primary_address(one) for one in self._heard if accepts_writes(one))
+        return primaries if len(primaries) > 1 else []
 
     def check_address(self, report: RouteReport) -> None:
         """Send no more clients to a remembered server whose agent reports another cluster."""
         if self.known is None or not is_of_cluster(report, self.known):
             self._feed.drop_server((report.member.host, report.member.port))
 
-    def receive(self, url: str, failed: Collection[str]) -> None:
-        """Use this agent's report, which is new or still holds. `failed` are the agents that could
-        not be used. Raises Refused if the gate cannot choose a cluster."""
-        is_new = self.known is None
-        if is_new:
-            self.known = self._choose(failed)
-        elif url not in self.own_reports:
-            is_new = self._change_to_successor(url)
-        else:
-            self._writable_since.pop(url, None)
-        ours = self.own_reports
-        if self.known is None or (url not in ours and not is_new):
-            return
-        if (newest := newest_report(ours.values(), self.known)) != self.known or is_new:
-            self.known = newest
-            self._on_known(newest)
-        reached = {report.member.incarnation.name for report in ours.values()}
-        for report in ours.values() if is_new else (ours[url],):
+    def receive(self, url: str, report: RouteReport) -> None:
+        """Use this agent's report, which is new or still holds."""
+        self.reports[url] = report
+        self._untried.discard(url)
+        self._lost.pop(url, None)
+        if url in self.own_reports:
+            self._route([report])
+        self.decide()
+
+    def lose(self, url: str) -> None:
+        """This agent cannot be used at present."""
+        if (report := self.reports.pop(url, None)) is not None:
+            self._lost[url] = report, self._clock()
+        self._untried.discard(url)
+        self.decide()
+
+    def decide(self) -> None:
+        """Also call this regularly, because clusters fall silent."""
+        now = self._clock()
+        self._lost = {url: one for url, one in self._lost.items() if now - one[1] <= STALE_AFTER}
+        before = self.memory
+        clusters = with_reports(before.clusters, self.reports, self.given, outdated=self._outdated)
+        self._outdated = [
+            new
+            for old, new in zip(before.clusters, clusters, strict=False)
+            if old in self._outdated and not reports_of(new, self.reports)
+        ]
+        self._heard = [one for one in clusters if self._is_heard(one)]
+        following = self._following(clusters[0]) if before.is_following else None
+        chosen = following and following.cluster
+        why_none = ""
+        if not self._untried:
+            choice = choose(clusters, self._heard, self.given, following)
+            chosen = choice.cluster
+            why_none = choice.why_none
+        stays = following is not None and chosen is following.cluster
+        others = (one for one in clusters if one is not chosen and one.given)
+        self.memory = Memory(
+            clusters=(chosen, *others) if chosen else tuple(others),
+            is_following=chosen is not None,
+            seen_as_standbys=tuple(
+                sorted(following.seen_as_standbys if following and stays else ())
+            ),
+        )
+        self._apply(before, why_none, stays=stays)
+        if self.memory != before:
+            self._on_change(self.memory)
+
+    def _is_heard(self, cluster: Cluster) -> bool:
+        """The restart of an agent is no silence."""
+        recent = (report for report, _ in self._lost.values())
+        return any(is_of_cluster(one, cluster.report) for one in (*self.reports.values(), *recent))
+
+    def _following(self, cluster: Cluster) -> Following:
+        routes = self._feed.refresh()
+        serves = routes.primary is not None and (not routes.is_remembered or self.primary_responds)
+        seen = {url for url, one in self.reports.items() if one.register.is_standby_cluster}
+        seen.update(self.memory.seen_as_standbys)
+        is_unbroken = serves and accepts_writes(cluster)
+        return Following(
+            cluster=cluster,
+            serves=serves,
+            seen_as_standbys=self.given & seen if is_unbroken else frozenset(),
+        )
+
+    def _apply(self, before: Memory, why_none: str, *, stays: bool) -> None:
+        known = self.known
+        if known is None:
+            if before.is_following or why_none != self.why_none:
+                self._feed.forget(why_none)
+        elif not stays:
+            if before.is_following or self.why_none:
+                log.warning("following the cluster of %s now", known.register.primary.name)
+                self._feed.forget()
+            self.primary_responds = True
+            self._route(self.own_reports.values())
+        elif known.register.seq < before.clusters[0].report.register.seq:
+            self._feed.forget_records()
+            self._route(self.own_reports.values())
+        self.why_none = why_none
+
+    def _route(self, reports: Collection[RouteReport]) -> None:
+        if (known := self.known) is not None:
+            self._feed.note_register(known.register, time.monotonic())
+        reached = {report.member.incarnation.name for report in self.own_reports.values()}
+        for report in reports:
             records = [report.member]
             primary = report.primary
             if primary and primary.incarnation.name not in reached:
                 records.append(primary)
             for record in records:
                 self._feed.receive(replace(record, register=report.register), time.monotonic())
-        routes = self._feed.refresh()
-        if routes.primary is not None and not routes.is_remembered:
-            self._served_at = time.monotonic()
-
-    def _choose(self, failed: Collection[str]) -> RouteReport | None:
-        asked = len(self.given - (set(failed) - self.reports.keys()))
-        chosen = choose_cluster(self.reports.values(), asked)
-        if chosen is None and len(self.reports) == asked:
-            raise Refused(
-                "the given agents belong to different clusters that accept writes; correct "
-                "--agent, or run `pgregent demote-cluster` on the one that was replaced"
-            )
-        return chosen
-
-    def _change_to_successor(self, url: str) -> bool:
-        """Consider the report of another cluster. Return True if the gate has changed clusters."""
-        assert self.known is not None
-        now = time.monotonic()
-        members = members_of(self.reports[url])
-        if self.reports[url].register.is_standby_cluster:
-            self._writable_since.pop(url, None)
-            self._set_strangers(self.strangers - members)
-        elif self._served_at > self._writable_since.setdefault(url, now) + _STRANGER_AFTER_S:
-            self._set_strangers(self.strangers | members)
-        followed = Followed(
-            report=self.known,
-            without_primary=now - self._served_at,
-            is_heard=bool(self.own_reports),
-            strangers=self.strangers,
-        )
-        given = [self.reports.get(one) for one in self.given]
-        if (chosen := successor(followed, given)) is None:
-            return False
-        log.warning(
-            "following the cluster %s of %s from now on, which has replaced the cluster %s",
-            chosen.scope,
-            chosen.register.primary.name,
-            self.known.scope,
-        )
-        self.strangers = self.strangers.union(members_of(self.known)) - members_of(chosen)
-        self.known = chosen
-        self._served_at = now
-        self._writable_since.clear()
-        self._feed.forget()
-        return True
-
-    def _set_strangers(self, strangers: frozenset[str]) -> None:
-        if strangers != self.strangers and self.known is not None:
-            self.strangers = strangers
-            self._on_known(self.known)
+        self._feed.refresh()

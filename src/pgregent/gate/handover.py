@@ -20,9 +20,9 @@ from typing import NoReturn
 
 from pydantic import TypeAdapter
 
-from pgregent.adapters.entry.gate import Session
 from pgregent.adapters.entry.route_table import Port
 from pgregent.core.routing.routes import Address, Routes
+from pgregent.gate.proxy.server import Session
 from pgregent.ports.time_limits import time_limit
 
 log = logging.getLogger("pgregent")

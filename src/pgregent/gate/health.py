@@ -12,11 +12,11 @@ from pathlib import Path
 from aiohttp import web
 
 from pgregent.adapters.certificates import fingerprints
-from pgregent.adapters.entry.gate import Gate
-from pgregent.adapters.entry.sockets import dial, ping
+from pgregent.adapters.entry.connections import dial, ping
 from pgregent.adapters.tls_reload import Stamp, stamp
 from pgregent.core.routing.routes import Address
 from pgregent.gate.cluster import FollowedCluster
+from pgregent.gate.proxy.server import Gate
 from pgregent.ports.time_limits import time_limit
 
 log = logging.getLogger("pgregent")
@@ -32,8 +32,7 @@ _PROBLEMS = {
     "no_primary": "there is no primary for new clients",
     "unreachable": "it cannot connect to a member's PostgreSQL: open that port for this host",
     "lacks_ca": "the members trust a CA that --cacert lacks: give the gate the new ca.crt",
-    "rival": "a second cluster with the same data accepts writes: demote one of the two, or "
-    "remove its agents from --agent",
+    "rival": "more than one cluster accepts writes: demote one, or remove its agents from --agent",
 }
 
 
@@ -65,7 +64,7 @@ class GateHealth:
             "no_primary": routes.primary is None,
             "unreachable": bool(self._unreachable),
             "lacks_ca": self._lacks_ca,
-            "rival": self._cluster.has_rival,
+            "rival": bool(self._cluster.rival_primaries),
         }
 
     def for_agents(self) -> dict[str, str]:
@@ -73,18 +72,23 @@ class GateHealth:
         subscribe again, so they must not change in a failover."""
         problems = self._problems()
         flags = {kind: "1" for kind in ("lacks_ca", "rival") if problems[kind]}
-        unreachable = {"unreachable": ",".join(self._unreachable)} if self._unreachable else {}
-        return {"name": self._name, **flags, **unreachable}
+        lists = {"unreachable": self._unreachable, "primaries": self._cluster.rival_primaries}
+        named = {kind: ",".join(addresses) for kind, addresses in lists.items() if addresses}
+        return {"name": self._name, **flags, **named}
 
     async def run(self) -> None:
-        had_rival = False
+        logged: list[str] = []
         while True:
             await asyncio.sleep(_LOOK_S)
             await self._check_cas()
-            if self._cluster.has_rival and not had_rival:
-                log.warning("%s", _PROBLEMS["rival"])
-            had_rival = self._cluster.has_rival
+            if (primaries := self._cluster.rival_primaries) and primaries != logged:
+                log.warning("%s; the primaries are %s", _PROBLEMS["rival"], ", ".join(primaries))
+            logged = primaries
             routes = self._gate.routes
+            # Only a gate that could move to another cluster needs to know this.
+            is_in_doubt = routes.is_remembered and len(self._cluster.memory.clusters) > 1
+            doubted = routes.primary if is_in_doubt else None
+            self._cluster.primary_responds = doubted is None or await _responds(doubted)
             running = routes.confirmed.union([routes.primary] if routes.primary else [])
             self._failures = {one: n for one, n in self._failures.items() if one in running}
             self._due = {one: self._due.get(one, 0.0) for one in running}
@@ -138,7 +142,14 @@ class GateHealth:
         status = 200 if address and address not in self._unreachable else 503
         if primary and self._gate.routes.is_remembered and not await _responds(primary):
             status = 503
-        body = {"primary": address, "unreachable": self._unreachable, "problems": problems}
+        if why := self._cluster.why_none:
+            problems["no_primary"] = why
+        body = {
+            "primary": address,
+            "unreachable": self._unreachable,
+            "rival_primaries": self._cluster.rival_primaries,
+            "problems": problems,
+        }
         return web.json_response(body, status=status)
 
     async def _metrics(self, _: web.Request) -> web.Response:

@@ -15,16 +15,15 @@ from pathlib import Path
 import uvloop
 from aiohttp import web
 
-from pgregent.adapters.entry.gate import Gate
 from pgregent.adapters.entry.route_feed import NO_ROUTES, REFRESH_S, RouteFeed
-from pgregent.adapters.entry.sockets import listen
 from pgregent.adapters.tls_reload import RenewingContext, new_context
 from pgregent.core.errors import Refused
-from pgregent.core.routing.route_reports import RouteReport
 from pgregent.core.routing.routes import Address
 from pgregent.gate import handover
-from pgregent.gate.cluster import FollowedCluster
+from pgregent.gate.cluster import FollowedCluster, Memory
 from pgregent.gate.health import GateHealth
+from pgregent.gate.proxy.server import Gate
+from pgregent.gate.proxy.sockets import listen
 from pgregent.gate.route_streams import RouteStreams
 from pgregent.gate.state_file import StateFile
 from pgregent.watchers.subscriber import configure_log
@@ -93,12 +92,13 @@ class _Process:
         self._state = state
         self._inherited = inherited
         self._gate = Gate(hold_timeout=options.hold_timeout, pooler_port=options.pooler_port)
-        chooses_again = options.state_file is not None and state.report is None
-        last = NO_ROUTES if chooses_again else self._inherited.routes or NO_ROUTES
+        # Only a process that continues the sessions has served its cluster all along.
+        continues = inherited.routes is not None and state.memory.is_following
+        chooses_again = bool(state.memory.clusters or options.state_file) and not continues
+        last = NO_ROUTES if chooses_again else inherited.routes or NO_ROUTES
+        memory = state.memory if continues else Memory(clusters=state.memory.clusters)
         self._feed = RouteFeed(self._gate.set_routes, options.site, last=last)
-        self._cluster = FollowedCluster(
-            options.agents, self._feed, state.report, self._on_known, state.strangers
-        )
+        self._cluster = FollowedCluster(options.agents, self._feed, memory, self._on_change)
         name = re.sub(r"[^\w.-]", "-", socket.gethostname(), flags=re.ASCII)[:70]
         self._health = GateHealth(
             self._gate, self._cluster, name=f"{name}:{options.listen[1]}", cacert=options.cacert
@@ -106,12 +106,12 @@ class _Process:
         self._streams = RouteStreams(
             self._cluster, tls, scopes=options.scopes, status=self._health.for_agents
         )
-        if state.report is not None:
-            self._gate.suggest_hold_timeout(state.report.hold_timeout)
+        self._on_change(memory)
 
-    def _on_known(self, report: RouteReport) -> None:
-        self._gate.suggest_hold_timeout(report.hold_timeout)
-        self._state.update(report, self._cluster.strangers)
+    def _on_change(self, memory: Memory) -> None:
+        if memory.clusters:
+            self._gate.suggest_hold_timeout(memory.clusters[0].report.hold_timeout)
+        self._state.update(memory)
 
     async def run(self, beside: Sequence[Job]) -> None:
         signals = asyncio.Queue[int]()
@@ -137,6 +137,7 @@ class _Process:
     async def _refresh(self) -> None:
         """Members that fall silent must lose their routes."""
         while True:
+            self._cluster.decide()
             self._feed.refresh()
             self._gate.set_number(self._streams.number)
             await asyncio.sleep(REFRESH_S)

@@ -12,12 +12,13 @@ import aiohttp
 from aiohttp.http import HttpProcessingError
 
 from pgregent.adapters import http
+from pgregent.adapters.entry.connections import dial
 from pgregent.adapters.entry.route_feed import REFRESH_S, STALE_AFTER
-from pgregent.adapters.entry.sockets import dial
 from pgregent.core.codec import api_address, decode
 from pgregent.core.errors import Refused
 from pgregent.core.routing.route_reports import NUMBER_HEADER, PATH, RouteReport
 from pgregent.gate.cluster import FollowedCluster
+from pgregent.gate.clusters import reports_of
 from pgregent.ports.time_limits import time_limit
 
 log = logging.getLogger("pgregent")
@@ -88,10 +89,12 @@ class RouteStreams:
     def _wanted(self) -> frozenset[str]:
         """The given addresses always stay: a name may lead to a new member one day."""
         given = self._cluster.given
-        own = self._cluster.own_reports
-        reached = {report.member.incarnation.name for url, report in own.items() if url in given}
-        listed = self._cluster.known.api_urls.items() if self._cluster.known is not None else ()
-        urls = (self._url_of(url) for name, url in listed if name not in reached)
+        urls: list[str | None] = []
+        for cluster in self._cluster.memory.clusters:
+            own = reports_of(cluster, self._cluster.reports)
+            reached = {one.member.incarnation.name for url, one in own.items() if url in given}
+            listed = cluster.report.api_urls.items()
+            urls += (self._url_of(url) for name, url in listed if name not in reached)
         return given.union(filter(None, urls))
 
     def _url_of(self, listed: str) -> str | None:
@@ -118,8 +121,9 @@ class RouteStreams:
                 timed_out = isinstance(error, TimeoutError)
                 overloads = overloads + 1 if timed_out else 0
             finally:
-                if self._cluster.reports.pop(url, None) is not None:
+                if url in self._cluster.reports:
                     overloads = 0
+                self._cluster.lose(url)
             # Only an attempt that reaches the agent costs it time.
             if timed_out and overloads and not await _is_listening(url):
                 overloads = 0
@@ -170,27 +174,17 @@ class RouteStreams:
     def _receive(self, url: str, line: bytes) -> None:
         """Raises Refused if the line is no report of a wanted scope."""
         cluster = self._cluster
+        report = cluster.reports.get(url)
         if line.strip():
             report = decode(RouteReport, line, "its response")
             cluster.check_address(report)
-            cluster.reports[url] = _require_scope(report, self._scopes)
-        if url not in cluster.reports:
+        if report is None:
             self._log_problem(url, _NOT_JOINED)
+            cluster.lose(url)
             return
-        try:
-            cluster.receive(url, self._problems)
-        except Refused as refused:
-            self._log_problem(url, str(refused))
-        if url in cluster.own_reports:
-            if self._problems.pop(url, None):
-                log.info("connected to the agent at %s", url)
-        elif cluster.known is not None and not cluster.reports[url].register.is_standby_cluster:
-            self._log_problem(
-                url,
-                f"it belongs to another cluster (scope {cluster.reports[url].scope}) than the one "
-                f"that this gate follows (scope {cluster.known.scope}). The gate changes to it "
-                "only if it replaces that cluster; see docs/gate.md",
-            )
+        cluster.receive(url, _require_scope(report, self._scopes))
+        if self._problems.pop(url, None):
+            log.info("connected to the agent at %s", url)
 
     def _log_problem(self, url: str, cause: str) -> None:
         """Log each cause once per outage."""

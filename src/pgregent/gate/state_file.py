@@ -1,16 +1,18 @@
-"""Lets a gate remember its cluster across restarts."""
+"""Lets a gate remember its clusters' addresses, and their replacements, across restarts."""
 
 import asyncio
 import json
 import logging
 import os
 from collections.abc import Collection
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from pathlib import Path
 
 from pgregent.core.codec import decode, encode
 from pgregent.core.errors import Refused
 from pgregent.core.routing.route_reports import RouteReport
+from pgregent.gate.cluster import Memory
+from pgregent.gate.clusters import Cluster
 from pgregent.utilities.atomic_files import write_file
 
 log = logging.getLogger("pgregent")
@@ -20,15 +22,15 @@ _SAVE_EVERY_S = 1.0
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class _Additions:
-    """What the file has beside the fields of a report. Release 0.4 writes none of it."""
+    """What the file has beside the fields of the first cluster's report, which is all that release
+    0.4 writes. Release 0.5 adds `given`."""
 
     given: tuple[str, ...] = ()
-    strangers: tuple[str, ...] = ()
+    memory: Memory | None = None
 
 
 class StateFile:
-    """Keeps the newest report, from which the next start takes the cluster and its members. A gate
-    chooses again if the operator has changed its scope, or removed one of its `given` agents."""
+    """A cluster is forgotten if none of its agents is given any more, or its scope is not."""
 
     def __init__(
         self,
@@ -42,19 +44,13 @@ class StateFile:
         self._path = path
         self._changed = asyncio.Event()
         self._given = tuple(given)
-        self.report: RouteReport | None = None
-        self.strangers: tuple[str, ...] = ()
+        self.memory = Memory()
         if content := inherited if path is None else _read(path):
-            report = decode(RouteReport, content, f"--state-file: {path}")
-            additions = decode(_Additions, content, f"--state-file: {path}")
-            if set(additions.given) <= set(given) and (not scopes or report.scope in scopes):
-                self.update(report, additions.strangers)
-            else:
-                log.info("--agent or --scope has changed, so the gate chooses its cluster again")
+            saved = read_memory(content, f"--state-file: {path}", self._given)
+            self.update(_for_options(saved, given, scopes))
 
-    def update(self, report: RouteReport, strangers: Collection[str]) -> None:
-        self.report = report
-        self.strangers = tuple(sorted(strangers))
+    def update(self, memory: Memory) -> None:
+        self.memory = memory
         self._changed.set()
 
     async def keep_saved(self) -> None:
@@ -73,10 +69,30 @@ class StateFile:
             await asyncio.sleep(_SAVE_EVERY_S)
 
     def content(self) -> bytes:
-        if self.report is None:
+        if not self.memory.clusters:
             return b""
-        additions = _Additions(given=self._given, strangers=self.strangers)
-        return json.dumps(json.loads(encode(self.report)) | json.loads(encode(additions))).encode()
+        report = encode(self.memory.clusters[0].report)
+        additions = encode(_Additions(given=self._given, memory=self.memory))
+        return json.dumps(json.loads(report) | json.loads(additions)).encode()
+
+
+def read_memory(content: bytes, where: str, given: tuple[str, ...]) -> Memory:
+    """Raises Refused. An older release's cluster is taken to have had all of its agents."""
+    report = decode(RouteReport, content, where)
+    additions = decode(_Additions, content, where)
+    had = additions.given or given
+    only = Cluster(report=report, given=had if set(had) <= set(given) else ())
+    return additions.memory or Memory(clusters=(only,), is_following=True)
+
+
+def _for_options(memory: Memory, given: Collection[str], scopes: Collection[str]) -> Memory:
+    clusters = [
+        replace(one, given=tuple(url for url in one.given if url in given))
+        for one in memory.clusters
+    ]
+    kept = [one for one in clusters if one.given and (not scopes or one.report.scope in scopes)]
+    is_following = memory.is_following and kept[:1] == clusters[:1]
+    return replace(memory, clusters=tuple(kept), is_following=is_following)
 
 
 def _read(path: Path) -> bytes:

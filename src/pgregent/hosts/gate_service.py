@@ -4,22 +4,22 @@ import asyncio
 import re
 import socket
 import time
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Mapping
 from pathlib import Path
 
 from pgregent.config.types import HostPort
-from pgregent.core.codec import decode
 from pgregent.core.errors import Refused, Unavailable
-from pgregent.core.routing.cluster_choice import choose_cluster, continues
-from pgregent.core.routing.route_reports import RouteReport, is_of_cluster
+from pgregent.core.routing.route_reports import RouteReport
 from pgregent.core.routing.routes import Address
+from pgregent.gate.choice import choose
+from pgregent.gate.clusters import with_reports
 from pgregent.gate.main import GateOptions, load_tls
 from pgregent.gate.route_streams import read_report
 from pgregent.hosts import system_files, systemd
 from pgregent.hosts.merge import read_text
 from pgregent.hosts.services import CA, Service
 from pgregent.ports.time_limits import time_limit
-from pgregent.utilities.atomic_files import file_errors, remove_file, write_file
+from pgregent.utilities.atomic_files import file_errors, write_file
 
 UNIT = "pgregent-gate"
 _ETC = Path("/etc/pgregent-gate")
@@ -53,7 +53,7 @@ def install(options: GateOptions, say: Callable[[str], None]) -> None:
         _require_free(host, port, is_own=bool(re.search(f'LISTEN.*:{port}"', in_use)))
     say("Connecting to the members")
     reports = asyncio.run(_reach_members(options, say))
-    is_other_cluster = _is_other_cluster(reports)
+    _require_one_cluster(reports)
 
     changed = {path: text for path, text in files.items() if read_text(path) != text}
     with file_errors(f"could not create {_ETC}"):
@@ -61,13 +61,10 @@ def install(options: GateOptions, say: Callable[[str], None]) -> None:
         _ETC.chmod(0o755)
     if ca:
         write_file(_ETC / CA, ca, mode=0o644)
-    if (changed or is_other_cluster) and in_use:
+    if changed and in_use:
         # First, so that an interruption leaves no gate running with other options than its file's.
         say(f"Restarting {UNIT} with the new options, which closes its sessions")
         systemd.change(UNIT, "stop")
-    if is_other_cluster:
-        say(f"{UNIT} leaves its cluster for that of --agent")
-        remove_file(_STATE)
     for path, text in changed.items():
         write_file(path, text, mode=0o644)
     systemd.reload_units()
@@ -109,7 +106,9 @@ def _require_free(host: str, port: int, is_own: bool) -> None:
         raise Refused(f"could not listen on {host}:{port}: {error.strerror}; {remedy}") from None
 
 
-async def _reach_members(options: GateOptions, say: Callable[[str], None]) -> list[RouteReport]:
+async def _reach_members(
+    options: GateOptions, say: Callable[[str], None]
+) -> dict[str, RouteReport]:
     """Return the reports of the members whose two ports are open, and warn of the others."""
 
     async def reach(url: str) -> RouteReport | None:
@@ -122,7 +121,8 @@ async def _reach_members(options: GateOptions, say: Callable[[str], None]) -> li
             return say(f"warning: could not connect to PostgreSQL at {HostPort(*server)}")
         return report
 
-    if reports := [*filter(None, await asyncio.gather(*map(reach, options.agents)))]:
+    answers = zip(options.agents, await asyncio.gather(*map(reach, options.agents)), strict=True)
+    if reports := {url: report for url, report in answers if report is not None}:
         return reports
     raise Refused(
         "no member can be used, so nothing was installed; check --agent and --cacert, and open "
@@ -130,28 +130,16 @@ async def _reach_members(options: GateOptions, say: Callable[[str], None]) -> li
     )
 
 
-def _is_other_cluster(reports: Sequence[RouteReport]) -> bool:
-    """Whether the gate has followed none of these agents' clusters so far. Raises Refused if it
-    cannot choose one, or if that one was replaced."""
-    chosen = choose_cluster(reports, len(reports))
-    if chosen is None or any(
-        one.register.system_id != chosen.register.system_id for one in reports
-    ):
+def _require_one_cluster(reports: Mapping[str, RouteReport]) -> None:
+    """Raise Refused unless a gate that starts could choose among these agents' clusters."""
+    clusters = with_reports((), reports, reports)
+    if len({report.register.system_id for report in reports.values()}) > 1:
         raise Refused(
             "the given agents belong to different clusters, other than a cluster and its standby "
             "cluster; correct --agent"
         )
-    if not (content := read_text(_STATE)):
-        return False
-    saved = decode(RouteReport, content.encode(), str(_STATE))
-    if any(is_of_cluster(one, saved) for one in reports):
-        return False
-    if continues(saved.register, chosen.register):
-        raise Refused(
-            f"{UNIT} follows the cluster {saved.scope}, which has replaced that of --agent; "
-            "correct --agent"
-        )
-    return True
+    if why := choose(clusters, clusters, set(reports), None).why_none:
+        raise Refused(why)
 
 
 def _accepts(address: Address) -> bool:

@@ -167,3 +167,22 @@ class InjectFault(Request[Started]):
 
     fault: str
     started_at: str
+
+
+@dataclass(frozen=True, kw_only=True)
+class PromotionKind(Accepted):
+    kind: str
+    writing_upstream: str = ""
+    """The upstream's server that accepts writes, if that has decided the kind."""
+
+
+@dataclass(frozen=True, kw_only=True)
+class SetPromotionKind(Request[PromotionKind]):
+    """The leader records whether the cluster replaces its upstream, before or after the promotion.
+    Without a `kind`, it is a replacement unless the upstream accepts writes. `term` is the
+    cluster's present one."""
+
+    path = signing.PROMOTION
+
+    term: int
+    kind: str = ""

@@ -72,6 +72,15 @@ class RestoreDocument(TypedDict):
     is_undo: NotRequired[bool]
 
 
+class PromotionDocument(TypedDict):
+    kind: NotRequired[str]
+    upstream_host: NotRequired[str]
+    upstream_port: NotRequired[str]
+    system_id: NotRequired[str]
+    parent: NotRequired[int]
+    term: NotRequired[int]
+
+
 class RegisterDocument(TypedDict):
     seq: int
     round: int
@@ -88,3 +97,4 @@ class RegisterDocument(TypedDict):
     last_term: NotRequired[int]
     upgrade: NotRequired[UpgradeDocument]
     restore: NotRequired[RestoreDocument]
+    promotion: NotRequired[PromotionDocument]

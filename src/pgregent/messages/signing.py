@@ -28,6 +28,7 @@ REINITIALIZE = "/pgregent/reinitialize"
 SCHEDULE = "/pgregent/schedule"
 WAL = "/pgregent/wal"
 DRILL = "/pgregent/drill"
+PROMOTION = "/pgregent/promotion"
 RESET_DAMPING = "/pgregent/reset-damping"
 FACTS = "/pgregent/facts"
 REGULAR_FACTS = "/pgregent/regular-facts"
@@ -43,7 +44,7 @@ SIGNED = frozenset(
     {SWITCHOVER, ACCEPT_LOSS, REMOVE, RECREATE_REGISTER, SHOW_CONFIG, EDIT_CONFIG, RELOAD, RESTART}
     | {REINITIALIZE, SCHEDULE, WAL, DRILL, FACTS, PROBES, UNLOGGED_TABLES, HAS_PASSWORD}
     | {UPGRADE, UPGRADE_CHECK, UPGRADE_FILES, BIN_DIR, RESET_DAMPING, RESTORE, BACKUP, UNAPPLIED}
-    | {ACCEPT_STORAGE, TRUST_DISKS, REGULAR_FACTS, CLAIM_ARCHIVE, WARMUP}
+    | {ACCEPT_STORAGE, TRUST_DISKS, REGULAR_FACTS, CLAIM_ARCHIVE, WARMUP, PROMOTION}
 )
 """The paths of all signed requests."""
 

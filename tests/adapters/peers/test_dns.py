@@ -16,7 +16,7 @@ from pgregent.adapters.dcs.etcd.connection import Link as EtcdLink
 from pgregent.adapters.dcs.etcd.connection import OutcomeUnknown
 from pgregent.adapters.dcs.etcd.options import EtcdOptions
 from pgregent.adapters.dcs.zookeeper.connection import Link as ZookeeperLink
-from pgregent.adapters.entry.sockets import dial
+from pgregent.adapters.entry.connections import dial
 from pgregent.adapters.peers.channel import PeerChannel
 from pgregent.adapters.postgres import sql
 from pgregent.adapters.postgres.monitor.probe import probe

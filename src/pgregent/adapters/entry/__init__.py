@@ -1,4 +1,5 @@
 """Routes clients to the members.
 
-`gate.py` is pgregent's own proxy. `haproxy.py` and `pgbouncer.py` control those programs.
+`route_feed.py` and `route_table.py` serve the gate and the watchers alike. `haproxy.py` and
+`pgbouncer.py` control those programs.
 """

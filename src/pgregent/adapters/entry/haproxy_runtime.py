@@ -7,9 +7,9 @@ from collections.abc import Iterable, Mapping
 from enum import Enum
 
 from pgregent.adapters import dns
+from pgregent.adapters.entry.connections import wait_for_response
 from pgregent.adapters.entry.haproxy import PRIMARY, REPLICA, WATCH_TABLE, Node, socket_address
 from pgregent.adapters.entry.route_table import Port, RouteTable
-from pgregent.adapters.entry.sockets import wait_for_response
 from pgregent.core.errors import Unavailable
 from pgregent.core.routing.routes import Address, Routes
 from pgregent.ports.time_limits import time_limit

@@ -5,6 +5,7 @@ import contextlib
 import signal
 import time
 from collections.abc import Callable
+from dataclasses import replace
 
 from pgregent.core.codec import HeartbeatDecoder
 from pgregent.core.errors import Refused
@@ -40,12 +41,18 @@ class RouteFeed:
         self._newest: Register | None = None
         self._decoders: dict[str, HeartbeatDecoder] = {}
 
-    def forget(self) -> None:
-        """Begin again, with another cluster. This closes the sessions."""
+    def forget(self, reason: str = "") -> None:
+        """Begin again, with another cluster. This closes the sessions. Until then, clients are told
+        the `reason`."""
+        self.forget_records()
+        routes = replace(NO_ROUTES, reason=reason or NO_ROUTES.reason)
+        self._last = self._last and routes
+        self._set_routes(routes)
+
+    def forget_records(self) -> None:
+        """Let older registers count again. The routes stay until the next `refresh`."""
         self._latest.clear()
         self._newest = None
-        self._last = self._last and NO_ROUTES
-        self._set_routes(NO_ROUTES)
 
     def assume(self, routes: Routes) -> None:
         """Use these routes like remembered ones, unless there are records or later routes."""

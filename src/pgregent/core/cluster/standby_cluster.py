@@ -41,7 +41,7 @@ from pgregent.core.timing import DCS_FRESH, HEARD_WITHIN, STEP_TIMEOUT
 from pgregent.core.types.durable import Stage
 from pgregent.core.types.observation import PgState
 from pgregent.core.types.record import Vote
-from pgregent.core.types.register import NOBODY, Register, Term
+from pgregent.core.types.register import NOBODY, Promotion, Register, Term
 
 SKIPPED_TERMS = LOST_REGISTER_SKIPPED_TERMS + 8
 """How many term (timeline) numbers a standby cluster skips when it is promoted. The upstream
@@ -156,6 +156,7 @@ def _with_promotion(state: State, register: Register, vote: Vote, newest: int) -
         why=why,
         at=state.epoch,
     )
+    declared = register.promotion or Promotion()
     return Register(
         seq=register.seq + 1,
         round=register.round + 1,
@@ -167,6 +168,9 @@ def _with_promotion(state: State, register: Register, vote: Vote, newest: int) -
         terms=(entry,),
         why=why,
         plain_slots=register.plain_slots,
+        promotion=replace(
+            declared, system_id=register.system_id, parent=parent.timeline, term=term
+        ),
     )
 
 

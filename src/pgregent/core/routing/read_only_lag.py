@@ -5,9 +5,13 @@ standbys in each bulk load, and never a stuck one of a quiet database. Every mem
 standbys with its own clock. So the result covers standbys of older releases, and outlasts a
 failover, and the restart of an agent or an entry point.
 
+A standby that gets no WAL, and hears neither the primary nor the DCS, cannot know its lag, and
+counts that time as lag. With the DCS it would learn of a successor, so it keeps its readers.
+
 Changes: replay_lag.
 """
 
+from pgregent.core.requests import why_dcs_unavailable
 from pgregent.core.state import State
 from pgregent.core.state.agent import ReplayLag
 from pgregent.core.timing import READ_EVERY, RESTART_TIME
@@ -32,12 +36,21 @@ def measure_replay_lag(state: State) -> None:
         and (primary.serving or register.is_standby_cluster)
     ):
         _note_wal_end(lag, primary.position.lsn, state.now, limit)
+    _note_news(state, hears_primary=primary is not None)
     standbys = {n: r for n, r in records.items() if r.state is PgState.STANDBY and r.replay_lsn}
     # What this member no longer hears, it must not keep out.
     lag.exceeded_at = {n: at for n, at in lag.exceeded_at.items() if n in standbys and limit}
     for record in standbys.values():
         if limit and record.takes_reads:
             _compare(state, record, limit)
+
+
+def _note_news(state: State, *, hears_primary: bool) -> None:
+    lag = state.replay_lag
+    end = state.postgres.position.lsn if state.postgres.position else lag.own_end
+    if hears_primary or end != lag.own_end or not why_dcs_unavailable(state):
+        lag.informed_at = state.now
+    lag.own_end = end
 
 
 def _note_wal_end(lag: ReplayLag, lsn: int, now: float, limit: float) -> None:
@@ -57,6 +70,8 @@ def _compare(state: State, record: Record, limit: float) -> None:
     name = record.incarnation.name
     now = state.now
     seconds = now - next((at for at, lsn in lag.wal_ends if lsn > record.replay_lsn), now)
+    if name == state.me.name:
+        seconds = max(seconds, now - max(lag.informed_at, state.started_at))
     was_lagging = name in lag.exceeded_at
     if seconds > (limit / 2 if was_lagging else limit):
         lag.exceeded_at[name] = now

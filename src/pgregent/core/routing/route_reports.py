@@ -1,10 +1,9 @@
 """The routing reports that agents send to gates (client proxies) which lack the cluster's signing
-key, and how a gate recognizes the reports of its cluster."""
+key."""
 
-from collections.abc import Collection, Mapping
+from collections.abc import Mapping
 from dataclasses import dataclass, replace
 
-from pgregent.core.routing.routes import share_a_member
 from pgregent.core.types.observation import PgState
 from pgregent.core.types.record import Record
 from pgregent.core.types.register import Register, Term
@@ -31,6 +30,8 @@ class RouteReport:
     names only its leader."""
     trusted_cas: tuple[str, ...] = ()
     """The SHA-256 of each CA that the members trust; empty if there are many."""
+    former_system_id: str = ""
+    """The system identifier before the cluster's last major upgrade."""
 
 
 def routing_record(record: Record) -> Record:
@@ -70,22 +71,3 @@ def urgent_part(record: Record) -> tuple[int, bool, bool] | None:
     if (register := record.register) is None:
         return None
     return register.term, register.electing, record.serving or record.admits_clients
-
-
-def is_of_cluster(report: RouteReport, known: RouteReport) -> bool:
-    """Whether `report` comes from the cluster of `known`. The system identifier would not tell:
-    an upgrade changes it, and a copy from a backup has the same one."""
-    have_terms = report.register.terms and known.register.terms
-    same_members = not have_terms and not set(report.identities).isdisjoint(known.identities)
-    return report.scope == known.scope and (
-        same_members or share_a_member(report.register, known.register)
-    )
-
-
-def newest_report(reports: Collection[RouteReport], known: RouteReport) -> RouteReport:
-    """The report with the newest register, with the API addresses from all reports that have that
-    register. If all reports are older than `known`, they can add or change a member's address, but
-    remove no member."""
-    newest = max((*reports, known), key=lambda r: r.register.seq)
-    current = [r for r in reports if r.register.seq == newest.register.seq] or [known, *reports]
-    return replace(newest, api_urls={n: url for r in current for n, url in r.api_urls.items()})

@@ -106,6 +106,10 @@ class ReplayLag:
     standbys that are too far behind; see core/routing/read_only_lag.py."""
 
     measured_at: float = float("-inf")
+    informed_at: float = 0.0
+    """When this member last heard the primary or the DCS, or received WAL."""
+    own_end: int = 0
+    """This member's end of WAL at the last measurement."""
     wal_ends: deque[tuple[float, int]] = field(default_factory=deque[tuple[float, int]])
     """When the primary was first seen to have reached each LSN, the oldest first."""
     exceeded_at: dict[str, float] = field(default_factory=dict[str, float])

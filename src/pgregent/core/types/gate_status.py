@@ -15,4 +15,6 @@ class GateStatus:
     lacks_ca: bool = False
     """True if the agents trust a CA that the gate does not."""
     has_rival: bool = False
-    """True if the gate also hears a second cluster with the same data that accepts writes."""
+    """True if the gate also hears a second cluster that accepts writes."""
+    primaries: tuple[str, ...] = ()
+    """The addresses of those clusters' primaries, which a gate of release 0.5 does not name."""

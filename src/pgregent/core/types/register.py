@@ -232,6 +232,28 @@ class Restore(Stored):
     is_undo: bool = False
 
 
+REPLACEMENT = "replacement"
+REHEARSAL = "rehearsal"
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Promotion(Stored):
+    """What a standby cluster's promotion means for gates; see gate/choice.py. Before the promotion,
+    only `kind` and the upstream's address are set."""
+
+    kind: str = ""
+    """REPLACEMENT if the cluster replaces its upstream, or REHEARSAL. It is empty if the operator
+    has said neither, as after a promotion by `edit-config`."""
+    upstream_host: str = ""
+    upstream_port: str = ""
+    system_id: str = ""
+    """The upstream cluster's system identifier."""
+    parent: int = 0
+    """The last timeline that this cluster has got from it."""
+    term: int = 0
+    """This cluster's first timeline of its own."""
+
+
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Register(Stored):
     """The value in the DCS that names the primary. It changes only by compare-and-swap (CAS), and
@@ -262,6 +284,8 @@ class Register(Stored):
     """In a standby cluster, the highest term that it used before its demotion; 0: none."""
     upgrade: Upgrade | None = None
     restore: Restore | None = None
+    promotion: Promotion | None = None
+    """A demotion removes it."""
 
     @property
     def pending_upgrade(self) -> Upgrade | None:

@@ -30,5 +30,7 @@ def check_gates(cluster: Cluster) -> Iterator[Finding]:
         text = f"these gates lack a CA that the members trust: {format_list(outdated)}"
         yield finding("gate_lacks_ca", None, text)
     if split := [gate.name for gate in gates if gate.has_rival]:
-        text = f"these gates also hear a writable copy of this cluster: {format_list(split)}"
+        text = f"these gates hear more than one cluster that accepts writes: {format_list(split)}"
+        if primaries := sorted({address for gate in gates for address in gate.primaries}):
+            text += f"; the primaries are {format_list(primaries)}"
         yield finding("gate_has_rival", None, text)

@@ -12,7 +12,6 @@ import psycopg
 import pytest
 from aiohttp import web
 
-from pgregent.adapters.entry.gate import Gate
 from pgregent.adapters.peers.auth import derive_key
 from pgregent.adapters.peers.channel import PeerChannel
 from pgregent.adapters.postgres.conf.saved_passwords import _update_auth_file
@@ -22,6 +21,7 @@ from pgregent.core.routing.routes import Routes
 from pgregent.core.types.observation import PgState
 from pgregent.core.types.record import PauseRequest, PoolerReport, Record
 from pgregent.core.types.register import Incarnation, Register
+from pgregent.gate.proxy.server import Gate
 from pgregent.ports.peers import PeerEvent, SubscriberMessage
 from tests.rigs.cluster.plain import PlainCluster, PlainServer
 from tests.rigs.cluster.pooler import HOST, Pooler

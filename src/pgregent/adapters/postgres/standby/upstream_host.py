@@ -19,15 +19,19 @@ async def session(config: ServerConfig, source: Upstream) -> AsyncGenerator[sql.
         yield conn
 
 
+def each_host(hosts: str, ports: str) -> list[tuple[str, str]]:
+    """Split libpq's lists, in which one port may stand for all hosts."""
+    names = [name.strip() for name in hosts.split(",")]
+    numbers = ports.split(",")
+    return list(zip(names, numbers * len(names) if len(numbers) == 1 else numbers, strict=False))
+
+
 async def choose(config: ServerConfig, source: Upstream) -> Upstream:
     """Return `source` with a single host: the primary, or else the standby with the most WAL.
     Raises Unavailable if there are several hosts and none answers."""
-    names = source.host.split(",")
-    ports = str(source.port).split(",")
-    if len(names) == 1:
+    if "," not in source.host:
         return source
-    ports = ports * len(names) if len(ports) == 1 else ports
-    hosts = (replace(source, host=h.strip(), port=p) for h, p in zip(names, ports, strict=False))
+    hosts = (replace(source, host=h, port=p) for h, p in each_host(source.host, str(source.port)))
     queries = [asyncio.create_task(_query_status(config, one)) for one in hosts]
     standbys: list[tuple[Upstream, status_queries.PgStatus]] = []
     reason = ""

@@ -6,12 +6,12 @@ import os
 import socket
 from dataclasses import dataclass
 
-from pgregent.adapters.entry import protocol
-from pgregent.adapters.entry.protocol import Kind, Packet
+from pgregent.adapters.entry.connections import dial
 from pgregent.adapters.entry.route_table import Port, RouteTable
-from pgregent.adapters.entry.sockets import dial
-from pgregent.adapters.entry.splice import Splice
 from pgregent.core.routing.routes import Address
+from pgregent.gate.proxy import protocol
+from pgregent.gate.proxy.protocol import Kind, Packet
+from pgregent.gate.proxy.splice import Splice
 from pgregent.ports.time_limits import time_limit
 
 log = logging.getLogger("pgregent")

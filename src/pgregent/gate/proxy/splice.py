@@ -5,8 +5,8 @@ import socket
 from collections.abc import Callable
 from typing import cast
 
-from pgregent.adapters.entry.protocol import KeyScanner
-from pgregent.adapters.entry.sockets import peer_is_dead
+from pgregent.gate.proxy.protocol import KeyScanner
+from pgregent.gate.proxy.sockets import peer_is_dead
 
 
 class Splice:

@@ -12,20 +12,13 @@ from collections.abc import Collection, Coroutine
 from dataclasses import dataclass
 
 from pgregent.adapters import dns
-from pgregent.adapters.entry.hold import Client, Holder, HoldTimeout, read_packet
-from pgregent.adapters.entry.protocol import Kind, Packet
+from pgregent.adapters.entry.connections import dial, tune, wait_for_response
 from pgregent.adapters.entry.route_table import Port, RouteTable
-from pgregent.adapters.entry.sockets import (
-    accept,
-    dial,
-    listen,
-    listen_addresses,
-    raise_descriptor_limit,
-    tune,
-    wait_for_response,
-)
-from pgregent.adapters.entry.splice import Splice
 from pgregent.core.routing.routes import Address, Routes
+from pgregent.gate.proxy.hold import Client, Holder, HoldTimeout, read_packet
+from pgregent.gate.proxy.protocol import Kind, Packet
+from pgregent.gate.proxy.sockets import accept, listen, listen_addresses, raise_descriptor_limit
+from pgregent.gate.proxy.splice import Splice
 from pgregent.ports.time_limits import time_limit
 
 log = logging.getLogger("pgregent")

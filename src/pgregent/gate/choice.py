@@ -1,0 +1,172 @@
+"""Decides which cluster a gate follows, from what the clusters say. `choose` is a pure function.
+
+A promoted standby cluster, a rehearsal, a restored cluster and a staging copy all have the same
+data on a later timeline. Only the operator can tell them apart, and `promote-cluster` records that
+as the register's `Promotion`. tests/gate/test_choice_model.py checks the rules.
+"""
+
+from collections.abc import Collection, Sequence, Set
+from dataclasses import dataclass
+
+from pgregent.core.routing.route_reports import RouteReport
+from pgregent.core.types.register import REHEARSAL, REPLACEMENT
+from pgregent.gate.clusters import Cluster
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Following:
+    """The cluster that the gate has chosen last. A gate that starts has none."""
+
+    cluster: Cluster
+    serves: bool
+    """True if its primary accepts writes, or still responds while no agent is heard."""
+    seen_as_standbys: Set[str] = frozenset()
+    """The given agents that reported a standby cluster since `serves` was last False."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Choice:
+    cluster: Cluster | None
+    why_none: str = ""
+    """What clients are told; empty while no agent is heard."""
+
+
+def choose(
+    clusters: Sequence[Cluster],
+    heard: Collection[Cluster],
+    given: Set[str],
+    following: Following | None,
+) -> Choice:
+    """`clusters` are those of the `given` agents, and the one that the gate follows."""
+    if following is not None and _may_stay(following, clusters, heard, given):
+        return Choice(cluster=following.cluster)
+    writable = [one for one in heard if one.given and accepts_writes(one)]
+    obstacles = {one.given: _obstacle(one, clusters, heard, given) for one in writable}
+    candidates = [one for one in writable if not obstacles[one.given]]
+    if len(candidates) == 1:
+        return Choice(cluster=candidates[0])
+    if candidates:
+        names = " and ".join(map(_describe, candidates))
+        why = f"{names} are primaries of different clusters, and none replaces the other"
+        return Choice(cluster=None, why_none=f"{why}: demote one, or correct the gate's --agent")
+    if following is not None and _may_wait_for(following.cluster, clusters, heard, given):
+        return Choice(cluster=following.cluster)
+    standbys = [one for one in heard if one.given and not accepts_writes(one)]
+    if len(standbys) == 1 and not writable:
+        return Choice(cluster=standbys[0])
+    return Choice(cluster=None, why_none="; ".join(obstacles.values()))
+
+
+def accepts_writes(cluster: Cluster) -> bool:
+    """This is the cluster's role, so that its own failover moves no gate."""
+    return not cluster.report.register.is_standby_cluster
+
+
+def replaces(successor: RouteReport, other: RouteReport) -> bool:
+    """A promoted cluster replaces those that wrote its data before: its upstream, and theirs."""
+    promotion = successor.register.promotion
+    if successor.register.is_standby_cluster or promotion is None or promotion.kind != REPLACEMENT:
+        return False
+    return promotion.system_id in _system_ids(other) and _first_term(other) <= promotion.parent
+
+
+def _first_term(report: RouteReport) -> int:
+    """Return the timeline from which on the cluster has written its present data; 0 if it has done
+    so from the beginning."""
+    register = report.register
+    restore = register.restore
+    is_restored = restore is not None and restore.old_system_id not in _system_ids(report)
+    return max(
+        register.promotion.term if register.promotion else 0,
+        restore.term if restore and is_restored else 0,
+    )
+
+
+def _system_ids(report: RouteReport) -> set[str]:
+    return {report.register.system_id, report.former_system_id} - {""}
+
+
+def _successors(cluster: Cluster, clusters: Sequence[Cluster]) -> list[Cluster]:
+    others = (one for one in clusters if one is not cluster and one.given)
+    return [one for one in others if replaces(one.report, cluster.report)]
+
+
+def _is_rehearsal(cluster: Cluster, given: Set[str]) -> bool:
+    """A gate that was given no other cluster has nowhere else to go, and serves the rehearsal."""
+    promotion = cluster.report.register.promotion
+    if promotion is None or promotion.kind != REHEARSAL or not accepts_writes(cluster):
+        return False
+    listed = tuple(cluster.report.api_urls.values())
+    others = given - set(cluster.given)
+    return not all(any(one.startswith(f"{url}/") for one in listed) for url in others)
+
+
+def _may_stay(
+    following: Following, clusters: Sequence[Cluster], heard: Collection[Cluster], given: Set[str]
+) -> bool:
+    """Leaving closes all sessions. So the gate stays with a cluster that nobody replaces, and with
+    a primary that it has served since before its successor's promotion, as in a drill."""
+    own = following.cluster
+    if not accepts_writes(own) or _is_rehearsal(own, given):
+        return False
+    if not (successors := _successors(own, clusters)):
+        return following.serves or own in heard
+    seen = following.seen_as_standbys
+    return following.serves and not any(seen.isdisjoint(one.given) for one in successors)
+
+
+def _may_wait_for(
+    own: Cluster, clusters: Sequence[Cluster], heard: Collection[Cluster], given: Set[str]
+) -> bool:
+    """Whether to keep the readers on a cluster that is silent or demoted."""
+    if not own.given or _is_rehearsal(own, given):
+        return False
+    return not accepts_writes(own) or (own not in heard and not _successors(own, clusters))
+
+
+def _obstacle(
+    cluster: Cluster, clusters: Sequence[Cluster], heard: Collection[Cluster], given: Set[str]
+) -> str:
+    """Say why a cluster that accepts writes gets no writers; empty if it may."""
+    name = _describe(cluster)
+    if successors := _successors(cluster, clusters):
+        return (
+            f"the cluster of {name} was replaced by that of {_describe(successors[0])}: start that "
+            "one, demote it, or remove its agents from the gate's --agent"
+        )
+    if _is_rehearsal(cluster, given):
+        return (
+            f"the cluster of {name} was promoted as a rehearsal: to use it, run `pgregent "
+            "promote-cluster --replace` there"
+        )
+    if 2 * len(cluster.given) <= len(given) and _has_silent_stranger(cluster, clusters, heard):
+        return (
+            f"{name} has other data than the cluster of the agents that do not answer: correct the "
+            "gate's --agent"
+        )
+    return ""
+
+
+def _has_silent_stranger(
+    cluster: Cluster, clusters: Sequence[Cluster], heard: Collection[Cluster]
+) -> bool:
+    """One given address may have been reused by an unrelated cluster."""
+    own = _system_ids(cluster.report)
+    silent = (one for one in clusters if one.given and one not in heard and accepts_writes(one))
+    return any(own.isdisjoint(_system_ids(one.report)) for one in silent)
+
+
+def primary_address(cluster: Cluster) -> str:
+    """Return the primary's host and port, or else its name."""
+    report = cluster.report
+    name = report.register.primary.name
+    records = (
+        one for one in (report.member, report.primary) if one and one.incarnation.name == name
+    )
+    return next((f"{one.host}:{one.port}" for one in records), name)
+
+
+def _describe(cluster: Cluster) -> str:
+    name = cluster.report.register.primary.name
+    address = primary_address(cluster)
+    return name if address == name else f"{name} ({address})"

@@ -1,0 +1,1 @@
+"""Forwards clients' connections to the members. Begin with `server.py`."""

@@ -1,0 +1,193 @@
+"""Which cluster a gate follows in the cases that the model of two sites leaves out."""
+
+import json
+from dataclasses import replace
+
+import pytest
+
+from pgregent.adapters.entry.route_table import Port
+from pgregent.core.codec import decode, encode
+from pgregent.core.routing.route_reports import RouteReport
+from pgregent.core.types.register import REHEARSAL, REPLACEMENT, Restore
+from pgregent.gate.state_file import StateFile
+from tests.gate.sites import Gate, promoted, report, standby
+
+FIRST, SECOND = report("a1"), promoted("b1", REPLACEMENT)
+UNRELATED = report("c1", system_id="2")
+
+
+def restored(name: str, *, term: int, old_system_id: str) -> RouteReport:
+    member = report(name).member.incarnation
+    restore = Restore(
+        id=1,
+        member=member,
+        term=term,
+        at=0,
+        old_primary=member,
+        old_system_id=old_system_id,
+        old_until=0,
+    )
+    return report(name, seq=5, term=term, restore=restore)
+
+
+def test_a_gate_that_starts_waits_for_each_given_agent() -> None:
+    gate = Gate("a1 b1")
+    gate.cluster.receive("a1", FIRST)
+    assert gate.table.routes.primary is None
+    gate.cluster.lose("b1")
+    assert gate.table.routes.primary == ("a1", 5432)
+
+
+def test_clients_are_told_why_they_get_no_server() -> None:
+    for second in (promoted("b1", ""), UNRELATED):
+        gate = Gate("a1 b1")
+        assert not gate.hears(FIRST, at={"b1": second})
+        assert "a1:5432" in gate.table.routes.reason
+        assert f"{second.member.host}:5432" in gate.table.routes.reason
+    gate = Gate("a1 b1")
+    gate.hears(FIRST, SECOND)
+    gate = gate.restarted()
+    assert not gate.hears(FIRST) and "replaced" in gate.table.routes.reason
+
+
+def test_the_restart_of_an_agent_does_not_settle_a_rivalry() -> None:
+    gate = Gate("a1 b1")
+    gate.hears(FIRST, promoted("b1", ""))
+    gate.cluster.lose("a1")
+    assert gate.table.routes.primary is None
+
+
+def test_a_primary_that_responds_keeps_its_clients_while_its_agents_are_away() -> None:
+    rival = promoted("b1", "")
+    gate = Gate("a1 b1")
+    gate.hears(FIRST)
+    gate = Gate("a1 b1", gate.cluster.memory, gate.table.routes)
+    gate.cluster.lose("a1")
+    gate.cluster.receive("b1", rival)
+    assert gate.table.routes.primary == ("a1", 5432)
+    assert gate.hears(rival) == "b1"
+
+
+@pytest.mark.parametrize(
+    ("first", "is_replaced"),
+    [
+        pytest.param(report("a1", seq=9, term=40), True, id="after failovers"),
+        pytest.param(restored("a1", term=40, old_system_id="1"), True, id="restored in place"),
+        pytest.param(
+            replace(report("a1", system_id="9"), former_system_id="1"), True, id="upgraded"
+        ),
+        pytest.param(restored("a1", term=40, old_system_id="8"), False, id="recovered later"),
+        pytest.param(promoted("a1", ""), False, id="another standby cluster"),
+    ],
+)
+def test_a_replacement_covers_the_upstream_whatever_becomes_of_it(
+    first: RouteReport, is_replaced: bool
+) -> None:
+    assert Gate("a1 b1").hears(first, SECOND) == ("b1" if is_replaced else "")
+
+
+def test_a_replacement_ends_when_the_successors_agents_are_no_longer_given() -> None:
+    def gate_with(given: str, scopes: str = "") -> Gate:
+        return Gate(given, StateFile(None, given.split(), scopes.split(), content).memory)
+
+    gate = Gate("a1 b1 b2")
+    gate.hears(FIRST, replace(SECOND, scope="second"))
+    state = StateFile(None, ["a1", "b1", "b2"], ())
+    state.update(gate.cluster.memory)
+    content = state.content()
+    assert not gate_with("a1 b1 added").hears(FIRST)
+    assert gate_with("a1 b2").hears(FIRST) == "a1"
+    assert gate_with("a1 b1", "main").hears(FIRST) == "a1"
+    assert decode(RouteReport, content, "").scope == "second", "release 0.5 reads the file"
+
+
+def test_a_member_that_has_missed_the_promotion_does_not_end_the_replacement() -> None:
+    gate = Gate("a1 b1 b2")
+    gate.hears(FIRST, SECOND)
+    gate = gate.restarted()
+    assert not gate.hears(FIRST, report("b2", "b1", term=0))
+    assert gate.hears(FIRST, standby("b1")) == "a1", "both sites have returned to snapshots"
+
+
+def test_a_successor_is_found_through_a_member_that_was_not_given() -> None:
+    gate = Gate("a1 b1")
+    gate.hears(FIRST, standby("b1"))
+    assert gate.hears(promoted("b2", REPLACEMENT)) == "b2"
+    assert not Gate("a1").hears(UNRELATED), "nothing leads to that agent"
+
+
+@pytest.mark.parametrize("restarts", [False, True])
+def test_a_cluster_may_return_to_snapshots(restarts: bool) -> None:
+    gate = Gate("a1 a2")
+    assert gate.hears(report("a1", "a2", seq=9, term=2), report("a2", seq=9, term=2)) == "a2"
+    gate = gate.restarted() if restarts else gate
+    assert gate.hears(FIRST) == ("a1" if restarts else "")
+    assert gate.hears(FIRST, report("a2", "a1")) == "a1"
+
+
+def test_a_standby_that_leaves_with_the_newest_register_closes_no_session() -> None:
+    gate = Gate("a1 a2")
+    gate.hears(FIRST, report("a2", "a1", seq=2))
+    changes = []
+    gate.feed._set_routes = changes.append
+    gate.cluster.lose("a2")
+    assert {routes.primary for routes in changes} == {("a1", 5432)}
+
+
+def test_a_name_that_has_moved_outweighs_the_file_but_ends_no_session() -> None:
+    gate = Gate("db")
+    assert gate.hears(at={"db": FIRST}) == "a1"
+    assert gate.hears(FIRST, at={"db": UNRELATED}) == "a1"
+    assert gate.cluster.rival_primaries == ["a1:5432", "c1:5432"]
+    assert gate.restarted().hears(FIRST, at={"db": UNRELATED}) == "c1"
+
+
+def test_one_reused_address_does_not_get_the_writers_of_a_silent_cluster() -> None:
+    gate = Gate("a1 a2 a3 a4")
+    gate.hears(FIRST, *(report(name, "a1") for name in ("a2", "a3", "a4")))
+    assert not gate.hears(at=dict.fromkeys(("a1", "a2"), UNRELATED))
+    assert gate.hears(at=dict.fromkeys(("a1", "a2", "a3"), UNRELATED)) == "c1"
+
+
+def test_a_gate_that_was_given_only_a_rehearsal_serves_it() -> None:
+    rehearsal = replace(promoted("b1", REHEARSAL), api_urls={"b2": "b2/patroni"})
+    assert Gate("b1 b2").hears(rehearsal) == "b1"
+    assert not Gate("b1 b2 a1").hears(rehearsal)
+
+
+def test_readers_go_to_a_standby_cluster_only_without_a_better_one() -> None:
+    gate = Gate("a1 b1")
+    gate.hears(standby("b1"))
+    assert gate.table.pick(Port.RO, 0) == ("b1", 5432)
+    gate.hears(FIRST, standby("b1"))
+    assert gate.table.pick(Port.RO, 0) == ("a1", 5432)
+    gate.hears(standby("a1", seq=2), standby("b1"))
+    assert gate.table.pick(Port.RO, 0) == ("a1", 5432), "a demotion ends no reader's session"
+
+
+def test_no_client_stays_with_the_cluster_that_a_gate_has_left() -> None:
+    gate = Gate("a1 a2 b1")
+    gate.hears(FIRST, report("a2", "a1"))
+    assert gate.table.pick(Port.RO, 0) == ("a2", 5432)
+    # Each cluster numbers its registers by itself, so the successor's may have a lower number.
+    assert gate.hears(report("a2", "a1", seq=99, term=0), SECOND) == "b1"
+    assert gate.table.pick(Port.RO, 0) == ("b1", 5432), "the old cluster"
+    assert not gate.table.may_stay(Port.RO, ("a2", 5432), 1)
+
+
+def test_a_remembered_address_gets_no_clients_once_another_cluster_has_it() -> None:
+    gate = Gate("a1")
+    gate.hears(FIRST)
+    gate = Gate("a1", gate.cluster.memory, gate.table.routes)
+    gate.cluster.decide()
+    gate.cluster.check_address(FIRST)
+    assert gate.table.routes.primary == ("a1", 5432)
+    gate.cluster.check_address(replace(UNRELATED, member=replace(UNRELATED.member, host="a1")))
+    assert gate.table.routes.primary is None
+
+
+def test_the_file_of_release_5_names_its_cluster_unless_an_agent_was_removed() -> None:
+    content = json.dumps(json.loads(encode(FIRST)) | {"given": ["a1", "b1"], "strangers": ["b1"]})
+    memory = StateFile(None, ["a1", "b1", "added"], (), content.encode()).memory
+    assert memory.is_following and [one.report for one in memory.clusters] == [FIRST]
+    assert not StateFile(None, ["b1"], (), content.encode()).memory.clusters
