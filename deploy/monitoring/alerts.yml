@@ -1275,7 +1275,7 @@ groups:
         for: 5m
         labels: {severity: warning, kind: gate_has_rival}
         annotations:
-          summary: "{{ $labels.scope }}{{ with $labels.member }}, {{ . }}{{ end }}: a gate hears two clusters with the same data that accept writes"
+          summary: "{{ $labels.scope }}{{ with $labels.member }}, {{ . }}{{ end }}: a gate hears more than one cluster that accepts writes"
           remedy: "run `pgregent demote-cluster` on one, or remove its agents from the gate"
           runbook: docs/monitoring.md#doctor
 

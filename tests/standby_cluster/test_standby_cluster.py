@@ -5,11 +5,13 @@ import subprocess
 from collections.abc import Iterator
 from pathlib import Path
 
+import psycopg
 import pytest
 
 from tests.rigs import preloaded
 from tests.rigs.cluster.command import run_command
 from tests.rigs.cluster.configured import HOST, PASSWORD, ConfiguredCluster
+from tests.rigs.cluster.local_gate import LocalGate, local_gate
 from tests.rigs.cluster.plain import as_postgres, own
 from tests.rigs.waiting import LIMIT_S, until
 
@@ -112,10 +114,45 @@ def test_the_sites_change_places(sites: tuple[ConfiguredCluster, ConfiguredClust
     promoted = second.cli("promote-cluster", "--force")
     assert promoted.code == 0, promoted.message
     primary = second.wait_passing("/primary")
+    assert second.status(primary)["register"]["promotion"]["kind"] == "replacement"
     second.sql(primary, "INSERT INTO rows VALUES (2)")
     for name in ("a1", "a2"):
         _count(first, name, 2)
     second.wait_passing("/sync", *({"b1", "b2"} - {primary}))
+
+
+def test_a_rehearsal_gets_no_writers_until_the_upstream_follows_it(
+    sites: tuple[ConfiguredCluster, ConfiguredCluster], tmp_path: Path
+) -> None:
+    def writes_to(gate: LocalGate) -> int:
+        """Return the port of the server that commits a row."""
+        address = {"host": HOST, "port": gate.port}
+        with psycopg.connect(**address, user="postgres", password=PASSWORD) as conn:
+            return conn.execute(
+                "INSERT INTO rows VALUES (0) RETURNING inet_server_port()"
+            ).fetchone()[0]
+
+    def kind() -> str:
+        return second.status(primary)["register"]["promotion"]["kind"]
+
+    first, second = sites
+    second.wait_passing("/standby-leader")
+    agents = [f"--agent=http://{HOST}:{port}" for site in sites for port in site.rest.values()]
+    assert first.cli("promote-cluster", "--force", "--replace").code == 2
+    with local_gate(tmp_path, *agents) as gate:
+        promoted = second.cli("promote-cluster", "--force")
+        assert promoted.code == 0 and "--replace" in promoted.out, promoted.message
+        primary = second.wait_passing("/primary")
+        assert (kind(), writes_to(gate)) == ("rehearsal", first.ports["a1"])
+        for option, expected in (("--replace", "replacement"), ("--rehearsal", "rehearsal")):
+            assert second.cli("promote-cluster", "--force", option).code == 0
+            assert (kind(), writes_to(gate)) == (expected, first.ports["a1"])
+        with local_gate(tmp_path, *agents) as started:
+            assert writes_to(started) == first.ports["a1"]
+        port = second.ports[primary]
+        assert first.cli("demote-cluster", "--force", f"--host={HOST}", f"--port={port}").code == 0
+        until("it is the replacement", lambda: kind() == "replacement")
+        assert writes_to(gate) == port
 
 
 def test_a_site_that_went_on_alone_gives_way(

@@ -3,10 +3,11 @@ demotes it. A demotion discards what was written since the promotion, as after a
 
 from typing import Any
 
+from pgregent.core.events import DeclarePromotion
 from pgregent.core.replication.upstream import REMOTE
 from pgregent.core.types.durable import Stage
 from pgregent.core.types.observation import PgState
-from pgregent.core.types.register import Register
+from pgregent.core.types.register import REHEARSAL, REPLACEMENT, Register
 from pgregent.core.types.settings import Settings
 from tests.rigs.sim.chaos import Chaos
 from tests.rigs.sim.cluster import Cluster
@@ -18,6 +19,7 @@ from tests.rigs.sim.operators import change_settings
 
 MAX_TIMELINE = 10
 """The upstream cluster's timelines end here, below those that a promoted standby cluster takes."""
+DECLARES_AFTER = 4.0
 GIVES_UP_AFTER = 40.0
 """The operator takes a promotion back after this many seconds if no member's PostgreSQL runs."""
 
@@ -140,9 +142,18 @@ def _promote(chaos: Chaos) -> bool:
     # promote-cluster refuses a cluster that does not exist yet: it would be created by initdb.
     if chaos.register is None or not chaos.nodes()[0].settings.is_standby_cluster:
         return False
+    _declare(chaos, REHEARSAL)
     change_settings(chaos, is_standby_cluster=False, promotes=True)
+    chaos.world.call(DECLARES_AFTER, None, _declare, chaos, REPLACEMENT)
     chaos.world.call(GIVES_UP_AFTER, None, _give_up, chaos)
     return True
+
+
+def _declare(chaos: Chaos, kind: str) -> None:
+    """Every agent is asked, so also one that wrongly takes itself for the leader."""
+    for agent in (node.agent for node in chaos.nodes() if node.agent):
+        if (register := agent.state.register) is not None:
+            agent.post(DeclarePromotion(term=register.term, kind=kind))
 
 
 def _give_up(chaos: Chaos) -> None:

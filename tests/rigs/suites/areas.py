@@ -105,6 +105,7 @@ IN_CI = (
     "scenario/test_scenario.py::test_backup_and_consumers_survive_a_switchover",
     "adapters/peers/test_reconnect.py::test_a_probe_waits_for_a_distant_member",
     "adapters/peers/test_peers.py",
+    "gate/test_choice_model.py",
     "gate/test_gate.py::test_a_thousand_idle_sessions",
     "api/test_cluster.py::test_agents_with_tls_are_asked_with_it",
     "cli/test_cli.py::test_a_port_that_is_taken_names_its_process",

@@ -627,7 +627,7 @@ BY_SUBJECT = {
         ),
         "gate_has_rival": Kind(
             severity=WARNING,
-            summary="a gate hears two clusters with the same data that accept writes",
+            summary="a gate hears more than one cluster that accepts writes",
             remedy="run `pgregent demote-cluster` on one, or remove its agents from the gate",
         ),
         "pooler_blocked": Kind(

@@ -68,3 +68,28 @@ def test_if_all_standbys_lag_only_the_primary_is_left() -> None:
         agent.state.settings = replace(agent.state.settings, read_only_max_lag=0.0)
     story.run(1.5)
     assert used(story) == [2, 3]
+
+
+def lags(story: Story, name: str) -> bool:
+    agent = story[name].agent
+    assert agent is not None and agent.state.heartbeats.published is not None
+    return name in agent.state.heartbeats.published.lagging
+
+
+def test_a_standby_that_is_cut_off_from_everything_counts_as_lagging() -> None:
+    story = Story(clients=False, read_only_max_lag=6.0)
+    story.isolate("n3")
+    write_for(story, 5)
+    assert not lags(story, "n3")
+    write_for(story, 7)
+    assert lags(story, "n3")
+    story.heal()
+    story.until("it takes readers again", lambda: not lags(story, "n3"), 30.0)
+
+
+def test_a_standby_that_knows_that_there_is_no_primary_keeps_its_readers() -> None:
+    story = Story(clients=False, read_only_max_lag=2.0)
+    for name in ("n1", "n2"):
+        story.isolate(name)
+    story.run(15.0)
+    assert not lags(story, "n3")
