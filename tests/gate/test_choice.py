@@ -66,6 +66,7 @@ def test_a_primary_that_responds_keeps_its_clients_while_its_agents_are_away() -
     gate.cluster.receive("b1", rival)
     assert gate.table.routes.primary == ("a1", 5432)
     assert gate.hears(rival) == "b1"
+    assert not gate.hears(FIRST), "a short outage has moved the gate back"
 
 
 @pytest.mark.parametrize(
@@ -191,3 +192,30 @@ def test_the_file_of_release_5_names_its_cluster_unless_an_agent_was_removed() -
     memory = StateFile(None, ["a1", "b1", "added"], (), content.encode()).memory
     assert memory.is_following and [one.report for one in memory.clusters] == [FIRST]
     assert not StateFile(None, ["b1"], (), content.encode()).memory.clusters
+
+
+def test_an_outage_of_the_replacement_sends_no_writer_to_a_copy() -> None:
+    gate = Gate("a1 b1")
+    gate.hears(FIRST, SECOND)
+    for term in (13, 50):
+        copy = {"a1": restored("c1", term=term, old_system_id="8")}
+        assert gate.hears(SECOND, at=copy) == "b1"
+        assert not gate.hears(at=copy)
+    assert not gate.restarted().hears(at={"a1": restored("d1", term=13, old_system_id="8")})
+
+
+@pytest.mark.parametrize("kind", [REPLACEMENT, REHEARSAL])
+def test_an_agent_of_release_5_does_not_hide_the_promotion(kind: str) -> None:
+    older = report("b0", "b1", seq=2, term=26)
+    gate = Gate("a1 b0 b1")
+    gate.hears(older, promoted("b1", kind))
+    gate.hears(older)
+    assert gate.restarted().hears(FIRST, older) == ("" if kind == REPLACEMENT else "a1")
+
+
+def test_members_that_seemed_to_be_two_clusters_become_one() -> None:
+    gate = Gate("b1 b2")
+    gate.hears(standby("b1"), replace(standby("b2"), identities=("b2",)))
+    known = {"identities": ("b1", "b2")}
+    reports = (report("b1", seq=2, term=26), report("b2", "b1", seq=2, term=26))
+    assert gate.hears(*(replace(one, **known) for one in reports)) == "b1"

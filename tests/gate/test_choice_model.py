@@ -51,6 +51,8 @@ class World:
     """The site that the running gate has last given writers, until it has left that site."""
     has_witnessed: bool = False
     """True if it has served that site without a break since the other was a standby cluster."""
+    has_seen_rival: bool = False
+    """True if the other site has accepted writes beside the served one since then."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -69,7 +71,17 @@ def expected(world: World) -> int | None:
     unreplaced = [n for n in usable if not ((other := others[n]) and other.replaces(sites[n]))]
     if world.served in (usable if world.has_witnessed else unreplaced):
         return world.served
-    return unreplaced[0] if len(unreplaced) == 1 else None
+    return unreplaced[0] if len(unreplaced) == 1 and not is_awaited(world, unreplaced[0]) else None
+
+
+def is_awaited(world: World, only: int) -> bool:
+    """Whether the other site, which may only have a short outage, keeps the writers from `only`."""
+    site, other = world.sites[only], world.last_heard[1 - only]
+    if world.links[1 - only] or not other or other.role in (STANDBY, REHEARSAL):
+        return False
+    if site.replaces(other) or (site.term > other.term and not world.has_seen_rival):
+        return False
+    return other.role == REPLACEMENT or world.served == 1 - only
 
 
 def changes_of_sites(world: World, limit: int) -> Iterator[tuple[str, World]]:
@@ -100,7 +112,9 @@ def steps(state: State, limit: int) -> Iterator[tuple[str, State]]:
     for name, (heard, memory) in (
         files | ({"an image": state.image} if state.image else {})
     ).items():
-        fresh = replace(world, last_heard=heard, served=None, has_witnessed=False)
+        fresh = replace(
+            world, last_heard=heard, served=None, has_witnessed=False, has_seen_rival=False
+        )
         yield f"a start with {name}", replace(state, world=fresh, memory=memory, routes=None)
     if state.image is None and all(world.links):
         yield "an image is made", replace(state, image=(world.last_heard, state.memory))
@@ -122,8 +136,13 @@ def settled(state: State, path: tuple[str, ...]) -> State:
     followed = NAMES.index(gate.cluster.known.member.host) if gate.cluster.known else None
     sees_standby = any(world.sites[n].role == STANDBY for n in reached)
     is_unbroken = world.has_witnessed and wanted == world.served
+    is_still_rival = world.has_seen_rival and followed == world.served
+    sees_rival = wanted is not None and len(reached) == 2
     world = replace(
-        world, served=followed, has_witnessed=wanted is not None and (sees_standby or is_unbroken)
+        world,
+        served=followed,
+        has_witnessed=wanted is not None and (sees_standby or is_unbroken),
+        has_seen_rival=(sees_rival or is_still_rival) and not sees_standby,
     )
     routes = gate.table.routes if memory.is_following else None
     return replace(state, world=world, memory=memory, routes=routes)
@@ -158,6 +177,7 @@ def test_writers_go_where_the_operator_has_said(limit: int) -> None:
     [
         ("replaces", lambda *_: False),
         ("_is_rehearsal", lambda *_: False),
+        ("_awaited", lambda *_: ""),
         ("_may_stay", lambda *_: False),
         ("_may_stay", lambda following, *_: following.serves),
     ],

@@ -139,6 +139,9 @@ def test_a_rehearsal_gets_no_writers_until_the_upstream_follows_it(
     second.wait_passing("/standby-leader")
     agents = [f"--agent=http://{HOST}:{port}" for site in sites for port in site.rest.values()]
     assert first.cli("promote-cluster", "--force", "--replace").code == 2
+    only_a_standby = {"host": HOST, "port": first.ports["a2"], "primary_slot_name": None}
+    assert second.patch("b1", "/config", {"standby_cluster": only_a_standby}) == 200
+    first.wait_sql("a2", "SELECT count(*) FROM pg_stat_replication", [(1,)])
     with local_gate(tmp_path, *agents) as gate:
         promoted = second.cli("promote-cluster", "--force")
         assert promoted.code == 0 and "--replace" in promoted.out, promoted.message

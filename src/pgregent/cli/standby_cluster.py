@@ -68,7 +68,15 @@ def promote_cluster(target: Target, rehearsal: bool, replace: bool, force: bool)
     _set_standby_cluster(target, {})
     _wait_for_role(target, "primary")
     require_commits(target, "it is promoted")
+    if recorded is not None and _kind_in(poll_agents_or_fail(target)) != recorded.kind:
+        recorded = None
+        warn("warning: an agent of release 0.5 has promoted, and has not recorded the kind")
     _explain(recorded)
+
+
+def _kind_in(statuses: Statuses) -> str:
+    register = statuses.judged.get("register")
+    return register.get("promotion", {}).get("kind", "") if register else ""
 
 
 def _set_kind(target: Target, kind: str) -> PromotionKind:
@@ -78,7 +86,7 @@ def _set_kind(target: Target, kind: str) -> PromotionKind:
         register = statuses.judged.get("register")
         if register is None:
             continue
-        if answer and register.get("promotion", {}).get("kind") == answer.kind:
+        if answer and _kind_in(statuses) == answer.kind:
             return answer
         request = SetPromotionKind(term=register["term"], kind=answer.kind if answer else kind)
         again = ask_agent(target, register["primary"]["name"], request, _ASK_UPSTREAM_S)
@@ -93,6 +101,11 @@ def _explain(recorded: PromotionKind | None) -> None:
             "demoted. If it accepts writes again, a gate that starts admits no writer."
         )
     elif recorded.kind == REPLACEMENT:
+        if recorded.is_unchecked:
+            click.echo(
+                "No server of the upstream cluster could be asked. If that cluster is still in "
+                "use, run `pgregent promote-cluster --rehearsal` now."
+            )
         click.echo(
             "This cluster replaces its upstream, so gates that were given both move here. A gate "
             "that has used the upstream's primary all along stays there until that one stops."

@@ -22,6 +22,8 @@ class Following:
     """True if its primary accepts writes, or still responds while no agent is heard."""
     seen_as_standbys: Set[str] = frozenset()
     """The given agents that reported a standby cluster since `serves` was last False."""
+    seen_as_rivals: Set[str] = frozenset()
+    """Those whose cluster has accepted writes beside this one, and has not been demoted since."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -41,7 +43,10 @@ def choose(
     if following is not None and _may_stay(following, clusters, heard, given):
         return Choice(cluster=following.cluster)
     writable = [one for one in heard if one.given and accepts_writes(one)]
-    obstacles = {one.given: _obstacle(one, clusters, heard, given) for one in writable}
+    obstacles = {
+        one.given: _obstacle(one, clusters, given) or _awaited(one, clusters, heard, following)
+        for one in writable
+    }
     candidates = [one for one in writable if not obstacles[one.given]]
     if len(candidates) == 1:
         return Choice(cluster=candidates[0])
@@ -124,9 +129,7 @@ def _may_wait_for(
     return not accepts_writes(own) or (own not in heard and not _successors(own, clusters))
 
 
-def _obstacle(
-    cluster: Cluster, clusters: Sequence[Cluster], heard: Collection[Cluster], given: Set[str]
-) -> str:
+def _obstacle(cluster: Cluster, clusters: Sequence[Cluster], given: Set[str]) -> str:
     """Say why a cluster that accepts writes gets no writers; empty if it may."""
     name = _describe(cluster)
     if successors := _successors(cluster, clusters):
@@ -137,23 +140,36 @@ def _obstacle(
     if _is_rehearsal(cluster, given):
         return (
             f"the cluster of {name} was promoted as a rehearsal: to use it, run `pgregent "
-            "promote-cluster --replace` there"
-        )
-    if 2 * len(cluster.given) <= len(given) and _has_silent_stranger(cluster, clusters, heard):
-        return (
-            f"{name} has other data than the cluster of the agents that do not answer: correct the "
-            "gate's --agent"
+            "promote-cluster --replace` there, or give the gate only its members"
         )
     return ""
 
 
-def _has_silent_stranger(
-    cluster: Cluster, clusters: Sequence[Cluster], heard: Collection[Cluster]
-) -> bool:
-    """One given address may have been reused by an unrelated cluster."""
-    own = _system_ids(cluster.report)
-    silent = (one for one in clusters if one.given and one not in heard and accepts_writes(one))
-    return any(own.isdisjoint(_system_ids(one.report)) for one in silent)
+def _awaited(
+    cluster: Cluster,
+    clusters: Sequence[Cluster],
+    heard: Collection[Cluster],
+    following: Following | None,
+) -> str:
+    """Say which silent cluster keeps the writers from `cluster`; empty if none does. An outage must
+    not send them to an unrelated cluster, nor away from a replacement or the followed cluster,
+    unless `cluster` has been promoted since, without a record."""
+    is_rival = following is not None and not following.seen_as_rivals.isdisjoint(cluster.given)
+    for silent in clusters:
+        register = silent.report.register
+        kind = register.promotion.kind if register.promotion else ""
+        is_writable = accepts_writes(silent) and kind != REHEARSAL
+        if silent in heard or not silent.given or not is_writable or _successors(silent, clusters):
+            continue
+        is_unrelated = _system_ids(cluster.report).isdisjoint(_system_ids(silent.report))
+        is_chosen = kind == REPLACEMENT or (following is not None and following.cluster is silent)
+        continues = cluster.report.register.term > register.newest_term and not is_rival
+        if is_unrelated or (is_chosen and not continues):
+            return (
+                f"{_describe(cluster)} does not replace the cluster of {_describe(silent)}, which "
+                "does not answer: start that one, or remove its agents from the gate's --agent"
+            )
+    return ""
 
 
 def primary_address(cluster: Cluster) -> str:

@@ -19,9 +19,10 @@ class Memory:
 
     clusters: tuple[Cluster, ...] = ()
     is_following: bool = False
-    """True if the gate follows the first of `clusters`. This and `seen_as_standbys` count only for
-    a process that continues the sessions."""
+    """True if the gate follows the first of `clusters`. This and the other fields of a
+    `Following` count only for a process that continues the sessions."""
     seen_as_standbys: tuple[str, ...] = ()
+    seen_as_rivals: tuple[str, ...] = ()
 
 
 NOTHING = Memory()
@@ -116,12 +117,14 @@ class FollowedCluster:
         stays = following is not None and chosen is following.cluster
         others = (one for one in clusters if one is not chosen and one.given)
         self.memory = Memory(
-            clusters=(chosen, *others) if chosen else tuple(others),
-            is_following=chosen is not None,
-            seen_as_standbys=tuple(
-                sorted(following.seen_as_standbys if following and stays else ())
-            ),
+            clusters=(chosen, *others) if chosen else tuple(others), is_following=chosen is not None
         )
+        if following is not None and stays:
+            self.memory = replace(
+                self.memory,
+                seen_as_standbys=tuple(sorted(following.seen_as_standbys)),
+                seen_as_rivals=tuple(sorted(following.seen_as_rivals)),
+            )
         self._apply(before, why_none, stays=stays)
         if self.memory != before:
             self._on_change(self.memory)
@@ -134,13 +137,17 @@ class FollowedCluster:
     def _following(self, cluster: Cluster) -> Following:
         routes = self._feed.refresh()
         serves = routes.primary is not None and (not routes.is_remembered or self.primary_responds)
-        seen = {url for url, one in self.reports.items() if one.register.is_standby_cluster}
-        seen.update(self.memory.seen_as_standbys)
-        is_unbroken = serves and accepts_writes(cluster)
+        standbys = {url for url, one in self.reports.items() if one.register.is_standby_cluster}
+        seen = {*standbys, *self.memory.seen_as_standbys}
+        own = reports_of(cluster, self.reports)
+        rivals = set(self.memory.seen_as_rivals)
+        if any(report.member.serving for report in own.values()):
+            rivals.update(self.reports.keys() - own.keys())
         return Following(
             cluster=cluster,
             serves=serves,
-            seen_as_standbys=self.given & seen if is_unbroken else frozenset(),
+            seen_as_standbys=self.given & seen if serves and accepts_writes(cluster) else set(),
+            seen_as_rivals=self.given & (rivals - standbys),
         )
 
     def _apply(self, before: Memory, why_none: str, *, stays: bool) -> None:

@@ -19,6 +19,8 @@ class Cluster:
     """The one with the newest register, and with the addresses of all members."""
     given: tuple[str, ...]
     """The given agents that belonged to this cluster when they were last heard."""
+    taken: tuple[str, ...] = ()
+    """Those that did so earlier, and now belong to another cluster."""
 
 
 def is_of_cluster(report: RouteReport, known: RouteReport) -> bool:
@@ -48,7 +50,13 @@ def with_reports(
     for url, report in sorted(reports.items()):
         if url in given and not any(is_of_cluster(report, one.report) for one in clusters):
             clusters.append(Cluster(report=report, given=()))
-    return [_updated(one, reports, given, is_outdated=one in outdated) for one in clusters]
+    updated: list[Cluster] = []
+    for cluster in clusters:
+        new = _updated(cluster, reports, given, is_outdated=cluster in outdated)
+        # Members that knew nothing of each other may have seemed to be two clusters.
+        is_repeated = any(one.given and is_of_cluster(new.report, one.report) for one in updated)
+        updated.append(replace(new, given=()) if is_repeated else new)
+    return updated
 
 
 def _updated(
@@ -61,7 +69,13 @@ def _updated(
     own = reports_of(cluster, reports)
     urls = {*own, *(url for url in cluster.given if url not in reports)}
     report = _newest(list(own.values()), cluster.report, is_outdated=is_outdated)
-    return Cluster(report=report, given=tuple(sorted(urls.intersection(given))))
+    taken = {*cluster.given, *cluster.taken}.intersection(given) - urls
+    kept = urls.intersection(given)
+    # A silent cluster is gone if another one has most of its addresses.
+    is_gone = not own and len(taken) > len(kept)
+    return Cluster(
+        report=report, given=() if is_gone else tuple(sorted(kept)), taken=tuple(sorted(taken))
+    )
 
 
 def _newest(reports: list[RouteReport], known: RouteReport, *, is_outdated: bool) -> RouteReport:
@@ -74,7 +88,15 @@ def _newest(reports: list[RouteReport], known: RouteReport, *, is_outdated: bool
     hears_primary = any(one.member.incarnation.base == register.primary.base for one in reports)
     is_replacement = register.promotion is not None and register.promotion.kind == REPLACEMENT
     counts = not hears_primary and (is_replacement or not is_outdated)
-    newest = max([*reports, known] if counts else reports, key=lambda one: one.register.seq)
+    newest = max([*reports, known] if counts else reports, key=_order)
+    # An agent of release 0.5 leaves the promotion out.
+    is_kept = is_replacement or newest.register.seq == register.seq
+    if is_kept and newest.register.promotion is None and not newest.register.is_standby_cluster:
+        newest = replace(newest, register=replace(newest.register, promotion=register.promotion))
     # Older reports can add or change a member's address, but remove no member.
     current = [r for r in reports if r.register.seq == newest.register.seq] or [known, *reports]
     return replace(newest, api_urls={n: url for r in current for n, url in r.api_urls.items()})
+
+
+def _order(report: RouteReport) -> tuple[int, bool]:
+    return report.register.seq, report.register.promotion is not None

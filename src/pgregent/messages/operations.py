@@ -174,6 +174,8 @@ class PromotionKind(Accepted):
     kind: str
     writing_upstream: str = ""
     """The upstream's server that accepts writes, if that has decided the kind."""
+    is_unchecked: bool = False
+    """True if it is a replacement because no server of the upstream could be asked."""
 
 
 @dataclass(frozen=True, kw_only=True)

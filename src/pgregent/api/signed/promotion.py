@@ -41,13 +41,14 @@ class SignedPromotion:
         config = self.server.config
         upstream = config.upstream_cluster
         host, port = (upstream.host, upstream.port) if upstream else ("", "")
-        servers = [] if request.kind else await former_upstream.ask(config, host, port)
-        writing = next((server.address for server in servers if server.accepts_writes), "")
+        servers = [] if request.kind else await former_upstream.ask_with_senders(config, host, port)
+        writing = next((str(one.server) for one in servers if one.accepts_writes), "")
         kind = request.kind or (REHEARSAL if writing else REPLACEMENT)
+        is_unchecked = not request.kind and not servers
         self.post(
             DeclarePromotion(term=request.term, kind=kind, upstream_host=host, upstream_port=port)
         )
-        return PromotionKind(kind=kind, writing_upstream=writing)
+        return PromotionKind(kind=kind, writing_upstream=writing, is_unchecked=is_unchecked)
 
     async def run(self) -> None:
         """Until cancelled, make a rehearsal the replacement once its upstream follows it."""
