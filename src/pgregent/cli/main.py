@@ -55,7 +55,7 @@ COMMANDS = {
     "backup": ("backup", "List, take and test backups."),
     "claim-archive": (
         "claim_archive",
-        "Take the WAL archive over from a cluster that is permanently gone.",
+        "Declare the WAL archive this cluster's own.",
     ),
     "restore": ("restore", "Bring the whole cluster back to an earlier state, from a backup."),
     "reinit": ("reinit", "Reclone standbys: rebuild them from a new base backup."),

@@ -5,11 +5,12 @@ import time
 from dataclasses import replace
 from pathlib import Path
 from types import SimpleNamespace
+from typing import Any, cast
 
 import pytest
 
 from pgregent.api.status import run_id
-from pgregent.backups.admission import Admission, save_admission
+from pgregent.backups.admission import Admission, load_admission, save_admission
 from pgregent.backups.ownership import endpoints, guard
 from pgregent.backups.ownership.messages import ClaimArchive
 from pgregent.core.errors import Refused, Unavailable
@@ -256,3 +257,82 @@ async def test_only_the_running_primary_takes_a_claim(
         await claim(copy, "an earlier run")
     await claim(copy)
     assert copy.archives
+
+
+async def test_only_a_copy_logs_the_foreign_archive_and_only_once(
+    original: Member, stanza: Stanza, clock: Clock, tmp_path: Path, caplog: pytest.LogCaptureFixture
+) -> None:
+    second = Member(tmp_path / "second").create_data()
+    copy = original.restored_copy()
+    for member, role, lines in (
+        (original, None, 0),
+        (second, standby_leader(), 0),
+        (copy, None, 1),
+    ):
+        await member.start(stanza.command, role)
+        for _ in range(2):
+            await clock.looks(member, LATER_S)
+        assert caplog.text.count("claim-archive") == lines
+
+
+async def test_a_displaced_standby_keeps_looking_until_its_cluster_has_the_archive_again(
+    original: Member, stanza: Stanza, clock: Clock
+) -> None:
+    own = stanza.record.read_text()
+    copy = original.restored_copy()
+    await copy.start(stanza.command)
+    await copy.guard.claim()
+    with refused("foreign_archive"):
+        await original.begin_backup()
+    await original.start(stanza.command, standby())
+    await clock.looks(original)
+    assert original.findings == [FOREIGN_ARCHIVE]
+    stanza.record.write_text(own)
+    await clock.looks(original, SOON_S)
+    assert not original.findings
+
+
+async def test_a_damaged_file_does_not_make_a_running_owner_a_suspect(
+    original: Member, stanza: Stanza
+) -> None:
+    (original.config.state_dir / "archive-admission.json").write_text("damaged")
+    stanza.was_read()
+    await original.reload(stanza.command)
+    assert original.archives and not stanza.was_read()
+
+
+async def test_a_stanza_is_upgraded_unless_it_was_last_seen_to_be_another_clusters(
+    original: Member, stanza: Stanza, clock: Clock, tmp_path: Path
+) -> None:
+    def is_marked(member: Member) -> bool:
+        admission = load_admission(member.config.state_dir)
+        return admission is not None and bool(admission.foreign_key)
+
+    before_upgrade = Stanza(tmp_path / "before the upgrade", SYSTEM_ID - 1)
+    copy = original.restored_copy()
+    await copy.start(stanza.command)
+    await clock.looks(copy)
+    assert is_marked(copy)
+    for member in (original, copy):
+        await member.start(before_upgrade.command)
+        await clock.looks(member)
+        assert not is_marked(member)
+
+
+@pytest.mark.parametrize("is_admitted", [True, False])
+async def test_a_new_agent_releases_the_wal_that_its_predecessor_may_have_held(
+    original: Member, stanza: Stanza, clock: Clock, is_admitted: bool
+) -> None:
+    """It has taken a running server over, whose files it has not written."""
+    if not is_admitted:
+        save_admission(original.config.state_dir, Admission())
+    calls: list[bool] = []
+
+    async def hold_wal(holds: bool) -> None:
+        calls.append(holds)
+
+    server = SimpleNamespace(config=original.config, hold_wal=hold_wal)
+    original.guard = guard.ArchiveGuard(original.node, cast(Any, server), original.guard._keys)
+    for _ in range(2):
+        await clock.looks(original, LATER_S)
+    assert calls == ([] if is_admitted else [False])

@@ -8,17 +8,25 @@ from pathlib import Path
 
 import pytest
 
-from pgregent.adapters.postgres import postmaster
-from pgregent.adapters.postgres.datadir import pgbackrest_info, recovery, replica_method
+from pgregent.adapters.postgres import postmaster, tablespaces
+from pgregent.adapters.postgres.datadir import (
+    pg_rewind,
+    pgbackrest_info,
+    recovery,
+    replica_method,
+    rewind_wal,
+    swap,
+)
 from pgregent.adapters.postgres.datadir.repair import directory
 from pgregent.adapters.postgres.datadir.source_version import other_bin_dir
 from pgregent.adapters.postgres.server_config import ServerConfig
 from pgregent.adapters.postgres.standby import upstream_host
 from pgregent.core.errors import Refused
+from pgregent.core.reasons import REWIND_NOT_BEGUN
 from pgregent.ports.postgres import ReplicaMethod, Upstream
 from pgregent.utilities.wal_names import segment_name
 from tests.adapters.postgres.archive.test_restore_command import recycle_wal
-from tests.adapters.postgres.datadir.diverging import follows
+from tests.adapters.postgres.datadir.diverging import follows, fork, start_pair
 from tests.adapters.postgres.datadir.test_rewind import diverged, segments
 from tests.adapters.postgres.storage import layout
 from tests.adapters.postgres.storage.layout import link, write
@@ -148,3 +156,44 @@ async def test_a_rewind_is_not_stopped_by_a_pid_that_another_process_has_now(
         await step(upstream(n2))
         assert not (data_dir / "postmaster.pid").exists()
     await follows(members, n1, n2)
+
+
+async def test_without_a_host_only_a_command_can_clone(members: Members) -> None:
+    server = await members.add("n1")
+    with refused("", "standby_cluster.host is not set"):
+        await server.prepare_clone(Upstream(name="the archive", host="", port=0))
+
+
+async def test_a_primary_that_has_crashed_is_rewound(members: Members) -> None:
+    n1, n2 = await members.add("n1"), await members.add("n2")
+    await start_pair(members, n1, n2)
+    await fork(n1, n2)
+    await n1.stop(True)
+    await n1.prepare_rewind(upstream(n2))
+    await n1.rewind(upstream(n2))
+    await follows(members, n1, n2)
+
+
+async def test_a_failure_after_pg_rewind_has_ended_is_not_called_harmless(
+    members: Members, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    def fail(*_: object) -> None:
+        raise Refused("the disk is full")
+
+    n1, n2 = await diverged(members)
+    await n1.stop(False)
+    await n1.prepare_rewind(upstream(n2))
+    monkeypatch.setattr(pg_rewind, "BEGINS_WRITING", "a line that this pg_rewind does not print")
+    monkeypatch.setattr(rewind_wal, "put_back", fail)
+    with pytest.raises(Refused, match="disk is full") as failure:
+        await n1.rewind(upstream(n2))
+    assert failure.value.code != REWIND_NOT_BEGUN
+
+
+def test_two_directories_are_set_aside_within_one_second(
+    config: ServerConfig, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(tablespaces, "timestamp_name", lambda: "20270101T000000")
+    first = swap._next_aside(config.data_dir)
+    first.mkdir()
+    assert swap._next_aside(config.data_dir) > first
