@@ -171,7 +171,7 @@ def test_no_client_stays_with_the_cluster_that_a_gate_has_left() -> None:
     gate.hears(FIRST, report("a2", "a1"))
     assert gate.table.pick(Port.RO, 0) == ("a2", 5432)
     # Each cluster numbers its registers by itself, so the successor's may have a lower number.
-    assert gate.hears(report("a2", "a1", seq=99, term=0), SECOND) == "b1"
+    assert gate.hears(report("a2", "a1", seq=99, term=0), SECOND) == "b1", "the old cluster"
     assert gate.table.pick(Port.RO, 0) == ("b1", 5432), "the old cluster"
     assert not gate.table.may_stay(Port.RO, ("a2", 5432), 1)
 

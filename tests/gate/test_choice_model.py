@@ -121,7 +121,7 @@ def steps(state: State, limit: int) -> Iterator[tuple[str, State]]:
 
 
 def settled(state: State, path: tuple[str, ...]) -> State:
-    """Let the gate hear what it can, and compare its choice with the rules."""
+    """Let the gate hear what it can, and compare its choice with `expected`."""
     world = state.world
     reached = [n for n in (0, 1) if world.links[n]]
     heard = tuple(world.sites[n] if n in reached else world.last_heard[n] for n in (0, 1))

@@ -6,7 +6,7 @@ DISKS = "tests/adapters/postgres/storage/test_vanished_disks.py::"
 REDUNDANCY = "tests/doctor/checks/test_redundancy.py::"
 STORAGE = "tests/doctor/checks/test_storage.py::"
 GATE_HEALTH = "tests/gate/test_gate_health.py::"
-ROUTES = "tests/gate/test_routes.py::"
+CHOICE = "tests/gate/test_choice.py::"
 WARMUP = "tests/warmup/test_giving_way.py::"
 
 SERVICE_MUTANTS: tuple[Mutant, ...] = (
@@ -43,10 +43,10 @@ SERVICE_MUTANTS: tuple[Mutant, ...] = (
     Mutant(
         name="gate keeps the routes of the cluster that it has left",
         file="gate/cluster.py",
-        old="        self._feed.forget()\n",
-        new="",
+        old="self._feed.forget()",
+        new="pass",
         why="Clients stay with the replaced cluster.",
-        caught_by=ROUTES + "test_no_client_stays_with_the_cluster_that_a_gate_has_left",
+        caught_by=CHOICE + "test_no_client_stays_with_the_cluster_that_a_gate_has_left",
         says="the old cluster",
         breaks_safety=False,
     ),

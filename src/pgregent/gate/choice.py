@@ -2,7 +2,7 @@
 
 A promoted standby cluster, a rehearsal, a restored cluster and a staging copy all have the same
 data on a later timeline. Only the operator can tell them apart, and `promote-cluster` records that
-as the register's `Promotion`. tests/gate/test_choice_model.py checks the rules.
+as the register's `Promotion`. tests/gate/test_choice_model.py checks the choice.
 """
 
 from collections.abc import Collection, Sequence, Set

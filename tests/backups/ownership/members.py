@@ -20,10 +20,17 @@ from pgregent.backups.ownership.cluster_keys import ClusterKeys
 from pgregent.backups.ownership.guard import ArchiveGuard
 from pgregent.core.state import State
 from pgregent.utilities.timeline_history import with_takeover
-from tests.rigs.api.members import LOOPBACK, node, primary
+from tests.rigs.api.members import LOOPBACK, N1, STANDBY, node, primary, with_register
+from tests.rigs.api.members import state as state_of
 from tests.rigs.dcs.memory_dcs import MemoryDcs
 
 SYSTEM_ID = 22
+
+
+def standby_leader() -> State:
+    made = with_register(state_of(N1, STANDBY), is_standby_cluster=True, term=0, sync_sets=())
+    made.peers.clear()
+    return made
 
 
 class Member:

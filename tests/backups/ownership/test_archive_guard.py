@@ -12,7 +12,7 @@ from pgregent.backups.repositories.pgbackrest import upgrade_stanza
 from pgregent.core.backoff import Backoff
 from pgregent.core.errors import Refused, Unavailable
 from pgregent.core.types.problem_kinds import FOREIGN_ARCHIVE
-from tests.backups.ownership.members import SYSTEM_ID, Directory, Member, Stanza
+from tests.backups.ownership.members import SYSTEM_ID, Directory, Member, Stanza, standby_leader
 from tests.rigs.api.members import primary, standby
 from tests.rigs.dcs.memory_dcs import MemoryDcs
 from tests.rigs.refusals import refused
@@ -94,7 +94,9 @@ async def test_an_outage_of_the_owners_dcs_does_not_open_the_archive_to_a_copy(
     original: Member, stanza: Stanza
 ) -> None:
     original.dcs.set_unavailable()
-    await original.begin_backup()
+    for role in (primary(), standby_leader()):
+        await original.start(stanza.command, role)
+        await original.begin_backup()
     copy = original.restored_copy()
     copy.dcs.set_unavailable()
     await copy.start(stanza.command)

@@ -14,13 +14,12 @@ from pgregent.backups.admission import Admission, load_admission, save_admission
 from pgregent.backups.ownership import endpoints, guard
 from pgregent.backups.ownership.messages import ClaimArchive
 from pgregent.core.errors import Refused, Unavailable
-from pgregent.core.state import State
 from pgregent.core.types.observation import PgState
 from pgregent.core.types.problem_kinds import FOREIGN_ARCHIVE, WORK_FAILING
 from pgregent.utilities import repeated_work
-from tests.backups.ownership.members import SYSTEM_ID, Directory, Member, Stanza
+from tests.backups.ownership.members import SYSTEM_ID, Directory, Member, Stanza, standby_leader
 from tests.backups.ownership.test_archive_guard import frequent_checks, original, stanza
-from tests.rigs.api.members import N1, STANDBY, primary, standby, state, with_register
+from tests.rigs.api.members import primary, standby
 from tests.rigs.dcs.memory_dcs import MemoryDcs
 from tests.rigs.refusals import refused
 from tests.rigs.waiting import eventually
@@ -45,12 +44,6 @@ def clock(monkeypatch: pytest.MonkeyPatch) -> Clock:
         monkeypatch.setattr(
             module, "time", SimpleNamespace(monotonic=lambda: made.now, time=time.time)
         )
-    return made
-
-
-def standby_leader() -> State:
-    made = with_register(state(N1, STANDBY), is_standby_cluster=True, term=0, sync_sets=())
-    made.peers.clear()
     return made
 
 

@@ -1,8 +1,6 @@
 """Records in the register whether a promoted standby cluster replaces its upstream.
 
 Nothing is retried here: whoever has asked sees the result in the register, and asks again.
-
-Changes: dcs.
 """
 
 from dataclasses import replace

@@ -100,7 +100,7 @@ class Poolers:
     It is only passed on in heartbeats; no decision depends on it."""
 
 
-@dataclass(slots=True)
+@dataclass(slots=True, kw_only=True)
 class ReplayLag:
     """Measurements of the standbys' replay lag, which keep new read-only sessions away from
     standbys that are too far behind; see core/routing/read_only_lag.py."""

@@ -26,13 +26,13 @@ from pgregent.core.reasons import REWIND_NOT_BEGUN
 from pgregent.ports.postgres import ReplicaMethod, Upstream
 from pgregent.utilities.wal_names import segment_name
 from tests.adapters.postgres.archive.test_restore_command import recycle_wal
-from tests.adapters.postgres.datadir.diverging import follows, fork, start_pair
+from tests.adapters.postgres.datadir.diverging import follows
 from tests.adapters.postgres.datadir.test_rewind import diverged, segments
 from tests.adapters.postgres.storage import layout
 from tests.adapters.postgres.storage.layout import link, write
 from tests.rigs.durability import all_synced
 from tests.rigs.postgresql import pg
-from tests.rigs.postgresql.members import Members, shown, upstream
+from tests.rigs.postgresql.members import Members, run, shown, upstream
 from tests.rigs.refusals import refused
 
 BACKUP = pgbackrest_info.Backup(label="F", system_id=1, timeline=1, start_lsn=0, stop_lsn=0, size=0)
@@ -165,9 +165,9 @@ async def test_without_a_host_only_a_command_can_clone(members: Members) -> None
 
 
 async def test_a_primary_that_has_crashed_is_rewound(members: Members) -> None:
-    n1, n2 = await members.add("n1"), await members.add("n2")
-    await start_pair(members, n1, n2)
-    await fork(n1, n2)
+    n1, n2 = await diverged(members)
+    # pg_rewind's own crash recovery would remove the WAL of the last common checkpoint.
+    await run(n1, "SELECT pg_create_physical_replication_slot('keeps_wal', true)")
     await n1.stop(True)
     await n1.prepare_rewind(upstream(n2))
     await n1.rewind(upstream(n2))
