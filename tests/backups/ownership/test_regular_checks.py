@@ -1,8 +1,10 @@
 """When an agent looks at its archive's owner by itself. These tests need no server."""
 
 import json
+import shutil
 import time
 from dataclasses import replace
+from functools import partial
 from pathlib import Path
 from types import SimpleNamespace
 from typing import Any, cast
@@ -11,7 +13,9 @@ import pytest
 
 from pgregent.api.status import run_id
 from pgregent.backups.admission import Admission, load_admission, save_admission
+from pgregent.backups.decisions.ownership import Claim
 from pgregent.backups.ownership import endpoints, guard
+from pgregent.backups.ownership.cluster_keys import ClusterKeys
 from pgregent.backups.ownership.messages import ClaimArchive
 from pgregent.core.errors import Refused, Unavailable
 from pgregent.core.types.observation import PgState
@@ -19,7 +23,7 @@ from pgregent.core.types.problem_kinds import FOREIGN_ARCHIVE, WORK_FAILING
 from pgregent.utilities import repeated_work
 from tests.backups.ownership.members import SYSTEM_ID, Directory, Member, Stanza, standby_leader
 from tests.backups.ownership.test_archive_guard import frequent_checks, original, stanza
-from tests.rigs.api.members import primary, standby
+from tests.rigs.api.members import N1, STANDBY, primary, standby
 from tests.rigs.dcs.memory_dcs import MemoryDcs
 from tests.rigs.refusals import refused
 from tests.rigs.waiting import eventually
@@ -239,7 +243,8 @@ async def test_only_the_running_primary_takes_a_claim(
         monkeypatch.setattr(endpoints, "signed_route", lambda _, served: served)
         monkeypatch.setattr(endpoints, "Served", lambda _, handler: handler)
         [handler] = endpoints.routes(member.node, b"key", member.guard)
-        await handler(ClaimArchive(started_at=started_at or run_id(member.state)))
+        answer = await handler(ClaimArchive(started_at=started_at or run_id(member.state)))
+        assert answer.claimed
 
     copy = original.restored_copy()
     await copy.start(stanza.command, standby())
@@ -277,9 +282,9 @@ async def test_a_displaced_standby_keeps_looking_until_its_cluster_has_the_archi
     await copy.guard.claim()
     with refused("foreign_archive"):
         await original.begin_backup()
-    await original.start(stanza.command, standby())
+    await original.start(stanza.command, standby(N1))
     await clock.looks(original)
-    assert original.findings == [FOREIGN_ARCHIVE]
+    assert (original.archives, original.findings) == (True, [FOREIGN_ARCHIVE])
     stanza.record.write_text(own)
     await clock.looks(original, SOON_S)
     assert not original.findings
@@ -288,9 +293,11 @@ async def test_a_displaced_standby_keeps_looking_until_its_cluster_has_the_archi
 async def test_a_damaged_file_does_not_make_a_running_owner_a_suspect(
     original: Member, stanza: Stanza
 ) -> None:
-    (original.config.state_dir / "archive-admission.json").write_text("damaged")
+    file = original.config.state_dir / "archive-admission.json"
     stanza.was_read()
-    await original.reload(stanza.command)
+    for harm in (partial(file.write_text, "damaged"), file.unlink):
+        harm()
+        await original.reload(stanza.command)
     assert original.archives and not stanza.was_read()
 
 
@@ -329,3 +336,83 @@ async def test_a_new_agent_releases_the_wal_that_its_predecessor_may_have_held(
     for _ in range(2):
         await clock.looks(original, LATER_S)
     assert calls == ([] if is_admitted else [False])
+
+
+async def test_a_former_primary_stops_reporting_the_record_that_it_could_not_write(
+    original: Member, stanza: Stanza, clock: Clock
+) -> None:
+    stanza.record.write_text("")
+    stanza.refusal.write_text("1")
+    for _ in range(3):
+        await clock.looks(original, SOON_S)
+    assert original.findings == [WORK_FAILING]
+    original.state.postgres = STANDBY
+    await clock.looks(original)
+    assert not original.findings
+
+
+@pytest.mark.parametrize("has_own_directory", [False, True])
+async def test_a_cloned_machine_does_not_take_its_originals_mount_point_for_a_new_archive(
+    original: Member, clock: Clock, tmp_path: Path, has_own_directory: bool
+) -> None:
+    directories = [Directory(tmp_path / name) for name in ("archive", "own")]
+    await original.start(directories[0].command)
+    await clock.looks(original)
+    for directory in directories:
+        shutil.rmtree(directory.record.parent)
+    clone = original.cloned_machine()
+    await clone.start(directories[has_own_directory].command)
+    assert clone.archives is has_own_directory
+
+
+async def test_a_copy_stays_one_if_the_repository_fails_right_after_its_start(
+    original: Member, stanza: Stanza, clock: Clock, tmp_path: Path
+) -> None:
+    copy = Member(tmp_path / "from pg_basebackup").create_data()
+    await copy.start(stanza.command)
+    stanza.record.write_text('"')
+    for _ in ("this agent", "the next one"):
+        await clock.looks(copy)
+        assert (copy.archives, copy.findings) == (False, [FOREIGN_ARCHIVE])
+        await copy.start(stanza.command)
+
+
+async def test_a_claim_that_the_dcs_has_not_kept_is_no_success(
+    original: Member, stanza: Stanza, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    async def lose(*_: object) -> None:
+        pass
+
+    copy = original.restored_copy()
+    await copy.start(stanza.command)
+    monkeypatch.setattr(ClusterKeys, "store", lose)
+    with pytest.raises(Unavailable):
+        await copy.guard.claim()
+
+
+async def test_a_check_that_finds_nothing_new_writes_nothing(
+    original: Member, stanza: Stanza, clock: Clock, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    async def write(*_: object) -> None:
+        raise AssertionError("the DCS was written")
+
+    monkeypatch.setattr(original.dcs, "cas", write)
+    stanza.refusal.write_text("1")
+    file = original.config.state_dir / "archive-admission.json"
+    inode = file.stat().st_ino
+    stanza.was_read()
+    await clock.looks(original)
+    assert (stanza.path / "readings").read_text() == "\n"
+    assert file.stat().st_ino == inode and not (stanza.path / "refused").exists()
+
+
+async def test_a_damaged_claim_is_written_again_and_a_lost_race_is_an_error() -> None:
+    keys = ClusterKeys(dcs=MemoryDcs(), namespace="/service", scope="demo")
+    await keys.dcs.cas("/service/demo/pgregent-archive", 0, b"{")
+    identity, claim = await keys.fetch()
+    assert identity and claim == Claim()
+    await keys.store(Claim(archive="mine"))
+    assert await keys.fetch() == (identity, Claim(archive="mine"))
+    stale = SimpleNamespace(read=MemoryDcs().read, cas=keys.dcs.cas)
+    with pytest.raises(Unavailable):
+        await replace(keys, dcs=stale).store(Claim())
