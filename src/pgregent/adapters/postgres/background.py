@@ -8,7 +8,12 @@ import math
 from pgregent.adapters.postgres.monitor import end_of_wal
 from pgregent.adapters.postgres.monitor.observer import Observer
 from pgregent.adapters.postgres.server_config import ServerConfig
-from pgregent.adapters.postgres.standby import catch_up_from_archive, divergence, upstream_archive
+from pgregent.adapters.postgres.standby import (
+    abandoned_timelines,
+    catch_up_from_archive,
+    divergence,
+    upstream_archive,
+)
 from pgregent.adapters.postgres.standby.catch_up_from_archive import ArchiveRestorer
 from pgregent.core.backoff import Backoff
 from pgregent.core.errors import Refused, Unavailable
@@ -125,6 +130,9 @@ class BackgroundTasks:
             found = await divergence.compare(
                 config, self._observer, upstream_cluster, upstream, self._last_comparison
             )
+            if found.diverged_at == 0 and found.end is not None:
+                replayed = Position(found.end.timeline, found.replay_lsn)
+                await self._files(abandoned_timelines.remove_histories, config.data_dir, replayed)
         except (Refused, Unavailable) as error:
             self._failed_comparisons += 1
             self._warn(f"could not compare this standby with the upstream cluster: {error}")

@@ -15,6 +15,7 @@ from pgregent.adapters.postgres.wal.timelines import newest_segments
 from pgregent.core.types.observation import NEEDS_CLONE
 from pgregent.core.types.problem_kinds import SLOT_LOST, SLOT_MISSING, STANDBY_STUCK
 from pgregent.core.wal.divergence import diverged_at
+from pgregent.utilities.atomic_files import write_file
 from tests.adapters.postgres.archive.test_restore_command import add, archived, recycle_wal, rows
 from tests.adapters.postgres.storage.test_clone import configure
 from tests.rigs.postgresql import pg
@@ -332,3 +333,27 @@ async def test_a_slot_that_both_sites_list_moves_at_both(
         await b1.keep_slots(())
     assert b1.slots.kept.positions["shared"] > before["shared"]
     assert b1.slots.kept.positions["local"] == before["local"]
+
+
+async def test_the_history_of_a_rehearsal_does_not_keep_a_member_from_the_next_timeline(
+    members: Members,
+) -> None:
+    """After a demotion, a rewound member can get that history back from one that is not rewound
+    yet. PostgreSQL only ever tries the highest timeline."""
+    a1 = await first_site(members)
+    b1, b2 = [await follower(members, name, a1) for name in ("b1", "b2")]
+    for server in (b1, b2):
+        await server.clone(server.followed())
+        await start(members, server)
+        await has(server, [])
+    await b2.seal(1, NOBODY)
+    await b2.promote(26, NOBODY)
+    await run(a1, "INSERT INTO public.t VALUES (1)")
+    await has(b1, [1])
+    for history in sorted((b2.config.data_dir / "pg_wal").glob("*.history")):
+        write_file(
+            b1.config.data_dir / "pg_wal" / history.name, history.read_bytes(), b1.config.owner
+        )
+    await new_timeline(members, a1, 2)
+    await run(a1, "INSERT INTO public.t VALUES (2)")
+    await has(b1, [1, 2])
