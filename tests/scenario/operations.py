@@ -22,8 +22,10 @@ from tests.scenario import cluster_stop, copies, findings, forgotten_rows, repai
 from tests.scenario.backups import PgBackRest
 from tests.scenario.consumers import TABLE, Consumers
 from tests.scenario.contents import stored_keys
+from tests.scenario.gated import LocalGate
 from tests.scenario.lost_marker import lose_marker_and_trust
 from tests.scenario.missing_disk import reboot_without_disk
+from tests.scenario.rehearsal import rehearse
 from tests.scenario.system import CLUSTER_SLOT, TAGS, Cluster, System, say, wait_through_errors
 from tests.scenario.upgrades import Upgrades
 
@@ -39,8 +41,16 @@ _FAILBACK_AFTER_S, _FAILBACK_EVERY_S = 2, 3600
 
 class Operations:
     def __init__(
-        self, system: System, consumers: Consumers, upgrades: Upgrades, writers: Writers, seed: int
+        self,
+        system: System,
+        consumers: Consumers,
+        upgrades: Upgrades,
+        writers: Writers,
+        *,
+        gate: LocalGate,
+        seed: int,
     ) -> None:
+        self._gate = gate
         self._upgrades, self._consumers, self._writers = upgrades, consumers, writers
         self._system, self._decoder = system, consumers.decoder
         self._random = random.Random(seed)
@@ -628,6 +638,11 @@ class Operations:
             system.wait_replayed(*system.running(old))
             system.follow(streaming=False)
 
+    def rehearsal(self) -> None:
+        self._start_absent()
+        options = self._random.choice([[], ["--rehearsal"]])
+        rehearse(self._system, self._gate, self._writers, options)
+
     def patroni(self) -> None:
         """Give the active cluster back to Patroni, and adopt it again."""
         self._start_absent()
@@ -715,6 +730,7 @@ OPERATIONS: dict[str, tuple[Callable[[Operations], None], int]] = {
     "claim-archive": (Operations.claim_archive, 0),
     "cleanup-job": (Operations.cleanup_job, 0),
     "swap": (Operations.swap, 2),
+    "rehearsal": (Operations.rehearsal, 1),
     "patroni": (Operations.patroni, 1),
     "minor": (Operations.minor, 1),
     "upgrade": (Operations.upgrade, 0),
@@ -750,6 +766,7 @@ NOT_IN_RELEASES = (
     "warmup",
     "lose-successor",
     "agent-without-dcs",
+    "rehearsal",
     *USING_BACKUPS,
 )
 """Operations whose names begin like this are not drawn for an earlier release."""

@@ -135,7 +135,7 @@ def run(plan: Plan) -> None:
             writers = stack.enter_context(AdjustableWriters(TABLE, clients))
             checks = Checks(system, consumers, writers, plan.seed, plan.unchecked_slots)
             upgrades = Upgrades(system, machine, consumers, newer)
-            operations = Operations(system, consumers, upgrades, writers, plan.seed)
+            operations = Operations(system, consumers, upgrades, writers, gate=gate, seed=plan.seed)
             _operate(plan, system, operations, checks, writers=writers, pooled=pooled, gate=gate)
         except BaseException:
             _keep_logs(plan.logs, base, system)
