@@ -93,7 +93,7 @@ def cluster(bin_dir: Path, tmp_path_factory: pytest.TempPathFactory) -> Iterator
         (out / "cluster.yml").write_text(yaml.safe_dump(values))
         assert run_cli("init", "-o", str(out)).code == 0
         found.options = (out / "db1/pgbackrest.conf").read_text().partition("[main]")[0]
-        found.store = out.with_name("s3")
+        found.s3_dir = out.with_name("s3")
         found.schedule = {"full": YEARLY}
         found.start().wait_healthy()
         until("the first backup", lambda: found.listing()["backups"], timeout=LONG_S, every=5)
@@ -142,7 +142,7 @@ def test_a_gap_fails_the_test_and_splits_the_span(cluster: WithBackups) -> None:
     [(lost,)] = cluster.sql(cluster.primary(), "SELECT pg_walfile_name(pg_switch_wal())")
     cluster.repository("check")
     [file] = cluster.repository("repo-ls", "--recurse", f"--filter={lost}-", "archive").split()
-    delete_object(cluster.store, f"main/archive/{file}")
+    delete_object(cluster.s3_dir, f"main/archive/{file}")
     assert lost in cluster.run("backup", "test", code=1)
     cluster.run("backup", "run")
     assert [span["gap"] for span in cluster.listing()["restorable"]] == [lost, None]
