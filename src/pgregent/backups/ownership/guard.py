@@ -91,9 +91,10 @@ class ArchiveGuard:
         self._writes = Attempts(PAUSES)
         self._awaits_lock = False
         """True if a backup has kept the last record from being written."""
-        self._is_applied = False
-        """False while the server's files may still be those of an earlier agent."""
         self._admission = load_admission(server.config.state_dir) or self._first_admission()
+        self._is_applied = self._admission.key == self._key(server.config)
+        """False while the server may differ from `holds_wal`: an earlier agent may have held its
+        WAL, or a reload has failed."""
 
     @classmethod
     def attach(
@@ -224,6 +225,7 @@ class ArchiveGuard:
         async with self._one_at_a_time:
             config = self._server.config
             found = await self._check(config)
+            failure: Exception | None = None
             try:
                 if self._may_write(config, found):
                     is_foreign = found.ownership is Ownership.FOREIGN
@@ -231,30 +233,33 @@ class ArchiveGuard:
                     if await self._update_claim(config, found, displaces=displaces):
                         found = await self._check(config)
                     self._awaits_lock = not await self._record(config, found)
-                self._writes.reset()
             except (Refused, Unavailable, OSError) as error:
-                self._writes.note_failure(error)
+                failure = error
             if self._key(config) == self._key(self._server.config):
                 try:
                     await self._apply(config, found)
                 except (Refused, Unavailable) as error:
-                    self._writes.note_failure(error)
+                    failure = error
+            if failure is None:
+                self._writes.reset()
+            else:
+                self._writes.note_failure(failure)
             return found
 
     async def _apply(self, config: ServerConfig, found: _Check) -> None:
         is_held = must_hold_wal(found.ownership, found.member)
-        was_held = self._server.config.holds_wal
-        may_be_held = not self._is_applied and self._admission.key != self._key(config)
-        if is_held != was_held or may_be_held:
+        if is_held != self._server.config.holds_wal or not self._is_applied:
             self._is_applied = False
             await self._server.hold_wal(is_held)
-        self._is_applied = True
+            self._is_applied = True
         await self._remember(config, found)
 
     async def _remember(self, config: ServerConfig, found: _Check) -> None:
         """Raises Refused."""
         key = self._key(config)
-        if found.ownership.is_ours and not self._is_claim_due(found):
+        # A restore's --original-is-gone must be kept until the DCS has the claim.
+        is_claim_due = self._admission.original_is_gone and not found.member.has_claim
+        if found.ownership.is_ours and not is_claim_due:
             await self._save(Admission(key=key, owner_at=self._own_fingerprint))
         elif self._is_standby_cluster:
             await self._save(replace(self._admission, key=key, foreign_key=""))
@@ -298,11 +303,6 @@ class ArchiveGuard:
                 with suppress(Unavailable):
                     found.add(await self._keys.identity_of(record.scope))
         return found
-
-    def _is_claim_due(self, found: _Check) -> bool:
-        """True from a restore with --original-is-gone until the DCS has its claim."""
-        is_stored = found.ownership.is_ours and found.member.has_claim
-        return self._admission.original_is_gone and not is_stored
 
     def _may_write(self, config: ServerConfig, found: _Check) -> bool:
         leads = self._node.serving or self._node.is_standby_leader
