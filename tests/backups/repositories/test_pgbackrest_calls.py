@@ -61,12 +61,14 @@ async def test_missing_files_are_found_and_spoil_the_backups_that_need_them(
     assert not await source.tablespaces(second)
 
     regular, slow = RepeatedChecks(), RepeatedChecks()
+    monkeypatch.setattr(completeness, "_CHEAP_S", LIMIT_S)
     assert await regular.check(call, "main", diff, afresh=False) is Files.COMPLETE
     with monkeypatch.context() as patch:
         patch.setattr(completeness, "_CHEAP_S", 0.0)
         patch.setattr(completeness, "_PAUSE_FACTOR", 10**6)
         assert await slow.check(call, "main", diff, afresh=False) is Files.COMPLETE
     next(repository.backups.glob(f"{diff.stored.label}/pg_data/backup_label*")).unlink()
+    assert await regular.check(call, "main", diff, afresh=False) is Files.INCOMPLETE
     assert await slow.check(call, "main", diff, afresh=False) is Files.COMPLETE
     assert not slow.was_incomplete(diff) and not slow.was_incomplete(full)
     assert await slow.check(call, "main", diff, afresh=True) is Files.INCOMPLETE
@@ -148,3 +150,12 @@ async def test_the_archive_and_a_backup_are_read_despite_a_warning(repository: R
     assert (scratch / segment).stat().st_size == listed.segment_size
     await source.copy(listed, 1, place, {space.oid: cold})
     assert (place / link).resolve() == cold and any(cold.glob("PG_15_*/*/*"))
+    assert "recovery_target_timeline = 'current'" in (place / "postgresql.auto.conf").read_text()
+
+    (history := site.root / "00000002.history").write_text("1\tF/0\tno recovery target\n")
+    await site.pgbackrest("archive-push", str(history))
+    for folder in (place, cold):
+        shutil.rmtree(folder)
+        make_dir(folder, config.owner)
+    await source.copy(listed, 2, place, {space.oid: cold})
+    assert "recovery_target_timeline = '2'" in (place / "postgresql.auto.conf").read_text()

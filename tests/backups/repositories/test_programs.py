@@ -1,0 +1,100 @@
+"""How the programs that read a repository are run, and whom their failures are blamed on."""
+
+import json
+import shutil
+from datetime import UTC, datetime
+from pathlib import Path
+
+import pytest
+
+from pgregent.adapters.postgres.process.tools import CommandFailed
+from pgregent.backups.decisions.route import Backup
+from pgregent.backups.repositories.listing import read_names, read_size
+from pgregent.backups.repositories.repository import DamagedBackup, reading, run, scratch_dir
+from pgregent.core.errors import Refused
+from tests.backups.restore.files import member_in, write
+from tests.rigs.refusals import refused
+
+BACKUP = Backup(
+    label="monday",
+    system_id=22,
+    major=15,
+    segment_size=1 << 24,
+    timeline=1,
+    start_lsn=0,
+    end_lsn=0,
+    time=datetime(2026, 1, 1, tzinfo=UTC),
+    size=0,
+)
+
+
+@pytest.mark.parametrize(
+    ("text", "code", "is_blamed"),
+    [
+        ("checksum mismatch", 1, True),
+        ("checksum mismatch", 125, True),
+        ("cannot execute", 126, False),
+        ("killed", -9, False),
+        ("No space left on device", 1, False),
+        ("ERROR: [050]: unable to acquire lock", 50, False),
+    ],
+)
+def test_a_backup_is_not_blamed_for_a_fault_of_the_host(
+    text: str, code: int, is_blamed: bool
+) -> None:
+    with pytest.raises(Refused, match=text[-12:]) as caught, reading(BACKUP):
+        raise CommandFailed(text, code)
+    assert isinstance(caught.value, DamagedBackup) is is_blamed
+    assert (caught.value.code == "damaged_backup") is is_blamed
+    assert ("another restore" in str(caught.value)) is (code == 50)
+
+
+async def test_a_program_gets_the_agents_variables_and_further_ones(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setenv("BUCKET", "backups")
+    argv = ["sh", "-c", "echo $BUCKET $MORE"]
+    said = await run(member_in(tmp_path), argv, "failed", env={"MORE": "spool"})
+    assert list(said) == ["backups spool"]
+
+
+async def test_a_failure_does_not_quote_a_line_of_the_configuration(tmp_path: Path) -> None:
+    argv = ["sh", "-c", "echo 'ERROR: [029]: missing = at line 3: passphrase'; exit 29"]
+    with pytest.raises(CommandFailed, match=r"at line 3$"):
+        await run(member_in(tmp_path), argv, "failed")
+
+
+async def test_temporary_files_are_in_the_state_directory_and_are_removed(tmp_path: Path) -> None:
+    config = member_in(tmp_path)
+    with refused("", "absent"):
+        async with scratch_dir(config) as scratch:
+            assert write(scratch, {"output": ""}).parent == config.state_dir
+            (scratch / "absent").read_text()
+    assert not any(config.state_dir.iterdir())
+    shutil.rmtree(config.state_dir)
+    async with scratch_dir(config) as scratch:
+        assert scratch.is_dir()
+        scratch.rmdir()
+
+
+async def test_an_archive_is_read_from_a_directory_or_from_a_listing(tmp_path: Path) -> None:
+    segment = "000000010000000000000003"
+    names = (segment, "00000002.history", "000000010000000000000004.partial")
+    listing = "".join(f"15-1/{name}-{'a' * 40}.gz\n" for name in names)
+    write(tmp_path, {"listing": listing, **{f"archive/{name}": "" for name in names}})
+    for path in ("listing", "archive"):
+        found = await read_names(tmp_path / path)
+        assert all(name in found for name in names) and names[2][:24] not in found
+    with refused("", "No such file"):
+        await read_names(tmp_path / "absent")
+
+
+async def test_only_the_data_counts_for_the_size_of_a_backup(tmp_path: Path) -> None:
+    listing = tmp_path / "listing"
+    data = {"pg_data": {"type": "path"}, "pg_data/1": {"type": "file", "size": 5}}
+    for more, size in (({"backup.manifest": {"type": "file", "size": 90}}, 5), ({}, None)):
+        listing.write_text(f"WARN: of the configuration\n{json.dumps(data | more)}\n")
+        assert await read_size(listing) == size
+    listing.write_text("{ is cut off")
+    with refused("", "could not list"):
+        await read_size(listing)
