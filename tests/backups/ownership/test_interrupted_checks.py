@@ -212,3 +212,15 @@ async def test_a_late_verdict_does_not_hold_back_the_wal_of_a_newer_command(
         (stanza.path / "hangs").unlink()
     await check
     assert copy.archives
+
+
+async def test_a_single_check_keeps_a_member_from_upgrading_a_foreign_stanza(
+    original: Member, directory: Directory, clock: Clock, tmp_path: Path
+) -> None:
+    """An earlier release has admitted this copy, so its start has checked nothing."""
+    clone = original.cloned_machine()
+    (clone.place / "data.pgregent/archive-admission.json").unlink()
+    await clone.start(directory.command, standby())
+    await clock.looks(clone)
+    with refused("foreign_archive"):
+        await upgrade_stanza(clone.config, Stanza(tmp_path / "repository").command)

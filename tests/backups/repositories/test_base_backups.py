@@ -225,7 +225,7 @@ async def test_archived_wal_is_listed_and_fetched(site: Site) -> None:
     source, backup = await site.open()
     with pytest.raises(Refused, match="mount the archive"):
         await source.archived(backup)
-    write(site.archive / "22", {SEGMENT: "wal"})
+    (write(site.archive / "22", {SEGMENT: "wal"}) / SEGMENT).chmod(0o440)
     assert SEGMENT in await source.archived(backup)
     await source.fetch(backup, SEGMENT, fetched := site.root / "fetched")
     assert (fetched.read_text(), fetched.stat().st_mode & 0o777) == ("wal", 0o600)

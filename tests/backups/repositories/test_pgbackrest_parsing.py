@@ -71,3 +71,9 @@ def test_warnings_are_not_read_as_data(printed: bytes, warnings: list[str]) -> N
     history = b"1\t0/3000000\tat restore point WARN: mine\nWARN: is data here\n"
     assert split_warnings(printed + history) == (warnings, history)
     assert parse_info(printed + info(BACKUP)) == parse_info(info(BACKUP))
+
+
+def test_an_error_may_quote_the_raw_bytes_of_an_encrypted_file() -> None:
+    quoted = b"key/value found outside of section at line 1: Salted__\x01\xff"
+    [stanza] = parse_info(info(BACKUP).replace(b"403", quoted))
+    assert "repo3-cipher-pass" in stanza.errors[3] and "Salted" not in stanza.errors[3]
