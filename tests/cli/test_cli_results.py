@@ -51,7 +51,7 @@ def test_blocked_commits_and_a_missing_upstream(bin_dir: Path, monkeypatch: pyte
 
 @pytest.mark.slow
 def test_a_standby_that_is_restarted_and_removed(bin_dir: Path, monkeypatch: pytest.MonkeyPatch):
-    monkeypatch.setattr("pgregent.client.restart._STREAMS_S", 1.0)
+    monkeypatch.setattr("pgregent.rolling.procedure.RETURN_S", 1.0)
     dynamic = {"synchronous_mode": True, "slots": {"n2": {"type": "physical"}}}
     with ConfiguredCluster(bin_dir, ("n1", "n2"), dynamic) as cluster:
         cluster.start("n1").wait_passing("/primary")

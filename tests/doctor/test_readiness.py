@@ -118,16 +118,6 @@ def test_a_server_that_would_not_start_is_not_restarted(cluster: Cluster) -> Non
     assert not list(cluster.dir.glob("nodes/*/.*trial*"))
 
 
-def test_a_refusal_after_the_first_restart_is_a_failure(cluster: Cluster) -> None:
-    """Exit code 2 would tell a script that nothing has changed."""
-    primary, standby = pair(cluster)
-    before = {name: cluster.postmaster(name) for name in (primary, standby)}
-    with rewritten(cluster.members[primary].data_dir / "postgresql.auto.conf", "work_mem = x\n"):
-        done = cluster.cli("restart", "--force", timeout=120)
-    assert [name for name, pid in before.items() if cluster.postmaster(name) != pid] == [standby]
-    assert done.code == 1, done.message
-
-
 def test_files_that_have_changed_since_they_were_read(cluster: Cluster) -> None:
     primary, standby = pair(cluster)
     files = {name: cluster.dir / "nodes" / name / "agent.yml" for name in (primary, standby)}

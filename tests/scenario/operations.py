@@ -267,6 +267,17 @@ class Operations:
         say(f"    {name}")
         cluster.command("restart", cluster.scope, name)
 
+    def locked_out_restart(self) -> None:
+        """Restart all members while the replication role cannot log in. None may be stopped."""
+        self._start_absent()
+        system, cluster = self._system, self._system.active
+        before = {name: cluster.postmaster(name) for name in system.running(cluster)}
+        system.execute("ALTER ROLE standby VALID UNTIL 'yesterday'")
+        done = cluster.command("restart", cluster.scope, *before)
+        system.execute("ALTER ROLE standby VALID UNTIL 'infinity'")
+        assert done.code == 2, done.message
+        assert {name: cluster.postmaster(name) for name in before} == before
+
     def reinit(self) -> None:
         cluster = self._cluster()
         if standbys := self._standbys(cluster):
@@ -705,6 +716,7 @@ OPERATIONS: dict[str, tuple[Callable[[Operations], None], int]] = {
     "no-fork": (Operations.no_fork, 1),
     "damage": (Operations.damage, 1),
     "restart": (Operations.restart, 2),
+    "locked-out-restart": (Operations.locked_out_restart, 1),
     "reinit": (Operations.reinit, 2),
     "repair-in-place": (Operations.repair_in_place, 3),
     "lost-marker": (Operations.lost_marker, 1),
@@ -767,6 +779,7 @@ NOT_IN_RELEASES = (
     "lose-successor",
     "agent-without-dcs",
     "rehearsal",
+    "locked-out-restart",
     *USING_BACKUPS,
 )
 """Operations whose names begin like this are not drawn for an earlier release."""

@@ -32,7 +32,7 @@ def test_backup_and_consumers_survive_changes_of_primary_and_cluster(tmp_path: P
 
 
 def test_a_rehearsal_gets_no_commit_and_leaves_no_row(tmp_path: Path) -> None:
-    play(["rehearsal", "switchover", "swap"], [15], tmp_path)
+    play(["rehearsal", "switchover", "locked-out-restart", "swap"], [15], tmp_path)
 
 
 def test_copies_and_backup_tests_leave_the_archive_intact(tmp_path: Path) -> None:

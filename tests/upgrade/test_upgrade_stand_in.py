@@ -8,8 +8,9 @@ import pytest
 from click.testing import CliRunner
 
 from pgregent.cli.main import main
-from pgregent.client.restart import restart_member
 from pgregent.client.target import Target
+from pgregent.rolling import procedure
+from pgregent.rolling.restart import restart_member
 from pgregent.upgrade.client import minor
 from tests.failover.test_sync_priority import CONFIRMS
 from tests.rigs.cluster.configured import ConfiguredCluster
@@ -18,7 +19,7 @@ from tests.rigs.waiting import LIMIT_S
 
 
 def assert_updates(cluster: ConfiguredCluster, new: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(minor, "_REJOIN_S", LIMIT_S)
+    monkeypatch.setattr(procedure, "CATCH_UP_S", LIMIT_S / 5)
     command = ["upgrade", "--to", str(new), "--force", "-c", str(cluster.file("n1"))]
     done = CliRunner().invoke(main, command, catch_exceptions=False)
 

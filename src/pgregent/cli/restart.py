@@ -15,15 +15,15 @@ from pgregent.cli.schedule import (
 from pgregent.cli.target import role_option, target_options
 from pgregent.client.members import select_members
 from pgregent.client.output import warn
-from pgregent.client.restart import (
-    Pending,
-    fetch_pending_restart,
-    restart_members,
-)
 from pgregent.client.target import Target, poll_agents_or_fail
 from pgregent.config.types import duration, version_number
 from pgregent.core.errors import Refused
 from pgregent.messages.status import Status
+from pgregent.rolling.restart import (
+    Pending,
+    fetch_pending_restart,
+    restart_members,
+)
 
 _TIMEOUT = "86400"
 
@@ -44,7 +44,7 @@ _TIMEOUT = "86400"
     default=_TIMEOUT,
     help=f"Seconds to wait for each member [default: {_TIMEOUT}].",
 )
-@click.option("--no-trial", is_flag=True, help="Do not make a trial start first.")
+@click.option("--no-trial", is_flag=True, help="Do not try a start and the logins first.")
 @terminate_option
 @force_option
 def command(
@@ -69,11 +69,12 @@ def command(
     back. There is no failover unless the start fails or takes longer than primary_start_timeout.
     Poolers are paused first, as in `switchover`.
 
-    A server that fails a trial start, as in `doctor`, is not stopped. The trial needs a file with
-    the agents' key. After a failed trial or restart, the remaining members are not restarted. The
-    exit code is then 2 if no member was stopped, otherwise 1. It is also 1 if afterwards the
-    primary does not commit, or a standby that could take over does not stream again. The command
-    does not wait for a standby that still replays its own WAL, but warns.
+    The command first tries, as `doctor` does, whether the members would start and log in again.
+    That needs a file with the agents' key. It takes the next member only when the other standbys
+    stream and could take over. Otherwise it stops, and says how to continue; a single named member
+    is restarted whatever the others do. The exit code is then 2 if no member was stopped,
+    otherwise 1. It is also 1 if in the end the primary does not commit, or a standby does not
+    stream again. If the last standby still replays its own WAL, the command only warns.
 
     With --scheduled, all selected members restart at the same time, without a trial start, and
     --pending and --pg-version are evaluated then. A member can have one scheduled restart; --force

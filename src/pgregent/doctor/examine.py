@@ -62,6 +62,13 @@ async def examine(
     return worst_first([*run_checks(cluster), *findings, *defects]), cluster
 
 
+async def ask_for_probes(
+    agents: Mapping[str, tuple[str, int]], key: Key, tls: ssl.SSLContext | None
+) -> dict[str, Probes]:
+    """Have the agents run their probes now. An agent that cannot gives an empty result."""
+    return (await _ask_all(RunProbes(), agents, key, tls))[0]
+
+
 async def examine_regularly(
     agents: Mapping[str, tuple[str, int]],
     key: Key,

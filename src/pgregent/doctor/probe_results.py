@@ -4,11 +4,15 @@ They reveal faults that would otherwise show only after a restart or a failover.
 `Probes` and its parts are JSON that other releases read (see `core.codec`).
 """
 
+import re
 from collections.abc import Mapping
 from dataclasses import dataclass, field
 
 from pgregent.core.types.unapplied import Unapplied
 from pgregent.ports.unchecked import Unchecked
+
+CROWDED = re.compile("max_wal_senders|too many")
+"""Matches the error of a login that has found no free connection."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -85,15 +85,22 @@ class Release:
         """Raises Unavailable."""
         return {p["metadata"]["name"]: _pod(p) for p in self.api.pods(self.selector(component))}
 
-    def members(self) -> Members:
-        """Raises Unavailable."""
-        pods = self.pods("member")
+    def target(self) -> Target:
+        """Return the agents at their pods' present addresses. Raises Unavailable."""
+        return self._target_of(self.pods("member"))
+
+    def _target_of(self, pods: Mapping[str, Pod]) -> Target:
         agents = {name: (pod.address, AGENT_PORT) for name, pod in pods.items() if pod.address}
         directory = self.credentials.directory
         secret = self.credentials.secret
-        target = Target(
+        return Target(
             scope=self.name, origin=directory, agents=agents, secret=secret, tls=self._tls
         )
+
+    def members(self) -> Members:
+        """Raises Unavailable."""
+        pods = self.pods("member")
+        target = self._target_of(pods)
         statuses = poll_agents(target)
         leader = statuses.standby_leader or statuses.primary or ""
         return Members(pods, target, statuses.by_node, leader)

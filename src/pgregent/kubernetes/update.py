@@ -7,17 +7,18 @@ replaces next. The chart turns that off (OnDelete), and this module replaces the
 import os
 import pwd
 import time
-from collections.abc import Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field
 from functools import partial
 from typing import Any
 
+from pgregent.api.client import Statuses
 from pgregent.client.agent_requests import ask_agent
 from pgregent.client.follow import require_commits
 from pgregent.client.members import find_member, require_register, state_message
-from pgregent.client.restart import restart_member
 from pgregent.client.switchover import switch_over
+from pgregent.client.target import Target
 from pgregent.core.errors import Refused, Unavailable
 from pgregent.core.types.register import ANALYZING, UPGRADED
 from pgregent.kubernetes import application, backup, cross_site, volumes
@@ -34,7 +35,8 @@ from pgregent.messages.configuration import (
 from pgregent.messages.operations import (
     RemoveMember,
 )
-from pgregent.utilities.wal_names import parse_lsn
+from pgregent.rolling.procedure import Change, roll
+from pgregent.rolling.restart import Pending, restart_members
 
 _ELECTION_S = 120.0
 """Seconds without a primary after which waiting is unlikely to help."""
@@ -116,15 +118,10 @@ def _update_members(
         _require_no_major_upgrade(members)
         configuration.store_early(members, _outdated(goal, members))
 
-    def take_step(members: Members) -> bool:
-        store_early(members)
-        return _replace_next_pod(release, goal, members)
-
     release.wait_for(store_early)
     _wait_for_leader(release, goal)
     release.wait_for(partial(_remove_surplus, goal))
-    while release.wait_for(take_step):
-        pass
+    _replace_pods(release, goal, store_early)
     release.wait_for(configuration.store_all)
     if store:
         change_ca(release, store, store.members_ca, goal.revision)
@@ -246,15 +243,43 @@ def _remove_surplus(goal: Goal, members: Members) -> None:
         raise Unavailable(f"member {name}", "is being removed")
 
 
-def _replace_next_pod(release: Release, goal: Goal, members: Members) -> bool:
-    """Take one step, and return False if all pods are current and healthy. Raises Unavailable
-    while it has to wait."""
-    name = next(iter(_outdated(goal, members)), "")
-    if name and members.pods[name].deleted:
-        raise Unavailable(f"pod {name}", "has not stopped yet")
-    _require_healthy([n for n in goal.names if n != name or n == members.leader], members)
-    if not name:
-        return False
+def _replace_pods(release: Release, goal: Goal, store_early: Callable[[Members], None]) -> None:
+    """Replace the outdated pods, and wait until all members are healthy."""
+
+    def outdated(members: Members) -> list[str]:
+        store_early(members)
+        names = _outdated(goal, members)
+        _require_healthy(
+            [n for n in goal.names if n not in names[:1] or n == members.leader], members
+        )
+        return names
+
+    def replace_pod(name: str, members: Members) -> bool:
+        store_early(members)
+        return _replace_pod(release, goal, name, members)
+
+    def apply(_target: Target, name: str, _statuses: Statuses) -> bool:
+        if not release.wait_for(partial(replace_pod, name)):
+            return False
+        release.wait_for(partial(_require_new_agent, goal, name))
+        return True
+
+    change = Change(
+        name="update",
+        apply=apply,
+        how_to_continue=lambda _: "correct that, then repeat this update",
+        has_new_programs=True,
+        switches_over=len(goal.names) > 1,
+    )
+    while names := release.wait_for(outdated):
+        roll(lambda: release.retry(release.target), change, names)
+
+
+def _replace_pod(release: Release, goal: Goal, name: str, members: Members) -> bool:
+    """Evict the pod, unless that has happened. Return False if its member has only handed over.
+    Raises Unavailable while it has to wait."""
+    if name not in _outdated(goal, members) or members.pods[name].deleted:
+        return True
     status = members.leader_status()
     if status["paused"]:
         raise Unavailable("cluster", "is paused; run `pgregent resume` to let the update continue")
@@ -268,7 +293,18 @@ def _replace_next_pod(release: Release, goal: Goal, members: Members) -> bool:
     except Unavailable as failed:
         # No second attempt: each may stop writes.
         raise NoRetry(failed.port, f"{failed.reason}; the pod {name} is still outdated") from None
-    return True
+    return False
+
+
+def _require_new_agent(goal: Goal, name: str, members: Members) -> None:
+    """Raise Unavailable until the member runs in a new pod, which may need an image or a clone."""
+    if name in _outdated(goal, members):
+        raise Unavailable(f"pod {name}", "has not stopped yet")
+    require_no_site_failure({n: pod for n, pod in members.pods.items() if n == name})
+    if (status := members.statuses.get(name)) is None:
+        raise Unavailable(f"pod {name}", f"no agent answers; see `kubectl describe pod {name}`")
+    if status["state"] != "running":
+        raise Unavailable(f"pod {name}", f"not ready: {state_message(status)}")
 
 
 def _require_healthy(names: Sequence[str], members: Members) -> None:
@@ -296,41 +332,29 @@ def _require_healthy(names: Sequence[str], members: Members) -> None:
 
 
 def _restart_pending(release: Release, goal: Goal) -> None:
-    """Restart PostgreSQL where a parameter needs that. The standbys get a second turn, since they
-    can lower max_connections and similar limits only after the primary."""
+    """Restart PostgreSQL where a parameter needs that."""
 
-    def pending(name: str, members: Members) -> tuple[Members, list[str]]:
+    def find_pending(members: Members) -> tuple[Members, dict[str, Pending]]:
         _require_healthy(goal.names, members)
-        answer = ask_agent(members.target, name, ShowConfig(pending_restart=True), AGENT_S)
-        return members, sorted(answer.pending_restart or ())
+        request = ShowConfig(pending_restart=True)
+        answers = {name: ask_agent(members.target, name, request, AGENT_S) for name in goal.names}
+        found = {name: answer.pending_restart for name, answer in answers.items()}
+        return members, {name: parameters for name, parameters in found.items() if parameters}
 
-    leader = release.wait_for(lambda members: members.leader_status()["name"])
-    standbys = [name for name in goal.names if name != leader]
-    for name in (*standbys, leader, *standbys):
-        members, parameters = release.wait_for(partial(pending, name))
-        if parameters:
-            release.steps.show(f"restarting PostgreSQL on {name} for {', '.join(parameters)}")
-            restart_member(members.target, name, members.statuses[name], release.timeout)
-            if name == leader:
-                _wait_for_replay(release, standbys)
-    for name in goal.names:
-        if parameters := release.wait_for(partial(pending, name))[1]:
-            why = f"{', '.join(parameters)} still needs a restart; run `pgregent restart --pending`"
-            raise Unavailable(f"member {name}", why)
-
-
-def _wait_for_replay(release: Release, standbys: Sequence[str]) -> None:
-    """Wait until the standbys have replayed the primary's start, which carries its new limits."""
-    ends: dict[str, int] = {}
-
-    def check(members: Members) -> None:
-        status = members.leader_status()
-        for name in standbys:
-            member = find_member(status, name)
-            if not member or member["replay_lag"] is None or member["replay_lsn"] is None:
-                raise Unavailable(f"member {name}", "is not streaming")
-            replayed = parse_lsn(member["replay_lsn"])
-            if replayed < ends.setdefault(name, replayed + member["replay_lag"]):
-                raise Unavailable(f"member {name}", "has not replayed the primary's start yet")
-
-    release.wait_for(check)
+    members, pending = release.wait_for(find_pending)
+    if not pending:
+        return
+    for name, parameters in pending.items():
+        release.steps.show(f"restarting PostgreSQL on {name} for {', '.join(sorted(parameters))}")
+    restart_members(
+        members.target,
+        Statuses(members.statuses),
+        list(pending),
+        pending,
+        release.timeout,
+        terminate=False,
+        trial=True,
+    )
+    for name, parameters in release.wait_for(find_pending)[1].items():
+        why = f"{', '.join(sorted(parameters))} still needs a restart"
+        raise Unavailable(f"member {name}", f"{why}; run `pgregent restart --pending`")

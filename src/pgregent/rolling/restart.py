@@ -4,7 +4,7 @@ from collections.abc import Iterator, Mapping, Sequence
 
 from pgregent.api.client import Status, Statuses
 from pgregent.client.agent_requests import ask_agent
-from pgregent.client.follow import Operation, leads_or_may_lead, remaining_problem, require_commits
+from pgregent.client.follow import Operation
 from pgregent.client.members import find_member, require_status, state_message
 from pgregent.client.output import say, warn
 from pgregent.client.target import Target, poll_agents
@@ -15,13 +15,13 @@ from pgregent.messages.configuration import (
 from pgregent.messages.operations import (
     RestartServer,
 )
+from pgregent.rolling.procedure import Change, roll
 from pgregent.utilities.wal_names import parse_lsn
 
 _APPLY_TIMEOUT_S = 30.0
 """Seconds to wait for an agent that is still applying a changed configuration."""
 _ACCEPT_TIMEOUT_S = 20.0
 """Seconds to wait for an agent to accept a restart, which it may do after a trial start."""
-_STREAMS_S = 60.0
 _LOWER_ON_PRIMARY_FIRST = frozenset(
     {"max_connections", "max_locks_per_transaction", "max_prepared_transactions"}
     | {"max_wal_senders", "max_worker_processes"}
@@ -41,77 +41,45 @@ def restart_members(
     terminate: bool,
     trial: bool,
 ) -> None:
-    """Restart `members` in turn; the primary must be the last. A standby that lowers a limit has a
-    turn after the primary. Raises Refused if no member was stopped, and Unavailable."""
-    standbys = members[:-1] if members[-1] == statuses.primary else ()
+    """Restart `members` in turn. A standby that lowers a limit has a turn after the primary. Raises
+    Refused if no member was stopped, and Unavailable."""
+    primary = statuses.primary or ""
+    standbys = [name for name in members if name != primary] if primary in members else []
     after_primary = [name for name in standbys if _lowered(pending[name])]
+    # One that reads the archive may have to wait long.
+    after_primary.sort(key=lambda name: not _streams(statuses, name))
+    only_after = [name for name in after_primary if _lowered(pending[name]) == set(pending[name])]
+    first = [name for name in members if name not in only_after]
     restarted: list[str] = []
-    try:
-        for name in members:
-            if name not in after_primary or _lowered(pending[name]) != set(pending[name]):
-                status = statuses.by_node.get(name)
-                restart_member(target, name, status, limit, terminate=terminate, trial=trial)
-                restarted.append(name)
-        # One that reads the archive may have to wait long.
-        for name in sorted(after_primary, key=lambda name: not _streams(statuses, name)):
+
+    def restart(target: Target, name: str, now: Statuses) -> bool:
+        status = now.by_node.get(name)
+        if len(restarted) >= len(first):
             standby = Operation(target, name, limit=limit)
-            status = next(_after_replay(standby, members[-1], _streams(statuses, name)))
-            restart_member(target, name, status, limit, trial=trial)
-    except Refused as refused:
-        if not restarted:
-            raise
-        raise Unavailable(
-            "restart", f"incomplete after {', '.join(restarted)}: {refused}"
-        ) from None
-    _check_result(target, statuses, members, pending)
+            status = next(_after_replay(standby, primary, _streams(statuses, name)))
+        restart_member(target, name, status, limit, terminate=terminate, trial=trial)
+        restarted.append(name)
+        return True
+
+    change = Change(
+        name="restart",
+        apply=restart,
+        how_to_continue=lambda left: f"correct that, then run `pgregent restart {' '.join(left)}`",
+        asks_for_probes=trial,
+    )
+    roll(lambda: target, change, first, after_primary)
+    _warn_of_pending(target, [name for name in members if pending[name]])
 
 
-def _check_result(
-    target: Target, before: Statuses, members: Sequence[str], pending: Mapping[str, Pending]
-) -> None:
-    """Raise Unavailable unless the restarted members commit or stream again. Warn of parameters
-    that are still not in effect."""
-    done = f"restarted {', '.join(members)}"
-    if before.primary in members:
-        require_commits(target, done)
-    streamed = [name for name in members if _streams(before, name)]
-
-    def missing(now: Statuses) -> list[str]:
-        return [name for name in streamed if name != now.primary and not _streams(now, name)]
-
-    def not_streaming(now: Statuses) -> str:
-        return "; ".join(
-            f"{name} does not stream: {state_message(own) if own else 'its agent does not answer'}"
-            for name, own in now.by_node.items()
-            if name in missing(now) and (own is None or _must_stream(own, before.by_node[name]))
-        )
-
-    if streamed and (why := remaining_problem(target, _STREAMS_S, not_streaming)):
-        raise Unavailable("restart", f"{done}, but {why}; see PostgreSQL's log", "not_streaming")
-    after = poll_agents(target)
-    for name in missing(after):
-        warn(
-            f"warning: {name} does not stream yet; a standby first replays the WAL that it has, "
-            "which includes any recovery_min_apply_delay; see `pgregent list`"
-        )
-    if after.primary not in (None, before.primary):
-        warn(f"warning: {after.primary} has become the primary meanwhile; see `pgregent history`")
-    for name in (name for name in members if pending[name]):
-        if left := fetch_pending_restart(target, name, after.by_node.get(name), needed=False):
+def _warn_of_pending(target: Target, members: Sequence[str]) -> None:
+    statuses = poll_agents(target)
+    for name in members:
+        if left := fetch_pending_restart(target, name, statuses.by_node.get(name), needed=False):
             first = "restart the primary, then " if _lowered(left) else ""
             warn(
                 f"warning: {name}: not in effect yet: {', '.join(sorted(left))}; {first}run "
                 "`pgregent restart --pending`"
             )
-
-
-def _must_stream(now: Status, before: Status | None) -> bool:
-    """True for a standby that may take over, unless it still replays the WAL that it had received
-    before. PostgreSQL connects only after that, which takes hours on a delayed standby."""
-    received = find_member(before, now["name"])["receive_lsn"]
-    replayed = work["replayed"] if (work := now.get("work")) else 0
-    has_backlog = received and 0 < replayed < parse_lsn(received)
-    return leads_or_may_lead(now) and not has_backlog
 
 
 def fetch_pending_restart(

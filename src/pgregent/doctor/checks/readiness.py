@@ -7,16 +7,14 @@ from pgregent.core.types.unapplied import LOCAL, NOT_APPLIED, OVERRIDDEN
 from pgregent.doctor.checks.maintenance import RENEW_WITHIN
 from pgregent.doctor.facts import Cluster
 from pgregent.doctor.findings import DAY, Finding, finding, format_expiry, format_list
-from pgregent.doctor.probe_results import Catalog, ReadOnly
+from pgregent.doctor.probe_results import Catalog, FailedLogin, Probes, ReadOnly
 
 
 def check_starts(cluster: Cluster) -> Iterator[Finding]:
     for name, probes in cluster.probes.items():
-        if probes.start_error:
-            text = f"PostgreSQL would not start again: {probes.start_error}"
-            yield finding("start_would_fail", name, text)
+        yield from start_findings(name, probes)
         # An error in the server's files also keeps the agent from starting.
-        elif probes.agent_error:
+        if probes.agent_error and not probes.start_error:
             text = f"its agent would not start again: {probes.agent_error}"
             yield finding("config_invalid", name, text)
         if probes.load_error:
@@ -25,9 +23,6 @@ def check_starts(cluster: Cluster) -> Iterator[Finding]:
         for program, setting in probes.missing_programs.items():
             text = f"{setting} needs {program}, which is missing or not executable"
             yield finding("program_missing", name, text)
-        if places := probes.missing_tablespaces:
-            text = f"the files of a tablespace are not in {format_list(places)}"
-            yield finding("tablespace_missing", name, text)
         if files := probes.unreadable_files:
             text = f"backups, clones and rewinds fail on unreadable files: {format_list(files)}"
             yield finding("file_unreadable", name, text)
@@ -42,21 +37,34 @@ def check_starts(cluster: Cluster) -> Iterator[Finding]:
             yield finding("file_not_loaded", name, text)
 
 
+def start_findings(name: str, probes: Probes) -> Iterator[Finding]:
+    """Report what would keep the member's PostgreSQL from starting."""
+    if probes.start_error:
+        text = f"PostgreSQL would not start again: {probes.start_error}"
+        yield finding("start_would_fail", name, text)
+    if places := probes.missing_tablespaces:
+        text = f"the files of a tablespace are not in {format_list(places)}"
+        yield finding("tablespace_missing", name, text)
+
+
+def login_finding(name: str, login: FailedLogin) -> Finding:
+    how = " with the changed credentials in its agent's file" if login.from_file else ""
+    text = (
+        f'the {login.role} role "{login.user}" cannot log in to '
+        f"{login.member or 'the upstream cluster'}{how}: {login.error}"
+    )
+    is_vital = login.member and (login.role == "replication" or login.member == name)
+    severity = CRITICAL if is_vital and not login.from_file else WARNING
+    return finding("login_failed", name, text, severity)
+
+
 def _catalogs(cluster: Cluster) -> Mapping[str, Catalog]:
     return {name: one.catalog for name, one in cluster.probes.items() if one.catalog is not None}
 
 
 def check_logins(cluster: Cluster) -> Iterator[Finding]:
     for name, probes in cluster.probes.items():
-        for login in probes.failed_logins:
-            how = " with the changed credentials in its agent's file" if login.from_file else ""
-            text = (
-                f'the {login.role} role "{login.user}" cannot log in to '
-                f"{login.member or 'the upstream cluster'}{how}: {login.error}"
-            )
-            is_vital = login.member and (login.role == "replication" or login.member == name)
-            severity = CRITICAL if is_vital and not login.from_file else WARNING
-            yield finding("login_failed", name, text, severity)
+        yield from (login_finding(name, login) for login in probes.failed_logins)
     catalogs = _catalogs(cluster)
     # Roles are the same everywhere.
     if catalog := catalogs.get(cluster.leader or "") or next(iter(catalogs.values()), None):

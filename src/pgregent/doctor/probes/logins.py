@@ -2,7 +2,6 @@
 
 import asyncio
 import random
-import re
 from collections.abc import Iterator, Mapping
 from dataclasses import dataclass
 
@@ -10,12 +9,11 @@ from pgregent.adapters.postgres import sql
 from pgregent.adapters.postgres.queries.roles import REWIND_FUNCTIONS
 from pgregent.adapters.postgres.server_config import ServerConfig
 from pgregent.core.errors import Refused, Unavailable
-from pgregent.doctor.probe_results import FailedLogin
+from pgregent.doctor.probe_results import CROWDED, FailedLogin
 from pgregent.ports.time_limits import time_limit
 from pgregent.ports.unchecked import Unchecked
 
 LOGIN_S = 5.0
-_CROWDED = re.compile("max_wal_senders|too many")
 _CROWDED_ATTEMPTS = 3
 """The other members try at the same time, and may hold the last free connection for a moment."""
 
@@ -100,7 +98,7 @@ async def _login_error(login: Login) -> str:
                 return await _log_in(login)
         except (Refused, Unavailable) as failure:
             error = sql.server_message(failure)
-        if not _CROWDED.search(error):
+        if not CROWDED.search(error):
             break
     return error
 
