@@ -89,15 +89,18 @@ async def run_pg_rewind(
     directory must then be cloned, never started.
 
     Run CHECKPOINT on the source first, or pg_rewind may wrongly find no rewind required.
-    `config_file` locates a postgresql.conf outside `data_dir`, and needs PostgreSQL 15. This also
-    fails for a standby that has replayed WAL of the source's timeline, and so needs no rewind.
+    `config_file` locates a postgresql.conf outside `data_dir`; after a crash, that needs
+    PostgreSQL 15. This also fails for a standby that has replayed WAL of the source's timeline, and
+    so needs no rewind.
     """
     control = await asyncio.to_thread(controldata, bin_dir, data_dir)
     check_shutdown(data_dir, control)
     unfinished = needs_end_of_recovery(control)
     if unfinished:
         await _finish_recovery(bin_dir, data_dir, owner, config_file)
-    ended = await _run(_argv(bin_dir, data_dir, source, config_file), owner, on_line)
+    # pg_rewind needs the file only for crash recovery, and has no option for it before 15.
+    for_recovery = None if control.shut_down else config_file
+    ended = await _run(_argv(bin_dir, data_dir, source, for_recovery), owner, on_line)
     if ended.code != 0:
         raise Refused(f"pg_rewind failed: {ended.output_tail}{tools.hint(ended)}")
     if "no rewind required" not in ended.output_tail:
