@@ -9,6 +9,7 @@ from pathlib import Path
 from typing import cast
 
 from pgregent.adapters.postgres.datadir import diverged_wal
+from pgregent.adapters.postgres.datadir.repair.directory import OWN_FILES_INFIX
 from pgregent.agent.downtime import DowntimeTimer
 from pgregent.core.effects import Announce
 from pgregent.core.state import State
@@ -53,11 +54,17 @@ class EventLog:
         self._append(event)
 
     def set_aside(self, path: Path, size: int) -> None:
-        """Record that a replaced data directory, or WAL removed by a rewind, was preserved."""
+        """Record that a replaced data directory, diverged WAL, or the operator's files of a
+        repaired directory were preserved."""
         log.info("set_aside: %s, %d bytes", path, size)
         why = f"moved the old data directory to {path}"
         if diverged_wal.DIR_INFIX in path.name:
             why = f"saved WAL that only this member had in {path}; inspect it with pg_waldump"
+        elif OWN_FILES_INFIX in path.name:
+            why = (
+                f"the repair moved your own files and any unarchived WAL to {path}; take what you "
+                "need, and remove that directory"
+            )
         self._append(
             SetAsideEvent(**self._common_fields("set_aside", why), path=str(path), bytes=size)
         )

@@ -22,7 +22,8 @@ UNUSED_AFTER = 60.0
 
 
 class Replacement:
-    """`on_set_aside` receives the new path of an old data directory, and its size in bytes."""
+    """`on_set_aside` receives the new path of an old data directory, or of what a repair has kept
+    of it, and its size in bytes."""
 
     def __init__(self, files: FileRunner, on_set_aside: Callable[[Path, int], None]) -> None:
         self._files = files
@@ -69,7 +70,7 @@ class Replacement:
                 await self._ensure_clone(config, source, original)
             elif for_clone := await self._repair.resume(config, source, basebackup=basebackup):
                 await self._ensure_clone(for_clone, source, original)
-                await asyncio.to_thread(repaired.remove_emptied, config)
+                await self._repair.end_after_clone(config)
             else:
                 self._after_swap(config, None)
                 return

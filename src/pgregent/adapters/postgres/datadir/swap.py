@@ -60,8 +60,13 @@ def prune_and_measure(config: ServerConfig, aside: Path) -> int:
         asides = []  # Any of them may have worked.
     for unproven in asides[first:-1]:
         _remove(config, unproven)
+    return size_of(aside)
+
+
+def size_of(directory: Path) -> int:
+    """Return the bytes of the files below `directory`, without following links. Raises OSError."""
     # Path.rglob would keep every path in memory.
-    files = (f"{folder}/{name}" for folder, _, names in os.walk(aside) for name in names)
+    files = (f"{folder}/{name}" for folder, _, names in os.walk(directory) for name in names)
     return sum(os.lstat(file).st_size for file in files)
 
 

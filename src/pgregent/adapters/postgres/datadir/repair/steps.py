@@ -3,6 +3,7 @@
 import asyncio
 import logging
 from collections.abc import Callable
+from contextlib import suppress
 from dataclasses import replace
 from pathlib import Path
 
@@ -10,7 +11,7 @@ from pgregent.adapters.postgres import sql, tablespaces
 from pgregent.adapters.postgres.archive import restore_command
 from pgregent.adapters.postgres.conf import tls_files
 from pgregent.adapters.postgres.conf.passfile import prepare_tools_login
-from pgregent.adapters.postgres.datadir import clone, replica_method, room
+from pgregent.adapters.postgres.datadir import clone, replica_method, room, swap
 from pgregent.adapters.postgres.datadir.pgbackrest_info import chosen_backup, is_restore
 from pgregent.adapters.postgres.datadir.repair import (
     directory,
@@ -39,7 +40,8 @@ log = logging.getLogger("pgregent")
 
 
 class Repair:
-    """`on_saved` receives the directory with the saved diverged WAL, and its size in bytes."""
+    """`on_saved` receives each directory that a repair leaves behind, and its size in bytes: the
+    diverged WAL, and the operator's files."""
 
     def __init__(self, on_saved: Callable[[Path, int], None]) -> None:
         self._on_saved = on_saved
@@ -68,7 +70,7 @@ class Repair:
         if not can_update:
             await room.check(config, source, replaced=tablespaces.real_data_dir(config))
         if kept := await own_wal.save_diverged(config, source, may_be_only_copy=may_be_only_copy):
-            self._on_saved(kept, sum(segment.stat().st_size for segment in kept.iterdir()))
+            await self._report(kept)
         await asyncio.to_thread(tls_files.save, config)
         await asyncio.to_thread(remove_stale_pid_file, config.data_dir, config.state_dir)
         self._repository_failures = 0
@@ -89,6 +91,7 @@ class Repair:
         others = tuple(other for other in config.replica_methods if other != method)
         if method is not None and record.can_update and not basebackup:
             if (error := await _update(config, method, source, record)) is None:
+                await self._report(Path(record.own_files))
                 await asyncio.to_thread(directory.put_back, config)
                 return None
             is_only_method = config.replica_methods and not others
@@ -101,6 +104,17 @@ class Repair:
         log.info("removing this member's old data, to make room for a clone of %s", source.name)
         await asyncio.to_thread(directory.empty, config, record)
         return replace(config, replica_methods=others)
+
+    async def end_after_clone(self, config: ServerConfig) -> None:
+        """End a repair whose clone is complete. Raises Refused."""
+        record = await asyncio.to_thread(directory.read_record, config)
+        await self._report(Path(record.own_files))
+        await asyncio.to_thread(directory.remove_emptied, config)
+
+    async def _report(self, kept: Path) -> None:
+        with suppress(OSError):  # The operator may be removing the files.
+            if kept.exists():
+                self._on_saved(kept, await asyncio.to_thread(swap.size_of, kept))
 
     async def _is_worth_repeating(self, config: ServerConfig, method: ReplicaMethod) -> bool:
         """Whether the failure may be a short outage, which costs less than copying everything."""
