@@ -9,8 +9,11 @@ import pytest
 from pgregent.adapters.postgres.datadir import clone, replacement, room, source_version
 from pgregent.adapters.postgres.server import LocalServer
 from pgregent.adapters.postgres.server_config import UpstreamCluster
+from pgregent.adapters.postgres.wal.timelines import read_history
 from pgregent.core.errors import Refused, Unavailable
 from pgregent.ports.postgres import Donor, ReplicaMethod, Upstream
+from pgregent.utilities.atomic_files import make_dir
+from pgregent.utilities.timeline_history import fork_point
 from tests.adapters.postgres.archive.test_restore_command import add, recycle_wal, rows
 from tests.adapters.postgres.datadir.diverging import follows, fork, start_pair
 from tests.rigs.durability import all_synced
@@ -207,3 +210,78 @@ async def test_without_a_primary_a_backup_gets_the_archived_wal_of_its_timeline(
 
     await pg.eventually("n3 has the archived rows", has_all)
     assert not (archive / "ran").exists()
+
+
+async def test_a_donor_needs_a_checkpoint_after_its_newest_tablespace(
+    members: Members,
+) -> None:
+    """The primary stands in for the donor, because members here cannot share a tablespace."""
+    n1, n2 = await members.add("n1"), await members.add("n2")
+    await members.start_primary(n1)
+    await n1.admit()
+    make_dir(members.root / "cold", members.owner)
+    await run(n1, f"CREATE TABLESPACE cold LOCATION '{members.root}/cold'")
+    with refused("", "newer than the last restartpoint"):
+        await n2.prepare_clone(upstream(n1), Donor(upstream(n1), 1))
+    with refused("shared_tablespace"):
+        await n2.prepare_clone(upstream(n1))
+    await n1.checkpoint()
+    with refused("shared_tablespace"):
+        await n2.prepare_clone(upstream(n1), Donor(upstream(n1), 1))
+
+
+async def test_a_clone_follows_a_later_timeline_only_if_it_ends_at_the_fork_or_before(
+    members: Members,
+) -> None:
+    n1, n2, n3 = [await add(members, name, "") for name in ("n1", "n2", "n3")]
+    await start_pair(members, n1, n2)
+    await fork(n1, n2)
+    at = fork_point(read_history(n2.config.data_dir, 2), 1)
+    assert at is not None
+    system_id = (await n1.observe()).system_id
+
+    async def can_follow(source: LocalServer, timeline: int, end_lsn: int) -> bool:
+        info = clone.CloneInfo(
+            source="n1", system_id=system_id, timeline=timeline, end_lsn=end_lsn, label=""
+        )
+        return await clone._can_follow(n3.config, info, upstream(source))
+
+    assert await can_follow(n2, 1, at) and not await can_follow(n2, 1, at + 1)
+    assert await can_follow(n2, 2, at + 1) and not await can_follow(n1, 2, at)
+    # In a standby cluster, the source may be a standby that has yet to reach the clone's timeline.
+    await run(n1, "SELECT pg_create_physical_replication_slot('keeps_wal', true)")
+    await n1.stop(False)
+    await n1.start("", NOBODY, None, True, members.deadline)
+    await n1.admit()
+    in_standby_cluster(n3)
+    assert await can_follow(n1, 2, at)
+
+
+async def test_a_commands_clone_is_on_disk_before_it_is_recorded_with_its_end_of_wal(
+    members: Members,
+) -> None:
+    n1 = await members.add("n1")
+    backup = n1.config.data_dir.with_name("backup")
+    pg.copy_tree(members.template, backup)
+    (backup / clone.BACKUP_LABEL).touch()
+    (backup / f"pg_wal/00000002{5:016X}").write_bytes(b"record".ljust(1 << 24, b"\0"))
+    said = backup.with_name("log") / "said"
+    moving = script(f'echo "$@" > {said}; rm -rf "$PGDATA"; mv {backup} "$PGDATA"')
+    n1.config = replace(n1.config, replica_methods=(replace(moving, gets_parameters=True),))
+    with all_synced(n1.config.data_dir.parent, "said", "copy.pgpass", "create_replica.log"):
+        await n1.prepare_clone(ARCHIVE)
+    info = clone.completed_clone(n1.config)
+    assert info is not None and (info.timeline, info.end_lsn) == (2, (5 << 24) + len("record"))
+    assert said.read_text().endswith(" --connstring=\n")
+
+
+async def test_a_source_without_a_free_slot_is_cloned_all_the_same(
+    members: Members, caplog: pytest.LogCaptureFixture
+) -> None:
+    n1, n2 = await members.add("n1"), await members.add("n2")
+    await members.start_primary(n1)
+    slots = "generate_series(1, current_setting('max_replication_slots')::int) n"
+    await run(n1, f"SELECT pg_create_physical_replication_slot('taken_' || n) FROM {slots}")
+    config = replace(n2.config, basebackup=("--no-slot",))
+    assert await clone.ensure(config, upstream(n1)) is None
+    assert clone.completed_clone(config) is not None and "could not reserve WAL" in caplog.text

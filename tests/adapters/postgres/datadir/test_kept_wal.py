@@ -139,3 +139,12 @@ async def test_damaged_data_is_overwritten_only_if_it_is_known_to_have_no_wal_of
         await is_saved("n2")
     shutil.copy(n2.config.data_dir / "pg_wal/00000002.history", later.parent)
     assert not await is_saved("n2")
+
+
+@pytest.mark.postgresql(15)
+def test_without_wal_after_the_fork_nothing_is_saved(servers: pg.Servers) -> None:
+    config = replace(layout.member(servers.root), data_dir=servers.root / "data")
+    for name in ("global", "pg_wal"):
+        shutil.copytree(servers.template / name, config.data_dir / name)
+    assert diverged_wal.save(config, 9 << 24) is None
+    assert not list(servers.root.glob("data.*"))

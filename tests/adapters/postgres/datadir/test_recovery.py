@@ -1,21 +1,24 @@
 """A real single-user server recovers a backup, along the timeline that an archive leads to."""
 
 import asyncio
+import json
+from contextlib import nullcontext
 from dataclasses import replace
 from datetime import UTC, datetime
 from pathlib import Path
 
 import pytest
 
-from pgregent.adapters.postgres import sql
-from pgregent.adapters.postgres.datadir import clone, from_backup, initdb, recovery
+from pgregent.adapters.postgres import conf_format, incidents, sql
+from pgregent.adapters.postgres.datadir import clone, dynamic_copy, from_backup, initdb, recovery
 from pgregent.adapters.postgres.datadir.recovery import Recovered, Recovery
 from pgregent.adapters.postgres.process import tools
 from pgregent.adapters.postgres.server_config import ServerConfig
 from pgregent.adapters.postgres.storage.markers import LIST_FILE
 from pgregent.adapters.postgres.wal.timelines import history_files
+from pgregent.core.errors import Refused
 from pgregent.ports.postgres import BackupBootstrap, ReplicaMethod
-from pgregent.utilities.atomic_files import make_dir
+from pgregent.utilities.atomic_files import make_dir, write_file
 from pgregent.utilities.timeline_history import STUB, history_name, takeover_time, with_takeover
 from tests.adapters.postgres.storage.layout import write
 from tests.rigs.postgresql import pg
@@ -275,3 +278,93 @@ async def test_replayed_wal_is_removed_but_for_the_last_segments(
     removed = f"while ls pg_wal/{first} || ls pg_wal/*/{first}.done; do sleep 0.05; done"
     check = f"if test %f = {last}; then {removed}; test -e pg_wal/{second} || exit 7; fi; "
     assert (await replay(config, backup, check)).end_lsn > 4 << 24
+
+
+@pytest.mark.parametrize(("number", "is_gap"), [(2, True), (5, True), (6, False), (32, True)])
+async def test_a_gap_is_found_by_the_next_segments_and_by_a_later_fork(
+    config: ServerConfig, backup: Path, number: int, is_gap: bool
+) -> None:
+    """The archive lacks the backup's own segment, which is the first."""
+    timeline = 2 if number == 32 else 1
+    archived(config, {2: b"1\t0/20000100\tfailover\n"} if timeline == 2 else {})
+    write(config.data_dir.with_name("archive") / f"{timeline:08X}{number:016X}")
+    with refused("", f"00000001{1:016X} is missing") if is_gap else nullcontext():
+        await replay(config, backup)
+
+
+async def test_wal_after_the_target_is_no_gap(
+    config: ServerConfig, backup: Path, segments: list[Path]
+) -> None:
+    settings = {"restore_command": archived(config, {}), "recovery_target_lsn": "0/2000028"}
+    wanted = await from_backup.plan_recovery(config, backup, settings)
+    done = await from_backup.recover(config, backup, wanted, lambda _: None)
+    assert "recovery stopping" in done.stop and done.end_lsn >> 24 == 2
+    assert "recovery_target" not in (backup / conf_format.ROLE_CONF).read_text().replace(
+        "recovery_target_timeline", ""
+    )
+    assert "pgregent.fetched" not in (backup / conf_format.ROLE_CONF).read_text()
+
+
+async def test_a_recovery_gets_the_real_history_of_each_timeline_that_has_one(
+    config: ServerConfig, backup: Path
+) -> None:
+    third = b"1\t0/7000000\tabandoned\n"
+    for number, content in ((2, STUB), (3, third), (6, STUB)):
+        write_file(backup / "pg_wal" / history_name(number), content, config.owner)
+    wanted = Recovery(timeline=5, histories={3: STUB, 5: FIFTH}, above=1, settings={})
+    done = await recovery.recover(config, backup, wanted, lambda _: None, config.state_dir / "said")
+    found = history_files(backup)
+    assert done.timeline == 7
+    assert [found[number] for number in (2, 3, 4, 5)] == [SECOND, third, STUB, FIFTH]
+
+
+async def test_a_recovery_that_ends_on_another_timeline_is_refused(
+    config: ServerConfig, backup: Path
+) -> None:
+    appears = f"echo '# taken' > pg_wal/{history_name(2)}; false"
+    wanted = Recovery(timeline=1, histories={}, above=1, settings={}, fetch=appears)
+    with refused("", "ended on timeline 3, expected 2"):
+        await recovery.recover(config, backup, wanted, lambda _: None, config.state_dir / "said")
+
+
+async def test_a_failed_recovery_names_its_reason_but_not_the_commands_output(
+    config: ServerConfig, backup: Path
+) -> None:
+    said = config.state_dir / "said"
+    wanted = Recovery(
+        timeline=1, histories={}, above=1, settings={}, fetch="echo secret >&2; exit 9"
+    )
+    with pytest.raises(Refused, match="FATAL") as failure:
+        await recovery.recover(config, backup, wanted, lambda _: None, said)
+    assert "secret" not in str(failure.value) and "secret" in said.read_text()
+
+
+async def test_no_segment_is_removed_that_a_prepared_transaction_may_need(
+    config: ServerConfig, servers: pg.Servers
+) -> None:
+    source = await servers.primary("source", fsync="off", max_prepared_transactions=1)
+    source.stop()
+    replaying = recovery._Replay(replace(config, data_dir=source.data_dir))
+    write(source.data_dir / recovery._FETCHED)
+    assert replaying.advance() == ""
+    first, last = (f"00000001{number:016X}" for number in (1, 99))
+    write(source.data_dir / recovery._FETCHED, f"{first}\n{last}\n")
+    assert last in replaying.advance() and (source.data_dir / "pg_wal" / first).exists()
+
+
+@pytest.mark.parametrize("needs_care", [False, True])
+async def test_a_new_cluster_warns_of_its_backups_subscriptions_and_archive(
+    config: ServerConfig, servers: pg.Servers, caplog: pytest.LogCaptureFixture, needs_care: bool
+) -> None:
+    source = await servers.primary("source", fsync="off", max_logical_replication_workers=0)
+    await source.execute("CREATE SUBSCRIPTION s CONNECTION '' PUBLICATION p WITH (connect = false)")
+    await source.execute("UPDATE pg_subscription SET subenabled = %s", needs_care)
+    source.stop()
+    stored = json.dumps({"postgresql": {"parameters": {"archive_mode": needs_care}}})
+    dynamic_copy.save(replace(config, data_dir=source.data_dir), stored)
+    command = ("sh", "-c", f'cp -aT {source.data_dir} "$PGDATA"')
+    method = ReplicaMethod(name="mine", command=command, gets_parameters=False)
+    restoring = replace(config, restoration=BackupBootstrap(method, {}, False))
+    await initdb.initdb(restoring, asyncio.to_thread)
+    assert ("the subscriptions" in caplog.text) is needs_care
+    assert bool(incidents.current(config.state_dir)) is needs_care

@@ -7,6 +7,7 @@ import pytest
 from pgregent.adapters.postgres.datadir.repair.restored_tablespaces import link_all
 from pgregent.adapters.postgres.queries.status import Tablespace
 from pgregent.core.errors import Refused
+from tests.rigs.durability import all_synced
 
 BIG = Tablespace(oid=7, name="big", location="/theirs")
 
@@ -49,3 +50,9 @@ def test_a_tablespace_of_the_primary_that_the_backup_lacks_is_refused(tmp_path: 
     data = restored(tmp_path, linked=True, files_in=("own",))
     with pytest.raises(Refused, match="later"):
         link_all(data, [BIG, Tablespace(oid=8, name="later", location="/later")])
+
+
+def test_a_changed_link_survives_a_loss_of_power(tmp_path: Path) -> None:
+    data = restored(tmp_path, linked=False, files_in=("back\\slash",))
+    with all_synced(data):
+        link_all(data, [BIG])

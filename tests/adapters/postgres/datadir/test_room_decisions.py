@@ -1,10 +1,13 @@
 """Tests how much of a disk a clone may use."""
 
+from dataclasses import replace
 from pathlib import Path
 
 import pytest
 
+from pgregent.adapters.postgres import tablespaces
 from pgregent.adapters.postgres.datadir import room
+from tests.adapters.postgres.storage import layout
 
 MB = 1 << 20
 GB = 1 << 30
@@ -56,3 +59,22 @@ def test_needs_on_one_file_system_add_up(tmp_path: Path) -> None:
     unknown = ((tmp_path / "missing", 4), (Path("/proc"), 8))
     (space,) = room.measure([(tmp_path, 1), *unknown, (tmp_path / "wal", 2)])
     assert (space.directory, space.needed) == (tmp_path, 3)
+
+
+def test_a_damaged_list_names_no_directory_of_the_operator_for_removal(tmp_path: Path) -> None:
+    config, own = layout.member(tmp_path), tmp_path / "tables/pgregent-copy-1"
+    layout.write(config.state_dir / tablespaces.CLONE_DIRS_FILE, f"{own}\n{own.parent}\n")
+    assert room.clone_dirs(config) == [own]
+
+
+def test_the_wal_goes_to_the_last_waldir_or_else_to_the_disk_that_has_it(tmp_path: Path) -> None:
+    config = layout.member(tmp_path)
+
+    def place(*options: str) -> Path:
+        return room.wal_place(replace(config, basebackup=options)).resolve()
+
+    assert place("--max-rate=1M") == tmp_path / "wal"
+    assert place("--waldir=/first", f"--waldir={tmp_path}/tables") == tmp_path / "tables"
+    assert place(f"--waldir={tmp_path}/tables/new") == tmp_path / "tables"
+    (config.data_dir / "pg_wal").unlink()
+    assert place() == tmp_path
