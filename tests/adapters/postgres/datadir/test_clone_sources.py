@@ -240,14 +240,17 @@ async def test_a_clone_follows_a_later_timeline_only_if_it_ends_at_the_fork_or_b
     assert at is not None
     system_id = (await n1.observe()).system_id
 
-    async def can_follow(source: LocalServer, timeline: int, end_lsn: int) -> bool:
+    async def can_follow(
+        source: LocalServer, timeline: int, end_lsn: int, of: str = system_id
+    ) -> bool:
         info = clone.CloneInfo(
-            source="n1", system_id=system_id, timeline=timeline, end_lsn=end_lsn, label=""
+            source="n1", system_id=of, timeline=timeline, end_lsn=end_lsn, label=""
         )
         return await clone._can_follow(n3.config, info, upstream(source))
 
     assert await can_follow(n2, 1, at) and not await can_follow(n2, 1, at + 1)
     assert await can_follow(n2, 2, at + 1) and not await can_follow(n1, 2, at)
+    assert not await can_follow(n2, 2, at + 1, of="7"), "it is another cluster's"
     # In a standby cluster, the source may be a standby that has yet to reach the clone's timeline.
     await run(n1, "SELECT pg_create_physical_replication_slot('keeps_wal', true)")
     await n1.stop(False)

@@ -1,5 +1,6 @@
 """Tests how much of a disk a clone may use."""
 
+import asyncio
 from dataclasses import replace
 from pathlib import Path
 
@@ -78,3 +79,20 @@ def test_the_wal_goes_to_the_last_waldir_or_else_to_the_disk_that_has_it(tmp_pat
     assert place(f"--waldir={tmp_path}/tables/new") == tmp_path / "tables"
     (config.data_dir / "pg_wal").unlink()
     assert place() == tmp_path
+
+
+async def test_the_watch_rests_between_two_looks(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    config, looks = layout.member(tmp_path), list[object]()
+    monkeypatch.setattr(room, "_WATCH_EVERY_S", 3600)
+    monkeypatch.setattr(room, "_full_disk", lambda *place: looks.append(place))
+
+    async def work() -> None:
+        while not looks:
+            await asyncio.to_thread(int)
+        for _ in range(20):
+            await asyncio.to_thread(int)
+
+    await room.watched(config, work(), config.data_dir)
+    assert len(looks) == 1

@@ -173,6 +173,23 @@ async def test_a_standby_with_records_of_its_own_on_the_timeline_of_its_source_i
         await pair.rewind_alone()
 
 
+async def test_a_standby_without_a_restartpoint_on_its_timeline_is_rewound_to_the_next(
+    servers: Servers,
+) -> None:
+    """Before 16, pg_rewind cannot examine such data until its recovery has been ended."""
+    pair = await forked(servers)
+    await pair.primary.execute("SELECT pg_switch_wal()")
+    await pair.primary.execute("CREATE TABLE later ()")
+    await pair.follow()
+    successor = await servers.standby("d", pair.primary, wal_keep_size="1GB")
+    pair.primary.stop(signal.SIGKILL)
+    async with successor.session() as conn:
+        assert await promotion_queries.promote(conn, timeout=LIMIT_S) == 3
+    pair = replace(pair, primary=successor, checkpointer=os.getpid())
+    await pair.rewind()
+    await pair.streams_again()
+
+
 async def test_wal_of_a_timeline_that_was_not_replayed_does_not_hide_its_ancestors(
     servers: Servers,
 ) -> None:
