@@ -7,7 +7,7 @@ from typing import Any
 from pgregent.adapters.entry.route_feed import NO_ROUTES, STALE_AFTER, RouteFeed
 from pgregent.adapters.entry.route_table import RouteTable
 from pgregent.core.routing.route_reports import RouteReport
-from pgregent.core.routing.routes import Routes
+from pgregent.core.routing.routes import Address, Routes
 from pgregent.core.types.observation import PgState
 from pgregent.core.types.record import Record
 from pgregent.core.types.register import Incarnation, Promotion, Register, Term
@@ -55,6 +55,11 @@ def promoted(name: str, kind: str, *, parent: int = 1, term: int = 26, seq: int 
 
 def standby(name: str, *, seq: int = 1) -> RouteReport:
     return report(name, seq=seq, term=0)
+
+
+def at(server: Address, one: RouteReport) -> RouteReport:
+    """Return the report of a member whose PostgreSQL has this address."""
+    return replace(one, member=replace(one.member, host=server[0], port=server[1]))
 
 
 class Gate:

@@ -8,7 +8,8 @@ import pytest
 from pgregent.adapters.entry.route_table import Port
 from pgregent.core.codec import decode, encode
 from pgregent.core.routing.route_reports import RouteReport
-from pgregent.core.types.register import REHEARSAL, REPLACEMENT, Restore
+from pgregent.core.types.register import REHEARSAL, REPLACEMENT, Promotion, Restore
+from pgregent.gate.clusters import is_of_cluster
 from pgregent.gate.state_file import StateFile
 from tests.gate.sites import Gate, promoted, report, standby
 
@@ -219,3 +220,212 @@ def test_members_that_seemed_to_be_two_clusters_become_one() -> None:
     known = {"identities": ("b1", "b2")}
     reports = (report("b1", seq=2, term=26), report("b2", "b1", seq=2, term=26))
     assert gate.hears(*(replace(one, **known) for one in reports)) == "b1"
+
+
+def test_a_drill_moves_a_gate_only_after_a_break() -> None:
+    def in_drill() -> Gate:
+        gate = Gate("a1 b1")
+        gate.hears(FIRST, standby("b1"))
+        gate.cluster.primary_responds = False  # The agent's word counts for more than a probe.
+        assert gate.hears(FIRST, SECOND) == "a1"
+        return gate
+
+    stopped = replace(FIRST, member=replace(FIRST.member, serving=False))
+    assert in_drill().hears(stopped, SECOND) == "b1"
+    assert in_drill().hears(SECOND) == "b1"
+    assert in_drill().restarted().hears(FIRST, SECOND) == "b1"
+
+
+def test_a_gate_that_may_have_missed_a_break_follows_the_replacement() -> None:
+    gate = Gate("a1 b1")
+    gate.hears(FIRST)
+    assert gate.hears(FIRST, SECOND) == "b1", "it has never seen the standby cluster"
+    gate = Gate("a1 b1")
+    gate.hears(FIRST, standby("b1"))
+    gate.hears(replace(FIRST, member=replace(FIRST.member, serving=False)))
+    assert gate.hears(FIRST) == "a1"
+    assert gate.hears(FIRST, SECOND) == "b1"
+
+
+def test_a_second_promotion_ends_a_drill_that_the_gate_has_not_seen_begin() -> None:
+    gate = Gate("a1 b1 c1")
+    gate.hears(FIRST, standby("b1"))
+    assert gate.hears(FIRST, SECOND) == "a1"
+    assert gate.hears(FIRST, SECOND, promoted("c1", REPLACEMENT, parent=26, term=51)) == "c1"
+
+
+def test_a_promotion_replaces_no_unrelated_cluster() -> None:
+    assert not Gate("b1 c1").hears(SECOND, UNRELATED)
+
+
+def test_the_first_site_can_take_over_again_before_the_second_is_demoted() -> None:
+    assert Gate("a1 b1").hears(promoted("a1", REPLACEMENT, parent=26, term=51), SECOND) == "a1"
+
+
+def test_a_demotion_ends_a_replacement_whatever_the_register_still_says() -> None:
+    demoted = report("b1", seq=3, term=0, promotion=SECOND.register.promotion)
+    assert Gate("a1 b1").hears(FIRST, demoted) == "a1"
+
+
+def test_a_return_to_snapshots_undoes_a_promotion() -> None:
+    gate = Gate("a1 b1")
+    assert gate.hears(promoted("a1", REPLACEMENT, parent=26, term=51, seq=9)) == "a1"
+    assert gate.hears(FIRST, standby("b1")) == "a1"
+    assert gate.hears(SECOND) == "b1"
+    assert gate.restarted().hears(FIRST, SECOND) == "b1", "writers on the replaced cluster"
+
+
+@pytest.mark.parametrize("kind", [REPLACEMENT, REHEARSAL])
+def test_after_a_failover_only_a_replacement_outlasts_an_agent_of_release_5(kind: str) -> None:
+    gate = Gate("a1 b0 b1")
+    gate.hears(promoted("b1", kind))
+    older = report("b0", seq=3, term=27)
+    assert gate.hears(older) == "b0"
+    assert gate.restarted().hears(FIRST, older) == ("b0" if kind == REPLACEMENT else "")
+
+
+def test_a_rehearsal_takes_neither_the_writers_nor_the_readers() -> None:
+    gate = Gate("a1 b1")
+    gate.hears(standby("b1"))
+    assert not gate.hears(promoted("b1", REHEARSAL))
+    assert "rehearsal" in gate.table.routes.reason
+    assert gate.table.pick(Port.RO, 0) is None
+
+
+def test_a_rehearsal_that_begins_during_the_gates_restart_gets_no_writers() -> None:
+    gate = Gate("a1 b1")
+    gate.hears(standby("b1"))
+    gate = Gate("a1 b1", gate.cluster.memory, gate.table.routes)
+    gate.cluster.receive("b1", standby("b1"))
+    assert gate.table.pick(Port.RO, 0) == ("b1", 5432)
+    gate.cluster.receive("b1", promoted("b1", REHEARSAL))
+    assert gate.table.routes.primary is None, "a1 has neither answered nor failed yet"
+
+
+def test_a_standby_cluster_that_prepares_a_rehearsal_keeps_its_readers() -> None:
+    gate = Gate("a1 b1 c1")
+    gate.hears(standby("b1"))
+    gate.hears(report("b1", seq=2, term=0, promotion=Promotion(kind=REHEARSAL)), standby("c1"))
+    assert gate.table.pick(Port.RO, 0) == ("b1", 5432)
+
+
+def test_a_standby_cluster_does_not_hide_why_writers_are_refused() -> None:
+    gate = Gate("a1 b1 c1")
+    gate.hears(promoted("b1", REHEARSAL), standby("c1"))
+    assert "rehearsal" in gate.table.routes.reason
+
+
+@pytest.mark.parametrize(
+    ("silent", "writers"),
+    [
+        pytest.param(UNRELATED, "", id="unrelated"),
+        pytest.param(report("c1", term=0, system_id="2"), "a1", id="a standby cluster"),
+        pytest.param(
+            report("c1", system_id="2", promotion=Promotion(kind=REHEARSAL)), "a1", id="a rehearsal"
+        ),
+        pytest.param(promoted("c1", ""), "a1", id="a copy that replaces nobody"),
+    ],
+)
+def test_which_silent_cluster_a_gate_that_starts_waits_for(
+    silent: RouteReport, writers: str
+) -> None:
+    gate = Gate("a1 c1")
+    gate.hears(FIRST, silent)
+    assert gate.restarted().hears(FIRST) == writers
+
+
+def test_a_gate_does_not_wait_for_a_cluster_that_was_replaced() -> None:
+    gate = Gate("a1 b1")
+    gate.hears(FIRST)
+    assert gate.hears(promoted("b1", REPLACEMENT, term=1)) == "b1"
+
+
+def test_a_copy_on_the_same_timeline_does_not_continue_a_silent_cluster() -> None:
+    gate = Gate("a1 b1")
+    gate.hears(FIRST)
+    assert not gate.hears(report("b1"))
+
+
+def test_a_gate_leaves_a_replaced_cluster_even_if_the_successor_is_down() -> None:
+    gate = Gate("a1 a2 b1")
+    gate.hears(FIRST, report("a2", "a1"), standby("b1"))
+    assert gate.hears(FIRST, report("a2", "a1"), SECOND) == "a1"
+    gate.hears(FIRST, report("a2", "a1"))
+    gate.hears()
+    assert gate.table.pick(Port.RO, 0) is None
+    assert not gate.hears(FIRST)
+
+
+def test_a_cluster_that_has_lost_its_name_decides_nothing_any_more() -> None:
+    gate = Gate("db")
+    gate.hears(at={"db": SECOND})
+    gate.hears(SECOND, at={"db": FIRST})
+    assert gate.hears(at={"db": FIRST}) == "a1"
+    assert [one.given for one in gate.cluster.memory.clusters] == [("db",)]
+
+
+def test_a_cluster_that_answers_keeps_its_claim_with_a_single_address() -> None:
+    gate = Gate("a1 a2 a3")
+    gate.hears(FIRST, report("a2", "a1"), report("a3", "a1"))
+    assert not gate.restarted().hears(FIRST, at=dict.fromkeys(("a2", "a3"), UNRELATED))
+
+
+def test_the_primary_is_reached_through_a_standbys_report() -> None:
+    gate = Gate("a2 c1")
+    relayed = replace(report("a2", "a1"), primary=FIRST.member)
+    gate.hears(relayed)
+    assert gate.table.routes.primary == ("a1", 5432)
+    assert not gate.cluster.rival_primaries
+    gate.cluster.receive("c1", UNRELATED)
+    assert gate.cluster.rival_primaries == ["a1:5432", "c1:5432"]
+
+
+def test_the_primarys_own_word_outweighs_a_standbys_report() -> None:
+    gate = Gate("a1 a2")
+    gate.hears(FIRST)
+    gate.cluster.receive("a1", replace(FIRST, member=replace(FIRST.member, serving=False)))
+    gate.cluster.receive("a2", replace(report("a2", "a1"), primary=FIRST.member))
+    assert gate.table.routes.primary is None
+
+
+def test_a_standby_cluster_is_no_rival() -> None:
+    gate = Gate("a1 b1")
+    gate.hears(FIRST, standby("b1"))
+    assert not gate.cluster.rival_primaries
+
+
+def test_a_gate_that_continues_does_not_return_to_a_deposed_primary() -> None:
+    gate = Gate("a1 a2")
+    gate.hears(report("a2", seq=9, term=2))
+    gate = Gate("a1 a2", gate.cluster.memory, gate.table.routes)
+    assert not gate.hears(FIRST)
+
+
+def test_a_gate_that_starts_believes_the_file_only_until_it_hears_the_cluster() -> None:
+    gate = Gate("a1 a2 a3")
+    gate.hears(FIRST)
+    gate = gate.restarted()
+    gate.hears(report("a3", "a2", seq=9, term=2))
+    assert not gate.hears(FIRST), "a deposed primary has got writers"
+
+
+def test_members_are_removed_only_by_the_newest_register() -> None:
+    def members() -> set[str]:
+        assert gate.cluster.known is not None
+        return set(gate.cluster.known.api_urls)
+
+    gate = Gate("a1 a2")
+    behind = replace(report("a2", "a1"), api_urls={"a1": "", "gone": ""})
+    gate.hears(replace(report("a1", seq=2), api_urls={"a1": "", "a2": ""}), behind)
+    assert members() == {"a1", "a2"}
+    gate.hears(replace(behind, api_urls={"added": ""}))
+    assert members() >= {"a1", "a2", "added"}
+
+
+def test_what_makes_two_reports_those_of_one_cluster() -> None:
+    leader_changed = replace(standby("b2"), identities=("b1", "b2"))
+    assert is_of_cluster(leader_changed, standby("b1"))
+    assert is_of_cluster(leader_changed, report("b1"))
+    assert is_of_cluster(report("b1"), leader_changed)
+    assert not is_of_cluster(replace(FIRST, scope="other"), FIRST)
+    assert not is_of_cluster(replace(UNRELATED, identities=FIRST.identities), FIRST)

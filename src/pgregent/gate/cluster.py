@@ -114,6 +114,8 @@ class FollowedCluster:
             choice = choose(clusters, self._heard, self.given, following)
             chosen = choice.cluster
             why_none = choice.why_none
+        elif chosen and accepts_writes(chosen) and not accepts_writes(before.clusters[0]):
+            chosen = None  # Its promotion may be a rehearsal.
         stays = following is not None and chosen is following.cluster
         others = (one for one in clusters if one is not chosen and one.given)
         self.memory = Memory(

@@ -89,8 +89,10 @@ def _newest(reports: list[RouteReport], known: RouteReport, *, is_outdated: bool
     is_replacement = register.promotion is not None and register.promotion.kind == REPLACEMENT
     counts = not hears_primary and (is_replacement or not is_outdated)
     newest = max([*reports, known] if counts else reports, key=_order)
-    # An agent of release 0.5 leaves the promotion out.
-    is_kept = is_replacement or newest.register.seq == register.seq
+    # An agent of release 0.5 leaves the promotion out, but a snapshot from before it has none.
+    promoted_in = register.promotion.term if register.promotion else 0
+    is_still_replacement = is_replacement and newest.register.term >= promoted_in
+    is_kept = is_still_replacement or newest.register.seq == register.seq
     if is_kept and newest.register.promotion is None and not newest.register.is_standby_cluster:
         newest = replace(newest, register=replace(newest.register, promotion=register.promotion))
     # Older reports can add or change a member's address, but remove no member.
