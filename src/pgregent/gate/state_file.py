@@ -39,14 +39,17 @@ class StateFile:
         scopes: Collection[str],
         inherited: bytes = b"",
     ) -> None:
-        """Without a `path`, the content is `inherited` from the previous process. Raises Refused,
-        also for a file with other content, which must not be overwritten."""
+        """What is `inherited` from the previous process is newer than the file, but does not count
+        if the file was removed. Raises Refused, also for a file with other content, which must not
+        be overwritten."""
         self._path = path
         self._changed = asyncio.Event()
         self._given = tuple(given)
         self.memory = Memory()
         if content := inherited if path is None else _read(path):
             saved = read_memory(content, f"--state-file: {path}", self._given)
+            if inherited and inherited != content:
+                saved = read_memory(inherited, "the previous process's state", self._given)
             self.update(_for_options(saved, given, scopes))
 
     def update(self, memory: Memory) -> None:
