@@ -115,9 +115,9 @@ class Gate:
         if client.port is Port.RW:
             self._table.keep_writers(session.target, session.term)
         with contextlib.suppress(OSError):
-            await self._join(client, b"", has_tls=session.has_tls, reads_key=False)
-        if client.splice and not self._table.may_stay(client.port, session.target, session.term):
-            client.splice.abort()
+            splice = await self._join(client, b"", has_tls=session.has_tls, reads_key=False)
+            if not self._table.may_stay(client.port, session.target, session.term):
+                splice.abort()
 
     async def hand_over(self, limit: float) -> list[Session]:
         """Stop accepting, and return the sessions for the next process. New clients wait in the
@@ -318,7 +318,9 @@ class Gate:
                 return
             await asyncio.get_running_loop().sock_sendall(client.sock, answer)
 
-    async def _join(self, client: Client, answer: bytes, *, has_tls: bool, reads_key: bool) -> None:
+    async def _join(
+        self, client: Client, answer: bytes, *, has_tls: bool, reads_key: bool
+    ) -> Splice:
         assert client.server is not None and client.target is not None
         if client.port is not Port.RW and has_tls:
             client.tls_server = client.target
@@ -337,6 +339,7 @@ class Gate:
             drain_seconds=self._dead_after,
         )
         await client.splice.open()
+        return client.splice
 
     def _end(self, client: Client) -> None:
         if client not in self._clients:

@@ -36,7 +36,7 @@ class Splice:
         self._drain_seconds = drain_seconds
         self._scan = KeyScanner() if on_key is not None else None
         self._aborted = False
-        self.flowing = False
+        self._flowing = False
         self.detaching = False
 
     async def open(self) -> None:
@@ -52,12 +52,13 @@ class Splice:
             for end in (client, server):
                 if end.transport is None:
                     end.sock.close()
-                    end.connection_lost(None)
+                # uvloop does not report the loss of a transport whose creation was cancelled.
+                end.connection_lost(None)
             raise
         if self._aborted or client.lost:
             self.abort()
             return
-        self.flowing = True
+        self._flowing = True
         server.flow(self._read_key if self._scan is not None else None)
         if server.lost:
             client.close(self._drain_seconds)
@@ -73,15 +74,17 @@ class Splice:
     def detach(self) -> tuple[socket.socket, socket.socket] | None:
         """Stop forwarding, and return copies of the client's and the server's socket. Return None
         while this process still has data of theirs: then it only stops reading more."""
-        ends = (self._client, self._server)
-        transports = [end.transport for end in ends if end.transport and not end.lost]
-        if not self.flowing or self._client.eof or len(transports) < len(ends):
+        if not self._flowing or self._client.eof:
+            return None
+        client = self._client.transport
+        server = self._server.transport
+        assert client is not None and server is not None
+        if client.is_closing() or server.is_closing():
             return None
         self.detaching = True
-        for transport in transports:
-            if not transport.is_closing():
-                transport.pause_reading()
-        if any(one.get_write_buffer_size() or one.is_closing() for one in transports):
+        client.pause_reading()
+        server.pause_reading()
+        if client.get_write_buffer_size() or server.get_write_buffer_size():
             return None
         copies = self._client.sock.dup(), self._server.sock.dup()
         self.abort()
@@ -96,7 +99,7 @@ class Splice:
         """Note that `end` is closed, and close the other end, too."""
         if end.other.lost:
             self._on_end()
-        elif self.flowing:
+        elif self._flowing:
             end.other.close(self._drain_seconds)
 
     def _read_key(self, data: bytes) -> None:
@@ -176,8 +179,9 @@ class _End(asyncio.Protocol):
             self.other.transport.resume_reading()
 
     def connection_lost(self, exc: Exception | None) -> None:
-        self.lost = True
-        self.splice.on_closed(self)
+        if not self.lost:
+            self.lost = True
+            self.splice.on_closed(self)
 
 
 class _ClientEnd(_End):
@@ -186,6 +190,6 @@ class _ClientEnd(_End):
     def eof_received(self) -> bool:
         # A client may half-close after its last message and still wait for the response.
         self.eof = True
-        if self.splice.flowing and self.other.transport is not None and not self.other.lost:
+        if self.other.transport is not None and not self.other.lost:
             self.other.transport.write_eof()
         return True
