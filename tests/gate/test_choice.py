@@ -5,10 +5,13 @@ from dataclasses import replace
 
 import pytest
 
+from pgregent.adapters.entry.route_feed import RouteFeed
 from pgregent.adapters.entry.route_table import Port
 from pgregent.core.codec import decode, encode
 from pgregent.core.routing.route_reports import RouteReport
+from pgregent.core.routing.routes import Routes
 from pgregent.core.types.register import REHEARSAL, REPLACEMENT, Promotion, Restore
+from pgregent.gate.cluster import FollowedCluster, Memory
 from pgregent.gate.clusters import is_of_cluster
 from pgregent.gate.state_file import StateFile
 from tests.gate.sites import Gate, promoted, report, standby
@@ -429,3 +432,53 @@ def test_what_makes_two_reports_those_of_one_cluster() -> None:
     assert is_of_cluster(report("b1"), leader_changed)
     assert not is_of_cluster(replace(FIRST, scope="other"), FIRST)
     assert not is_of_cluster(replace(UNRELATED, identities=FIRST.identities), FIRST)
+
+
+def test_a_cluster_at_an_address_that_was_not_given_is_no_rival() -> None:
+    gate = Gate("a1")
+    assert gate.hears(FIRST, UNRELATED) == "a1"
+    assert not gate.cluster.rival_primaries
+
+
+def test_a_cluster_whose_name_has_moved_gets_no_clients_back() -> None:
+    for demoted in (False, True):
+        gate = Gate("db")
+        gate.hears(at={"db": FIRST})
+        gate.hears(FIRST, at={"db": standby("b1")})
+        gate.hears(*([standby("a1", seq=2)] if demoted else []), at={"db": standby("b1")})
+        assert gate.table.pick(Port.RO, 0) == ("b1", 5432)
+
+
+def test_the_file_is_written_only_for_a_change() -> None:
+    saved: list[Memory] = []
+    cluster = FollowedCluster(["a1"], RouteFeed(lambda _: None), on_change=saved.append)
+    for one in (FIRST, FIRST, report("a1", seq=2)):
+        cluster.receive("a1", one)
+        cluster.decide()
+    assert [[one.report.register.seq for one in memory.clusters] for memory in saved] == [[1], [2]]
+
+
+def test_a_gate_that_has_not_chosen_yet_checks_addresses_too() -> None:
+    gate = Gate("a1", routes=Routes(primary=("a1", 5432), term=1, silent=(("a1", 5432),)))
+    gate.cluster.check_address(FIRST)
+    assert gate.table.routes.primary is None
+
+
+def test_the_reason_for_a_refusal_goes_when_a_cluster_is_chosen() -> None:
+    gate = Gate("a1 c1")
+    gate.hears(FIRST, UNRELATED)
+    assert "c1" in gate.cluster.why_none
+    assert gate.hears(FIRST, report("c1", seq=2, term=0)) == "a1"
+    assert not gate.cluster.why_none
+
+
+def test_a_silent_standby_cluster_does_not_hide_a_silent_rival() -> None:
+    gate = Gate("a1 b1 c1")
+    gate.hears(FIRST, standby("b1"), UNRELATED)
+    assert not gate.restarted().hears(FIRST)
+
+
+def test_a_primary_is_named_by_its_own_address_or_not_by_any() -> None:
+    gate = Gate("a2 c1")
+    gate.hears(report("a2", "a1"), UNRELATED)
+    assert gate.cluster.rival_primaries == ["a1", "c1:5432"]

@@ -456,3 +456,67 @@ async def test_the_log_has_one_line_for_each_change_of_the_writers_route(
     s.gate.set_routes(Routes(primary=None, term=1, reason="an election"))
     confirmed, remembered, holding = caplog.messages
     assert str(primary[1]) in confirmed and "no news" in remembered and "an election" in holding
+
+
+# --- changes in quick succession ---------------------------------------------------------------
+
+
+async def test_a_held_client_follows_two_changes_however_close_they_are(stage: Staging) -> None:
+    s = await stage()
+    frozen, new = await s.fake("frozen", "silent"), await s.fake("new")
+    for turns in range(5):
+        s.gate.set_routes(Routes(primary=frozen.address, term=1))
+        frozen.received.clear()
+        client = await s.raw()
+        await eventually("the attempt arrives", lambda: frozen.received)
+        s.gate.set_routes(Routes(primary=None, term=1))
+        for _ in range(turns):
+            await asyncio.sleep(0)
+        s.gate.set_routes(Routes(primary=new.address, term=2))
+        assert await client.welcome() == "new"
+
+
+async def test_an_answer_that_crosses_a_failover_leaves_no_session_behind(stage: Staging) -> None:
+    s = await stage()
+    old, new = await s.fake("old", "silent"), await s.fake("new")
+    for turns in range(8):
+        s.gate.set_routes(Routes(primary=old.address, term=1))
+        old.received.clear()
+        client = await s.raw()
+        await eventually("the attempt arrives", lambda: old.received)
+        next(iter(old.writers)).write(b"welcome")
+        for _ in range(turns):
+            await asyncio.sleep(0)
+        s.gate.set_routes(Routes(primary=new.address, term=2))
+        await eventually("the old primary has no session", lambda: not old.writers)
+        client.writer.close()
+
+
+async def test_a_client_that_the_gate_cannot_read_gets_the_servers_own_refusal(
+    stage: Staging,
+) -> None:
+    s = await stage()
+    primary = await s.fake("primary", "starting")
+    s.gate.set_routes(Routes(primary=primary.address, term=1))
+    client = await s.raw(startup() + b"more")
+    assert b"starting up" in await within(client.reader.read())
+
+
+async def test_a_held_reader_gets_the_first_server_that_answers_again(stage: Staging) -> None:
+    s = await stage(connect_timeout=NEVER)
+    primary, standby = await s.fake("primary", "closes"), await s.fake("standby", "closes")
+    s.gate.set_routes(Routes(primary=primary.address, term=1, standbys=(standby.address,)))
+    first = await s.raw(ro=True)
+    await eventually("both have failed", lambda: primary.connections and standby.connections)
+    primary.behaviour = "echo"
+    assert await (await s.raw()).welcome() == "primary"
+    assert await first.welcome() == "primary"
+
+
+async def test_a_session_whose_client_left_during_a_restart_is_closed(stage: Staging) -> None:
+    old = await stage()
+    primary, client = await with_session(old)
+    sessions = await within(old.gate.hand_over(NEVER))
+    client.writer.transport.abort()
+    new = await successor(stage, old, sessions, old.gate.routes)
+    await eventually("the session ends", lambda: not (primary.writers or new.gate.sessions))
