@@ -185,8 +185,9 @@ async def test_a_session_is_passed_on_between_two_bytes_of_a_transfer(uploads: b
         sink.send(b"late")
         while (copies := one.splice.detach()) is None:
             with suppress(BlockingIOError):
-                received += len(sink.recv(1 << 20))
-            await turns(1)
+                while True:
+                    await turns(3)
+                    received += len(sink.recv(1 << 20))
         from_source, to_sink = copies if uploads else copies[::-1]
         source.shutdown(socket.SHUT_WR)
         with from_source, to_sink:

@@ -21,7 +21,8 @@ class Following:
     serves: bool
     """True if its primary accepts writes, or still responds while no agent is heard."""
     seen_as_standbys: Set[str] = frozenset()
-    """The given agents that reported a standby cluster since `serves` was last False."""
+    """The given agents that reported a standby cluster since `serves` was last False. It is
+    empty while `serves` is False."""
     seen_as_rivals: Set[str] = frozenset()
     """Those whose cluster has accepted writes beside this one, and has not been demoted since."""
 
@@ -117,7 +118,7 @@ def _may_stay(
     if not (successors := _successors(own, clusters)):
         return following.serves or own in heard
     seen = following.seen_as_standbys
-    return following.serves and not any(seen.isdisjoint(one.given) for one in successors)
+    return not any(seen.isdisjoint(one.given) for one in successors)
 
 
 def _may_wait_for(
