@@ -458,7 +458,7 @@ async def test_the_log_has_one_line_for_each_change_of_the_writers_route(
     assert str(primary[1]) in confirmed and "no news" in remembered and "an election" in holding
 
 
-# --- changes in quick succession ---------------------------------------------------------------
+# --- events that cross each other --------------------------------------------------------------
 
 
 async def test_a_held_client_follows_two_changes_however_close_they_are(stage: Staging) -> None:
