@@ -46,6 +46,7 @@ class Since:
     NO_TRIGGER_FILE = 16
     SKIP_DATABASE_STATS = 16
 
+    BUILTIN_COLLATIONS = 17
     FAILOVER_SLOTS = 17
     """Slots have the flags `failover` and `synced`."""
     LOGIN_TRIGGERS = 17

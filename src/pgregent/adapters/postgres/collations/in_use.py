@@ -1,0 +1,125 @@
+"""Reads which collations a running server's databases use. It writes nothing, so that a standby can
+answer too."""
+
+from collections.abc import Callable, Iterable, Mapping
+from contextlib import AbstractAsyncContextManager
+from typing import Any, LiteralString
+
+from pgregent.adapters.postgres import sql
+from pgregent.adapters.postgres.collations.dependents import DEPENDENTS
+from pgregent.adapters.postgres.collations.model import (
+    BUILTIN,
+    ICU,
+    LIBC,
+    Collation,
+    Definition,
+    Objects,
+)
+from pgregent.utilities.postgresql_versions import Since
+
+OpenSession = Callable[[str], AbstractAsyncContextManager[sql.Connection]]
+"""Opens a superuser's session in the named database, as `sql.session` does."""
+
+TIMEOUT_S = 120.0
+NAMED = 20
+"""How many indexes, and how many tables, are named for each collation."""
+
+_PROVIDERS = {"c": LIBC, "i": ICU, "b": BUILTIN}
+_IN_USE: LiteralString = f"""{DEPENDENTS}, named AS (
+    SELECT coll, relkind = 'i' AS is_index, format('%%I.%%I', nspname, relname) AS name
+    FROM dependents JOIN pg_class r ON r.oid = object JOIN pg_namespace n ON n.oid = relnamespace
+), counted AS (
+    SELECT coll, count(*) FILTER (WHERE is_index) AS indexes, count(*) AS objects,
+           (array_agg(name ORDER BY name) FILTER (WHERE is_index))[:%s] AS index_names,
+           (array_agg(name ORDER BY name) FILTER (WHERE NOT is_index))[:%s] AS table_names
+    FROM named GROUP BY coll
+)
+SELECT format('%%I.%%I', nspname, collname) AS name, to_jsonb(c) AS entry, counted.*,
+       CASE WHEN c.oid <> 100 THEN pg_collation_actual_version(c.oid) END AS actual
+FROM pg_collation c JOIN pg_namespace n ON n.oid = collnamespace LEFT JOIN counted ON coll = c.oid
+WHERE c.oid IN (
+    SELECT 100 UNION SELECT coll FROM counted
+    UNION SELECT attcollation FROM pg_attribute WHERE attrelid >= 16384 AND NOT attisdropped
+    UNION SELECT refobjid FROM pg_depend WHERE refclassid = 'pg_collation'::regclass AND objid > 0)
+ORDER BY 1
+"""
+_DATABASE: LiteralString = (
+    "SELECT to_jsonb(d) FROM pg_database d WHERE datname = current_database()"
+)
+_DEFAULT_VERSION: LiteralString = """
+SELECT pg_database_collation_actual_version(oid) FROM pg_database WHERE datname = current_database()
+"""
+# All of a C library's locales have the library's version.
+_STAND_IN: LiteralString = """
+SELECT format('pg_catalog.%%I', collname) AS name, collversion AS recorded,
+       pg_collation_actual_version(oid) AS actual
+FROM pg_collation
+WHERE collprovider = 'c' AND collversion <> '' AND collnamespace = 'pg_catalog'::regnamespace
+  AND collencoding = pg_char_to_encoding(getdatabaseencoding())
+ORDER BY split_part(collcollate, '.', 1) <> split_part(%s, '.', 1), oid LIMIT 1
+"""
+
+
+async def survey(open_session: OpenSession, databases: Iterable[str]) -> list[Collation]:
+    """Return the collations of these databases, one session at a time. Raises Refused,
+    Unavailable."""
+    found: list[Collation] = []
+    for database in databases:
+        async with open_session(database) as conn:
+            found += await collations_in_use(conn)
+    return found
+
+
+async def collations_in_use(conn: sql.Connection, timeout: float = TIMEOUT_S) -> list[Collation]:
+    """Return the default of the session's database, and the collations of its columns, types,
+    indexes and other objects. Raises Refused, Unavailable."""
+    database = await sql.value(conn, _DATABASE, timeout=timeout)
+    found: list[Collation] = []
+    for row in await sql.fetch(conn, _IN_USE, (NAMED, NAMED), timeout=timeout):
+        entry = row["entry"]
+        if entry["collprovider"] == "d":
+            name = ""
+            definition = _definition(database, "dat", database.get("datlocprovider", "c"))
+            recorded, actual, stand_in = await _default_versions(conn, database, definition)
+        else:
+            name = row["name"]
+            definition = _definition(entry, "coll", entry["collprovider"])
+            recorded, actual, stand_in = entry["collversion"], row["actual"], ""
+        indexes = row["indexes"] or 0
+        tables = (row["objects"] or 0) - indexes
+        collation = Collation(
+            database=database["datname"],
+            name=name,
+            definition=definition,
+            recorded=recorded or "",
+            actual=actual or "",
+            stand_in=stand_in,
+            is_unknown=not (name or stand_in or "datcollversion" in database),
+            indexes=Objects(count=indexes, names=tuple(row["index_names"] or ())),
+            partitioned=Objects(count=tables, names=tuple(row["table_names"] or ())),
+        )
+        found.append(collation)
+    return found
+
+
+def _definition(entry: Mapping[str, Any], prefix: str, provider: str) -> Definition:
+    """Read a row of pg_collation or pg_database, whose columns differ between versions."""
+    if provider == "c":
+        ctype = entry[f"{prefix}ctype"]
+        return Definition(provider=LIBC, locale=entry[f"{prefix}collate"], ctype=ctype)
+    locales = (entry.get(prefix + column) for column in ("locale", "iculocale", "collate"))
+    locale = next(one for one in locales if one is not None)
+    return Definition(provider=_PROVIDERS[provider], locale=locale)
+
+
+async def _default_versions(
+    conn: sql.Connection, database: Mapping[str, Any], definition: Definition
+) -> tuple[str | None, str | None, str]:
+    """Return the recorded and the actual version, and the collation that stands in for them."""
+    if sql.major_of(conn) >= Since.DATABASE_COLLATION_VERSION:
+        actual = await sql.value(conn, _DEFAULT_VERSION, timeout=TIMEOUT_S)
+        return database["datcollversion"], actual, ""
+    if definition.sorts_by_library:
+        for row in await sql.fetch(conn, _STAND_IN, (definition.locale,), timeout=TIMEOUT_S):
+            return row["recorded"], row["actual"], row["name"]
+    return None, None, ""
