@@ -23,7 +23,7 @@ from pgregent.core.types.problem_kinds import FOREIGN_ARCHIVE, WORK_FAILING
 from pgregent.utilities import repeated_work
 from tests.backups.ownership.members import SYSTEM_ID, Directory, Member, Stanza, standby_leader
 from tests.backups.ownership.test_archive_guard import frequent_checks, original, stanza
-from tests.rigs.api.members import N1, STANDBY, primary, standby
+from tests.rigs.api.members import N1, STANDBY, primary, standby, with_register
 from tests.rigs.dcs.memory_dcs import MemoryDcs
 from tests.rigs.refusals import refused
 from tests.rigs.waiting import eventually
@@ -150,6 +150,19 @@ async def test_a_demoted_cluster_hands_its_archive_to_its_standby_cluster(
     await original.start(stanza.command)
     with refused("foreign_archive"):
         await original.begin_backup()
+
+
+async def test_a_standby_does_not_keep_the_verdict_from_before_its_clusters_promotion(
+    original: Member, stanza: Stanza, clock: Clock, tmp_path: Path
+) -> None:
+    second = Member(tmp_path / "second").create_data()
+    await second.start(stanza.command, with_register(standby(), is_standby_cluster=True))
+    await clock.looks(second)
+    await original.start(stanza.command, standby_leader())
+    await clock.looks(original)
+    with_register(second.state, is_standby_cluster=False)
+    await clock.looks(second)
+    assert not second.findings
 
 
 async def test_a_repository_that_hangs_delays_no_start_and_releases_no_copy(

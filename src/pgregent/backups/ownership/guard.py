@@ -206,7 +206,8 @@ class ArchiveGuard:
         as_owner = Admission(key=self._key(config), owner_at=self._own_fingerprint)
         if self._admission == as_owner and not leads and not self.problems:
             return
-        situation = (self._key(config), leads, node.serving, self._fingerprints(node.scope))
+        role = (leads, node.serving, self._is_standby_cluster)
+        situation = (self._key(config), role, self._fingerprints(node.scope))
         if situation == self._situation and time.monotonic() < self._due_at:
             return
         self._situation = situation
