@@ -102,6 +102,22 @@ async def promote(server: LocalServer, term: int) -> None:
 
 
 @pytest.mark.slow
+@pytest.mark.postgresql(18)
+async def test_a_rehearsal_with_another_archive_leaves_no_gap_in_the_timelines(
+    trio: RealTrio,
+) -> None:
+    """A restore stops searching for newer timelines at the first missing history file."""
+    archive, _ = await kill_with_backlog(trio, COPY, 1)
+    n2 = member(trio, "n2")
+    state_dir = n2.config.state_dir
+    saved_state.write(state_dir, replace(saved_state.read(state_dir), history=4))
+    await promote(n2, 5)
+    assert sorted(file.name for file in archive.glob("*.history")) == [
+        history_name(timeline) for timeline in (2, 3, 4, 5)
+    ]
+
+
+@pytest.mark.slow
 @pytest.mark.postgresql(15, 18)
 async def test_a_new_primary_archives_the_backlog_and_skipped_timelines(trio: RealTrio) -> None:
     archive, names = await kill_with_backlog(trio, COPY, 3)

@@ -181,9 +181,10 @@ class OldTimelineArchiver:
                 self._wake()
             return False
         history = await asyncio.to_thread((config.data_dir / "pg_wal" / own).read_bytes)
-        # Timelines up to the first ancestor belong to the cluster before a major upgrade.
-        root = next((entry.timeline for entry in parse_history(history)), 1)
-        numbers = range(max(root, done if done < self.timeline else 0) + 1, self.timeline)
+        ancestors = [entry.timeline for entry in parse_history(history)] or [1]
+        # An abandoned timeline may have had another archive, as a rehearsal has. Timelines up to
+        # the first ancestor belong to the cluster before a major upgrade.
+        numbers = range((done if done in ancestors else ancestors[0]) + 1, self.timeline)
         if numbers and (status.failing_on or not status.archived_recently):
             # A probe cannot tell a missing file from an archive that is down.
             self.needs_success = True
