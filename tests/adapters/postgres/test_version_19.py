@@ -5,8 +5,8 @@ import re
 import signal
 import socket
 import struct
-from collections.abc import Generator, Iterator
-from contextlib import closing, contextmanager
+from collections.abc import Generator, Iterable, Iterator
+from contextlib import ExitStack, closing, contextmanager
 from pathlib import Path
 
 import psycopg
@@ -18,6 +18,8 @@ from tests.rigs.waiting import until
 
 pytestmark = pytest.mark.postgresql(19)
 
+_STARTUP = b"\0\3\0\0user\0postgres\0\0"
+_LOGIN = struct.pack("!I", len(_STARTUP) + 4) + _STARTUP
 _CONFLICT_SLOT = "SELECT count(*) FROM pg_replication_slots WHERE slot_name ~ 'conflict'"
 
 
@@ -81,7 +83,6 @@ def test_only_the_primary_has_the_slot_for_conflicts(pair: ConfiguredCluster) ->
 
 def test_stalled_clients_do_not_block_a_promotion(pair: ConfiguredCluster) -> None:
     until("a failover is possible", lambda: pair.can_fail_over("n1"))
-    login = b"\0\3\0\0user\0postgres\0\0"
     with (
         psycopg.connect(pair.direct("n2"), autocommit=True) as idle,
         closing(psycopg.connect(pair.direct("n2"))) as reader,
@@ -90,7 +91,7 @@ def test_stalled_clients_do_not_block_a_promotion(pair: ConfiguredCluster) -> No
     ):
         reader.pgconn.send_query(b"SELECT generate_series(1, 100000000)")
         backup.pgconn.send_query(b"BASE_BACKUP (CHECKPOINT 'fast')")
-        without_password.sendall(struct.pack("!I", len(login) + 4) + login)
+        without_password.sendall(_LOGIN)
         stalled = "wait_event = 'ClientWrite' OR state = 'starting'"
         pair.wait_sql("n2", f"SELECT count(*) FROM pg_stat_activity WHERE {stalled}", [(3,)])
         pair.kill("n1")
@@ -113,19 +114,67 @@ def test_a_hanging_archive_command_does_not_block_a_promotion(bin_dir: Path) -> 
         programs = [Path(f"/proc/{program}") for program in descendants(pid)]
         with psycopg.connect(pair.direct("n2"), autocommit=True) as idle:
             pair.kill("n1")
-            pair.wait_passing("/primary", "n2")
+            waits = "SELECT count(*) FROM pg_stat_activity WHERE wait_event = 'ProcSignalBarrier'"
+            pair.wait_sql("n2", f"SELECT ({waits}) > 0 OR NOT pg_is_in_recovery()", [(True,)])
+            # A login that begins now has no signal to handle, however long it takes.
+            with socket.create_connection(("127.0.0.1", pair.ports["n2"])) as late:
+                late.sendall(_LOGIN)
+                pair.wait_passing("/primary", "n2")
+                logins = "SELECT count(*) FROM pg_stat_activity WHERE client_port = {}"
+                pair.wait_sql("n2", logins.format(late.getsockname()[1]), [(1,)])
             idle.execute("DROP TABLE t")
         until("the command has ended", lambda: not any(map(Path.exists, programs)))
 
 
-def test_a_frozen_session_does_not_block_a_promotion_forever(pair: ConfiguredCluster) -> None:
+def begin(sessions: ExitStack, pair: ConfiguredCluster, statement: str) -> int:
+    """Let a new session of n2 run the statement, and return its pid."""
+    session = sessions.enter_context(closing(psycopg.connect(pair.direct("n2"))))
+    session.pgconn.send_query(statement.encode())
+    pid = session.info.backend_pid
+    pair.wait_sql("n2", f"SELECT state FROM pg_stat_activity WHERE pid = {pid}", [("active",)])
+    return pid
+
+
+def survivors_of_failover(pair: ConfiguredCluster, pids: Iterable[int]) -> set[int]:
+    pair.kill("n1")
+    pair.wait_passing("/primary", "n2")
+    return {pid for (pid,) in pair.sql("n2", "SELECT pid FROM pg_stat_activity")} & set(pids)
+
+
+def test_stalled_exports_and_a_frozen_session_are_the_only_ones_to_end(
+    pair: ConfiguredCluster,
+) -> None:
     until("a failover is possible", lambda: pair.can_fail_over("n1"))
-    pair.sql("n1", "CREATE TABLE t ()")
-    with closing(psycopg.connect(pair.direct("n2"))) as frozen:
-        os.kill(frozen.info.backend_pid, signal.SIGSTOP)
-        pair.kill("n1")
-        pair.wait_passing("/primary", "n2")
-    pair.sql("n2", "DROP TABLE t")
+    endless = "COPY (SELECT generate_series(1, 1e12)) TO PROGRAM"
+    with ExitStack() as sessions:
+        stalled = [
+            begin(sessions, pair, f"{endless} 'sleep 200'"),
+            begin(sessions, pair, "COPY (SELECT 1) TO PROGRAM 'sleep 200'"),
+            # This program ignores SIGTERM, and outlives its shell.
+            begin(sessions, pair, f"{endless} $$exec 3<&0; (trap '' TERM; sleep 200 <&3) & wait$$"),
+        ]
+        until("the programs run", lambda: all(map(descendants, stalled)))
+        stalled.append(begin(sessions, pair, "SELECT pg_sleep(600)"))
+        os.kill(stalled[-1], signal.SIGSTOP)
+        innocent = {
+            begin(sessions, pair, "SELECT pg_sleep(600)"),
+            begin(sessions, pair, f"{endless} 'cat > /dev/null'"),
+        }
+        assert survivors_of_failover(pair, {*stalled, *innocent}) == innocent
+
+
+def test_a_session_that_nothing_ends_does_not_block_a_promotion_forever(
+    pair: ConfiguredCluster,
+) -> None:
+    until("a failover is possible", lambda: pair.can_fail_over("n1"))
+    pipe = pair.base / "n2" / "pipe"
+    os.mkfifo(pipe)
+    pipe.chmod(0o666)
+    with ExitStack() as sessions:
+        # Opening a pipe that nobody reads resumes after every signal.
+        stuck = begin(sessions, pair, f"COPY (SELECT 1) TO '{pipe}'")
+        assert not survivors_of_failover(pair, [stuck])
+    pair.sql("n2", "CREATE TABLE t ()")
 
 
 def test_a_slot_is_copied_after_logical_decoding_was_turned_off(pair: ConfiguredCluster) -> None:

@@ -2,15 +2,13 @@
 
 import asyncio
 import contextlib
-import logging
-import time
 from collections.abc import Awaitable, Sequence
+from functools import partial
 
 from pgregent.adapters.postgres import sql
 from pgregent.adapters.postgres.monitor.catalog_locks import is_lock_timeout
 from pgregent.adapters.postgres.monitor.observer import Observer
 from pgregent.adapters.postgres.monitor.stalled_replay import ReplayMonitor
-from pgregent.adapters.postgres.process import archiver
 from pgregent.adapters.postgres.process.progress import (
     CHECKPOINTER,
     POLL_EVERY,
@@ -19,6 +17,7 @@ from pgregent.adapters.postgres.process.progress import (
     wait_while_progressing,
 )
 from pgregent.adapters.postgres.process.shutdown import NO_LIMIT
+from pgregent.adapters.postgres.promotion_blockers import Blockers
 from pgregent.adapters.postgres.queries import promotion as promotion_queries
 from pgregent.adapters.postgres.queries import status as status_queries
 from pgregent.adapters.postgres.server_config import ServerConfig
@@ -33,11 +32,6 @@ CHECKPOINT_IDLE_TIMEOUT = 300.0
 PROMOTE_TIMEOUT = 15.0
 REPLAY_TIMEOUT = 15.0
 """Each of these timeouts is in seconds, and counts from the last progress."""
-SESSION_GRACE_S = 0.5
-ARCHIVER_GRACE_S = 5.0
-"""How long these may hold up the end of recovery. A terminated `cp` leaves a partial file."""
-
-log = logging.getLogger("pgregent")
 
 
 def fill_history_below(config: ServerConfig, term: int) -> int:
@@ -90,39 +84,16 @@ def can_stream_during_promotion(status: status_queries.PgStatus, last_fork_lsn: 
 async def end_recovery(conn: sql.Connection, observer: Observer, slots: Sequence[str]) -> int:
     """Promote, create `slots` meanwhile, and return the new timeline. This takes long with many
     files on a slow disk."""
-    can_be_blocked = observer.config.major >= Since.PROMOTION_WAITS_FOR_PROCESSES
-    unblock = _Blockers(conn, observer.postmaster).terminate_if_due if can_be_blocked else None
+    unblock = None
+    postmaster = observer.postmaster
+    if postmaster is not None and observer.config.major >= Since.PROMOTION_WAITS_FOR_PROCESSES:
+        unblock = partial(_unblock, Blockers(conn, postmaster))
     work = promotion_queries.promote(conn, timeout=NO_LIMIT, slots=slots, while_waiting=unblock)
     return await _wait_for_timeline(work, observer)
 
 
-class _Blockers:
-    """The end of recovery can wait until every process has handled a signal. A process does not
-    handle it while it sends to a client, authenticates one, or runs archive_command."""
-
-    def __init__(self, conn: sql.Connection, postmaster: int | None) -> None:
-        self._conn = conn
-        self._postmaster = postmaster
-        self._unblocked_at = time.monotonic()
-
-    async def terminate_if_due(self) -> None:
-        """Raises TimeoutError if that does not help. The startup process logs while it waits,
-        which looks like progress."""
-        await _unless_locked(self._terminate())
-
-    async def _terminate(self) -> None:
-        if not await promotion_queries.waits_for_processes(self._conn, timeout=NO_LIMIT):
-            self._unblocked_at = time.monotonic()
-            return
-        blocked_for = time.monotonic() - self._unblocked_at
-        if blocked_for > PROMOTE_TIMEOUT:
-            raise TimeoutError
-        if blocked_for > ARCHIVER_GRACE_S and self._postmaster is not None:
-            await asyncio.to_thread(archiver.kill_command, self._postmaster, ARCHIVER_GRACE_S)
-        if blocked_for > SESSION_GRACE_S:
-            pids = await promotion_queries.terminate_stalled_sessions(self._conn, timeout=NO_LIMIT)
-            if pids:
-                log.warning("stalled clients blocked the promotion: terminated the pids %s", pids)
+async def _unblock(blockers: Blockers) -> None:
+    await _unless_locked(blockers.terminate_if_due())
 
 
 async def _unless_locked(query: Awaitable[object]) -> None:

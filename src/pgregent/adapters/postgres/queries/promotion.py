@@ -3,6 +3,7 @@
 import asyncio
 from collections.abc import Awaitable, Callable, Sequence
 from contextlib import suppress
+from dataclasses import dataclass
 from typing import LiteralString
 
 from pgregent.adapters.postgres.queries.slots import create_slot
@@ -31,25 +32,43 @@ async def terminate_sessions_blocking_replay(conn: Connection) -> int:
     return int(rows[0]["ended"])
 
 
-async def waits_for_processes(conn: Connection, *, timeout: float) -> bool:
-    """True if recovery waits until every process has handled a signal. Raises Unavailable."""
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Activity:
+    """A row of pg_stat_activity. `since` tells the process's statements apart."""
+
+    pid: int
+    kind: str
+    state: str | None
+    event_type: str | None
+    event: str | None
+    since: str
+
+    @property
+    def is_session(self) -> bool:
+        return self.kind in ("client backend", "walsender", "parallel worker")
+
+
+async def activities(conn: Connection, *, timeout: float) -> list[Activity]:
+    """Return what the server's other processes are doing. Raises Unavailable."""
     query: LiteralString = """
-        SELECT pid FROM pg_stat_get_activity(NULL)
-        WHERE backend_type = 'startup' AND wait_event = 'ProcSignalBarrier'
+        SELECT pid, backend_type AS kind, state, wait_event_type AS event_type, wait_event AS event,
+               coalesce(query_start, backend_start)::text AS since
+        FROM pg_stat_get_activity(NULL) WHERE pid <> pg_backend_pid()
     """
-    return bool(await fetch(conn, query, timeout=timeout))
+    return [Activity(**row) for row in await fetch(conn, query, timeout=timeout)]
 
 
-async def terminate_stalled_sessions(conn: Connection, *, timeout: float) -> list[int]:
-    """Terminate a standby's sessions whose clients do not read, or have not logged in yet, and
-    return their pids. Raises Unavailable."""
+async def terminate_on_standby(
+    conn: Connection, pids: Sequence[int], *, timeout: float
+) -> list[int]:
+    """Terminate these sessions, unless recovery has ended. Return the pids of those that got the
+    signal. Raises Unavailable."""
     query: LiteralString = """
         SELECT pid, CASE WHEN pg_is_in_recovery() THEN pg_terminate_backend(pid) END AS ended
-        FROM pg_stat_get_activity(NULL)
-        WHERE backend_type IN ('client backend', 'walsender')
-          AND (wait_event = 'ClientWrite' OR state = 'starting')
+        FROM pg_stat_get_activity(NULL) WHERE pid::text = ANY (string_to_array(%s, ' '))
     """
-    return [row["pid"] for row in await fetch(conn, query, timeout=timeout) if row["ended"]]
+    rows = await fetch(conn, query, (" ".join(map(str, pids)),), timeout=timeout)
+    return [row["pid"] for row in rows if row["ended"]]
 
 
 async def has_promotion_settings(conn: Connection, names: str) -> bool:
