@@ -80,7 +80,7 @@ async def _make(config: ServerConfig, request: RestoreRequest, place: Path, chec
 
 def _print_result(config: ServerConfig, copy: local_copy.LocalCopy) -> None:
     def call(program: str, *arguments: object) -> str:
-        return shlex.join(map(str, (config.bin_dir / program, *arguments)))
+        return shlex.join(map(str, (copy.bin_dir / program, *arguments)))
 
     login = ("-h", copy.socket_dir, "-p", copy.port, "-U", copy.user)
     switch = f"runuser -u {config.user} -- " if config.user else ""

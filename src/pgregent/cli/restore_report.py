@@ -40,6 +40,7 @@ def print_plan(
         f"{later} are only in the data that each member sets aside",
         "each member needs room for both its old and its new data",
         "all sessions end, and there is no standby until the first clone is complete",
+        *([f"ALL MEMBERS CHANGE TO POSTGRESQL {plan.other_major}"] if plan.other_major else []),
         *plan.warnings,
         *_archive_notes(
             plan, statuses.best["register"] if statuses.best else None, original_is_gone

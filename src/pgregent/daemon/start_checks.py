@@ -132,9 +132,11 @@ def _check_not_initialized(system_id: str, data_dir: Path) -> None:
 
 
 def _has_missed_upgrade(durable: Durable, stored: Register | None) -> bool:
-    upgrade = stored.committed_upgrade if stored else None
+    """A restore may have taken the whole cluster back to the data from before the upgrade."""
     known = durable.register
-    return upgrade is not None and known is not None and known.system_id == upgrade.old_system_id
+    if stored is None or known is None or (upgrade := stored.committed_upgrade) is None:
+        return False
+    return known.system_id == upgrade.old_system_id != stored.system_id
 
 
 async def drop_unknown_parameters(config: ServerConfig) -> ServerConfig:

@@ -296,6 +296,7 @@ def _set_server_callbacks(
     server.passwords.find_obstacle = partial(passwords.find_obstacle, node, forward)
     server.fetch_wal = partial(fetch_wal, forward)
     server.cut_over = cut_over.set_aside
+    server.restored_bin_dir = cut_over.restored_bin_dir
     server.request_restart = partial(_restart_standby, agent)
     server.storage.restart_agent = lambda: agent.post(RestartAgent())
     server.tuning.awaits_promotion = partial(_awaits_promotion, agent.state)

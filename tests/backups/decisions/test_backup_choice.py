@@ -146,13 +146,6 @@ def test_damage_is_reported_if_it_leaves_no_backup() -> None:
     assert "--set" not in str(backup_choice.no_candidate([backup(2)], damaged, ""))
 
 
-def test_a_backup_of_another_major_version_is_refused() -> None:
-    backup_choice.require_major(backup(1), "n1", 18)
-    for major in (17, 19):
-        with refused("wrong_major_version", backup(1).label):
-            backup_choice.require_major(backup(1), "n1", major)
-
-
 def test_the_newest_backup_that_was_passed_over_is_pointed_out() -> None:
     backups = [backup(1), backup(2), backup(3, system_id=2), backup(4, system_id=2)]
 

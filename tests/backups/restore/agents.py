@@ -88,6 +88,7 @@ class Agent(RestoreService):
         self._cluster = cluster
         self.answers = True
         self.checks = True
+        self.can_change_version = True
         self.own: dict[str, Any] = {}
         self.reported: dict[str, Any] = {}
         self.outcomes: dict[str, Any] = {
@@ -120,7 +121,8 @@ class Agent(RestoreService):
         return outcome
 
     async def describe(self, *, busy: bool) -> MemberState:
-        return replace(await super().describe(busy=busy), checks=self.checks)
+        found = await super().describe(busy=busy)
+        return replace(found, checks=self.checks, can_change_version=self.can_change_version)
 
     async def plan(self, request: PlanRestore, show: object) -> RestorePlan | UndoPlan:
         return await self._do(request)

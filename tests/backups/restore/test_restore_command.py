@@ -270,6 +270,16 @@ async def test_an_agent_that_cannot_check_its_archive_gets_no_data_of_a_living_c
     assert [name for name, _ in agents.jobs("check")] == ["n1", "n2"]
 
 
+async def test_an_older_agent_takes_part_unless_the_version_changes(agents: Agents) -> None:
+    agents["n1"].can_change_version = False
+    restore = await asyncio.to_thread(command, agents)
+    await asyncio.to_thread(restore.plan, "n1", ["n2"])
+    assert [asked.may_change_version for _, asked in agents.jobs("plan")] == [False, True]
+    await asyncio.to_thread(restore.check_members, "n2", PLAN)
+    with refused("old_release", "n1"):
+        await asyncio.to_thread(restore.check_members, "n2", replace(PLAN, other_major=14))
+
+
 @pytest.mark.parametrize(("name", "action"), [("n1", "prepare"), ("n3", "check")])
 async def test_a_refusal_ends_the_preparation_and_names_the_data_that_is_left(
     agents: Agents, name: str, action: str, capsys: pytest.CaptureFixture[str]

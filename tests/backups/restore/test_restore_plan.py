@@ -165,7 +165,7 @@ async def test_the_backups_of_another_cluster_are_used_only_without_own_ones(
     assert_warns(made, "backups/other")
 
 
-async def test_a_backup_of_another_major_version_is_refused(
+async def test_a_backup_of_a_major_version_that_is_not_installed_is_refused(
     installed: ServerConfig, place: Path
 ) -> None:
     wal = Wal(place, major=MAJOR - 1)

@@ -6,13 +6,12 @@ import os
 import shutil
 from dataclasses import replace
 from pathlib import Path
-from types import SimpleNamespace
 
 import pytest
 
 from pgregent.adapters.postgres import sql
 from pgregent.adapters.postgres.datadir import recovery
-from pgregent.backups.restore import plan, prepare, workspace
+from pgregent.backups.restore import prepare, workspace
 from pgregent.backups.restore.request import parse_time
 from pgregent.core.errors import Refused
 from pgregent.ports.postgres import BackupBootstrap, ReplicaMethod
@@ -201,8 +200,6 @@ async def test_a_restore_harms_nothing_on_the_member(
     free = shutil.disk_usage(root)._replace(free=1 << 20)
     monkeypatch.setattr(shutil, "disk_usage", lambda _: free)
     assert (await cluster.refusal()).code == "no_space"
-    monkeypatch.setattr(plan, "postgres_version", lambda *_: SimpleNamespace(major=17))
-    assert (await cluster.refusal()).code == "wrong_major_version"
 
     pid_file = root / "pid"
     hanging = ReplicaMethod(

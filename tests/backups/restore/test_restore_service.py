@@ -41,6 +41,7 @@ from tests.backups.restore.agents import node_of
 from tests.backups.restore.files import link, prepared_in, restore_of, set_system_id, write
 from tests.backups.restore.restores import ROWS, Cluster, Site, start_cluster
 from tests.rigs.api import members
+from tests.rigs.cluster.servers import bin_dir_of
 from tests.rigs.postgresql import pg
 from tests.rigs.refusals import refused
 from tests.rigs.waiting import LIMIT_S
@@ -385,7 +386,7 @@ async def test_an_undo_needs_old_data_that_is_stopped_and_of_this_version(member
     with refused("", old, "undone"):
         await member.prepare_as_agent(undo=True)
     write(old, {"PG_VERSION": "17\n"})
-    with refused("", old, "17"):
+    with refused("wrong_major_version", "PostgreSQL 17"):
         await member.prepare_as_agent(undo=True)
     shutil.rmtree(old)
     server = await member.servers.primary(old.name)
@@ -516,3 +517,28 @@ async def test_a_local_copy_does_not_follow_a_link_of_the_backup(member: Member)
     request = RestoreRequest(backups=(str(backup),), archive=member.source["archive"])
     with refused("", root / "in use"):
         await local_copy.make(member.config, request, root / "copy", print)
+
+
+async def test_only_a_command_that_checks_all_members_may_change_the_version(
+    member: Member,
+) -> None:
+    member.config = replace(member.config, bin_dir=bin_dir_of(16))
+    request = PlanRestore(**STEP, wanted=RestoreRequest(**member.source))
+    with refused("old_release"):
+        await member.service.plan(request, print)
+    planned = await member.service.plan(replace(request, may_change_version=True), print)
+    assert planned.other_major == 18
+
+
+async def test_the_data_of_a_method_is_recovered_with_the_programs_of_its_version(
+    member: Member,
+) -> None:
+    backup = member.history.cluster.servers.root / "backups/only"
+    command = ("sh", "-c", f'cp -a {backup}/. "$PGDATA"')
+    method = ReplicaMethod(name="mine", command=command, gets_parameters=False)
+    settings = {"restore_command": f"cp {member.archive}/%f %p", "recovery_target": "immediate"}
+    restoration = BackupBootstrap(method=method, recovery=settings, keep_existing=False)
+    member.config = replace(member.config, bin_dir=bin_dir_of(16), restoration=restoration)
+    member.source = {"method": "mine"}
+    answer, _ = await member.prepare_as_agent()
+    assert (answer.other_major, answer.system_id) == (18, member.archive.name)

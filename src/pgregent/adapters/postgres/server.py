@@ -116,6 +116,8 @@ class LocalServer:
         """Fetches WAL from another agent, given its URL, a segment number, and a byte range."""
         self.cut_over: CutOver = _no_cut_over
         """Moves the directories for the effect SetAside, and returns where the old data is."""
+        self.restored_bin_dir: Callable[[ServerConfig], Path] = lambda config: config.bin_dir
+        """Returns the programs for the data that `cut_over` will move into place."""
         self._files = FileRunner("files")
         self._observer = Observer(config)
         self._supervisor = Supervisor(self._config, self._observer, lease, self._use_start_config)
@@ -414,12 +416,19 @@ class LocalServer:
 
     async def use_bin_dir(self, bin_dir: Path) -> None:
         """Use other programs from the next start on, also under later agents. Raises Refused."""
-        unknown = await unknown_parameters(self.config.with_bin_dir(bin_dir))
-        for name in sorted(unknown):
-            log.warning("postgresql.parameters.%s: no effect: unknown to %s", name, bin_dir)
+        unknown = await self._unknown_to(bin_dir)
         configured = self.config.configured_bin_dir
         data_dir = self.config.data_dir
         await self._files(upgraded_bin_dir.save, configured, data_dir, bin_dir)
+        self._switch_programs(bin_dir, unknown)
+
+    async def _unknown_to(self, bin_dir: Path) -> Mapping[str, str]:
+        unknown = await unknown_parameters(self.config.with_bin_dir(bin_dir))
+        for name in sorted(unknown):
+            log.warning("postgresql.parameters.%s: no effect: unknown to %s", name, bin_dir)
+        return unknown
+
+    def _switch_programs(self, bin_dir: Path, unknown: Mapping[str, str]) -> None:
         config = without_parameters(self.config.with_bin_dir(bin_dir), unknown)
         self.config = self._observer.config = config
 
@@ -757,7 +766,12 @@ class LocalServer:
         await self._supervisor.stop_unguarded()
         self._archiving.forget_data()
         self._observer.primary_flush_lsn = self._observer.upstream_lsn = 0
-        move = partial(self.cut_over, self.config, restore, install)
+        old = self.config
+        move = partial(self.cut_over, old, restore, install)
+        if install and (bin_dir := await self._files(self.restored_bin_dir, old)) != old.bin_dir:
+            # This comes first: the core would set aside restored data that it cannot recognize.
+            log.info("using %s, which has the major version of the restored data", bin_dir)
+            self._switch_programs(bin_dir, await self._unknown_to(bin_dir))
         await self._replacement.set_aside(self.config, move)
         self.storage.forget()
 

@@ -54,16 +54,6 @@ def choose_cluster(
     return (own or earlier)[-1]
 
 
-def require_major(backup: Backup, member: str, major: int) -> None:
-    if backup.major != major:
-        raise Refused(
-            f"the backup {backup.label} is of PostgreSQL {backup.major}, but "
-            f"{member} runs {major}: restore it in a cluster of that version, or name "
-            "another backup with --set",
-            "wrong_major_version",
-        )
-
-
 def newer_backup_warnings(
     backups: Sequence[Backup], chosen: Backup, at: datetime | None
 ) -> list[str]:

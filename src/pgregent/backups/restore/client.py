@@ -163,7 +163,9 @@ class Restore:
         return usual, planned
 
     def _plan(self, name: str) -> RestorePlan | UndoPlan:
-        return self._jobs.run(name, PlanRestore(**self._common, wanted=self._request))
+        may = self._agents[name].can_change_version
+        request = PlanRestore(**self._common, wanted=self._request, may_change_version=may)
+        return self._jobs.run(name, request)
 
     def check_members(self, restoring: str, data: RestorePlan | UndoPlan | PreparedData) -> None:
         """Have each member check the planned or prepared data: all others will clone it, and any
@@ -171,10 +173,20 @@ class Restore:
         system_id = data.system_id
         archiver = None if isinstance(data, RestorePlan) else data.archiver
         for name in self._members:
+            if data.other_major and not self._agents[name].can_change_version:
+                raise Refused(
+                    f"first upgrade pgregent on {name}, which cannot change to the restored "
+                    f"data's PostgreSQL {data.other_major}",
+                    "old_release",
+                )
             if self._agents[name].checks:
                 size = 0 if name == restoring else data.size
                 check = CheckMember(
-                    **self._common, system_id=system_id, size=size, archiver=archiver
+                    **self._common,
+                    system_id=system_id,
+                    size=size,
+                    archiver=archiver,
+                    other_major=data.other_major,
                 )
                 self._jobs.run(name, check)
             elif system_id not in ("", self.old_system_id) and not self._original_is_gone:

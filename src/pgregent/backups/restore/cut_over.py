@@ -6,10 +6,11 @@ The functions block, and can be repeated after an interruption.
 from datetime import UTC, datetime
 from pathlib import Path
 
-from pgregent.adapters.postgres import incidents, slot_files, tablespaces
+from pgregent.adapters.postgres import incidents, matching_programs, slot_files, tablespaces
 from pgregent.adapters.postgres.archive import saved_state
 from pgregent.adapters.postgres.conf import access_files, own_archive, tls_files
 from pgregent.adapters.postgres.datadir import dynamic_copy
+from pgregent.adapters.postgres.process import upgraded_bin_dir
 from pgregent.adapters.postgres.server_config import ServerConfig
 from pgregent.backups.admission import Admission, save_admission
 from pgregent.backups.restore import ownership
@@ -39,6 +40,13 @@ def undo_warnings(old: Path) -> list[str]:
     ]
 
 
+def restored_bin_dir(config: ServerConfig) -> Path:
+    """Return the programs for the prepared directory, or else the member's. Raises Refused."""
+    new = prepared(config)
+    major = matching_programs.major_of(new.path) if new is not None else None
+    return matching_programs.bin_dir_for(config, major, "the restored data")
+
+
 def set_aside(config: ServerConfig, restore: Restore, install: bool) -> Path | None:
     """See core.effects.SetAside. Return where the old data was moved. Raises Refused."""
     data = tablespaces.real_data_dir(config)
@@ -57,9 +65,20 @@ def set_aside(config: ServerConfig, restore: Restore, install: bool) -> Path | N
                 aside = aside.with_name(f"{aside.name}+")
             data.rename(aside)
         if new is not None and prepared(config) == new:
+            _remember_programs(config)
             new.path.rename(data)
         fsync_dir(data.parent)
     return aside
+
+
+def _remember_programs(config: ServerConfig) -> None:
+    """Call this while there is no data directory, so that a crash leaves none with the programs of
+    another version. After a failed attempt, `config` has the new programs already."""
+    bin_dir = restored_bin_dir(config)
+    saved = upgraded_bin_dir.read(config.data_dir)
+    if bin_dir != config.bin_dir or (saved is not None and Path(saved.bin_dir) != bin_dir):
+        fsync_dir(tablespaces.real_data_dir(config).parent)
+        upgraded_bin_dir.save(config.configured_bin_dir, config.data_dir, bin_dir)
 
 
 def _complete(config: ServerConfig, restore: Restore, new: Prepared) -> None:

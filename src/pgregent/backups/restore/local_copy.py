@@ -23,7 +23,7 @@ from pgregent.backups.decisions.target import format_time
 from pgregent.backups.repositories.repository import run, scratch_dir
 from pgregent.backups.restore import placement, prepare
 from pgregent.backups.restore.messages import RestorePlan
-from pgregent.backups.restore.plan import plan
+from pgregent.backups.restore.plan import config_for, plan
 from pgregent.backups.restore.request import RestoreRequest
 from pgregent.core.errors import Refused
 from pgregent.utilities.atomic_files import file_errors, make_dir, write_file
@@ -58,6 +58,7 @@ _ISOLATED = {
 @dataclass(frozen=True, slots=True, kw_only=True)
 class LocalCopy:
     directory: Path
+    bin_dir: Path
     user: str
     backup: str
     damaged: tuple[str, ...]
@@ -115,7 +116,7 @@ async def make(
 async def start(config: ServerConfig, copy: LocalCopy) -> None:
     """Start the copy's server, which outlives this process."""
     log = copy.directory / "postgresql.log"
-    argv = [config.bin_dir / "pg_ctl", "start", "-st", "3600", "-D", copy.data_dir, "-l", log]
+    argv = [copy.bin_dir / "pg_ctl", "start", "-st", "3600", "-D", copy.data_dir, "-l", log]
     await run(config, argv, f"could not start the copy; see {log}")
 
 
@@ -165,6 +166,7 @@ def _check_directory(config: ServerConfig, directory: Path) -> None:
 async def _recover(
     config: ServerConfig, planned: RestorePlan, directory: Path, progress: Progress
 ) -> LocalCopy:
+    config = await config_for(config, planned)
     place = directory / "unfinished"
     owner = config.owner
     own = ServerConfig(
@@ -207,6 +209,7 @@ async def _recover(
     damaged = tuple(planned.damaged)
     return LocalCopy(
         directory=directory,
+        bin_dir=config.bin_dir,
         user=user,
         backup=planned.backup,
         damaged=damaged,

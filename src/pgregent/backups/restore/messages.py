@@ -34,6 +34,8 @@ class RestorePlan:
     warnings: tuple[str, ...] = ()
     damaged: Mapping[str, str] = field(default_factory=dict[str, str])
     """The backups that are passed over, each with its message."""
+    other_major: int = 0
+    """The major version of the data if the member runs another one, and else 0."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -46,6 +48,8 @@ class UndoPlan:
     archiver: str | None = None
     """See `CheckMember.archiver`."""
     warnings: tuple[str, ...] = ()
+    other_major: int = 0
+    """See `RestorePlan.other_major`."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -61,6 +65,8 @@ class PreparedData:
     last_commit: str | None
     has_dynamic_config: bool
     warnings: tuple[str, ...]
+    other_major: int = 0
+    """See `RestorePlan.other_major`."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -72,6 +78,8 @@ class MemberState:
     has_leftovers: bool = False
     checks: bool = False
     """The agent serves `CheckMember`, as releases since 0.4 do."""
+    can_change_version: bool = False
+    """The agent knows `other_major`, as releases after 0.5 do."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -112,8 +120,12 @@ class RecoveryStep(RestoreStep[A_co]):
         return None if self.undo else self.wanted
 
 
+@dataclass(frozen=True, kw_only=True)
 class PlanRestore(RecoveryStep[JobState[RestorePlan | UndoPlan]]):
     action = "plan"
+
+    may_change_version: bool = False
+    """The command passes `other_major` on to all members, as releases after 0.5 do."""
 
 
 class PrepareRestore(RecoveryStep[JobState[PreparedData]]):
@@ -157,6 +169,8 @@ class CheckMember(RestoreStep[JobState[Done]]):
     archiver: str | None = old_option(None)
     """A digest of the way in which the restored data archived its WAL. It is empty if the data
     does not tell, and None before the backup is restored."""
+    other_major: int = 0
+    """Unless this is 0, the job also fails if the member cannot run this major version."""
 
 
 @dataclass(frozen=True, kw_only=True)

@@ -1,16 +1,15 @@
 """Plans a restore: reads the backups and as little WAL as the choices in `decisions/` need."""
 
-import asyncio
 from collections.abc import Awaitable, Callable, Mapping, Sequence
 from dataclasses import dataclass, replace
 from datetime import datetime
 from functools import partial, reduce
 from pathlib import Path
 
+from pgregent.adapters.postgres import matching_programs
 from pgregent.adapters.postgres.datadir import from_backup
 from pgregent.adapters.postgres.datadir.recovery import Progress
 from pgregent.adapters.postgres.datadir.swap import check_replaceable
-from pgregent.adapters.postgres.process.installation import postgres_version
 from pgregent.adapters.postgres.server_config import ServerConfig
 from pgregent.adapters.postgres.tablespaces import all_links
 from pgregent.backups.decisions import backup_choice, coverage, timeline_choice
@@ -58,13 +57,24 @@ async def plan(
         named = backup_choice.with_label(backups, request.label, repository.warnings)
         own_id = own_files.system_id_of(config.data_dir)
         sample = backup_choice.choose_cluster(named, at, own_id, repository.description)
-        version = await asyncio.to_thread(postgres_version, config.bin_dir, config.owner)
-        backup_choice.require_major(sample, config.name, version.major)
+        what = f"the backup {sample.label}"
+        matching = await matching_programs.config_for(config, sample.major, what)
+        if matching is not config:
+            # A repository runs PostgreSQL's programs too.
+            repository = sources.repository(matching, request, scratch)
+            await repository.backups()
         archive = await Archive.read(repository, sample, scratch)
         repository.warnings += backup_choice.newer_backup_warnings(named, sample, at)
         own = [backup for backup in backups if backup.system_id == sample.system_id]
-        search = WalSearch(config, archive, scratch, progress)
-        return await _Planner(config, request, archive, own, search, copy_dir, damaged or {}).plan()
+        search = WalSearch(matching, archive, scratch, progress)
+        made = await _Planner(config, request, archive, own, search, copy_dir, damaged or {}).plan()
+        return made if matching is config else replace(made, other_major=sample.major)
+
+
+async def config_for(config: ServerConfig, made: RestorePlan) -> ServerConfig:
+    """Return the member's settings with the programs for the planned backup. Raises Refused."""
+    what = f"the backup {made.backup}"
+    return await matching_programs.config_for(config, made.other_major or None, what)
 
 
 def _with_method(config: ServerConfig, request: RestoreRequest) -> RestorePlan:

@@ -12,6 +12,7 @@ from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import TypeVar
 
+from pgregent.adapters.postgres import matching_programs
 from pgregent.adapters.postgres.datadir import from_backup, recovery, roles
 from pgregent.adapters.postgres.datadir.recovery import Progress, Recovered, Recovery
 from pgregent.adapters.postgres.postmaster import postmaster_of
@@ -39,6 +40,7 @@ from pgregent.backups.restore import (
 from pgregent.backups.restore.archive import Archive
 from pgregent.backups.restore.copy_wal import CopyWal
 from pgregent.backups.restore.messages import RestorePlan
+from pgregent.backups.restore.plan import config_for
 from pgregent.backups.restore.plan import plan as make_plan
 from pgregent.backups.restore.wal_search import WalSearch
 from pgregent.backups.restore.workspace import Prepared, discard, prepared
@@ -124,6 +126,7 @@ async def prepare_undo(
         raise Refused(f"{set_aside} is not a data directory, so the restore cannot be undone")
     if (pid := postmaster_of(set_aside)) is not None:
         raise Refused(f"a server with pid {pid} runs in {set_aside}: stop it, and try again")
+    config = await matching_programs.config_for_data(config, set_aside)
     check_data_dir(set_aside, config.bin_dir, "")
     await asyncio.to_thread(discard, config)
     control = await asyncio.to_thread(config.control_data, set_aside)
@@ -151,6 +154,8 @@ async def _with_method(
     wal_dir = placement.new_wal_dir(config)
     place = workspace.create(config, filter(None, [wal_dir]))
     await _copy(from_backup.run_command(config, method, place), [place], plan, progress)
+    config = await matching_programs.config_for_data(config, place)
+    check_data_dir(place, config.bin_dir, "")
     settings = from_backup.recovery_settings(method, place)
     if plan.target:
         settings |= {**dict.fromkeys(from_backup.TARGETS, ""), **plan.target}
@@ -170,6 +175,7 @@ async def _with_method(
 async def _from_repository(
     config: ServerConfig, plan: RestorePlan, above: int, progress: Progress
 ) -> tuple[Path, Recovered, Warnings]:
+    config = await config_for(config, plan)
     async with scratch_dir(config) as scratch:
         source = await Source.open(config, plan, scratch, progress)
         found = await source.repository.tablespaces(source.backup)
@@ -186,7 +192,8 @@ async def _from_repository(
 
 @dataclass(frozen=True, slots=True)
 class Source:
-    """A plan's backup and archive, with the steps that a restore and a local copy share."""
+    """A plan's backup and archive, with the steps that a restore and a local copy share.
+    `member` has the programs of the backup's version."""
 
     member: ServerConfig
     plan: RestorePlan

@@ -7,6 +7,7 @@ from dataclasses import replace
 from functools import partial
 from pathlib import Path
 
+from pgregent.adapters.postgres import matching_programs
 from pgregent.adapters.postgres.archive.flush import archive_all
 from pgregent.adapters.postgres.conf import own_archive
 from pgregent.adapters.postgres.datadir.recovery import Progress, set_passwords
@@ -17,7 +18,7 @@ from pgregent.adapters.postgres.server_config import ServerConfig
 from pgregent.api.node import Node
 from pgregent.backups.decisions.archiver import archiver
 from pgregent.backups.repositories.pgbackrest import upgrade_stanza
-from pgregent.backups.restore import own_files, ownership, placement, workspace
+from pgregent.backups.restore import other_version, own_files, ownership, placement, workspace
 from pgregent.backups.restore.cut_over import old_data_dir, undo_warnings
 from pgregent.backups.restore.messages import (
     ArchiveOutcome,
@@ -68,7 +69,9 @@ class RestoreService:
         with suppress(Refused):
             old = str(await asyncio.to_thread(_old_data, self._server.config, self.last_restore))
         left = await asyncio.to_thread(workspace.leftovers, self._server.config)
-        return MemberState(busy=busy, old_data=old, has_leftovers=bool(left), checks=True)
+        return MemberState(
+            busy=busy, old_data=old, has_leftovers=bool(left), checks=True, can_change_version=True
+        )
 
     async def discard(self) -> Done:
         config = self._server.config
@@ -78,13 +81,15 @@ class RestoreService:
         return Done()
 
     async def check_member(self, request: CheckMember) -> Done:
-        """Raise Refused if this member has no room for the restored data, or would archive its WAL
-        into another cluster's archive."""
+        """Raise Refused if this member has no room or no programs for the restored data, or would
+        archive its WAL into another cluster's archive."""
         config = self._server.config
         present = self._system_id
         new = request.system_id
 
         async def work() -> None:
+            if request.other_major:
+                await other_version.check(config, request.other_major)
             if new and not request.original_is_gone:
                 await ownership.check(config, present, new, request.archiver, undo=request.undo)
             if request.size:
@@ -118,7 +123,9 @@ class RestoreService:
                 return await plan(config, asked, show)
             check_replaceable(config)
             old = _old_data(config, last)
+            matching = await matching_programs.config_for_data(config, old)
             return UndoPlan(
+                other_major=_other_major(config, matching, old),
                 old_data=str(old),
                 system_id=last.old_system_id if last else "",
                 size=placement.clone_size(old),
@@ -126,7 +133,14 @@ class RestoreService:
                 warnings=tuple(undo_warnings(old)),
             )
 
-        return await in_own_loop(config.data_dir, work)
+        made = await in_own_loop(config.data_dir, work)
+        if made.other_major and not request.may_change_version:
+            raise Refused(
+                f"the data is of PostgreSQL {made.other_major}, and this command cannot check that "
+                "all members have that version: first upgrade pgregent where you run it",
+                "old_release",
+            )
+        return made
 
     async def prepare(self, request: PrepareRestore, show: Progress) -> PreparedData:
         asked = request.backup_request()
@@ -156,6 +170,7 @@ class RestoreService:
             system_id=answer.system_id,
             size=0,
             archiver=answer.archiver,
+            other_major=answer.other_major,
         )
         await self.check_member(check)
         return answer
@@ -196,6 +211,10 @@ def _old_data(config: ServerConfig, restore: Restore | None) -> Path:
     return old
 
 
+def _other_major(config: ServerConfig, matching: ServerConfig, place: Path) -> int:
+    return 0 if matching is config else matching_programs.major_of(place) or 0
+
+
 async def update_stanza(
     config: ServerConfig, restore: Restore, system_id: str, *, original_is_gone: bool
 ) -> None:
@@ -228,14 +247,18 @@ async def _finish(
 ) -> PreparedData:
     """Give `new` the member's present passwords and settings, and describe it without secrets.
     `has_its_files`: the member's data directory is of the same cluster."""
-    await set_passwords(config, new.path, config.state_dir / OUTPUT_FILE)
+    matching = await matching_programs.config_for_data(config, new.path)
+    await set_passwords(matching, new.path, config.state_dir / OUTPUT_FILE)
     lines = None
     if has_its_files and not undo:
         await own_files.carry_over(config, new.path, int(new.system_id))
     elif not undo:
         own = await ownership.own_settings(config)
         if archiver(own) or not new.original_is_gone:
-            lines = own_archive.own_lines(config, own)
+            if matching is config:
+                lines = own_archive.own_lines(config, own)
+            else:
+                lines = await other_version.archive_lines(matching, own)
     workspace.save(config, replace(new, own_archive_lines=lines))
     return PreparedData(
         size=placement.clone_size(new.path),
@@ -246,4 +269,5 @@ async def _finish(
         last_commit=new.last_commit,
         has_dynamic_config=new.dynamic_config is not None,
         warnings=new.warnings,
+        other_major=_other_major(config, matching, new.path),
     )

@@ -1,6 +1,6 @@
 """Puts a restored cluster's own archive settings in place of those in another cluster's backup."""
 
-from collections.abc import Mapping
+from collections.abc import Collection, Mapping
 from pathlib import Path
 
 from pgregent.adapters.postgres import conf_format, sql
@@ -18,9 +18,12 @@ UNSET = {
 _COMMENT = "# Added by `pgregent restore`: the archive settings above are another cluster's.\n"
 
 
-def own_lines(config: ServerConfig, settings: Mapping[str, str]) -> dict[str, str]:
-    """Return, by file, the lines that put the member's `own_settings` in place of a backup's."""
-    altered = dict(auto_conf.read_owned_settings(config.data_dir, UNSET))
+def own_lines(
+    config: ServerConfig, settings: Mapping[str, str], names: Collection[str] = UNSET
+) -> dict[str, str]:
+    """Return, by file, the lines that put the member's `own_settings` in place of a backup's.
+    `names` are the parameters that the backup's version knows."""
+    altered = dict(auto_conf.read_owned_settings(config.data_dir, names))
     elsewhere = {*altered, *config.parameters}
     base = {name: UNSET[name] if name in elsewhere else value for name, value in settings.items()}
     return {

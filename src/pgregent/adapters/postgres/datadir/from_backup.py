@@ -63,6 +63,7 @@ async def restore(config: ServerConfig, restoration: BackupBootstrap) -> None:
 
     try:
         await run_command(config, restoration, work_dir)
+        check_data_dir(work_dir, config.bin_dir, "")
         settings = await asyncio.to_thread(recovery_settings, restoration, work_dir)
         wanted = await plan_recovery(config, work_dir, settings)
         done = await recover(config, work_dir, wanted, progress)
@@ -82,7 +83,6 @@ async def run_command(config: ServerConfig, restoration: BackupBootstrap, work_d
     arguments = {"scope": config.scope, "datadir": str(work_dir)}
     method = restoration.method
     await replica_method.run(config, method, work_dir, arguments, output_file=OUTPUT_FILE)
-    check_data_dir(work_dir, config.bin_dir, "")
 
 
 def recovery_settings(restoration: BackupBootstrap, work_dir: Path) -> dict[str, str]:

@@ -3,7 +3,7 @@
 import asyncio
 from pathlib import Path
 
-from pgregent.adapters.postgres.process import installation
+from pgregent.adapters.postgres import matching_programs
 from pgregent.adapters.postgres.queries import status as status_queries
 from pgregent.adapters.postgres.server_config import ServerConfig
 from pgregent.adapters.postgres.standby import upstream_host
@@ -25,23 +25,13 @@ async def other_bin_dir(config: ServerConfig, source: Upstream) -> Path | None:
 
 
 def _choose(config: ServerConfig, source: str, major: int) -> Path | None:
-    own = installation.postgres_version(config.bin_dir).major
-    if own == major:
+    found = matching_programs.bin_dir_for(config, major, f"the data of {source}")
+    if found == config.bin_dir:
         return None
-    differs = f"{source} runs PostgreSQL {major}, but {config.bin_dir} has version {own}"
-    if config.configured_bin_dir is not None:
+    if (own := matching_programs.major_of(config.data_dir)) not in (None, major):
         raise Refused(
-            f"{differs}: correct postgresql.bin_dir, and restart the agent", "wrong_major_version"
-        )
-    if (config.data_dir / "PG_VERSION").exists():
-        raise Refused(
-            f"{differs}, like this member's data: move {config.data_dir} away",
-            "wrong_major_version",
-        )
-    if (found := installation.find_major(major)) is None:
-        raise Refused(
-            f"{differs}: install PostgreSQL {major} and run `pgregent reload`, or set "
-            "postgresql.bin_dir and restart the agent",
-            "wrong_major_version",
+            f"{source} runs PostgreSQL {major}, but this member's data has version {own}: move "
+            f"{config.data_dir} away",
+            matching_programs.WRONG_VERSION,
         )
     return found

@@ -1,4 +1,5 @@
-"""Remembers the programs that an upgrade or a clone chose, until the agent's file names them."""
+"""Remembers the programs that an upgrade, a clone or a restore chose, until the agent's file names
+them."""
 
 import contextlib
 import json
@@ -23,6 +24,8 @@ class Saved:
     bin_dir: str
     major: int
     configured: str
+    earlier: tuple[str, ...] = ()
+    """The choices before this one, the latest first. A restore or its undo may need them."""
 
 
 def _path(data_dir: Path) -> Path:
@@ -31,10 +34,13 @@ def _path(data_dir: Path) -> Path:
 
 def save(configured: Path | None, data_dir: Path, bin_dir: Path) -> None:
     """Blocks. Raises Refused."""
+    last = read(data_dir)
+    earlier = (last.bin_dir, *last.earlier) if last else ()
     saved = Saved(
         bin_dir=str(bin_dir),
         major=installation.postgres_version(bin_dir).major,
         configured=str(configured or ""),
+        earlier=tuple(path for path in earlier if path != str(bin_dir)),
     )
     write_file(_path(data_dir), json.dumps(asdict(saved)) + "\n")
 
@@ -47,6 +53,7 @@ def read(data_dir: Path) -> Saved | None:
             bin_dir=str(found["bin_dir"]),
             major=int(found["major"]),
             configured=str(found["configured"]),
+            earlier=tuple(map(str, found.get("earlier", ()))),
         )
     except OSError:
         return None  # `config check` may run as another user.
@@ -65,8 +72,8 @@ def find(configured: Path | None, data_dir: Path) -> Path:
         return installation.find_bin_dir(Path(saved.bin_dir))
     except Refused as refused:
         raise Refused(
-            f"{refused} An upgrade or a clone has chosen it; set postgresql.bin_dir to another "
-            f"PostgreSQL {saved.major}, or remove {_path(data_dir)}"
+            f"{refused} An upgrade, a clone or a restore has chosen it; set postgresql.bin_dir to "
+            f"another PostgreSQL {saved.major}, or remove {_path(data_dir)}"
         ) from None
 
 
@@ -78,7 +85,9 @@ def forget_if_superseded(configured: Path | None, data_dir: Path) -> None:
         remove_file(_path(data_dir))
     elif saved.bin_dir != str(configured):
         log.info(
-            "using %s, which an upgrade or a clone noted in %s", saved.bin_dir, _path(data_dir)
+            "using %s, which an upgrade, a clone or a restore noted in %s",
+            saved.bin_dir,
+            _path(data_dir),
         )
 
 
