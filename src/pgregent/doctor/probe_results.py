@@ -69,6 +69,10 @@ class Databases:
     """Maps each library that is needed but not installed to one object that needs it."""
     changed_collations: tuple[str, ...] = ()
     unusable_collations: tuple[str, ...] = ()
+    stale_indexes: tuple[str, ...] = ()
+    """For each database, the indexes that an upgrade has left with an old sort order."""
+    unversioned: tuple[str, ...] = ()
+    """The databases of PostgreSQL 14 for whose default collation no version can be found."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -1,8 +1,10 @@
 """Which indexes depend on a collation, and which version another server gives it."""
 
+from typing import LiteralString
+
 import pytest
 
-from pgregent.adapters.postgres.collations import in_use, trial
+from pgregent.adapters.postgres.collations import in_use, stale, trial
 from pgregent.adapters.postgres.collations.model import BUILTIN, ICU, LIBC, Definition
 from tests.rigs.postgresql.pg import Servers
 
@@ -73,3 +75,30 @@ async def test_a_server_says_which_definitions_it_cannot_use(servers: Servers) -
     async with (await servers.primary("a")).session() as conn:
         tried = await trial.try_definitions(conn, (usable, *unusable))
     assert {definition for definition, one in tried.items() if one.error} == unusable
+
+
+async def test_an_index_is_stale_until_it_is_rebuilt_or_gone(servers: Servers) -> None:
+    pg = await servers.primary("a", allow_in_place_tablespaces=True)
+    await pg.execute("CREATE TABLESPACE other LOCATION ''")
+    changes: dict[str, LiteralString] = {
+        "renamed": "ALTER INDEX renamed_pkey RENAME TO renamed_key",
+        "retyped": "ALTER TABLE retyped ALTER name TYPE varchar",
+        "moved": "ALTER INDEX moved_pkey SET TABLESPACE other",
+        "rebuilt": "REINDEX TABLE rebuilt",
+        "replaced": "REINDEX TABLE CONCURRENTLY replaced",
+        "rewritten": "VACUUM FULL rewritten",
+        "dropped": "DROP TABLE dropped",
+    }
+    for table in changes:
+        await pg.execute(f"CREATE TABLE {table} (name text PRIMARY KEY, n int UNIQUE)")
+    async with pg.session() as conn:
+        assert not await stale.recorded_databases(conn, 5)
+        await stale.record(conn, [""])
+        assert (await stale.stale_indexes(conn, 5)).count == len(changes)
+        for change in changes.values():
+            await pg.execute(change)
+        left = ("public.moved_pkey", "public.renamed_key", "public.retyped_pkey")
+        assert (await stale.stale_indexes(conn, 5)).names == left
+        await stale.record(conn, ["no_such_collation"])
+        assert (await stale.stale_indexes(conn, 5)).names == left
+        assert await stale.recorded_databases(conn, 5) == ["postgres"]

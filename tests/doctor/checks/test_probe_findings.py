@@ -85,6 +85,8 @@ def test_a_fault_that_the_catalog_shows(results: dict[str, Any], expected: str) 
         (Databases(missing_libraries={"postgis": "a function"}), ["warning library_missing n2"]),
         (Databases(changed_collations=("de",)), ["warning collation_mismatch n2"]),
         (Databases(unusable_collations=("de",)), ["warning locale_missing n2"]),
+        (Databases(stale_indexes=("users_pkey",)), ["warning collation_mismatch n2"]),
+        (Databases(unversioned=("shop",)), ["note collation_mismatch n2"]),
     ],
 )
 def test_a_fault_in_a_database(databases: Databases, expected: list[str]) -> None:

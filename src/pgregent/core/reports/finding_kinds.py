@@ -687,7 +687,7 @@ BY_SUBJECT = {
             summary="the sort order may have changed, so indexes may be wrong",
             remedy="use the same C and ICU libraries on all members; REINDEX, then run `ALTER "
             "DATABASE … REFRESH COLLATION VERSION` or `ALTER COLLATION … REFRESH VERSION`",
-            detail="only a database's default, from PostgreSQL 15 on",
+            detail="also until the indexes are rebuilt after [an upgrade](upgrade.md#collations)",
         ),
     },
     "open access": {

@@ -94,6 +94,15 @@ def check_databases(cluster: Cluster) -> Iterator[Finding]:
                 f"the sort order may have changed, so indexes may be wrong: {format_list(changed)}"
             )
             yield finding("collation_mismatch", name, text)
+        if stale := found.stale_indexes:
+            text = f"an upgrade has changed the sort order of the indexes {format_list(stale)}"
+            remedy = "run REINDEX INDEX for each; see docs/upgrade.md#collations"
+            yield finding("collation_mismatch", name, text, remedy=remedy)
+        if unversioned := found.unversioned:
+            names = format_list([f'"{database}"' for database in unversioned])
+            text = f"PostgreSQL 14 would not show a new sort order in database {names}"
+            remedy = "run `SELECT pg_import_system_collations('pg_catalog')` there"
+            yield finding("collation_mismatch", name, text, NOTE, remedy)
         if unusable := found.unusable_collations:
             text = f"collations cannot be used: {format_list(unusable)}"
             yield finding("locale_missing", name, text)

@@ -5,21 +5,19 @@ import time
 from collections import defaultdict
 from typing import LiteralString
 
-import psycopg
-from psycopg.sql import SQL, Identifier
-
 from pgregent.adapters.postgres import sql
+from pgregent.adapters.postgres.collations import stale
 from pgregent.adapters.postgres.server_config import ServerConfig
 from pgregent.adapters.postgres.text_loaders import REPLACEMENT
 from pgregent.core.errors import Refused, Unavailable
 from pgregent.doctor.findings import format_list
 from pgregent.doctor.probe_results import Databases
 from pgregent.doctor.probes.catalog import DEFAULTS
+from pgregent.doctor.probes.collations import Collations, has_other_libraries
 from pgregent.doctor.probes.libraries import TIMEOUT_S, Libraries, split_list
 from pgregent.doctor.probes.rotation import Rotation
 from pgregent.ports.time_limits import time_limit
 from pgregent.ports.unchecked import Unchecked
-from pgregent.utilities.postgresql_versions import Since
 
 BUDGET_S = 10.0
 """Seconds after which no further database is visited."""
@@ -29,38 +27,28 @@ _NAMES: LiteralString = """
 SELECT datname AS name FROM pg_database
 WHERE datallowconn AND NOT datistemplate AND datconnlimit <> -2 ORDER BY random()
 """
-_DATABASE_VERSIONS: LiteralString = """
-SELECT format('database "%s" (version %s, now %s)', datname, datcollversion, actual) AS text
-FROM pg_database, pg_database_collation_actual_version(oid) actual
-WHERE datcollversion IS NOT NULL AND datcollversion IS DISTINCT FROM actual ORDER BY datname
-"""
 _LIBRARIES: LiteralString = """
 SELECT DISTINCT probin AS name FROM pg_proc WHERE oid >= 16384 AND prolang = 13 LIMIT 1000
 """
-_COLLATIONS: LiteralString = """
-SELECT c.oid::int8, nspname AS schema, collname AS name, collversion AS version
-FROM pg_collation c JOIN pg_namespace n ON n.oid = collnamespace,
-     LATERAL (SELECT FROM pg_depend WHERE refclassid = 'pg_collation'::regclass
-              AND refobjid = c.oid AND deptype <> 'p' LIMIT 1) used
-WHERE collprovider <> 'd' ORDER BY 3 LIMIT 1000
-"""
-_USE_COLLATION = SQL("SELECT 'a' < 'b' COLLATE {}, pg_collation_actual_version({}::oid) AS version")
 _PRELOADED = ("session_preload_libraries", "local_preload_libraries")
 
 
 async def visit_databases(
     config: ServerConfig, unchecked: list[Unchecked], rotation: Rotation | None = None
 ) -> Databases:
-    """Visit one database at a time, for at most BUDGET_S. The order is random, so that repeated
-    runs reach all of them. With a `rotation`, visit only those that it chooses, and leave the
-    others to later runs. Raises Refused, Unavailable."""
+    """Visit one database at a time, for at most BUDGET_S. Those with stale indexes come first, and
+    the order is otherwise random, so that repeated runs reach all of them. With a `rotation`, visit
+    only those that it chooses, and leave the others to later runs. Raises Refused, Unavailable."""
     budget = time_limit(BUDGET_S)
     until = time.monotonic() + budget
     async with config.local_session() as conn:
         visits = _Visits(config, await Libraries.of(conn))
         await visits.check_shared(conn)
-        names = [row["name"] for row in await sql.fetch(conn, _NAMES, timeout=TIMEOUT_S)]
-        for name in rotation.choose(names) if rotation else names:
+        names, recorded = await _names(conn)
+        if rotation:
+            suspects = names if await has_other_libraries(conn) else recorded
+            names = rotation.choose(names, set(suspects))
+        for name in names:
             if time.monotonic() < until:
                 before = visits.faults
                 await visits.visit(name)
@@ -68,7 +56,7 @@ async def visit_databases(
                     rotation.record_visit(name, is_faulty=visits.faults > before)
             elif not rotation:
                 visits.skipped[f"not reached within {budget:g} s"].append(name)
-        remaining = {row["name"] for row in await sql.fetch(conn, _NAMES, timeout=TIMEOUT_S)}
+        remaining = set((await _names(conn))[0])
     for why, names in visits.skipped.items():
         if quoted := [f'"{name}"' for name in sorted(names) if name in remaining]:
             unchecked.append(Unchecked(what=f"database {format_list(quoted)}", why=why))
@@ -76,9 +64,19 @@ async def visit_databases(
     return Databases(
         login_errors=errors,
         missing_libraries=visits.missing,
-        changed_collations=tuple(sorted(visits.changed)),
-        unusable_collations=tuple(sorted(visits.unusable)),
+        changed_collations=tuple(sorted(visits.collations.changed)),
+        unusable_collations=tuple(sorted(visits.collations.unusable)),
+        stale_indexes=tuple(sorted(visits.collations.stale)),
+        unversioned=tuple(sorted(visits.collations.unversioned)),
     )
+
+
+async def _names(conn: sql.Connection) -> tuple[list[str], list[str]]:
+    """Return the databases to visit, and those of them that have had stale indexes. The latter
+    include templates."""
+    recorded = await stale.recorded_databases(conn, TIMEOUT_S)
+    usual = (row["name"] for row in await sql.fetch(conn, _NAMES, timeout=TIMEOUT_S))
+    return list(dict.fromkeys((*recorded, *usual))), recorded
 
 
 async def configured_libraries(conn: sql.Connection) -> dict[str, str]:
@@ -103,21 +101,18 @@ class _Visits:
         self._libraries = libraries
         self.errors: dict[str, str] = {}
         self.missing: dict[str, str] = {}
-        self.changed: list[str] = []
-        self.unusable: list[str] = []
+        self.collations = Collations()
         self.skipped = defaultdict[str, list[str]](list)
 
     @property
     def faults(self) -> int:
         """A number that grows with each finding."""
-        found = (self.errors, self.missing, self.changed, self.unusable, *self.skipped.values())
-        return sum(map(len, found))
+        found = (self.errors, self.missing, *self.skipped.values())
+        return sum(map(len, found)) + self.collations.faults
 
     async def check_shared(self, conn: sql.Connection) -> None:
         """Check what a superuser's login does not show: templates, and other roles' defaults."""
-        if sql.major_of(conn) >= Since.DATABASE_COLLATION_VERSION:
-            rows = await sql.fetch(conn, _DATABASE_VERSIONS, timeout=TIMEOUT_S)
-            self.changed += [row["text"] for row in rows]
+        await self.collations.check_defaults(conn)
         for library, user in (await configured_libraries(conn)).items():
             await self._need(library, user)
 
@@ -158,15 +153,4 @@ class _Visits:
     async def _examine(self, conn: sql.Connection, database: str) -> None:
         for row in await sql.fetch(conn, _LIBRARIES, timeout=TIMEOUT_S):
             await self._need(row["name"], f'functions in database "{database}"')
-        for row in await sql.fetch(conn, _COLLATIONS, timeout=TIMEOUT_S):
-            what = f'collation "{row["name"]}" in database "{database}"'
-            query = _USE_COLLATION.format(Identifier(row["schema"], row["name"]), row["oid"])
-            try:
-                (now,) = await sql.fetch(conn, query, timeout=TIMEOUT_S)
-            except Refused as refused:
-                cause = refused.__cause__
-                why = sql.error_text(cause) if isinstance(cause, psycopg.Error) else refused
-                self.unusable.append(f"{what} ({why})")
-                continue
-            if row["version"] not in (None, now["version"]):
-                self.changed.append(f"{what} (version {row['version']}, now {now['version']})")
+        await self.collations.check_database(conn, database)

@@ -3,6 +3,7 @@ answer too."""
 
 from collections.abc import Callable, Iterable, Mapping
 from contextlib import AbstractAsyncContextManager
+from dataclasses import replace
 from typing import Any, LiteralString
 
 from pgregent.adapters.postgres import sql
@@ -51,8 +52,8 @@ SELECT pg_database_collation_actual_version(oid) FROM pg_database WHERE datname 
 """
 # All of a C library's locales have the library's version.
 _STAND_IN: LiteralString = """
-SELECT format('pg_catalog.%%I', collname) AS name, collversion AS recorded,
-       pg_collation_actual_version(oid) AS actual
+SELECT format('pg_catalog.%%I', collname) AS stand_in, collversion AS recorded,
+       coalesce(pg_collation_actual_version(oid), '') AS actual
 FROM pg_collation
 WHERE collprovider = 'c' AND collversion <> '' AND collnamespace = 'pg_catalog'::regnamespace
   AND collencoding = pg_char_to_encoding(getdatabaseencoding())
@@ -73,33 +74,40 @@ async def survey(open_session: OpenSession, databases: Iterable[str]) -> list[Co
 async def collations_in_use(conn: sql.Connection, timeout: float = TIMEOUT_S) -> list[Collation]:
     """Return the default of the session's database, and the collations of its columns, types,
     indexes and other objects. Raises Refused, Unavailable."""
-    database = await sql.value(conn, _DATABASE, timeout=timeout)
+    default = await default_collation(conn)
     found: list[Collation] = []
     for row in await sql.fetch(conn, _IN_USE, (NAMED, NAMED), timeout=timeout):
         entry = row["entry"]
-        if entry["collprovider"] == "d":
-            name = ""
-            definition = _definition(database, "dat", database.get("datlocprovider", "c"))
-            recorded, actual, stand_in = await _default_versions(conn, database, definition)
-        else:
-            name = row["name"]
-            definition = _definition(entry, "coll", entry["collprovider"])
-            recorded, actual, stand_in = entry["collversion"], row["actual"], ""
-        indexes = row["indexes"] or 0
-        tables = (row["objects"] or 0) - indexes
-        collation = Collation(
-            database=database["datname"],
-            name=name,
-            definition=definition,
-            recorded=recorded or "",
-            actual=actual or "",
-            stand_in=stand_in,
-            is_unknown=not (name or stand_in or "datcollversion" in database),
-            indexes=Objects(count=indexes, names=tuple(row["index_names"] or ())),
-            partitioned=Objects(count=tables, names=tuple(row["table_names"] or ())),
-        )
-        found.append(collation)
+        collation = default
+        if entry["collprovider"] != "d":
+            collation = Collation(
+                database=default.database,
+                name=row["name"],
+                definition=_definition(entry, "coll", entry["collprovider"]),
+                recorded=entry["collversion"] or "",
+                actual=row["actual"] or "",
+            )
+        count = row["indexes"] or 0
+        indexes = Objects(count=count, names=tuple(row["index_names"] or ()))
+        tables = Objects(count=(row["objects"] or 0) - count, names=tuple(row["table_names"] or ()))
+        found.append(replace(collation, indexes=indexes, partitioned=tables))
     return found
+
+
+async def default_collation(conn: sql.Connection) -> Collation:
+    """Return the default of the session's database, without the objects that depend on it."""
+    database = await sql.value(conn, _DATABASE, timeout=TIMEOUT_S)
+    definition = _definition(database, "dat", database.get("datlocprovider", "c"))
+    found = Collation(
+        database=database["datname"], name="", definition=definition, recorded="", actual=""
+    )
+    if sql.major_of(conn) >= Since.DATABASE_COLLATION_VERSION:
+        actual = await sql.value(conn, _DEFAULT_VERSION, timeout=TIMEOUT_S)
+        return replace(found, recorded=database["datcollversion"] or "", actual=actual or "")
+    if not definition.sorts_by_library:
+        return found
+    rows = await sql.fetch(conn, _STAND_IN, (definition.locale,), timeout=TIMEOUT_S)
+    return replace(found, **rows[0]) if rows else replace(found, is_unknown=True)
 
 
 def _definition(entry: Mapping[str, Any], prefix: str, provider: str) -> Definition:
@@ -110,16 +118,3 @@ def _definition(entry: Mapping[str, Any], prefix: str, provider: str) -> Definit
     locales = (entry.get(prefix + column) for column in ("locale", "iculocale", "collate"))
     locale = next(one for one in locales if one is not None)
     return Definition(provider=_PROVIDERS[provider], locale=locale)
-
-
-async def _default_versions(
-    conn: sql.Connection, database: Mapping[str, Any], definition: Definition
-) -> tuple[str | None, str | None, str]:
-    """Return the recorded and the actual version, and the collation that stands in for them."""
-    if sql.major_of(conn) >= Since.DATABASE_COLLATION_VERSION:
-        actual = await sql.value(conn, _DEFAULT_VERSION, timeout=TIMEOUT_S)
-        return database["datcollversion"], actual, ""
-    if definition.sorts_by_library:
-        for row in await sql.fetch(conn, _STAND_IN, (definition.locale,), timeout=TIMEOUT_S):
-            return row["recorded"], row["actual"], row["name"]
-    return None, None, ""

@@ -1,0 +1,97 @@
+"""Checks whether this host's libraries sort as those did that have built the indexes."""
+
+from typing import LiteralString
+
+import psycopg
+from psycopg.sql import SQL, Identifier
+
+from pgregent.adapters.postgres import sql
+from pgregent.adapters.postgres.collations import in_use, stale
+from pgregent.adapters.postgres.collations.model import Objects
+from pgregent.core.errors import Refused
+from pgregent.doctor.probes.libraries import TIMEOUT_S
+from pgregent.utilities.postgresql_versions import Since
+
+_NAMED = 5
+_DATABASE_VERSIONS: LiteralString = """
+SELECT format('database "%s" (version %s, now %s)', datname, datcollversion, actual) AS text
+FROM pg_database, pg_database_collation_actual_version(oid) actual
+WHERE datcollversion IS NOT NULL AND datcollversion IS DISTINCT FROM actual ORDER BY datname
+"""
+# pg_depend lacks the uses of the pinned collation "unicode". They are sought only if it changes.
+_COLLATIONS: LiteralString = """
+SELECT c.oid::int8, nspname AS schema, collname AS name, collversion AS version
+FROM pg_collation c JOIN pg_namespace n ON n.oid = collnamespace
+WHERE collprovider <> 'd' AND CASE
+    WHEN c.oid >= 12000 THEN (SELECT true FROM pg_depend WHERE refclassid = 'pg_collation'::regclass
+                              AND refobjid = c.oid AND deptype <> 'p' LIMIT 1)
+    WHEN collversion <> coalesce(pg_collation_actual_version(c.oid), '') THEN (
+        SELECT true FROM pg_attribute WHERE attcollation = c.oid AND NOT attisdropped
+        UNION ALL SELECT true FROM pg_range WHERE rngcollation = c.oid
+        UNION ALL SELECT true FROM pg_partitioned_table WHERE c.oid = ANY(partcollation)
+        UNION ALL SELECT true FROM pg_index
+                  WHERE concat(indexprs, indpred) ~ (':(collOid|inputcollid) ' || c.oid || ' ')
+        LIMIT 1) END
+ORDER BY 3 LIMIT 1000
+"""
+_USE_COLLATION = SQL("SELECT 'a' < 'b' COLLATE {}, pg_collation_actual_version({}::oid) AS version")
+_OTHER_LIBRARIES: LiteralString = """
+SELECT bool_or(collversion IS DISTINCT FROM pg_collation_actual_version(oid)) FROM (
+    SELECT DISTINCT ON (collprovider) oid, collversion FROM pg_collation
+    WHERE collversion <> '' ORDER BY collprovider, oid) samples
+"""
+
+
+async def has_other_libraries(conn: sql.Connection) -> bool:
+    """Return whether the C or ICU library differs from the one that initdb has seen."""
+    return bool(await sql.value(conn, _OTHER_LIBRARIES, timeout=TIMEOUT_S))
+
+
+class Collations:
+    """Collects the texts for the fields of `Databases` with the same names."""
+
+    def __init__(self) -> None:
+        self.changed: list[str] = []
+        self.unusable: list[str] = []
+        self.stale: list[str] = []
+        self.unversioned: list[str] = []
+
+    @property
+    def faults(self) -> int:
+        return len(self.changed) + len(self.unusable) + len(self.stale)
+
+    async def check_defaults(self, conn: sql.Connection) -> None:
+        """Check the default collations of all databases, where a shared catalog has versions."""
+        if sql.major_of(conn) >= Since.DATABASE_COLLATION_VERSION:
+            rows = await sql.fetch(conn, _DATABASE_VERSIONS, timeout=TIMEOUT_S)
+            self.changed += [row["text"] for row in rows]
+
+    async def check_database(self, conn: sql.Connection, database: str) -> None:
+        """Check the session's database."""
+        if (found := await stale.stale_indexes(conn, TIMEOUT_S)).count:
+            first = Objects(count=found.count, names=found.names[:_NAMED])
+            self.stale.append(f'{first} in database "{database}"')
+        if sql.major_of(conn) < Since.DATABASE_COLLATION_VERSION:
+            await self._check_stand_in(conn)
+        for row in await sql.fetch(conn, _COLLATIONS, timeout=TIMEOUT_S):
+            what = f'collation "{row["name"]}" in database "{database}"'
+            query = _USE_COLLATION.format(Identifier(row["schema"], row["name"]), row["oid"])
+            try:
+                (now,) = await sql.fetch(conn, query, timeout=TIMEOUT_S)
+            except Refused as refused:
+                cause = refused.__cause__
+                why = sql.error_text(cause) if isinstance(cause, psycopg.Error) else refused
+                self.unusable.append(f"{what} ({why})")
+                continue
+            if row["version"] not in (None, now["version"]):
+                self.changed.append(f"{what} (version {row['version']}, now {now['version']})")
+
+    async def _check_stand_in(self, conn: sql.Connection) -> None:
+        one = await in_use.default_collation(conn)
+        if one.is_unknown:
+            self.unversioned.append(one.database)
+        elif one.recorded != one.actual:
+            self.changed.append(
+                f'database "{one.database}" (version {one.recorded} of its collation '
+                f"{one.stand_in}, now {one.actual})"
+            )
