@@ -1078,7 +1078,7 @@ paths:
   /pgregent/upgrade:
     post:
       tags: [signed]
-      summary: start, abort or finish a major upgrade on the primary, roll it back on the kept member, or cancel its check
+      summary: start, abort or finish a major upgrade on the primary, roll it back on the kept member, cancel its check, or record stale indexes
       security: [{signature: []}]
       responses:
         "202":

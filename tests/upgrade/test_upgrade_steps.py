@@ -8,19 +8,18 @@ from dataclasses import replace
 
 import pytest
 
-from pgregent.adapters.postgres import sql
-from pgregent.adapters.postgres.process.installation import service_owner
-from pgregent.adapters.postgres.server_config import DEFAULT_HBA, LogicalSlotConfig, ServerConfig
+from pgregent.adapters.postgres.server_config import LogicalSlotConfig, ServerConfig
 from pgregent.core.errors import Refused
 from pgregent.upgrade.check.member import check
 from pgregent.upgrade.check.report import Report
 from pgregent.upgrade.steps import facts, last_checkpoint
 from pgregent.upgrade.steps.conclusion import Conclusion
-from tests.rigs.cluster.plain import SUPERUSER, PlainCluster, PlainServer, own
+from tests.rigs.cluster.plain import PlainCluster, PlainServer
 from tests.rigs.cluster.servers import copy_programs
 from tests.rigs.cluster.upgrades import THIRD_PARTY
 from tests.rigs.postgresql.versions import bin_dir_of
 from tests.rigs.waiting import until
+from tests.upgrade.check.examples import config_of, run
 
 pytestmark = pytest.mark.needs("micromamba")
 
@@ -30,35 +29,9 @@ _PARAMETERS = {"wal_level": "logical", "autovacuum": "off", "fsync": "off"}
 @pytest.fixture(scope="module")
 def pair() -> Iterator[list[PlainServer]]:
     with PlainCluster(bin_dir_of(17), 2, _PARAMETERS) as cluster:
-        _run(cluster.servers[0], "ALTER SYSTEM SET synchronous_commit = local")
-        _run(cluster.servers[0], "SELECT pg_reload_conf()")
+        run(cluster.servers[0], "ALTER SYSTEM SET synchronous_commit = local")
+        run(cluster.servers[0], "SELECT pg_reload_conf()")
         yield cluster.servers
-
-
-def _run(server: PlainServer, *statements: str) -> list[tuple[object, ...]]:
-    with server.connect() as conn:
-        last = [conn.execute(statement.encode()) for statement in statements][-1]
-        return last.fetchall() if last.description else []
-
-
-def _config(server: PlainServer) -> ServerConfig:
-    login = sql.Credentials(user=SUPERUSER, password=server.password)
-    config = ServerConfig(
-        name=server.name,
-        data_dir=server.data_dir,
-        bin_dir=server.bin_dir,
-        log_file=server.root / "log",
-        listen_host="127.0.0.1",
-        port=server.port,
-        superuser=login,
-        replication=login,
-        owner=service_owner(),
-        user=None,
-        pg_hba=DEFAULT_HBA,
-    )
-    config.state_dir.mkdir(exist_ok=True)
-    own(config.state_dir)
-    return config
 
 
 async def _check(config: ServerConfig, major: int) -> Report:
@@ -68,7 +41,7 @@ async def _check(config: ServerConfig, major: int) -> Report:
 async def test_a_minor_update_is_checked_with_the_settings_of_roles_and_databases() -> None:
     with PlainCluster(bin_dir_of(18), 1, _PARAMETERS) as cluster:
         (server,) = cluster.servers
-        _run(
+        run(
             server,
             *("CREATE DATABASE shop", "CREATE ROLE reader LOGIN", "CREATE ROLE app LOGIN"),
             f"ALTER DATABASE postgres SET output_plugin_libraries = '{THIRD_PARTY}'",
@@ -82,7 +55,7 @@ async def test_a_minor_update_is_checked_with_the_settings_of_roles_and_database
             "by_default": LogicalSlotConfig(database="template1", plugin="pgoutput"),
             "forbidden": LogicalSlotConfig(database="template1", plugin=THIRD_PARTY),
         }
-        report = await _check(replace(_config(server), logical_slots=slots), 18)
+        report = await _check(replace(config_of(server), logical_slots=slots), 18)
 
     slot, library = report.blockers
     assert [name for name in slots if name in slot] == ["forbidden"]
@@ -106,7 +79,7 @@ esac; done
 """
     )
 
-    (blocker,) = (await _check(replace(_config(primary), bin_dir=newer), 18)).blockers
+    (blocker,) = (await _check(replace(config_of(primary), bin_dir=newer), 18)).blockers
 
     assert "pg_attver" in blocker and "minor release" in blocker
 
@@ -118,14 +91,14 @@ async def test_slow_replay_is_waited_for_and_paused_replay_is_named(
     monkeypatch.setattr(last_checkpoint, "REPLAY_IDLE_S", 0.1)
 
     def write() -> int:
-        ((lsn,),) = _run(primary, "SELECT (pg_current_wal_insert_lsn() - '0/0')::bigint")
-        _run(primary, "CHECKPOINT")
+        ((lsn,),) = run(primary, "SELECT (pg_current_wal_insert_lsn() - '0/0')::bigint")
+        run(primary, "CHECKPOINT")
         received = f"SELECT pg_last_wal_receive_lsn() - '0/0' > {lsn}"
-        until("the standby has the WAL", lambda: _run(standby, received) == [(True,)])
+        until("the standby has the WAL", lambda: run(standby, received) == [(True,)])
         return int(str(lsn))
 
-    async with _config(standby).local_session() as conn:
-        ((pid,),) = _run(standby, "SELECT pid FROM pg_stat_activity WHERE backend_type = 'startup'")
+    async with config_of(standby).local_session() as conn:
+        ((pid,),) = run(standby, "SELECT pid FROM pg_stat_activity WHERE backend_type = 'startup'")
         os.kill(int(str(pid)), signal.SIGSTOP)
         try:
             waiting = asyncio.create_task(last_checkpoint.wait_for_replay(conn, write()))
@@ -134,15 +107,15 @@ async def test_slow_replay_is_waited_for_and_paused_replay_is_named(
             os.kill(int(str(pid)), signal.SIGCONT)
         await waiting
 
-        _run(standby, "SELECT pg_wal_replay_pause()")
+        run(standby, "SELECT pg_wal_replay_pause()")
         try:
             state = "SELECT pg_get_wal_replay_pause_state()"
-            until("replay is paused", lambda: _run(standby, state) == [("paused",)])
+            until("replay is paused", lambda: run(standby, state) == [("paused",)])
             with pytest.raises(Refused):
                 await last_checkpoint.wait_for_replay(conn, write())
-            report = await _check(_config(standby), 18)
+            report = await _check(config_of(standby), 18)
         finally:
-            _run(standby, "SELECT pg_wal_replay_resume()")
+            run(standby, "SELECT pg_wal_replay_resume()")
     assert not report.blockers
     assert any("pg_wal_replay_resume" in note for note in report.notes)
 
@@ -151,7 +124,7 @@ async def test_each_pass_analyzes_a_table_once_although_another_fails(
     pair: list[PlainServer],
 ) -> None:
     primary = pair[0]
-    _run(
+    run(
         primary,
         "CREATE TABLE parts (i int) PARTITION BY RANGE (i)",
         "CREATE TABLE part PARTITION OF parts DEFAULT",
@@ -159,15 +132,15 @@ async def test_each_pass_analyzes_a_table_once_although_another_fails(
         "CREATE TABLE plain AS SELECT 1 AS i",
         "CREATE STATISTICS ON (1 / (i - 1)) FROM broken",
     )
-    conclusion, config = Conclusion(1), _config(primary)
+    conclusion, config = Conclusion(1), config_of(primary)
     for _ in range(2):
         with pytest.raises(Refused, match=r"public\.broken"):
             await conclusion.run(config, lambda step: None, analyze=True)
-    _run(primary, "UPDATE broken SET i = 2")
+    run(primary, "UPDATE broken SET i = 2")
 
     await conclusion.run(config, lambda step: None, analyze=True)
 
-    counts = _run(primary, "SELECT relname, analyze_count FROM pg_stat_user_tables ORDER BY 1")
+    counts = run(primary, "SELECT relname, analyze_count FROM pg_stat_user_tables ORDER BY 1")
     assert counts == [("broken", 1), ("part", 3), ("parts", 3), ("plain", 3)]
 
 
@@ -175,11 +148,11 @@ async def test_no_dump_is_started_that_would_fill_the_lock_table() -> None:
     small = {"max_locks_per_transaction": "10", "max_connections": "10"}
     with PlainCluster(bin_dir_of(17), 1, _PARAMETERS | small) as plain:
         (server,) = plain.servers
-        _run(server, *(f"CREATE TABLE t{number} ()" for number in range(101)))
-        (blocker,) = (await _check(_config(server), 18)).blockers
-        async with _config(server).local_session() as conn:
+        run(server, *(f"CREATE TABLE t{number} ()" for number in range(101)))
+        (blocker,) = (await _check(config_of(server), 18)).blockers
+        async with config_of(server).local_session() as conn:
             cluster = await facts.cluster(conn)
-        database = await facts.database(_config(server), "postgres")
+        database = await facts.database(config_of(server), "postgres")
 
     assert "max_locks_per_transaction to 20" in blocker
     for tables, jobs in (((1, 2), 8), ((5, 60, 30, 20), 2), ((101, 1), 1), ((12,) * 50, 8)):

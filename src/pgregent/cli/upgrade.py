@@ -10,7 +10,7 @@ from pgregent.cli.options import confirm, force_option
 from pgregent.cli.target import cluster_argument, target_options
 from pgregent.client.target import Target
 from pgregent.core.errors import Refused
-from pgregent.upgrade.client import major, minor, rollback
+from pgregent.upgrade.client import major, minor, rebuild, rollback, sort_orders
 from pgregent.upgrade.client.checks import check_members, print_notes
 
 
@@ -33,6 +33,12 @@ from pgregent.upgrade.client.checks import check_members, print_notes
 )
 @click.option("--finish", is_flag=True, help="Remove the old version's data directories.")
 @click.option("--terminate", is_flag=True, help="End sessions that keep a pooler from pausing.")
+@click.option(
+    sort_orders.ACCEPT,
+    "accepts_collations",
+    is_flag=True,
+    help="Upgrade although indexes will have to be rebuilt. --force does not imply this.",
+)
 @force_option
 def command(
     target: Target,
@@ -44,11 +50,14 @@ def command(
     rolls_back: bool,
     finish: bool,
     terminate: bool,
+    accepts_collations: bool,
     force: bool,
 ) -> None:
     """Upgrade PostgreSQL on all members, to a new major or minor version.
 
-    Every upgrade begins with the checks of --check, which change nothing.
+    Every upgrade begins with the checks of --check, which change nothing. If the new programs'
+    C or ICU library may sort text differently, they name the affected indexes, and fail without
+    --accept-collation-change.
 
     For a major version, the primary stops and runs `pg_upgrade --link`, and the standbys link their
     own files. Writes wait meanwhile. The agents do the work, so Ctrl-C does not stop it; without
@@ -63,7 +72,12 @@ def command(
     """
     if (to is not None) + abort + rolls_back + finish > 1:
         raise Refused("use only one of --to, --abort, --rollback and --finish")
-    given = {"--check": check, "--keep": keep is not None, "--terminate": terminate}
+    given = {
+        "--check": check,
+        "--keep": keep is not None,
+        "--terminate": terminate,
+        sort_orders.ACCEPT: accepts_collations,
+    }
     if to is None and any(given.values()):
         raise Refused(f"{next(name for name in given if given[name])} needs --to BIN_DIR")
     if abort:
@@ -77,7 +91,7 @@ def command(
     else:
         bin_dir = _bin_dir(target, to)
         notes = rollback.check_kept(target, keep) if keep is not None else []
-        plan = check_members(target, bin_dir)
+        plan = check_members(target, bin_dir, accepts_collations=accepts_collations)
         if keep and not plan.is_major:
             raise Refused("--keep is for a major upgrade; --to with the old directory undoes this")
         for note in notes:
@@ -88,10 +102,12 @@ def command(
             return
         confirm(f"{target.scope}: upgrade to PostgreSQL {plan.version}?", force)
         if plan.is_major:
-            major.run(target, bin_dir, plan.version, terminate, keep or "")
+            rebuilds = partial(rebuild.print_commands, plan, is_recorded=not plan.older_agents)
+            major.run(target, bin_dir, plan.version, terminate, keep or "", on_upgraded=rebuilds)
             print_notes(plan.notes)
         else:
             minor.run(target, bin_dir, plan, terminate)
+            rebuild.print_commands(plan, is_recorded=rebuild.record_stale_indexes(target, plan))
 
 
 def _bin_dir(target: Target, given: str) -> str:

@@ -7,6 +7,7 @@ from pathlib import Path
 
 from aiohttp import web
 
+from pgregent.adapters.postgres.collations import stale
 from pgregent.adapters.postgres.process.installation import check_new_bin_dir, postgres_version
 from pgregent.adapters.postgres.server import LocalServer
 from pgregent.api.forward import SignedClient
@@ -31,6 +32,7 @@ from pgregent.upgrade.messages import (
     CheckUpgrade,
     FetchCatalogs,
     FinishMajorUpgrade,
+    RecordStaleIndexes,
     RollBackMajorUpgrade,
     StartMajorUpgrade,
     UseBinDir,
@@ -70,6 +72,7 @@ class SignedUpgrade:
                 Served(AbortMajorUpgrade, self._abort),
                 Served(FinishMajorUpgrade, self._finish),
                 Served(RollBackMajorUpgrade, self._roll_back),
+                Served(RecordStaleIndexes, self._record_stale_indexes),
             ),
             route(Served(FetchCatalogs, self._send_bundle)),
             route(Served(UseBinDir, self._use_bin_dir)),
@@ -136,6 +139,13 @@ class SignedUpgrade:
                 "wrong_version",
             )
         self._post(RollBackUpgrade(id=request.id, bin_dir=str(config.bin_dir), major=version.major))
+        return Started()
+
+    async def _record_stale_indexes(self, request: RecordStaleIndexes) -> Started:
+        if not self._node.state.is_primary:
+            raise Refused("this member is not a primary that accepts writes")
+        async with self._server.config.local_session(request.database) as conn:
+            await stale.record(conn, request.collations)
         return Started()
 
     async def _use_bin_dir(self, request: UseBinDir) -> Started:

@@ -86,6 +86,18 @@ class RollBackMajorUpgrade(MajorUpgradeRequest):
 
 
 @dataclass(frozen=True, kw_only=True)
+class RecordStaleIndexes(Request[Started]):
+    """The primary lists the indexes of these collations as stale. The default's name is empty.
+    Agents up to 0.5.0 refuse this request."""
+
+    path = signing.UPGRADE
+    action = "record-stale-indexes"
+
+    database: str
+    collations: list[str]
+
+
+@dataclass(frozen=True, kw_only=True)
 class FetchCatalogs(Request[Started]):
     """A standby asks for a chunk of the new catalogs. The primary answers `Started` while
     pg_upgrade is running, and afterwards with the signed bytes instead of JSON."""

@@ -1,6 +1,50 @@
 """What one member's check of an upgrade has found."""
 
+from collections.abc import Iterable
 from dataclasses import dataclass, field
+
+
+@dataclass(frozen=True, slots=True)
+class Blocker:
+    """Something that prevents the upgrade."""
+
+    text: str
+
+
+@dataclass(frozen=True, slots=True)
+class Note:
+    """Something that needs the operator's attention."""
+
+    text: str
+
+
+Remark = Blocker | Note
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class ChangedCollation:
+    """A collation that gets another version. Its `name` is empty for the database's default."""
+
+    database: str
+    name: str
+    text: str
+    """What changes for which indexes, for people; empty if the collation orders no stored data."""
+    index_count: int
+    indexes: list[str]
+    """The names of the first indexes, quoted for SQL."""
+    has_partitions: bool
+    refresh: str
+    """The statement that records the new version, if there is one."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class SortOrders:
+    versions: dict[str, str] = field(default_factory=dict[str, str])
+    """The new version of each locale that orders stored data."""
+    changed: list[ChangedCollation] = field(default_factory=list[ChangedCollation])
+    question: str = ""
+    """The one of the report's blockers that the operator can accept. It stops the commands of
+    releases that do not know this field."""
 
 
 @dataclass(slots=True, kw_only=True)
@@ -17,3 +61,9 @@ class Report:
     seconds: float = 0.0
     blockers: list[str] = field(default_factory=list[str])
     notes: list[str] = field(default_factory=list[str])
+    sort_orders: SortOrders | None = None
+    """None if a blocker has ended the check early, or if the agent is of release 0.5 or older."""
+
+    def add(self, remarks: Iterable[Remark]) -> None:
+        for remark in remarks:
+            (self.blockers if isinstance(remark, Blocker) else self.notes).append(remark.text)

@@ -11,7 +11,8 @@ from pgregent.client.target import Target, poll_agents_or_fail
 from pgregent.core.errors import Refused
 from pgregent.jobs.follower import Follower
 from pgregent.messages.status import Status
-from pgregent.upgrade.check.report import Report
+from pgregent.upgrade.check.report import ChangedCollation, Report
+from pgregent.upgrade.client import sort_orders
 from pgregent.upgrade.messages import (
     CancelCheck,
     CheckUpgrade,
@@ -31,9 +32,12 @@ class Plan:
     is_major: bool
     members: tuple[str, ...]
     notes: tuple[str, ...]
+    changed_collations: tuple[ChangedCollation, ...]
+    older_agents: tuple[str, ...]
+    """The members whose agents neither compare collations nor record stale indexes."""
 
 
-def check_members(target: Target, bin_dir: str) -> Plan:
+def check_members(target: Target, bin_dir: str, *, accepts_collations: bool = False) -> Plan:
     """Raises Refused with everything that prevents the upgrade, and Unavailable."""
     statuses = poll_agents_or_fail(target)
     if unfit := [why for name, s in statuses.by_node.items() if (why := _why_unfit(name, s))]:
@@ -49,7 +53,7 @@ def check_members(target: Target, bin_dir: str) -> Plan:
     )
     with jobs.on_interrupt(requests, CancelCheck(run=run)):
         reports = jobs.run_all(requests)
-    plan = _judge(reports, bin_dir)
+    plan = judge(reports, bin_dir, accepts_collations=accepts_collations)
     best = statuses.best or {}
     if not plan.is_major and statuses.primary in plan.members and not best["candidates"]:
         say(f"The primary will restart instead of switching over: {best['succession']}")
@@ -71,8 +75,9 @@ def _why_unfit(name: str, status: Status | None) -> str:
     return ""
 
 
-def _judge(reports: Mapping[str, Report], bin_dir: str) -> Plan:
-    blockers = _merged({name: report.blockers for name, report in reports.items()})
+def judge(reports: Mapping[str, Report], bin_dir: str, *, accepts_collations: bool) -> Plan:
+    """Print what the members have found. Raises Refused if that prevents the upgrade."""
+    blockers = _merged({name: _firm_blockers(report) for name, report in reports.items()})
     notes = _merged({name: report.notes for name, report in reports.items()})
     first = next(iter(reports.values()))
     if not blockers and len({r.version for r in reports.values()}) > 1:
@@ -84,11 +89,37 @@ def _judge(reports: Mapping[str, Report], bin_dir: str) -> Plan:
             f"only {', '.join(with_checksums)} use data checksums: make all members alike with "
             "pg_checksums, or `pgregent reinit`"
         )
+    changed = sort_orders.merged(reports)
+    affected = sort_orders.describe(changed)
+    if not blockers and (first.is_major or affected):
+        blockers += sort_orders.disagreements(reports)
+    older = tuple(n for n, r in reports.items() if r.sort_orders is None and not r.blockers)
+    if older:
+        notes.append(
+            f"{', '.join(older)}: an agent of an older release cannot check whether collations "
+            "change, and as the primary would not record the affected indexes: upgrade pgregent "
+            "there first"
+        )
     print_notes(notes)
+    if affected:
+        say(listed("The new programs may sort text differently:", affected))
+        if not accepts_collations:
+            blockers.append(
+                "with a changed collation, indexes miss rows and accept duplicates until they are "
+                "rebuilt: use programs with the same C and ICU libraries, or pass "
+                f"{sort_orders.ACCEPT}, and rebuild the indexes afterwards"
+            )
     if blockers:
         raise _blocked(blockers)
     members = tuple(n for n, r in reports.items() if r.running != r.version or r.moves)
-    plan = Plan(version=first.version, is_major=first.is_major, members=members, notes=tuple(notes))
+    plan = Plan(
+        version=first.version,
+        is_major=first.is_major,
+        members=members,
+        notes=tuple(notes),
+        changed_collations=tuple(changed),
+        older_agents=older,
+    )
     if not members:
         say(f"All members already run PostgreSQL {plan.version} from {bin_dir}")
     elif plan.is_major:
@@ -100,6 +131,12 @@ def _judge(reports: Mapping[str, Report], bin_dir: str) -> Plan:
     else:
         say(f"Ready to restart {', '.join(members)} with PostgreSQL {plan.version}")
     return plan
+
+
+def _firm_blockers(report: Report) -> list[str]:
+    """Return the blockers that the operator cannot accept."""
+    question = report.sort_orders.question if report.sort_orders else None
+    return [text for text in report.blockers if text != question]
 
 
 def print_notes(notes: Sequence[str]) -> None:

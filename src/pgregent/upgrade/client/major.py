@@ -26,8 +26,17 @@ _RECOVERY_S = 60.0
 """Seconds to wait for a primary after a cancellation, and for the standbys after the upgrade."""
 
 
-def run(target: Target, bin_dir: str, version: str, terminate: bool, keep: str) -> None:
-    """Start the upgrade, and follow it to its end. The member `keep` stays on the old version."""
+def run(
+    target: Target,
+    bin_dir: str,
+    version: str,
+    terminate: bool,
+    keep: str,
+    *,
+    on_upgraded: Callable[[], None],
+) -> None:
+    """Start the upgrade, and follow it to its end. The member `keep` stays on the old version.
+    `on_upgraded` is called unless the upgrade is cancelled, also if it is incomplete."""
     status = poll_agents_or_fail(target).judged
     upgrade_id = require_register(status)["seq"] + 1
     major = int(version.partition(".")[0])
@@ -35,7 +44,12 @@ def run(target: Target, bin_dir: str, version: str, terminate: bool, keep: str) 
         id=upgrade_id, bin_dir=bin_dir, major=major, terminate=terminate, keep=keep
     )
     ask_agent(target, str(status["primary"]), request)
-    _report_end(target, _follow(target, upgrade_id))
+    status = _follow(target, upgrade_id)
+    try:
+        _report_end(target, status)
+    finally:
+        if _upgrade_of(status)["phase"] != CANCELLED:
+            on_upgraded()
 
 
 def show(target: Target) -> None:

@@ -9,6 +9,7 @@ import psycopg
 from psycopg.sql import SQL, Literal
 
 from pgregent.adapters.postgres import sql
+from pgregent.adapters.postgres.collations import stale
 from pgregent.adapters.postgres.conf_format import CLUSTER_WIDE
 from pgregent.adapters.postgres.server_config import ServerConfig
 from pgregent.core.errors import Refused
@@ -114,7 +115,8 @@ class Cluster:
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Database:
     """`extensions` has the installed version of each. `catalog_size` is in bytes. `undumped` are
-    users' objects in the system's schemas, which pg_dump leaves out."""
+    users' objects in the system's schemas, which pg_dump leaves out. `stale_indexes` are the OIDs
+    of those that an earlier upgrade has left with an old sort order."""
 
     name: str
     libraries: list[str]
@@ -123,6 +125,7 @@ class Database:
     tables: int
     large_objects: int
     undumped: list[str]
+    stale_indexes: Sequence[int] = ()
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -208,7 +211,7 @@ async def database(config: ServerConfig, name: str) -> Database:
     )
     async with config.local_session(name) as conn:
         row = (await sql.fetch(conn, query, timeout=TIMEOUT_S))[0]
-    return Database(name=name, **row)
+        return Database(name=name, stale_indexes=await stale.stale_oids(conn), **row)
 
 
 async def load_error(conn: sql.Connection, library: str) -> str:

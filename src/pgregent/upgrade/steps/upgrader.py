@@ -30,6 +30,7 @@ from pgregent.upgrade.steps import (
     last_checkpoint,
     programs,
     role_settings,
+    sort_orders,
 )
 from pgregent.upgrade.steps.programs import Installed
 from pgregent.utilities.asyncio_tasks import FileRunner
@@ -79,6 +80,7 @@ class Upgrader:
         self._files = FileRunner("upgrade")
         self._cluster: facts.Cluster | None = None
         self._databases: Sequence[facts.Database] = ()
+        self._outdated = sort_orders.Outdated()
         self._drained = consumers.Drained()
         self._conclusion = conclusion.Conclusion(0)
         self._bundle_of = 0
@@ -117,6 +119,7 @@ class Upgrader:
         async with self._workspace() as run:
             await run.initdb(new, upgrade.major, *options)
             await run.allow_plugins(new, config)
+            self._outdated = await sort_orders.find(config, self._databases, run, new)
             # pg_upgrade asks pg_resetwal for timeline 1, but that never lowers a timeline.
             first = segment_name(upgrade.term, 1, run.cluster.segment_size)
             await run.check(new.bin_dir / "pg_resetwal", "-l", first, new.data_dir)
@@ -156,6 +159,7 @@ class Upgrader:
             await self._files(_check_old_cluster, config, before, run.work_dir)
             if self._drained.slots and config.major < Since.UPGRADE_KEEPS_SLOTS:
                 await consumers.create_again(run, new, self._drained)
+            await sort_orders.record(run, new, self._outdated)
             await role_settings.restore(run, new)
 
     def _check_stopped_cluster(self, config: ServerConfig, upgrade: Upgrade) -> ControlData:

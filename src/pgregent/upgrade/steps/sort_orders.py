@@ -1,0 +1,67 @@
+"""Lets the new cluster remember which data was ordered by the old version's libraries."""
+
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass, field
+
+from pgregent.adapters.postgres import sql
+from pgregent.adapters.postgres.collations import changes, in_use, stale, trial
+from pgregent.adapters.postgres.collations.changes import Change
+from pgregent.adapters.postgres.server_config import ServerConfig
+from pgregent.upgrade.steps import facts
+from pgregent.upgrade.steps.programs import Installed, Programs
+
+_BINARY_UPGRADE = ("-b", "-c fsync=off")
+"""In this mode, a server changes no linked file."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Outdated:
+    """What the upgrade changes, and the OIDs of each database's indexes that an earlier one has
+    left stale."""
+
+    changed: Sequence[Change] = ()
+    earlier: Mapping[str, Sequence[int]] = field(default_factory=dict[str, Sequence[int]])
+
+
+async def find(
+    config: ServerConfig, databases: Sequence[facts.Database], programs: Programs, new: Installed
+) -> Outdated:
+    """Compare the running server with the empty cluster `new`. Raises Refused, Unavailable."""
+    collations = await in_use.survey(config.local_session, (d.name for d in databases))
+    earlier = {d.name: d.stale_indexes for d in databases if d.stale_indexes}
+    if not (ordering := [one for one in collations if one.orders_data]):
+        return Outdated(earlier=earlier)
+    async with programs.server(new, *_BINARY_UPGRADE), programs.session() as conn:
+        tried = await trial.try_definitions(conn, (one.definition for one in ordering))
+    changed = changes.compare(ordering, tried, since_built=True).changed
+    return Outdated(changed=changed, earlier=earlier)
+
+
+async def record(programs: Programs, new: Installed, outdated: Outdated) -> None:
+    """Write it into the cluster that pg_upgrade has filled, before the standbys copy that."""
+    by_database: dict[str, list[Change]] = {name: [] for name in outdated.earlier}
+    for change in outdated.changed:
+        by_database.setdefault(change.collation.database, []).append(change)
+    if not by_database:
+        return
+    async with programs.server(new, *_BINARY_UPGRADE):
+        async with programs.session() as conn:
+            remaining = set(await facts.database_names(conn))
+        for database in sorted(by_database.keys() & remaining):
+            found = by_database[database]
+            async with programs.session(database) as conn:
+                names = [change.collation.name for change in found]
+                await stale.record(conn, names, outdated.earlier.get(database, ()))
+                for change in found:
+                    if change.collation.partitioned.count and change.old and change.new:
+                        await _keep_old_version(conn, change)
+
+
+async def _keep_old_version(conn: sql.Connection, change: Change) -> None:
+    """Nothing shows that partitions have been checked, except the operator's REFRESH VERSION."""
+    if name := change.collation.name:
+        query = "UPDATE pg_collation SET collversion = %s WHERE oid = to_regcollation(%s)"
+        await facts.rows(conn, query, change.old, name)
+    else:
+        query = "UPDATE pg_database SET datcollversion = %s WHERE datname = current_database()"
+        await facts.rows(conn, query, change.old)

@@ -1,0 +1,68 @@
+"""What a host's programs, disks and Debian clusters mean for a major upgrade."""
+
+import shutil
+from pathlib import Path
+from types import SimpleNamespace
+
+import pytest
+
+from pgregent.upgrade.check import host
+from pgregent.upgrade.check.report import Remark
+from tests.upgrade.check.examples import cluster, config, database, expect
+
+MB = 1 << 20
+PROGRAMS = "pg_upgrade pg_ctl pg_resetwal pg_dump pg_dumpall pg_restore psql"
+
+
+@pytest.fixture
+def place(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
+    for folder in ("data/pg_wal", "data/pg_xact", "data/pg_tblspc", "bin"):
+        (tmp_path / folder).mkdir(parents=True)
+    (tmp_path / "data/PG_VERSION").write_text("15")
+    (tmp_path / "data/pg_xact/0000").write_bytes(bytes(MB))
+    for name in PROGRAMS.split():
+        (tmp_path / "bin" / name).touch(0o755)
+    monkeypatch.setattr(host, "DEBIAN_CLUSTERS", tmp_path / "etc")
+    leave_free(monkeypatch, wal=1000, data=1000)
+    return tmp_path
+
+
+def leave_free(monkeypatch: pytest.MonkeyPatch, *, wal: int, data: int) -> None:
+    def disk_usage(path: Path) -> SimpleNamespace:
+        return SimpleNamespace(free=MB * (wal if path.name == "pg_wal" else data))
+
+    monkeypatch.setattr(shutil, "disk_usage", disk_usage)
+
+
+def remarks(place: Path) -> list[Remark]:
+    databases = [database(catalog_size=7 * MB)]
+    return host.remarks(config(data_dir=place / "data"), place / "bin", 18, cluster(), databases)
+
+
+def test_a_missing_client_and_a_taken_directory_stop_the_upgrade(place: Path) -> None:
+    expect(remarks(place))
+    (place / "bin/pg_dump").unlink()
+    (place / "data.upgrade-new").mkdir()
+    expect(remarks(place), blockers=["lacks pg_dump:", "data.upgrade-new"])
+
+
+def test_each_disk_needs_room(place: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    leave_free(monkeypatch, wal=32, data=220)
+    expect(remarks(place))
+    leave_free(monkeypatch, wal=31, data=219)
+    expect(remarks(place), blockers=["needs 32 MB", "needs 220 MB"])
+
+
+def test_each_debian_cluster_whose_purge_would_delete_the_data_is_named(place: Path) -> None:
+    for folder in ("15/linked", "15/naming", "15/other", "15/broken", "14/older"):
+        (place / "etc" / folder).mkdir(parents=True)
+    (place / "data/postgresql.conf").touch()
+    (place / "link").symlink_to(place / "data")
+    (place / "etc/15/linked/postgresql.conf").symlink_to(place / "data/postgresql.conf")
+    (place / "etc/15/broken/postgresql.conf").mkdir()
+    (place / "etc/15/other/postgresql.conf").write_text("data_directory = '/elsewhere'")
+    for folder in ("15/naming", "14/older"):
+        (place / "etc" / folder / "postgresql.conf").write_text(f"data_directory = '{place}/data'")
+    for name in ("data", "link"):
+        found = host.remarks(config(data_dir=place / name), place / "bin", 18, cluster(), ())
+        expect(found, notes=["15/linked", "15/naming"])

@@ -1,0 +1,179 @@
+"""Tests on real clusters that no index goes wrong in silence. Debian's PostgreSQL 15 has ICU 72,
+and conda-forge's 17 and 18 have a newer one, which sorts some of the tests' keys differently."""
+
+import asyncio
+import subprocess
+from pathlib import Path
+
+import psycopg
+import pytest
+
+from pgregent.client.target import find_target
+from pgregent.doctor.examine import examine
+from tests.rigs import conda
+from tests.rigs.cluster.command import COMMAND, Finished, run_command
+from tests.rigs.cluster.configured import HOST, ConfiguredCluster
+from tests.rigs.cluster.upgrades import ODD_DATABASE, UpgradeCluster
+from tests.rigs.hosts.page import recipe
+from tests.rigs.postgresql.versions import bin_dir_of
+from tests.rigs.releases import EARLIER, source_of
+from tests.rigs.waiting import LIMIT_S, until
+
+pytestmark = pytest.mark.needs("micromamba")
+
+ACCEPT = "--accept-collation-change"
+WITH_ICU_75 = ("postgresql=17.6", "icu=75")
+USERS = """
+CREATE TABLE copies AS SELECT chr(n) || 'x' AS name FROM generate_series(33, 12032) n;
+CREATE TABLE users (name text COLLATE "en-x-icu" PRIMARY KEY, plain text UNIQUE);
+INSERT INTO users TABLE copies; ANALYZE
+"""
+MISSED = """
+SELECT count(*) FROM copies c
+WHERE (SELECT 1 FROM users u WHERE u.name = c.name COLLATE "en-x-icu") IS NULL
+"""
+
+
+def run(cluster: ConfiguredCluster, database: str, *statements: str) -> None:
+    with psycopg.connect(cluster.dsn, dbname=database, autocommit=True) as conn:
+        for statement in statements:
+            conn.execute(statement.encode())
+
+
+def upgrade(cluster: ConfiguredCluster, major: int, *options: str, code: int = 0) -> Finished:
+    done = cluster.cli("upgrade", "--to", str(bin_dir_of(major)), "--force", *options, timeout=300)
+    assert done.code == code, done.message + cluster.tail()
+    return done
+
+
+def run_script(cluster: ConfiguredCluster, script: str) -> None:
+    psql = [cluster.bin_dir / "psql", "--no-psqlrc", "--file=-", cluster.dsn]
+    subprocess.run(psql, input=script, text=True, check=True, timeout=LIMIT_S)
+
+
+def script_of(done: Finished) -> str:
+    return "\n".join(line for line in done.out.splitlines() if line.startswith("    "))
+
+
+def expect(cluster: ConfiguredCluster, members: str, *named: str, not_named: str = "\0") -> None:
+    """Wait until doctor warns of collations on exactly these members, and names these objects."""
+    target = find_target(None, str(cluster.file("a")))
+
+    def is_reported() -> bool:
+        found, seen = asyncio.run(examine(target.agents, target.key(), None))
+        assert all(one.databases for one in seen.probes.values() if one.catalog), found
+        texts = dict[str | None, str]()
+        for one in found:
+            if (one.kind, one.severity) == ("collation_mismatch", "warning"):
+                texts[one.member] = texts.get(one.member, "") + one.text
+        assert set(texts) == set(members), found
+        assert all(name in text for name in named for text in texts.values()), texts
+        assert not any(not_named in text for text in texts.values()), texts
+        return True
+
+    until("doctor's findings", is_reported, every=1, ignoring=(AssertionError,))
+
+
+def test_a_major_upgrade_asks_and_is_reported_until_each_index_is_rebuilt(bin_dir: Path) -> None:
+    with UpgradeCluster(bin_dir) as cluster:
+        primary = cluster.start().wait_healthy()
+        odd = '"{}"'.format(ODD_DATABASE.replace('"', '""'))
+        icu = "TEMPLATE template0 LOCALE_PROVIDER icu ICU_LOCALE 'en'"
+        run(cluster, "postgres", USERS, f"CREATE DATABASE {odd} {icu}")
+        many = (f"CREATE INDEX many_{n} ON t (name)" for n in range(25))
+        run(cluster, ODD_DATABASE, "CREATE TABLE t (name text)", *many)
+        run(cluster, "template1", 'CREATE TABLE pattern (name text COLLATE "de-x-icu" UNIQUE)')
+
+        refused = upgrade(cluster, 18, code=2)
+        assert "users_pkey" in refused.out and "users_plain_key" not in refused.out
+        assert cluster.versions() == {15} and cluster.upgrade(primary) == {}
+
+        script = script_of(upgrade(cluster, 18, ACCEPT))
+        assert cluster.sql(primary, MISSED) != [(0,)]
+        run(cluster, "postgres", 'ALTER COLLATION "en-x-icu" REFRESH VERSION')
+        expect(cluster, "abc", "users_pkey", "many_0", "pattern_name_key")
+
+        assert cluster.cli("upgrade", "--finish", "--force").code == 0
+        cluster.kill(primary)
+        until("a failover", lambda: set(cluster.passes("/primary")) - {primary})
+        cluster.start(primary).wait_healthy()
+        assert cluster.cli("reinit", cluster.scope, primary, "--force", "--wait").code == 0
+        run(cluster, "template1", "REINDEX TABLE pattern")
+        expect(cluster, "abc", "users_pkey", "many_0", not_named="pattern_name_key")
+
+        run_script(cluster, script)
+        assert cluster.sql(cluster.wait_healthy(), MISSED) == [(0,)]
+        expect(cluster, "")
+
+
+def test_a_rollback_ends_the_report_and_a_second_upgrade_keeps_it(bin_dir: Path) -> None:
+    with UpgradeCluster(bin_dir) as cluster:
+        cluster.start("a").wait_passing("/primary")
+        cluster.start("b", "c").wait_healthy()
+        run(cluster, "postgres", USERS)
+        upgrade(cluster, 17, ACCEPT, "--keep", "c")
+        expect(cluster, "ab", "users_pkey")
+        assert cluster.cli("upgrade", "--rollback", "--force").code == 0
+        assert cluster.sql(cluster.wait_healthy(), MISSED) == [(0,)]
+        expect(cluster, "")
+
+        ranged = 'CREATE TABLE ranged (name text COLLATE "de-x-icu") PARTITION BY RANGE (name)'
+        run(cluster, "postgres", ranged)
+        run_script(cluster, script_of(upgrade(cluster, 17, ACCEPT)).replace("REINDEX", "--"))
+        expect(cluster, "abc", "users_pkey", "de-x-icu")
+        run(cluster, "postgres", 'ALTER COLLATION "de-x-icu" REFRESH VERSION')
+        assert cluster.cli("upgrade", "--finish", "--force").code == 0
+
+        upgrade(cluster, 18)  # It has the ICU of 17.
+        expect(cluster, "abc", "users_pkey", not_named="de-x-icu")
+        run_script(cluster, recipe("upgrade.md", "Collations", "gexec"))
+        expect(cluster, "")
+
+
+def test_a_replaced_host_and_a_minor_update_with_another_icu_are_reported() -> None:
+    with UpgradeCluster(conda.bin_dir(WITH_ICU_75)) as cluster:
+        cluster.start("a").wait_passing("/primary")
+        run(cluster, "postgres", USERS)
+        cluster.start("b")
+        cluster.postgresql = {"bin_dir": str(bin_dir_of(17))}
+        cluster.start("c").wait_healthy()
+        expect(cluster, "c", "en-x-icu")
+
+        assert "users_pkey" in upgrade(cluster, 17, code=2).out
+        script = script_of(upgrade(cluster, 17, ACCEPT))
+        run(cluster, "postgres", 'ALTER COLLATION "en-x-icu" REFRESH VERSION')
+        expect(cluster, "abc", "users_pkey")
+        run_script(cluster, script)
+        expect(cluster, "")
+
+
+def test_a_standby_cluster_with_another_icu_is_reported_also_after_its_promotion() -> None:
+    with ConfiguredCluster(conda.bin_dir(WITH_ICU_75), ("first",)) as upstream:
+        upstream.start().wait_passing("/primary")
+        run(upstream, "postgres", USERS)
+        follows = {"standby_cluster": {"host": HOST, "port": upstream.ports["first"]}}
+        with ConfiguredCluster(bin_dir_of(17), ("a",), follows) as cluster:
+            cluster.start().wait_passing("/standby-leader")
+            expect(cluster, "a", "en-x-icu")
+            upstream.stop("first")
+            done = cluster.cli("promote-cluster", "--force")
+            assert done.code == 0, done.message
+            expect(cluster, "a", "en-x-icu")
+
+
+@pytest.mark.needs("git")
+def test_an_older_release_does_not_pass_a_changed_collation_in_silence(
+    bin_dir: Path, tmp_path: Path
+) -> None:
+    old = source_of(EARLIER[-1], tmp_path)
+    with UpgradeCluster(bin_dir) as cluster:
+        cluster.start("a", release=old).wait_passing("/primary")
+        cluster.start("b", "c").wait_healthy()
+        run(cluster, "postgres", USERS)
+        words = ("upgrade", "--to", str(bin_dir_of(18)), "--check", "-c", str(cluster.file("a")))
+
+        older_command = run_command("env", f"PYTHONPATH={old}", *COMMAND, *words)
+        assert older_command.code == 2 and "sort" in older_command.err, older_command.message
+
+        assert "users_pkey" in upgrade(cluster, 18, "--check", code=2).out
+        assert "a: an agent of an older release" in upgrade(cluster, 18, "--check", ACCEPT).out
