@@ -113,6 +113,7 @@ async def test_what_the_new_programs_lack_is_found_before_a_rehearsal(primary: P
         "CREATE ROLE app LOGIN",
         "ALTER ROLE app IN DATABASE template1 SET session_preload_libraries = auto_explain",
         "ALTER ROLE app SET work_mem = '5MB'",
+        "ALTER DATABASE postgres SET session_preload_libraries = auto_explain, plpgsql",
         "ALTER SYSTEM SET archive_mode = on",
         f"ALTER SYSTEM SET archive_command = '{command}'",
     )
@@ -124,7 +125,12 @@ async def test_what_the_new_programs_lack_is_found_before_a_rehearsal(primary: P
     report = await checked(replace(config_of(primary), logical_slots=slots), reachable(18))
 
     lacking = ("$libdir/pg_trgm", "extension pg_trgm", "en-x-icu", "no_such_plugin", "pgBackRest")
-    assert_names(report.blockers, *lacking, "role app in database template1")
+    assert_names(
+        report.blockers,
+        *lacking,
+        "of role app in database template1",
+        "of any role in database postgres",
+    )
     assert not report.seconds
 
 
@@ -174,9 +180,18 @@ async def test_the_rehearsal_measures_warns_and_logs_in(primary: PlainServer) ->
             "could not restore the schema: function tidy",
         ),
         (("CREATE TABLE callbacks (name regproc)",), "pg_upgrade failed"),
+        (("INSERT INTO pg_db_role_setting VALUES (0, 0, '{removed=1}')",), "not know removed"),
+        (
+            (
+                "CREATE ROLE app LOGIN",
+                "ALTER ROLE app SET session_preload_libraries = auto_explain",
+                "ALTER ROLE app SET dynamic_library_path = '/nowhere'",
+            ),
+            "role app could not log in",
+        ),
     ],
 )
-async def test_a_schema_that_pg_upgrade_cannot_copy_stops_the_upgrade(
+async def test_a_failed_rehearsal_stops_the_upgrade(
     primary: PlainServer, statements: tuple[str, ...], cause: str
 ) -> None:
     run(primary, *statements)

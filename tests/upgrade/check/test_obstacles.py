@@ -37,9 +37,9 @@ def test_prepared_transactions_and_closed_databases_stop_the_upgrade() -> None:
 
 
 def test_only_a_logical_slot_without_its_consumer_stops_the_upgrade() -> None:
-    slots = [slot("idle", "shop"), slot("fed", "shop", active=True)]
+    slots = [slot("idle", "shop"), slot("read", "shop", active=True)]
     found = obstacles.of_consumers(config(), MEMBERS, slots, ())
-    expect(found, blockers=["slot idle"], notes=["slot fed"])
+    expect(found, blockers=["slot idle"], notes=["slot read"])
 
 
 def test_only_physical_consumers_outside_the_cluster_are_named() -> None:

@@ -5,7 +5,7 @@ REFRESH VERSION does not look at any index. But a rebuild gives an index a new f
 lists each index as OID/file/tablespace, and never has to be updated.
 
 The record is a comment on a built-in object. So it reaches standbys, clones, backups and copies of
-the database, but no logical dump, whose indexes are built anew. A table was rejected, because
+the database, but no logical dump, whose indexes are built again. A table was rejected, because
 publications of all tables would include it; a file, because a minor update could not replicate it.
 """
 
