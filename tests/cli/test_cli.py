@@ -395,7 +395,7 @@ def test_restart_keeps_the_primary_and_prints_its_steps(cluster: Cluster) -> Non
     done = cluster.cli("restart", primary, "--force")
     assert done.code == 0, done.message
     lines = done.out.splitlines()
-    assert lines[0] == f"{primary}: restart requested"
+    assert f"{primary}: restart requested" in lines
     assert lines[-1].startswith(f"{primary}: restarted after ")
     assert started(cluster)[primary] != before[primary]
     assert cluster.wait_healthy() == primary

@@ -166,6 +166,17 @@ def test_only_a_primarys_restart_answers_for_the_other_members(cluster: Scripted
     assert failure(cluster, "a").code == "not_streaming"
 
 
+def test_a_host_that_is_lost_meanwhile_fails_only_its_own_restart(
+    cluster: ScriptedCluster, capsys: pytest.CaptureFixture[str]
+) -> None:
+    cluster.members["c"].restarted_at = 0
+    cluster.members["c"].after = [(5, {}), (FOREVER, None)]
+    cluster.restart("a")
+    assert "agent of c" in capsys.readouterr().err
+    cluster.members["b"].after = [(5, STUCK), (FOREVER, None)]
+    assert failure(cluster, "b").code == "no_answer"
+
+
 def test_a_failover_during_the_restart_is_reported(
     cluster: ScriptedCluster, capsys: pytest.CaptureFixture[str]
 ) -> None:

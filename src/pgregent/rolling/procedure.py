@@ -140,11 +140,18 @@ class _Procedure:
     def _check_result(self) -> None:
         leader = _leader(self._first)
         affected = self._duties.keys() if leader in self._done else self._done
-        target, statuses = self._wait_for(lambda _: affected, is_relied_on=False)
+
+        def awaited(statuses: Statuses) -> set[str]:
+            """The leader's turn silences no other member's agent."""
+            return set(affected).difference(statuses.unreachable).union(self._done)
+
+        target, statuses = self._wait_for(awaited, is_relied_on=False)
         if leader in self._done:
             require_commits(target, "the members run again")
         for name in affected:
-            if self._duties[name].has_streamed and not readiness.works(statuses.by_node[name]):
+            if (status := statuses.by_node.get(name)) is None:
+                warn(f"warning: the agent of {name} has stopped answering; see `pgregent list`")
+            elif self._duties[name].has_streamed and not readiness.works(status):
                 warn(
                     f"warning: {name} does not stream yet; a standby first replays the WAL that it "
                     "has, which includes any recovery_min_apply_delay; see `pgregent list`"
