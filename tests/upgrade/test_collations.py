@@ -13,6 +13,7 @@ from pgregent.doctor.examine import examine
 from tests.rigs import conda
 from tests.rigs.cluster.command import COMMAND, Finished, run_command
 from tests.rigs.cluster.configured import HOST, ConfiguredCluster
+from tests.rigs.cluster.plain import PlainCluster
 from tests.rigs.cluster.upgrades import ODD_DATABASE, UpgradeCluster
 from tests.rigs.hosts.page import recipe
 from tests.rigs.postgresql.versions import bin_dir_of
@@ -157,6 +158,24 @@ def test_a_standby_cluster_with_another_icu_is_reported_also_after_its_promotion
             expect(cluster, "a", "en-x-icu")
             upstream.stop("first")
             done = cluster.cli("promote-cluster", "--force")
+            assert done.code == 0, done.message
+            expect(cluster, "a", "en-x-icu")
+
+
+def test_a_restore_on_hosts_with_another_icu_is_reported() -> None:
+    with PlainCluster(conda.bin_dir(WITH_ICU_75), 1) as lost:
+        (server,) = lost.servers
+        backups, archive = lost.root / "backups", lost.root / "archive"
+        with server.connect() as conn:
+            conn.execute(USERS)
+            ((system_id,),) = conn.execute("SELECT system_identifier FROM pg_control_system()")
+        server.run("pg_basebackup", "-c", "fast", "-d", server.upstream, "-D", f"{backups}/first")
+        archive.mkdir()
+        (archive / str(system_id)).symlink_to(backups / "first/pg_wal")
+        with ConfiguredCluster(bin_dir_of(17), ("a",)) as cluster:
+            cluster.start().wait_passing("/primary")
+            source = ("--backup", str(backups), "--archive", str(archive))
+            done = cluster.cli("restore", *source, "--force", timeout=300)
             assert done.code == 0, done.message
             expect(cluster, "a", "en-x-icu")
 
