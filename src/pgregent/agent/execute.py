@@ -294,8 +294,8 @@ class Executor:
                 return await steps.run(upgrade)
             case CopyUpgrade(upgrade, source):
                 await steps.copy(upgrade, self._upstream(source))
-            case InstallUpgrade(upgrade, keep):
-                return Installed(await steps.install(upgrade, keep))
+            case InstallUpgrade(upgrade, keep=keep, is_optional=is_optional):
+                return Installed(await steps.install(upgrade, keep, is_optional=is_optional))
             case ConcludeUpgrade(upgrade):
                 await steps.conclude(upgrade)
             case RemoveOldVersion(upgrade):

@@ -275,12 +275,14 @@ class CopyUpgrade(UpgradeStep):
     source: Incarnation
 
 
-@dataclass(frozen=True, slots=True)
+@dataclass(frozen=True, slots=True, kw_only=True)
 class InstallUpgrade(UpgradeStep):
     """Switch the stopped server to the new major version's binaries. With `keep`, the upgraded
     directory becomes the data directory; otherwise it is removed. Result: Installed."""
 
     keep: bool
+    is_optional: bool = False
+    """A later restore may have left that version, so a member that lacks it keeps its programs."""
 
 
 @dataclass(frozen=True, slots=True)

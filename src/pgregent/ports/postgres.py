@@ -129,7 +129,7 @@ class Upgrades(Protocol):
 
     async def copy(self, upgrade: Upgrade, source: Upstream) -> None: ...
 
-    async def install(self, upgrade: Upgrade, keep: bool) -> bool:
+    async def install(self, upgrade: Upgrade, keep: bool, *, is_optional: bool) -> bool:
         """Return False if the data directory is still the old cluster's."""
         ...
 

@@ -11,7 +11,7 @@ from tests.adapters.postgres.archive.test_wal_archive import write_program
 from tests.rigs.cluster.configured import ConfiguredCluster
 from tests.rigs.cluster.nodes import execute
 from tests.rigs.cluster.plain import as_servers_user, own
-from tests.rigs.cluster.servers import bin_dir_of
+from tests.rigs.cluster.servers import bin_dir_of, copy_programs
 from tests.rigs.postgresql.pg import servers_of
 from tests.rigs.waiting import until
 
@@ -121,6 +121,29 @@ def test_a_backup_from_before_an_upgrade_is_copied_and_restored(bin_dir: Path) -
         cluster.cut_power()
         cluster.wait_state(15, 15)
         assert cluster.sql("a", "SHOW recovery_prefetch") == [("off",)]
+
+
+@pytest.mark.needs("pgbackrest")
+@pytest.mark.postgresql(14)
+def test_a_member_joins_without_the_version_that_a_restore_has_left(bin_dir: Path) -> None:
+    with WithPgbackrest(bin_dir) as cluster:
+        (cluster.base / "repository").mkdir()
+        own(cluster.base / "repository")
+        cluster.start().write("CREATE TABLE t AS SELECT 1 AS i")
+        cluster.run("backup", "run")
+        ((before,),) = cluster.sql("a", "SELECT clock_timestamp()::text")
+        cluster.write("INSERT INTO t VALUES (2)")
+        newer = copy_programs(bin_dir_of(15), cluster.base / "newer")
+        cluster.run("upgrade", "--to", str(newer), "--force")
+        cluster.run("restore", "--time", before, "--member", cluster.primary(), "--force")
+        cluster.wait_state(14, 1)
+
+        (standby,) = cluster.standbys()
+        cluster.stop(standby)
+        shutil.rmtree(newer)
+        for name in ("data", "data.pgregent"):
+            shutil.rmtree(cluster.base / standby / name)
+        cluster.start(standby).wait_state(14, 1)
 
 
 @pytest.mark.postgresql(15)

@@ -88,7 +88,7 @@ class Upgrader:
                 if self.node.linking_takes:
                     yield self.node.linking_takes
                 yield from self._copy(upgrade, source.name)
-            case InstallUpgrade(upgrade, keep):
+            case InstallUpgrade(upgrade, keep=keep):
                 return Installed((yield from self._install(upgrade, keep)))
             case ConcludeUpgrade():
                 yield self.world.between(0.05, 2.0)

@@ -73,7 +73,10 @@ def plan_install(state: State, register: Register, upgrade: Upgrade) -> bool:
         stop = Stop(immediate=upgrade.is_rollback)
         request(state, stop, preempt=not isinstance(state.running_effect, Stop))
     else:
-        ensure_step(state, InstallUpgrade(upgrade, _may_keep(state, upgrade)))
+        keep = _may_keep(state, upgrade)
+        is_restored = register.restore is not None and register.restore.id > upgrade.id
+        is_optional = is_restored and not keep
+        ensure_step(state, InstallUpgrade(upgrade, keep=keep, is_optional=is_optional))
     return True
 
 

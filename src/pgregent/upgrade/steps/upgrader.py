@@ -242,12 +242,12 @@ class Upgrader:
         finally:
             task.cancel()
 
-    async def install(self, upgrade: Upgrade, keep: bool) -> bool:
+    async def install(self, upgrade: Upgrade, keep: bool, *, is_optional: bool) -> bool:
         async with self._lock:
             config = self._server.config
             await _stop_programs(config)
             await self._supervisor.stop_unguarded()
-            bin_dir = await asyncio.to_thread(_new_bin_dir, config, upgrade)
+            bin_dir = await asyncio.to_thread(_new_bin_dir, config, upgrade, is_optional)
             if keep:
                 await self._files(directories.install, config, upgrade.id)
             await self._remove_leftovers(config)
@@ -306,14 +306,19 @@ def _check_version(config: ServerConfig, upgrade: Upgrade) -> None:
         raise Refused(f"{upgrade.bin_dir} contains PostgreSQL {version}, expected {upgrade.major}")
 
 
-def _new_bin_dir(config: ServerConfig, upgrade: Upgrade) -> Path:
+def _new_bin_dir(config: ServerConfig, upgrade: Upgrade, is_optional: bool) -> Path:
     """A member that joins later may have the new version elsewhere, and so may any member the old
-    one for a rollback."""
+    one for a rollback. If the version `is_optional` and missing, the clone chooses the programs."""
     for own in filter(None, (config.bin_dir, config.configured_bin_dir)):
         with contextlib.suppress(Refused):
             if installation.postgres_version(own).major == upgrade.major:
                 return installation.find_bin_dir(own)
-    _check_version(config, upgrade)
+    try:
+        _check_version(config, upgrade)
+    except Refused:
+        if not is_optional:
+            raise
+        return config.bin_dir
     return Path(upgrade.bin_dir)
 
 
