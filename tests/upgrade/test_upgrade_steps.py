@@ -8,15 +8,13 @@ from dataclasses import replace
 
 import pytest
 
-from pgregent.adapters.postgres.server_config import LogicalSlotConfig, ServerConfig
+from pgregent.adapters.postgres.server_config import ServerConfig
 from pgregent.core.errors import Refused
 from pgregent.upgrade.check.member import check
 from pgregent.upgrade.check.report import Report
 from pgregent.upgrade.steps import facts, last_checkpoint
 from pgregent.upgrade.steps.conclusion import Conclusion
 from tests.rigs.cluster.plain import PlainCluster, PlainServer
-from tests.rigs.cluster.servers import copy_programs
-from tests.rigs.cluster.upgrades import THIRD_PARTY
 from tests.rigs.postgresql.versions import bin_dir_of
 from tests.rigs.waiting import until
 from tests.upgrade.check.examples import config_of, run
@@ -36,52 +34,6 @@ def pair() -> Iterator[list[PlainServer]]:
 
 async def _check(config: ServerConfig, major: int) -> Report:
     return await check(config, bin_dir_of(major), ["plain1", "plain2"], lambda step: None)
-
-
-async def test_a_minor_update_is_checked_with_the_settings_of_roles_and_databases() -> None:
-    with PlainCluster(bin_dir_of(18), 1, _PARAMETERS) as cluster:
-        (server,) = cluster.servers
-        run(
-            server,
-            *("CREATE DATABASE shop", "CREATE ROLE reader LOGIN", "CREATE ROLE app LOGIN"),
-            f"ALTER DATABASE postgres SET output_plugin_libraries = '{THIRD_PARTY}'",
-            f"ALTER ROLE reader IN DATABASE shop SET output_plugin_libraries = '{THIRD_PARTY}'",
-            "ALTER ROLE reader SET session_preload_libraries = auto_explain, test_decoding",
-            "ALTER ROLE app SET session_preload_libraries = not_installed",
-        )
-        slots = {
-            "by_database": LogicalSlotConfig(database="postgres", plugin=THIRD_PARTY),
-            "by_role": LogicalSlotConfig(database="shop", plugin=THIRD_PARTY),
-            "by_default": LogicalSlotConfig(database="template1", plugin="pgoutput"),
-            "forbidden": LogicalSlotConfig(database="template1", plugin=THIRD_PARTY),
-        }
-        report = await _check(replace(config_of(server), logical_slots=slots), 18)
-
-    slot, library = report.blockers
-    assert [name for name in slots if name in slot] == ["forbidden"]
-    assert "role app" in library and "not_installed" in library
-
-
-async def test_a_dump_that_the_target_cannot_load_is_blamed_on_the_minor_release(
-    pair: list[PlainServer],
-) -> None:
-    """The wrapper gives a column an option that only a later minor release would know."""
-    primary = pair[0]
-    newer = copy_programs(primary.bin_dir, primary.root / "newer")
-    (newer / "pg_dumpall").write_text(
-        f"""#!/bin/sh
-{primary.bin_dir}/pg_dumpall "$@" || exit
-for one; do case $one in --file=*) cat >> "${{one#--file=}}" <<END
-CREATE TABLE public.marked (mark int);
-UPDATE pg_catalog.pg_attribute SET attoptions = '{{pg_attver=1}}' WHERE attname = 'mark';
-END
-esac; done
-"""
-    )
-
-    (blocker,) = (await _check(replace(config_of(primary), bin_dir=newer), 18)).blockers
-
-    assert "pg_attver" in blocker and "minor release" in blocker
 
 
 async def test_slow_replay_is_waited_for_and_paused_replay_is_named(

@@ -15,6 +15,8 @@ from pgregent.upgrade.check.member import check
 from pgregent.upgrade.check.report import Report
 from pgregent.utilities.postgresql_versions import Since
 from tests.rigs.cluster.plain import PlainCluster, PlainServer
+from tests.rigs.cluster.servers import copy_programs
+from tests.rigs.cluster.upgrades import THIRD_PARTY
 from tests.rigs.postgresql.versions import bin_dir_of
 from tests.rigs.suites.postgresql import reachable
 from tests.rigs.waiting import until
@@ -197,6 +199,62 @@ async def test_a_failed_rehearsal_stops_the_upgrade(
     run(primary, *statements)
     (blocker,) = (await checked(config_of(primary), bin_dir_of(18))).blockers
     assert cause in blocker and "minor release" not in blocker
+
+
+async def test_a_minor_update_is_checked_with_the_settings_of_roles_and_databases() -> None:
+    with PlainCluster(bin_dir_of(18), 1, PARAMETERS) as cluster:
+        (server,) = cluster.servers
+        run(
+            server,
+            *("CREATE DATABASE shop", "CREATE ROLE reader LOGIN", "CREATE ROLE app LOGIN"),
+            f"ALTER DATABASE postgres SET output_plugin_libraries = '{THIRD_PARTY}'",
+            f"ALTER ROLE reader IN DATABASE shop SET output_plugin_libraries = '{THIRD_PARTY}'",
+            "ALTER ROLE reader SET session_preload_libraries = auto_explain, test_decoding",
+            "ALTER ROLE app SET session_preload_libraries = not_installed",
+        )
+        slots = {
+            "by_database": LogicalSlotConfig(database="postgres", plugin=THIRD_PARTY),
+            "by_role": LogicalSlotConfig(database="shop", plugin=THIRD_PARTY),
+            "by_default": LogicalSlotConfig(database="template1", plugin="pgoutput"),
+            "forbidden": LogicalSlotConfig(database="template1", plugin=THIRD_PARTY),
+        }
+        report = await checked(replace(config_of(server), logical_slots=slots), bin_dir_of(18))
+
+    slot, library = report.blockers
+    assert [name for name in slots if name in slot] == ["forbidden"]
+    assert "role app" in library and "not_installed" in library
+
+
+async def test_a_dump_that_the_target_cannot_load_is_blamed_on_the_minor_release(
+    primary: PlainServer,
+) -> None:
+    """The wrapper gives a column an option that only a later minor release would know."""
+    newer = copy_programs(primary.bin_dir, primary.root / "newer")
+    (newer / "pg_dumpall").write_text(
+        f"""#!/bin/sh
+{primary.bin_dir}/pg_dumpall "$@" || exit
+for one; do case $one in --file=*) cat >> "${{one#--file=}}" <<END
+CREATE TABLE public.marked (mark int);
+UPDATE pg_catalog.pg_attribute SET attoptions = '{{pg_attver=1}}' WHERE attname = 'mark';
+END
+esac; done
+"""
+    )
+
+    (blocker,) = (
+        await checked(replace(config_of(primary), bin_dir=newer), bin_dir_of(18))
+    ).blockers
+
+    assert "pg_attver" in blocker and "minor release" in blocker
+
+
+async def test_a_setting_that_prevents_the_start_is_blamed_on_the_custom_file(
+    primary: PlainServer,
+) -> None:
+    (custom := primary.root / "custom.conf").write_text("removed_setting = 1\n")
+    config = replace(config_of(primary), custom_conf=custom.read_bytes(), custom_conf_path=custom)
+    (blocker,) = (await checked(config, primary.bin_dir)).blockers
+    assert "removed_setting" in blocker and f"{custom} or ALTER SYSTEM" in blocker
 
 
 @pytest.mark.postgresql(14)
