@@ -63,12 +63,11 @@ class ScriptedCluster:
     def order(self) -> str:
         return "".join(name for name, _ in self.requests)
 
-    def restart(self, names: str = "bca", *, trial: bool = True, terminate: bool = False) -> None:
+    def restart(self, names: str = "bca", **options: bool) -> None:
+        options = {"terminate": False, "trial": True, **options}
         pending = {name: self.members[name].pending or {} for name in names}
         statuses = target.poll_agents(self.target)
-        restart.restart_members(
-            self.target, statuses, list(names), pending, 86400, terminate=terminate, trial=trial
-        )
+        restart.restart_members(self.target, statuses, list(names), pending, 86400, **options)
 
     def seconds_between(self, first: str, second: str) -> float:
         return (self.members[second].restarted_at or 0) - (self.members[first].restarted_at or 0)

@@ -181,7 +181,7 @@ def test_a_member_that_is_down_is_not_waited_for(strict: ConfiguredCluster) -> N
         done, restarted = run(strict, "restart", "n1", "n2")
         assert (done.exit_code, restarted) == (0, ["n2", "n1"]), done.output
         done, restarted = run(strict, "restart")
-        assert (done.exit_code, restarted) == (1, ["n2"]), "exit code 2 would deny that restart"
+        assert (done.exit_code, restarted) == (1, []), "n2 is the only standby that works"
     finally:
         strict.start("n3")
 

@@ -45,7 +45,11 @@ def waits_for(before: Any, now: Any, *, catch_up_to: int = 0) -> tuple[str, str]
 
 
 def test_a_standby_that_is_back() -> None:
-    assert waits_for(status("bc"), status("bc"), catch_up_to=0x600) == ("", "")
+    assert waits_for(status("bc"), status("bc"), catch_up_to=0x500) == ("", "")
+
+
+def test_a_standby_that_has_kept_its_place_in_the_set_has_to_catch_up() -> None:
+    assert waits_for(status("bc"), status("bc"), catch_up_to=0x600) == ("catching_up", "")
 
 
 @pytest.mark.parametrize(

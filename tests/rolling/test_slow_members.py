@@ -8,6 +8,7 @@ import pytest
 from pgregent.core.errors import Refused, Unavailable
 from pgregent.doctor.probe_results import FailedLogin, Probes
 from pgregent.ports.time_limits import time_limit
+from pgregent.ports.unchecked import Unchecked
 from pgregent.rolling import procedure, restart
 from tests.rolling.scripted import BEHIND, FOREVER, STARTING, STUCK, ScriptedCluster
 
@@ -120,12 +121,13 @@ def test_the_last_standby_has_to_stream_but_not_to_catch_up(cluster: ScriptedClu
 
 def test_nothing_begins_while_another_standby_is_broken(cluster: ScriptedCluster) -> None:
     cluster.members["c"].before = STUCK
-    with pytest.raises(Refused, match="not begun"):
-        cluster.restart()
+    for names, is_filtered in (("ba", False), ("a", True)):
+        with pytest.raises(Refused, match="not begun"):
+            cluster.restart(names, is_filtered=is_filtered)
     assert cluster.order == ""
     cluster.restart("b")
-    cluster.restart("cba")
-    assert cluster.order == "bcba"
+    cluster.restart()
+    assert cluster.order == "bcba", "a broken standby comes first"
 
 
 def test_a_broken_member_waits_only_for_those_that_had_their_turn(cluster: ScriptedCluster) -> None:
@@ -142,11 +144,20 @@ def test_a_member_that_was_down_is_not_waited_for(cluster: ScriptedCluster) -> N
     assert cluster.order == "baba"
 
 
-def test_a_refusal_after_the_first_restart_is_no_refusal_of_the_command(
+def test_the_only_working_standby_keeps_running_if_the_other_cannot_be_restarted(
     cluster: ScriptedCluster,
 ) -> None:
     cluster.members["c"].before = None
-    assert "`pgregent restart c a`" in str(failure(cluster))
+    failure(cluster)
+    assert cluster.order == ""
+
+
+def test_an_agent_that_cannot_probe_causes_a_warning(
+    cluster: ScriptedCluster, capsys: pytest.CaptureFixture[str]
+) -> None:
+    cluster.members["c"].probes = Probes(unchecked=(Unchecked(what="starts", why="too old"),))
+    cluster.restart()
+    assert (cluster.order, "too old" in capsys.readouterr().err) == ("bca", True)
 
 
 def test_a_restarted_primary_has_to_commit(cluster: ScriptedCluster) -> None:

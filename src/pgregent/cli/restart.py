@@ -106,8 +106,17 @@ def command(
         schedule_restarts(target, {n: status_of[n] for n in members}, at, conditions, force)
         return
     confirm(f"{target.scope}: restart {', '.join(members)}?", force)
-    trial = not no_trial
-    restart_members(target, statuses, members, waiting, limit, terminate=terminate, trial=trial)
+    has_condition = pending or one or pg_version is not None
+    restart_members(
+        target,
+        statuses,
+        members,
+        waiting,
+        limit,
+        terminate=terminate,
+        trial=not no_trial,
+        is_filtered=has_condition and members[0] not in names,
+    )
 
 
 def _parse(option: str, text: str, parser: Callable[[str], float]) -> float:

@@ -39,6 +39,8 @@ class Change:
     switches_over: bool = False
     """True if the leader hands over to a standby instead of keeping its role."""
     asks_for_probes: bool = True
+    is_for_chosen_member: bool = False
+    """True if the operator has chosen a single member, which stops whatever the others do."""
 
 
 def roll(find_target: Callable[[], Target], change: Change, *rounds: Sequence[str]) -> None:
@@ -101,8 +103,12 @@ class _Procedure:
         }
         Steps().show("checking that the members would come back")
         agents = {name: target.agents[name] for name in upstreams}
+        probes = asyncio.run(ask_for_probes(agents, target.key(), target.tls))
+        for name, found in probes.items():
+            for one in found.unchecked:
+                warn(f"warning: {name}: could not check {one.what}: {one.why}")
         obstacles = find_obstacles(
-            asyncio.run(ask_for_probes(agents, target.key(), target.tls)),
+            probes,
             upstreams,
             self._left,
             has_new_programs=change.has_new_programs,
@@ -116,11 +122,13 @@ class _Procedure:
 
     def _take_turn(self, names: list[str]) -> None:
         def next_member(statuses: Statuses) -> str:
-            return min(names, key=lambda name: name == _leader(statuses))
+            """A broken standby has nothing to lose, and its turn may repair it."""
+            standbys = [name for name in names if name != _leader(statuses)]
+            broken = [name for name in standbys if readiness.is_broken(statuses.by_node.get(name))]
+            return (broken or standbys or names)[0]
 
         def relied_on(statuses: Statuses) -> Collection[str]:
-            """An operator who names a single member can stop it whatever the others do."""
-            if not self.has_begun and len(self._left) == 1:
+            if self._change.is_for_chosen_member:
                 return ()
             name = next_member(statuses)
             has_job = readiness.works(statuses.by_node.get(name))

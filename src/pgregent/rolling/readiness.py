@@ -48,6 +48,13 @@ def works(status: Status | None) -> bool:
     return _leads(status) or (own is not None and own["state"] == "streaming")
 
 
+def is_broken(status: Status | None) -> bool:
+    """Like `not works`, but a standby with the tag nostream only has to run."""
+    if status is not None and status["tags"].get("nostream"):
+        return status["state"] != "running"
+    return not works(status)
+
+
 def why_not_back(name: str, status: Status | None, duty: Duty, *, is_relied_on: bool) -> str:
     """Say what the member does not do yet; empty if it is back. If it `is_relied_on`, another
     member is about to stop. Then it must be able to take over, even if it could not before."""
@@ -79,9 +86,7 @@ def _why_behind(status: Status, own: MemberStatus, duty: Duty) -> str:
         own["incarnation"] not in confirming and len(confirming) < duty.sync_set_size
     ):
         return Reason(CATCHING_UP, f"{name} is not a synchronous standby again: {own['why']}")
-    if own["incarnation"] in confirming or own["receive_lag"] == 0:
-        return ""
-    if parse_lsn(own["receive_lsn"] or "0/0") < duty.catch_up_to:
+    if own["receive_lag"] != 0 and parse_lsn(own["receive_lsn"] or "0/0") < duty.catch_up_to:
         return Reason(CATCHING_UP, f"{name} has not caught up with the primary")
     return ""
 

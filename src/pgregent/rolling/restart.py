@@ -40,9 +40,11 @@ def restart_members(
     *,
     terminate: bool,
     trial: bool,
+    is_filtered: bool = False,
 ) -> None:
-    """Restart `members` in turn. A standby that lowers a limit has a turn after the primary. Raises
-    Refused if no member was stopped, and Unavailable."""
+    """Restart `members` in turn. A standby that lowers a limit has a turn after the primary.
+    `is_filtered` is True if a condition, not the operator, has selected them. Raises Refused if no
+    member was stopped, and Unavailable."""
     primary = statuses.primary or ""
     standbys = [name for name in members if name != primary] if primary in members else []
     after_primary = [name for name in standbys if _lowered(pending[name])]
@@ -66,6 +68,7 @@ def restart_members(
         apply=restart,
         how_to_continue=lambda left: f"correct that, then run `pgregent restart {' '.join(left)}`",
         asks_for_probes=trial,
+        is_for_chosen_member=len(members) == 1 and not is_filtered,
     )
     roll(lambda: target, change, first, after_primary)
     _warn_of_pending(target, [name for name in members if pending[name]])
