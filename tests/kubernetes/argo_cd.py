@@ -23,7 +23,7 @@ _API = "argoproj.io/v1alpha1"
 
 @dataclass(frozen=True, slots=True)
 class ArgoCd:
-    """Each Application has its release's name, syncs by itself, and prunes."""
+    """Each Application has its release's name, syncs each commit once by itself, and prunes."""
 
     cluster: Cluster
     namespace: str
@@ -31,6 +31,12 @@ class ArgoCd:
 
     def sync(self, release: Release, **values: Any) -> None:
         """Commit the release's chart with these further values, and wait for a successful sync."""
+        operation = self.try_sync(release, **values)
+        assert operation["phase"] == "Succeeded", operation["message"]
+        until("nothing differs", lambda: self._status(release)["sync"]["status"] == "Synced")
+
+    def try_sync(self, release: Release, **values: Any) -> Any:
+        """Like `sync`, but return the state of the operation, which may have failed."""
         release.values |= values
         chart = self.repository / "chart"
         shutil.rmtree(chart, ignore_errors=True)
@@ -45,12 +51,10 @@ class ArgoCd:
         def ended() -> Any:
             operation = self._status(release).get("operationState", {})
             is_this = operation.get("syncResult", {}).get("revision") == revision
-            return is_this and (operation.get("finishedAt") or operation.get("retryCount"))
+            return is_this and operation.get("finishedAt")
 
         until("the sync ends", ended, timeout=2 * SLOW_S, every=0.5)
-        operation = self._status(release)["operationState"]
-        assert operation["phase"] == "Succeeded", operation["message"]
-        until("nothing differs", lambda: self._status(release)["sync"]["status"] == "Synced")
+        return self._status(release)["operationState"]
 
     def delete(self, release: Release) -> None:
         """Delete the Application, with all that Argo CD takes for its resources."""
@@ -81,7 +85,7 @@ class ArgoCd:
                 "server": "https://kubernetes.default.svc",
                 "namespace": release.namespace,
             },
-            "syncPolicy": {"automated": {"prune": True}},
+            "syncPolicy": {"automated": {"prune": True}, "retry": {"limit": 0}},
         }
         return {"apiVersion": _API, "kind": "Application", "metadata": metadata, "spec": spec}
 

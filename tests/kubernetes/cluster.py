@@ -30,6 +30,7 @@ SLOW_S = 150.0
 """The time limit for starting the cluster, and for replacing pods."""
 _ROOT_UID = 2_000_000
 """The uid on this machine to which the cluster's root user is mapped."""
+_DEFAULT_CLASS = "local"
 _CGROUPS = Path("/sys/fs/cgroup")
 _CLONE_NEWNET = 0x40000000
 _PIPES: dict[str, Any] = {"stdin": subprocess.PIPE, "stdout": subprocess.PIPE, "text": True}
@@ -91,23 +92,23 @@ class Cluster:
         metadata = {"name": name, "labels": labels}
         self.create({"apiVersion": "v1", "kind": "Namespace", "metadata": metadata})
 
-    def create_volumes(self, count: int) -> None:
-        """Create empty volumes of the default class. They are so large that claims can grow."""
-        default = {"storageclass.kubernetes.io/is-default-class": "true"}
+    def create_volumes(self, count: int, class_name: str = _DEFAULT_CLASS) -> list[Path]:
+        """Create empty volumes, and return their paths. They are so large that claims can grow."""
+        is_default = json.dumps(class_name == _DEFAULT_CLASS)
+        annotations = {"storageclass.kubernetes.io/is-default-class": is_default}
         storage_class = {
             "apiVersion": "storage.k8s.io/v1",
             "kind": "StorageClass",
-            "metadata": {"name": "local", "annotations": default},
+            "metadata": {"name": class_name, "annotations": annotations},
             "provisioner": "kubernetes.io/no-provisioner",
             "allowVolumeExpansion": True,
         }
         self.output("kubectl", "apply", "-f", "-", text=json.dumps(storage_class))
-        volumes: list[Any] = []
-        for _ in range(count):
-            path = Path(tempfile.mkdtemp(prefix="volume-", dir=self.volumes))
+        paths = [Path(tempfile.mkdtemp(prefix="volume-", dir=self.volumes)) for _ in range(count)]
+        for path in paths:
             os.chown(path, _ROOT_UID, _ROOT_UID)
-            volumes.append(_local_volume(path, "local"))
-        self.create(*volumes)
+        self.create(*(_local_volume(path, class_name) for path in paths))
+        return paths
 
     def create_shared_claim(self, name: str, *namespaces: str) -> None:
         """Give each namespace a claim on the same new directory, as on one bucket."""
@@ -128,8 +129,9 @@ class Cluster:
 
     def load_image(self, variant: image.Variant | None = None) -> None:
         """Build the image of the working tree, and give it to the first node."""
-        archive = self.directory / "image.tar"
-        image.write_archive(archive, variant or image.Variant())
+        variant = variant or image.Variant()
+        archive = self.directory / f"image-{variant.tag}.tar"
+        image.write_archive(archive, variant)
         self.ctr(self.pid, "images", "import", archive)
         archive.unlink()
 
@@ -157,8 +159,11 @@ class Cluster:
 
     def kill_pod(self, uid: str) -> None:
         """Kill all processes of a pod. Kubelet starts it again, with a new address."""
+        processes.send(self.processes_of(uid), signal.SIGKILL)
+
+    def processes_of(self, uid: str) -> set[int]:
         lists = self._pod_cgroup(uid).glob("*/cgroup.procs")
-        processes.send({int(p) for file in lists for p in file.read_text().split()}, signal.SIGKILL)
+        return {int(pid) for file in lists for pid in file.read_text().split()}
 
     @contextmanager
     def frozen_pod(self, uid: str) -> Generator[None]:

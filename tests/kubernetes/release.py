@@ -53,14 +53,16 @@ class Release:
     other_roots: str = ""
     chart: Path = CHART
 
-    def helm(self, verb: str, values: Mapping[str, Any]) -> subprocess.CompletedProcess[str]:
-        """Run `helm VERB`. `values` replace top-level keys of the last ones."""
+    def helm(
+        self, verb: str, values: Mapping[str, Any], *more: str
+    ) -> subprocess.CompletedProcess[str]:
+        """Run `helm VERB` with `more` options. `values` replace top-level keys of the last ones."""
         wanted = {**self.values, **values}
         base = self.cluster.directory / "values.json"
         base.write_text(json.dumps(ONE_NODE))
         options = ("--namespace", self.namespace, "--wait", "--timeout=240s", "-f", base, "-f", "-")
         done = self.cluster.run(
-            "helm", verb, self.name, self.chart, *options, text=json.dumps(wanted)
+            "helm", verb, self.name, self.chart, *options, *more, text=json.dumps(wanted)
         )
         if done.returncode == 0:
             self.values = wanted
@@ -74,6 +76,34 @@ class Release:
     def upgrade(self, **values: Any) -> None:
         done = self.helm("upgrade", values)
         assert done.returncode == 0, done.stderr
+
+    def roll_back(self, revision: int) -> subprocess.CompletedProcess[str]:
+        options = ("--namespace", self.namespace, "--timeout=240s")
+        return self.cluster.run("helm", "rollback", self.name, str(revision), *options)
+
+    def refuse_rollback(self, revision: int) -> str:
+        """Return Helm's output for a rollback that must fail, and change nothing. Helm leaves it
+        pending, so end that as the manual says."""
+        before = self.workloads()
+        refused = self.roll_back(revision)
+        assert (refused.returncode, self.workloads()) == (1, before)
+        assert (self.roll_back(self.revision()).returncode, self.workloads()) == (0, before)
+        return refused.stderr
+
+    def revision(self) -> int:
+        """Return the one that is deployed."""
+        found = self.cluster.output("helm", "history", self.name, "-n", self.namespace, "-ojson")
+        return max(one["revision"] for one in json.loads(found) if one["status"] == "deployed")
+
+    def workloads(self) -> dict[str, Any]:
+        """Return what a refused change must leave as it is."""
+        apps = f"/apis/apps/v1/namespaces/{self.namespace}"
+        paths = (f"{apps}/statefulsets/{self.name}", f"{apps}/deployments/{self.name}-gate")
+        return {
+            "specs": [self.cluster.get(path)["spec"] for path in paths],
+            "files": self.get(f"configmaps/{self.name}-files")["data"],
+            "pods": self.uids(),
+        }
 
     @classmethod
     def in_new_namespace(cls, cluster: Cluster, namespace: str, name: str = "pg") -> "Release":
