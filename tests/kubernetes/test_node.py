@@ -101,6 +101,20 @@ def test_an_update_stops_at_a_broken_pod_and_the_next_repairs_it(pg: Release) ->
     assert pg.healthy()["term"] == before["term"]
 
 
+def test_an_update_begins_only_when_the_standbys_could_log_in_again(pg: Release) -> None:
+    changed = {"podAnnotations": {"changed": "once"}}
+    with pg.checked_writes():
+        term, pods = pg.healthy()["term"], pg.uids()
+        pg.query("ALTER ROLE replicator VALID UNTIL '2000-01-01'")
+        refused = pg.helm("upgrade", changed)
+        assert (refused.returncode, pg.uids()) == (1, pods)
+        assert "replicator" in refused.stderr
+        pg.query("ALTER ROLE replicator VALID UNTIL 'infinity'")
+        pg.upgrade(**changed)
+    assert pg.healthy()["term"] == term + 1
+    assert set(pods.values()).isdisjoint(pg.uids().values())
+
+
 def test_parameters_and_larger_volumes_need_no_new_pods(pg: Release) -> None:
     text = "it's $(POD_IP) $$ {{ . }} \"#: "
     with pg.checked_writes():
