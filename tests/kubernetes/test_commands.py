@@ -27,6 +27,12 @@ def test_outside_of_a_pod_there_is_a_message(command: str, message: str, tmp_pat
     assert message in result.output
 
 
+@pytest.mark.parametrize("change", ["", "[]", '{"image": 1}'])
+def test_the_check_of_an_image_names_a_bad_option(change: str) -> None:
+    result = CliRunner().invoke(main, ["kubernetes", "check-image", "pg", "--change", change])
+    assert (result.exit_code, "--change: " in result.output) == (2, True)
+
+
 def test_an_update_names_a_user_that_the_image_lacks(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(os, "getuid", lambda: 1_234_567)
     result = CliRunner().invoke(main, ["kubernetes", "update", "pg", "--dynamic-config", __file__])

@@ -188,7 +188,7 @@ def test_a_major_upgrade_is_rolled_back_and_repeated(pg: Release) -> None:
     def major() -> str:
         return pg.query("SHOW server_version_num")[0][:2]
 
-    pg.cluster.load_image(Variant(tag="both", newer=versions.bin_dir_of(18)))
+    pg.cluster.load_image(Variant(tag="both", conda=versions.bin_dir_of(18)))
     pg.install()
     with pg.checked_writes():
         pg.upgrade(image={"tag": "both"})

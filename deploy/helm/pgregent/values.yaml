@@ -10,6 +10,11 @@ image:
   # The ids of the user postgres in the image.
   uid: 999
   gid: 999
+  # A new image is refused if it lacks a major version or a library that the cluster uses, or has
+  # another version of a collation. false: it is not checked.
+  check: true
+  # The tag of an image whose collations may differ. Rebuild the indexes that the check has named.
+  acceptCollationsOf: ""
 
 # PostgreSQL servers. With three, the cluster keeps a second copy of each commit while one is down.
 replicas: 3

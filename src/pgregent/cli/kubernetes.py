@@ -11,6 +11,7 @@ from pgregent.kubernetes.credentials import Credentials
 
 _CREDENTIALS = "/etc/pgregent-client"
 _WAIT_S = 300.0
+_API_WAIT_S = 60.0
 _FILE = click.Path(exists=True, dir_okay=False, path_type=Path)
 _release = click.argument("release")
 _credentials = click.option(
@@ -120,8 +121,8 @@ def update(
     """
     from pgregent.cli.edit_config import read_mapping
     from pgregent.kubernetes.chart_values import read_values
-    from pgregent.kubernetes.release import Release
-    from pgregent.kubernetes.update import check_user, update_release
+    from pgregent.kubernetes.release import Release, check_user
+    from pgregent.kubernetes.update import update_release
 
     check_user()
     wanted = read_mapping(str(dynamic_config))
@@ -131,6 +132,26 @@ def update(
     found = Release(release, Credentials(directory), timeout)
     update_release(found, wanted, read_values(values) if values else None, has_backups=backups)
     click.echo(f"{release} is up to date")
+
+
+@command.command("check-image")
+@_release
+@click.option(
+    "--change", metavar="JSON", required=True, help="The image, and the values that concern it."
+)
+def check_image(release: str, change: str) -> None:
+    """Check that this pod's image can run the cluster of the Helm release RELEASE.
+
+    The command compares the image's major versions, libraries and collations with those that the
+    running members use, and changes nothing. If no member runs, it succeeds with a warning.
+    """
+    from pgregent.kubernetes.chart_values import parse_image_change
+    from pgregent.kubernetes.image_check.check import require_fitting_image
+    from pgregent.kubernetes.release import Release, check_user
+
+    wanted = parse_image_change(change)
+    check_user()
+    require_fitting_image(Release(release, Credentials(Path(_CREDENTIALS)), _API_WAIT_S), wanted)
 
 
 @command.command("prepare")

@@ -36,6 +36,27 @@ class _NotFound(Unavailable):
     pass
 
 
+class Program:
+    """A program that runs in a pod."""
+
+    def __init__(self, socket: aiohttp.ClientWebSocketResponse) -> None:
+        self._socket = socket
+
+    async def send(self, data: bytes) -> None:
+        await self._socket.send_bytes(bytes([_INPUT_CHANNEL]) + data)
+
+    async def follow(self, receive: Callable[[bytes], None]) -> bytes:
+        """Pass on its output until it ends, and return Kubernetes' report of the result."""
+        result = b""
+        async for message in self._socket:
+            frame: bytes = message.data if message.type is aiohttp.WSMsgType.BINARY else b""
+            if frame and frame[0] == _RESULT_CHANNEL:
+                result += frame[1:]
+            else:
+                receive(frame[1:])
+        return result
+
+
 class ApiServer:
     """Nodes, and the objects of this pod's namespace. Methods raise Refused if the service account
     lacks a right or the request is invalid, and Unavailable for anything that may pass."""
@@ -131,31 +152,31 @@ class ApiServer:
     def read_files(self, pod: str, paths: Sequence[str]) -> bytes:
         return self.output(pod, ("cat", *paths))
 
+    @asynccontextmanager
+    async def start(
+        self, pod: str, argv: Sequence[str], *, has_input: bool
+    ) -> AsyncGenerator[Program]:
+        """Start a program in a member's pod."""
+        query = [("container", _CONTAINER), ("stdout", "true"), ("stderr", "true")]
+        query += [("stdin", "true")] if has_input else []
+        query += [("command", word) for word in argv]
+        url = self._url_of("api/v1", f"pods/{pod}/exec")
+        async with (
+            self._session() as session,
+            session.ws_connect(
+                url, params=query, protocols=(_EXEC_PROTOCOL,), heartbeat=_PING_S
+            ) as socket,
+        ):
+            yield Program(socket)
+
     def _execute(
         self, pod: str, argv: Sequence[str], receive: Callable[[bytes], None], typed: str = ""
     ) -> None:
-        query = [("container", _CONTAINER), ("stdout", "true"), ("stderr", "true")]
-        query += [("stdin", "true")] if typed else []
-        query += [("command", word) for word in argv]
-        url = self._url_of("api/v1", f"pods/{pod}/exec")
-
         async def follow() -> bytes:
-            result = b""
-            async with (
-                self._session() as session,
-                session.ws_connect(
-                    url, params=query, protocols=(_EXEC_PROTOCOL,), heartbeat=_PING_S
-                ) as socket,
-            ):
+            async with self.start(pod, argv, has_input=bool(typed)) as program:
                 if typed:
-                    await socket.send_bytes(bytes([_INPUT_CHANNEL]) + typed.encode())
-                async for message in socket:
-                    frame: bytes = message.data if message.type is aiohttp.WSMsgType.BINARY else b""
-                    if frame and frame[0] == _RESULT_CHANNEL:
-                        result += frame[1:]
-                    else:
-                        receive(frame[1:])
-            return result
+                    await program.send(typed.encode())
+                return await program.follow(receive)
 
         status = _parse_object(asyncio.run(follow()))
         if status.get("status") != "Success":

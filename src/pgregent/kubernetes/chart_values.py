@@ -1,6 +1,6 @@
-"""The values that the chart passes to its update Job, besides the dynamic configuration."""
+"""The values that the chart passes to its Jobs, besides the dynamic configuration."""
 
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from pathlib import Path
 
 from pydantic import BaseModel, ValidationError
@@ -40,6 +40,29 @@ class ChartValues(BaseModel, frozen=True):
     @property
     def is_of_earlier_chart(self) -> bool:
         return self.rendered_size is None
+
+
+class ImageChange(BaseModel, frozen=True):
+    """What the check of an image needs to know."""
+
+    image: str
+    tag: str
+    is_pulled_always: bool = False
+    """With this policy, the same name may stand for another image."""
+    is_by_helm: bool = False
+    accepts_collations: bool = False
+    parameters: Mapping[str, str] = {}
+    """PostgreSQL's parameters that concern libraries, with names in lower case."""
+    mounts: Sequence[str] = ()
+    """The paths at which only the members have volumes."""
+
+
+def parse_image_change(text: str) -> ImageChange:
+    """Raises Refused."""
+    try:
+        return ImageChange.model_validate_json(text)
+    except ValidationError:
+        raise Refused("--change: expected the JSON object that the chart writes") from None
 
 
 def read_values(file: Path) -> ChartValues:

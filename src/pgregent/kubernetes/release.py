@@ -1,5 +1,7 @@
 """A Helm release of the chart, as its Jobs see it: the members' pods and their agents."""
 
+import os
+import pwd
 import ssl
 import time
 from collections.abc import Callable, Mapping
@@ -10,7 +12,7 @@ from typing import TypeVar
 from pgregent.api.client import Status
 from pgregent.client.output import Steps
 from pgregent.client.target import Target, poll_agents
-from pgregent.core.errors import Unavailable
+from pgregent.core.errors import Refused, Unavailable
 from pgregent.kubernetes.api_server import ApiServer, Object
 from pgregent.kubernetes.credentials import AGENT_PORT, Credentials
 
@@ -34,6 +36,8 @@ class Pod:
     running: bool
     """Whether its main container runs."""
     address: str
+    image: str = ""
+    """The name of a member's image."""
     site_failure: str = ""
     """Why its init container could not find out its site."""
 
@@ -125,6 +129,17 @@ class Release:
             time.sleep(_POLL_S)
 
 
+def check_user() -> None:
+    """Raises Refused if the image lacks the pods' user: initdb and pgBackRest need its name."""
+    try:
+        pwd.getpwuid(os.getuid())
+    except KeyError:
+        raise Refused(
+            f"image.uid: the image has no user with the ID {os.getuid()}: set image.uid and "
+            "image.gid to the IDs that `docker run --rm IMAGE id postgres` shows"
+        ) from None
+
+
 def require_no_site_failure(pods: Mapping[str, Pod]) -> None:
     """Raise Unavailable with the message of a pod that has no site. Kubelet lets it try again."""
     for name, pod in pods.items():
@@ -144,6 +159,7 @@ def _pod(pod: Object) -> Pod:
         deleted="deletionTimestamp" in metadata,
         running=any("running" in c["state"] for c in containers if c["name"] in _MAIN_CONTAINERS),
         address=status.get("podIP", ""),
+        image="".join(c["image"] for c in pod["spec"]["containers"] if c["name"] == "postgres"),
         site_failure=_site_failure(status),
     )
 

@@ -4,8 +4,6 @@ A StatefulSet's own rolling update goes by ordinal, so it may move the primary t
 replaces next. The chart turns that off (OnDelete), and this module replaces the pods instead.
 """
 
-import os
-import pwd
 import time
 from collections.abc import Callable, Mapping, Sequence
 from contextlib import suppress
@@ -49,17 +47,6 @@ class Goal:
     names: Sequence[str]
     revision: str
     stateful_set: Object = field(default_factory=dict[str, Any])
-
-
-def check_user() -> None:
-    """Raises Refused if the image lacks the pods' user: initdb and pgBackRest need its name."""
-    try:
-        pwd.getpwuid(os.getuid())
-    except KeyError:
-        raise Refused(
-            f"image.uid: the image has no user with the ID {os.getuid()}: set image.uid and "
-            "image.gid to the IDs that `docker run --rm IMAGE id postgres` shows"
-        ) from None
 
 
 def update_release(

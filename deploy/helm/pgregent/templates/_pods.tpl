@@ -90,9 +90,17 @@ nodeSelector: {{ toJson .nodeSelector }}
 tolerations: {{ toJson .tolerations }}
 {{- end }}
 
+{{- define "pgregent.tag" -}}
+{{ .Values.image.tag | default .Chart.AppVersion }}
+{{- end }}
+
+{{- define "pgregent.image" -}}
+{{ .Values.image.repository }}:{{ include "pgregent.tag" . }}
+{{- end }}
+
 {{/* What all containers have in common. */}}
 {{- define "pgregent.container" -}}
-image: {{ print .Values.image.repository ":" (.Values.image.tag | default .Chart.AppVersion) | quote }}
+image: {{ include "pgregent.image" . | quote }}
 imagePullPolicy: {{ .Values.image.pullPolicy }}
 terminationMessagePolicy: FallbackToLogsOnError
 securityContext:

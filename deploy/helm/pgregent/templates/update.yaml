@@ -53,6 +53,11 @@ spec:
   {{- $config := include "pgregent.dynamicConfig" (list . (.Values.backup.stanza | default .Release.Name)) }}
   {{- $wanted := dict "dynamic-config" $config "values" (toJson $chart) }}
   {{- include "pgregent.job" (list . "update" $wanted) | nindent 2 }}
+      {{- /* kubectl has no hooks, so the check can only come before the first eviction. */}}
+      {{- if and (include "pgregent.checksImage" .) $suffix (not (include "pgregent.argoCd" .)) }}
+      initContainers:
+        - {{ include "pgregent.imageCheckContainer" . | nindent 10 | trim }}
+      {{- end }}
       containers:
         - name: update
           {{- include "pgregent.container" . | nindent 10 }}

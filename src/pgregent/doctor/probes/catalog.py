@@ -50,7 +50,7 @@ SELECT file FROM unnest(ARRAY[current_setting('hba_file'), current_setting('iden
                               current_setting('data_directory') || '/postgresql.auto.conf']) file
 WHERE (pg_stat_file(file, true)).modification > pg_conf_load_time()
 """
-_PLUGINS: LiteralString = """
+SLOT_PLUGINS: LiteralString = """
 SELECT slot_name, plugin FROM pg_replication_slots WHERE plugin IS NOT NULL AND NOT temporary
 """
 _SETTINGS: LiteralString = """
@@ -106,7 +106,7 @@ async def read_catalog(config: ServerConfig) -> tuple[Catalog, str]:
 
 async def slot_plugins(conn: sql.Connection, config: ServerConfig) -> dict[str, str]:
     """Return the output plugin of each logical slot that exists or is configured."""
-    rows = await sql.fetch(conn, _PLUGINS, timeout=TIMEOUT_S)
+    rows = await sql.fetch(conn, SLOT_PLUGINS, timeout=TIMEOUT_S)
     configured = {name: slot.plugin for name, slot in config.logical_slots.items()}
     return configured | {row["slot_name"]: row["plugin"] for row in rows}
 

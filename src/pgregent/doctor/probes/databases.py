@@ -27,7 +27,7 @@ _NAMES: LiteralString = """
 SELECT datname AS name FROM pg_database
 WHERE datallowconn AND NOT datistemplate AND datconnlimit <> -2 ORDER BY random()
 """
-_LIBRARIES: LiteralString = """
+FUNCTION_LIBRARIES: LiteralString = """
 SELECT DISTINCT probin AS name FROM pg_proc WHERE oid >= 16384 AND prolang = 13 LIMIT 1000
 """
 _PRELOADED = ("session_preload_libraries", "local_preload_libraries")
@@ -151,6 +151,6 @@ class _Visits:
             await sql.close(conn)
 
     async def _examine(self, conn: sql.Connection, database: str) -> None:
-        for row in await sql.fetch(conn, _LIBRARIES, timeout=TIMEOUT_S):
+        for row in await sql.fetch(conn, FUNCTION_LIBRARIES, timeout=TIMEOUT_S):
             await self._need(row["name"], f'functions in database "{database}"')
         await self.collations.check_database(conn, database)

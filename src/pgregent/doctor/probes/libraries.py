@@ -21,7 +21,7 @@ class Libraries:
 
     def __init__(self, *, conn: sql.Connection, libdir: str, path: str) -> None:
         self._conn = conn
-        self._libdir = libdir
+        self.libdir = libdir
         self._path = [directory for directory in path.split(":") if directory]
         self._listed: dict[str, set[str]] = {}
 
@@ -43,7 +43,7 @@ class Libraries:
         return (searches or not directory) and name in await self.installed()
 
     async def _names_in(self, directory: str) -> set[str]:
-        place = directory.replace(_LIBDIR, self._libdir, 1)
+        place = directory.replace(_LIBDIR, self.libdir, 1)
         if place not in self._listed:
             rows = await sql.fetch(self._conn, _FILES, (place,), timeout=TIMEOUT_S)
             self._listed[place] = {row["name"].removesuffix(_SUFFIX) for row in rows}

@@ -1,0 +1,8 @@
+"""Compares the image in which it runs with the running members, before any of them gets it.
+
+Begin with `check.py`. It reads what the cluster `needs` through a `tunnel`, makes a `trial` of that
+on an empty server of this image, and leaves the judgment to `obstacles.py`.
+
+Asking the agents was rejected, because those of an earlier release could not answer. A login over
+the network would need the superuser's password and certificate, which this very change may replace.
+"""

@@ -1,0 +1,102 @@
+"""Reads from a running server what its cluster needs of an image. It writes nothing."""
+
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass, replace
+from typing import LiteralString
+
+from psycopg.sql import SQL
+
+from pgregent.adapters.postgres import sql
+from pgregent.adapters.postgres.collations.in_use import OpenSession, collations_in_use
+from pgregent.adapters.postgres.collations.model import LIBC, Collation
+from pgregent.core.errors import Refused, Unavailable
+from pgregent.doctor.probe_results import CROWDED
+from pgregent.doctor.probes.catalog import SLOT_PLUGINS
+from pgregent.doctor.probes.databases import FUNCTION_LIBRARIES, configured_libraries
+from pgregent.doctor.probes.libraries import Libraries
+from pgregent.kubernetes.image_check.obstacles import LIBRARY_PATH, LOADING, LibraryUse, named_in
+from pgregent.upgrade.steps import facts
+
+_ALTERED: LiteralString = """
+SELECT lower(name) AS name, setting FROM pg_file_settings
+WHERE lower(name) = ANY(%s) AND sourcefile LIKE '%%/postgresql.auto.conf' ORDER BY seqno
+"""
+_IN_FORCE: LiteralString = "SELECT name, setting FROM pg_settings WHERE name = ANY(%s)"
+_DATABASES: LiteralString = (
+    "SELECT datname FROM pg_database WHERE datallowconn AND datconnlimit <> -2 ORDER BY 1"
+)
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Needs:
+    major: int
+    cluster: facts.Cluster
+    libraries: LibraryUse
+    collations: Sequence[Collation]
+    """Those that work on the running server."""
+    skipped: Mapping[str, str]
+    """The databases that could not be read, each with the reason."""
+
+
+async def read_needs(open_session: OpenSession) -> Needs:
+    """Raises Refused, Unavailable."""
+    of_functions: dict[str, str] = {}
+    collations: list[Collation] = []
+    skipped: dict[str, str] = {}
+    async with open_session("") as conn:
+        for name in await facts.rows(conn, _DATABASES):
+            try:
+                async with open_session(name) as own:
+                    for library in await facts.rows(own, FUNCTION_LIBRARIES):
+                        of_functions.setdefault(library, f'functions in database "{name}"')
+                    collations += [c for c in await collations_in_use(own) if await _works(own, c)]
+            except (Refused, Unavailable) as error:
+                if not _is_fault_of_database(error):
+                    raise
+                skipped[name] = sql.server_message(error)
+        # This comes last, so that it fails if the databases were skipped because the server stops.
+        return Needs(
+            major=sql.major_of(conn),
+            cluster=await facts.cluster(conn),
+            libraries=await _read_libraries(conn, of_functions),
+            collations=collations,
+            skipped=skipped,
+        )
+
+
+def _is_fault_of_database(error: Refused | Unavailable) -> bool:
+    return isinstance(error, Refused) or ("FATAL:" in str(error) and not CROWDED.search(str(error)))
+
+
+async def _works(conn: sql.Connection, collation: Collation) -> bool:
+    """The C library reports a version also for a locale that is not installed."""
+    if not collation.name or collation.definition.provider != LIBC:
+        return True
+    name = SQL(collation.name)  # pyright: ignore[reportArgumentType]  # The server has quoted it.
+    try:
+        await sql.fetch(conn, SQL("SELECT 'a' < 'b' COLLATE ") + name, timeout=facts.TIMEOUT_S)
+    except Refused:
+        return False
+    return True
+
+
+async def _read_libraries(conn: sql.Connection, of_functions: Mapping[str, str]) -> LibraryUse:
+    async def settings(query: LiteralString) -> dict[str, str]:
+        rows = await sql.fetch(conn, query, ([*LOADING, LIBRARY_PATH],), timeout=facts.TIMEOUT_S)
+        return {row["name"]: row["setting"] for row in rows}
+
+    stored = {
+        n: user for n, user in (await configured_libraries(conn)).items() if user not in LOADING
+    }
+    for row in await sql.fetch(conn, SLOT_PLUGINS, timeout=facts.TIMEOUT_S):
+        stored.setdefault(row["plugin"], f'the slot "{row["slot_name"]}"')
+    installed = await Libraries.of(conn)
+    use = LibraryUse(
+        libdir=installed.libdir,
+        parameters=await settings(_IN_FORCE),
+        altered=await settings(_ALTERED),
+        stored=stored,
+        of_functions=of_functions,
+    )
+    names = {*named_in(use.parameters), *stored, *of_functions}
+    return replace(use, missing={name for name in names if not await installed.has(name)})

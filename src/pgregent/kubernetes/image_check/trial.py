@@ -1,0 +1,58 @@
+"""Tries what a cluster needs on an empty server of this image."""
+
+import re
+import tempfile
+from dataclasses import replace
+from pathlib import Path
+
+from pgregent.adapters.postgres.collations.changes import Comparison, compare
+from pgregent.adapters.postgres.collations.trial import try_definitions
+from pgregent.adapters.postgres.process import installation
+from pgregent.kubernetes.chart_values import ImageChange
+from pgregent.kubernetes.image_check import obstacles
+from pgregent.kubernetes.image_check.needs import Needs
+from pgregent.upgrade.steps import facts
+from pgregent.upgrade.steps.programs import Installed, Programs, workspace
+
+_NOT_LOADED = re.compile("could not (access file|load library)|incompatible library")
+"""Other errors come from a library that has been loaded, and wants to be preloaded."""
+_SMALL = {"data_checksums": "off", "max_replication_slots": "0"}
+_ANY_LOCALE = {"datcollate": "C", "datctype": "C"}
+
+
+async def try_image(
+    bin_dir: Path, needs: Needs, change: ImageChange
+) -> tuple[list[str], Comparison]:
+    """Return the obstacles, and how the collations compare. Raises Refused, Unavailable."""
+    # The server needs nothing of the cluster's, so that it starts and can name all that is missing.
+    plain = replace(needs.cluster, template0=_ANY_LOCALE, segment_size=1 << 20, settings=_SMALL)
+    needed = obstacles.needed_libraries(needs.libraries, change)
+    owner = installation.service_owner()
+    with tempfile.TemporaryDirectory() as directory:
+        Path(directory).chmod(0o711)
+        empty = Installed(bin_dir=bin_dir, data_dir=Path(directory, "work/data"))
+        async with workspace(empty.data_dir.parent, owner, plain, [empty.data_dir]) as programs:
+            await programs.initdb(empty, needs.major)
+            async with programs.server(empty, "-c fsync=off -c shared_buffers=8MB"):
+                async with programs.session() as conn:
+                    tried = await try_definitions(conn, (c.definition for c in needs.collations))
+                path = obstacles.library_path(needs.libraries, change)
+                errors = await _load(programs, list(needed), path)
+    comparison = compare(needs.collations, tried)
+    found = [
+        *obstacles.library_obstacles(needed, errors),
+        *obstacles.collation_obstacles(comparison, change),
+    ]
+    return found, comparison
+
+
+async def _load(programs: Programs, libraries: list[str], path: str) -> dict[str, str]:
+    """Return the errors. The libraries share a session, as one may need another's symbols."""
+    errors: dict[str, str] = {}
+    while libraries:
+        async with programs.session(settings={obstacles.LIBRARY_PATH: path}) as conn:
+            while libraries and not conn.closed:
+                name = libraries.pop(0)
+                if _NOT_LOADED.search(error := await facts.load_error(conn, name)):
+                    errors[name] = error
+    return errors
