@@ -133,6 +133,10 @@ class ApiServer:
         }
         self._request("POST", "api/v1", f"pods/{pod}/eviction", eviction)
 
+    def delete_pod(self, pod: str, uid: str) -> None:
+        """Delete exactly this pod, whatever its disruption budget says."""
+        self._request("DELETE", "api/v1", f"pods/{pod}", {"preconditions": {"uid": uid}})
+
     def execute(self, pod: str, argv: Sequence[str]) -> None:
         """Run a program in a member's pod, and print its output. Raises Unavailable unless it
         succeeds."""

@@ -157,7 +157,17 @@ def _outdated(goal: Goal, members: Members) -> list[str]:
 
 
 def _evict(release: Release, members: Members, name: str) -> None:
-    release.api.evict(name, members.pods[name].uid)
+    """The disruption budget also protects the pods that do not run, if too many are broken."""
+    pod = members.pods[name]
+    try:
+        release.api.evict(name, pod.uid)
+    except Unavailable as protected:
+        if pod.running:
+            raise
+        try:
+            release.api.delete_pod(name, pod.uid)
+        except Refused:  # Earlier charts do not grant that right.
+            raise protected from None
     release.steps.show(f"replacing the pod {name}")
 
 

@@ -11,6 +11,7 @@
 {{- end }}
 - {apiGroups: [apps], resources: [statefulsets], resourceNames: [{{ quote $name }}], verbs: [get]}
 - {apiGroups: [""], resources: [pods], verbs: [list]}
+- {apiGroups: [""], resources: [pods], resourceNames: {{ include "pgregent.members" . }}, verbs: [delete]}
 - {apiGroups: [""], resources: [pods/eviction], resourceNames: {{ include "pgregent.members" . }}, verbs: [create]}
 - {apiGroups: [""], resources: [pods/exec], resourceNames: {{ include "pgregent.members" . }}, verbs: [create, get]}
 - {apiGroups: [""], resources: [secrets], resourceNames: {{ toJson $own }}, verbs: [create, get, patch]}
