@@ -255,10 +255,15 @@ def _replace_pods(release: Release, goal: Goal, store_early: Callable[[Members],
         store_early(members)
         return _replace_pod(release, goal, name, members)
 
+    def require_new_agent(name: str, members: Members) -> None:
+        # The new pod's PostgreSQL may start only with settings that the old pods have refused.
+        store_early(members)
+        _require_new_agent(goal, name, members)
+
     def apply(_target: Target, name: str, _statuses: Statuses) -> bool:
         if not release.wait_for(partial(replace_pod, name)):
             return False
-        release.wait_for(partial(_require_new_agent, goal, name))
+        release.wait_for(partial(require_new_agent, name))
         return True
 
     change = Change(
