@@ -70,6 +70,7 @@ from pgregent.doctor.member import ExaminedMember
 from pgregent.doctor.probes.start import find_obstacle
 from pgregent.doctor.regular import RegularChecks
 from pgregent.messages.status import ProcessIds
+from pgregent.periodic.runner import Runner
 from pgregent.ports import dcs as port
 from pgregent.ports.keyring import Key
 from pgregent.ports.peers import Introduction
@@ -100,6 +101,7 @@ async def serve(
     events = EventLog(server_config.state_dir / "events.jsonl", config.name, clock.epoch)
     key = open_keyring(config, server_config.state_dir, load_config)
     tls = client_context(config.restapi, config.ctl)
+    runner = Runner()
     server = LocalServer(server_config, events.set_aside, config.pgregent.lease)
     forward = SignedClient(key, tls)
     server.on_address = on_address
@@ -199,7 +201,9 @@ async def serve(
         },
         find_unlogged=lambda: find_unlogged_tables(server.config),
     )
-    runner = await _listen(rest.application([*channel.routes(), *routes], access), config, port_tls)
+    listener = await _listen(
+        rest.application([*channel.routes(), *routes], access), config, port_tls
+    )
     await channel.start()
     _set_server_callbacks(server, agent, node, forward)
     agent.on_heartbeat = gates.on_heartbeat
@@ -229,8 +233,10 @@ async def serve(
         *([keeper.run(agent.unsettled)] if keeper is not None else []),
         once=_finish_start(backup_config),
     )
-    server.agent_problems = lambda: (*archive_guard.problems, *tasks.problems)
-    await _run(agent, tasks, keeper, closers=(channel.close, runner.cleanup, callbacks.close))
+    server.agent_problems = lambda: (*archive_guard.problems, *tasks.problems, *runner.problems)
+    await _run(
+        agent, tasks, keeper, closers=(runner.end, channel.close, listener.cleanup, callbacks.close)
+    )
 
 
 async def _run(

@@ -46,11 +46,12 @@ class Attempts:
         """The last error, and the time of the next attempt."""
         return self.error + (next_attempt_at(self._due_epoch) if self.pause_left else "")
 
+    def has_failed_for(self, seconds: float) -> bool:
+        """True if that much time lies between the first and the last failure in a row."""
+        return self._failures > 0 and self._lasted >= seconds
+
     def problems(self, work: str, *, after: float = 5.0) -> tuple[Problem, ...]:
         """The warning, once the work has kept failing for `after` seconds."""
-        fails = self._failures and self._lasted >= after
-        return (
-            (Problem(kind=WORK_FAILING, text=f"{work} keeps failing: {self.report}"),)
-            if fails
-            else ()
-        )
+        if not self.has_failed_for(after):
+            return ()
+        return (Problem(kind=WORK_FAILING, text=f"{work} keeps failing: {self.report}"),)

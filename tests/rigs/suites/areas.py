@@ -38,6 +38,7 @@ AREAS = (
     "failover",
     "adapters/postgres",
     "daemon",
+    "periodic",
     "config",
     "client",
     "jobs",
