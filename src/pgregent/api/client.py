@@ -221,18 +221,17 @@ async def request(
     path: str,
     *,
     body: bytes = b"",
-    headers: str = "",
+    headers: Mapping[str, str] | None = None,
     tls: ssl.SSLContext | None = None,
 ) -> tuple[int, bytes, str]:
     """Send one HTTP/1.0 request, and return the status, the body, and the header with the code
-    of a refusal, which is empty if there is none.
-
-    `headers`: lines that end in CR LF. Raises OSError, ValueError, IncompleteReadError.
+    of a refusal, which is empty if there is none. Raises OSError, ValueError, IncompleteReadError.
     """
+    fields = {"Host": f"{host}:{port}", **(headers or {}), "Content-Length": len(body)}
+    lines = "".join(f"{name}: {value}\r\n" for name, value in fields.items())
     reader, writer = await dns.open_connection(host, port, tls)
     try:
-        head = f"{verb} {path} HTTP/1.0\r\nHost: {host}:{port}\r\n{headers}"
-        writer.write(f"{head}Content-Length: {len(body)}\r\n\r\n".encode() + body)
+        writer.write(f"{verb} {path} HTTP/1.0\r\n{lines}\r\n".encode() + body)
         try:
             answer = await reader.readuntil(b"\r\n\r\n")
             code = int(answer.split(b"\r\n", 1)[0].split()[1])

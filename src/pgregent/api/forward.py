@@ -1,4 +1,7 @@
-"""Sends signed requests to other members' agents."""
+"""Sends signed requests to other members' agents.
+
+Commands use `client/agent_requests.py` instead, because importing aiohttp would slow their start.
+"""
 
 import json
 import ssl
@@ -13,14 +16,9 @@ from yarl import URL
 from pgregent.adapters import dns, http
 from pgregent.core.errors import Refused, Unavailable
 from pgregent.core.events import Switchover
-from pgregent.messages.json_format import (
-    write_request,
-)
-from pgregent.messages.operations import (
-    StartSwitchover,
-)
+from pgregent.messages.operations import StartSwitchover
 from pgregent.messages.request import Request, Started
-from pgregent.messages.signing import HEADER, is_signed, sign
+from pgregent.messages.signing import HEADER, is_signed, sign_request
 from pgregent.ports.keyring import Key, accepted
 
 TIMEOUT_S = 5.0
@@ -68,12 +66,11 @@ class SignedClient:
 
     async def send(self, api_url: str, request: Request[object]) -> Reply:
         """Sign and send a request, and return the response. Raises Unavailable."""
-        body = json.dumps(write_request(request)).encode()
         url = URL(api_url).with_path(request.path)
         await dns.resolve_first([url.raw_host or ""])
         reply = Reply(status=401, headers={}, body=b"", key=b"")
         for key in accepted(self.key):
-            headers = {HEADER: sign(key, request.path, body)}
+            body, headers = sign_request(key, request)
             try:
                 async with (
                     http.session(self.tls, TIMEOUT_S) as session,

@@ -1,6 +1,5 @@
 """Sends signed requests to agents."""
 
-import json
 from functools import cache
 from typing import Any, TypeVar, cast
 
@@ -9,13 +8,9 @@ from pgregent.client.rest import call_rest, send
 from pgregent.client.target import Target
 from pgregent.core.errors import Refused, Unavailable
 from pgregent.messages.ignored_options import without_ignored_options
-from pgregent.messages.json_format import (
-    Malformed,
-    read_answer,
-    write_request,
-)
+from pgregent.messages.json_format import Malformed, read_answer
 from pgregent.messages.request import Request
-from pgregent.messages.signing import HEADER, sign
+from pgregent.messages.signing import sign_request
 from pgregent.messages.status import Status
 
 A = TypeVar("A")
@@ -46,10 +41,8 @@ def _fetch_status(target: Target, name: str, limit: float) -> Status:
 def _send_signed(
     target: Target, name: str, request: Request[object], limit: float
 ) -> dict[str, Any]:
-    path = request.path
-    body = json.dumps(write_request(request)).encode()
-    header = f"{HEADER}: {sign(target.key(), path, body)}\r\n"
-    reply = send(target, name, "POST", path, body=body, headers=header, limit=limit)
+    body, headers = sign_request(target.key(), request)
+    reply = send(target, name, "POST", request.path, body=body, headers=headers, limit=limit)
     if reply.code == 401 and not target.has_secret:
         raise Refused(
             f"{target.origin}: this request must be signed; add the members' `pgregent.key`, or if "

@@ -65,7 +65,7 @@ def send(
     path: str,
     *,
     body: bytes = b"",
-    headers: str = "",
+    headers: Mapping[str, str] | None = None,
     limit: float = _TIMEOUT_S,
 ) -> Reply:
     """Return the agent's response within `time_limit(limit)`. Without `headers`, the request has
@@ -78,8 +78,8 @@ def send(
 
     async def exchange() -> tuple[int, bytes, str]:
         async with asyncio.timeout(time_limit(limit)):
-            lines = headers or target.login
-            return await request(host, port, verb, path, body=body, headers=lines, tls=target.tls)
+            sent = headers or target.login
+            return await request(host, port, verb, path, body=body, headers=sent, tls=target.tls)
 
     try:
         code, answer, refusal = asyncio.run(exchange())

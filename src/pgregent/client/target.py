@@ -51,8 +51,8 @@ class Target:
     """The context for connections to the agents; None if they do not use TLS."""
     has_secret: bool = True
     """False for a file without the secret. Commands then use Patroni's routes."""
-    login: str = field(default="", repr=False)
-    """The header line with the credentials for Patroni's routes; empty without any."""
+    login: Mapping[str, str] = field(default_factory=dict[str, str], repr=False)
+    """The header with the credentials for Patroni's routes; empty without any."""
 
     @property
     def no_answer_message(self) -> str:
@@ -155,12 +155,12 @@ def _tls_context(config: "AgentConfig", insecure: bool) -> ssl.SSLContext | None
     return anonymous_context(config.restapi, ctl, system_cas=not has_ca)
 
 
-def _login_header(config: "AgentConfig") -> str:
+def _login_header(config: "AgentConfig") -> dict[str, str]:
     login = config.ctl.authentication or config.restapi.authentication
     if login is None:
-        return ""
+        return {}
     pair = f"{login.username}:{login.password.get_secret_value()}"
-    return f"Authorization: Basic {base64.b64encode(pair.encode()).decode()}\r\n"
+    return {"Authorization": f"Basic {base64.b64encode(pair.encode()).decode()}"}
 
 
 @asynccontextmanager

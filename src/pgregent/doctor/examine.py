@@ -17,9 +17,8 @@ from pgregent.doctor.findings import Finding, finding, worst_first
 from pgregent.doctor.messages import GatherFacts, GatherRegularFacts, RunProbes
 from pgregent.doctor.probe_results import Probes
 from pgregent.doctor.report import run_checks
-from pgregent.messages.json_format import write_request
 from pgregent.messages.request import Request
-from pgregent.messages.signing import HEADER, sign
+from pgregent.messages.signing import sign_request
 from pgregent.ports.keyring import Key
 from pgregent.ports.time_limits import time_limit
 from pgregent.ports.unchecked import Unchecked
@@ -129,13 +128,12 @@ async def _fetch(
     """Return an agent's answer, or one that says why there is none. Raises _AgentDefect."""
     cls = asked.answer_type()
     limit, what = _ANSWERS[cls]
-    body = json.dumps(write_request(asked)).encode()
     limit = time_limit(limit)
-    header = f"{HEADER}: {sign(key, asked.path, body)}\r\n"
+    body, headers = sign_request(key, asked)
     try:
         async with asyncio.timeout(limit):
             code, answer, _ = await request(
-                *address, "POST", asked.path, body=body, headers=header, tls=tls
+                *address, "POST", asked.path, body=body, headers=headers, tls=tls
             )
         if code == 200:
             return codec.decode(cls, answer, "its agent's answer")

@@ -7,7 +7,10 @@ reads can be repeated, which changes no data in use. A backup needs a ticket tha
 """
 
 import hmac
+import json
 
+from pgregent.messages.json_format import write_request
+from pgregent.messages.request import Request
 from pgregent.ports.keyring import Key, accepted, matching_key
 
 SWITCHOVER = "/pgregent/switchover"
@@ -56,6 +59,12 @@ def sign(key: Key, path: str, body: bytes) -> str:
     """Return the value of the header Pgregent-MAC for this request."""
     message = _LABEL + path.encode() + b"\0" + body
     return hmac.digest(accepted(key)[0], message, "sha256").hex()
+
+
+def sign_request(key: Key, request: Request[object]) -> tuple[bytes, dict[str, str]]:
+    """Return the body and the headers to POST to the request's path."""
+    body = json.dumps(write_request(request)).encode()
+    return body, {HEADER: sign(key, request.path, body)}
 
 
 def is_signed(key: Key, path: str, body: bytes, header: str) -> bool:
