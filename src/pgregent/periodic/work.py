@@ -121,7 +121,7 @@ class Work:
         self._has_bug = False
 
     def cancel(self) -> None:
-        """Cancel the running turn, and begin anew, because the work is not needed for now."""
+        """Cancel the running turn, and begin again, because the work is not needed for now."""
         if self._task is not None:
             self._task.cancel()
         self._task = self._active_at = self._not_before = None
