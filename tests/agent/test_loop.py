@@ -6,6 +6,7 @@ from collections.abc import AsyncGenerator, Collection, Mapping
 from contextlib import asynccontextmanager, suppress
 from dataclasses import replace
 from pathlib import Path
+from types import SimpleNamespace
 from typing import Any
 
 import pytest
@@ -123,6 +124,7 @@ def member(state_dir: Path, dcs: MemoryDcs, clock: Clock) -> tuple[Agent, Listen
         started_at=clock.at - 60.0,
         now=clock.at,
     )
+    listener = Listener(state_dir)
     agent = Agent(
         state,
         store=store,
@@ -132,9 +134,11 @@ def member(state_dir: Path, dcs: MemoryDcs, clock: Clock) -> tuple[Agent, Listen
         keys=KEYS,
         clock=clock,
         announce=lambda effect: None,
+        check_unused=lambda: asyncio.sleep(0),
+        peers=listener,
+        introducer=SimpleNamespace(send_to=lambda members: None),
+        on_heartbeat=lambda record: None,
     )
-    listener = Listener(state_dir)
-    agent.peers = listener  # pyright: ignore[reportAttributeAccessIssue]
     return agent, listener
 
 

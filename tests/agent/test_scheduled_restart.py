@@ -14,6 +14,7 @@ from pgregent.api.node import Node
 from pgregent.api.restart import RestartService, pop_due_restart
 from pgregent.api.schedule import MAX_OVERDUE_S, ScheduledRestart
 from pgregent.core.events import Event, Restart
+from pgregent.periodic.runner import Runner
 from tests.rigs.api.members import PRIMARY, node, primary
 from tests.rigs.waiting import LIMIT_S
 
@@ -32,11 +33,11 @@ def member(in_s: float, **asked: Any) -> Node:
 async def test_a_scheduled_restart_starts_when_due() -> None:
     posted: asyncio.Queue[Event] = asyncio.Queue()
     began, subject = time.monotonic(), member(0.3)
-    running = asyncio.create_task(RestartService(subject, posted.put_nowait).run())
+    RestartService(subject, posted.put_nowait).start(runner := Runner())
     async with asyncio.timeout(LIMIT_S):
         assert await posted.get() == Restart()
     assert time.monotonic() - began >= 0.25
-    running.cancel()
+    await runner.end()
     assert subject.scheduled_restart is None
 
 

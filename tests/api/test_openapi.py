@@ -73,7 +73,7 @@ def test_the_document_lists_the_agents_routes(document: Any) -> None:
         SignedConfig(b"key", EmptyConfig(), reload),
         Site(subject, Events(subject, tuple, None), SignedClient(b"key", None)),
         SignedUpgrade(subject, b"key", cast(Any, None), cast(Any, None), lambda _: None),
-        backup=SignedBackup(subject, cast(Any, None), SignedClient(b"key", None)),
+        backup=SignedBackup(cast(Any, None), b"key"),
         archive_guard=cast(Any, None),
         promotion=SignedPromotion(subject, b"key", cast(Any, None), lambda _: None),
         restore=SignedRestore(subject, b"key", cast(Any, None), lambda _: None),

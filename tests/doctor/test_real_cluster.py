@@ -92,6 +92,24 @@ def test_a_new_cluster_is_ok_and_a_paused_one_is_critical(cluster: Cluster) -> N
     cluster.wait_healthy()
 
 
+def test_each_agent_lists_its_background_work(cluster: Cluster) -> None:
+    def listed() -> dict[str, list[dict[str, Any]]]:
+        return json.loads(cluster.cli("doctor", "--work", "--format=json").out)["work"]
+
+    def has_worked(work: list[dict[str, Any]]) -> bool:
+        return any(one["name"] == "checking the locales" and one["took"] for one in work)
+
+    cluster.wait_healthy()
+    until("the periodic checks have had a turn", lambda: all(map(has_worked, listed().values())))
+    by_member = listed()
+    assert by_member.keys() == set(cluster.members)
+    assert [one for work in by_member.values() for one in work if one["error"]] == []
+    printed = cluster.cli("doctor", "--work").out
+    print(printed)
+    assert printed.count("checking the locales") == len(cluster.members)
+    assert "work" not in json.loads(cluster.cli("doctor", "--format=json").out)
+
+
 def test_a_server_that_is_older_than_its_programs(cluster: Cluster) -> None:
     name = cluster.primary()
     loaded = load(cluster.dir / "nodes" / name / "agent.yml", {})

@@ -10,7 +10,6 @@ from typing import Any, cast
 
 import pytest
 
-from pgregent.api.forward import SignedClient
 from pgregent.backups.endpoints import SignedBackup
 from pgregent.backups.messages import ArchivedWal, ArchiveForTest, CancelBackupJob, FetchTicket
 from pgregent.client.target import Target
@@ -58,8 +57,7 @@ async def agent_that_does(
     """Serve the requests about backups as member n1, with `work` as the job of ArchiveForTest."""
     target = Target(scope="demo", origin="file", agents={}, secret=lambda: "key")
     member = node(primary())
-    endpoints = SignedBackup(member, cast(Any, None), SignedClient(target.key(), None))
-    endpoints.service = cast(Any, SimpleNamespace(archive=work))
+    endpoints = SignedBackup(cast(Any, SimpleNamespace(archive=work)), target.key())
     async with served(member, endpoints.routes()) as port:
         yield Follower(target=replace(target, agents={"n1": (LOOPBACK, port)}), show=show)
 

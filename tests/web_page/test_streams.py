@@ -17,6 +17,7 @@ from pgregent.api.events import Events
 from pgregent.api.forward import SignedClient
 from pgregent.core.reports.dcs_majority import Ensemble
 from pgregent.core.state import State
+from pgregent.periodic.runner import Runner
 from pgregent.web_page import streams
 from pgregent.web_page.site import Site
 from tests.api.test_cluster import reports, set_api_url
@@ -35,13 +36,13 @@ async def served(made: State, **more: Any) -> AsyncGenerator[str]:
     site = Site(subject, Events(subject, tuple, None), SignedClient(b"key", None))
     ready = server.runner(server.application(site.routes()))
     await ready.setup()
-    running = asyncio.create_task(site.run())
+    site.start(runner := Runner())
     try:
         await server.listen(ready, LOOPBACK, 0)
         async with asyncio.timeout(LIMIT_S):
             yield f"http://{LOOPBACK}:{ready.addresses[0][1]}"
     finally:
-        running.cancel()
+        await runner.end()
         await ready.cleanup()
 
 

@@ -10,7 +10,7 @@ import socket
 import ssl
 import threading
 import time
-from collections.abc import Callable, Iterable, Sequence
+from collections.abc import Iterable, Sequence
 from concurrent.futures import Future
 from contextlib import suppress
 from dataclasses import dataclass
@@ -24,7 +24,7 @@ FRESH_S = 1.0
 """Seconds for which an answer is used without another look-up."""
 PREFETCHED_S = 10.0
 """Seconds after which `prefetch` looks a known name up again."""
-_PREFETCH_EVERY_S = 1.0
+PREFETCH_EVERY_S = 1.0
 
 
 @dataclass(frozen=True, slots=True)
@@ -122,13 +122,6 @@ def prefetch(hosts: Iterable[str]) -> None:
         known = name.answer
         if known is None or not known.addresses or time.monotonic() - known.at > PREFETCHED_S:
             name.look_up()
-
-
-async def prefetch_forever(hosts: Callable[[], Iterable[str]]) -> None:
-    """Prefetch these hosts, which may change, until cancelled."""
-    while True:
-        prefetch(hosts())
-        await asyncio.sleep(_PREFETCH_EVERY_S)
 
 
 async def open_connection(

@@ -12,6 +12,8 @@ from pgregent.adapters.postgres.server_config import ServerConfig
 from pgregent.adapters.tls_reload import Stamp, stamp
 from pgregent.api.node import Node
 from pgregent.config.schema import AgentConfig
+from pgregent.periodic.runner import Runner
+from pgregent.periodic.work import Plan
 
 CHECK_EVERY = 1.0
 SERVER_FILES = ("ssl_cert_file", "ssl_ca_file")
@@ -50,11 +52,13 @@ def certificate_files(
     return ((key, server.data_dir / path) for key, path in files.items() if path)
 
 
-async def watch_certificates(config: AgentConfig, server: LocalServer, node: Node) -> None:
-    """Until cancelled, read the files that change. `config` is the one that the agent started
-    with."""
+def watch_certificates(
+    runner: Runner, config: AgentConfig, server: LocalServer, node: Node
+) -> None:
+    """Read the files that change. `config` is the one that the agent started with."""
     reader = _Reader()
-    while True:
+
+    async def read() -> None:
         in_use = server.certificates.files(server.config)
         files = dict(certificate_files(config, server.config, in_use))
         if files:
@@ -66,7 +70,8 @@ async def watch_certificates(config: AgentConfig, server: LocalServer, node: Nod
         }
         trusted = files.get("ctl.cacert") or files.get("restapi.cafile")
         node.trusted_cas = reader.fingerprints.get(trusted, ()) if trusted else ()
-        await asyncio.sleep(CHECK_EVERY)
+
+    runner.repeat(Plan(name="reading the certificates", interval=CHECK_EVERY), read)
 
 
 def next_expiry(times: list[float], is_ca: bool, now: float) -> float:

@@ -38,11 +38,20 @@ READ_PAUSE_PER_PEER = 0.02
 
 
 class DcsLink:
-    """Posts what the DCS answers as events."""
+    """Posts what the DCS answers as events. `check_unused` raises Unavailable if no cluster may be
+    created in a scope that has no register."""
 
     def __init__(
-        self, state: State, dcs: Dcs, keys: Keys, clock: Clock, post: Callable[[Event], None]
+        self,
+        state: State,
+        dcs: Dcs,
+        keys: Keys,
+        clock: Clock,
+        post: Callable[[Event], None],
+        *,
+        check_unused: Callable[[], Awaitable[None]],
     ) -> None:
+        self._check_unused = check_unused
         self._state = state
         self._dcs = dcs
         self._keys = keys
@@ -54,8 +63,6 @@ class DcsLink:
         self._read_now = asyncio.Event()
         self._put: asyncio.Task[None] | None = None
         self._to_put: PutMember | None = None
-        self.check_unused: Callable[[], Awaitable[None]] | None = None
-        """Raises Unavailable if no cluster may be created in a scope that has no register."""
 
     def put_member(self, effect: PutMember) -> None:
         """Write this member's key in the background. Of waiting writes, only the last is made."""
@@ -154,8 +161,8 @@ class DcsLink:
             else:
                 # This member's own key may be the only record of how far its WAL reached.
                 members.append(found)
-        if register is None and self._state.register is None and self.check_unused:
-            await self.check_unused()
+        if register is None and self._state.register is None:
+            await self._check_unused()
         self._post(RegisterRead(register, asked_at, tuple(members)))
 
     async def read_forever(self) -> None:

@@ -37,27 +37,55 @@ Check = Callable[[Dynamic], Awaitable[None]]
 """Raises Refused for a configuration that the schema allows, but this member could not run with."""
 
 
-async def _no_check(dynamic: Dynamic) -> None:
+async def _do_nothing(*_: object) -> None:
     pass
 
 
 class DynamicConfig:
-    """The current dynamic configuration. `check` validates a new one before it is stored."""
+    """The current dynamic configuration. `check` validates a new one before it is stored.
+    `why_unsuitable` says why the cluster's members would not do what a new one asks for, and
+    `on_saved` is called after `document` has changed. Only a running agent needs those two."""
 
     def __init__(
-        self, dcs: Dcs, key: str, state_dir: Path, bootstrap: Dynamic, check: Check = _no_check
+        self,
+        dcs: Dcs,
+        key: str,
+        state_dir: Path,
+        bootstrap: Dynamic,
+        check: Check = _do_nothing,
+        *,
+        why_unsuitable: Callable[[Dynamic], str] = lambda _: "",
+        on_saved: Callable[[], Awaitable[None]] = _do_nothing,
     ) -> None:
         self._dcs = dcs
         self._check = check
+        self._why_unsuitable = why_unsuitable
+        self._on_saved = on_saved
         self._key = key
         self._copy = state_dir / COPY_FILE
         self._text = document(bootstrap)
         self._copy_lock = asyncio.Lock()
         self.current = bootstrap
-        self.on_saved: Callable[[], Awaitable[None]] | None = None
-        """Called after `document` has changed."""
-        self.why_unsuitable: Callable[[Dynamic], str] = lambda _: ""
-        """Why the cluster's members would not do what a new configuration asks for."""
+
+    def for_running_agent(
+        self,
+        check: Check,
+        *,
+        why_unsuitable: Callable[[Dynamic], str],
+        on_saved: Callable[[], Awaitable[None]],
+    ) -> "DynamicConfig":
+        """Return the one that continues from what this one has loaded at the agent's start."""
+        made = DynamicConfig(
+            self._dcs,
+            self._key,
+            self._copy.parent,
+            self.current,
+            check,
+            why_unsuitable=why_unsuitable,
+            on_saved=on_saved,
+        )
+        made._text = self._text
+        return made
 
     @property
     def document(self) -> dict[str, Any]:
@@ -142,7 +170,7 @@ class DynamicConfig:
         stored, _ = await self._read()
         text = _compact(document)
         parsed = await run_in_parse_thread(parse_dynamic, text, "the new configuration", stored)
-        if why := self.why_unsuitable(parsed.dcs):
+        if why := self._why_unsuitable(parsed.dcs):
             raise Refused(why)
         await self._check(parsed.dcs)
         return parsed.dcs
@@ -194,8 +222,6 @@ class DynamicConfig:
                 log.error("could not apply the changed dynamic configuration: %s", error)
             except Refused as error:
                 log.error("ignoring an invalid change to the dynamic configuration: %s", error)
-            except Exception:
-                log.exception("could not apply the changed dynamic configuration")
 
     async def _read_with_retry(self) -> str:
         """A watch reports a change only once, even if the read after it is throttled or fails."""
@@ -229,8 +255,7 @@ class DynamicConfig:
                 await asyncio.to_thread(write_file, self._copy, text)
             except Refused as error:
                 log.warning("could not save the local copy of the dynamic configuration: %s", error)
-            if self.on_saved is not None:
-                await self.on_saved()
+            await self._on_saved()
 
 
 def _read_copy(*paths: Path | None) -> tuple[str, str] | None:

@@ -79,19 +79,21 @@ class Agent:
         clock: Clock,
         announce: Callable[[Announce], None],
         before_step: Callable[[State], None] = lambda _: None,
-        check_unused: Callable[[], Awaitable[None]] | None = None,
+        check_unused: Callable[[], Awaitable[None]],
+        peers: Peers,
+        introducer: Introductions,
+        on_heartbeat: Callable[[Record], None],
     ) -> None:
         self.state = state
         self._store = store
         self._server = server
-        self.dcs = DcsLink(state, dcs, keys, clock, self.post)
-        self.dcs.check_unused = check_unused
+        self.dcs = DcsLink(state, dcs, keys, clock, self.post, check_unused=check_unused)
         self._clock = clock
         self._announce = announce
         self._before_step = before_step
-        self.peers: Peers | None = None
-        self.introducer: Introductions | None = None
-        self.on_heartbeat: Callable[[Record], None] = lambda _: None
+        self._peers = peers
+        self._introducer = introducer
+        self._on_heartbeat = on_heartbeat
         self.unsettled = asyncio.Event()
         """Set while the member is not settled: only then can its role change."""
         self.unsettled.set()
@@ -291,13 +293,11 @@ class Agent:
             await self._server.quit()
 
     def _publish(self, effect: Publish) -> None:
-        if self.peers is None:
-            return
-        self.peers.publish(self._encoder.encode(effect.record), effect.skipped)
-        self.on_heartbeat(effect.record)
-        self._connect_peers(self.peers)
+        self._peers.publish(self._encoder.encode(effect.record), effect.skipped)
+        self._on_heartbeat(effect.record)
+        self._connect_peers()
 
-    def _connect_peers(self, peers: Peers) -> None:
+    def _connect_peers(self) -> None:
         state = self.state
         now = self.state.now
         durable, at = self._addresses_of
@@ -313,8 +313,7 @@ class Agent:
         addresses = self._peer_addresses.choose(recorded, heard, now)
         if addresses != self._addresses:
             self._addresses = addresses
-            peers.set_peers(addresses)
-        if self.introducer is not None:
-            is_needed = not state.dcs.reads and now - state.started_at > HEARD_WITHIN
-            silent = addresses.keys() - heard if is_needed else ()
-            self.introducer.send_to({name: addresses[name] for name in silent})
+            self._peers.set_peers(addresses)
+        is_needed = not state.dcs.reads and now - state.started_at > HEARD_WITHIN
+        silent = addresses.keys() - heard if is_needed else ()
+        self._introducer.send_to({name: addresses[name] for name in silent})

@@ -12,6 +12,7 @@ from pgregent.config.sections.kubernetes import Kubernetes
 from pgregent.config.sections.zookeeper import Zookeeper
 from pgregent.core.codec import Keys
 from pgregent.core.errors import Refused
+from pgregent.periodic.runner import Runner
 from pgregent.ports.dcs import Dcs
 
 if TYPE_CHECKING:
@@ -65,11 +66,10 @@ def _network_client(config: AgentConfig, client: str, is_agent: bool) -> Network
     raise Refused(f"no DCS is configured; expected one of {', '.join(DCS_SECTIONS)}")
 
 
-async def keep_etcd_compact(section: Etcd3) -> None:
-    """Run until cancelled."""
+def keep_etcd_compact(runner: Runner, section: Etcd3) -> None:
     from pgregent.adapters.dcs.etcd.compaction import Compactor
 
-    await Compactor(etcd_options(section)).run()
+    Compactor(etcd_options(section)).start(runner)
 
 
 def tls_context(dcs: Zookeeper | Etcd3 | Consul | Kubernetes | None) -> ssl.SSLContext | None:

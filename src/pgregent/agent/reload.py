@@ -11,7 +11,10 @@ from pgregent.config.dynamic import Dcs
 from pgregent.config.load import Loaded, parse_stored
 from pgregent.config.schema import AgentConfig
 from pgregent.config.unapplied import unapplied_changes
+from pgregent.core.backoff import Backoff
 from pgregent.core.errors import Refused, Unavailable
+from pgregent.periodic.runner import Runner
+from pgregent.periodic.work import Plan
 from pgregent.ports.time_limits import time_limit
 
 log = logging.getLogger("pgregent")
@@ -68,20 +71,20 @@ class Reload:
         """Request a reload of the file, for SIGHUP and POST /reload."""
         self._requested.set()
 
-    async def run(self) -> None:
-        """Until cancelled, reload on request and check for parameters that need a restart."""
-        await asyncio.gather(self._reload_on_request(), self._poll_pending_restart())
+    def start(self, runner: Runner) -> None:
+        """Reload on request, and check for parameters that need a restart."""
+        runner.keep_running("reloading the configuration on request", self._reload_on_request)
+        plan = Plan(
+            name="checking for a pending restart", backoff=Backoff(first=1.0, limit=PENDING_S)
+        )
+        runner.repeat(plan, self._check_pending_restart, self._wait_for_next_check)
 
     async def _reload_on_request(self) -> None:
         while True:
             await self._requested.wait()
             self._requested.clear()
-            try:
+            with contextlib.suppress(Refused, Unavailable):  # `doctor` reports what is not applied.
                 await self.reload_file()
-            except (Refused, Unavailable):
-                pass  # `reload_file` has logged the error.
-            except Exception:
-                log.exception("could not reload the configuration")
 
     async def reload_file(self) -> tuple[str, ...]:
         """Reload the file, and log and return its warnings and what has not taken effect.
@@ -169,11 +172,11 @@ class Reload:
             raise Refused(_NOT_APPLIED, "not_applied")
         return await self._member.pending_restart()
 
-    async def _poll_pending_restart(self) -> None:
-        while True:
-            self._check_now.clear()
-            with contextlib.suppress(Unavailable, Refused):
-                await self._member.pending_restart()
-            with contextlib.suppress(TimeoutError):
-                async with asyncio.timeout(PENDING_S):
-                    await self._check_now.wait()
+    async def _check_pending_restart(self) -> None:
+        self._check_now.clear()
+        await self._member.pending_restart()
+
+    async def _wait_for_next_check(self) -> None:
+        with contextlib.suppress(TimeoutError):
+            async with asyncio.timeout(PENDING_S):
+                await self._check_now.wait()

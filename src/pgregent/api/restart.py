@@ -29,6 +29,8 @@ from pgregent.core.errors import Refused, Unavailable
 from pgregent.core.events import Event, Reinitialize, Restart
 from pgregent.core.operations.reinitialize import reinitialize_refusal
 from pgregent.core.operations.restart import restart_refusal
+from pgregent.periodic.runner import Runner
+from pgregent.periodic.work import Plan
 from pgregent.ports.time_limits import time_limit
 
 log = logging.getLogger("pgregent")
@@ -102,13 +104,18 @@ class RestartService:
         if self.flush_keys is not None:
             await self.flush_keys()
 
-    async def run(self) -> None:
-        """Start each scheduled restart when it is due, until cancelled."""
-        while True:
+    def start(self, runner: Runner) -> None:
+        """Start each scheduled restart when it is due."""
+
+        async def start_if_due() -> None:
             if pop_due_restart(self.node):
                 self.post(Restart())  # The core announces the reason if it rejects the restart.
+
+        async def wait() -> None:
             waits = self.node.scheduled_restart is not None
             await asyncio.sleep(_SCHEDULE_POLL_S if waits else _NO_SCHEDULE_POLL_S)
+
+        runner.repeat(Plan(name="starting a scheduled restart"), start_if_due, wait)
 
     def routes(self) -> list[web.RouteDef]:
         """Return Patroni's routes, which use its status codes and texts."""

@@ -49,11 +49,14 @@ class RouteStream:
         self._gates: dict[asyncio.Transport, asyncio.Event] = {}
         self._known: dict[int, GateStatus] = {}
         """The same gates, by their numbers."""
-        node.gates = lambda: tuple(self._known.values())
         self._due = asyncio.Event()
         self._urgent: object = None
         self._due_at = 0.0
         self._line = b""
+
+    @property
+    def gates(self) -> tuple[GateStatus, ...]:
+        return tuple(self._known.values())
 
     def routes(self) -> list[web.RouteDef]:
         return [web.get(PATH, self._serve, allow_head=False)]

@@ -6,9 +6,6 @@ from typing import TypeVar
 
 from aiohttp import web
 
-from pgregent.adapters.postgres.server import LocalServer
-from pgregent.api.forward import SignedClient
-from pgregent.api.node import Node
 from pgregent.api.signed.route import Served, signed_route
 from pgregent.backups.decisions.stanzas import StoredBackup
 from pgregent.backups.messages import (
@@ -30,6 +27,7 @@ from pgregent.backups.service import BackupService
 from pgregent.core.errors import Unavailable
 from pgregent.jobs.messages import JobState
 from pgregent.jobs.table import JobTable, Work
+from pgregent.ports.keyring import Key
 
 T = TypeVar("T")
 
@@ -39,9 +37,9 @@ _TICKETS_KEPT = 100
 class SignedBackup:
     """The route responds 409 or 503 with the reason if a request is rejected, or its job fails."""
 
-    def __init__(self, node: Node, server: LocalServer, client: SignedClient) -> None:
-        self.service = BackupService(node, server, client)
-        self._key = client.key
+    def __init__(self, service: BackupService, key: Key) -> None:
+        self.service = service
+        self._key = key
         self._jobs = JobTable(
             cancelled="the job was cancelled, or its member was promoted", keeps_outcomes=True
         )

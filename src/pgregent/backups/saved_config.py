@@ -3,8 +3,8 @@
 import asyncio
 import json
 import logging
-from dataclasses import dataclass
-from typing import Self
+from contextlib import suppress
+from dataclasses import dataclass, field
 
 from pgregent.adapters.postgres import incidents
 from pgregent.adapters.postgres.datadir import dynamic_copy
@@ -17,41 +17,53 @@ from pgregent.core.errors import Refused, Unavailable
 from pgregent.core.state import State
 from pgregent.core.types.observation import PgState, Problem
 from pgregent.core.types.problem_kinds import WORK_FAILING
+from pgregent.periodic.runner import Runner
+from pgregent.periodic.work import Plan
 from pgregent.ports.dcs import CasDone
 from pgregent.utilities.atomic_files import remove_file, write_file
+
+_FIRST_AFTER_S = 5.0
+_CHECK_EVERY_S = 60.0
 
 log = logging.getLogger("pgregent")
 
 
-@dataclass(frozen=True, slots=True)
+@dataclass(slots=True)
 class BackupConfig:
-    """`apply` applies a dynamic configuration to this agent."""
+    """`apply` applies a dynamic configuration to this agent. Call `before_start` before each start,
+    and `save` after each change."""
 
     dynamic: DynamicConfig
     server: LocalServer
     state: State
     apply: Check
+    _is_saved: bool = False
+    _writing: asyncio.Lock = field(default_factory=asyncio.Lock)
 
-    @classmethod
-    def attach(
-        cls, dynamic: DynamicConfig, server: LocalServer, state: State, apply: Check
-    ) -> Self:
-        """Return one that is called before each start, and after each change."""
-        made = cls(dynamic, server, state, apply)
-        server.before_start = made.before_start
-        dynamic.on_saved = made.save
-        return made
+    def start(self, runner: Runner) -> None:
+        """This agent may have taken over a running server, and a `save` may fail."""
+
+        async def save_if_due() -> None:
+            if not self._is_saved:
+                await self._write()
+
+        name = "saving the dynamic configuration for backups"
+        runner.repeat(Plan(name=name, interval=_CHECK_EVERY_S, delay=_FIRST_AFTER_S), save_if_due)
 
     async def save(self) -> None:
         """Update the copy in the data directory, if that is in use. Otherwise a start does."""
+        with suppress(Refused):
+            await self._write()
+
+    async def _write(self) -> None:
         state = self.state
         runs = state.running or state.postgres.state is PgState.STARTING
         if (runs or isinstance(state.running_effect, Start)) and not state.has_foreign_data:
-            text = json.dumps(self.dynamic.document, indent=1) + "\n"
-            try:
+            async with self._writing:
+                self._is_saved = False
+                text = json.dumps(self.dynamic.document, indent=1) + "\n"
                 await asyncio.to_thread(dynamic_copy.save, self.server.config, text)
-            except Refused as error:
-                log.warning("backups will lack the current dynamic configuration: %s", error)
+                self._is_saved = True
 
     async def before_start(self, standby: bool) -> None:
         """Store a restored backup's configuration, so that the primary starts with it. Raises

@@ -5,11 +5,9 @@ and makes up for a missed or lost one, although the members share no state about
 """
 
 import asyncio
-import logging
 import math
 import time
 from collections.abc import Awaitable, Callable, Coroutine, Mapping
-from contextlib import suppress
 from dataclasses import dataclass, replace
 from functools import partial
 
@@ -22,78 +20,113 @@ from pgregent.backups.messages import BackupTest, VerifyBackup
 from pgregent.backups.repositories.stanza import read_own_stanza, uses_pgbackrest
 from pgregent.backups.service import BackupService
 from pgregent.config.sections.backup import BackupSchedule
-from pgregent.core.errors import Refused, Unavailable
+from pgregent.core.backoff import Backoff
+from pgregent.core.errors import Refused
 from pgregent.core.types.backup_status import BackupWork
-
-log = logging.getLogger("pgregent")
+from pgregent.periodic.runner import Runner
+from pgregent.periodic.work import EXPECTED_ERRORS, Plan, Work
 
 _CHECK_S = 5.0
 _EXCHANGE_S = 300.0
-_FIRST_RETRY_S = 15.0
-_LAST_RETRY_S = 3600.0
+_PAUSES = Backoff(first=15.0, limit=3600.0)
 DueTimes = Mapping[str, float]
 
 
-@dataclass(frozen=True, slots=True)
+@dataclass(slots=True, kw_only=True)
+class _Duty:
+    """The backups or their tests. `do` returns the Unix time at which it wants another call."""
+
+    work: Work
+    keys: tuple[str, ...]
+    do: Callable[[DueTimes], Awaitable[float]]
+    report: Callable[[str], None]
+    situation: object = None
+
+    async def take_turn(self, due: DueTimes) -> None:
+        try:
+            next_at = await self.do(due)
+        except EXPECTED_ERRORS as error:
+            self.report(str(error))
+            raise
+        self.report("")
+        self.work.make_due(after=next_at - time.time())
+
+
+def _plan(name: str) -> Plan:
+    """`doctor` reports a backup that fails or is overdue. Its duration has no limit."""
+    return Plan(
+        name=name, time_limit=math.inf, backoff=_PAUSES, report_after=0.0, has_own_finding=True
+    )
+
+
+@dataclass(slots=True)
 class BackupScheduler:
     node: Node
     server: LocalServer
     jobs: SignedBackup
     schedule: Callable[[], BackupSchedule]
+    _was_primary: bool = True
 
     @property
     def _service(self) -> BackupService:
         return self.jobs.service
 
-    async def run(self) -> None:
-        runs = self._service.runs
-        try:
-            await asyncio.gather(
-                self._repeat("backup", TYPES, runs.take_due, self._report_backup),
-                self._repeat("backup test", ("test",), self._test, self._report_test),
-                self._supervise_tests(),
-            )
-        finally:
-            self.jobs.cancel_tests()
+    def start(self, runner: Runner) -> None:
+        backups = _Duty(
+            work=runner.add(_plan("taking the scheduled backup")),
+            keys=TYPES,
+            do=self._service.runs.take_due,
+            report=self._report_backup,
+        )
+        tests = _Duty(
+            work=runner.add(_plan("running the scheduled backup test")),
+            keys=("test",),
+            do=self._test,
+            report=self._report_test,
+        )
+        clean_up = runner.add(Plan(name="removing an interrupted backup test", time_limit=math.inf))
+        clean_up.start(self._service.remove_leftovers)
 
-    async def _repeat(
-        self,
-        name: str,
-        keys: tuple[str, ...],
-        work: Callable[[DueTimes], Awaitable[float]],
-        report: Callable[[str], None],
-    ) -> None:
-        """Call `work` when a job becomes due, or PostgreSQL or the usable backups have changed, and
-        until it succeeds. It returns the Unix time at which it wants another call."""
-        seen = None
-        next_at = 0.0
-        delay = _FIRST_RETRY_S
-        while True:
-            await asyncio.sleep(_CHECK_S)
-            due = {k: at for k, at in self.schedule().due_times(time.time()).items() if k in keys}
-            if not due:
-                report("")
-            if not due or not self.node.serving:
-                seen = None
-                continue
-            command = self.server.config.parameters.get("archive_command")
-            usable = [one.last_backup for one in self.node.backups.repositories]
-            if (situation := (due, command, self.node.state.process.started_at, usable)) != seen:
-                seen = situation
-                next_at = 0.0
-                delay = _FIRST_RETRY_S
-            if time.monotonic() < next_at:
-                continue
-            try:
-                next_at = await work(due) - time.time() + time.monotonic()
-                report("")
-            except (Refused, Unavailable, OSError) as error:
-                log.warning(
-                    "the scheduled %s failed, and is retried in %d s: %s", name, delay, error
-                )
-                report(str(error))
-                next_at = time.monotonic() + delay
-                delay = min(2 * delay, _LAST_RETRY_S)
+        async def look() -> None:
+            self._cancel_tests_after_promotion()
+            self._start_if_due(backups)
+            self._start_if_due(tests)
+            if clean_up.has_failed:
+                clean_up.start(self._service.remove_leftovers)
+
+        runner.repeat(
+            Plan(name="following the backups' schedule", interval=_CHECK_S, delay=_CHECK_S), look
+        )
+        name = "exchanging the results of backup tests"
+        plan = Plan(name=name, interval=_EXCHANGE_S, delay=_CHECK_S, time_limit=_EXCHANGE_S)
+        runner.repeat(plan, self._exchange)
+        for cancel in (
+            backups.work.cancel,
+            tests.work.cancel,
+            clean_up.cancel,
+            self.jobs.cancel_tests,
+        ):
+            runner.at_end(cancel)
+
+    def _start_if_due(self, duty: _Duty) -> None:
+        """A turn is also due when PostgreSQL or the usable backups have changed."""
+        if duty.work.is_running:
+            return
+        due = {k: at for k, at in self.schedule().due_times(time.time()).items() if k in duty.keys}
+        if not due:
+            duty.report("")
+        if not due or not self.node.serving:
+            duty.situation = None
+            duty.work.forget_failures()
+            return
+        command = self.server.config.parameters.get("archive_command")
+        usable = [one.last_backup for one in self.node.backups.repositories]
+        situation = (due, command, self.node.state.process.started_at, usable)
+        if situation != duty.situation:
+            duty.situation = situation
+            duty.work.forget_failures()
+            duty.work.make_due()
+        duty.work.start_if_due(duty.take_turn, due)
 
     def _report_backup(self, error: str) -> None:
         self._set_work(replace(self.node.backups.work, backup_error=error))
@@ -111,12 +144,12 @@ class BackupScheduler:
         system_id = self._service.system_id
         read = partial(read_own_stanza, self.server.config, system_id)
         if not (await in_own_loop(self.server.config.data_dir, read)).backups_of(system_id):
-            return time.time() + _FIRST_RETRY_S  # `doctor` reports that as no_backup.
+            return time.time() + _PAUSES.first  # `doctor` reports that as no_backup.
         name, work = self._test_on_a_member()
         began = time.time()
         test = asyncio.create_task(work)
         try:
-            while not (await asyncio.wait({test}, timeout=_LAST_RETRY_S))[0]:
+            while not (await asyncio.wait({test}, timeout=_PAUSES.limit))[0]:
                 if self.schedule().due_times(time.time()).get("test", 0.0) > began:
                     self._report_test(f"the previous one is still running on {name}")
             test.result()
@@ -134,21 +167,16 @@ class BackupScheduler:
         tester = max(standbys, key=lambda peer: peer.incarnation.name)
         return tester.incarnation.name, self._service.run_on(tester.api_url, VerifyBackup)
 
-    async def _supervise_tests(self) -> None:
-        """End a test when its standby is promoted, and fetch what other members know of backups."""
-        try:
-            await self._service.remove_leftovers()
-        except (Refused, Unavailable, OSError) as error:
-            log.warning("could not remove the copy of an interrupted backup test: %s", error)
-        was_primary = True
-        exchange_at = 0.0
-        while True:
-            if self.node.state.is_primary and not was_primary:
-                self.jobs.cancel_tests()
-            was_primary = self.node.state.is_primary or self.node.state.register is None
-            await asyncio.sleep(_CHECK_S)
-            if time.monotonic() >= exchange_at and uses_pgbackrest(self.server.config):
-                exchange_at = time.monotonic() + _EXCHANGE_S
-                with suppress(Refused):
-                    await self._service.exchange_results()
+    def _cancel_tests_after_promotion(self) -> None:
+        state = self.node.state
+        if state.is_primary and not self._was_primary:
+            self.jobs.cancel_tests()
+        self._was_primary = state.is_primary or state.register is None
+
+    async def _exchange(self) -> None:
+        """Fetch what other members know of backups."""
+        if uses_pgbackrest(self.server.config):
+            try:
+                await self._service.exchange_results()
+            finally:
                 await self._service.fetch_directories()

@@ -45,17 +45,23 @@ T = TypeVar("T")
 
 
 class BackupService:
-    """Methods raise Refused and Unavailable."""
+    """Methods raise Refused and Unavailable. So does `require_own_archive`, unless the cluster may
+    write to its repositories."""
 
-    def __init__(self, node: Node, server: LocalServer, client: SignedClient) -> None:
+    def __init__(
+        self,
+        node: Node,
+        server: LocalServer,
+        client: SignedClient,
+        require_own_archive: Callable[[], Awaitable[None]],
+    ) -> None:
+        self._require_own_archive = require_own_archive
         self._node = node
         self._server = server
         self._client = client
         self._saving = asyncio.Lock()
         self._copy = asyncio.Lock()
         self.runs = BackupRuns(node, server, self._before_writing)
-        self.require_own_archive: Callable[[], Awaitable[None]] = partial(asyncio.sleep, 0)
-        """Raises Refused or Unavailable unless the cluster may write to its repositories."""
 
     @property
     def system_id(self) -> str:
@@ -110,7 +116,7 @@ class BackupService:
 
     async def _before_writing(self) -> None:
         await self.fetch_directories()
-        await self.require_own_archive()
+        await self._require_own_archive()
 
     async def archive(self, progress: Progress) -> ArchivedWal:
         config = self._server.config

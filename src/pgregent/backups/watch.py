@@ -25,6 +25,8 @@ from pgregent.core.types.backup_status import (
     RepositoryStatus,
     RepositoryView,
 )
+from pgregent.periodic.runner import Runner
+from pgregent.periodic.work import Plan
 from pgregent.ports.time_limits import time_limit
 
 FIRST_AFTER_S = 10.0
@@ -62,11 +64,9 @@ class BackupWatch:
         self._situation: _Situation | None = None
         self._found = BackupStatus()
 
-    async def run(self) -> None:
-        await asyncio.sleep(FIRST_AFTER_S)
-        while True:
-            await self.refresh(REPOSITORY_EVERY_S)
-            await asyncio.sleep(ARCHIVER_EVERY_S)
+    def start(self, runner: Runner) -> None:
+        plan = Plan(name="reading the backups", interval=ARCHIVER_EVERY_S, delay=FIRST_AFTER_S)
+        runner.repeat(plan, lambda: self.refresh(REPOSITORY_EVERY_S))
 
     async def refresh(self, max_age: float = 0.0) -> BackupStatus:
         """Read the repository too, unless that was done in the last `max_age` seconds."""

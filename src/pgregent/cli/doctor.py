@@ -3,7 +3,7 @@
 import asyncio
 import traceback
 from collections import Counter
-from collections.abc import Iterator
+from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import asdict
 from typing import Any
 
@@ -25,6 +25,7 @@ from pgregent.core.reports.finding_kinds import (
 from pgregent.doctor.examine import examine
 from pgregent.doctor.findings import format_list
 from pgregent.doctor.report import Report, build_report
+from pgregent.periodic.status import WorkStatus
 
 EXIT_CODES = {OK: 0, WARNING: 1, CRITICAL: 2, UNKNOWN: 3}
 
@@ -62,7 +63,8 @@ class _Plugin(click.Command):
     metavar="KIND",
     help="Omit the findings of this kind. May be repeated; adds to pgregent.doctor.ignore.",
 )
-def command(target: Target, form: str, ignore: tuple[str, ...]) -> None:
+@click.option("--work", is_flag=True, help="Also list each agent's background work.")
+def command(target: Target, form: str, ignore: tuple[str, ...], work: bool) -> None:
     """Find risks to the cluster's data and availability.
 
     Checks redundancy, lag, the archive, backups, slots, disks, certificates, the DCS, versions,
@@ -83,10 +85,14 @@ def command(target: Target, form: str, ignore: tuple[str, ...]) -> None:
     findings, cluster = asyncio.run(examine(target.agents, target.key(), target.tls))
     report = build_report(target.scope, findings, cluster, ignore)
     tolerance = (poll_agents(target).best or {}).get("tolerance") or None
+    listed = {name: one.work for name, one in cluster.facts.items()} if work and cluster else {}
     if form == "json":
-        print_json({**asdict(report), "tolerance": tolerance})
+        by_member = {name: [*map(asdict, own)] for name, own in listed.items()}
+        print_json(
+            {**asdict(report), "tolerance": tolerance, **({"work": by_member} if work else {})}
+        )
     else:
-        click.echo("\n".join(_lines(report, tolerance)))
+        click.echo("\n".join((*_lines(report, tolerance), *_work_lines(listed))))
     raise SystemExit(EXIT_CODES[report.status])
 
 
@@ -110,3 +116,16 @@ def _lines(report: Report, tolerance: str | None) -> Iterator[str]:
     for (severity, kind, text, remedy), names in members.items():
         where = f"{', '.join(names)}: " if names else ""
         yield f"\n{severity}: {where}{text} [{kind}]\n  remedy: {remedy}"
+
+
+def _work_lines(listed: Mapping[str, Sequence[WorkStatus]]) -> Iterator[str]:
+    for name, own in sorted(listed.items()):
+        yield f"\nbackground work of {name}:"
+        if not own:
+            yield "  unknown: its agent does not answer, or is of an older release"
+        for one in own:
+            last = "no turn has ended yet"
+            if one.ended_ago is not None:
+                result = f"failed: {one.error}" if one.error else "succeeded"
+                last = f"{one.ended_ago:.0f} s ago, a turn of {one.took:.2f} s {result}"
+            yield f"  {one.state:8} {one.name}: {last}"

@@ -106,6 +106,9 @@ async def _run(
             config, dynamic, Path(chosen.bin_dir) if chosen else bin_dir, None
         )
 
+    async def check(dynamic: Dcs, current: Dcs) -> None:
+        await check_configuration(in_use(dynamic), in_use(current))
+
     store = StateFile(state_dir)
     durable = store.load(config.name)
     dcs = await open_dcs(config, config.name, skip_dns=is_guard_running(state_dir), is_agent=True)
@@ -118,7 +121,7 @@ async def _run(
             f"{config.dcs_path}/config",
             state_dir,
             initial_dynamic_config(config) if known is None else config.bootstrap.dcs,
-            lambda dynamic: check_configuration(in_use(dynamic), in_use(dynamic_config.current)),
+            lambda dynamic: check(dynamic, dynamic_config.current),
         )
         # The data directory of a server that is not running may be another cluster's backup.
         spare = config.postgresql.data_dir / dynamic_copy.COPY_FILE if guarded else None
@@ -152,6 +155,7 @@ async def _run(
             dcs=dcs,
             on_address=address_publisher(state, keys(config), at_start.entries),
             load_config=load_config,
+            check_dynamic=check,
         )
     finally:
         await dcs.close()

@@ -1,5 +1,7 @@
 """Connects an agent's loop, adapters and REST endpoints, and runs them until the agent ends."""
 
+# ruff: noqa: PLW0108
+
 import asyncio
 import os
 import signal
@@ -13,6 +15,7 @@ from pgregent.adapters import dns
 from pgregent.adapters.clock import BoottimeClock
 from pgregent.adapters.peers.channel import PeerChannel
 from pgregent.adapters.peers.introductions import Introducer
+from pgregent.adapters.postgres.hooks import ServerHooks
 from pgregent.adapters.postgres.queries.unlogged import find_unlogged_tables
 from pgregent.adapters.postgres.server import LocalServer
 from pgregent.adapters.postgres.server_config import ServerConfig
@@ -29,11 +32,12 @@ from pgregent.agent.open_dcs import keep_etcd_compact, keys
 from pgregent.agent.patroni_keys.failover_key import FailoverKey
 from pgregent.agent.patroni_keys.writer import PatroniKeyWriter, patroni_key_writer
 from pgregent.agent.reload import Reload
-from pgregent.agent.saved_key import keep_key_saved, open_keyring
+from pgregent.agent.saved_key import KeySaver, open_keyring
 from pgregent.agent.settings import build_settings
 from pgregent.agent.state_file import StateFile
 from pgregent.agent.unapplied import check_change
 from pgregent.api import server as rest
+from pgregent.api.access import Access
 from pgregent.api.events import Events
 from pgregent.api.forward import SignedClient
 from pgregent.api.node import Node
@@ -53,7 +57,9 @@ from pgregent.backups.restore import cut_over
 from pgregent.backups.restore.endpoints import SignedRestore
 from pgregent.backups.saved_config import BackupConfig
 from pgregent.backups.schedule import BackupScheduler
+from pgregent.backups.service import BackupService
 from pgregent.backups.watch import BackupWatch
+from pgregent.config.dynamic import Dcs
 from pgregent.config.load import Loaded
 from pgregent.config.schema import AgentConfig
 from pgregent.core.errors import Refused
@@ -63,7 +69,6 @@ from pgregent.core.synchronous.site_problems import settings_refusal
 from pgregent.core.types.observation import PgState
 from pgregent.daemon import routes as app
 from pgregent.daemon.apply_config import RunningMember
-from pgregent.daemon.background import BackgroundTasks
 from pgregent.daemon.start_checks import check_scope_unused
 from pgregent.doctor.dcs_health import DcsHealth
 from pgregent.doctor.member import ExaminedMember
@@ -71,8 +76,8 @@ from pgregent.doctor.probes.start import find_obstacle
 from pgregent.doctor.regular import RegularChecks
 from pgregent.messages.status import ProcessIds
 from pgregent.periodic.runner import Runner
+from pgregent.periodic.work import Plan
 from pgregent.ports import dcs as port
-from pgregent.ports.keyring import Key
 from pgregent.ports.peers import Introduction
 from pgregent.upgrade.endpoints import SignedUpgrade, fetch_bundle
 from pgregent.upgrade.steps.upgrader import Upgrader
@@ -87,7 +92,7 @@ STARTED_AFTER_S = 5.0
 
 async def serve(
     config: AgentConfig,
-    dynamic_config: DynamicConfig,
+    loaded: DynamicConfig,
     state: State,
     *,
     store: StateFile,
@@ -95,18 +100,46 @@ async def serve(
     dcs: port.Dcs,
     on_address: Callable[[Server | None], None],
     load_config: Callable[[], Loaded],
+    check_dynamic: Callable[[Dcs, Dcs], Awaitable[None]],
 ) -> None:
-    """Run the agent and its background tasks until the agent exits."""
+    """Run the agent and its background work until the agent exits. `check_dynamic` gets a new and
+    the current dynamic configuration. A lambda stands for a part that is constructed later."""
     clock = BoottimeClock()
     events = EventLog(server_config.state_dir / "events.jsonl", config.name, clock.epoch)
     key = open_keyring(config, server_config.state_dir, load_config)
     tls = client_context(config.restapi, config.ctl)
     runner = Runner()
-    server = LocalServer(server_config, events.set_aside, config.pgregent.lease)
     forward = SignedClient(key, tls)
-    server.on_address = on_address
+
+    def why_unsuitable(new: Dcs) -> str:
+        return settings_refusal(state, build_settings(reload.config, new))
+
+    dynamic_config: DynamicConfig = loaded.for_running_agent(
+        lambda new: check_dynamic(new, dynamic_config.current),
+        why_unsuitable=why_unsuitable,
+        on_saved=lambda: backup_config.save(),
+    )
+    hooks = ServerHooks(
+        on_address=on_address,
+        on_set_aside=events.set_aside,
+        before_start=lambda standby: backup_config.before_start(standby),
+        must_hold_wal=lambda wanted: archive_guard.must_hold(wanted),
+        agent_problems=lambda: archive_guard.problems,
+        fetch_wal=partial(fetch_wal, forward),
+        cut_over=cut_over.set_aside,
+        restored_bin_dir=cut_over.restored_bin_dir,
+        request_restart=lambda why: _restart_standby(agent, why),
+        restart_agent=lambda: agent.post(RestartAgent()),
+        find_password_obstacle=lambda user, new: passwords.find_obstacle(node, forward, user, new),
+        awaits_promotion=partial(_awaits_promotion, state),
+    )
+    server = LocalServer(server_config, hooks, runner, config.pgregent.lease)
+    channel = PeerChannel(config.name, key, lambda event: agent.on_peer(event), tls=tls)
+    introducer = Introducer(
+        Introduction(member=config.name, api_url=state.settings.api_url), key, tls
+    )
     upgrader = Upgrader(server, partial(fetch_bundle, forward))
-    agent = Agent(
+    agent: Agent = Agent(
         state,
         upgrades=upgrader,
         store=store,
@@ -117,10 +150,14 @@ async def serve(
         announce=events.announce,
         before_step=events.observe,
         check_unused=partial(check_scope_unused, config, dcs),
+        peers=channel,
+        introducer=introducer,
+        on_heartbeat=lambda record: gates.on_heartbeat(record),
     )
-    channel = PeerChannel(config.name, key, agent.on_peer, tls=tls)
-    introducer = _introduce_to_peers(config, agent, key, tls)
-    node = Node(
+    agent.set_configured_peers(
+        {n: (a.host, a.port) for n, a in config.pgregent.peers.items() if n != config.name}
+    )
+    node: Node = Node(
         state=state,
         scope=config.scope,
         clock=clock.now,
@@ -128,17 +165,16 @@ async def serve(
         slots=lambda: server.slots.kept,
         upgrade_step=lambda: upgrader.step,
         dcs_survey=dcs_survey(config, dcs),
+        gates=lambda: gates.gates,
     )
+    gates = RouteStream(node)
     access = build_access(config, agent, key, [a.host for a in config.pgregent.peers.values()])
     port_tls = server_context(config.restapi)
     callbacks = Callbacks(state, config.scope, config.postgresql.callbacks)
     member = RunningMember(node, access, key, (port_tls, tls), server, callbacks)
     member.apply(config, dynamic_config.current)
     reload = Reload(config, dynamic_config.current, load_config, member)
-    dynamic_config.why_unsuitable = lambda new: settings_refusal(
-        state, build_settings(reload.config, new)
-    )
-    backup_config = BackupConfig.attach(dynamic_config, server, state, reload.apply_dynamic)
+    backup_config = BackupConfig(dynamic_config, server, state, reload.apply_dynamic)
     failover = FailoverKey(
         dcs,
         f"{config.dcs_path}/failover",
@@ -158,13 +194,15 @@ async def serve(
         state, agent.post, forward.switchover, failover, cache.wait_for_candidates
     )
     watch = BackupWatch(server, node, is_playground=config.local is not None)
-    backup_jobs = SignedBackup(node, server, forward)
-    cluster_keys = ClusterKeys(dcs=dcs, namespace=config.namespace, scope=config.scope)
-    archive_guard = ArchiveGuard.attach(node, server, backup_jobs.service, cluster_keys)
+    archive_guard = ArchiveGuard(
+        node, server, ClusterKeys(dcs=dcs, namespace=config.namespace, scope=config.scope)
+    )
+    backup_jobs = SignedBackup(BackupService(node, server, forward, archive_guard.require_own), key)
     examined = ExaminedMember(
         agent=agent,
         node=node,
         server=server,
+        runner=runner,
         access=access,
         backups=watch,
         config_at_start=config,
@@ -188,7 +226,7 @@ async def serve(
         archive_guard=archive_guard,
         restore=SignedRestore(node, key, server, agent.post),
         promotion=(promotion := SignedPromotion(node, key, server, agent.post)),
-        gates=(gates := RouteStream(node)),
+        gates=gates,
         cache=cache,
         tls=tls,
         processes=partial(_processes, server),
@@ -205,43 +243,46 @@ async def serve(
         rest.application([*channel.routes(), *routes], access), config, port_tls
     )
     await channel.start()
-    _set_server_callbacks(server, agent, node, forward)
-    agent.on_heartbeat = gates.on_heartbeat
-    agent.peers = channel
+    await introducer.start()
     _handle_signals(agent, reload)
-    tasks = BackgroundTasks(
-        dynamic_config.watch(reload.apply_dynamic),
-        introducer.run(),
-        reload.run(),
-        callbacks.run(agent.unsettled),
-        restarts.run(),
-        failover.watch(),
-        failover.run(),
-        site.run(),
-        gates.run(),
-        promotion.run(),
-        BackupScheduler(node, server, backup_jobs, lambda: reload.config.pgregent.backup).run(),
-        keep_key_saved(key, server_config.state_dir, state, tls),
-        watch_certificates(config, server, node),
-        watch.run(),
-        warmer.run(),
-        AutovacuumKeeper(node, lambda: server.config, warmer.settings).run(),
-        archive_guard.run(),
-        RegularChecks(examined, node, key, tls).run(),
-        dns.prefetch_forever(access.members),
-        *([keep_etcd_compact(config.etcd3)] if config.etcd3 and config.etcd3.compact else []),
-        *([keeper.run(agent.unsettled)] if keeper is not None else []),
-        once=_finish_start(backup_config),
-    )
-    server.agent_problems = lambda: (*archive_guard.problems, *tasks.problems, *runner.problems)
+    for name, task in {
+        "watching the dynamic configuration": partial(dynamic_config.watch, reload.apply_dynamic),
+        "running the callbacks": partial(callbacks.run, agent.unsettled),
+        "sending routes to gates": gates.run,
+    }.items():
+        runner.keep_running(name, task)
+    for part in (
+        reload,
+        restarts,
+        failover,
+        site,
+        promotion,
+        watch,
+        archive_guard,
+        backup_config,
+        BackupScheduler(node, server, backup_jobs, lambda: reload.config.pgregent.backup),
+        KeySaver(key, server_config.state_dir, state, tls),
+    ):
+        part.start(runner)
+    RegularChecks(runner, examined, node, key, tls).start()
+    _start_upkeep(runner, config, server, node, access)
+    if keeper is not None:
+        keeper.start(runner, agent.unsettled)
+    runner.keep_running("warming the cache", warmer.run)
+
+    autovacuum = AutovacuumKeeper(node, lambda: server.config, warmer.settings)
+    runner.keep_running("making up for lost statistics", autovacuum.run)
     await _run(
-        agent, tasks, keeper, closers=(runner.end, channel.close, listener.cleanup, callbacks.close)
+        agent,
+        runner,
+        keeper,
+        closers=(introducer.close, channel.close, listener.cleanup, callbacks.close),
     )
 
 
 async def _run(
     agent: Agent,
-    tasks: BackgroundTasks,
+    runner: Runner,
     keeper: PatroniKeyWriter | None,
     *,
     closers: Sequence[Callable[[], Awaitable[None]]],
@@ -251,7 +292,7 @@ async def _run(
         await agent.dcs.flush_member_key()
     finally:
         # A task that is still writing could recreate a key that keeper.remove_keys() removes.
-        await tasks.end()
+        await runner.end()
         if keeper is not None:
             await keeper.remove_keys()
         for close in closers:
@@ -259,26 +300,25 @@ async def _run(
         await agent.close()
 
 
-def _introduce_to_peers(
-    config: AgentConfig, agent: Agent, key: Key, tls: ssl.SSLContext | None
-) -> Introducer:
-    introduction = Introduction(member=config.name, api_url=agent.state.settings.api_url)
-    introducer = agent.introducer = Introducer(introduction, key, tls)
-    agent.set_configured_peers(
-        {n: (a.host, a.port) for n, a in config.pgregent.peers.items() if n != config.name}
-    )
-    return introducer
+def _start_upkeep(
+    runner: Runner, config: AgentConfig, server: LocalServer, node: Node, access: Access
+) -> None:
+    """Start the work that belongs to no other part."""
+
+    async def prefetch() -> None:
+        dns.prefetch(access.members())
+
+    plan = Plan(name="looking up the members' names", interval=dns.PREFETCH_EVERY_S)
+    runner.repeat(plan, prefetch)
+    watch_certificates(runner, config, server, node)
+    if config.etcd3 and config.etcd3.compact:
+        keep_etcd_compact(runner, config.etcd3)
+    asyncio.get_running_loop().call_later(STARTED_AFTER_S, release_free_memory)
 
 
 def _processes(server: LocalServer) -> ProcessIds:
     guard, postmaster = server.processes()
     return {"agent": os.getpid(), "guard": guard, "postmaster": postmaster}
-
-
-async def _finish_start(backup_config: BackupConfig) -> None:
-    await asyncio.sleep(STARTED_AFTER_S)
-    await backup_config.save()  # This agent may have taken over a running server.
-    release_free_memory()
 
 
 async def _listen(
@@ -294,18 +334,6 @@ async def _listen(
             f"restapi.listen: could not listen on {listen}: {error.strerror}", "cannot_listen"
         ) from error
     return runner
-
-
-def _set_server_callbacks(
-    server: LocalServer, agent: Agent, node: Node, forward: SignedClient
-) -> None:
-    server.passwords.find_obstacle = partial(passwords.find_obstacle, node, forward)
-    server.fetch_wal = partial(fetch_wal, forward)
-    server.cut_over = cut_over.set_aside
-    server.restored_bin_dir = cut_over.restored_bin_dir
-    server.request_restart = partial(_restart_standby, agent)
-    server.storage.restart_agent = lambda: agent.post(RestartAgent())
-    server.tuning.awaits_promotion = partial(_awaits_promotion, agent.state)
 
 
 def _awaits_promotion(state: State) -> bool:

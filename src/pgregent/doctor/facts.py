@@ -14,6 +14,7 @@ from pgregent.core.types.register import Register
 from pgregent.core.types.warmup_status import WarmupStatus
 from pgregent.doctor.probe_results import Probes
 from pgregent.messages.status import MemberStatus, ProblemStatus, Status
+from pgregent.periodic.status import WorkStatus
 from pgregent.ports.health import DcsFacts, Disk
 from pgregent.ports.unchecked import Unchecked
 
@@ -117,6 +118,8 @@ class Facts:
     """For how long this agent has known of a backup, and of a schedule for tests, but of no result.
     None if it does not wait for the first test."""
     warmup: WarmupStatus = field(default_factory=WarmupStatus)
+    work: tuple[WorkStatus, ...] = ()
+    """The agent's background work; not in the answer to the regular checks."""
     gates: tuple[GateStatus, ...] = ()
     has_all_gates: bool = False
     """True once the agent has run for so long that every gate that reaches it has subscribed."""

@@ -28,6 +28,7 @@ from pgregent.doctor.dcs_health import DcsHealth
 from pgregent.doctor.facts import Facts
 from pgregent.doctor.probe_results import Probes
 from pgregent.doctor.probes.rotation import Rotation
+from pgregent.periodic.runner import Runner
 from pgregent.ports.unchecked import Unchecked
 
 OVERDUE_S = 600.0
@@ -44,6 +45,7 @@ class ExaminedMember:
     agent: Agent
     node: Node
     server: LocalServer
+    runner: Runner
     access: Access
     backups: BackupWatch
     config_at_start: AgentConfig
@@ -69,7 +71,7 @@ class ExaminedMember:
     async def current_facts(self) -> Facts:
         """Return the facts, after reading the backup repository again."""
         facts, backups = await asyncio.gather(self._gathering.get(), self.backups.refresh())
-        return self._with_backups(facts, backups)
+        return self._with_backups(replace(facts, work=self.runner.statuses), backups)
 
     async def regular_facts(self) -> Facts:
         """Return the facts with the last probes. The backup repository is read only seldom."""

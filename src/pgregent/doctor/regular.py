@@ -7,7 +7,6 @@ probes only its own member, and passes the results on with its facts.
 
 import asyncio
 import importlib
-import logging
 import ssl
 import time
 import zlib
@@ -15,11 +14,12 @@ from dataclasses import replace
 
 from pgregent.api.node import Node
 from pgregent.core import codec
-from pgregent.core.errors import Refused
 from pgregent.core.types.check_results import CheckResults
 from pgregent.doctor.facts import Cluster
 from pgregent.doctor.member import ExaminedMember
 from pgregent.doctor.probe_results import Probes
+from pgregent.periodic.runner import Runner
+from pgregent.periodic.work import Plan
 from pgregent.ports.keyring import Key
 from pgregent.ports.time_limits import time_limit
 
@@ -29,15 +29,20 @@ FIRST_PROBES_AFTER_TURNS = 2
 """A member that has just started is still busy with recovery, and its start needs no trial."""
 CHECKS_S = 30.0
 """More seconds than the time limits of one examination add up to."""
-
-log = logging.getLogger("pgregent")
+PROBES_S = 1800.0
+"""Seconds after which the probes count as hanging."""
 
 
 class RegularChecks:
     """Keeps `Node.checks` up to date, and starts the member's probes when they are due."""
 
     def __init__(
-        self, member: ExaminedMember, node: Node, key: Key, tls: ssl.SSLContext | None
+        self,
+        runner: Runner,
+        member: ExaminedMember,
+        node: Node,
+        key: Key,
+        tls: ssl.SSLContext | None,
     ) -> None:
         self._member = member
         self._node = node
@@ -45,29 +50,18 @@ class RegularChecks:
         self._tls = tls
         self._known: dict[str, Probes] = {}
         """Each member's last probes. They outlast the loss and the restart of its agent."""
-        self._probing: asyncio.Task[None] | None = None
+        self._runner = runner
+        self._probing = runner.add(Plan(name="probing this member", time_limit=PROBES_S))
         self._probed_term = -1
         self._probed_at = float("-inf")
         self._repeats = 0
         """How many probes in a row have followed one that had findings."""
 
-    async def run(self) -> None:
-        await asyncio.sleep(min(FIRST_AFTER_S, self._member.settings.interval))
-        # This reads dozens of files, so it happens neither at the start nor on the event loop.
-        for module in ("examine", "probe_schedule", "public"):
-            await asyncio.to_thread(importlib.import_module, f"pgregent.doctor.{module}")
-        try:
-            while True:
-                try:
-                    await self._check()
-                except Refused as refused:
-                    log.warning("could not check the cluster: %s", refused)
-                except Exception:
-                    log.exception("could not check the cluster because of a bug in pgregent")
-                await self._wait_for_next_turn()
-        finally:
-            if self._probing is not None:
-                self._probing.cancel()
+    def start(self) -> None:
+        delay = min(FIRST_AFTER_S, self._member.settings.interval)
+        plan = Plan(name="checking the cluster", delay=delay, time_limit=4 * CHECKS_S)
+        self._runner.repeat(plan, self._check, self._wait_for_next_turn)
+        self._runner.at_end(self._probing.cancel)
 
     async def _wait_for_next_turn(self) -> None:
         """The scope shifts the turns, so that clusters do not all ask a shared DCS at once."""
@@ -77,6 +71,9 @@ class RegularChecks:
         await asyncio.sleep(pause if pause > interval / 4 else pause + interval)
 
     async def _check(self) -> None:
+        # This reads dozens of files, so it happens neither at the start nor on the event loop.
+        for module in ("examine", "probe_schedule", "public"):
+            await asyncio.to_thread(importlib.import_module, f"pgregent.doctor.{module}")
         from pgregent.doctor.examine import examine_regularly
         from pgregent.doctor.public import public_labels
 
@@ -96,10 +93,9 @@ class RegularChecks:
         from pgregent.doctor import probe_schedule
 
         state = self._node.state
-        is_probing = self._probing is not None and not self._probing.done()
         settings = self._member.settings
         is_new = state.now - state.started_at < FIRST_PROBES_AFTER_TURNS * settings.interval
-        if is_probing or is_new or not probe_schedule.may_probe(state, cluster):
+        if self._probing.is_running or is_new or not probe_schedule.may_probe(state, cluster):
             return
         name = state.me.name
         if (own := self._member.latest_probes) is not None:
@@ -116,10 +112,4 @@ class RegularChecks:
             self._repeats = self._repeats + 1 if has_findings else 0
             self._probed_term = term
             self._probed_at = self._node.clock()
-            self._probing = asyncio.create_task(self._probe())
-
-    async def _probe(self) -> None:
-        try:
-            await self._member.renew_probes()
-        except Exception:
-            log.exception("could not probe this member because of a bug in pgregent")
+            self._probing.start(self._member.renew_probes)

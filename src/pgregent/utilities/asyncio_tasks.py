@@ -1,12 +1,11 @@
-"""Background tasks, polling loops, and the thread for file operations."""
+"""The clock, polling loops, and the thread for file operations."""
 
 import asyncio
-import math
 import time
-from collections.abc import Callable, Coroutine
+from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
 from functools import partial
-from typing import Any, ParamSpec, Self, TypeVar
+from typing import ParamSpec, Self, TypeVar
 
 POLL_INTERVAL = 0.005
 """Seconds between the rounds of a loop that a failover waits for."""
@@ -18,37 +17,6 @@ T = TypeVar("T")
 def now() -> float:
     """Return CLOCK_BOOTTIME in seconds, which keeps running while the machine is suspended."""
     return time.clock_gettime(time.CLOCK_BOOTTIME)
-
-
-class Job:
-    """One kind of background work, of which at most one task runs."""
-
-    def __init__(self) -> None:
-        self._task: asyncio.Task[object] | None = None
-        self.started_at = -math.inf
-
-    @property
-    def is_running(self) -> bool:
-        return self._task is not None and not self._task.done()
-
-    def start(
-        self, work: Callable[P, Coroutine[Any, Any, object]], *args: P.args, **kwargs: P.kwargs
-    ) -> None:
-        """Start a task, unless one is running."""
-        if not self.is_running:
-            self._task = asyncio.create_task(work(*args, **kwargs))
-            self.started_at = now()
-
-    def is_due(self, interval: float) -> bool:
-        """True if no task runs, and none has started within `interval` seconds."""
-        return not self.is_running and now() - self.started_at >= interval
-
-    def cancel(self) -> None:
-        """Cancel the task. The next one is due at once."""
-        if self._task is not None:
-            self._task.cancel()
-        self._task = None
-        self.started_at = -math.inf
 
 
 class Poll:

@@ -16,6 +16,8 @@ from pgregent.api.node import Node
 from pgregent.api.patroni_documents import version_of
 from pgregent.api.query_peers import query_peers
 from pgregent.api.server import read_routes
+from pgregent.periodic.runner import Runner
+from pgregent.periodic.work import Plan
 from pgregent.web_page import member_actions
 from pgregent.web_page.last_hour import LastHour
 from pgregent.web_page.streams import Streams
@@ -107,23 +109,16 @@ class Site:
         events = self._events.routes()
         return [*page, stream, *self._actions, *files, *events]
 
-    async def run(self) -> None:
-        """Update the pages until cancelled, then close their connections."""
-        polling = asyncio.create_task(self._poll_peers())
-        sending = asyncio.create_task(self._send_changes())
-        surveying = asyncio.create_task(self._survey_dcs())
-        try:
-            while True:
-                self._streams.send("now", self._hour.sample())
-                await asyncio.sleep(1.0)
-                for task in (sending, surveying):
-                    if task.done():
-                        task.result()
-        finally:
-            polling.cancel()
-            sending.cancel()
-            surveying.cancel()
-            self._streams.close()
+    def start(self, runner: Runner) -> None:
+        """Update the pages until the runner ends, then close their connections."""
+        runner.repeat(Plan(name="sampling the web page's chart", interval=1.0), self._sample)
+        runner.keep_running("sending changes to web pages", self._send_changes)
+        runner.keep_running("asking the DCS for web pages", self._survey_dcs)
+        runner.keep_running("asking the other members for web pages", self._poll_peers)
+        runner.at_end(self._streams.close)
+
+    async def _sample(self) -> None:
+        self._streams.send("now", self._hour.sample())
 
     async def _send_changes(self) -> None:
         """Send each change of the cluster while a page is open."""

@@ -110,20 +110,17 @@ async def test_commits_wait_again_under_new_names(bin_dir: Path, is_strict: bool
         await waiting
 
 
-async def test_after_a_refused_login_commits_wait_only_for_the_checkpoint(
-    bin_dir: Path, caplog: pytest.LogCaptureFixture
-) -> None:
+async def test_after_a_refused_login_commits_wait_only_for_the_checkpoint(bin_dir: Path) -> None:
     async with real_trio(bin_dir) as trio:
         n1, n2, n3 = await real_standbys(trio)
         await run(n1, f'ALTER ROLE "{n1.config.replication.user}" NOLOGIN')
 
-        async def is_logged() -> bool:
-            await n1.observe()
-            return "could not release the commits" in caplog.text
+        async def is_reported() -> bool:
+            return any(one.kind == "work_failing" for one in (await n1.observe()).problems)
 
         async with alone_in_a_checkpoint(n1, n2, n3):
             waiting = asyncio.create_task(commit(n1))
-            await pg.eventually("the failure is logged", is_logged)
+            await pg.eventually("the failure is reported", is_reported)
             assert await shown(n1, NAMES_ARE_EMPTY)
             assert not waiting.done()
         await waiting

@@ -50,7 +50,9 @@ def monitor(config: ServerConfig, monkeypatch: pytest.MonkeyPatch) -> Iterator[S
     monkeypatch.setattr(monitor_module, "CHECK_EVERY", 0.01)
     monkeypatch.setattr(monitor_module, "HANGS_AFTER", 0.02)
     monkeypatch.setattr(monitor_module, "BRIEFLY", LIMIT_S)
-    monitor = StorageMonitor(cast(Observer, SimpleNamespace(config=config, postmaster=1)))
+    monitor = StorageMonitor(
+        cast(Observer, SimpleNamespace(config=config, postmaster=1)), lambda: None
+    )
     yield monitor
     monitor.close()
 

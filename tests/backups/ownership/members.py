@@ -1,6 +1,5 @@
 """Builds members whose agents check their archive. They have files and a DCS, but no server."""
 
-import asyncio
 import json
 import shlex
 import shutil
@@ -10,19 +9,19 @@ from contextlib import asynccontextmanager
 from dataclasses import replace
 from datetime import UTC, datetime
 from pathlib import Path
-from types import SimpleNamespace
-from typing import Any, cast
+from typing import Any
 
-from pgregent.adapters.postgres.server import LocalServer
 from pgregent.adapters.postgres.server_config import ServerConfig
 from pgregent.adapters.postgres.sql import Credentials
 from pgregent.backups.ownership.cluster_keys import ClusterKeys
 from pgregent.backups.ownership.guard import ArchiveGuard
 from pgregent.core.state import State
+from pgregent.periodic.runner import Runner
 from pgregent.utilities.timeline_history import with_takeover
 from tests.rigs.api.members import LOOPBACK, N1, STANDBY, node, primary, with_register
 from tests.rigs.api.members import state as state_of
 from tests.rigs.dcs.memory_dcs import MemoryDcs
+from tests.rigs.postgresql.alone import replace_hooks, server_alone
 
 SYSTEM_ID = 22
 
@@ -85,14 +84,14 @@ class Member:
             user=None,
             parameters={"archive_mode": "on", "archive_command": command, **parameters},
         )
-        self._server = LocalServer(config, lambda *_: None)
-        self._backups = cast(Any, SimpleNamespace())
+        self._server = server_alone(config)
         durable = state.durable
         if not self._has_run:
             state.durable = replace(durable, register=None)
         keys = ClusterKeys(dcs=self.dcs, namespace="/service", scope=self.scope)
         self.node = agent = replace(node(state), scope=self.scope)
-        self.guard = ArchiveGuard.attach(agent, self._server, self._backups, keys)
+        self.guard = ArchiveGuard(agent, self._server, keys)
+        replace_hooks(self._server, must_hold_wal=self.guard.must_hold)
         state.durable = durable
         self._has_run = True
         await self._server.reconfigure(config)
@@ -104,18 +103,17 @@ class Member:
 
     async def begin_backup(self) -> None:
         """Raises what a backup would raise before it touches the repository."""
-        await self._backups.require_own_archive()
+        await self.guard.require_own()
 
     @asynccontextmanager
     async def checking(self) -> AsyncGenerator[None]:
         """Run the agent's regular checks."""
-        task = asyncio.create_task(self.guard.run())
+        self.guard.start(runner := Runner())
         try:
             yield
         finally:
-            task.cancel()
-            await asyncio.wait([task])
-        assert task.cancelled(), task.exception()
+            await runner.end()
+        assert runner.problems == ()
 
     @property
     def archives(self) -> bool:

@@ -21,6 +21,7 @@ from pgregent.core.effects import Announce
 from pgregent.core.errors import Refused
 from pgregent.core.events import Event, Switchover
 from pgregent.core.state import State
+from pgregent.periodic.runner import Runner
 from pgregent.ports.dcs import Dcs
 from tests.adapters.dcs.dcs_faults import until_stored
 from tests.adapters.dcs.test_dcs import STORES
@@ -57,11 +58,9 @@ class World:
         subject, posted, announced = node(state), asyncio.Queue[Event](), asyncio.Queue[Announce]()
         dcs = await self.connect()
         key = FailoverKey(dcs, KEY, subject, post=posted.put_nowait, announce=announced.put_nowait)
-        tasks = [asyncio.create_task(work) for work in (key.watch(), key.run())]
+        key.start(runner := Runner())
         yield Member(key, subject, posted, announced)
-        for task in tasks:
-            task.cancel()
-        await asyncio.wait(tasks)
+        await runner.end()
 
 
 @pytest.fixture(params=each_store(["local", "etcd", "zookeeper"]))

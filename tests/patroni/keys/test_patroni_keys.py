@@ -3,7 +3,7 @@
 import asyncio
 import json
 from collections.abc import AsyncGenerator, AsyncIterator, Callable
-from contextlib import AsyncExitStack, asynccontextmanager, suppress
+from contextlib import AsyncExitStack, asynccontextmanager
 from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import Any
@@ -21,11 +21,12 @@ from pgregent.agent.patroni_keys.writer import (
 )
 from pgregent.api.restart import RestartService
 from pgregent.core.codec import Keys, encode
-from pgregent.core.errors import Refused
+from pgregent.core.errors import Refused, Unavailable
 from pgregent.core.state import State
 from pgregent.core.state.operations import Shutdown
 from pgregent.core.types.observation import PgState
 from pgregent.core.types.register import Position, Register, SyncSet
+from pgregent.periodic.runner import Runner
 from pgregent.ports.dcs import CasDone
 from tests.adapters.dcs.test_dcs import STORES
 from tests.patroni.keys.test_key_ownership import Connect, Store
@@ -103,13 +104,11 @@ class World:
     @asynccontextmanager
     async def member(self, state: State) -> AsyncGenerator[PatroniKeyWriter]:
         keeper = await self.keeper(state)
-        running = asyncio.create_task(keeper.run(unsettled()))
+        keeper.start(runner := Runner(), unsettled())
         try:
             yield keeper
         finally:
-            running.cancel()
-            with suppress(asyncio.CancelledError):
-                await running
+            await runner.end()
 
 
 @pytest.fixture(params=each_store(["etcd", "zookeeper"]))
@@ -349,13 +348,35 @@ async def test_a_write_in_progress_does_not_outlive_the_agent(
 
     monkeypatch.setattr(keys, "put", send)
     keeper = writer.PatroniKeyWriter(keys, dcs, KEYS, node(primary()))
-    running = asyncio.create_task(keeper.run(unsettled()))
+    keeper.start(runner := Runner(), unsettled())
     request = await sent.get()
-    running.cancel()
-    await asyncio.wait([running])
+    await runner.end()
     await keeper.remove_keys()
     assert await request
     assert "members/n1" not in await world.seen()
+
+
+async def test_keys_that_cannot_be_written_are_a_finding_unless_the_dcs_is_known_to_be_down(
+    world: World, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(writer, "REPORT_AFTER_S", 0.0)
+    state = primary()
+    keeper = await world.keeper(state)
+
+    async def refuse(*_: object, **__: object) -> bool:
+        raise Unavailable("dcs", "permission denied")
+
+    runner = Runner()
+    with monkeypatch.context() as denied:
+        denied.setattr(keeper._keys, "put", refuse)
+        keeper.start(runner, unsettled())
+        await eventually("the finding", lambda: runner.problems)
+        assert "permission denied" in runner.problems[0].text
+        denied.setattr(type(state.dcs), "ok", False)
+        await eventually("only the DCS's own finding is left", lambda: not runner.problems)
+    await eventually("the keys are written", lambda: not runner.statuses[0].error)
+    await runner.end()
+    assert "leader" in await world.seen()
 
 
 async def test_a_dcs_without_patronis_tools(tmp_path: Path) -> None:

@@ -17,6 +17,7 @@ from pgregent.core.synchronous.sync_sets import placeholder_names
 from pgregent.ports.postgres import Upstream
 from tests.rigs.ports import free_port
 from tests.rigs.postgresql import pg
+from tests.rigs.postgresql.alone import server_alone
 from tests.rigs.postgresql.trio import SERVERS_END_AFTER, label
 
 NOBODY = placeholder_names()
@@ -73,11 +74,10 @@ class Members:
         config, found = check_config(yaml.safe_dump(content), {})
         assert config is not None, found
         self.configs[name] = config
-        server = LocalServer(
+        server = server_alone(
             build_server_config(
                 config, config.bootstrap.dcs, self.bin_dir, load_custom_conf(config)
-            ),
-            lambda path, size: None,
+            )
         )
         self.made.append(server)
         await server.open(lambda why: None)

@@ -29,6 +29,7 @@ from pgregent.ports.postgres import Upstream
 from pgregent.utilities.atomic_files import Owner
 from tests.rigs.ports import free_port
 from tests.rigs.postgresql import pg
+from tests.rigs.postgresql.alone import server_alone
 from tests.rigs.sim.cluster import Cluster
 from tests.rigs.sim.node import Guard, Node
 from tests.rigs.sim.port import Port
@@ -115,12 +116,10 @@ class RealTrio(Trio):
         self._owner = Owner(uid=stat.st_uid, gid=stat.st_gid) if os.geteuid() == 0 else None
         self.deadline = time.clock_gettime(time.CLOCK_BOOTTIME) + SERVERS_END_AFTER
         self._real = {
-            name: LocalServer(self._config(root / name, name, bin_dir), lambda path, size: None)
+            name: server_alone(self._config(root / name, name, bin_dir), fetch_wal=self._fetch_wal)
             for name in NAMES
         }
         self.servers = self._real
-        for server in self._real.values():
-            server.fetch_wal = self._fetch_wal
 
     async def _fetch_wal(self, name: str, *part: int) -> tuple[int, bytes]:
         return await self._real[name].read_wal(*part)

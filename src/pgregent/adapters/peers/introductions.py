@@ -5,7 +5,6 @@ has moved or has no saved addresses, they would not meet. So an agent also conne
 which needs nothing but the cluster's key. Older releases ignore its message.
 """
 
-import asyncio
 import ssl
 from collections.abc import Mapping
 
@@ -16,20 +15,18 @@ from pgregent.ports.peers import Introduction
 
 
 class Introducer:
-    """See ports.peers.Introductions. It sends only while `run` runs."""
+    """See ports.peers.Introductions. It sends only between `start` and `close`."""
 
     def __init__(self, own: Introduction, key: Key, tls: ssl.SSLContext | None) -> None:
         self._payload = encode(own)
         name = f"agent {own.member}"
         self._channel = PeerChannel(name, key, lambda _: None, subscriber=True, tls=tls)
 
-    async def run(self) -> None:
-        """Run until cancelled."""
+    async def start(self) -> None:
         await self._channel.start()
-        try:
-            await asyncio.Event().wait()
-        finally:
-            await self._channel.close()
+
+    async def close(self) -> None:
+        await self._channel.close()
 
     def send_to(self, members: Mapping[str, tuple[str, int]]) -> None:
         self._channel.set_peers(members)

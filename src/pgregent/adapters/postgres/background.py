@@ -19,14 +19,17 @@ from pgregent.core.backoff import Backoff
 from pgregent.core.errors import Refused, Unavailable
 from pgregent.core.types.observation import NEEDS_CLONE, Divergence, PgState, Postgres, Problem
 from pgregent.core.types.register import Position
+from pgregent.periodic.runner import Runner
+from pgregent.periodic.work import Plan
 from pgregent.ports.postgres import Upstream
-from pgregent.utilities.asyncio_tasks import FileRunner, Job, now
-from pgregent.utilities.repeated_work import Attempts
+from pgregent.utilities.asyncio_tasks import FileRunner, now
 
 COMPARE_AFTER = 1.0
 COMPARE_EVERY = 5.0
 """Seconds between comparisons with the upstream cluster: the first while the member is not
 streaming or was never compared, the second otherwise, and after repeated failures."""
+READING_S = 900.0
+"""Seconds after which work that reads WAL counts as hanging."""
 
 log = logging.getLogger("pgregent")
 
@@ -35,19 +38,31 @@ class BackgroundTasks:
     """Restores WAL that the upstream cannot send, compares a standby cluster's member with the
     upstream cluster, and finds the end of WAL of a server that does not accept connections."""
 
-    def __init__(self, observer: Observer, files: FileRunner) -> None:
+    def __init__(self, observer: Observer, runner: Runner, files: FileRunner) -> None:
         self._observer = observer
         self._files = files
-        self._restoring = Job()
-        self._wal_end_search = Job()
-        self._wal_end_attempts = Attempts(end_of_wal.PAUSES)
-        self._comparing = Job()
-        self._saving = Job()
+        self._restoring = runner.add(Plan(name="restoring WAL for a standby", time_limit=math.inf))
+        self._wal_end_search = runner.add(
+            Plan(
+                name="finding the end of WAL",
+                time_limit=READING_S,
+                backoff=end_of_wal.PAUSES,
+                report_after=5.0,
+            )
+        )
+        pauses = Backoff(first=COMPARE_AFTER, limit=COMPARE_EVERY, steady=5)
+        self._comparing = runner.add(
+            Plan(
+                name="comparing this standby with the upstream cluster",
+                time_limit=READING_S,
+                backoff=pauses,
+            )
+        )
+        self._saving = runner.add(Plan(name="saving the upstream cluster's restore_command"))
         self._saved_command: str | None = None
         """The restore_command that was last saved for use in a promotion."""
         self._feeder: ArchiveRestorer | None = None
         self._last_comparison = divergence.Comparison()
-        self._failed_comparisons = 0
         self._last_warning = ""
         self._can_follow = False
         """True if the last comparison found that this standby can follow its upstream."""
@@ -58,10 +73,6 @@ class BackgroundTasks:
         self.divergence: Divergence | None = None
         self.no_primary = False
         """True if no host of the upstream cluster is currently a primary."""
-
-    @property
-    def failing_work(self) -> tuple[Problem, ...]:
-        return self._wal_end_attempts.problems("finding the end of WAL")
 
     def is_in_upstream_history(self, config: ServerConfig, seen: Postgres) -> bool:
         """True if this standby's WAL is known to be a prefix of its upstream's."""
@@ -84,7 +95,7 @@ class BackgroundTasks:
                 end = Position(seen.position.timeline, seen.replay_lsn)
                 self._comparing.start(self._compare_with_archive, config, end)
         if seen.position is not None:
-            self._wal_end_attempts.reset()
+            self._wal_end_search.forget_failures()
         elif seen.state is PgState.STARTING:
             self.start_wal_end_search(config)
         # Without a walreceiver, the end of WAL is found although more is to come from the archive.
@@ -98,12 +109,13 @@ class BackgroundTasks:
         command = config.restore_command if config.upstream_cluster is not None else ""
 
         async def write() -> None:
-            with contextlib.suppress(Refused):
-                await self._files(upstream_archive.save_command, config)
-                self._saved_command = command
+            await self._files(upstream_archive.save_command, config)
+            self._saved_command = command
 
         if command != self._saved_command:
             self._saving.start(write)
+        else:
+            self._saving.forget_failures()
 
     def _support_standby(self, config: ServerConfig, upstream: Upstream, seen: Postgres) -> None:
         """Start the tasks for a standby that may not be able to stream from its upstream."""
@@ -112,32 +124,22 @@ class BackgroundTasks:
             self._feeder = ArchiveRestorer(config, self._files, self._observer)
             self._restoring.start(self._feeder.run, upstream)
         if config.upstream_cluster is not None:
-            wait = Backoff(first=COMPARE_AFTER, limit=COMPARE_EVERY, steady=5).pause(
-                self._failed_comparisons
-            )
-            if seen.streaming and self._can_follow:
-                wait = COMPARE_EVERY
+            wait = COMPARE_EVERY if seen.streaming and self._can_follow else COMPARE_AFTER
             self._comparing.start(self._compare, config, upstream, wait)
 
     async def _compare(self, config: ServerConfig, upstream: Upstream, wait: float) -> None:
-        """Check whether a member of a standby cluster can stream."""
+        """Check whether a member of a standby cluster can stream. Raises Refused, Unavailable."""
         followed = config.upstream_cluster
-        await asyncio.sleep(wait)
+        await asyncio.sleep(0.0 if self._comparing.has_failed else wait)
         if followed is None or not followed.host:
             return
         upstream_cluster = Upstream(name="", host=followed.host, port=followed.port)
-        try:
-            found = await divergence.compare(
-                config, self._observer, upstream_cluster, upstream, self._last_comparison
-            )
-            if found.diverged_at == 0 and found.end is not None:
-                replayed = Position(found.end.timeline, found.replay_lsn)
-                await self._files(abandoned_timelines.remove_histories, config.data_dir, replayed)
-        except (Refused, Unavailable) as error:
-            self._failed_comparisons += 1
-            self._warn(f"could not compare this standby with the upstream cluster: {error}")
-            return
-        self._failed_comparisons = 0
+        found = await divergence.compare(
+            config, self._observer, upstream_cluster, upstream, self._last_comparison
+        )
+        if found.diverged_at == 0 and found.end is not None:
+            replayed = Position(found.end.timeline, found.replay_lsn)
+            await self._files(abandoned_timelines.remove_histories, config.data_dir, replayed)
         self.no_primary = found.no_primary
         self._last_comparison = found
         if found.wal_removed:
@@ -214,8 +216,7 @@ class BackgroundTasks:
 
     def start_wal_end_search(self, config: ServerConfig) -> None:
         """Start a task that finds the end of WAL and reports it to the observer."""
-        search = end_of_wal.record_end_of_wal
-        self._wal_end_search.start(search, config, self._observer, self._wal_end_attempts)
+        self._wal_end_search.start(end_of_wal.record_end_of_wal, config, self._observer)
 
     def cancel_upstream_tasks(self) -> None:
         """Stop restoring and comparing WAL, because the upstream is changed or removed."""
@@ -225,7 +226,6 @@ class BackgroundTasks:
         self._feeder = None
         self._awaited = None
         self.problems = ()
-        self._failed_comparisons = 0
         self._comparing.cancel()
         self._restoring.cancel()
 
@@ -233,4 +233,3 @@ class BackgroundTasks:
         """Cancel all tasks, because the server or the agent stops."""
         self.cancel_upstream_tasks()
         self._wal_end_search.cancel()
-        self._wal_end_attempts.reset()

@@ -12,6 +12,7 @@ later commits would not wait for a real standby.
 import asyncio
 import contextlib
 import logging
+import math
 import os
 import select
 import socket
@@ -31,10 +32,13 @@ from pgregent.adapters.postgres.conf.conf_files import RoleSettings
 from pgregent.adapters.postgres.monitor.observer import Observer
 from pgregent.adapters.postgres.own_thread import start_thread
 from pgregent.adapters.postgres.queries.status import STAND_IN
+from pgregent.core.backoff import Backoff
 from pgregent.core.errors import Refused, Unavailable
 from pgregent.core.types.observation import Postgres
+from pgregent.periodic.runner import Runner
+from pgregent.periodic.work import Plan
 from pgregent.ports.time_limits import time_limit
-from pgregent.utilities.asyncio_tasks import FileRunner, Job
+from pgregent.utilities.asyncio_tasks import FileRunner
 from pgregent.utilities.wal_names import format_lsn
 
 STAND_IN_NAMES = f'ANY 1 ("{STAND_IN}")'
@@ -69,12 +73,22 @@ class CommitRelease:
     """Runs the stand-in when it is needed, but only between `allow` and `forbid`."""
 
     def __init__(
-        self, observer: Observer, files: FileRunner, reload: Callable[[], Awaitable[None]]
+        self,
+        observer: Observer,
+        runner: Runner,
+        files: FileRunner,
+        reload: Callable[[], Awaitable[None]],
     ) -> None:
         self._observer = observer
         self._files = files
         self._reload = reload
-        self._job = Job()
+        plan = Plan(
+            name="releasing the commits that wait for a checkpoint",
+            time_limit=math.inf,
+            backoff=Backoff(first=RETRY_AFTER, limit=RETRY_AFTER),
+            report_after=5.0,
+        )
+        self._work = runner.add(plan)
         self._role: RoleSettings | None = None
         self._socket: socket.socket | None = None
         self.names = ""
@@ -89,7 +103,7 @@ class CommitRelease:
         that has begun here ends before the caller's, because both use one FileRunner."""
         self._role = None
         self.names = ""
-        self._job.cancel()
+        self._work.cancel()
         self._disconnect()
 
     async def close(self) -> None:
@@ -106,7 +120,7 @@ class CommitRelease:
             self.forbid()
         are_stuck = observed.commit_waits and not observed.standby_names
         if self._role is not None and (are_stuck or self.names):
-            self._job.start(self._release, self._role)
+            self._work.start(self._release, self._role)
 
     def without_stand_in(self, observed: Postgres) -> Postgres:
         """Show the names that the core has set. Names that were left behind, by an earlier agent
@@ -117,17 +131,16 @@ class CommitRelease:
 
     async def _release(self, role: RoleSettings) -> None:
         await asyncio.sleep(CHECK_EVERY)
-        has_failed = False
+        failures: list[Exception] = []
         # These are separate steps, not a `finally`: a cancelled task must write nothing.
         for step in (self._stand_in, self._restore_names):
             try:
                 await step(role)
             except (OSError, Refused, Unavailable) as error:
-                log.warning("could not release the commits that wait for a checkpoint: %s", error)
-                has_failed = True
+                failures.append(error)
         self._disconnect()
-        if has_failed:
-            await asyncio.sleep(RETRY_AFTER)
+        if failures:
+            raise failures[0]
 
     async def _stand_in(self, role: RoleSettings) -> None:
         """Confirm commits until the checkpointer can reload again."""

@@ -14,6 +14,7 @@ from pgregent.adapters.postgres.queries import config as config_queries
 from pgregent.adapters.postgres.server_config import ServerConfig
 from pgregent.adapters.postgres.supervisor import Supervisor
 from pgregent.core.errors import Refused, Unavailable
+from pgregent.periodic.runner import Runner
 from pgregent.ports.postgres import FOLLOWED, Upstream
 from pgregent.utilities.asyncio_tasks import POLL_INTERVAL, FileRunner, Poll
 
@@ -33,6 +34,8 @@ class LiveConfig:
         observer: Observer,
         supervisor: Supervisor,
         files: FileRunner,
+        *,
+        runner: Runner,
     ) -> None:
         self._config = config
         self._upstream_cluster = upstream_cluster
@@ -42,7 +45,7 @@ class LiveConfig:
         self.open_to_clients: bool | None = None
         """Whether pg_hba.conf accepts clients; None if an earlier agent wrote the file."""
         self.role = RoleSettings()
-        self.commit_release = CommitRelease(observer, files, reload=supervisor.reload)
+        self.commit_release = CommitRelease(observer, runner, files, reload=supervisor.reload)
         self.changed_at = 0.0
         """Unix time of the last reload that changed parameters."""
 

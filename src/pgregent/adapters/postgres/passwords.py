@@ -6,7 +6,6 @@ pg_authid has the new one. The primary's agent alters the role once every member
 replaces a password other than the old one: somebody else has chosen that.
 """
 
-import contextlib
 import logging
 from collections.abc import Awaitable, Callable
 from dataclasses import replace
@@ -16,10 +15,13 @@ from pgregent.adapters.postgres.monitor.observer import Observer
 from pgregent.adapters.postgres.queries import roles as role_queries
 from pgregent.adapters.postgres.server_config import ServerConfig
 from pgregent.adapters.postgres.sql import Credentials
+from pgregent.core.backoff import Backoff
 from pgregent.core.errors import Refused, Unavailable
 from pgregent.core.types.observation import PgState, Postgres, Problem
 from pgregent.core.types.problem_kinds import WORK_FAILING
-from pgregent.utilities.asyncio_tasks import FileRunner, Job, now
+from pgregent.periodic.runner import Runner
+from pgregent.periodic.work import Plan
+from pgregent.utilities.asyncio_tasks import FileRunner, now
 
 log = logging.getLogger("pgregent")
 
@@ -30,27 +32,29 @@ REPORT_AFTER = 600.0
 """Seconds that an operator has to bring a new password to all members, before it is a problem."""
 
 
-async def _no_peer_client(user: str, password: str) -> str:
-    return "no peer client is set up"
-
-
 class PasswordChange:
-    """`use` makes the server's configuration use these credentials for their role."""
+    """`use` makes the server's configuration use these credentials for their role.
+    `find_obstacle` returns why a role cannot get a password yet."""
 
     def __init__(
         self,
         config: Callable[[], ServerConfig],
         use: Callable[[Credentials], Awaitable[None]],
         observer: Observer,
+        runner: Runner,
         files: FileRunner,
+        *,
+        find_obstacle: Callable[[str, str], Awaitable[str]],
     ) -> None:
         self._config = config
         self._use = use
         self._observer = observer
         self._files = files
-        self.find_obstacle: Callable[[str, str], Awaitable[str]] = _no_peer_client
-        """Returns why this role cannot get this password yet; empty if it can."""
-        self._job = Job()
+        self._find_obstacle = find_obstacle
+        pauses = Backoff(first=CHECK_EVERY, limit=CHECK_EVERY)
+        self._work = runner.add(
+            Plan(name="changing the roles' passwords", interval=CHECK_EVERY, backoff=pauses)
+        )
         self._asked_at: dict[str, float] = {}
         self._saved: object = None
         self._save_error = ""
@@ -71,18 +75,23 @@ class PasswordChange:
         if seen.state is not PgState.PRIMARY or not is_changing:
             self._obstacles = {}
         has_work = is_changing or self._saved != _to_save(config)
-        if has_work and self._job.is_due(CHECK_EVERY):
-            self._job.start(self._check, seen.state)
+        if has_work:
+            self._work.start_if_due(self._check, seen.state)
+        else:
+            self._work.forget_failures()
 
     def cancel(self) -> None:
-        self._job.cancel()
+        self._work.cancel()
 
     async def _check(self, state: PgState) -> None:
+        failures: list[Exception] = []
         if state in (PgState.PRIMARY, PgState.STANDBY):
             for role in {role.user: role for role in self._config().roles}.values():
                 if role.new_password:
-                    with contextlib.suppress(Refused, Unavailable):
+                    try:
                         await self._advance(role, is_primary=state is PgState.PRIMARY)
+                    except (Refused, Unavailable) as error:
+                        failures.append(error)
         config = self._config()
         if self._saved != (saving := _to_save(config)):
             try:
@@ -91,6 +100,8 @@ class PasswordChange:
                 self._save_error = ""
             except Refused as refused:
                 self._save_error = f"could not save the roles' passwords: {refused}"
+        if failures:
+            raise failures[0]
 
     async def _advance(self, role: Credentials, *, is_primary: bool) -> None:
         async with self._observer.connection() as conn:
@@ -114,7 +125,7 @@ class PasswordChange:
         if now() - self._asked_at.get(role.user, float("-inf")) < ASK_EVERY:
             return False
         self._asked_at[role.user] = now()
-        if not (obstacle := await self.find_obstacle(role.user, role.new_password)):
+        if not (obstacle := await self._find_obstacle(role.user, role.new_password)):
             try:
                 async with self._config().local_session() as conn:
                     await role_queries.set_password(conn, role.user, role.new_password)

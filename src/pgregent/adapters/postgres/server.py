@@ -4,7 +4,7 @@ import asyncio
 import contextlib
 import logging
 import time
-from collections.abc import Awaitable, Callable, Mapping
+from collections.abc import Callable, Mapping
 from dataclasses import replace
 from functools import partial
 from pathlib import Path
@@ -25,6 +25,7 @@ from pgregent.adapters.postgres.conf.conf_files import RoleSettings
 from pgregent.adapters.postgres.datadir import diverged_wal, roles, source_version
 from pgregent.adapters.postgres.datadir.replacement import Replacement
 from pgregent.adapters.postgres.datadir.rewind import Rewinder
+from pgregent.adapters.postgres.hooks import ServerHooks
 from pgregent.adapters.postgres.live_config import RELOAD_TIMEOUT, LiveConfig
 from pgregent.adapters.postgres.monitor import end_of_wal, server_log
 from pgregent.adapters.postgres.monitor.health import HealthChecks
@@ -57,14 +58,15 @@ from pgregent.adapters.postgres.wal.records import is_record_end
 from pgregent.adapters.postgres.wal.timelines import correct_fork, newest_history
 from pgregent.adapters.postgres.walreceiver_tuning import WalreceiverTuning
 from pgregent.core.effects import FindLosses
-from pgregent.core.errors import Bug, Refused, Unavailable
+from pgregent.core.errors import Refused, Unavailable
 from pgregent.core.events import LossesFound, Promoted, Sealed, SuspensionChanged
 from pgregent.core.reasons import REWIND_NOT_BEGUN
 from pgregent.core.synchronous.sync_sets import placeholder_names
 from pgregent.core.types.large_value import updated
-from pgregent.core.types.observation import PgState, Postgres, Problem
+from pgregent.core.types.observation import PgState, Postgres
 from pgregent.core.types.register import Position, Restore
 from pgregent.core.wal.divergence import diverged_at
+from pgregent.periodic.runner import Runner
 from pgregent.ports.postgres import FOLLOWED, Answer, Donor, OnExit, Upstream
 from pgregent.utilities.asyncio_tasks import FileRunner, Poll
 from pgregent.utilities.atomic_files import write_file
@@ -77,71 +79,53 @@ RECOVERING = (PgState.STARTING, PgState.STANDBY)
 OTHER_PASSWORD_AFTER = 2.0
 """Seconds between a standby's attempts to stream with its old and its new password."""
 
-FetchWal = Callable[[str, int, int, int], Awaitable[tuple[int, bytes]]]
-CutOver = Callable[[ServerConfig, Restore, bool], Path | None]
-
 log = logging.getLogger("pgregent")
-
-
-async def _no_peer_client(api_url: str, number: int, start: int, end: int) -> tuple[int, bytes]:
-    raise Unavailable("peer", f"cannot fetch WAL from {api_url}: no peer client is set up")
-
-
-def _no_cut_over(config: ServerConfig, restore: Restore, install: bool) -> Path | None:
-    raise Bug("a restore was requested, but LocalServer.cut_over is not set")
-
-
-async def _never_hold(config: ServerConfig) -> bool:
-    return False
 
 
 class LocalServer:
     """Implements ports.postgres.PostgresServer, which documents the methods."""
 
     def __init__(
-        self, config: ServerConfig, on_set_aside: Callable[[Path, int], None], lease: float = 5.0
+        self, config: ServerConfig, hooks: ServerHooks, runner: Runner, lease: float = 5.0
     ) -> None:
         self.config = config
         self._config_dir = config.config_dir
-        self._on_set_aside = on_set_aside
-        self.on_address: Callable[[sql.Server | None], None] = lambda address: None
-        """Called with `ServerConfig.running_address` when a server is started or found running."""
-        self.before_start: Callable[[bool], Awaitable[None]] | None = None
-        """Called before each start, with True for a standby's. It may change `config`."""
-        self.must_hold_wal: Callable[[ServerConfig], Awaitable[bool]] = _never_hold
-        """Decides `ServerConfig.holds_wal` before each start and reload."""
-        self.agent_problems: Callable[[], tuple[Problem, ...]] = tuple
-        """What the agent's other parts want to report with each observation."""
-        self.fetch_wal: FetchWal = _no_peer_client
-        """Fetches WAL from another agent, given its URL, a segment number, and a byte range."""
-        self.cut_over: CutOver = _no_cut_over
-        """Moves the directories for the effect SetAside, and returns where the old data is."""
-        self.restored_bin_dir: Callable[[ServerConfig], Path] = lambda config: config.bin_dir
-        """Returns the programs for the data that `cut_over` will move into place."""
+        self._hooks = hooks
+        self._runner = runner
         self._files = FileRunner("files")
-        self._observer = Observer(config)
+        self._observer = Observer(config, runner)
         self._supervisor = Supervisor(self._config, self._observer, lease, self._use_start_config)
         self._live = LiveConfig(
-            self._config, self.followed, self._observer, self._supervisor, self._files
+            self._config,
+            self.followed,
+            self._observer,
+            self._supervisor,
+            self._files,
+            runner=runner,
         )
         self._wal = SealedWal(self._observer, self._files)
         self._filler = SegmentFiller()
-        self._replay = ReplayMonitor(self._observer)
+        self._replay = ReplayMonitor(self._observer, runner)
         self._stuck = StuckStandbyMonitor(self._observer)
-        self._replacement = Replacement(self._files, on_set_aside)
+        self._replacement = Replacement(self._files, hooks.on_set_aside)
         self._rewinder = Rewinder(self._files)
-        self._background = BackgroundTasks(self._observer, self._files)
-        self._archiving = Archiving(self._observer, self._files)
-        self._health = HealthChecks(self._observer, self._files, self._supervisor.reload)
-        self.storage = StorageMonitor(self._observer)
-        self.certificates = ServerCertificates(self._observer, self._supervisor.reload)
-        self.passwords = PasswordChange(self._config, self._use_role, self._observer, self._files)
-        self._upstream_login = UpstreamLogin()
-        self.tuning = WalreceiverTuning(self._observer, self._live)
+        self._background = BackgroundTasks(self._observer, runner, self._files)
+        self._archiving = Archiving(self._observer, runner, self._files)
+        self._health = HealthChecks(self._observer, runner, self._files, self._supervisor.reload)
+        self.storage = StorageMonitor(self._observer, hooks.restart_agent)
+        self.certificates = ServerCertificates(self._observer, runner, self._supervisor.reload)
+        self.passwords = PasswordChange(
+            self._config,
+            self._use_role,
+            self._observer,
+            runner,
+            self._files,
+            find_obstacle=hooks.find_password_obstacle,
+        )
+        self._upstream_login = UpstreamLogin(runner)
+        self.tuning = WalreceiverTuning(self._observer, runner, self._live, hooks.awaits_promotion)
         self._primary: Upstream | None = None
         """The primary, as of the last `keep_slots` call."""
-        self.request_restart: Callable[[str], None] = lambda why: None
-        """Called with the reason when the running standby needs a restart."""
         self.slots = MemberSlots(self._observer, self._files)
         self.upgrade_progress = 0
         """Grows while this standby builds its upgraded cluster, which keeps the primary waiting."""
@@ -167,7 +151,7 @@ class LocalServer:
     def _use_start_config(self, config: ServerConfig) -> None:
         """Switch to the configuration that the server was, or is about to be, started with."""
         self.config = self._observer.config = config
-        self.on_address(config.running_address)
+        self._hooks.on_address(config.running_address)
 
     # --- monitoring ----------------------------------------------------------------------------
 
@@ -211,7 +195,8 @@ class LocalServer:
         else:
             self._password_tried_at = time.monotonic()
         observed = await asyncio.to_thread(self._with_slots_and_problems, observed)
-        observed = updated(observed, problems=(*self.agent_problems(), *observed.problems))
+        of_agent = (*self._hooks.agent_problems(), *self._runner.problems)
+        observed = updated(observed, problems=(*of_agent, *observed.problems))
         observed = await self.storage.with_finding(observed)
         return self._replay.with_findings(await self._stuck.with_finding(observed))
 
@@ -227,7 +212,7 @@ class LocalServer:
         observed = self.slots.with_slot_status(self.config, observed)
         past = incidents.current(self.config.state_dir)
         present = (*self._archiving.problems, *self._background.problems, *observed.problems)
-        present += (*self._observer.problems, *self._background.failing_work)
+        present += self._observer.problems
         present += self.passwords.problems
         steps = observed.promotion_steps + self.upgrade_progress
         supervisor = self._supervisor
@@ -270,8 +255,7 @@ class LocalServer:
                 "outside the guard; use `pgregent restart` instead of pg_ctl",
             )
         await self.storage.require_for_start()
-        if self.before_start is not None:
-            await self.before_start(standby)
+        await self._hooks.before_start(standby)
         if not standby:
             await self._supervisor.watchdog.require(guard, self.config.watchdog)
         custom = await current_custom_conf(self.config)
@@ -396,7 +380,7 @@ class LocalServer:
 
     async def reconfigure(self, config: ServerConfig) -> None:
         """Adopt the reloadable parts of `config`, and reload. Raises Refused, Unavailable."""
-        holds_wal = await self.must_hold_wal(self.config.with_reloadable(config))
+        holds_wal = await self._hooks.must_hold_wal(self.config.with_reloadable(config))
         self.config = self.config.with_reloadable(config)
         await self.hold_wal(holds_wal)
 
@@ -410,7 +394,7 @@ class LocalServer:
         """Return the configuration for a start. A reload may change it during the check."""
         while True:
             parameters = self.config.parameters
-            holds_wal = await self.must_hold_wal(self.config)
+            holds_wal = await self._hooks.must_hold_wal(self.config)
             if self.config.parameters == parameters:
                 return replace(self.config, holds_wal=holds_wal)
 
@@ -543,7 +527,7 @@ class LocalServer:
         if (end := await self._wal.current_end()) is None:
             raise Unavailable("postgres", "cannot add WAL: recovery is still reading local WAL")
         self._wal.expect_more()
-        fetch = partial(self.fetch_wal, source.api_url)
+        fetch = partial(self._hooks.fetch_wal, source.api_url)
         await catch_up_from_peer.fetch_missing_wal(self.config, self._files, fetch, end.lsn, until)
         return self._sealed(round_, await self._wal.final_end(self.config, expected=until))
 
@@ -695,7 +679,7 @@ class LocalServer:
             return
         publisher = self._publisher(upstream)
         if why := await self.slots.sync_copies(self.config, members, upstream, publisher):
-            self.request_restart(why)
+            self._hooks.request_restart(why)
 
     async def end_walsender(self, member: str, pid: int, flush_lsn: int) -> None:
         async with self._observer.connection() as conn:
@@ -721,7 +705,7 @@ class LocalServer:
         await self._rewinder.prepare(self.config, source)
         if lost_from and (kept := await self._files(diverged_wal.save, self.config, lost_from)):
             size = sum(segment.stat().st_size for segment in kept.iterdir())
-            self._on_set_aside(kept, size)
+            self._hooks.on_set_aside(kept, size)
 
     async def rewind(self, source: Upstream) -> int:
         try:
@@ -767,8 +751,11 @@ class LocalServer:
         self._archiving.forget_data()
         self._observer.primary_flush_lsn = self._observer.upstream_lsn = 0
         old = self.config
-        move = partial(self.cut_over, old, restore, install)
-        if install and (bin_dir := await self._files(self.restored_bin_dir, old)) != old.bin_dir:
+        move = partial(self._hooks.cut_over, old, restore, install)
+        if (
+            install
+            and (bin_dir := await self._files(self._hooks.restored_bin_dir, old)) != old.bin_dir
+        ):
             # This comes first: the core would set aside restored data that it cannot recognize.
             log.info("using %s, which has the major version of the restored data", bin_dir)
             self._switch_programs(bin_dir, await self._unknown_to(bin_dir))

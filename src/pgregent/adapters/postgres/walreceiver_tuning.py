@@ -7,7 +7,6 @@ A walreceiver fills a new timeline's first segment with zeros while commits wait
 file has the same size and contents, but is slower to sync, and reserves no disk space.
 """
 
-import asyncio
 from collections.abc import Callable
 from dataclasses import replace
 
@@ -16,9 +15,13 @@ from pgregent.adapters.postgres.conf.conf_files import RoleSettings
 from pgregent.adapters.postgres.live_config import LiveConfig
 from pgregent.adapters.postgres.monitor.observer import Observer
 from pgregent.adapters.postgres.monitor.probe import probe
+from pgregent.core.backoff import Backoff
+from pgregent.core.errors import Unavailable
 from pgregent.core.types.observation import PgState, Postgres
+from pgregent.periodic.runner import Runner
+from pgregent.periodic.work import Plan
 from pgregent.ports.postgres import FOLLOWED, Answer, Upstream
-from pgregent.utilities.asyncio_tasks import Job, now
+from pgregent.utilities.asyncio_tasks import now
 
 FAILOVER_S = 5.0
 """Seconds for which segments are sparse after a change of upstream, and for which a standby retries
@@ -31,19 +34,26 @@ REWRITE_AFTER = 1.0
 
 
 class WalreceiverTuning:
-    """Sets `retries_slowly`, and ends `sparse_segments`, in the role of a running standby."""
+    """Sets `retries_slowly`, and ends `sparse_segments`, in the role of a running standby.
+    `awaits_promotion` is True while an elected member is still a standby."""
 
-    def __init__(self, observer: Observer, live: LiveConfig) -> None:
+    def __init__(
+        self,
+        observer: Observer,
+        runner: Runner,
+        live: LiveConfig,
+        awaits_promotion: Callable[[], bool],
+    ) -> None:
         self._observer = observer
         self._live = live
-        self._rewrite = Job()
-        self._probe = Job()
+        self._awaits_promotion = awaits_promotion
+        pauses = Backoff(first=REWRITE_AFTER, limit=REWRITE_AFTER)
+        self._rewrite = runner.add(Plan(name="tuning the walreceiver", backoff=pauses))
+        self._probe = runner.add(Plan(name="checking whether the upstream is back"))
         self._reset_at = self._progress_at = now()
         self._progress: object = None
         self._was_streaming = self._is_upstream_away = False
         self._unwritten: RoleSettings | None = None
-        self.awaits_promotion: Callable[[], bool] = lambda: False
-        """True while an elected member is still a standby, however long that takes."""
 
     def reset(self) -> None:
         """Count the time from now, because the server's role or WAL has been changed."""
@@ -56,7 +66,7 @@ class WalreceiverTuning:
 
     def start_due_tasks(self, seen: Postgres) -> None:
         """Start the tasks that are due after this observation."""
-        if self.awaits_promotion():
+        if self._awaits_promotion():
             self.reset()
         progress = self._observer.postmaster, seen.replay_lsn, self._observer.restored_at
         # A walreceiver that the upstream rejects can show as streaming in a single observation.
@@ -65,12 +75,19 @@ class WalreceiverTuning:
             self._progress_at = now()
         self._was_streaming = seen.streaming
         role = self._live.role
-        if seen.state not in (PgState.STARTING, PgState.STANDBY):
-            return
-        if self._needs_rewrite():
+        is_recovering = seen.state in (PgState.STARTING, PgState.STANDBY)
+        if is_recovering and self._needs_rewrite():
             self._rewrite.start(self._apply)
+            return
+        if not self._rewrite.is_running:
+            self._rewrite.forget_failures()
         # No commit waits for a standby leader, so it may find its upstream a second later.
-        elif role.retries_slowly and role.upstream and role.upstream.name != FOLLOWED:
+        if (
+            is_recovering
+            and role.retries_slowly
+            and role.upstream
+            and role.upstream.name != FOLLOWED
+        ):
             every = PROBE_EVERY if self._is_upstream_away else PROBE_ANSWERING_EVERY
             if self._probe.is_due(every):
                 self._probe.start(self._check_upstream, role.upstream)
@@ -93,7 +110,7 @@ class WalreceiverTuning:
             self._unwritten = None
             if not await self._live.try_role(role):
                 self._unwritten = role
-                await asyncio.sleep(REWRITE_AFTER)
+                raise Unavailable("postgres", "could not write or reload its settings")
 
     async def _check_upstream(self, upstream: Upstream) -> None:
         """Retry quickly again as soon as the upstream is back."""

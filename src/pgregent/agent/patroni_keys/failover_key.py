@@ -6,7 +6,6 @@ that no request runs twice.
 """
 
 import asyncio
-import logging
 from collections.abc import Callable
 
 from pgregent.agent.patroni_keys.failover_request import (
@@ -16,16 +15,17 @@ from pgregent.agent.patroni_keys.failover_request import (
 )
 from pgregent.api.node import Node
 from pgregent.api.schedule import ScheduledSwitchover
+from pgregent.core.backoff import Backoff
 from pgregent.core.effects import Announce
 from pgregent.core.errors import Refused, Unavailable
 from pgregent.core.events import Event
+from pgregent.periodic.runner import Runner
+from pgregent.periodic.work import Plan
 from pgregent.ports.dcs import CasConflict, CasDone, CasUnknown, Dcs, Versioned
 
 POLL_S = 0.1
 NO_REQUEST = b"{}"
 """The key's value after a request has been cleared, as in Patroni."""
-
-log = logging.getLogger("pgregent")
 
 
 class FailoverKey:
@@ -50,26 +50,31 @@ class FailoverKey:
         self._changed = asyncio.Event()
         self._changed.set()
 
-    async def watch(self) -> None:
-        """Notice changes of the key until cancelled."""
+    def start(self, runner: Runner) -> None:
+        """Read the key after each change, and execute a request that is due."""
+        runner.keep_running("watching the key for switchover requests", self._watch)
+        plan = Plan(
+            name="executing switchover requests from the DCS",
+            backoff=Backoff(first=POLL_S, limit=1.0),
+            report_after=60.0,
+            is_excused=lambda: not self._node.state.dcs.ok,
+        )
+        runner.repeat(plan, self._process, self._wait)
+
+    async def _watch(self) -> None:
         async for _ in self._dcs.watch(self._key):
             self._changed.set()
 
-    async def run(self) -> None:
-        """Until cancelled, read the key after each change, and execute a request that is due."""
-        while True:
-            try:
-                if self._changed.is_set():
-                    await self._read()
-                if (self._node.serving or self._node.is_standby_leader) and self._entry is not None:
-                    await self._handle_request(self._entry)
-            except Unavailable as error:
-                log.debug("could not process the DCS key %s: %s", self._key, error)
-            except Exception:
-                log.exception("could not process the DCS key %s", self._key)
-            await asyncio.sleep(POLL_S)
-            if self._entry is None or self._entry.value == NO_REQUEST:
-                await self._changed.wait()
+    async def _process(self) -> None:
+        if self._changed.is_set():
+            await self._read()
+        if (self._node.serving or self._node.is_standby_leader) and self._entry is not None:
+            await self._handle_request(self._entry)
+
+    async def _wait(self) -> None:
+        await asyncio.sleep(POLL_S)
+        if self._entry is None or self._entry.value == NO_REQUEST:
+            await self._changed.wait()
 
     async def schedule(self, switchover: ScheduledSwitchover) -> None:
         """Store this request, replacing any other. Raises Unavailable."""

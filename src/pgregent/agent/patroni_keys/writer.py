@@ -10,19 +10,23 @@ import math
 import time
 from collections.abc import Callable, Mapping
 from contextlib import suppress
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
+from functools import partial
 from typing import Any
 
 from pgregent.agent.patroni_keys import documents
 from pgregent.agent.patroni_keys.reader import Entries, running_patronis
 from pgregent.api import patroni_documents
 from pgregent.api.node import Node
+from pgregent.core.backoff import Backoff
 from pgregent.core.cluster.adopted import is_untouched
 from pgregent.core.codec import Keys, decode
 from pgregent.core.errors import Refused, Unavailable
 from pgregent.core.pace import awaits_primary
 from pgregent.core.types.observation import PgState
 from pgregent.core.types.register import Register
+from pgregent.periodic.runner import Runner
+from pgregent.periodic.work import Plan
 from pgregent.ports.dcs import Dcs
 from pgregent.ports.patroni_keys import HasPatroniKeys, PatroniKeys, Precondition, StoredKey
 from pgregent.ports.service import HasService, Offer, Service
@@ -33,6 +37,9 @@ ROUND_S = 1.0
 SETTLED_ROUND_S = 2.0
 """The same while the member is settled, if that renews the keys' TTL in time."""
 RETRY_S = 0.2
+PAUSES = Backoff(first=RETRY_S, limit=ROUND_S, steady=5)
+REPORT_AFTER_S = 15.0
+"""Other tools route clients by these keys, so a failure is reported soon."""
 POLL_S = 0.05
 SETTLED_POLL_S = 1.0
 LEAVE_S = 0.5
@@ -59,26 +66,18 @@ class _Registration:
     def __init__(self, service: Service, node: Node) -> None:
         self._service = service
         self._node = node
-        self._is_failing = False
 
     async def update(self) -> None:
-        """Register the current role. A failure is logged once."""
+        """Register the current role. Raises Unavailable."""
         node = self._node
         settings = self._node.state.settings
-        try:
-            if node.state.postgres.state in (PgState.STOPPED, PgState.ABSENT):
-                await self._service.register(None)
-            elif node.serving or node.is_standby_leader or node.is_replica:
-                offer = Offer(
-                    role=node.role, host=settings.host, port=settings.port, api_url=settings.api_url
-                )
-                await self._service.register(offer)
-        except Unavailable as error:
-            if not self._is_failing:
-                log.warning("could not register the service: %s", error)
-            self._is_failing = True
-        else:
-            self._is_failing = False
+        if node.state.postgres.state in (PgState.STOPPED, PgState.ABSENT):
+            await self._service.register(None)
+        elif node.serving or node.is_standby_leader or node.is_replica:
+            offer = Offer(
+                role=node.role, host=settings.host, port=settings.port, api_url=settings.api_url
+            )
+            await self._service.register(offer)
 
 
 @dataclass(frozen=True, slots=True)
@@ -116,32 +115,39 @@ class PatroniKeyWriter:
         self._ephemeral = (self._member, self._leader)
         self._all = (self._member, *self._documents)
         self._written: dict[str, _Written] = {}
-        self._is_failing = False
+        self._seen = self._snapshot()
+        self._is_up_to_date = False
         self._last_write: asyncio.Task[bool] | None = None
         self._updating = asyncio.Lock()
 
-    async def run(self, unsettled: asyncio.Event) -> None:
-        """Keep the keys up to date until cancelled. An unreachable DCS is logged once. `unsettled`
-        is set while the member's role can change."""
-        while True:
-            seen = self._snapshot()
-            up_to_date = False
-            try:
-                await self._register_service()
-                async with self._updating:
-                    up_to_date = await self._update_keys()
-                await self._check_for_patroni()
-                self._is_failing = False
-            except (Unavailable, Refused) as error:
-                if not self._is_failing:
-                    log.warning("could not update Patroni's keys in the DCS: %s", error)
-                self._is_failing = True
-            except Exception:
-                log.exception("could not update Patroni's keys in the DCS")
-            await self._wait_for_change(seen, self._round_s() if up_to_date else RETRY_S, unsettled)
+    def start(self, runner: Runner, unsettled: asyncio.Event) -> None:
+        """Keep the keys up to date. `unsettled` is set while the member's role can change."""
+        plan = Plan(
+            name="writing Patroni's keys",
+            backoff=PAUSES,
+            report_after=REPORT_AFTER_S,
+            is_excused=lambda: not self._node.state.dcs.ok,
+        )
+        registering = None
+        if self._registration is not None:
+            # A new role must not wait for a pause, and the keys' rounds space the attempts.
+            no_pauses = Backoff(first=0.0, limit=0.0)
+            name = "registering the member's service"
+            registering = runner.add(replace(plan, name=name, backoff=no_pauses))
+
+        async def update() -> None:
+            self._seen = self._snapshot()
+            self._is_up_to_date = False
+            if registering is not None:
+                await registering.run(self._register_service)
+            async with self._updating:
+                self._is_up_to_date = await self._update_keys()
+            await self._check_for_patroni()
+
+        runner.repeat(plan, update, partial(self._wait_for_change, unsettled))
 
     async def flush(self) -> None:
-        """Update the keys now, for a client that reads them next. `run` makes up for a failure."""
+        """Update the keys now, for a client that reads them next. A later round is the retry."""
         with suppress(Unavailable, Refused, TimeoutError):
             async with asyncio.timeout(time_limit(FLUSH_S)), self._updating:
                 if not await self._update_keys():  # ZooKeeper may have lacked the keys' parents.
@@ -190,11 +196,10 @@ class PatroniKeyWriter:
             register.sync_sets if register is not None else (),
         )
 
-    async def _wait_for_change(
-        self, seen: tuple[object, ...], seconds: float, unsettled: asyncio.Event
-    ) -> None:
+    async def _wait_for_change(self, unsettled: asyncio.Event) -> None:
         """A failover needs the DCS, so during one only a change of the leader ends the wait."""
-        until = time.monotonic() + seconds
+        seen = self._seen
+        until = time.monotonic() + (self._round_s() if self._is_up_to_date else RETRY_S)
         while (left := until - time.monotonic()) > 0:
             with suppress(TimeoutError):
                 async with asyncio.timeout(min(left, SETTLED_POLL_S)):

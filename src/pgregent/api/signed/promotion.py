@@ -16,6 +16,8 @@ from pgregent.core.events import DeclarePromotion, Event
 from pgregent.core.operations.promotion import declaration_refusal
 from pgregent.core.types.register import REHEARSAL, REPLACEMENT, Promotion
 from pgregent.messages.operations import PromotionKind, SetPromotionKind
+from pgregent.periodic.runner import Runner
+from pgregent.periodic.work import Plan
 from pgregent.ports.keyring import Key
 
 _LOOK_S = 2.0
@@ -50,16 +52,18 @@ class SignedPromotion:
         )
         return PromotionKind(kind=kind, writing_upstream=writing, is_unchecked=is_unchecked)
 
-    async def run(self) -> None:
-        """Until cancelled, make a rehearsal the replacement once its upstream follows it."""
-        while True:
-            await asyncio.sleep(_LOOK_S)
-            register = self.node.state.register
-            if register is None or register.promotion is None or not self.node.serving:
-                continue
-            promotion = register.promotion
-            if promotion.kind == REHEARSAL and await self._is_followed_by_upstream(promotion):
-                self.post(DeclarePromotion(term=register.term, kind=REPLACEMENT))
+    def start(self, runner: Runner) -> None:
+        plan = Plan(name="checking whether a rehearsal has ended", interval=_LOOK_S, delay=_LOOK_S)
+        runner.repeat(plan, self._end_rehearsal)
+
+    async def _end_rehearsal(self) -> None:
+        """Make a rehearsal the replacement once its upstream follows it."""
+        register = self.node.state.register
+        if register is None or register.promotion is None or not self.node.serving:
+            return
+        promotion = register.promotion
+        if promotion.kind == REHEARSAL and await self._is_followed_by_upstream(promotion):
+            self.post(DeclarePromotion(term=register.term, kind=REPLACEMENT))
 
     async def _is_followed_by_upstream(self, promotion: Promotion) -> bool:
         """A demotion alone would not do: the upstream may follow another standby cluster, whose

@@ -9,7 +9,6 @@ from collections.abc import Iterable
 from contextlib import suppress
 from dataclasses import dataclass, replace
 from functools import partial
-from typing import Self
 
 from pgregent.adapters.postgres.own_thread import in_own_loop
 from pgregent.adapters.postgres.server import LocalServer
@@ -39,12 +38,13 @@ from pgregent.backups.repositories.owner_records import (
 )
 from pgregent.backups.repositories.stanza import require_call
 from pgregent.backups.restore.own_files import system_id_of
-from pgregent.backups.service import BackupService
 from pgregent.core.backoff import Backoff
 from pgregent.core.errors import Refused, Unavailable
 from pgregent.core.reports.finding_kinds import KINDS
 from pgregent.core.types.observation import Problem
 from pgregent.core.types.problem_kinds import FOREIGN_ARCHIVE
+from pgregent.periodic.runner import Runner
+from pgregent.periodic.work import Plan
 from pgregent.ports.time_limits import time_limit
 from pgregent.utilities.repeated_work import Attempts
 from pgregent.utilities.timeline_history import restored_timeline
@@ -59,6 +59,7 @@ OWNER_EVERY_S = 300.0
 """Seconds between the checks of a primary that owns its archive, or of an admitted standby."""
 PAUSES = Backoff(first=LOOK_S, limit=30.0)
 """After a check that has found no archive of this cluster, or could not write the record."""
+_HANGS_AFTER_S = 900.0
 _ADVICE = KINDS[FOREIGN_ARCHIVE].remedy
 
 
@@ -74,7 +75,8 @@ class _Check:
 
 
 class ArchiveGuard:
-    """Create it before the agent's loop runs."""
+    """Create it before the agent's loop runs. Ask `must_hold` before each start and reload, and
+    `require_own` before each backup."""
 
     def __init__(self, node: Node, server: LocalServer, keys: ClusterKeys) -> None:
         self._node = node
@@ -95,16 +97,6 @@ class ArchiveGuard:
         self._is_applied = self._admission.key == self._key(server.config)
         """False while the server may differ from `holds_wal`: an earlier agent may have held its
         WAL, or a reload has failed."""
-
-    @classmethod
-    def attach(
-        cls, node: Node, server: LocalServer, backups: BackupService, keys: ClusterKeys
-    ) -> Self:
-        """Return one that is asked before each start, reload and backup."""
-        made = cls(node, server, keys)
-        server.must_hold_wal = made.must_hold
-        backups.require_own_archive = made.require_own
-        return made
 
     def _first_admission(self) -> Admission:
         """A member that an older release or Patroni has run keeps archiving as before."""
@@ -191,11 +183,10 @@ class ArchiveGuard:
         if not found.ownership.is_ours:
             raise Unavailable("could not claim the archive", found.why)
 
-    async def run(self) -> None:
-        """Until cancelled, repeat the check when it is due."""
-        while True:
-            await asyncio.sleep(LOOK_S)
-            await self.check_if_due()
+    def start(self, runner: Runner) -> None:
+        name = "checking who owns the archive"
+        plan = Plan(name=name, interval=LOOK_S, delay=LOOK_S, time_limit=_HANGS_AFTER_S)
+        runner.repeat(plan, self.check_if_due)
 
     async def check_if_due(self) -> None:
         config = self._server.config

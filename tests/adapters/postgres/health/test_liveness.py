@@ -26,6 +26,7 @@ from pgregent.core.types.observation import PgState
 from pgregent.ports.postgres import Answer
 from tests.rigs.ports import free_port
 from tests.rigs.postgresql import pg
+from tests.rigs.postgresql.alone import server_alone
 from tests.rigs.postgresql.members import SMALL, Members, run, shown, streams
 from tests.rigs.waiting import LIMIT_S
 
@@ -137,7 +138,7 @@ async def test_without_the_database_postgres_it_works_in_another(members: Member
     await conn.execute("ALTER DATABASE postgres ALLOW_CONNECTIONS false")
     await sql.close(conn)
     await server.checkpoint()
-    successor = LocalServer(server.config, lambda path, size: None)
+    successor = server_alone(server.config)
     members.made.append(successor)
     await server.close()
     await successor.open(lambda why: None)

@@ -16,6 +16,7 @@ from pgregent.adapters.postgres.monitor.login import Login, _verbosity_setter
 from pgregent.adapters.postgres.monitor.observer import Observer
 from pgregent.adapters.postgres.server import LocalServer
 from pgregent.core.errors import Unavailable
+from pgregent.periodic.runner import Runner
 from tests.adapters.postgres.health.test_liveness import error, fake_server
 from tests.rigs.postgresql import pg
 from tests.rigs.postgresql.members import SMALL, Members, run
@@ -52,7 +53,7 @@ async def with_tls(members: Members) -> tuple[LocalServer, dict[str, str]]:
 
 
 async def after_login(server: LocalServer, role: sql.Credentials) -> Observer:
-    monitor = Observer(replace(server.config, superuser=role))
+    monitor = Observer(replace(server.config, superuser=role), Runner())
     monitor.postmaster = server.processes()[1]
     assert await monitor.check_login(), "the server responds"
     await monitor.close()

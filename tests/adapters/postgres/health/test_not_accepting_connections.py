@@ -14,6 +14,7 @@ from pgregent.core.synchronous.sync_sets import placeholder_names
 from pgregent.core.types.observation import PgState
 from pgregent.core.types.register import Position
 from tests.rigs.postgresql import pg
+from tests.rigs.postgresql.alone import server_alone
 from tests.rigs.postgresql.trio import Trio, label, real_standbys, real_trio
 
 NOBODY = placeholder_names()
@@ -115,7 +116,7 @@ async def test_a_standby_that_missed_a_failover_follows_after_an_agent_restart(
         await n2.keep_slots(("n3",))
         end = await _start_without_upstream(n3, trio)
         await n3.close()
-        agent = LocalServer(n3.config, lambda path, size: None)
+        agent = server_alone(n3.config)
         try:
 
             async def knows_end_of_wal() -> bool:

@@ -27,9 +27,11 @@ from pgregent.core.errors import Unavailable
 from pgregent.core.fitness import responsiveness
 from pgregent.core.types.observation import PgState
 from pgregent.core.types.problem_kinds import CATALOG_LOCKED, WRAPAROUND
+from pgregent.periodic.runner import Runner
 from tests.adapters.postgres.health.test_health import has_fault, reports
 from tests.adapters.postgres.health.test_liveness import error, primary, soon, wait_for_login
 from tests.rigs.postgresql import pg
+from tests.rigs.postgresql.alone import server_alone
 from tests.rigs.postgresql.members import NOBODY, Members, run, shown, streams
 from tests.rigs.waiting import LIMIT_S
 
@@ -98,7 +100,7 @@ async def test_a_primary_that_died_with_a_catalog_lock_finds_its_end_of_wal(
 async def test_a_lock_is_no_failure_for_a_new_agent(members: Members) -> None:
     server = await primary(members)
     holder = await lock(server, "pg_authid")
-    successor = LocalServer(server.config, lambda path, size: None)
+    successor = server_alone(server.config)
     members.made.append(successor)
     await server.close()
     await successor.open(lambda why, *, data_at_fault=False: None)
@@ -168,6 +170,7 @@ async def test_a_standby_knows_why_it_cannot_stream(
     members: Members, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(upstream_login, "PAUSES", Backoff(first=0.1, limit=0.1))
+    monkeypatch.setattr(upstream_login, "LOGIN_EVERY", 0.1)
     server = await primary(members)
     await server.keep_slots(("n2",))
     standby = await members.add("n2")
@@ -207,7 +210,7 @@ async def test_a_failing_pg_controldata_is_reported_and_backs_off(members: Membe
     program, runs = members.root / "pg_controldata", members.root / "runs"
     program.write_text(f"#!/bin/sh\necho >> {runs}; echo no libpq >&2; exit 127\n")
     program.chmod(0o755)
-    monitor = observer.Observer(replace(server.config, bin_dir=members.root))
+    monitor = observer.Observer(replace(server.config, bin_dir=members.root), Runner())
     for _ in range(20):
         assert "no libpq" in (await monitor.observe()).control_error
     assert len(runs.read_text()) < 10

@@ -20,6 +20,7 @@ from tests.adapters.postgres.health.test_liveness import primary
 from tests.adapters.postgres.health.test_sick_servers import lock
 from tests.adapters.postgres.wal.test_damaged_wal import SEGMENT_SIZE, damage_record, segment_with
 from tests.rigs.postgresql import pg
+from tests.rigs.postgresql.alone import replace_hooks
 from tests.rigs.postgresql.members import NOBODY, Members, run, shown, upstream
 
 
@@ -87,7 +88,7 @@ async def test_a_locked_standby_votes_and_is_promoted_without_a_session(members:
     end = (await standby.seal(1, NOBODY)).position
     assert end == stuck.received
 
-    behind.fetch_wal = lambda url, *part: standby.read_wal(*part)
+    replace_hooks(behind, fetch_wal=lambda url, *part: standby.read_wal(*part))
     assert (await behind.complete_wal(1, NOBODY, upstream(standby), end.lsn)).position == end
 
     promoted = await standby.promote(3, NOBODY, ("n3",))

@@ -8,7 +8,6 @@ from pathlib import Path
 
 from pgregent.adapters.postgres import conf_format, unmanaged
 from pgregent.adapters.postgres.conf import access_files
-from pgregent.adapters.postgres.server import LocalServer
 from pgregent.adapters.postgres.server_config import ServerConfig
 from pgregent.adapters.postgres.unmanaged import foreign_postmaster
 from pgregent.adapters.postgres.wal.control_file import controldata
@@ -18,6 +17,7 @@ from pgregent.migration.decisions.adoption import DataDir, EndedTimeline
 from pgregent.utilities.atomic_files import write_file
 from pgregent.utilities.timeline_history import STUB, history_name
 from tests.rigs.postgresql import pg
+from tests.rigs.postgresql.alone import server_alone
 from tests.rigs.postgresql.members import NOBODY
 from tests.rigs.postgresql.trio import end
 from tests.rigs.waiting import LIMIT_S
@@ -118,7 +118,7 @@ async def test_agent_cleanly_stops_only_an_unguarded_server(
     primary = await servers.primary("a")
     await primary.execute("CREATE TABLE kept AS SELECT 1 AS x")
     assert primary.process is not None
-    server = LocalServer(configured(primary), lambda path, size: None)
+    server = server_alone(configured(primary))
     try:
         await server.open(lambda why: None)
         assert primary.process.wait(LIMIT_S) == 0, "a fast shutdown, and no kill"
@@ -149,7 +149,7 @@ async def test_patronis_files_are_restored(servers: pg.Servers) -> None:
     (primary.data_dir / conf_format.ROLE_CONF).unlink()
     kept = patroni_files.back_up(config)
     assert (kept / conf_format.HBA_CONF).read_text() == hba
-    server = LocalServer(config, lambda path, size: None)
+    server = server_alone(config)
     try:
         await server.open(lambda why: None)
         await server.start("a@1", NOBODY, None, False, None)

@@ -5,8 +5,8 @@ from dataclasses import replace
 from pathlib import Path
 
 from pgregent.adapters.postgres import conf_format
-from pgregent.adapters.postgres.server import LocalServer
 from pgregent.core.synchronous.sync_sets import placeholder_names
+from tests.rigs.postgresql.alone import server_alone
 from tests.rigs.postgresql.trio import real_standbys, real_trio
 
 
@@ -15,7 +15,7 @@ async def test_a_reload_writes_its_pg_hba(bin_dir: Path) -> None:
         n1, n2, _ = await real_standbys(trio)
         await n1.stop(False)
         await n2.close()
-        agent = LocalServer(n2.config, lambda path, size: None)
+        agent = server_alone(n2.config)
         try:
             await agent.observe()
             await agent.promote(2, placeholder_names())

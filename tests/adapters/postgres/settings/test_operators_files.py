@@ -22,6 +22,7 @@ from pgregent.ports.postgres import BackupBootstrap, ReplicaMethod
 from pgregent.utilities.atomic_files import write_file
 from tests.config.test_load import MINIMAL
 from tests.rigs.postgresql import pg
+from tests.rigs.postgresql.alone import server_alone
 from tests.rigs.postgresql.members import NOBODY, SMALL, Members, shown, streams, upstream
 from tests.rigs.postgresql.trio import label
 from tests.rigs.refusals import refused
@@ -89,7 +90,7 @@ async def test_operators_hba_survives_closing_and_opening(members: Members) -> N
     await members.start_standby(n2, n1)
     assert await client_can_connect(n2), "the clone of a closed primary is open"
     await n1.close()
-    successor = LocalServer(n1.config, lambda path, size: None)
+    successor = server_alone(n1.config)
     members.made.append(successor)
     await successor.open(lambda why: None)
     await successor.admit()

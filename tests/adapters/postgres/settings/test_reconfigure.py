@@ -6,6 +6,7 @@ from pgregent.adapters.postgres import sql
 from pgregent.adapters.postgres.server import LocalServer
 from pgregent.core.errors import Unavailable
 from tests.rigs.postgresql import pg
+from tests.rigs.postgresql.alone import server_alone
 from tests.rigs.postgresql.members import SMALL, Members, shown
 
 CLIENT = sql.Credentials(user="client", password="c")
@@ -55,7 +56,7 @@ async def test_reload_keeps_a_closed_primary_closed(members: Members) -> None:
     await in_force(server, "5MB")
     assert not await can_connect(server)
     await server.close()
-    successor = LocalServer(server.config, lambda path, size: None)
+    successor = server_alone(server.config)
     members.made.append(successor)
     await successor.open(lambda why: None)
     await pg.eventually("it sees the server", lambda: answers(successor))
@@ -82,7 +83,7 @@ async def test_a_standby_that_an_earlier_agent_started_takes_pg_hba_too(members:
     await primary.keep_slots(("n2",))
     await members.start_standby(standby, primary)
     await standby.close()
-    successor = LocalServer(standby.config, lambda path, size: None)
+    successor = server_alone(standby.config)
     members.made.append(successor)
     await successor.open(lambda why: None)
     await pg.eventually("it sees the server", lambda: answers(successor))

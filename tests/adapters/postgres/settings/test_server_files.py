@@ -30,6 +30,7 @@ from pgregent.utilities.atomic_files import Owner
 from tests.rigs.certificates import Authority
 from tests.rigs.ports import free_port
 from tests.rigs.postgresql import pg
+from tests.rigs.postgresql.alone import server_alone
 from tests.rigs.postgresql.members import NOBODY, SMALL, Members, run, shown, streams, upstream
 from tests.rigs.postgresql.trio import label
 from tests.rigs.refusals import refused
@@ -216,7 +217,7 @@ async def test_config_dir_applies_at_the_next_start(members: Members) -> None:
     await members.start_primary(server)
     later = (await with_config_dir(members, "n2")).config.config_dir
     await server.close()
-    successor = LocalServer(replace(server.config, config_dir=later), lambda path, size: None)
+    successor = server_alone(replace(server.config, config_dir=later))
     members.made.append(successor)
     await successor.open(lambda why: None)
     await successor.admit()
@@ -234,8 +235,7 @@ async def test_listen_applies_at_the_next_start(members: Members) -> None:
     await server.close()
     before, addresses = server.config, list[sql.Server | None]()
     later = replace(before, listen_host="127.0.0.2,127.0.0.1", port=free_port())
-    successor = LocalServer(later, lambda path, size: None)
-    successor.on_address = addresses.append
+    successor = server_alone(later, on_address=addresses.append)
     members.made.append(successor)
     await successor.open(lambda why: None)
 
@@ -287,7 +287,7 @@ async def test_use_unix_socket_is_how_the_agent_connects(members: Members) -> No
     await check_files(config)
     await server.close()
     (server.config.socket_dir / f".s.PGSQL.{config.port}").rename(members.root / "away")
-    successor = LocalServer(config, lambda path, size: None)
+    successor = server_alone(config)
     members.made.append(successor)
     await successor.open(lambda why: None)
 

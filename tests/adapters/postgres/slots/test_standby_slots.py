@@ -21,6 +21,7 @@ from tests.adapters.postgres.health.test_sick_servers import lock
 from tests.adapters.postgres.storage.test_clone import NOBODY, configure, follow, member, session
 from tests.rigs.ports import free_port
 from tests.rigs.postgresql import pg
+from tests.rigs.postgresql.alone import replace_hooks
 from tests.rigs.postgresql.segments import SEGMENT_SIZE
 from tests.rigs.postgresql.trio import RealTrio, label
 from tests.rigs.waiting import LIMIT_S
@@ -111,7 +112,7 @@ async def test_parsing_a_slot_state_file(trio: RealTrio) -> None:
 async def test_a_slot_that_is_new_takes_one_restart(trio: RealTrio) -> None:
     n1, n2 = member(trio, "n1"), member(trio, "n2")
     asked: list[str] = []
-    n2.request_restart = asked.append
+    replace_hooks(n2, request_restart=asked.append)
     for server in (n1, n2):
         server.config = replace(server.config, parameters={"wal_level": "logical"})
     await trio.make_primary("n1")
@@ -452,7 +453,7 @@ async def test_a_copy_that_postgresql_has_synchronized_is_taken_over(trio: RealT
 
     await pg.eventually("PostgreSQL keeps a copy", synchronized)
     asked: list[str] = []
-    n2.request_restart = asked.append
+    replace_hooks(n2, request_restart=asked.append)
     sync_slots(n2, CDC)
     await n2.keep_slots(("n1",))
     assert asked

@@ -10,6 +10,7 @@ from pgregent.adapters.postgres.server_config import ServerConfig
 from pgregent.adapters.postgres.standby import divergence
 from pgregent.core.types.observation import PgState, Postgres
 from pgregent.core.wal.divergence import diverged_at
+from pgregent.periodic.runner import Runner
 from pgregent.ports.postgres import Upstream
 
 UPSTREAM = Upstream(name="the upstream cluster", host="db1", port=5432)
@@ -38,7 +39,7 @@ async def test_a_standby_that_seems_to_stream_is_compared_too(
 
     monkeypatch.setattr(divergence, "compare", compare)
     monkeypatch.setattr(background, "COMPARE_AFTER", 0.0)
-    work = background.BackgroundTasks(cast(Any, None), cast(Any, no_files))
+    work = background.BackgroundTasks(cast(Any, None), Runner(), cast(Any, no_files))
     seen = Postgres(PgState.STANDBY, streaming=streaming)
     for _ in range(10):
         work.start_due_tasks(cast(ServerConfig, Config), seen, UPSTREAM)
@@ -58,7 +59,7 @@ async def test_single_comparison_does_not_trigger_reclone(monkeypatch: pytest.Mo
     monkeypatch.setattr(divergence, "compare", compare)
     monkeypatch.setattr(background, "COMPARE_AFTER", 0.0)
     monkeypatch.setattr(background, "COMPARE_EVERY", 0.0)
-    work = background.BackgroundTasks(cast(Any, None), cast(Any, no_files))
+    work = background.BackgroundTasks(cast(Any, None), Runner(), cast(Any, no_files))
     for _ in range(20):
         work.start_due_tasks(cast(ServerConfig, Config), Postgres(PgState.STANDBY), UPSTREAM)
         await asyncio.sleep(0)

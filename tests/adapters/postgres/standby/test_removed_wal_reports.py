@@ -10,6 +10,7 @@ from pgregent.adapters.postgres.standby import catch_up_from_archive, divergence
 from pgregent.core.timing import LONG_WAIT
 from pgregent.core.types.observation import NEEDS_CLONE, PgState, Postgres
 from pgregent.core.wal.divergence import diverged_at
+from pgregent.periodic.runner import Runner
 from pgregent.ports.postgres import Upstream
 
 UPSTREAM = Upstream(name="the upstream cluster", host="db1", port=5432)
@@ -30,7 +31,7 @@ def work(monkeypatch: pytest.MonkeyPatch) -> background.BackgroundTasks:
     monkeypatch.setattr(background, "COMPARE_AFTER", 0.0)
     monkeypatch.setattr(catch_up_from_archive, "restore_during_startup", nothing)
     monkeypatch.setattr(catch_up_from_archive.ArchiveRestorer, "run", nothing)
-    return background.BackgroundTasks(cast(Any, None), cast(Any, nothing))
+    return background.BackgroundTasks(cast(Any, None), Runner(), cast(Any, nothing))
 
 
 async def verdict(work: background.BackgroundTasks) -> int:

@@ -49,7 +49,7 @@ def monitor(server: Server, monkeypatch: pytest.MonkeyPatch) -> Iterator[Storage
     """It inspects the disks only on request."""
     for name in ("CHECK_EVERY", "BRIEFLY", "HANGS_AFTER"):
         monkeypatch.setattr(monitor_module, name, LIMIT_S)
-    made = StorageMonitor(cast(Observer, server))
+    made = StorageMonitor(cast(Observer, server), lambda: None)
     yield made
     made.close()
 
@@ -190,7 +190,7 @@ async def test_a_disk_over_the_state_directory_restarts_the_agent(
     monitor: StorageMonitor, server: Server, tmp_path: Path
 ) -> None:
     restarts = threading.Event()
-    monitor.restart_agent = restarts.set
+    monitor._restart_agent = restarts.set
     await monitor.require_for_start()
     server.config.state_dir.rename(tmp_path / "hidden")
     await monitor.require_for_start()

@@ -42,7 +42,9 @@ def monitor(config: ServerConfig, monkeypatch: pytest.MonkeyPatch) -> Iterator[S
     """The monitor of a server that has run with all its disks."""
     assert Inspection().run(config, running=True, marks=True) is None
     monkeypatch.setattr(monitor_module, "BRIEFLY", LIMIT_S)
-    made = StorageMonitor(cast(Observer, SimpleNamespace(config=config, postmaster=None)))
+    made = StorageMonitor(
+        cast(Observer, SimpleNamespace(config=config, postmaster=None)), lambda: None
+    )
     yield made
     made.close()
 

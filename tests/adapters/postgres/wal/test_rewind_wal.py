@@ -19,12 +19,12 @@ from pgregent.adapters.postgres.datadir.pg_rewind import run_pg_rewind
 from pgregent.adapters.postgres.process.installation import postgres_version
 from pgregent.adapters.postgres.queries import promotion as promotion_queries
 from pgregent.adapters.postgres.queries import status as status_queries
-from pgregent.adapters.postgres.server import LocalServer
 from pgregent.adapters.postgres.server_config import ServerConfig
 from pgregent.adapters.postgres.wal.control_file import ControlData, controldata
 from pgregent.adapters.postgres.wal.segment_files import NewSegment
 from pgregent.ports.postgres import Upstream
 from tests.rigs.postgresql import pg as fixture
+from tests.rigs.postgresql.alone import server_alone
 from tests.rigs.postgresql.pg import Pg, Servers, eventually, streams
 from tests.rigs.postgresql.promotion import promote_and_freeze_checkpointer
 from tests.rigs.postgresql.segments import SEGMENT_SIZE
@@ -69,7 +69,7 @@ class Pair:
     async def rewind(self) -> None:
         """As the agent does it."""
         os.kill(self.checkpointer, signal.SIGCONT)
-        server = LocalServer(self.config(), lambda path, size: None)
+        server = server_alone(self.config())
         try:
             source = Upstream(name="b", host="127.0.0.1", port=self.primary.port)
             await server.prepare_rewind(source)

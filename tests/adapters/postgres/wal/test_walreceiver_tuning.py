@@ -47,13 +47,13 @@ async def test_a_standby_without_its_upstream_starts_few_walreceivers(
             await n2.observe()
         assert 0 < failed_walreceivers(n2) - before <= 2 * (now() - began) + 3
 
-        n2.tuning.awaits_promotion = lambda: True
+        n2.tuning._awaits_promotion = lambda: True
         await observe_until(n2, INTERVAL, "20ms")
 
         # A change that cannot be written is tried again.
         obstacle = temporary_path(n2.config.passfile)
         obstacle.mkdir()
-        n2.tuning.awaits_promotion = lambda: False
+        n2.tuning._awaits_promotion = lambda: False
         async for _ in Poll(timeout=2.0, interval=0.05):
             await n2.observe()
         obstacle.rmdir()

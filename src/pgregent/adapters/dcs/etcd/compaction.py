@@ -5,7 +5,6 @@ resort: only near the quota, only of the older half of the revisions, and never 
 reuses the freed space. Its file is not defragmented, which would block the member.
 """
 
-import asyncio
 import logging
 import time
 from dataclasses import dataclass
@@ -15,6 +14,8 @@ from pgregent.adapters.dcs.etcd.connection import Link
 from pgregent.adapters.dcs.etcd.options import EtcdOptions
 from pgregent.adapters.dcs.network import CALL_TIMEOUT_S, OutcomeUnknown
 from pgregent.core.errors import Unavailable
+from pgregent.periodic.runner import Runner
+from pgregent.periodic.work import Plan
 from pgregent.ports.time_limits import time_limit
 
 CHECK_EVERY_S = 60.0
@@ -50,11 +51,9 @@ class Compactor:
         """A revision that is known to be compacted. After a restart, etcd may report none."""
         self._warning = ""
 
-    async def run(self) -> None:
-        """Check until cancelled."""
-        while True:
-            await asyncio.sleep(CHECK_EVERY_S)
-            await self.check()
+    def start(self, runner: Runner) -> None:
+        plan = Plan(name="compacting a full etcd", interval=CHECK_EVERY_S, delay=CHECK_EVERY_S)
+        runner.repeat(plan, self.check)
 
     async def check(self) -> None:
         """Compact if that is due, and log what was done or refused."""

@@ -30,8 +30,10 @@ from pgregent.core.errors import Refused, Unavailable
 from pgregent.core.types.observation import PgState, Postgres, Problem
 from pgregent.core.types.problem_kinds import ARCHIVE_FAILING
 from pgregent.core.wal.divergence import diverged_at
+from pgregent.periodic.runner import Runner
+from pgregent.periodic.work import Plan
 from pgregent.ports.postgres import FOLLOWED, ArchiveIncomplete, Upstream
-from pgregent.utilities.asyncio_tasks import FileRunner, Job
+from pgregent.utilities.asyncio_tasks import FileRunner
 from pgregent.utilities.repeated_work import Attempts
 from pgregent.utilities.wal_names import segment_name, segment_number
 
@@ -48,6 +50,8 @@ WAKE_PAUSES = Backoff(first=10.0, limit=60.0, steady=6)
 """Before a failing archiver is woken again. On its own it waits for a minute."""
 PASS_PAUSES = Backoff(first=PASS_EVERY, limit=10.0, steady=5)
 """After a pass that failed."""
+PASS_LIMIT = 1800.0
+"""Seconds after which a pass counts as hanging. It may run archive_command several times."""
 SWITCH_EVERY = 2.0
 _ANSWERING = (PgState.PRIMARY, PgState.STANDBY)
 
@@ -74,12 +78,14 @@ log = logging.getLogger("pgregent")
 class Archiving:
     """Runs the archive maintenance for one member's server."""
 
-    def __init__(self, observer: Observer, files: FileRunner) -> None:
+    def __init__(self, observer: Observer, runner: Runner, files: FileRunner) -> None:
         self._observer = observer
         self._files = files
         self._loop: _ArchiveLoop | None = None
-        self._job = Job()
-        self._backlog = Job()
+        self._checking = runner.add(Plan(name="checking the WAL archive", time_limit=PASS_LIMIT))
+        self._backlog = runner.add(
+            Plan(name="archiving the WAL from its time as the primary", time_limit=math.inf)
+        )
         self._backlog_attempts = Attempts(backlog.PAUSES)
         self._standby = False
         self._system_id = ""
@@ -94,8 +100,7 @@ class Archiving:
 
     @property
     def problems(self) -> tuple[Problem, ...]:
-        work = "archiving the WAL from its time as the primary"
-        left = self._backlog_attempts.problems(work, after=STALLED_AFTER)
+        left = self._backlog_attempts.problems(self._backlog.plan.name, after=STALLED_AFTER)
         return () if self._loop is None else (*self._loop.problems, *left)
 
     def before_start(self, config: ServerConfig, upstream: Upstream | None) -> None:
@@ -132,7 +137,8 @@ class Archiving:
             return
         if self._loop is None:
             self._loop = _ArchiveLoop(self._observer, self._files, config)
-            self._job.start(self._loop.run, AFTER_PROMOTION if can_wait else 0.0)
+            delay = AFTER_PROMOTION if can_wait else 0.0
+            self._checking.start(self._loop.run, delay, self._checking.note_progress)
         self._loop.config = config
         self._loop.upstream = upstream
         self._standby = seen.state is PgState.STANDBY
@@ -152,7 +158,7 @@ class Archiving:
 
     def stop(self) -> None:
         """Cancel all work, because the server stops or starts, or the agent shuts down."""
-        self._job.cancel()
+        self._checking.cancel()
         self._backlog.cancel()
         if self._loop is not None:
             self._last_run.status = self._loop.status or self._last_run.status
@@ -229,11 +235,12 @@ class _ArchiveLoop:
         """True if a pass has found the server to be a primary."""
         return self.inherited is not None
 
-    async def run(self, delay: float) -> None:
+    async def run(self, delay: float, note_progress: Callable[[], None]) -> None:
         """Run until cancelled, or until archive_mode is off, which only a restart can change."""
         try:
             await asyncio.sleep(delay)
             while await self._try_pass():
+                note_progress()
                 busy = self.inherited is not None and self.inherited.is_busy
                 soon = busy and time.monotonic() - self._progress_at < FAILING_AFTER
                 await asyncio.sleep(

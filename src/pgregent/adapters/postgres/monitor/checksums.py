@@ -1,16 +1,14 @@
 """Monitors whether the server has read pages that failed their checksums. Each member has its own
 copy of a page, so elections prefer a standby without such failures."""
 
-import asyncio
-import contextlib
 from typing import LiteralString
 
 from pgregent.adapters.postgres import sql
 from pgregent.adapters.postgres.monitor.observer import Observer
-from pgregent.core.errors import Refused, Unavailable
 from pgregent.core.types.observation import PgState, Postgres, Problem
 from pgregent.core.types.problem_kinds import CHECKSUM_FAILURE
-from pgregent.utilities.asyncio_tasks import Job
+from pgregent.periodic.runner import Runner
+from pgregent.periodic.work import Plan
 
 CHECK_EVERY = 15.0
 TIMEOUT = 2.0
@@ -28,25 +26,25 @@ _PROBLEM = Problem(
 class ChecksumMonitor:
     """`problems` outlasts a restart of the server, which may happen during an election."""
 
-    def __init__(self, observer: Observer) -> None:
+    def __init__(self, observer: Observer, runner: Runner) -> None:
         self._observer = observer
-        self._job = Job()
+        self._work = runner.add(
+            Plan(name="looking for checksum failures", interval=CHECK_EVERY, delay=CHECK_EVERY)
+        )
         self.problems: tuple[Problem, ...] = ()
 
     def start_due_task(self, seen: Postgres) -> None:
-        """Start the next check, unless one is waiting or running."""
+        """Start the next check, if it is due."""
         if seen.state in (PgState.PRIMARY, PgState.STANDBY):
-            self._job.start(self._check)
+            self._work.start_if_due(self._check)
         else:
             self.cancel()
 
     def cancel(self) -> None:
         """Cancel the check, because the server or the agent stops."""
-        self._job.cancel()
+        self._work.cancel()
 
     async def _check(self) -> None:
-        await asyncio.sleep(CHECK_EVERY)
-        with contextlib.suppress(Refused, Unavailable):
-            async with self._observer.connection() as conn:
-                has_failures = await sql.value(conn, _HAS_FAILURES, timeout=TIMEOUT)
-            self.problems = (_PROBLEM,) if has_failures else ()
+        async with self._observer.connection() as conn:
+            has_failures = await sql.value(conn, _HAS_FAILURES, timeout=TIMEOUT)
+        self.problems = (_PROBLEM,) if has_failures else ()

@@ -23,10 +23,9 @@ from pgregent.adapters.postgres.wal.records import end_for_recovery
 from pgregent.adapters.postgres.wal.segments import segment_size
 from pgregent.adapters.postgres.wal.timelines import wal_timeline_at
 from pgregent.core.backoff import Backoff
-from pgregent.core.errors import Refused, Unavailable
+from pgregent.core.errors import Unavailable
 from pgregent.core.types.register import Position
 from pgregent.utilities.atomic_files import file_errors
-from pgregent.utilities.repeated_work import Attempts
 from pgregent.utilities.wal_names import segment_name, segment_number
 
 log = logging.getLogger("pgregent")
@@ -45,25 +44,17 @@ _STARTUP_TITLE = re.compile(rb"startup (?:recovering|waiting for) ([0-9A-F]{24})
 """The title of the startup process once it reads WAL: "postgres: n1: startup recovering 0000…"."""
 
 
-async def record_end_of_wal(config: ServerConfig, observer: Observer, attempts: Attempts) -> None:
+async def record_end_of_wal(config: ServerConfig, observer: Observer) -> None:
     """After a short wait, check whether the starting server has replayed all its WAL. If so, record
-    the end of WAL in `observer`."""
+    the end of WAL in `observer`. Raises Refused, Unavailable."""
     postmaster = observer.postmaster
     restored_at = observer.restored_at
-    await asyncio.sleep(max(CHECK_INTERVAL, attempts.pause_left))
+    await asyncio.sleep(CHECK_INTERVAL)
     if postmaster is None or postmaster != observer.postmaster:
         return
-    try:
-        if not await asyncio.to_thread(_is_waiting_without_upstream, config, postmaster):
-            return
-        end = await read_end_of_wal(config)
-    except (Refused, Unavailable) as error:
-        log.warning(
-            "could not find the end of WAL of this standby, which is starting up: %s", error
-        )
-        attempts.note_failure(error)
+    if not await asyncio.to_thread(_is_waiting_without_upstream, config, postmaster):
         return
-    attempts.reset()
+    end = await read_end_of_wal(config)
     is_same = (postmaster, restored_at) == (observer.postmaster, observer.restored_at)
     if is_same and not config.passfile.exists():
         observer.starting_wal_end = end

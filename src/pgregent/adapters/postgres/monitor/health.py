@@ -11,6 +11,7 @@ from pgregent.adapters.postgres.monitor.wraparound import WraparoundMonitor
 from pgregent.core.types.large_value import updated
 from pgregent.core.types.observation import PgState, Postgres, Problem
 from pgregent.core.types.problem_kinds import MEMBER_UNFIT
+from pgregent.periodic.runner import Runner
 from pgregent.utilities.asyncio_tasks import FileRunner
 
 
@@ -19,13 +20,17 @@ class HealthChecks:
     server."""
 
     def __init__(
-        self, observer: Observer, files: FileRunner, reload: Callable[[], Awaitable[None]]
+        self,
+        observer: Observer,
+        runner: Runner,
+        files: FileRunner,
+        reload: Callable[[], Awaitable[None]],
     ) -> None:
         self._observer = observer
-        self._settings = SettingsMonitor(observer, files, reload)
-        self._locales = LocaleMonitor(observer)
-        self._checksums = ChecksumMonitor(observer)
-        self._wraparound = WraparoundMonitor(observer)
+        self._settings = SettingsMonitor(observer, runner, files, reload)
+        self._locales = LocaleMonitor(observer, runner)
+        self._checksums = ChecksumMonitor(observer, runner)
+        self._wraparound = WraparoundMonitor(observer, runner)
         self._disks = disks.DiskMonitor()
 
     def start_due_tasks(self, seen: Postgres, names: str) -> None:

@@ -5,8 +5,6 @@ The check enters none of these databases, so it holds up neither DROP DATABASE n
 takes one login however many there are. It takes none if all have the locale of the agent's session.
 """
 
-import asyncio
-import contextlib
 from collections.abc import Collection
 from typing import LiteralString
 
@@ -14,10 +12,12 @@ from psycopg import errors
 
 from pgregent.adapters.postgres import sql
 from pgregent.adapters.postgres.monitor.observer import Observer
-from pgregent.core.errors import Refused, Unavailable
+from pgregent.core.errors import Refused
 from pgregent.core.types.observation import PgState, Postgres, Problem
 from pgregent.core.types.problem_kinds import LOCALE_MISSING
-from pgregent.utilities.asyncio_tasks import Job, now
+from pgregent.periodic.runner import Runner
+from pgregent.periodic.work import Plan
+from pgregent.utilities.asyncio_tasks import now
 
 LIST_EVERY = 5.0
 TEST_EVERY = 60.0
@@ -39,41 +39,41 @@ _TEST: LiteralString = "SELECT set_config('lc_time', %s, true)"
 class LocaleMonitor:
     """`problems` outlasts a restart of the server, which may happen during an election."""
 
-    def __init__(self, observer: Observer) -> None:
+    def __init__(self, observer: Observer, runner: Runner) -> None:
         self._observer = observer
-        self._job = Job()
+        self._work = runner.add(
+            Plan(name="checking the locales", interval=LIST_EVERY, delay=LIST_EVERY)
+        )
         self._tested_at = float("-inf")
         self._is_missing: dict[str, bool] = {}
         self.problems: tuple[Problem, ...] = ()
 
     def start_due_task(self, seen: Postgres) -> None:
-        """Start the next check, unless one is waiting or running."""
+        """Start the next check, if it is due."""
         if seen.state not in (PgState.PRIMARY, PgState.STANDBY):
             self.cancel()
         else:
-            self._job.start(self._check)
+            self._work.start_if_due(self._check)
 
     def cancel(self) -> None:
         """Cancel the check, because the server or the agent stops."""
-        self._job.cancel()
+        self._work.cancel()
         self._tested_at = float("-inf")
 
     async def _check(self) -> None:
-        await asyncio.sleep(LIST_EVERY)
-        with contextlib.suppress(Refused, Unavailable):
-            async with self._observer.connection() as conn:
-                rows = await sql.fetch(conn, _NEEDED, timeout=TIMEOUT)
-            locales = {row["locale"] for row in rows}
-            is_due = now() - self._tested_at >= TEST_EVERY
-            if locales and (is_due or not locales <= self._is_missing.keys()):
-                self._is_missing = await self._test(locales)
-                self._tested_at = now()
-            missing = [_describe(**row) for row in rows if self._is_missing[row["locale"]]]
-            text = (
-                f"this host lacks the locale {', '.join(missing[:MAX_LISTED])}, so logins there "
-                "fail; install it, and restart PostgreSQL if this warning stays"
-            )
-            self.problems = (Problem(kind=LOCALE_MISSING, text=text),) if missing else ()
+        async with self._observer.connection() as conn:
+            rows = await sql.fetch(conn, _NEEDED, timeout=TIMEOUT)
+        locales = {row["locale"] for row in rows}
+        is_due = now() - self._tested_at >= TEST_EVERY
+        if locales and (is_due or not locales <= self._is_missing.keys()):
+            self._is_missing = await self._test(locales)
+            self._tested_at = now()
+        missing = [_describe(**row) for row in rows if self._is_missing[row["locale"]]]
+        text = (
+            f"this host lacks the locale {', '.join(missing[:MAX_LISTED])}, so logins there "
+            "fail; install it, and restart PostgreSQL if this warning stays"
+        )
+        self.problems = (Problem(kind=LOCALE_MISSING, text=text),) if missing else ()
 
     async def _test(self, locales: Collection[str]) -> dict[str, bool]:
         """Return whether each is missing. A new session is needed: a process remembers locales."""

@@ -2,7 +2,6 @@
 ALTER SYSTEM or in postgresql.conf, are reverted. Other unsafe settings are reported."""
 
 import asyncio
-import contextlib
 import logging
 import re
 from collections.abc import Awaitable, Callable
@@ -14,11 +13,11 @@ from pgregent.adapters.postgres.conf.auto_conf import read_owned_settings
 from pgregent.adapters.postgres.monitor.observer import Observer
 from pgregent.adapters.postgres.server_config import ServerConfig
 from pgregent.core.backoff import Backoff
-from pgregent.core.errors import Refused, Unavailable
 from pgregent.core.types.observation import PgState, Postgres, Problem
 from pgregent.core.types.problem_kinds import DURABILITY_REDUCED, MEMBER_UNFIT
-from pgregent.utilities.asyncio_tasks import FileRunner, Job
-from pgregent.utilities.repeated_work import Attempts
+from pgregent.periodic.runner import Runner
+from pgregent.periodic.work import Plan
+from pgregent.utilities.asyncio_tasks import FileRunner
 
 CHECK_EVERY = 5.0
 CHECK_AFTER = 1.0
@@ -50,20 +49,20 @@ class SettingsMonitor:
     """Checks the settings after each reload, and periodically. `reload` reloads the server."""
 
     def __init__(
-        self, observer: Observer, files: FileRunner, reload: Callable[[], Awaitable[None]]
+        self,
+        observer: Observer,
+        runner: Runner,
+        files: FileRunner,
+        reload: Callable[[], Awaitable[None]],
     ) -> None:
         self._observer = observer
         self._files = files
         self._reload = reload
-        self._revert_job = Job()
-        self._check_job = Job()
+        name = "reverting changes to pgregent's settings"
+        self._reverting = runner.add(Plan(name=name, backoff=REVERT_PAUSES, report_after=5.0))
+        self._checking = runner.add(Plan(name="checking the settings", interval=CHECK_EVERY))
         self._loaded_at = 0.0
-        self._reverts = Attempts(REVERT_PAUSES)
-        self._found: tuple[Problem, ...] = ()
-
-    @property
-    def problems(self) -> tuple[Problem, ...]:
-        return (*self._found, *self._reverts.problems("reverting changes to pgregent's settings"))
+        self.problems: tuple[Problem, ...] = ()
 
     def start_due_tasks(self, seen: Postgres, names: str) -> None:
         """Start the tasks that are due. `names` is the synchronous_standby_names last written."""
@@ -73,48 +72,40 @@ class SettingsMonitor:
         reloaded = self._observer.loaded_at != self._loaded_at
         # The core handles changed synchronous_standby_names: it reapplies them, undoing the change.
         names_differ = seen.state is PgState.PRIMARY and seen.standby_names != names
-        if reloaded and not self._revert_job.is_running:
+        if reloaded and self._reverting.is_due():
             self._loaded_at = self._observer.loaded_at
-            self._check_job.started_at = float("-inf")
-            self._revert_job.start(self._revert, leave_names=names_differ)
-        if self._check_job.is_due(CHECK_EVERY):
-            self._check_job.start(self._check, synchronous=bool(seen.standby_names))
+            self._checking.make_due(after=CHECK_AFTER)
+            self._reverting.start(self._revert, leave_names=names_differ)
+        elif self._reverting.has_failed:
+            self._reverting.start(self._revert, leave_names=names_differ)
+        self._checking.start_if_due(self._check, synchronous=bool(seen.standby_names))
 
     def cancel_all(self) -> None:
         """Cancel all tasks, because the server or the agent stops."""
-        self._revert_job.cancel()
-        self._check_job.cancel()
+        self._reverting.cancel()
+        self._checking.cancel()
         self._loaded_at = 0.0
-        self._found = ()
-        self._reverts.reset()
+        self.problems = ()
 
     async def _revert(self, *, leave_names: bool) -> None:
         config = self._observer.config
-        try:
-            if edited := await asyncio.to_thread(_was_edited, config):
-                log.warning("reverting manual changes to pgregent's settings in postgresql.conf")
-                await self._files(conf_files.write_static, self._observer.config)
-            altered = await asyncio.to_thread(read_owned_settings, config.data_dir)
-            if altered and not leave_names:
-                await self._files(conf_files.strip_auto_conf, config)
-            if edited or (altered and not leave_names):
-                await self._reload()
-            self._reverts.reset()
-        except (OSError, Refused, Unavailable) as error:
-            self._reverts.note_failure(error)
-            await asyncio.sleep(self._reverts.pause_left)
-            self._loaded_at = 0.0
+        if edited := await asyncio.to_thread(_was_edited, config):
+            log.warning("reverting manual changes to pgregent's settings in postgresql.conf")
+            await self._files(conf_files.write_static, self._observer.config)
+        altered = await asyncio.to_thread(read_owned_settings, config.data_dir)
+        if altered and not leave_names:
+            await self._files(conf_files.strip_auto_conf, config)
+        if edited or (altered and not leave_names):
+            await self._reload()
 
     async def _check(self, *, synchronous: bool) -> None:
-        await asyncio.sleep(CHECK_AFTER)
-        with contextlib.suppress(Refused, Unavailable):
-            async with self._observer.connection() as conn:
-                rejected = await sql.fetch(conn, _REJECTED, timeout=2.0)
-                weak = await sql.fetch(conn, _ASYNC_COMMITS, timeout=2.0) if synchronous else []
-            self._found = (
-                *(Problem(kind=MEMBER_UNFIT, text=_reload_error(row["error"])) for row in rejected),
-                *_async_commit_problems([row["whose"] or "all roles" for row in weak]),
-            )
+        async with self._observer.connection() as conn:
+            rejected = await sql.fetch(conn, _REJECTED, timeout=2.0)
+            weak = await sql.fetch(conn, _ASYNC_COMMITS, timeout=2.0) if synchronous else []
+        self.problems = (
+            *(Problem(kind=MEMBER_UNFIT, text=_reload_error(row["error"])) for row in rejected),
+            *_async_commit_problems([row["whose"] or "all roles" for row in weak]),
+        )
 
 
 def _reload_error(error: str) -> str:

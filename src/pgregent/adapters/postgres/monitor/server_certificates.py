@@ -13,7 +13,8 @@ from pgregent.adapters.postgres.sql import fetch
 from pgregent.adapters.tls_reload import Stamp, stamp
 from pgregent.core.errors import Refused, Unavailable
 from pgregent.core.types.observation import PgState, Postgres
-from pgregent.utilities.asyncio_tasks import Job, now
+from pgregent.periodic.runner import Runner
+from pgregent.periodic.work import Plan
 
 log = logging.getLogger("pgregent")
 
@@ -31,10 +32,14 @@ _QUERY = "SELECT name, setting FROM pg_settings WHERE name = ANY(%s)"
 class ServerCertificates:
     """Compares the files once a second."""
 
-    def __init__(self, observer: Observer, reload: Callable[[], Awaitable[None]]) -> None:
+    def __init__(
+        self, observer: Observer, runner: Runner, reload: Callable[[], Awaitable[None]]
+    ) -> None:
         self._observer = observer
         self._reload = reload
-        self._job = Job()
+        self._work = runner.add(
+            Plan(name="reloading PostgreSQL's changed certificates", interval=CHECK_EVERY)
+        )
         self._settings_of = 0.0
         """The time of the reload after which `_settings` were read."""
         self._settings: Mapping[str, str] = {}
@@ -53,12 +58,13 @@ class ServerCertificates:
         """Start a comparison, if one is due."""
         is_up = seen.state in (PgState.PRIMARY, PgState.STANDBY) or self._observer.login_error
         if self._observer.postmaster is None or not is_up:
-            self._job.started_at = now()  # Nothing here may delay a start.
-        elif self._job.is_due(CHECK_EVERY):
-            self._job.start(self._check, config)
+            self._work.forget_failures()
+            self._work.make_due(after=CHECK_EVERY)  # Nothing here may delay a start.
+        else:
+            self._work.start_if_due(self._check, config)
 
     def cancel(self) -> None:
-        self._job.cancel()
+        self._work.cancel()
 
     async def _check(self, config: ServerConfig) -> None:
         loaded_at = self._observer.loaded_at
@@ -75,7 +81,6 @@ class ServerCertificates:
         if not self._loaded and all(one and one[-1] < loaded_at * 1e9 for one in stamps):
             self._loaded = stamps
         if stamps != self._loaded:
-            with contextlib.suppress(Refused, Unavailable):
-                await self._reload()
-                self._loaded = stamps
-                log.info("reloaded PostgreSQL, because its certificate files have changed")
+            await self._reload()
+            self._loaded = stamps
+            log.info("reloaded PostgreSQL, because its certificate files have changed")

@@ -18,13 +18,16 @@ from pgregent.adapters.postgres.queries import status as status_queries
 from pgregent.adapters.postgres.wal.intact_records import intact_record
 from pgregent.adapters.postgres.wal.records import WalFiles, has_complete_record
 from pgregent.adapters.postgres.wal.timelines import wal_timeline_at
-from pgregent.core.errors import Refused, Unavailable
+from pgregent.core.backoff import Backoff
+from pgregent.core.errors import Refused
 from pgregent.core.timing import BUSY_LIMIT
 from pgregent.core.types.large_value import updated
 from pgregent.core.types.observation import PgState, Postgres, Problem
 from pgregent.core.types.problem_kinds import MEMBER_UNFIT, STANDBY_STUCK
 from pgregent.core.wal.damaged_wal import damage_problem
-from pgregent.utilities.asyncio_tasks import Job, now
+from pgregent.periodic.runner import Runner
+from pgregent.periodic.work import Plan
+from pgregent.utilities.asyncio_tasks import now
 from pgregent.utilities.wal_names import format_lsn
 
 CHECK_EVERY = 0.25
@@ -41,9 +44,10 @@ _STARTUP = "SELECT pid, wait_event FROM pg_stat_get_activity(NULL) WHERE backend
 class ReplayMonitor:
     """Each finding is a replay LSN, and so expires when replay moves."""
 
-    def __init__(self, observer: Observer) -> None:
+    def __init__(self, observer: Observer, runner: Runner) -> None:
         self._observer = observer
-        self._job = Job()
+        pauses = Backoff(first=CHECK_EVERY, limit=DAMAGED_AFTER)
+        self._work = runner.add(Plan(name="checking why replay stands still", backoff=pauses))
         self._suspected_at = float("-inf")
         self._suspected_sleeps = 0
         self._blocked: tuple[int, int] | None = None
@@ -54,7 +58,7 @@ class ReplayMonitor:
 
     def reset(self) -> None:
         """Forget all findings, because the server starts or the agent ends."""
-        self._job.cancel()
+        self._work.cancel()
         self._observed_lsn = self._suspected_lsn = self._damaged_lsn = self._delayed_lsn = -1
         self._frozen_lsn = -1
 
@@ -68,8 +72,8 @@ class ReplayMonitor:
         self._observed_lsn = lsn
         behind = seen.position is None or seen.position.lsn > lsn
         every = DAMAGED_AFTER if seen.streaming else CHECK_EVERY
-        if behind and lsn == before and self._job.is_due(every):
-            self._job.start(self._check)
+        if behind and lsn == before and self._work.is_due(every):
+            self._work.start(self._check)
         if behind and lsn == self._damaged_lsn:
             return replace(seen, damaged_wal=True, problems=(*seen.problems, damage_problem(lsn)))
         if behind and lsn == self._frozen_lsn:
@@ -81,9 +85,9 @@ class ReplayMonitor:
         return updated(seen, replay_delayed=lsn == self._delayed_lsn and not seen.streaming)
 
     async def _check(self) -> None:
-        with contextlib.suppress(Refused, Unavailable, OSError):
-            async with self._observer.connection() as conn:
-                status = await status_queries.observe(conn, timeout=BUSY_LIMIT)
+        async with self._observer.connection() as conn:
+            status = await status_queries.observe(conn, timeout=BUSY_LIMIT)
+            with contextlib.suppress(Refused):  # `with_findings` reports damaged or frozen replay.
                 await self.has_replayed_all(conn, status, timeout=BUSY_LIMIT)
 
     async def has_replayed_all(

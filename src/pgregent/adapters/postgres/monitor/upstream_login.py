@@ -4,28 +4,34 @@ The walreceiver's error is only in the server's log, in any format and language.
 the same kind of connection itself.
 """
 
-import asyncio
-
 from pgregent.adapters.postgres import sql
 from pgregent.adapters.postgres.server_config import ServerConfig
 from pgregent.core.backoff import Backoff
 from pgregent.core.errors import Unavailable
 from pgregent.core.types.observation import PgState, Postgres
+from pgregent.periodic.runner import Runner
+from pgregent.periodic.work import Plan
 from pgregent.ports.postgres import Upstream
-from pgregent.utilities.asyncio_tasks import Job
 
 TIMEOUT = 5.0
+LOGIN_EVERY = 8.0
 PAUSES = Backoff(first=2.0, limit=15.0)
-"""Before each login. A standby that merely changes its upstream streams again before the first."""
+"""A standby that merely changes its upstream streams again before the first login."""
 
 
 class UpstreamLogin:
     """`error` is why the last login failed. It is empty while the standby streams."""
 
-    def __init__(self) -> None:
-        self._job = Job()
+    def __init__(self, runner: Runner) -> None:
+        plan = Plan(
+            name="trying the login to the upstream",
+            interval=LOGIN_EVERY,
+            delay=PAUSES.first,
+            backoff=PAUSES,
+            has_own_finding=True,
+        )
+        self._work = runner.add(plan)
         self._server: sql.Server | None = None
-        self._logins = 0
         self.error = ""
 
     def start_due_task(
@@ -40,20 +46,18 @@ class UpstreamLogin:
         if (server := sql.Server(upstream.host, upstream.port)) != self._server:
             self.cancel()
             self._server = server
-        self._job.start(self._try, server, config.replication.for_replication())
+        self._work.start_if_due(self._try, server, config.replication.for_replication())
 
     def cancel(self) -> None:
         """Cancel the login, and forget the last one."""
-        self._job.cancel()
+        self._work.cancel()
         self._server = None
-        self._logins = 0
         self.error = ""
 
     async def _try(self, server: sql.Server, role: sql.Credentials) -> None:
-        self._logins += 1
-        await asyncio.sleep(PAUSES.pause(self._logins))
         try:
             async with sql.session(server, role, timeout=TIMEOUT, dbname="replication"):
                 self.error = ""
         except Unavailable as error:
             self.error = sql.server_message(error.reason)
+            raise

@@ -62,9 +62,11 @@ Work = Callable[[], Storage | None]
 
 
 class StorageMonitor:
-    """Only one thread touches the disks, since even stat can hang."""
+    """Only one thread touches the disks, since even stat can hang. `restart_agent` is called if
+    `is_covered`: the next agent has to use the state on the mounted disk."""
 
-    def __init__(self, observer: Observer) -> None:
+    def __init__(self, observer: Observer, restart_agent: Callable[[], None]) -> None:
+        self._restart_agent = restart_agent
         self._observer = observer
         self._inspection = Inspection()
         self._requests: queue.SimpleQueue[tuple[Work, Future[None]]] = queue.SimpleQueue()
@@ -75,8 +77,6 @@ class StorageMonitor:
         self._is_inspected = False
         self._attempts = Attempts(_NO_PAUSES)
         self._state_dir: os.stat_result | None = None
-        self.restart_agent: Callable[[], None] = lambda: None
-        """Called if `is_covered`: the next agent has to use the state on the mounted disk."""
 
     @property
     def is_covered(self) -> bool:
@@ -90,7 +90,7 @@ class StorageMonitor:
             self._is_inspected = True
             await self._try(self._inspect, HANGS_AFTER if is_stopped else 0.0)
         if self.is_covered:
-            self.restart_agent()
+            self._restart_agent()
         if not any(problem.kind == TABLESPACE_STALLED for problem in seen.problems):
             for location in self._inspection.read_only[:1]:
                 text = f"the disk of the tablespace in {location} is read-only"

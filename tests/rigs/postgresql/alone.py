@@ -1,0 +1,46 @@
+"""A member's server without the rest of its agent."""
+
+from dataclasses import replace
+from typing import Any
+
+from pgregent.adapters.postgres.hooks import ServerHooks
+from pgregent.adapters.postgres.server import LocalServer
+from pgregent.adapters.postgres.server_config import ServerConfig
+from pgregent.core.errors import Unavailable
+from pgregent.periodic.runner import Runner
+
+
+async def _no(*_: object) -> Any:
+    return False
+
+
+async def _no_peers(*_: object) -> Any:
+    raise Unavailable("peer", "this server has no agent")
+
+
+def _nothing(*_: object) -> Any:
+    return None
+
+
+def server_alone(config: ServerConfig, **hooks: Any) -> LocalServer:
+    """The hooks that are not given do nothing."""
+    idle = ServerHooks(
+        on_address=_nothing,
+        on_set_aside=_nothing,
+        before_start=_no,
+        must_hold_wal=_no,
+        agent_problems=tuple,
+        fetch_wal=_no_peers,
+        cut_over=_nothing,
+        restored_bin_dir=lambda config: config.bin_dir,
+        request_restart=_nothing,
+        restart_agent=_nothing,
+        find_password_obstacle=_no_peers,
+        awaits_promotion=bool,
+    )
+    return LocalServer(config, replace(idle, **hooks), Runner())
+
+
+def replace_hooks(server: LocalServer, **hooks: Any) -> None:
+    """Only for the hooks that the server calls itself, not for those that it passes on."""
+    server._hooks = replace(server._hooks, **hooks)
