@@ -51,6 +51,7 @@ class Agent:
     def __init__(self, register: Register) -> None:
         self.node = node(state(register.primary, PRIMARY), hold_timeout=0.25)
         self.stream, self.port = RouteStream(self.node), free_port()
+        self.node.gates = lambda: self.stream.gates
         self.url, self.server = f"http://{LOOPBACK}:{self.port}", (LOOPBACK, free_port())
         own = record(register.primary, PRIMARY, serving=True)
         self.record = replace(own, register=register, port=self.server[1])
