@@ -57,7 +57,7 @@ SERVICE_MUTANTS: tuple[Mutant, ...] = (
         old="own if table.option(own) >= 0 else name",
         new="own if table.option(own) < 0 else name",
         why="The commands run unthrottled on a new primary.",
-        caught_by=WARMUP + "test_a_command_has_autovacuums_limits_unless_those_are_unset",
+        caught_by="tests/warmup/autovacuum/test_decisions.py::test_analyze_has_autovacuums_limits",
         says="not throttled as autovacuum",
         breaks_safety=False,
     ),

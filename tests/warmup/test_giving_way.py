@@ -1,4 +1,4 @@
-"""The warmup is throttled as autovacuum is, and waits for replay. These tests need no server."""
+"""The warmup waits for replay. These tests need no server."""
 
 import asyncio
 import threading
@@ -13,7 +13,6 @@ from pgregent.adapters.postgres.server_config import ServerConfig
 from pgregent.api.forward import SignedClient
 from pgregent.api.node import Node
 from pgregent.config.sections.warmup import Warmup
-from pgregent.warmup.autovacuum.decisions import Table, session_settings
 from pgregent.warmup.cache import block_map, service
 from pgregent.warmup.cache.block_map import Heat
 from pgregent.warmup.cache.endpoints import CacheEndpoints
@@ -24,52 +23,6 @@ from tests.rigs.waiting import LIMIT_S, eventually
 
 MB = 1 << 20
 _CLIENT = SignedClient(b"key", None)
-_SERVER = {
-    "autovacuum_vacuum_cost_delay": "2",
-    "autovacuum_vacuum_cost_limit": "-1",
-    "autovacuum_work_mem": "-1",
-    "maintenance_work_mem": "65536",
-    "vacuum_cost_delay": "0",
-    "vacuum_cost_limit": "200",
-    "vacuum_freeze_min_age": "50000000",
-    "vacuum_freeze_table_age": "150000000",
-    "vacuum_multixact_freeze_min_age": "5000000",
-    "vacuum_multixact_freeze_table_age": "150000000",
-}
-"""PostgreSQL's defaults."""
-_OWN_AGES = {
-    "autovacuum_freeze_min_age": "1",
-    "autovacuum_freeze_table_age": "2",
-    "autovacuum_multixact_freeze_min_age": "3",
-    "autovacuum_multixact_freeze_table_age": "4",
-}
-
-
-def limits(**options: str) -> list[str]:
-    """Return the cost delay, the cost limit and the memory for a command on such a table."""
-    table = Table(
-        oid=1,
-        path="",
-        name=b"",
-        reltuples=1,
-        relpages=1,
-        options=_SERVER | options,
-        can_analyze=True,
-        has_statistics=True,
-        was_analyzed=False,
-        was_vacuumed=False,
-        dead_rows=0,
-    )
-    settings = session_settings(table)
-    names = ("vacuum_cost_delay", "vacuum_cost_limit", "maintenance_work_mem")
-    return [settings[name] for name in names]
-
-
-def test_a_command_has_autovacuums_limits_unless_those_are_unset() -> None:
-    own = {"autovacuum_vacuum_cost_limit": "50", "autovacuum_work_mem": "1024", **_OWN_AGES}
-    assert limits(**own) == ["2", "50", "1024"], "not throttled as autovacuum"
-    assert limits() == ["2", "200", "65536"]
-    assert limits(autovacuum_vacuum_cost_delay="0", vacuum_cost_delay="10")[0] == "0"
 
 
 def warmer_of(member: Node, place: Path) -> CacheWarmer:

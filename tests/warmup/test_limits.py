@@ -1,4 +1,4 @@
-"""Tests the limits of memory, and the order and the bounds of the work for autovacuum."""
+"""Tests the limits of memory and of time for warming a cache."""
 
 import asyncio
 import os
@@ -10,7 +10,6 @@ from types import SimpleNamespace
 import pytest
 
 from pgregent.core.types.warmup_status import WarmupStatus
-from pgregent.warmup.autovacuum.decisions import Command, Pages, Table, due_commands
 from pgregent.warmup.cache import block_map
 from pgregent.warmup.cache.block_map import Heat
 from pgregent.warmup.cache.loading import Loading
@@ -28,14 +27,6 @@ _POD = {
     "sys/fs/cgroup/pod/memory.max": "10000",
     "sys/fs/cgroup/pod/memory.current": "8500",
     "sys/fs/cgroup/pod/memory.stat": "shmem 2500\nactive_file 4000\ninactive_file 2000",
-}
-_DEFAULTS = {
-    "autovacuum_vacuum_threshold": "50",
-    "autovacuum_vacuum_scale_factor": "0.2",
-    "autovacuum_analyze_threshold": "50",
-    "autovacuum_analyze_scale_factor": "0.1",
-    "autovacuum_vacuum_insert_threshold": "1000",
-    "autovacuum_vacuum_insert_scale_factor": "0.2",
 }
 
 
@@ -68,36 +59,6 @@ def test_only_the_hottest_blocks_are_read_if_room_is_short() -> None:
             loading = Loading(data_dir=data_dir, pace=pace, coldest=Heat.RECENT, has_readers=True)
             assert loading.run(data_dir / "map", 5 * BLOCK), "there is no note"
             assert cached_blocks(descriptor, 32) == 0x0900_0015
-
-
-def due(changed: int, appended: int = 0, dead: int = 0, **options: str) -> dict[Command, float]:
-    table = Table(
-        oid=1,
-        path="",
-        name=b"",
-        reltuples=1e6,
-        relpages=10_000,
-        options=_DEFAULTS | options,
-        can_analyze=True,
-        has_statistics=True,
-        was_analyzed=False,
-        was_vacuumed=False,
-        dead_rows=dead,
-    )
-    return due_commands(table, Pages(total=10_000, changed=changed, appended=appended))
-
-
-def test_the_changes_and_a_tables_options_decide_its_urgency() -> None:
-    assert not due(50)
-    assert due(50, autovacuum_vacuum_scale_factor="0.001").keys() == {Command.ANALYZE}
-    assert due(5000)[Command.ANALYZE] > due(500)[Command.ANALYZE]
-
-
-def test_only_inserts_that_autovacuum_cannot_know_cause_a_vacuum() -> None:
-    assert Command.VACUUM in due(1500, 1500)
-    assert Command.VACUUM not in due(9000, 10)
-    assert Command.VACUUM not in due(9000, 9000, dead=300_000)
-    assert Command.VACUUM not in due(9000, 9000, autovacuum_vacuum_insert_threshold="-1")
 
 
 async def test_a_round_that_hangs_is_reported() -> None:

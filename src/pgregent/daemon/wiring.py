@@ -269,9 +269,7 @@ async def serve(
     if keeper is not None:
         keeper.start(runner, agent.unsettled)
     runner.keep_running("warming the cache", warmer.run)
-
-    autovacuum = AutovacuumKeeper(node, lambda: server.config, warmer.settings)
-    runner.keep_running("making up for lost statistics", autovacuum.run)
+    AutovacuumKeeper(node, lambda: server.config, warmer.settings, runner).start()
     await _run(
         agent,
         runner,

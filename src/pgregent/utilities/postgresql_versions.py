@@ -44,7 +44,6 @@ class Since:
     HBA_PATTERNS = 16
     """Regular expressions as names, and included files."""
     NO_TRIGGER_FILE = 16
-    SKIP_DATABASE_STATS = 16
 
     BUILTIN_COLLATIONS = 17
     FAILOVER_SLOTS = 17

@@ -126,7 +126,7 @@ def test_the_visibility_map(server: PlainServer) -> None:
     query = "SELECT pg_relation_filepath(oid), relpages, relallvisible FROM pg_class"
     path, total, visible = run(server, "ANALYZE t", "CHECKPOINT", f"{query} WHERE relname = 't'")
     pages = read_pages(server.data_dir, path, 8192)
-    assert (pages.total, pages.changed, pages.appended) == (total, total - visible, 7)
+    assert (pages.total, pages.changed) == (total, total - visible)
 
 
 def test_a_setting_in_the_catalogs_file(server: PlainServer) -> None:

@@ -282,6 +282,10 @@ class ServerConfig:
         return self.superuser if self.superuser.has_secret else self.rewind_role
 
     @property
+    def is_remote_superuser(self) -> bool:
+        return self.remote_role == self.superuser
+
+    @property
     def initial_hba(self) -> tuple[str, ...]:
         """The lines of pg_hba.conf in a cluster that initdb creates."""
         if self.pg_hba or not self.initdb_hba:
@@ -337,7 +341,8 @@ class ServerConfig:
 
     def remote_session(self, source: Upstream) -> AbstractAsyncContextManager[Connection]:
         """Open a session on another member's server."""
-        return session(Server(source.host, source.port), self.remote_role, timeout=5.0)
+        server = Server(source.host, source.port)
+        return session(server, self.remote_role, timeout=5.0, superuser=self.is_remote_superuser)
 
     @property
     def tcp_host(self) -> str:

@@ -81,6 +81,9 @@ _SUPERUSER_OPTIONS: Mapping[str, str] = {
     "log_disconnections": "off",
     "auto_explain.log_min_duration": "-1",
     "pgaudit.log": "none",
+    "pgaudit.role": "",
+    # They would evict the application's entries, and could wait for that module's lock.
+    "pg_stat_statements.track": "none",
 }
 """Further settings, which only a superuser may change."""
 _SPACE = "\\ "
@@ -183,7 +186,7 @@ async def connect(
     attempt: Attempt = Connection.connect,
 ) -> Connection:
     """Open a connection within `timeout` seconds. With `superuser`, the role must be one, and its
-    statements stay out of the server log. Raises Unavailable."""
+    statements stay out of the server log and of pg_stat_statements. Raises Unavailable."""
     timeout = time_limit(timeout)
     options = {**_OPTIONS, **(_SUPERUSER_OPTIONS if superuser else {}), **(settings or {})}
     parameters: dict[str, Any] = {

@@ -13,6 +13,7 @@ from pgregent.doctor.probes.libraries import TIMEOUT_S
 from pgregent.utilities.postgresql_versions import Since
 
 _NAMED = 5
+_RETRIES = 10
 _DATABASE_VERSIONS: LiteralString = """
 SELECT format('database "%s" (version %s, now %s)', datname, datcollversion, actual) AS text
 FROM pg_database, pg_database_collation_actual_version(oid) actual
@@ -47,6 +48,16 @@ async def has_other_libraries(conn: sql.Connection) -> bool:
     return bool(await sql.value(conn, _OTHER_LIBRARIES, timeout=TIMEOUT_S))
 
 
+async def _changed_defaults(conn: sql.Connection, retries: int = _RETRIES) -> list[str]:
+    """The query fails if a database is dropped while it runs."""
+    try:
+        return [row["text"] for row in await sql.fetch(conn, _DATABASE_VERSIONS, timeout=TIMEOUT_S)]
+    except Refused as refused:
+        if retries and isinstance(refused.__cause__, psycopg.errors.UndefinedObject):
+            return await _changed_defaults(conn, retries - 1)
+        raise
+
+
 class Collations:
     """Collects the texts for the fields of `Databases` with the same names."""
 
@@ -63,8 +74,7 @@ class Collations:
     async def check_defaults(self, conn: sql.Connection) -> None:
         """Check the default collations of all databases, where a shared catalog has versions."""
         if sql.major_of(conn) >= Since.DATABASE_COLLATION_VERSION:
-            rows = await sql.fetch(conn, _DATABASE_VERSIONS, timeout=TIMEOUT_S)
-            self.changed += [row["text"] for row in rows]
+            self.changed += await _changed_defaults(conn)
 
     async def check_database(self, conn: sql.Connection, database: str) -> None:
         """Check the session's database."""

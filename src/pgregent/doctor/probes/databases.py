@@ -2,13 +2,13 @@
 
 import asyncio
 import time
-from collections import defaultdict
+from collections import defaultdict, deque
 from typing import LiteralString
 
 from pgregent.adapters.postgres import sql
 from pgregent.adapters.postgres.collations import stale
+from pgregent.adapters.postgres.guest import GaveWay, Guest, Obstacle
 from pgregent.adapters.postgres.server_config import ServerConfig
-from pgregent.adapters.postgres.text_loaders import REPLACEMENT
 from pgregent.core.errors import Refused, Unavailable
 from pgregent.doctor.findings import format_list
 from pgregent.doctor.probe_results import Databases
@@ -21,11 +21,13 @@ from pgregent.ports.unchecked import Unchecked
 
 BUDGET_S = 10.0
 """Seconds after which no further database is visited."""
+_PAUSE_S = 0.1
+"""Seconds to wait after giving way to a command."""
 
-# A session in a template would hold up CREATE DATABASE. A limit of -2 marks a half-dropped one.
-_NAMES: LiteralString = """
-SELECT datname AS name FROM pg_database
-WHERE datallowconn AND NOT datistemplate AND datconnlimit <> -2 ORDER BY random()
+# A limit of -2 marks a half-dropped database.
+_DATABASES: LiteralString = """
+SELECT datname AS name, oid::int8, datistemplate AS is_template, datconnlimit >= 0 AS is_limited
+FROM pg_database WHERE datallowconn AND datconnlimit <> -2 ORDER BY random()
 """
 FUNCTION_LIBRARIES: LiteralString = """
 SELECT DISTINCT probin AS name FROM pg_proc WHERE oid >= 16384 AND prolang = 13 LIMIT 1000
@@ -42,21 +44,25 @@ async def visit_databases(
     budget = time_limit(BUDGET_S)
     until = time.monotonic() + budget
     async with config.local_session() as conn:
-        visits = _Visits(config, await Libraries.of(conn))
+        visits = _Visits(config, conn, await Libraries.of(conn))
         await visits.check_shared(conn)
-        names, recorded = await _names(conn)
-        if rotation:
-            suspects = names if await has_other_libraries(conn) else recorded
-            names = rotation.choose(names, set(suspects))
-        for name in names:
-            if time.monotonic() < until:
-                before = visits.faults
-                await visits.visit(name)
-                if rotation:
-                    rotation.record_visit(name, is_faulty=visits.faults > before)
+        waiting = deque((await _choose(conn, rotation)).items())
+        postponed: set[str] = set()
+        while waiting and time.monotonic() < until:
+            name, oid = waiting.popleft()
+            before = visits.faults
+            if not await visits.visit(name, oid):
+                postponed.add(name)
+                waiting.append((name, oid))
+                await asyncio.sleep(_PAUSE_S)
+            elif rotation:
+                rotation.record_visit(name, is_faulty=visits.faults > before)
+        for name, _ in waiting:
+            if name in postponed:
+                visits.skipped["another command keeps it locked"].append(name)
             elif not rotation:
                 visits.skipped[f"not reached within {budget:g} s"].append(name)
-        remaining = set((await _names(conn))[0])
+        remaining = {row["name"] for row in await sql.fetch(conn, _DATABASES, timeout=TIMEOUT_S)}
     for why, names in visits.skipped.items():
         if quoted := [f'"{name}"' for name in sorted(names) if name in remaining]:
             unchecked.append(Unchecked(what=f"database {format_list(quoted)}", why=why))
@@ -64,19 +70,26 @@ async def visit_databases(
     return Databases(
         login_errors=errors,
         missing_libraries=visits.missing,
-        changed_collations=tuple(sorted(visits.collations.changed)),
-        unusable_collations=tuple(sorted(visits.collations.unusable)),
-        stale_indexes=tuple(sorted(visits.collations.stale)),
-        unversioned=tuple(sorted(visits.collations.unversioned)),
+        changed_collations=tuple(sorted(set(visits.collations.changed))),
+        unusable_collations=tuple(sorted(set(visits.collations.unusable))),
+        stale_indexes=tuple(sorted(set(visits.collations.stale))),
+        unversioned=tuple(sorted(set(visits.collations.unversioned))),
     )
 
 
-async def _names(conn: sql.Connection) -> tuple[list[str], list[str]]:
-    """Return the databases to visit, and those of them that have had stale indexes. The latter
-    include templates."""
+async def _choose(conn: sql.Connection, rotation: Rotation | None) -> dict[str, int]:
+    """Return the OIDs of the databases to visit, by name. A session in a template would hold up
+    CREATE DATABASE, so one is visited only if it has had stale indexes. The regular probes take a
+    connection from a database's limit only if its indexes may be wrong."""
     recorded = await stale.recorded_databases(conn, TIMEOUT_S)
-    usual = (row["name"] for row in await sql.fetch(conn, _NAMES, timeout=TIMEOUT_S))
-    return list(dict.fromkeys((*recorded, *usual))), recorded
+    rows = {row["name"]: row for row in await sql.fetch(conn, _DATABASES, timeout=TIMEOUT_S)}
+    usual = (name for name, row in rows.items() if not row["is_template"])
+    names = [name for name in dict.fromkeys((*recorded, *usual)) if name in rows]
+    if rotation:
+        suspects = set(names if await has_other_libraries(conn) else recorded)
+        names = [name for name in names if name in suspects or not rows[name]["is_limited"]]
+        names = rotation.choose(names, suspects)
+    return {name: rows[name]["oid"] for name in names}
 
 
 async def configured_libraries(conn: sql.Connection) -> dict[str, str]:
@@ -96,8 +109,14 @@ async def configured_libraries(conn: sql.Connection) -> dict[str, str]:
 
 
 class _Visits:
-    def __init__(self, config: ServerConfig, libraries: Libraries) -> None:
-        self._config = config
+    def __init__(self, config: ServerConfig, conn: sql.Connection, libraries: Libraries) -> None:
+        self._guest = Guest(
+            config=config,
+            watcher=conn,
+            settings={"lock_timeout": "1s", "statement_timeout": f"{time_limit(TIMEOUT_S):g}s"},
+            timeout=2 * TIMEOUT_S,
+            enters_limited=True,
+        )
         self._libraries = libraries
         self.errors: dict[str, str] = {}
         self.missing: dict[str, str] = {}
@@ -120,35 +139,29 @@ class _Visits:
         if not await self._libraries.has(library):
             self.missing.setdefault(library, user)
 
-    async def visit(self, name: str) -> None:
-        if REPLACEMENT in name:
-            self.skipped["its name is not in UTF-8"].append(name)
-            return
-        config = self._config
-        conn = None
+    async def visit(self, name: str, oid: int) -> bool:
+        """Return False if the visit has given way to a command, and should be repeated."""
+        has_logged_in = False
         limit = time_limit(TIMEOUT_S)
         try:
-            async with asyncio.timeout(limit):
-                conn = await sql.connect(
-                    config.local,
-                    config.superuser,
-                    timeout=2 * TIMEOUT_S,
-                    dbname=name,
-                    settings={"lock_timeout": "1s", "statement_timeout": f"{limit:g}s"},
-                    superuser=True,
-                )
+            async with asyncio.timeout(limit), self._guest.visit(oid) as conn:
+                has_logged_in = True
                 await self._examine(conn, name)
+        except GaveWay as gave_way:
+            if gave_way.obstacle in (Obstacle.CHANGING, Obstacle.BLOCKING):
+                return False
+            if gave_way.obstacle is not Obstacle.GONE:
+                self.skipped[str(gave_way)].append(name)
         except TimeoutError:
             self.skipped[f"no answer within {limit:g} s"].append(name)
         except (Refused, Unavailable) as error:
-            if conn is not None:
+            if has_logged_in or self._guest.watcher.closed:
                 self.skipped[str(error)].append(name)
             elif "pg_hba.conf" in str(error):
                 self.skipped["pg_hba.conf does not admit the superuser there"].append(name)
             else:
                 self.errors[name] = sql.server_message(error)
-        finally:
-            await sql.close(conn)
+        return True
 
     async def _examine(self, conn: sql.Connection, database: str) -> None:
         for row in await sql.fetch(conn, FUNCTION_LIBRARIES, timeout=TIMEOUT_S):

@@ -1,154 +1,166 @@
-"""Finds the tables whose changes autovacuum has forgotten, and processes the most urgent first."""
+"""Finds the tables whose changes autovacuum has forgotten, and analyzes the most urgent first."""
 
 import asyncio
-import heapq
-import math
+import logging
 import time
-from contextlib import suppress
-from dataclasses import dataclass, field
+from collections.abc import AsyncGenerator, Generator
+from contextlib import asynccontextmanager, contextmanager
 from itertools import groupby
 from typing import LiteralString
 
 import psycopg
 
 from pgregent.adapters.postgres import sql
+from pgregent.adapters.postgres.guest import GaveWay, Guest, Obstacle
 from pgregent.adapters.postgres.server_config import ServerConfig
 from pgregent.core.errors import Bug, Refused, Unavailable
-from pgregent.warmup.autovacuum.decisions import Command, Table, due_commands
-from pgregent.warmup.autovacuum.sessions import GaveWay, run_command, yielding_session
+from pgregent.utilities.postgresql_versions import Since
+from pgregent.warmup.autovacuum.decisions import Backlog, Table, Task, session_settings, urgency
 from pgregent.warmup.autovacuum.tables import TIMEOUT_S, read_pages, read_settings, read_tables
 from pgregent.warmup.pace import Pace
 
-MOST_TASKS = 10_000
+log = logging.getLogger("pgregent")
+
 _ROWS_AT_ONCE = 200
-_VACUUMS_S = 300.0
-"""After this, an ANALYZE that had to wait gets its turn before the next VACUUM."""
 _LONGEST_REST_S = 1.0
-"""DROP DATABASE waits for 5 s for the sessions to end."""
-_DATABASES: LiteralString = """
-SELECT datname FROM pg_database WHERE datallowconn AND datconnlimit <> -2
+_LASTING = (Obstacle.GONE, Obstacle.LIMITED, Obstacle.UNREADABLE_NAME)
+_SETTINGS = {
+    "synchronous_commit": "local",
+    "zero_damaged_pages": "off",
+    "lock_timeout": "50ms",  # A wait as long as deadlock_timeout would cancel autovacuum.
+}
+_AFTER_LOGIN: LiteralString = """
+SELECT set_config('session_replication_role', 'origin', false),
+       set_config('client_encoding', 'SQL_ASCII', false)
 """
+"""The owner's index expressions must not bypass triggers, and names pass in any encoding."""
+_SET: LiteralString = "SELECT set_config(n, v, false) FROM unnest(%s::text[], %s::text[]) s(n, v)"
+_DATABASES: LiteralString = "SELECT oid::int8, datname FROM pg_database WHERE datallowconn"
 _HAS_CHECKPOINT: LiteralString = """
 SELECT left(redo_wal_file, 8) = left(pg_walfile_name(pg_current_wal_lsn()), 8)
 FROM pg_control_checkpoint()
 """
 
 
-@dataclass(frozen=True, slots=True, kw_only=True, order=True)
-class Task:
-    command: Command
-    urgency: float
-    database: str
-    oid: int
-
-
-@dataclass(slots=True, kw_only=True)
 class CatchUp:
     """The work after statistics were lost at the Unix time `lost_at`. PostgreSQL itself remembers
-    which tables were processed since then, so an agent that restarts repeats nothing."""
+    which tables were analyzed since then, so an agent that restarts repeats nothing."""
 
-    lost_at: float
-    tasks: set[Task] = field(default_factory=set[Task])
-    _tried_at: dict[Task, float] = field(default_factory=dict[Task, float])
-    _has_searched: bool = False
-    _is_search_final: bool = False
-    _failure: str = ""
+    def __init__(self, lost_at: float) -> None:
+        self._lost_at = lost_at
+        self._backlog: Backlog | None = None
 
     async def advance(self, config: ServerConfig, pace: Pace) -> bool:
         """Do what is possible now, and return whether that was all. Blocks its event loop. Raises
         Refused, Unavailable, Interrupted."""
+
+        def must_leave() -> bool:
+            pace.active_at = time.monotonic()  # A long ANALYZE does not hang.
+            return pace.ended.is_set()
+
+        async with config.local_session() as watcher:
+            rows = await sql.fetch(watcher, _DATABASES, timeout=TIMEOUT_S)
+            names = {row["oid"]: row["datname"] for row in rows}
+            backlog = self._backlog = self._backlog or Backlog(names)
+            if await sql.value(watcher, _HAS_CHECKPOINT, timeout=TIMEOUT_S):
+                backlog.note_checkpoint()
+            guest = Guest(
+                config=config,
+                watcher=watcher,
+                settings=_SETTINGS,
+                timeout=TIMEOUT_S,
+                must_leave=must_leave,
+            )
+            await _Round(guest, pace, backlog, names, self._lost_at).run()
+        return backlog.is_done
+
+
+class _Round:
+    """One pass over the backlog. What gives way or fails is left to the next one."""
+
+    def __init__(
+        self, guest: Guest, pace: Pace, backlog: Backlog, names: dict[int, str], lost_at: float
+    ) -> None:
+        self._guest = guest
+        self._pace = pace
+        self._backlog = backlog
+        self._names = names
+        self._lost_at = lost_at
+        self._avoided: set[int] = set()
+        """The databases in which this round has given way or failed, and analyzes no more."""
         self._failure = ""
-        async with config.local_session() as conn:
-            rows = await sql.fetch(conn, _DATABASES, timeout=TIMEOUT_S)
-            has_checkpoint = await sql.value(conn, _HAS_CHECKPOINT, timeout=TIMEOUT_S)
-        databases = {row["datname"] for row in rows}
-        # Until the first checkpoint, the files of the visibility maps lack the last changes.
-        if not self._has_searched or (has_checkpoint and not self._is_search_final):
-            self._is_search_final = await self._search(config, databases, pace) and has_checkpoint
-            self._has_searched = True
-        if any(task.database not in databases for task in self.tasks):  # It may have a new name.
-            self.tasks = {task for task in self.tasks if task.database in databases}
-            self._is_search_final = False
-        await self._process_all(config, Command.ANALYZE, pace, math.inf)
-        if has_checkpoint:
-            await self._process_all(config, Command.VACUUM, pace, time.monotonic() + _VACUUMS_S)
+
+    async def run(self) -> None:
+        """Raises Refused, Interrupted."""
+        for database in sorted(self._backlog.unsearched):
+            with self._noting_trouble(database):
+                await self._search(database)
+        for database, tasks in groupby(self._backlog.tasks, lambda task: task.database):
+            if database not in self._avoided:
+                with self._noting_trouble(database):
+                    await self._analyze_all(database, [*tasks])
         if self._failure:
             raise Refused(self._failure)
-        return self._is_search_final and not self.tasks
 
-    async def _search(self, config: ServerConfig, databases: set[str], pace: Pace) -> bool:
-        """Find the most urgent tasks, and return whether there are no others."""
-        found: list[Task] = []
-        unsearched = set(databases)
-        for database in sorted(databases):
-            pace.rest()
-            try:
-                with suppress(GaveWay):
-                    await self._search_database(config, database, found, pace)
-                    unsearched.remove(database)
-            except (Refused, Unavailable, Bug, OSError) as error:
-                self._failure = f"database {database!r}: {error}"
-        self.tasks = set(found)
-        self._tried_at = {task: at for task, at in self._tried_at.items() if task in self.tasks}
-        return len(found) < MOST_TASKS and not unsearched
-
-    async def _search_database(
-        self, config: ServerConfig, database: str, found: list[Task], pace: Pace
-    ) -> None:
-        async with yielding_session(config, database, pace) as conn:
-            settings = await read_settings(conn)
-            oid = 0
-            while tables := await read_tables(
-                conn, settings, self.lost_at, after=oid, most=_ROWS_AT_ONCE
-            ):
-                for table in tables:
-                    oid = table.oid
-                    for command, urgency in _due_commands(config, table).items():
-                        task = Task(command=command, urgency=urgency, database=database, oid=oid)
-                        add = heapq.heappush if len(found) < MOST_TASKS else heapq.heappushpop
-                        add(found, task)
-                await _rest(pace)
-
-    async def _process_all(
-        self, config: ServerConfig, command: Command, pace: Pace, until: float
-    ) -> None:
-        """A task that has given way comes last the next time, so that it holds up no other."""
-        tasks = sorted(
-            (task for task in self.tasks if task.command is command),
-            key=lambda task: (self._tried_at.get(task, 0.0), -task.urgency, task.database),
-        )
-        for database, some in groupby(tasks, lambda task: task.database):
-            waiting = [*some][::-1]
-            try:
-                while waiting and time.monotonic() < until:
-                    await self._process(config, waiting, pace, until)
-            except (Refused, Unavailable, Bug, OSError) as error:
-                self._failure = f"database {database!r}: {error}"
-
-    async def _process(
-        self, config: ServerConfig, waiting: list[Task], pace: Pace, until: float
-    ) -> None:
-        """Take tasks of one database from the end of `waiting`, until one has to give way."""
-        pace.rest()
+    @contextmanager
+    def _noting_trouble(self, database: int) -> Generator[None]:
+        self._pace.rest(longest=_LONGEST_REST_S)
         try:
-            async with yielding_session(config, waiting[-1].database, pace) as conn:
-                while waiting and time.monotonic() < until:
-                    self._tried_at[waiting[-1]] = time.monotonic()
-                    await self._run(config, conn, waiting[-1])
-                    waiting.pop()
-                    await _rest(pace)
-        except GaveWay:
-            waiting.pop()
-            pace.ended.wait(_LONGEST_REST_S)
+            yield
+        except GaveWay as gave_way:
+            self._avoided.add(database)
+            if gave_way.obstacle in _LASTING:
+                self._backlog.leave_out(database)
+                if gave_way.obstacle is not Obstacle.GONE:
+                    log.info("not analyzing in %s: %s", self._describe(database), gave_way)
+        except (Refused, Unavailable, Bug, OSError) as error:
+            self._avoided.add(database)
+            self._failure = f"{self._describe(database)}: {error}"
 
-    async def _run(self, config: ServerConfig, conn: sql.Connection, task: Task) -> None:
+    def _describe(self, database: int) -> str:
+        return f"database {self._names.get(database, database)!r}"
+
+    @asynccontextmanager
+    async def _session(self, database: int) -> AsyncGenerator[sql.Connection]:
+        async with self._guest.visit(database) as conn:
+            conn.prepare_threshold = None  # The owner's code could deallocate a prepared statement.
+            await sql.fetch(conn, _AFTER_LOGIN, timeout=TIMEOUT_S)
+            yield conn
+
+    async def _search(self, database: int) -> None:
+        due: dict[int, float] = {}
+        async with self._session(database) as conn:
+            settings = await read_settings(conn)
+            last = 0
+            while tables := await read_tables(
+                conn, settings, self._lost_at, after=last, most=_ROWS_AT_ONCE
+            ):
+                due |= {table.oid: one for table in tables if (one := self._urgency(table))}
+                last = tables[-1].oid
+                await self._rest()
+        self._backlog.note_search(database, due)
+
+    async def _analyze_all(self, database: int, tasks: list[Task]) -> None:
+        current = tasks[0]
+        try:
+            async with self._session(database) as conn:
+                for current in tasks:
+                    await self._rest()
+                    await self._analyze(conn, current)
+        except GaveWay as gave_way:
+            if gave_way.obstacle is Obstacle.BLOCKING:
+                self._backlog.postpone(current)
+            raise
+
+    async def _analyze(self, conn: sql.Connection, task: Task) -> None:
         """Autovacuum or the table's owner may have made the task needless meanwhile."""
         settings = await read_settings(conn)
-        for table in await read_tables(conn, settings, self.lost_at, after=task.oid - 1, most=1):
-            if table.oid != task.oid or task.command not in _due_commands(config, table):
+        for table in await read_tables(conn, settings, self._lost_at, after=task.table - 1, most=1):
+            if table.oid != task.table or not self._urgency(table):
                 continue
+            what = f"{table.name.decode(errors='replace')!r} in {self._describe(task.database)}"
             try:
-                await run_command(conn, task.command, table)
+                await _run_analyze(conn, table)
             except (psycopg.errors.LockNotAvailable, psycopg.errors.QueryCanceled):
                 return
             except psycopg.Error as error:
@@ -156,18 +168,25 @@ class CatchUp:
                     raise Unavailable("postgres", "the session has ended") from None
                 # The message may quote the table's data.
                 self._failure = (
-                    f"{task.command.name} of {table.name.decode(errors='replace')!r} in database "
-                    f"{task.database!r} failed with SQLSTATE {error.sqlstate}; see PostgreSQL's log"
+                    f"ANALYZE of {what} failed with SQLSTATE {error.sqlstate}; see PostgreSQL's log"
                 )
                 return
-        self.tasks.remove(task)
+            log.info("analyzed %s", what)
+        self._backlog.finish(task)
+
+    def _urgency(self, table: Table) -> float:
+        data_dir = self._guest.config.data_dir
+        return urgency(table, read_pages(data_dir, table.path, int(table.option("block_size"))))
+
+    async def _rest(self) -> None:
+        """The watcher of the session keeps running meanwhile."""
+        await asyncio.to_thread(self._pace.rest, longest=_LONGEST_REST_S)
 
 
-async def _rest(pace: Pace) -> None:
-    """The watcher of the session keeps running meanwhile."""
-    await asyncio.to_thread(pace.rest, longest=_LONGEST_REST_S)
-
-
-def _due_commands(config: ServerConfig, table: Table) -> dict[Command, float]:
-    pages = read_pages(config.data_dir, table.path, int(table.option("block_size")))
-    return due_commands(table, pages)
+async def _run_analyze(conn: sql.Connection, table: Table) -> None:
+    """PostgreSQL runs the table's code as its owner, as it does for autovacuum. Raises
+    psycopg.Error, Refused, Unavailable."""
+    settings = session_settings(table)
+    await sql.fetch(conn, _SET, ([*settings], [*settings.values()]), timeout=TIMEOUT_S)
+    only = b"ONLY " if sql.major_of(conn) >= Since.ANALYZE_ONLY else b""
+    await conn.execute(b"ANALYZE " + only + table.name)

@@ -1,37 +1,49 @@
-"""Decides what a table needs after its statistics were lost, and with which settings."""
+"""Decides which tables are analyzed after their statistics were lost, how, and when."""
 
-from collections.abc import Mapping
+from collections.abc import Iterable, Mapping
 from dataclasses import dataclass
-from enum import IntEnum
+from typing import NamedTuple
 
+from pgregent.core.types.record import Record
+
+MOST_TASKS = 10_000
+CATCHING_UP_LAG = 64 << 20
+"""A standby catches up while it lacks more than this many bytes of WAL."""
 _ROWS_PER_PAGE = 50
 """A guess for a table that was never analyzed."""
-_NEGLIGIBLE = 0.1
-"""Changes below this part of a scale factor are not worth reading a table. The visibility map
-keeps them for the next time."""
-_VACUUM_FROM = 0.5
-"""A vacuum whose count cannot be restored is brought forward from this part of its threshold."""
 _SESSION_SETTINGS = {
     "vacuum_cost_delay": "autovacuum_vacuum_cost_delay",
     "vacuum_cost_limit": "autovacuum_vacuum_cost_limit",
-    "maintenance_work_mem": "autovacuum_work_mem",
-    "vacuum_freeze_min_age": "autovacuum_freeze_min_age",
-    "vacuum_freeze_table_age": "autovacuum_freeze_table_age",
-    "vacuum_multixact_freeze_min_age": "autovacuum_multixact_freeze_min_age",
-    "vacuum_multixact_freeze_table_age": "autovacuum_multixact_freeze_table_age",
 }
 
 
-class Command(IntEnum):
-    """The greater comes first: ANALYZE is quick, and lets autovacuum's workers begin."""
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Loss:
+    """The last loss of statistics, as the state directory has it. The times are Unix times."""
 
-    VACUUM = 0
-    ANALYZE = 1
+    term: int
+    reset_at: float | None
+    at: float
+    is_made_up: bool
+
+
+def latest_loss(
+    saved: Loss | None, *, term: int, term_began_at: float, reset_at: float | None, now: float
+) -> Loss:
+    """A new term is a loss, and so is a reset of the server's statistics, as by a crash. A new
+    cluster has lost nothing."""
+    if saved is None:
+        # An earlier release may have run this primary for months.
+        at = min(now, max(reset_at or 0.0, term_began_at))
+        return Loss(term=term, reset_at=reset_at, at=at, is_made_up=term == 1)
+    if (saved.term, saved.reset_at) == (term, reset_at):
+        return saved
+    return Loss(term=term, reset_at=reset_at, at=now, is_made_up=False)
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Table:
-    """A row of pg_class. `was_analyzed`, `was_vacuumed` and `dead_rows` are since the loss."""
+    """A row of pg_class. `was_analyzed` is since the loss."""
 
     oid: int
     path: str
@@ -41,58 +53,125 @@ class Table:
     relpages: int
     options: Mapping[str, str]
     """The server's settings, overridden by the table's storage parameters."""
-    can_analyze: bool
     has_statistics: bool
     was_analyzed: bool
-    was_vacuumed: bool
-    dead_rows: int
 
     def option(self, name: str) -> float:
-        text = self.options.get(name, "-1")
+        """PostgreSQL keeps a storage parameter as it was written, which may be hexadecimal."""
+        text = self.options[name]
         return float.fromhex(text) if "x" in text.lower() else float(text)
-
-    def threshold(self, kind: str, part: float = 1.0) -> float:
-        """Return autovacuum's threshold in rows, with a `part` of its scale factor."""
-        if (base := self.option(f"autovacuum_{kind}_threshold")) < 0:
-            return float("inf")
-        scaled = self.option(f"autovacuum_{kind}_scale_factor") * max(0.0, self.reltuples)
-        most = self.option(f"autovacuum_{kind}_max_threshold")
-        return max(1.0, base + part * (scaled if most < 0 else min(scaled, most)))
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Pages:
-    """A table's pages. The `changed` ones are not all-visible, and `appended` of them are at its
-    end."""
+    """A table's pages. The `changed` ones are not all-visible. A table without a visibility map,
+    as after VACUUM FULL, has none that are known to have changed."""
 
     total: int
     changed: int
-    appended: int
 
 
-def due_commands(table: Table, pages: Pages) -> dict[Command, float]:
-    """Return the commands with their urgency: how many thresholds the changes may amount to."""
+def urgency(table: Table, pages: Pages) -> float:
+    """Return how many times the table's changes may amount to its analyze threshold; 0 if they
+    cannot have exceeded it. Each row of a changed page counts, since the map tells no more."""
+    if table.was_analyzed or not pages.total:
+        return 0.0
     is_measured = table.reltuples > 0 and table.relpages > 0
     density = table.reltuples / table.relpages if is_measured else _ROWS_PER_PAGE
-    due: dict[Command, float] = {}
-    if table.can_analyze and not table.was_analyzed and pages.total:
-        grown = abs(pages.total - table.relpages) if table.has_statistics else pages.total
-        rows = density * max(pages.changed, grown)
-        if rows > min(table.threshold(kind, _NEGLIGIBLE) for kind in ("vacuum", "analyze")):
-            due[Command.ANALYZE] = rows / min(map(table.threshold, ("vacuum", "analyze")))
-    # ANALYZE restores neither the count of inserts, nor the dead rows of a TOAST table.
-    urgency = density * pages.appended / table.threshold("vacuum_insert")
-    if not table.can_analyze:
-        urgency = max(urgency, density * pages.changed / table.threshold("vacuum"))
-    is_autovacuum_due = table.dead_rows > table.threshold("vacuum")
-    if urgency > _VACUUM_FROM and not (table.was_vacuumed or is_autovacuum_due):
-        due[Command.VACUUM] = urgency
-    return due
+    resized = abs(pages.total - table.relpages) if table.has_statistics else pages.total
+    rows = density * max(pages.changed, resized)
+    scaled = table.option("autovacuum_analyze_scale_factor") * max(0.0, table.reltuples)
+    threshold = table.option("autovacuum_analyze_threshold") + scaled
+    return rows / max(1.0, threshold) if rows > threshold else 0.0
 
 
 def session_settings(table: Table) -> dict[str, str]:
-    """Return the settings that throttle a command, and freeze rows, as autovacuum would."""
+    """Return the settings that throttle ANALYZE as autovacuum would."""
     return {
         name: table.options[own if table.option(own) >= 0 else name]
         for name, own in _SESSION_SETTINGS.items()
     }
+
+
+class Task(NamedTuple):
+    """The OIDs of a table that waits for its ANALYZE, and of its database."""
+
+    database: int
+    table: int
+
+
+class Backlog:
+    """What is left to do in the given databases. Those that are created later have lost nothing."""
+
+    def __init__(self, databases: Iterable[int]) -> None:
+        self._databases = set(databases)
+        self.unsearched = set(self._databases)
+        self._urgency: dict[Task, float] = {}
+        self._has_checkpoint = False
+
+    def note_checkpoint(self) -> None:
+        """Until the first checkpoint, the files of the visibility maps lack the last changes."""
+        if not self._has_checkpoint:
+            self._has_checkpoint = True
+            self.unsearched = set(self._databases)
+
+    def note_search(self, database: int, urgencies: Mapping[int, float]) -> None:
+        """Add a database's due tables. The least urgent are left to a later search if there are
+        more than MOST_TASKS."""
+        self.unsearched.remove(database)
+        for table, one in urgencies.items():
+            self._urgency.setdefault(Task(database=database, table=table), one)
+        if len(self._urgency) > MOST_TASKS:
+            for task in self.tasks[MOST_TASKS:]:
+                self.finish(task)
+                self.unsearched.add(task.database)
+
+    @property
+    def tasks(self) -> list[Task]:
+        """The most urgent comes first."""
+        return sorted(self._urgency, key=self._urgency.__getitem__, reverse=True)
+
+    def finish(self, task: Task) -> None:
+        del self._urgency[task]
+
+    def postpone(self, task: Task) -> None:
+        """Put the task last, so that a table that is locked again and again holds up no other."""
+        self._urgency[task] = min(0.0, *self._urgency.values()) - 1
+
+    def leave_out(self, database: int) -> None:
+        self._databases.discard(database)
+        self.unsearched.discard(database)
+        self._urgency = {task: u for task, u in self._urgency.items() if task.database != database}
+
+    @property
+    def is_done(self) -> bool:
+        return self._has_checkpoint and not (self.unsearched or self._urgency)
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Stragglers:
+    """The members that further WAL could cost their slots. ANALYZE writes a page image for each
+    page in which it sets a hint bit."""
+
+    catching_up: tuple[str, ...]
+    missing: tuple[str, ...]
+    """These neither stream nor copy data, and may never return."""
+
+
+def find_stragglers(records: Mapping[str, Record | None], wal_end: int) -> Stragglers:
+    """A silent member has no record. Replay does not count, because it may be delayed on purpose,
+    and neither does a member that never streams."""
+    catching_up: list[str] = []
+    missing: list[str] = []
+    for name, record in sorted(records.items()):
+        if record is None:
+            missing.append(name)
+        elif record.is_copying:
+            catching_up.append(name)
+        elif record.nostream:
+            continue
+        elif not record.streaming or record.position is None:
+            missing.append(name)
+        elif wal_end - record.position.lsn > CATCHING_UP_LAG:
+            catching_up.append(name)
+    return Stragglers(catching_up=tuple(catching_up), missing=tuple(missing))

@@ -17,27 +17,20 @@ _VISIBLE_BITS = bytes(byte & 0b01010101 for byte in range(256))
 
 _SETTINGS: LiteralString = """
 SELECT json_object_agg(name, reset_val) FROM pg_settings
-WHERE name ~ '^((auto)?vacuum_|maintenance_work_mem|block_size)'
+WHERE name ~ '^((auto)?vacuum_|block_size)'
 """
-# A TOAST table takes the storage parameters that it lacks from its main table.
 _TABLES: LiteralString = """
 SELECT c.oid::int8, coalesce(pg_relation_filepath(c.oid), '') AS path, reltuples, relpages, options,
        convert_to(format('%%s.%%I', relnamespace::regnamespace, relname), getdatabaseencoding())
            AS name,
-       relkind <> 't' AND c.oid <> 'pg_statistic'::regclass AS can_analyze,
        (SELECT 1 FROM pg_statistic WHERE starelid = c.oid LIMIT 1) IS NOT NULL AS has_statistics,
        greatest(pg_stat_get_last_analyze_time(c.oid), pg_stat_get_last_autoanalyze_time(c.oid),
-                '-infinity') >= to_timestamp(%s) AS was_analyzed,
-       greatest(pg_stat_get_last_vacuum_time(c.oid), pg_stat_get_last_autovacuum_time(c.oid),
-                '-infinity') >= to_timestamp(%s) AS was_vacuumed,
-       pg_stat_get_dead_tuples(c.oid) AS dead_rows
+                '-infinity') >= to_timestamp(%s) AS was_analyzed
 FROM pg_class c, LATERAL (
-    SELECT json_object_agg(option_name, option_value) AS options FROM pg_options_to_table((
-        SELECT m.reloptions FROM pg_depend JOIN pg_class m ON m.oid = refobjid
-        WHERE c.relkind = 't' AND classid = c.tableoid AND objid = c.oid AND m.reltoastrelid = c.oid
-    ) || c.reloptions)) AS merged
-WHERE c.oid > %s::int8::oid AND relkind IN ('r', 'm', 't') AND relpersistence = 'p'
-  AND coalesce((options ->> 'autovacuum_enabled')::bool, true)
+    SELECT json_object_agg(option_name, option_value) AS options
+    FROM pg_options_to_table(c.reloptions)) AS own
+WHERE c.oid > %s::int8::oid AND relkind IN ('r', 'm') AND relpersistence = 'p'
+  AND c.oid <> 'pg_statistic'::regclass AND coalesce((options ->> 'autovacuum_enabled')::bool, true)
 ORDER BY c.oid LIMIT %s
 """
 
@@ -49,26 +42,24 @@ async def read_settings(conn: sql.Connection) -> dict[str, str]:
 async def read_tables(
     conn: sql.Connection, settings: dict[str, str], lost_at: float, *, after: int, most: int
 ) -> list[Table]:
-    """Return the tables that autovacuum would process, in the order of their OIDs."""
-    rows = await sql.fetch(conn, _TABLES, (lost_at, lost_at, after, most), timeout=TIMEOUT_S)
+    """Return the tables that autovacuum may analyze, in the order of their OIDs."""
+    rows = await sql.fetch(conn, _TABLES, (lost_at, after, most), timeout=TIMEOUT_S)
     for row in rows:
         row["options"] = ChainMap(row["options"] or {}, settings)
     return [Table(**row) for row in rows]
 
 
 def read_pages(data_dir: Path, path: str, block_size: int) -> Pages:
-    """The files are those of the last checkpoint, or newer. Raises OSError."""
+    """The files are those of the last checkpoint, or newer. A table that was just dropped has no
+    `path`. Raises OSError."""
     file = f"{data_dir}/{path}"
     total = 0
     with suppress(FileNotFoundError):
         for segment in count() if path else ():
             total += os.stat(f"{file}.{segment}" if segment else file).st_size // block_size
-    visible = 0
-    visible_end = 0
+    changed = 0
     with suppress(FileNotFoundError), open(f"{file}_vm", "rb") as visibility_map:
-        for first in range(0, total, 4 * (block_size - _PAGE_HEADER)):
-            content = visibility_map.read(block_size)[_PAGE_HEADER:]
-            if bits := int.from_bytes(content.translate(_VISIBLE_BITS), "little"):
-                visible += bits.bit_count()
-                visible_end = first + (bits.bit_length() + 1) // 2
-    return Pages(total=total, changed=total - visible, appended=total - visible_end)
+        changed = total
+        while block := visibility_map.read(block_size):
+            changed -= int.from_bytes(block[_PAGE_HEADER:].translate(_VISIBLE_BITS)).bit_count()
+    return Pages(total=total, changed=changed)

@@ -73,7 +73,7 @@ class Watermark:
             self._attempts.reset()
         if self._conn is None:
             role = config.remote_role
-            superuser = config.remote_role is config.superuser
+            superuser = config.is_remote_superuser
             self._conn = await sql.connect(server, role, timeout=3.0, superuser=superuser)
         found = await archive_queries.oldest_unarchived_segment(self._conn)
         if self._conn.info.dbname == sql.FALLBACK_DATABASE:

@@ -337,7 +337,9 @@ async def _hold_wal(
     no slot can be created: the clone then depends on the WAL that `source` keeps anyway."""
     try:
         server = sql.Server(source.host, source.port)
-        conn = await sql.connect(server, config.remote_role, timeout=5.0)
+        conn = await sql.connect(
+            server, config.remote_role, timeout=5.0, superuser=config.is_remote_superuser
+        )
     except Unavailable:
         return None
     try:

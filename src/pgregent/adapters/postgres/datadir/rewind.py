@@ -151,7 +151,9 @@ async def _checkpoint_at(config: ServerConfig, source: Upstream) -> status_queri
     """
     role = replace(config.remote_role, options={**_KEEPALIVES, **config.remote_role.options})
     server = sql.Server(source.host, source.port)
-    async with sql.session(server, role, timeout=SOURCE_TIMEOUT) as conn:
+    async with sql.session(
+        server, role, timeout=SOURCE_TIMEOUT, superuser=config.is_remote_superuser
+    ) as conn:
         status = await status_queries.observe(conn, timeout=SOURCE_TIMEOUT)
         timeline = await sql.value(conn, _CHECKPOINT_TIMELINE, timeout=SOURCE_TIMEOUT)
         # After a WAL switch, the rewound server would wait for the next record of an idle source.

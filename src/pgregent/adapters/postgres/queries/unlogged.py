@@ -20,8 +20,12 @@ _READ_MAX = 20
 """How many tables of a database are read. For the others, the size of the file decides."""
 
 _DATABASES: LiteralString = """
-SELECT convert_to(datname, getdatabaseencoding()) AS name FROM pg_database
+SELECT oid::int8, convert_to(datname, getdatabaseencoding()) AS name FROM pg_database
 WHERE (datallowconn OR NOT datistemplate) AND datconnlimit <> -2 ORDER BY datname
+"""
+_NAME: LiteralString = """
+SELECT convert_to(datname, getdatabaseencoding()) FROM pg_database
+WHERE oid = %s::int8::oid AND datconnlimit <> -2
 """
 # Unlike pg_relation_size(), these functions do not lock the table.
 _WITH_PAGES: LiteralString = """
@@ -47,11 +51,11 @@ async def find_unlogged_tables(config: ServerConfig) -> UnloggedTables:
     timeout = asyncio.timeout(next_result_s)
     until = loop.time() + time_limit(LIMIT_S)
 
-    async def search(database: str) -> None:
+    async def search(database: str, oid: int) -> None:
         try:
             async with sessions:
                 if len(names) <= NAMES_MAX:
-                    await _search(config, database, names)
+                    await _search_by_oid(config, database, oid, names)
             del unchecked[database]
             if not timeout.expired():
                 timeout.reschedule(min(until, loop.time() + next_result_s))
@@ -62,8 +66,9 @@ async def find_unlogged_tables(config: ServerConfig) -> UnloggedTables:
         async with timeout:
             async with config.local_session() as conn:
                 rows = await sql.fetch(conn, _DATABASES, timeout=TIMEOUT_S)
-            unchecked = {row["name"].decode(errors="replace"): late for row in rows}
-            await asyncio.gather(*map(search, list(unchecked)))
+            oids = {row["name"].decode(errors="replace"): row["oid"] for row in rows}
+            unchecked = dict.fromkeys(oids, late)
+            await asyncio.gather(*map(search, oids, oids.values()))
         failure = ""
     except TimeoutError:
         failure = late
@@ -74,6 +79,20 @@ async def find_unlogged_tables(config: ServerConfig) -> UnloggedTables:
         others = f" and {len(unchecked) - 1} more" if len(unchecked) > 1 else ""
         failure = f'database "{database}"{others}: {why}'
     return UnloggedTables(tuple(sorted(names)[:NAMES_MAX]), len(names) > NAMES_MAX, failure)
+
+
+async def _search_by_oid(config: ServerConfig, database: str, oid: int, names: list[str]) -> None:
+    """Follow a database that was renamed meanwhile. One that was dropped has no rows to lose."""
+    try:
+        await _search(config, database, names)
+    except (Refused, Unavailable):
+        async with config.local_session() as conn:
+            name = await sql.value(conn, _NAME, oid, timeout=TIMEOUT_S)
+        if name is None:
+            return
+        if (renamed := name.decode(errors="replace")) == database:
+            raise
+        await _search_by_oid(config, renamed, oid, names)
 
 
 async def _search(config: ServerConfig, database: str, names: list[str]) -> None:

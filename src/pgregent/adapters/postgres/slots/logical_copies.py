@@ -226,7 +226,9 @@ class LogicalCopies:
         if not new:
             return ""
         server = sql.Server(source.host, source.port)
-        self._restart_lock = await sql.connect(server, config.remote_role, timeout=5.0)
+        self._restart_lock = await sql.connect(
+            server, config.remote_role, timeout=5.0, superuser=config.is_remote_superuser
+        )
         if not await slot_queries.try_restart_lock(self._restart_lock):
             await self._release_restart_lock()
             return ""
@@ -302,7 +304,13 @@ class LogicalCopies:
         cannot be copied, Unavailable."""
         server = sql.Server(source.host, source.port)
         name = slot.name
-        session = sql.session(server, config.remote_role, timeout=5.0, dbname=slot.database)
+        session = sql.session(
+            server,
+            config.remote_role,
+            timeout=5.0,
+            dbname=slot.database,
+            superuser=config.is_remote_superuser,
+        )
         async with session as holder:
             since = await slot_queries.pin_logical_slot(holder, name)
             if since is None:
@@ -359,9 +367,8 @@ class LogicalCopies:
 async def _request_checkpoint(config: ServerConfig, source: Upstream) -> None:
     """Let the next start replay from a later point. The WAL record that turns logical decoding off
     invalidates every copy, even that of a slot which was created after the record."""
-    server = sql.Server(source.host, source.port)
     try:
-        async with sql.session(server, config.remote_role, timeout=5.0) as conn:
+        async with config.remote_session(source) as conn:
             await promotion_queries.checkpoint(conn, timeout=5.0)
     except (Refused, Unavailable) as error:  # The checkpoint continues after a timeout.
         log.warning("copies of logical slots wait for the primary's next checkpoint: %s", error)

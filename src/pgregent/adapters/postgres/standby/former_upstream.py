@@ -48,7 +48,9 @@ async def ask_with_senders(config: ServerConfig, host: str, port: str) -> list[U
 async def _sender_of(config: ServerConfig, server: sql.Server) -> sql.Server | None:
     query = "SELECT sender_host, sender_port FROM pg_stat_wal_receiver WHERE status = 'streaming'"
     with suppress(Refused, Unavailable):
-        async with sql.session(server, config.superuser, timeout=_TIMEOUT_S) as conn:
+        async with sql.session(
+            server, config.superuser, timeout=_TIMEOUT_S, superuser=True
+        ) as conn:
             for row in await sql.fetch(conn, query, timeout=_TIMEOUT_S):
                 return sql.Server(row["sender_host"], str(row["sender_port"]))
     return None

@@ -1,4 +1,4 @@
-"""Tests that tables get the vacuum and the statistics that were due when the primary changed."""
+"""Tests that autovacuum learns what was due when the primary changed."""
 
 import json
 from collections.abc import Generator
@@ -86,6 +86,7 @@ def test_tables_get_what_was_due(bin_dir: Path, members: int) -> None:
         cluster.run(
             *(f"CREATE TABLE {name} AS {_ROWS}" for name in (_QUOTED, "appended", "unchanged")),
             f"CREATE TABLE exempt WITH (autovacuum_enabled = 'off') AS {_ROWS}",
+            f"CREATE TABLE pinned WITH (autovacuum_analyze_threshold = 2000000000) AS {_ROWS}",
             "CREATE TABLE large (v text); ALTER TABLE large ALTER v SET STORAGE EXTERNAL",
             "INSERT INTO large SELECT repeat('x', 100000) FROM generate_series(1, 10)",
             "VACUUM ANALYZE",
@@ -97,7 +98,7 @@ def test_tables_get_what_was_due(bin_dir: Path, members: int) -> None:
         until("replay", lambda: execute(last, replayed), ignoring=psycopg.OperationalError)
         execute(last, "CHECKPOINT")
         cluster.run(
-            *(f"DELETE FROM {name} WHERE id <= 3000" for name in (_QUOTED, "exempt")),
+            *(f"DELETE FROM {name} WHERE id <= 3000" for name in (_QUOTED, "exempt", "pinned")),
             "INSERT INTO appended SELECT generate_series(1, 4000)",
             "DELETE FROM large",
         )
@@ -106,8 +107,8 @@ def test_tables_get_what_was_due(bin_dir: Path, members: int) -> None:
         cluster.run("CHECKPOINT")
         until("the work ends", lambda: not cluster.is_pending())
         # PostgreSQL 14 shows statistics that are up to half a second old.
-        until("the counts", lambda: sum(one[1] for one in cluster.counts().values()) >= 2)
-        done = {DELETED: [1, 0, 0], "appended": [1, 1, 0], "toast of large": [0, 1, 0]}
+        until("the counts", lambda: sum(one[0] for one in cluster.counts().values()) >= 2)
+        done = {DELETED: [1, 0, 0], "appended": [1, 0, 0]}
         assert {table: c for table, c in cluster.counts().items() if any(c)} == done
         cluster.run(f"DELETE FROM {_QUOTED} WHERE id <= 4400")
         cluster.set_parameter("autovacuum_naptime", "1s")
