@@ -9,7 +9,7 @@ from pgregent.core.backoff import Backoff
 from pgregent.core.errors import Refused
 from pgregent.periodic import runner as runner_module
 from pgregent.periodic.runner import Runner
-from pgregent.periodic.work import Plan
+from pgregent.periodic.work import NO_PAUSES, Plan
 from tests.rigs.waiting import eventually
 
 NEVER = 3600.0
@@ -65,6 +65,34 @@ async def test_work_that_waits_for_events_repeats_a_failure_without_one(runner: 
     events.put_nowait(None)
     await some_time_passes(runner)
     assert turns.count == 3
+
+
+async def test_without_pauses_the_wait_spaces_the_attempts(runner: Runner) -> None:
+    events = asyncio.Queue[None]()
+    turns = Turns(Refused("no"), Refused("no"))
+    runner.repeat(Plan(name="a", backoff=NO_PAUSES), turns, events.get)
+    events.put_nowait(None)
+    await some_time_passes(runner)
+    assert turns.count == 2
+
+
+async def test_the_end_waits_only_for_the_turns_that_it_has_cancelled(runner: Runner) -> None:
+    async def turn() -> None:
+        try:
+            await asyncio.Event().wait()
+        finally:
+            await asyncio.sleep(0)
+            cleaned.append(True)
+
+    cleaned: list[bool] = []
+    backup, of_server = runner.add(Plan(name="a")), runner.add(Plan(name="b"))
+    backup.start(turn)
+    of_server.start(turn)
+    runner.at_end(backup.cancel)
+    await asyncio.sleep(0)
+    await runner.end()
+    assert (cleaned, of_server.is_running) == ([True], True)
+    of_server.cancel()
 
 
 async def test_a_bug_in_the_wait_or_a_stray_cancellation_is_reported(runner: Runner) -> None:

@@ -120,12 +120,26 @@ async def test_a_bug_is_reported_at_once_and_logged_once_with_its_traceback(
     subject: Subject, caplog: pytest.LogCaptureFixture
 ) -> None:
     work = subject.plan(has_own_finding=True, is_excused=lambda: True)
-    subject.outcome = KeyError("name")
+    subject.outcome = KeyError("a secret")
     for _ in range(2):
         assert await subject.has_turn(after=30) and "KeyError" in subject.reports[0]
+    assert "secret" not in subject.reports[0]
     assert [(one.levelname, bool(one.exc_info)) for one in caplog.records] == [("ERROR", True)]
     work.cancel()
     assert subject.reports == [] and await subject.has_turn()
+
+
+async def test_work_that_is_no_longer_needed_is_no_longer_reported(subject: Subject) -> None:
+    work = subject.plan(report_after=0)
+    subject.outcome = Refused("no room")
+    await subject.has_turn()
+    subject.now += 30
+    work.start(subject.turn)
+    work.withdraw()
+    assert subject.reports, "the running turn decides"
+    await work.run(subject.turn)
+    work.withdraw()
+    assert subject.reports == []
 
 
 async def test_the_owners_finding_is_not_repeated(subject: Subject) -> None:

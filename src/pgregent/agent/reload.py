@@ -71,11 +71,13 @@ class Reload:
         """Request a reload of the file, for SIGHUP and POST /reload."""
         self._requested.set()
 
-    def start(self, runner: Runner) -> None:
+    def start(self, runner: Runner, *, is_server_down: Callable[[], bool]) -> None:
         """Reload on request, and check for parameters that need a restart."""
         runner.keep_running("reloading the configuration on request", self._reload_on_request)
         plan = Plan(
-            name="checking for a pending restart", backoff=Backoff(first=1.0, limit=PENDING_S)
+            name="checking for a pending restart",
+            backoff=Backoff(first=1.0, limit=PENDING_S),
+            is_excused=is_server_down,
         )
         runner.repeat(plan, self._check_pending_restart, self._wait_for_next_check)
 

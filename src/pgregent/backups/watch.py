@@ -114,7 +114,9 @@ class BackupWatch:
             self._reading = asyncio.create_task(self._read(config, situation, idle_age))
         # A reading that hangs in a lost mount cannot be cancelled, and no second one is started.
         _, hangs = await asyncio.wait({self._reading}, timeout=time_limit(WAIT_S))
-        if hangs and time.monotonic() - max(self._began, self._surveyor.progress_at) > TIMEOUT_S:
+        if not hangs:
+            self._reading.result()  # A bug must not leave the last result standing.
+        elif time.monotonic() - max(self._began, self._surveyor.progress_at) > TIMEOUT_S:
             self._found = _unreadable(self._found, "it does not answer")
         return replace(self._found, uses_pgbackrest=True)
 

@@ -242,8 +242,7 @@ async def serve(
     listener = await _listen(
         rest.application([*channel.routes(), *routes], access), config, port_tls
     )
-    await channel.start()
-    await introducer.start()
+    await asyncio.gather(channel.start(), introducer.start())
     _handle_signals(agent, reload)
     for name, task in {
         "watching the dynamic configuration": partial(dynamic_config.watch, reload.apply_dynamic),
@@ -251,8 +250,8 @@ async def serve(
         "sending routes to gates": gates.run,
     }.items():
         runner.keep_running(name, task)
+    reload.start(runner, is_server_down=lambda: not state.running)
     for part in (
-        reload,
         restarts,
         failover,
         site,
@@ -274,7 +273,11 @@ async def serve(
         agent,
         runner,
         keeper,
-        closers=(introducer.close, channel.close, listener.cleanup, callbacks.close),
+        closers=(
+            lambda: asyncio.gather(channel.close(), introducer.close()),
+            listener.cleanup,
+            callbacks.close,
+        ),
     )
 
 
@@ -283,7 +286,7 @@ async def _run(
     runner: Runner,
     keeper: PatroniKeyWriter | None,
     *,
-    closers: Sequence[Callable[[], Awaitable[None]]],
+    closers: Sequence[Callable[[], Awaitable[object]]],
 ) -> None:
     try:
         await agent.run()

@@ -8,7 +8,7 @@ from pgregent.core.errors import Bug
 from pgregent.core.types.observation import Problem
 from pgregent.core.types.problem_kinds import WORK_FAILING
 from pgregent.periodic.status import WorkStatus
-from pgregent.periodic.work import Plan, Turn, Work
+from pgregent.periodic.work import NO_PAUSES, USUAL_PAUSES, Plan, Turn, Work
 
 STEADY_S = 60.0
 """Seconds for which a lasting task has to run again, until its earlier end is forgotten."""
@@ -51,12 +51,13 @@ class Runner:
 
     async def end(self) -> None:
         """Cancel the work of `repeat` and `keep_running`, and call the callbacks of `at_end`."""
+        turns = [work.task for work in self.work if work.task is not None]
         for loop in self._loops:
             loop.cancel()
         for callback in self._at_end:
             callback()
-        if self._loops:
-            await asyncio.wait(self._loops, timeout=END_S)
+        if cancelled := [task for task in (*self._loops, *turns) if task.cancelling()]:
+            await asyncio.wait(cancelled, timeout=END_S)
 
     @property
     def problems(self) -> tuple[Problem, ...]:
@@ -76,15 +77,17 @@ async def _repeat(work: Work, turn: Turn, wait: Turn | None) -> None:
     while not _is_cancelled():  # A turn's failing clean-up can hide the cancellation.
         try:
             await work.run(turn)
-            if wait is None or work.has_failed:
-                await asyncio.sleep(work.pause_left if work.has_failed else work.plan.interval)
+            if work.has_failed and work.plan.backoff != NO_PAUSES:
+                await asyncio.sleep(work.pause_left)
+            elif wait is None:
+                await asyncio.sleep(work.plan.interval)
             else:
                 await wait()
         except (Exception, asyncio.CancelledError) as error:
             if _is_cancelled():
                 raise
-            work.note_result(Bug(f"outside a turn: {error!r}"))
-            await asyncio.sleep(work.pause_left)
+            work.note_result(error if isinstance(error, Exception) else Bug("a turn was cancelled"))
+            await asyncio.sleep(work.pause_left or USUAL_PAUSES.first)
 
 
 def _is_cancelled() -> bool:

@@ -18,6 +18,8 @@ from pgregent.utilities.repeated_work import Attempts
 EXPECTED_ERRORS = (Refused, Unavailable, OSError)
 """Any other exception is a bug."""
 USUAL_PAUSES = Backoff(first=1.0, limit=30.0)
+NO_PAUSES = Backoff(first=0.0, limit=0.0)
+"""For work that must react to events at once. Its usual wait then spaces the attempts."""
 
 P = ParamSpec("P")
 Turn = Callable[[], Awaitable[object]]
@@ -120,6 +122,16 @@ class Work:
         self._excuse = ""
         self._has_bug = False
 
+    def withdraw(self) -> None:
+        """Forget the failures of work that is no longer needed, but let a running turn end."""
+        if not self.is_running:
+            self.forget_failures()
+
+    @property
+    def task(self) -> asyncio.Task[None] | None:
+        """That of the running or the last turn."""
+        return self._task
+
     def cancel(self) -> None:
         """Cancel the running turn, and begin again, because the work is not needed for now."""
         if self._task is not None:
@@ -156,8 +168,10 @@ class Work:
         else:
             self._excuse = ""
             self._has_bug = not isinstance(error, EXPECTED_ERRORS)
-            text = str(error) or type(error).__name__
-            self._attempts.note_failure(f"a bug in pgregent: {error!r}" if self._has_bug else text)
+            name = type(error).__name__
+            # Anybody may read the findings, and an unexpected exception's text could hold a secret.
+            text = f"a bug in pgregent: {name}" if self._has_bug else str(error) or name
+            self._attempts.note_failure(text)
             self._log_failure(error)
 
     def _log_failure(self, error: Exception) -> None:

@@ -56,6 +56,7 @@ class BackgroundTasks:
                 name="comparing this standby with the upstream cluster",
                 time_limit=READING_S,
                 backoff=pauses,
+                is_excused=lambda: not self._is_streaming,
             )
         )
         self._saving = runner.add(Plan(name="saving the upstream cluster's restore_command"))
@@ -63,6 +64,7 @@ class BackgroundTasks:
         """The restore_command that was last saved for use in a promotion."""
         self._feeder: ArchiveRestorer | None = None
         self._last_comparison = divergence.Comparison()
+        self._is_streaming = False
         self._last_warning = ""
         self._can_follow = False
         """True if the last comparison found that this standby can follow its upstream."""
@@ -120,7 +122,10 @@ class BackgroundTasks:
     def _support_standby(self, config: ServerConfig, upstream: Upstream, seen: Postgres) -> None:
         """Start the tasks for a standby that may not be able to stream from its upstream."""
         stalled = not seen.streaming or self._last_comparison.wal_removed
-        if config.restore_command and stalled and not self._restoring.is_running:
+        self._is_streaming = seen.streaming
+        if not (config.restore_command and stalled):
+            self._restoring.withdraw()
+        elif self._restoring.is_due():
             self._feeder = ArchiveRestorer(config, self._files, self._observer)
             self._restoring.start(self._feeder.run, upstream)
         if config.upstream_cluster is not None:
@@ -134,9 +139,14 @@ class BackgroundTasks:
         if followed is None or not followed.host:
             return
         upstream_cluster = Upstream(name="", host=followed.host, port=followed.port)
-        found = await divergence.compare(
-            config, self._observer, upstream_cluster, upstream, self._last_comparison
-        )
+        try:
+            found = await divergence.compare(
+                config, self._observer, upstream_cluster, upstream, self._last_comparison
+            )
+        except (Refused, Unavailable) as error:
+            # A wrong upstream must be in the log before it is a finding.
+            self._warn(f"could not compare this standby with the upstream cluster: {error}")
+            raise
         if found.diverged_at == 0 and found.end is not None:
             replayed = Position(found.end.timeline, found.replay_lsn)
             await self._files(abandoned_timelines.remove_histories, config.data_dir, replayed)

@@ -121,6 +121,8 @@ class CommitRelease:
         are_stuck = observed.commit_waits and not observed.standby_names
         if self._role is not None and (are_stuck or self.names):
             self._work.start(self._release, self._role)
+        else:
+            self._work.withdraw()
 
     def without_stand_in(self, observed: Postgres) -> Postgres:
         """Show the names that the core has set. Names that were left behind, by an earlier agent

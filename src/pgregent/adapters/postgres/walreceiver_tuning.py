@@ -79,8 +79,7 @@ class WalreceiverTuning:
         if is_recovering and self._needs_rewrite():
             self._rewrite.start(self._apply)
             return
-        if not self._rewrite.is_running:
-            self._rewrite.forget_failures()
+        self._rewrite.withdraw()
         # No commit waits for a standby leader, so it may find its upstream a second later.
         if (
             is_recovering

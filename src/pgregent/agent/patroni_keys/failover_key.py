@@ -15,12 +15,11 @@ from pgregent.agent.patroni_keys.failover_request import (
 )
 from pgregent.api.node import Node
 from pgregent.api.schedule import ScheduledSwitchover
-from pgregent.core.backoff import Backoff
 from pgregent.core.effects import Announce
 from pgregent.core.errors import Refused, Unavailable
 from pgregent.core.events import Event
 from pgregent.periodic.runner import Runner
-from pgregent.periodic.work import Plan
+from pgregent.periodic.work import NO_PAUSES, Plan
 from pgregent.ports.dcs import CasConflict, CasDone, CasUnknown, Dcs, Versioned
 
 POLL_S = 0.1
@@ -55,7 +54,7 @@ class FailoverKey:
         runner.keep_running("watching the key for switchover requests", self._watch)
         plan = Plan(
             name="executing switchover requests from the DCS",
-            backoff=Backoff(first=POLL_S, limit=1.0),
+            backoff=NO_PAUSES,
             report_after=60.0,
             is_excused=lambda: not self._node.state.dcs.ok,
         )

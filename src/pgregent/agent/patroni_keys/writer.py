@@ -18,7 +18,6 @@ from pgregent.agent.patroni_keys import documents
 from pgregent.agent.patroni_keys.reader import Entries, running_patronis
 from pgregent.api import patroni_documents
 from pgregent.api.node import Node
-from pgregent.core.backoff import Backoff
 from pgregent.core.cluster.adopted import is_untouched
 from pgregent.core.codec import Keys, decode
 from pgregent.core.errors import Refused, Unavailable
@@ -26,7 +25,7 @@ from pgregent.core.pace import awaits_primary
 from pgregent.core.types.observation import PgState
 from pgregent.core.types.register import Register
 from pgregent.periodic.runner import Runner
-from pgregent.periodic.work import Plan
+from pgregent.periodic.work import NO_PAUSES, Plan
 from pgregent.ports.dcs import Dcs
 from pgregent.ports.patroni_keys import HasPatroniKeys, PatroniKeys, Precondition, StoredKey
 from pgregent.ports.service import HasService, Offer, Service
@@ -37,7 +36,6 @@ ROUND_S = 1.0
 SETTLED_ROUND_S = 2.0
 """The same while the member is settled, if that renews the keys' TTL in time."""
 RETRY_S = 0.2
-PAUSES = Backoff(first=RETRY_S, limit=ROUND_S, steady=5)
 REPORT_AFTER_S = 15.0
 """Other tools route clients by these keys, so a failure is reported soon."""
 POLL_S = 0.05
@@ -124,16 +122,13 @@ class PatroniKeyWriter:
         """Keep the keys up to date. `unsettled` is set while the member's role can change."""
         plan = Plan(
             name="writing Patroni's keys",
-            backoff=PAUSES,
+            backoff=NO_PAUSES,
             report_after=REPORT_AFTER_S,
             is_excused=lambda: not self._node.state.dcs.ok,
         )
         registering = None
         if self._registration is not None:
-            # A new role must not wait for a pause, and the keys' rounds space the attempts.
-            no_pauses = Backoff(first=0.0, limit=0.0)
-            name = "registering the member's service"
-            registering = runner.add(replace(plan, name=name, backoff=no_pauses))
+            registering = runner.add(replace(plan, name="registering the member's service"))
 
         async def update() -> None:
             self._seen = self._snapshot()

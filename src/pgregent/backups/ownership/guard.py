@@ -201,8 +201,8 @@ class ArchiveGuard:
         situation = (self._key(config), role, self._fingerprints(node.scope))
         if situation == self._situation and time.monotonic() < self._due_at:
             return
-        self._situation = situation
         found = await self._refresh()
+        self._situation = situation
         is_settled = not leads and found.member.is_admitted and not self.problems
         waits = self._awaits_lock or any(one.may_be_unmounted for one in found.archives)
         is_recorded = found.ownership.is_ours and not waits and not self._writes.error

@@ -66,13 +66,16 @@ class ReplayMonitor:
         """Return the observation with the cause of its stalled replay. Starts a check if one is
         due."""
         if seen.state is not PgState.STANDBY:
+            self._work.withdraw()
             return seen
         lsn = seen.replay_lsn
         before = self._observed_lsn
         self._observed_lsn = lsn
         behind = seen.position is None or seen.position.lsn > lsn
         every = DAMAGED_AFTER if seen.streaming else CHECK_EVERY
-        if behind and lsn == before and self._work.is_due(every):
+        if not behind or lsn != before:
+            self._work.withdraw()
+        elif self._work.is_due(every):
             self._work.start(self._check)
         if behind and lsn == self._damaged_lsn:
             return replace(seen, damaged_wal=True, problems=(*seen.problems, damage_problem(lsn)))
