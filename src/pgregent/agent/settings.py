@@ -68,6 +68,7 @@ def build_server_config(
         initdb=config.bootstrap.initdb_options,
         restoration=config.bootstrap.method,
         post_bootstrap=tuple(shlex.split(config.bootstrap.post_bootstrap or "")),
+        creates_buffercache=config.bootstrap.pg_buffercache,
         pg_hba=config.server_hba(dynamic),
         pg_ident=config.server_ident(dynamic),
         initdb_hba=initdb_hba(config.bootstrap.initdb) if config.uses_initdb_hba else (),

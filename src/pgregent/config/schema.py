@@ -302,6 +302,11 @@ class Bootstrap(Section):
         description="a command to run once in a new cluster; if it fails, the cluster is not "
         "created",
     )
+    pg_buffercache: Flag = Field(
+        default=False,
+        description="after initdb, create this extension in the database `postgres` for "
+        "[the warmup](warmup.md#the-cache), if it is installed",
+    )
     pg_hba: Lines = Field(
         default=(),
         description="lines added to a new cluster's pg_hba.conf, unless `postgresql.pg_hba` is set "

@@ -156,7 +156,8 @@ restapi:
 
 # Only for a new cluster: `pgregent edit-config` changes these settings later.
 bootstrap:
-{initdb}  dcs:
+{initdb}  pg_buffercache: true
+  dcs:
     synchronous_mode: quorum
     synchronous_node_count: 1
 {site_keys}\

@@ -52,6 +52,7 @@ def agent_yaml(cluster: ClusterDir, name: str) -> str:
                 },
             },
             "initdb": [{"encoding": "UTF8"}, {"locale": "C.UTF-8"}, "data-checksums", *size],
+            "pg_buffercache": True,
         },
         "postgresql": {
             **_listening(node.port),

@@ -102,6 +102,7 @@ postgresql:
 {{/* How a new cluster is created. A change replaces no pod. */}}
 {{- define "pgregent.bootstrapFile" -}}
 bootstrap:
+  pg_buffercache: true
   dcs: {{ include "pgregent.dynamicConfig" (list . (include "pgregent.stanza" .)) | nindent 4 }}
   {{- if .Values.backup.restore.from }}
   method: pgbackrest

@@ -22,7 +22,7 @@ from pgregent.adapters.postgres.archive.completeness import Archiving
 from pgregent.adapters.postgres.background import BackgroundTasks
 from pgregent.adapters.postgres.conf import conf_files, post_bootstrap
 from pgregent.adapters.postgres.conf.conf_files import RoleSettings
-from pgregent.adapters.postgres.datadir import diverged_wal, roles, source_version
+from pgregent.adapters.postgres.datadir import buffercache, diverged_wal, roles, source_version
 from pgregent.adapters.postgres.datadir.replacement import Replacement
 from pgregent.adapters.postgres.datadir.rewind import Rewinder
 from pgregent.adapters.postgres.hooks import ServerHooks
@@ -697,6 +697,7 @@ class LocalServer:
     async def ensure_roles(self) -> None:
         await roles.create_if_requested(self.config)
         await post_bootstrap.run_if_due(self.config)
+        await buffercache.create_if_requested(self.config)
 
     async def prepare_rewind(self, source: Upstream, lost_from: int = 0) -> None:
         await self._supervisor.stop_unguarded()

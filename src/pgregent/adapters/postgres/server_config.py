@@ -132,6 +132,7 @@ class ServerConfig:
     restoration: BackupBootstrap | None = None
     """How to bootstrap the cluster from a backup; None means initdb."""
     post_bootstrap: tuple[str, ...] = ()
+    creates_buffercache: bool = False
     use_slots: bool = True
     plain_slots: bool = True
     """See Register."""

@@ -3,7 +3,7 @@ is written; on the primary, a copy of the schema is upgraded in it."""
 
 import asyncio
 from collections.abc import Callable, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import LiteralString
 
@@ -16,8 +16,8 @@ from pgregent.adapters.postgres.server_config import LogicalSlotConfig, ServerCo
 from pgregent.adapters.postgres.slots import member_copies
 from pgregent.core.errors import Refused, Unavailable
 from pgregent.upgrade.check import host, logins, new_server, obstacles, rehearsal, sort_orders
-from pgregent.upgrade.check.report import Report
-from pgregent.upgrade.steps import facts
+from pgregent.upgrade.check.report import Note, Report
+from pgregent.upgrade.steps import buffercache, facts
 from pgregent.upgrade.steps.programs import Installed, Programs, workspace
 
 WORK_DIR = "upgrade-check"
@@ -146,6 +146,9 @@ class _Check:
             await programs.initdb(new, major)
             await programs.allow_plugins(new, config)
             async with programs.server(new, "-c fsync=off"):
+                if drops_buffercache := await self._must_drop_buffercache(programs, server):
+                    databases = [buffercache.leave_out(one) for one in server.databases]
+                    server = replace(server, databases=databases)
                 await self._try_sessions(programs, server)
             if not report.is_major:
                 return
@@ -157,9 +160,23 @@ class _Check:
                     old,
                     new,
                     databases=server.databases,
+                    drops_buffercache=drops_buffercache,
                     report=report,
                     on_step=self.on_step,
                 )
+
+    async def _must_drop_buffercache(self, programs: Programs, server: _Server) -> bool:
+        if not (self.report.is_major and buffercache.is_in(server.databases)):
+            return False
+        async with programs.session() as conn:
+            if await buffercache.is_installed(conn):
+                return False
+        text = (
+            f"PostgreSQL {self.report.version} lacks pg_buffercache, so the upgrade drops that "
+            f"extension in database {buffercache.DATABASE}"
+        )
+        self.report.add([Note(text)])
+        return True
 
     async def _try_sessions(self, programs: Programs, server: _Server) -> None:
         """Log in with the libraries that this member's sessions load, and use what they need."""

@@ -11,7 +11,7 @@ from pgregent.core.errors import Refused
 from pgregent.ports.postgres import Upstream
 from pgregent.upgrade.check import logins
 from pgregent.upgrade.check.report import Report
-from pgregent.upgrade.steps import role_settings
+from pgregent.upgrade.steps import buffercache, role_settings
 from pgregent.upgrade.steps.facts import Database
 from pgregent.upgrade.steps.programs import PORT, Installed, Programs
 
@@ -26,6 +26,7 @@ async def rehearse(
     new: Installed,
     *,
     databases: Sequence[Database],
+    drops_buffercache: bool,
     report: Report,
     on_step: Callable[[str], None],
 ) -> None:
@@ -62,6 +63,9 @@ async def rehearse(
         )
         exists = f'role "{programs.cluster.install_user}" already exists'
         errors = [error for error in programs.server_errors() if error != exists]
+        if drops_buffercache:
+            async with programs.session(buffercache.DATABASE) as conn:
+                await buffercache.drop(conn)
     if errors:
         raise Refused(
             f"pg_upgrade could not restore the schema: {'; '.join(errors[:5])}; correct or "

@@ -10,7 +10,7 @@ from pgregent.adapters.postgres.server_config import ServerConfig
 from pgregent.upgrade.steps import facts
 from pgregent.upgrade.steps.programs import Installed, Programs
 
-_BINARY_UPGRADE = ("-b", "-c fsync=off")
+BINARY_UPGRADE = ("-b", "-c fsync=off")
 """In this mode, a server changes no linked file."""
 
 
@@ -31,7 +31,7 @@ async def find(
     earlier = {d.name: d.stale_indexes for d in databases if d.stale_indexes}
     if not (ordering := [one for one in collations if one.orders_data]):
         return Outdated(earlier=earlier)
-    async with programs.server(new, *_BINARY_UPGRADE), programs.session() as conn:
+    async with programs.server(new, *BINARY_UPGRADE), programs.session() as conn:
         tried = await trial.try_definitions(conn, (one.definition for one in ordering))
     changed = changes.compare(ordering, tried, since_built=True).changed
     return Outdated(changed=changed, earlier=earlier)
@@ -44,7 +44,7 @@ async def record(programs: Programs, new: Installed, outdated: Outdated) -> None
         by_database.setdefault(change.collation.database, []).append(change)
     if not by_database:
         return
-    async with programs.server(new, *_BINARY_UPGRADE):
+    async with programs.server(new, *BINARY_UPGRADE):
         async with programs.session() as conn:
             remaining = set(await facts.database_names(conn))
         for database in sorted(by_database.keys() & remaining):

@@ -22,6 +22,7 @@ from pgregent.core.events import Upgraded
 from pgregent.core.types.register import Upgrade
 from pgregent.ports.postgres import Upstream
 from pgregent.upgrade.steps import (
+    buffercache,
     bundle,
     conclusion,
     consumers,
@@ -120,6 +121,8 @@ class Upgrader:
             await run.initdb(new, upgrade.major, *options)
             await run.allow_plugins(new, config)
             self._outdated = await sort_orders.find(config, self._databases, run, new)
+            if buffercache.is_in(self._databases):
+                await _drop_buffercache_if_missing(config, run, new)
             # pg_upgrade asks pg_resetwal for timeline 1, but that never lowers a timeline.
             first = segment_name(upgrade.term, 1, run.cluster.segment_size)
             await run.check(new.bin_dir / "pg_resetwal", "-l", first, new.data_dir)
@@ -298,6 +301,17 @@ async def _stop_programs(config: ServerConfig) -> None:
     await in_own_loop(
         config.data_dir, lambda: programs.clean_up(_work_dir(config), _data_dirs(config))
     )
+
+
+async def _drop_buffercache_if_missing(
+    config: ServerConfig, run: programs.Programs, new: Installed
+) -> None:
+    async with run.server(new, *sort_orders.BINARY_UPGRADE), run.session() as conn:
+        if await buffercache.is_installed(conn):
+            return
+    log.info("upgrade: dropping pg_buffercache, which %s lacks", new.bin_dir)
+    async with config.local_session(buffercache.DATABASE) as conn:
+        await buffercache.drop(conn)
 
 
 def _check_version(config: ServerConfig, upgrade: Upgrade) -> None:

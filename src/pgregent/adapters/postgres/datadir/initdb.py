@@ -3,7 +3,7 @@
 from pathlib import Path
 
 from pgregent.adapters.postgres.conf import access_files, post_bootstrap
-from pgregent.adapters.postgres.datadir import dynamic_copy, from_backup, roles
+from pgregent.adapters.postgres.datadir import buffercache, dynamic_copy, from_backup, roles
 from pgregent.adapters.postgres.datadir.clone import make_new_data_dir, new_data_dir
 from pgregent.adapters.postgres.datadir.swap import check_replaceable, swap
 from pgregent.adapters.postgres.process import tools
@@ -22,6 +22,8 @@ async def initdb(config: ServerConfig, files: FileRunner) -> tuple[str, Path | N
         await files(dynamic_copy.report_ended_archiving, config, new_data_dir(config))
     else:
         await _initdb(config)
+        if config.creates_buffercache:
+            buffercache.request_creation(new_data_dir(config), config.owner)
     await files(access_files.write_first_hba, config, new_data_dir(config))
     roles.request_creation(new_data_dir(config), config.owner)
     if config.post_bootstrap:

@@ -1,0 +1,40 @@
+"""Keeps pg_buffercache in the database `postgres` from preventing a major upgrade.
+
+New clusters get that extension without asking, and it holds no data. So it is dropped if the new
+programs lack it.
+"""
+
+from collections.abc import Sequence
+from dataclasses import replace
+
+from pgregent.adapters.postgres import sql
+from pgregent.upgrade.steps import facts
+
+_NAME = "pg_buffercache"
+DATABASE = "postgres"
+
+
+def is_in(databases: Sequence[facts.Database]) -> bool:
+    return any(one.name == DATABASE and _NAME in one.extensions for one in databases)
+
+
+async def is_installed(conn: sql.Connection) -> bool:
+    """`conn` is a session on a server of the new version. Raises Refused, Unavailable."""
+    query = "SELECT name FROM pg_available_extensions WHERE name = %s"
+    return bool(await sql.value(conn, query, _NAME, timeout=facts.TIMEOUT_S))
+
+
+def leave_out(database: facts.Database) -> facts.Database:
+    """Return the database as it will be after `drop`."""
+    if database.name != DATABASE:
+        return database
+    return replace(
+        database,
+        extensions={name: one for name, one in database.extensions.items() if name != _NAME},
+        libraries=[one for one in database.libraries if one.removeprefix("$libdir/") != _NAME],
+    )
+
+
+async def drop(conn: sql.Connection) -> None:
+    """Raises Refused if another object depends on the extension, and Unavailable."""
+    await sql.fetch(conn, "DROP EXTENSION IF EXISTS pg_buffercache", timeout=facts.TIMEOUT_S)
