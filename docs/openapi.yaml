@@ -599,7 +599,7 @@ paths:
               properties:
                 ticket: {type: string, description: "any new text; repeat the request with it until `is_done`"}
                 term: {type: integer, description: "`term` in /pgregent/status"}
-                candidate: {type: string, description: "empty: the best standbys"}
+                candidate: {type: string, description: "empty: the first warm one of the best standbys"}
                 site: {type: string, description: "empty: any site"}
       responses:
         "200":

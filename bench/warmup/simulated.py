@@ -32,8 +32,7 @@ def measure() -> list[list[str]]:
             write_map(data_dir, {}, pace, old=old, new=new)
 
     def load(pace: Pace) -> None:
-        coldest = block_map.Heat.LASTING
-        loading = Loading(data_dir=data_dir, pace=pace, coldest=coldest, has_readers=False)
+        loading = Loading(data_dir=data_dir, pace=pace, has_readers=False)
         loading.run(saved, 1 << 40)
         assert loading.done >> 30 >= 250, loading.done
 

@@ -7,7 +7,6 @@ REDUNDANCY = "tests/doctor/checks/test_redundancy.py::"
 STORAGE = "tests/doctor/checks/test_storage.py::"
 GATE_HEALTH = "tests/gate/test_gate_health.py::"
 CHOICE = "tests/gate/test_choice.py::"
-WARMUP = "tests/warmup/test_giving_way.py::"
 
 SERVICE_MUTANTS: tuple[Mutant, ...] = (
     # The disks
@@ -67,7 +66,7 @@ SERVICE_MUTANTS: tuple[Mutant, ...] = (
         old="_REPLAY_LAG = 64 << 20",
         new="_REPLAY_LAG = 64 << 30",
         why="The standby falls further behind, which delays its promotion.",
-        caught_by=WARMUP + "test_loading_waits_while_replay_lags_by_64_mb",
+        caught_by="tests/warmup/cache/test_warmer.py::test_loading_waits_while_replay_lags_by_64_mb",
         says="replay does not go first",
         breaks_safety=False,
     ),

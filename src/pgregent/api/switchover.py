@@ -1,7 +1,7 @@
 """Switchover and manual failover: the service, and Patroni's routes for it."""
 
 from collections.abc import Awaitable, Callable
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from functools import partial
 from typing import Any
 
@@ -66,12 +66,13 @@ class SwitchoverService:
     forward_to_primary: ForwardToPrimary
     store: SwitchoverSchedule
     wait_for_cache: Callable[[Switchover], Awaitable[None]] | None = None
+    warm_standby: Callable[[], str] = str
 
     def start(self, event: Switchover) -> None:
         """Start a switchover from this member. Raises Refused."""
         if refusal := switchover_refusal(self.state, event):
             raise Refused(refusal)
-        self.post(event)
+        self.post(replace(event, preferred=self.warm_standby()))
 
     def routes(self) -> list[web.RouteDef]:
         """Return Patroni's routes, which use its status codes and texts."""

@@ -341,6 +341,8 @@ class Switchover:
     site: str = ""
     is_failback: bool = False
     """Whether the primary requested this itself, to return to the preferred member or site."""
+    preferred: str = ""
+    """The standby to choose among otherwise equal ones, because its cache is warm."""
 
     @property
     def target(self) -> str:

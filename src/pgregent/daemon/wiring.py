@@ -187,11 +187,16 @@ async def serve(
         node, agent.post, lambda: find_obstacle(server.config), keeper.flush if keeper else None
     )
     warmer = CacheWarmer(
-        node, lambda: server.config, lambda: dynamic_config.current.warmup, forward
+        node, lambda: server.config, lambda: dynamic_config.current.warmup, forward, runner
     )
     cache = CacheEndpoints(state, warmer, forward)
     switchovers = SwitchoverService(
-        state, agent.post, forward.switchover, failover, cache.wait_for_candidates
+        state,
+        agent.post,
+        forward.switchover,
+        failover,
+        cache.wait_for_candidates,
+        cache.warm_standby,
     )
     watch = BackupWatch(server, node, is_playground=config.local is not None)
     archive_guard = ArchiveGuard(
@@ -267,7 +272,7 @@ async def serve(
     _start_upkeep(runner, config, server, node, access)
     if keeper is not None:
         keeper.start(runner, agent.unsettled)
-    runner.keep_running("warming the cache", warmer.run)
+    warmer.start()
     AutovacuumKeeper(node, lambda: server.config, warmer.settings, runner).start()
     await _run(
         agent,

@@ -47,7 +47,8 @@ def candidate(state: State, asked: Switchover | None = None) -> Record | None:
     if asked is not None:
         named = (r for r in able if is_requested(state, asked, r.incarnation.name))
         able = [r for r in named if r.dcs_ok and not missing_slots(state, r)]
-    return max(able, key=lambda record: _candidate_rank(state, record, able), default=None)
+    preferred = asked.preferred if asked is not None else ""
+    return max(able, key=lambda one: _candidate_rank(state, one, able, preferred), default=None)
 
 
 def is_requested(state: State, asked: Switchover, name: str) -> bool:
@@ -119,7 +120,9 @@ def _would_stream(state: State, record: Record) -> bool:
     return is_sound and not (record.nostream or record.leaving)
 
 
-def _candidate_rank(state: State, record: Record, able: list[Record]) -> tuple[int, ...]:
+def _candidate_rank(
+    state: State, record: Record, able: list[Record], preferred: str
+) -> tuple[int, ...]:
     """The sort key of a switchover candidate; the highest wins. The failover priority outranks the
     amount of WAL, because under load the reported LSNs differ by chance."""
     waits = state.running or state.now - state.process.exited_at < SETTLE_TIME
@@ -129,7 +132,8 @@ def _candidate_rank(state: State, record: Record, able: list[Record]) -> tuple[i
     fit = *needed, record.priority > 0, not is_behind(record, able), keeps_up
     is_synchronous = state.register and state.register.sync_set.waits_for(record.incarnation)
     near = is_local(state, record.incarnation.name, state.me.name), bool(is_synchronous)
-    return *fit, *near, record.priority if keeps_up else 0, _wal_end(record)
+    wish = (record.priority, record.incarnation.name == preferred) if keeps_up else (0, False)
+    return *fit, *near, *wish, _wal_end(record)
 
 
 def _wal_end(record: Record) -> int:

@@ -10,7 +10,7 @@ def check_warmup(cluster: Cluster) -> Iterator[Finding]:
     for member, facts in cluster.facts.items():
         status = facts.warmup
         if status.cache_note:
-            text = f"a new primary's cache would be cold: {status.cache_note}"
+            text = f"a new primary's cache may be cold: {status.cache_note}"
             yield finding("cache_cold", member, text)
         for failure in filter(None, (status.cache_failure, status.autovacuum_failure)):
             yield finding("warmup_failing", member, failure)

@@ -11,37 +11,31 @@ import zlib
 from collections.abc import Generator, Iterator
 from contextlib import contextmanager
 from dataclasses import dataclass
-from enum import IntEnum
 from pathlib import Path
 from typing import BinaryIO
 
+from pgregent.core.errors import Refused
 from pgregent.utilities.atomic_files import create_file
+from pgregent.warmup.cache.decisions import Heat
 from pgregent.warmup.cache.page_cache import opened
 
 FILE = "cached-blocks"
 RELATION_FILE = re.compile(r"(base|pg_tblspc/\d+/PG_\w+)/\d+/\d+(_fsm|_vm)?(\.\d+)?")
 _HEADER = struct.Struct("<BBII")
 _LARGEST_BITMAP = 1 << 20
+_HEATS = {heat.value: heat for heat in Heat}
+_LARGE = 128 << 10
+"""The bytes of a map of about 4,000 files, or of 10 GB of scattered blocks."""
 
 
-class Damaged(Exception):
-    def __str__(self) -> str:
-        return "the map of cached blocks was damaged"
-
-
-class Heat(IntEnum):
-    """The order in which blocks are loaded."""
-
-    SHARED_BUFFERS = 0
-    LASTING = 1
-    """Cached in two surveys in a row."""
-    RECENT = 2
-    """Perhaps only a backup, a vacuum or a sequential scan has read them."""
+class Damaged(Refused):
+    def __init__(self) -> None:
+        super().__init__("the map of cached blocks was damaged")
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Record:
-    heat: int
+    heat: Heat
     name: str
     count: int
     offset: int
@@ -72,14 +66,20 @@ def write_record(file: BinaryIO, heat: Heat, name: str, blocks: int) -> None:
 
 
 def records(file: BinaryIO) -> Iterator[Record]:
-    file.seek(0)
+    offset = file.seek(0)
     while header := file.read(_HEADER.size):
         heat, name_length, count, length = _HEADER.unpack(header.ljust(_HEADER.size))
         name = file.read(name_length).decode(errors="replace")
-        if length > _LARGEST_BITMAP or not RELATION_FILE.fullmatch(name):
+        if heat not in _HEATS or length > _LARGEST_BITMAP or not RELATION_FILE.fullmatch(name):
             raise Damaged
-        yield Record(heat=heat, name=name, count=count, offset=file.tell(), length=length)
-        file.seek(length, os.SEEK_CUR)
+        offset += _HEADER.size + name_length
+        yield Record(heat=_HEATS[heat], name=name, count=count, offset=offset, length=length)
+        offset = file.seek(offset + length)
+
+
+def is_large(path: Path) -> bool:
+    """True if a switchover has no time to examine every file of this map. Raises OSError."""
+    return path.exists() and path.stat().st_size > _LARGE
 
 
 @contextmanager

@@ -1,4 +1,4 @@
-"""The requests for the map, and those with which a switchover waits for its candidates."""
+"""The requests for the map, and those with which a switchover waits for a warm candidate."""
 
 import asyncio
 import json
@@ -15,7 +15,7 @@ from pgregent.api.responses import json_errors
 from pgregent.api.signed.route import Served, respond, signed_route
 from pgregent.core.errors import Unavailable
 from pgregent.core.events import Switchover
-from pgregent.core.operations.handover import candidate, is_requested, possible_candidates
+from pgregent.core.operations.handover import candidate, possible_candidates
 from pgregent.core.operations.switchover import switchover_refusal
 from pgregent.core.state import State
 from pgregent.core.types.record import Record
@@ -30,11 +30,12 @@ _REST_WAIT_S = 10.0
 _POLL_S = 0.1
 
 
-@dataclass(frozen=True, slots=True)
+@dataclass(slots=True)
 class CacheEndpoints:
     state: State
     warmer: CacheWarmer
     client: SignedClient
+    _warmed: str = ""
     _reading: asyncio.Lock = field(default_factory=asyncio.Lock)
 
     def routes(self) -> list[web.RouteDef]:
@@ -48,6 +49,10 @@ class CacheEndpoints:
             signed_route(self.client.key, served, Served(FetchBlockMap, self._send_map)),
             web.post("/warmup", json_errors(unsigned)),
         ]
+
+    def warm_standby(self) -> str:
+        """Return the candidate that was found warm last. A switchover prefers it to its equals."""
+        return self._warmed
 
     async def wait_for_candidates(self, asked: Switchover) -> None:
         """Delay a switchover that was requested through Patroni's route, on any member."""
@@ -78,18 +83,30 @@ class CacheEndpoints:
         asked = Switchover(term=request.term, candidate=request.candidate, site=request.site)
         if not wait or state.postgres.fault or switchover_refusal(state, asked):
             return WarmupProgress(is_done=True)
-        found = {state.me.name: self.warmer.hurry(request.ticket)}
-        if not found[state.me.name].is_done:
-            request = replace(request, ticket=f"{request.ticket} with the old map")
-        if len(candidates := _likely_candidates(state, asked)) == 1:
-            request = replace(request, candidate=candidates[0].incarnation.name)
-        for record in candidates:
-            found[record.incarnation.name] = await self._ask(record, request)
+        if not (own := self.warmer.hurry(request.ticket)).is_done:
+            return replace(own, text=f"{state.me.name}: {own.text}", wait=wait)
+        found = await self._ask_candidates(request, _likely_candidates(state, asked))
+        told = {state.me.name: own, **found}
         return WarmupProgress(
             is_done=all(one.is_done for one in found.values()),
-            text="; ".join(f"{name}: {one.text}" for name, one in found.items() if one.text),
+            text="; ".join(f"{name}: {one.text}" for name, one in told.items() if one.text),
             wait=wait,
         )
+
+    async def _ask_candidates(
+        self, request: WarmUp, candidates: list[Record]
+    ) -> dict[str, WarmupProgress]:
+        """Return each candidate's progress, or only that of the first one that is warm."""
+        if len(candidates) == 1:
+            request = replace(request, candidate=candidates[0].incarnation.name)
+        found: dict[str, WarmupProgress] = {}
+        for record in candidates:
+            name = record.incarnation.name
+            found[name] = await self._ask(record, request)
+            if found[name].is_done and not found[name].text:
+                self._warmed = name
+                return {name: found[name]}
+        return found
 
     async def _ask(self, member: Record, request: WarmUp) -> WarmupProgress:
         with suppress(Unavailable, Malformed, ValueError):
@@ -99,11 +116,9 @@ class CacheEndpoints:
 
 
 def _likely_candidates(state: State, asked: Switchover) -> list[Record]:
-    """Among equal standbys, the one with the most WAL at the last moment takes over."""
-    best = candidate(state, asked)
+    """Return the standbys that would take over if they were the preferred one."""
     return [
         record
         for record in possible_candidates(state)
-        if best is not None and (record.site, record.priority) == (best.site, best.priority)
-        if is_requested(state, asked, record.incarnation.name)
+        if candidate(state, replace(asked, preferred=record.incarnation.name)) is record
     ]

@@ -3,7 +3,7 @@
 import ctypes
 import mmap
 import os
-from collections.abc import Generator
+from collections.abc import Generator, Sequence
 from contextlib import contextmanager
 from pathlib import Path
 
@@ -42,6 +42,16 @@ def cached_blocks(descriptor: int, count: int) -> int:
         if address != -1:
             _libc.munmap(address, size)
     return int(pages.raw[:: -BLOCK // mmap.PAGESIZE].translate(_LOWEST_BIT_AS_DIGIT), 2)
+
+
+def read(descriptor: int, requests: Sequence[tuple[int, int]], *, activates: bool) -> None:
+    """Bring each offset and size into the cache. Pages that this `activates` replace those of the
+    past, and outlast those that only pass through the cache. Raises OSError."""
+    for offset, size in requests:
+        os.posix_fadvise(descriptor, offset, size, os.POSIX_FADV_WILLNEED)
+    for _ in range(2 if activates else 1):
+        for offset, size in requests:
+            os.pread(descriptor, size, offset)
 
 
 class FileSystems:

@@ -7,14 +7,8 @@ from contextlib import suppress
 from pathlib import Path
 from typing import BinaryIO
 
-from pgregent.warmup.cache.block_map import (
-    RELATION_FILE,
-    Heat,
-    Record,
-    records,
-    unpack,
-    write_record,
-)
+from pgregent.warmup.cache.block_map import RELATION_FILE, Record, records, unpack, write_record
+from pgregent.warmup.cache.decisions import Heat
 from pgregent.warmup.cache.page_cache import FileSystems, cached_blocks, opened
 from pgregent.warmup.pace import Pace
 

@@ -10,6 +10,7 @@ from pathlib import Path
 import pytest
 
 from pgregent.warmup.cache import block_map
+from pgregent.warmup.cache.decisions import Heat
 from pgregent.warmup.cache.page_cache import BLOCK, cached_blocks, opened
 from tests.rigs.cluster.configured import ConfiguredCluster
 from tests.rigs.cluster.plain import own
@@ -64,7 +65,7 @@ def evict(file: Path) -> None:
 
 def has_lasting_blocks(saved: Path, table: Path) -> bool:
     with block_map.reading(saved) as file:
-        lasting = (one for one in block_map.records(file) if one.heat == block_map.Heat.LASTING)
+        lasting = (one for one in block_map.records(file) if one.heat == Heat.LASTING)
         return any(table.match(one.name) for one in lasting)
 
 
@@ -145,18 +146,17 @@ def test_a_possible_successor_stays_warm_also_after_a_reboot(bin_dir: Path) -> N
         assert max(cluster.share("n2", "cold"), cluster.share("n3", "hot")) < 0.1
 
 
-@pytest.mark.parametrize("has_extension", [False, True])
-def test_a_rebooted_primary_reads_what_only_shared_buffers_had(
-    bin_dir: Path, has_extension: bool
-) -> None:
+def test_a_rebooted_primary_reads_what_only_shared_buffers_had(bin_dir: Path) -> None:
     with reading(bin_dir, 1, cache=False) as cluster:
         (place := cluster.base / "n1/space").mkdir()
         own(place)
         cluster.sql("n1", f"CREATE TABLESPACE space LOCATION '{place}'")
-        # Only the extension can tell the hot part of a table that exceeds shared_buffers.
-        cluster.create("lookup", 2000 if has_extension else 200, "TABLESPACE space")
-        if has_extension:
-            cluster.sql("n1", "CREATE EXTENSION pg_buffercache")
+        cluster.create("lookup", 2000, "TABLESPACE space")
+        cluster.set_warmup(cache=True, interval=0.5)
+        until("a note", lambda: ("cache_cold", "n1") in cluster.findings())
+        cluster.set_warmup(cache=False)
+        until("the warmup is off", lambda: ("cache_cold", "n1") not in cluster.findings())
+        cluster.sql("n1", "CREATE EXTENSION pg_buffercache")
         for _ in range(10):
             cluster.sql("n1", "SELECT count(*) FROM lookup WHERE ctid < '(200,0)'")
         evict(file := cluster.file_of("n1", "lookup"))
@@ -165,12 +165,13 @@ def test_a_rebooted_primary_reads_what_only_shared_buffers_had(
         saved = cluster.base / "n1/data.pgregent/cached-blocks"
         until("two surveys", lambda: has_lasting_blocks(saved, hot))
         assert cluster.share("n1", "lookup") < 0.01
+        assert ("cache_cold", "n1") not in cluster.findings()
         cluster.stop("n1")
         evict(file)
         evict(hot)
         cluster.start().wait_passing("/primary")
         until("n1 is warm", lambda: cluster.share("n1", "hot") > 0.9)
-        assert cluster.share("n1", "lookup") == pytest.approx(0.1 if has_extension else 1, 0.05)
+        assert cluster.share("n1", "lookup") == pytest.approx(0.1, 0.05)
 
 
 def test_a_lasting_failure_is_reported_and_delays_no_switchover(bin_dir: Path) -> None:
