@@ -14,6 +14,7 @@ from psycopg import pq
 from pgregent.adapters.postgres import sql
 from pgregent.adapters.postgres.monitor.login import Login, _verbosity_setter
 from pgregent.adapters.postgres.monitor.observer import Observer
+from pgregent.adapters.postgres.monitor.scram_keys import ScramKeys
 from pgregent.adapters.postgres.server import LocalServer
 from pgregent.core.errors import Unavailable
 from pgregent.periodic.runner import Runner
@@ -114,6 +115,27 @@ async def test_a_failure_of_only_this_client_is_no_fault(members: Members) -> No
     await pg.eventually("the server cannot check certificates", lacks_authority)
 
 
+@pytest.mark.needs("openssl")
+async def test_kept_scram_keys_do_not_change_the_outcome_of_a_login(members: Members) -> None:
+    server, _ = await with_tls(members)
+    keys = ScramKeys(Runner())
+    role = sql.Credentials(user="kept", password="right", options={"channel_binding": "require"})
+
+    async def logs_in_with_keys() -> bool:
+        conn = await sql.connect(server.config.local, role, timeout=30, attempt=Login(keys).attempt)
+        has_keys = "scram_client_key" in conn.info.get_parameters()
+        keys.learn_and_close(conn)
+        return has_keys
+
+    for verb in ("CREATE", "ALTER"):  # The second gives the same password another salt.
+        await run(server, f"{verb} USER kept SUPERUSER PASSWORD 'right'")
+        assert not await logs_in_with_keys()
+        await pg.eventually("a login uses the keys", logs_in_with_keys)
+    await run(server, "ALTER USER kept PASSWORD 'another'")
+    with pytest.raises(Unavailable, match="password"):
+        await logs_in_with_keys()
+
+
 async def test_logins_work_if_the_private_modules_of_psycopg_change(
     members: Members,
     monkeypatch: pytest.MonkeyPatch,
@@ -136,7 +158,7 @@ async def test_logins_work_if_the_private_modules_of_psycopg_change(
 async def test_only_the_code_of_an_error_is_judged(
     severity: str, code: str, is_fault: bool
 ) -> None:
-    login = Login()
+    login = Login(ScramKeys(Runner()))
     role = replace(pg.ADMIN, options={"sslmode": "disable"})
     authenticated = b"R\0\0\0\x08\0\0\0\0"
     async with fake_server(authenticated + error(severity, code, "нет")) as server:

@@ -25,6 +25,7 @@ from psycopg.rows import dict_row
 
 from pgregent.adapters.postgres import sql
 from pgregent.adapters.postgres.monitor.probe import OF_DATABASE, is_fault
+from pgregent.adapters.postgres.monitor.scram_keys import ScramKeys
 
 # libpq's PGVerbosity
 _DEFAULT = 1
@@ -34,6 +35,7 @@ _SERVER_ERROR = re.compile(r":  ([0-9A-Z]{5}): (.*)")
 _OF_AUTHENTICATION = re.compile(r".*\n.*, auth\.c:\d+")
 """An error and its location, which shows that it concerns only this client's pg_hba.conf line."""
 _LOCK_NOT_AVAILABLE = "55P03"
+_INVALID_PASSWORD = "28P01"
 
 log = logging.getLogger("pgregent")
 
@@ -42,7 +44,9 @@ class Login:
     """Collects the server's errors during one `sql.connect`. That makes an attempt for each
     database and password, and libpq may repeat each with and without TLS."""
 
-    def __init__(self) -> None:
+    def __init__(self, keys: ScramKeys) -> None:
+        self._keys = keys
+        self._was_password_rejected = False
         self._errors: dict[str, dict[str, str]] = {}
         """The messages by database and SQLSTATE."""
 
@@ -65,12 +69,26 @@ class Login:
 
     async def attempt(self, **parameters: Any) -> sql.Connection:
         """Connect with these libpq parameters. Raises psycopg.OperationalError."""
+        if keys := self._keys.options(parameters["password"]):
+            try:
+                return await self._connect(parameters | dict(keys))
+            except psycopg.OperationalError:
+                if not self._was_password_rejected:
+                    raise
+                # The same password may have been set again, which changes its salt.
+                self._keys.forget()
+        return await self._connect(parameters)
+
+    async def _connect(self, parameters: dict[str, Any]) -> sql.Connection:
         errors = self._errors.setdefault(parameters["dbname"], {})
         pgconn = pq.PGconn.connect_start(make_conninfo(**parameters).encode())
         try:
             _set_verbosity(pgconn, _VERBOSE)
             if not await _complete(pgconn):
                 text = pgconn.error_message.decode(errors="replace")
+                # Without a code, any error may be about the password.
+                has_no_code = _verbosity_setter() is None
+                self._was_password_rejected = _INVALID_PASSWORD in text or has_no_code
                 errors.update(_SERVER_ERROR.findall(_OF_AUTHENTICATION.sub("", text)))
                 raise psycopg.OperationalError(_SERVER_ERROR.sub(r":  \2", text))
             _set_verbosity(pgconn, _DEFAULT)
