@@ -217,7 +217,8 @@ def test_a_primary_gets_time_to_find_a_dcs_server_beside_the_cut_link() -> None:
     story.isolate("n1", "dcs")
     story.run(2.3)
     story.world.net.blocked -= {("dcs", "n1", "dcs"), ("dcs", "dcs", "n1")}
-    story.acknowledges("n1", within=5.0)
+    set_becomes(story, "ANY 1 (n2)", within=4.0)
+    story.acknowledges("n1")
     assert story.register.round == 0
 
 

@@ -73,6 +73,9 @@ def test_an_agent_shutdown_after_a_manual_stop_causes_no_switchover() -> None:
     story = Story()
     pause(story)
     shut_down(story, "n1")
+    agent = story["n1"].agent
+    assert agent is not None
+    story.until("n1's agent sees the stop", lambda: agent.state.stays_stopped, 1.0)
     story["n1"].leave()
     story.until("n1 has left", lambda: story["n1"].agent is None, 10.0)
     story.run(5.0)
