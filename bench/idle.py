@@ -1,11 +1,16 @@
 """Measure the memory and CPU use of idle clusters of three, and the startup time of `up`.
 
 python -m bench.idle --seconds 15
+python -m bench.idle --against 00767c99 --cases etcd-sync etcd-sync-patient etcd-async
 
 A member's CPU time is that of its agent and guard, or of Patroni, and of their sessions in
 PostgreSQL. Patroni runs with its default timers, and is measured for a whole number of its loops.
 Most of an agent's time goes to ten heartbeats and two status queries a second; fewer would delay
-detection, or tolerate only shorter network faults.
+detection, or tolerate only shorter network faults. With long timeouts, as in the asynchronous and
+the patient cases, an agent sends a third of those heartbeats.
+
+`--against` compares the CPU time with that of an earlier commit. Both clusters run at the same
+time, so that other load on the machine affects them alike.
 """
 
 import argparse
@@ -14,11 +19,13 @@ import math
 import os
 import statistics
 import sys
+import tempfile
 import time
 from collections.abc import Mapping, Sequence
-from contextlib import suppress
+from contextlib import ExitStack, suppress
 from dataclasses import dataclass
 from pathlib import Path
+from typing import Any
 
 import pgregent
 from bench.signals import exit_on_sigterm
@@ -27,6 +34,7 @@ from tests.rigs.cluster import servers
 from tests.rigs.cluster.cluster import Cluster
 from tests.rigs.cluster.configured import ConfiguredCluster
 from tests.rigs.cluster.processes import command_line, descendants, pss_bytes
+from tests.rigs.releases import source_of
 from tests.rigs.waiting import until
 
 TARGET_MB = 50.0
@@ -38,7 +46,9 @@ PATRONI_LOOP_S = 10
 UP = "local-sync"
 """The case that `pgregent up` runs."""
 PATRONI, LIKE_PATRONI = "patroni", "etcd-sync"
-CASES = (UP, "local-async", LIKE_PATRONI, "etcd-async", PATRONI)
+PATIENT = "etcd-sync-patient"
+"""The case in which a silent synchronous primary is replaced only after 5 s."""
+CASES = (UP, "local-async", LIKE_PATRONI, PATIENT, "etcd-async", PATRONI)
 _KINDS = ("agent", "guard", "postmaster")
 _NAMES = ("n1", "n2", "n3")
 
@@ -122,15 +132,56 @@ def _measure_up(bin_dir: Path, seconds: float, idle: Idle) -> None:
         idle.costs[UP] = measure(pids, seconds)
 
 
-def _measure_agents(bin_dir: Path, seconds: float, case: str) -> dict[str, Cost]:
-    store, mode = case.split("-")
+class _PatientCluster(ConfiguredCluster):
+    def write_file(self, name: str, **sections: Any) -> None:
+        super().write_file(name, pgregent={"suspect_after": 5, "lease": 10}, **sections)
+
+
+def _start_agents(
+    stack: ExitStack, bin_dir: Path, case: str, release: Path | None = None
+) -> dict[str, int]:
+    """Start a cluster that runs until `stack` is closed, and return its processes."""
+    store, mode = case.split("-")[:2]
     dynamic = {"synchronous_mode": "quorum" if mode == "sync" else False}
     dcs = "etcd" if store == "etcd" else "local"
-    with ConfiguredCluster(bin_dir, _NAMES, dynamic, dcs=dcs) as cluster:
-        cluster.start()
-        until("two standbys", lambda: len(cluster.passes("/replica")) == 2, timeout=60)
-        members = {name: cluster.get(name, "/pgregent/status")[1]["processes"] for name in _NAMES}
-        return measure(_of_members(members), seconds)
+    kind = _PatientCluster if case == PATIENT else ConfiguredCluster
+    cluster = stack.enter_context(kind(bin_dir, _NAMES, dynamic, dcs=dcs))
+    cluster.start(release=release)
+    until("two standbys", lambda: len(cluster.passes("/replica")) == 2, timeout=60)
+    members = {name: cluster.get(name, "/pgregent/status")[1]["processes"] for name in _NAMES}
+    return _of_members(members)
+
+
+def _measure_agents(bin_dir: Path, seconds: float, case: str) -> dict[str, Cost]:
+    with ExitStack() as stack:
+        return measure(_start_agents(stack, bin_dir, case), seconds)
+
+
+def _compare_case(bin_dir: Path, seconds: float, case: str, release: Path) -> list[str]:
+    """Measure this checkout and the release side by side, and return the row of the table."""
+    with ExitStack() as stack:
+        clusters = [_start_agents(stack, bin_dir, case, source) for source in (release, None)]
+        pids = {f"{title} {pid}": pid for one in clusters for title, pid in one.items()}
+        costs = measure(pids, seconds)
+    earlier, present = (
+        sum(costs[f"{title} {pid}"].cpu_percent for title, pid in one.items()) / len(_NAMES)
+        for one in clusters
+    )
+    return [case, f"{earlier:.2f}", f"{present:.2f}", f"{present / earlier:.2f}"]
+
+
+def compare(bin_dir: Path, seconds: float, cases: Sequence[str], commit: str) -> str:
+    """Return a Markdown table of a member's mean CPU time under `commit` and this checkout."""
+    rows: list[list[str]] = []
+    with tempfile.TemporaryDirectory(prefix="pgregent-release-") as place:
+        Path(place).chmod(0o755)  # The guard runs as PostgreSQL's user.
+        release = source_of(commit, Path(place))
+        for source in (release, Path(pgregent.__file__).parent):
+            compileall.compile_dir(source, quiet=1)
+        for case in cases:
+            print_progress(f"measuring {case}")
+            rows.append(_compare_case(bin_dir, seconds, case, release))
+    return markdown(["CPU % of a core", commit, "this checkout", "ratio"], rows)
 
 
 def _measure_patroni(bin_dir: Path, seconds: float) -> dict[str, Cost]:
@@ -221,10 +272,18 @@ def _members_row(costs: Mapping[str, Cost]) -> list[str]:
 def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("--seconds", type=float, default=15)
-    parser.add_argument("--cases", nargs="+", choices=CASES, default=(UP, LIKE_PATRONI, PATRONI))
+    parser.add_argument("--cases", nargs="+", choices=CASES)
+    parser.add_argument("--against", metavar="COMMIT")
     parser.add_argument("--bin-dir", type=Path, default=servers.preferred())
     options = parser.parse_args()
-    sys.stdout.write(report(run(options.bin_dir, options.seconds, options.cases)))
+    if options.against is None:
+        cases = options.cases or (UP, LIKE_PATRONI, PATRONI)
+        sys.stdout.write(report(run(options.bin_dir, options.seconds, cases)))
+        return
+    cases = options.cases or (LIKE_PATRONI, PATIENT)
+    if PATRONI in cases:
+        parser.error(f"--against cannot compare the case {PATRONI}")
+    sys.stdout.write(compare(options.bin_dir, options.seconds, cases, options.against))
 
 
 if __name__ == "__main__":
