@@ -95,7 +95,7 @@ class ServerPoller:
         ):
             return True  # Nothing changes while pg_upgrade runs, which needs the CPUs.
         if state.is_primary and register is not None and register.sync_sets:
-            received = (state.peer(m.name).heard_at for m in register.sync_set.members)
+            received = (state.peer(m.name).unheard_since for m in register.sync_set.members)
             silent = any(self._clock.now() - at > SILENT_AFTER for at in received)
             return serving(state) and len(register.sync_sets) == 1 and not silent
         if state.reads_archive:

@@ -72,6 +72,7 @@ from pgregent.core.events import (
 )
 from pgregent.core.failover.suspicion import wants_probe
 from pgregent.core.heartbeats.heartbeat import serving
+from pgregent.core.pace import next_tick
 from pgregent.core.reasons import Reason
 from pgregent.core.replication.upstream import REMOTE
 from pgregent.core.state import State
@@ -463,7 +464,10 @@ class SimAgent:
     # --- loops ---------------------------------------------------------------------------------
 
     def _tick(self) -> None:
-        self.post(Tick())
+        last = self.state.heartbeats.published
+        is_relaxed = last is not None and last.is_relaxed
+        if not is_relaxed or next_tick(self.state) < self.node.clock() + HEARTBEAT / 2:
+            self.post(Tick())
         # Never more often than a real agent, whose ticks are finer during a failover.
         is_crowded = self.state.crowding > 1 and not self.state.is_primary
         every = HEARTBEAT if self.state.agent.settled or is_crowded else TICK
@@ -545,7 +549,7 @@ class SimAgent:
     def _settled(self) -> bool:
         state, register = self.state, self.state.register
         if state.is_primary and register is not None and register.sync_sets:
-            heard = (state.peer(m.name).heard_at for m in register.sync_set.members)
+            heard = (state.peer(m.name).unheard_since for m in register.sync_set.members)
             silent = any(self.node.clock() - at > SILENT_AFTER for at in heard)
             return serving(state) and len(register.sync_sets) == 1 and not silent
         if not state.postgres.streaming or register is None:

@@ -177,6 +177,8 @@ _MEANWHILE = (
 )
 """Each run of the themes SUCCESSORS, RESTORES and MOUNTS also gets two of these faults."""
 _TIMERS = ("suspect_after", "lease", "silence_timeout", "isolation_timeout")
+_LONG_TIMEOUTS: dict[str, Any] = {"suspect_after": 5.0, "lease": 5.0, "kill_after": 30.0}
+"""If all members have these settings, their heartbeats are relaxed."""
 _KILLS = ("kill agent", "kill node", "kill primary's node", "leave")
 _SLOW = ("false alarms", "slow DCS", "hanging disks", SHORT_LEASES)
 """These themes have long faults and busy clients, so that a replaced primary keeps working for as
@@ -353,6 +355,9 @@ class Schedule:
             settings |= {key: getattr(defaults, key) for key in _TIMERS}
         elif not is_long:
             settings["kill_after"] = tape.choose("kill_after", 30.0, 3.0)
+        # The invariants of the other themes have time limits that assume their own timeouts.
+        may_be_patient = theme not in (*_LASTING_THEMES, SHORT_FAULTS)
+        is_patient = may_be_patient and tape.choose("long timeouts", *[False] * 9, True)
         if theme == STANDBY_CLUSTER:
             # A rewound member whose source has failed over meanwhile is cloned only after this.
             settings["primary_start_timeout"] = HEAL_LIMIT / 2
@@ -379,6 +384,8 @@ class Schedule:
                 repairs_in_place=tape.choose(f"{name} has keep_data", *[False] * 4, True),
                 sync_priority=rank,
             )
+            if is_patient and tape.choose(f"long timeouts of {name}", *[True] * 7, False):
+                node.settings = replace(node.settings, **_LONG_TIMEOUTS)
         return cluster
 
     def _rates(self) -> Rates:

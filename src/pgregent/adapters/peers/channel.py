@@ -47,7 +47,7 @@ CONNECT_S = 2.0
 HANDSHAKE_S = 2.0
 RETRY_S = (0.1, 0.2)
 STUCK_AFTER_S = 0.5
-"""Agents publish ten times a second."""
+"""Agents publish ten times a second, or every 0.3 s if their timeouts are long."""
 SLOW_STUCK_AFTER_S = 0.7
 """The same for two agents that skip each other in two of three times."""
 REDIAL_S = 0.4

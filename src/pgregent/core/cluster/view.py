@@ -11,6 +11,7 @@ from pgregent.core.failover.damping import note_heartbeat
 from pgregent.core.fencing.agent_restart import awaited_term, may_be_suspended
 from pgregent.core.fencing.short_lease import note_promise
 from pgregent.core.operations.removal import forget_removed
+from pgregent.core.relaxed_pace import delay_after
 from pgregent.core.replication.cascading import streams_from_primary
 from pgregent.core.state import State
 from pgregent.core.state.dcs import RegisterLoss
@@ -270,6 +271,7 @@ def handle_peer_record(state: State, record: Record) -> None:
     note_heartbeat(state, record.incarnation.name, peer)
     peer.update(record, state.now)
     peer.heard_at = state.now
+    peer.beat_delay = delay_after(record)
     peer.closed = False
     peer.agent_restarts = record.agent_restarts
     if record.api_url != state.durable.api_urls.get(record.incarnation.name):

@@ -28,7 +28,7 @@ def earliest_replacement(state: State, register: Register) -> float:
     peer = state.peer(register.primary.name)
     if not is_damped(state) or peer.closed:
         return float("-inf")
-    return min(peer.heard_at, state.dcs.register_seen_at) + state.settings.damped_timeout
+    return min(peer.unheard_since, state.dcs.register_seen_at) + state.settings.damped_timeout
 
 
 def note_failovers(state: State) -> None:
@@ -59,7 +59,7 @@ def note_heartbeat(state: State, name: str, peer: Peer) -> None:
     """Note whether this heartbeat of member `name` ends a long silence. If the interrupted link was
     the primary's, and failovers are being delayed (damped), the damping period starts again."""
     register = state.register
-    heard_at = max(peer.heard_at, state.agent.awake_since)
+    heard_at = max(peer.unheard_since, state.agent.awake_since)
     if register is None or peer.closed or peer.heard_at < state.started_at:
         return
     if state.now - heard_at >= state.settings.suspect_after:

@@ -50,7 +50,7 @@ def suspicion(state: State, register: Register) -> Suspicion | None:
         why = f"the agent of primary {name} has disconnected, and PostgreSQL does not respond"
         return Suspicion(term, True, why)
     grace = state.started_at + state.settings.startup_grace
-    first = peer.heard_at if peer.heard_at >= state.started_at else grace
+    first = peer.unheard_since if peer.heard_at >= state.started_at else grace
     # After this agent was frozen, it gives the primary a short time to be heard. It does not
     # restart a long timeout, during which the promise of the short lease would expire.
     awake = state.now - state.agent.awake_since >= max(NEWS_WITHIN, state.settings.suspect_after)
@@ -108,5 +108,5 @@ def wants_probe(state: State, register: Register) -> bool:
     """Whether to test the primary's PostgreSQL with a new connection, because the primary's agent
     has disconnected or its heartbeats are late."""
     peer = state.peer(register.primary.name)
-    late = state.now - max(peer.heard_at, state.started_at) > 3 * HEARTBEAT
+    late = state.now - max(peer.unheard_since, state.started_at) > 3 * HEARTBEAT
     return peer.closed or late

@@ -11,7 +11,7 @@ Changes: server.
 from pgregent.core.effects import Deadline
 from pgregent.core.events import DeadlineConfirmed
 from pgregent.core.state import State
-from pgregent.core.timing import AGENT_RESTART_LIMIT, DEADLINE_STEP, RETRY_AFTER
+from pgregent.core.timing import AGENT_RESTART_LIMIT, RETRY_AFTER, guard_step
 from pgregent.core.types.observation import PgState
 from pgregent.core.types.register import Incarnation, Register, SyncSet
 
@@ -143,10 +143,13 @@ def renew_deadline(state: State, register: Register) -> None:
 
 def send_deadline(state: State, at: float | None, grace: float = 0.0) -> None:
     """Send the deadline `at` (None: no limit) to the guard if it has changed enough, or if it is
-    time to repeat it in case the guard missed it."""
+    time to repeat it in case the guard missed it. An earlier deadline is sent at once. The step to
+    a later one shrinks with the time that is left, so the guard has the true end before it acts."""
     server = state.server
     sent = state.server.deadline
-    moved = at != sent and (at is None or sent is None or abs(at - sent) >= DEADLINE_STEP)
+    moved = at != sent and (
+        at is None or sent is None or at < sent or at - sent >= guard_step(at - state.now)
+    )
     if moved or state.now >= server.repeat_deadline_at:
         server.repeat_deadline_at = state.now + RETRY_AFTER
         server.deadline = at

@@ -36,8 +36,8 @@ from pgregent.core.timing import (
     DRIFT,
     PUT_EVERY,
     RETRY_AFTER,
-    SUSPEND_STEP,
     VALID_BEYOND_LEASE,
+    guard_step,
     short_lease_seconds,
 )
 from pgregent.core.types.observation import PgState
@@ -129,7 +129,7 @@ def send_suspend_at(state: State, at: float | None) -> None:
         changed = at != sent
     else:
         ends_soon = sent - state.now < lease.seconds / 2
-        changed = at >= sent + SUSPEND_STEP or (at > sent and ends_soon)
+        changed = at >= sent + guard_step(lease.seconds) or (at > sent and ends_soon)
     resend = lease.pending is not None and state.now - lease.sent_at >= RETRY_AFTER
     if (changed or resend) and (at is None or at > state.now):
         state.process.suspends += 1
@@ -176,7 +176,7 @@ def promised_suspension(state: State, register: Register) -> float:
         or state.dcs.register_seen_at > promise.until
     ):
         return float("inf")
-    granted = min(peer.seen_at, state.dcs.register_seen_at)
+    granted = min(peer.unseen_since, state.dcs.register_seen_at)
     return granted + promise.seconds * DRIFT
 
 

@@ -14,8 +14,10 @@ from pgregent.core.fitness.scripts import script_steps
 from pgregent.core.fitness.sound_preference import unfit_by_comparison
 from pgregent.core.heartbeats.audience import accepts_slow_beats, slow_heartbeat_peers
 from pgregent.core.heartbeats.problems import problems
+from pgregent.core.pace import is_settled
 from pgregent.core.primary.admission import admits_clients
 from pgregent.core.primary.in_place_restore import is_restored
+from pgregent.core.relaxed_pace import beat_interval, delay_after, has_long_timeouts, may_relax
 from pgregent.core.replication.stale_walsenders import lacks_stream
 from pgregent.core.retries import failing_work
 from pgregent.core.routing.poolers import pause_request
@@ -139,6 +141,8 @@ def record_of(state: State) -> Record:
         pooler_check=state.poolers.check,
         upgrade=state.operations.upgrade_work.report,
         slow_beats=accepts_slow_beats(state),
+        accepts_relaxed=has_long_timeouts(settings),
+        is_relaxed=may_relax(state) and is_settled(state),
         restored=state.durable.restored,
         # A primary with restored data has to see the election that replaces it.
         knows_early_votes=state.register is None or not is_restored(state, state.register),
@@ -195,7 +199,7 @@ def _restarts_in(state: State) -> int:
 
 def is_beat_due(state: State) -> bool:
     """Whether it is time for the next heartbeat."""
-    return state.now - state.heartbeats.published_at >= EARLY * HEARTBEAT
+    return state.now - state.heartbeats.published_at >= EARLY * beat_interval(state)
 
 
 def publish(state: State) -> None:
@@ -216,7 +220,8 @@ def publish(state: State) -> None:
     if len(state.heartbeats.sent_at) > KEEP_BEATS:
         del state.heartbeats.sent_at[next(iter(state.heartbeats.sent_at))]
     distant = slow_heartbeat_peers(state)
-    if is_news or state.now - state.heartbeats.broadcast_at >= SLOW_HEARTBEAT - HEARTBEAT / 2:
+    is_broadcast_due = state.now - state.heartbeats.broadcast_at >= SLOW_HEARTBEAT - HEARTBEAT / 2
+    if is_news or is_broadcast_due or record.is_relaxed:
         state.heartbeats.broadcast_at = state.now
         state.out.append(Publish(record))
     else:
@@ -317,6 +322,7 @@ def _is_equivalent(stored: Record | None, record: Record, mark_delegated: bool) 
         stalled=record.stalled,
         sessions_fail=record.sessions_fail,
         slow=record.slow,
+        is_relaxed=record.is_relaxed,
         short_lease=record.short_lease,
         short_lease_for=record.short_lease_for,
     )
@@ -356,7 +362,8 @@ def _failover_depends_on_dcs_heartbeat(state: State) -> bool:
 
 def _may_be_unheard(state: State, distant: frozenset[str]) -> bool:
     """Whether another member that may be running has failed to confirm this member's recent
-    heartbeats. Members in `distant` get heartbeats less often, and so have more time."""
+    heartbeats. Members in `distant` get heartbeats less often, and so have more time. So do
+    all members while heartbeats are relaxed."""
     for name, peer in state.peers.items():
         if state.now - max(peer.seen_at, state.started_at) > 3 * PUT_EVERY:
             continue  # It is down, or does not reach the DCS either.
@@ -364,6 +371,8 @@ def _may_be_unheard(state: State, distant: frozenset[str]) -> bool:
         sent = min(state.heartbeats.sent_at.get(confirmed, float("-inf")), peer.heard_at)
         if name in distant:
             sent += 2 * (SLOW_HEARTBEAT - HEARTBEAT)  # Both the heartbeat and its echo are rarer.
+        else:
+            sent += delay_after(state.heartbeats.published) + peer.beat_delay
         if peer.closed or state.now - sent > EARLY / 2 * state.settings.suspect_after:
             return True
     return False

@@ -278,20 +278,20 @@ class State:
         return peer.record if peer is not None else None
 
     def silent_for(self, name: str) -> float:
-        """Seconds since this agent last got a heartbeat of member `name`, directly or through the
-        DCS."""
-        return self.now - max(self.peer(name).seen_at, self.started_at)
+        """Seconds for which this agent has missed the heartbeats of member `name`, both directly
+        and in the DCS."""
+        return max(0.0, self.now - max(self.peer(name).unseen_since, self.started_at))
 
     def recent_records(self) -> list[Record]:
         """The last heartbeat of each other member that was heard recently, sorted by name."""
         return [r for name in sorted(self.peers) if (r := self.recent_record(name)) is not None]
 
     def recent_record(self, name: str, within: float | None = None) -> Record | None:
-        """The last heartbeat of member `name`, if that member is still connected and was heard
-        directly in the last `within` seconds (default: suspect_after); else None."""
+        """The last heartbeat of member `name`, if that member is still connected and has been
+        silent for at most `within` seconds (default: suspect_after); else None."""
         peer = self.peers.get(name)
         limit = self.settings.suspect_after if within is None else within
-        if peer is None or peer.record is None or peer.closed or self.now - peer.heard_at > limit:
+        if peer is None or peer.closed or self.now - peer.unheard_since > limit:
             return None
         return peer.record
 

@@ -27,6 +27,9 @@ class Peer:
     voted_at: float = float("-inf")
     """When this agent first received the peer's vote for the peer's latest election round."""
     heard_at: float = float("-inf")
+    beat_delay: float = 0.0
+    """How many seconds later than usual the next heartbeat may come, according to the one that
+    arrived at `heard_at`; see core/relaxed_pace.py."""
     returned_at: float = float("-inf")
     """When a heartbeat of the peer last ended a silence of `suspect_after` or more, during which
     the peer's host had not closed the connection."""
@@ -96,6 +99,17 @@ class Peer:
     def seen_at(self) -> float:
         """When the peer's last heartbeat arrived, directly or through the DCS."""
         return max(self.heard_at, self.beat_changed_at)
+
+    @property
+    def unheard_since(self) -> float:
+        """The time from which the lack of direct heartbeats counts as silence. After a relaxed
+        heartbeat, that is a little later than its arrival, and so may lie in the future."""
+        return self.heard_at + self.beat_delay
+
+    @property
+    def unseen_since(self) -> float:
+        """Like `unheard_since`, but heartbeats in the DCS count too."""
+        return max(self.unheard_since, self.beat_changed_at)
 
     @property
     def is_down(self) -> bool:

@@ -139,7 +139,7 @@ def _unconfirmed_for(state: State, member: Incarnation) -> float:
 def _stalled(state: State, member: Incarnation) -> bool:
     """Whether a standby hangs: it does not confirm pending WAL, and its agent is silent or reports
     a fault. PostgreSQL would still show such a standby as streaming for many seconds."""
-    silent = state.now - state.peer(member.name).heard_at
+    silent = state.now - state.peer(member.name).unheard_since
     hangs = silent >= STALL or _reports_fault(state, member)
     return hangs and _unconfirmed_for(state, member) >= STALL
 

@@ -238,6 +238,11 @@ class Record:
     slow_beats: bool = False
     """Whether other standbys may send the sender fewer routine heartbeats: one per
     SLOW_HEARTBEAT."""
+    accepts_relaxed: bool = False
+    """Whether the sender's timeouts are so long that all members may send it relaxed heartbeats;
+    see core/relaxed_pace.py."""
+    is_relaxed: bool = False
+    """Whether the sender's next heartbeat may follow only after SLOW_HEARTBEAT."""
     restored: int | None = None
     """The id of the last restore of the cluster that the sender has caught up with, so that it uses
     no older data. None: the sender's release does not support restores."""

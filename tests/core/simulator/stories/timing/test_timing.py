@@ -26,7 +26,15 @@ LONGER = {
     "a standby is heard by the others": (t.HEARD_WITHIN, t.SLOW_HEARTBEAT + t.HEARTBEAT),
     "the guard's time moves before half a short lease is over": (
         t.MIN_SHORT_LEASE / 2,
-        t.SUSPEND_STEP + t.HEARTBEAT,
+        t.guard_step(t.MIN_SHORT_LEASE) + t.HEARTBEAT,
+    ),
+    "a relaxed standby is not late, even if the primary is": (
+        t.LATE_AFTER + t.RELAXED_DELAY,
+        t.SLOW_HEARTBEAT + t.RELAXED_SLACK + t.STANDBY_SLACK,
+    ),
+    "a relaxed member counts neither as frozen nor as disconnected": (
+        t.HEARD_WITHIN,
+        t.SLOW_HEARTBEAT + t.RELAXED_SLACK + t.STANDBY_SLACK,
     ),
     "a watcher is not missed after one lost report": (t.REPORT_MISSED, 2 * t.READ_EVERY),
     "standbys try a login before their primary gives up": (t.give_up_fault_after(0), t.LOGIN_EVERY),

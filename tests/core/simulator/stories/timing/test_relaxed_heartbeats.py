@@ -1,0 +1,182 @@
+"""Tests that members with long timeouts send fewer heartbeats and fewer messages to their guards,
+and that they still tolerate the same faults and notice crashes as soon."""
+
+from dataclasses import replace
+from typing import Any
+
+import pytest
+
+from pgregent.core.events import PeerHeard
+from pgregent.core.state import State
+from pgregent.core.types.record import Record
+from tests.rigs.sim.agent import SimAgent
+from tests.rigs.sim.story import Story
+
+LONG: dict[str, Any] = {"suspect_after": 5.0}
+ASYNCHRONOUS: dict[str, Any] = {"synchronous": False, "silence_timeout": 5.0}
+PATIENT = pytest.mark.parametrize("settings", [LONG, ASYNCHRONOUS], ids=["sync", "async"])
+NAMES = ("n1", "n2", "n3")
+
+
+def state_of(story: Story, name: str) -> State:
+    agent = story[name].agent
+    assert agent is not None
+    return agent.state
+
+
+def paces(story: Story) -> set[str]:
+    """Run for three seconds, and return the paces at which the members have sent heartbeats."""
+    before = {name: state_of(story, name).heartbeats.beat for name in NAMES}
+    story.run(3.0)
+    counts = (state_of(story, name).heartbeats.beat - before[name] for name in NAMES)
+    return {"relaxed" if n <= 12 else "usual" if n >= 25 else f"{n} in 3 s" for n in counts}
+
+
+def change_settings(story: Story, name: str, **changes: Any) -> None:
+    story[name].settings = replace(story[name].settings, **changes)
+    state_of(story, name).settings = story[name].settings
+
+
+def run_until_heard(story: Story) -> None:
+    """Run until n2 has just received a heartbeat of the primary."""
+    primary = state_of(story, "n2").peer("n1")
+    before = primary.heard_at
+    story.until("n2 hears n1", lambda: primary.heard_at > before, 1.0)
+
+
+@pytest.mark.parametrize(
+    ("settings", "pace"),
+    [
+        ({}, "usual"),
+        (LONG, "relaxed"),
+        (LONG | {"lease": 2.0}, "usual"),
+        ({"silence_timeout": 20.7}, "usual"),
+        (ASYNCHRONOUS, "relaxed"),
+        (ASYNCHRONOUS | {"silence_timeout": 1.3}, "usual"),
+    ],
+)
+def test_only_long_timeouts_relax_the_heartbeats(settings: dict[str, Any], pace: str) -> None:
+    assert paces(Story(clients=False, **settings)) == {pace}
+
+
+@pytest.mark.parametrize("name", ["n1", "n3"])
+def test_the_pace_follows_the_member_with_the_shortest_timeout(name: str) -> None:
+    story = Story(clients=False, **LONG)
+    change_settings(story, name, suspect_after=0.5)
+    story.run(0.7)
+    assert paces(story) == {"usual"}
+    change_settings(story, name, **LONG)
+    story.run(0.7)
+    assert paces(story) == {"relaxed"}
+    story.silent("suspect")
+
+
+@pytest.mark.parametrize("name", ["n1", "n3"])
+def test_a_member_of_an_earlier_release_gets_every_heartbeat(
+    monkeypatch: pytest.MonkeyPatch, name: str
+) -> None:
+    post = SimAgent.post
+    relaxed: list[Record] = []
+
+    def post_without_new_fields(agent: SimAgent, event: Any) -> None:
+        if isinstance(event, PeerHeard) and event.record.incarnation.name == name:
+            event = PeerHeard(replace(event.record, accepts_relaxed=False, is_relaxed=False))
+        elif isinstance(event, PeerHeard) and event.record.is_relaxed:
+            relaxed.append(event.record)
+        post(agent, event)
+
+    story = Story(clients=False, **LONG)
+    monkeypatch.setattr(SimAgent, "post", post_without_new_fields)
+    story.run(1.0)
+    relaxed.clear()
+    story.run(3.0)
+    assert relaxed == []
+
+
+@PATIENT
+def test_relaxed_members_stay_settled_and_leave_the_dcs_alone(settings: dict[str, Any]) -> None:
+    story = Story(2, clients=False, **settings)
+    story.run(10.0)
+    stored = dict(story.dcs.members)
+    states = [state_of(story, name) for name in ("n1", "n2")]
+    assert not story.cluster.run(10.0, lambda: not all(state.agent.settled for state in states))
+    assert story.dcs.members == stored
+    assert all(
+        peer.probe_asked_at < state.now - 10 for state in states for peer in state.peers.values()
+    )
+
+
+@PATIENT
+def test_new_wal_is_reported_at_the_usual_pace(settings: dict[str, Any]) -> None:
+    story = Story(clients=False, **settings)
+    primary = state_of(story, "n1")
+    heard = state_of(story, "n2").peer("n1")
+    for _ in range(5):
+        story.acknowledges("n1")
+        before = primary.postgres.position
+        story.until("n1 sees its WAL", lambda at=before: primary.postgres.position != at, 1.0)
+        story.run(0.17)
+        assert heard.record is not None
+        assert heard.record.position == primary.postgres.position
+
+
+@PATIENT
+def test_the_timeout_counts_from_when_the_next_heartbeat_was_due(settings: dict[str, Any]) -> None:
+    """At the usual pace, a fault begins at most 0.1 s after a heartbeat. Here it is 0.25 s."""
+    story = Story(clients=False, **settings)
+    run_until_heard(story)
+    story.run(0.25)
+    story["n1"].freeze()
+    took = story.until("n1 is replaced", lambda: story.register.term == 2, 5.5)
+    assert took > 4.9
+    story["n1"].thaw()
+    story.well()
+
+
+@PATIENT
+@pytest.mark.parametrize("crash", ["kill", "kill_server"])
+def test_a_crash_is_noticed_without_a_heartbeat(settings: dict[str, Any], crash: str) -> None:
+    story = Story(clients=False, **settings)
+    run_until_heard(story)
+    getattr(story["n1"], crash)()
+    story.until("n2 suspects n1", lambda: state_of(story, "n2").suspicion is not None, 0.1)
+    if settings is LONG:
+        story.until("another member serves", lambda: story.serves("n2") or story.serves("n3"), 0.5)
+
+
+@pytest.mark.parametrize(("lease", "most"), [(1.0, 20), (5.0, 5)])
+def test_the_guards_deadline_moves_in_steps_that_suit_the_lease(lease: float, most: int) -> None:
+    story = Story(clients=False, lease=lease)
+    node = story["n1"]
+    assert node.guard is not None
+    deadlines: set[float] = set()
+    for _ in range(60):
+        story.run(0.05)
+        assert node.guard.deadline is not None
+        assert node.guard.deadline - node.clock() > 0.8 * lease - 0.25
+        deadlines.add(node.guard.deadline)
+    assert len(deadlines) <= most
+
+
+def test_a_primary_that_is_cut_off_gets_its_whole_lease() -> None:
+    story = Story(clients=False)
+    guard = story["n1"].guard
+    assert guard is not None
+    before = guard.deadline
+    story.until("the deadline moves", lambda: guard.deadline != before, 1.5)
+    story.run(0.7)
+    story.isolate("n1")
+    assert story.until("n1 is suspended", lambda: story.is_suspended("n1"), 5.1) > 4.8
+
+
+def test_a_shorter_lease_reaches_the_guard_at_once() -> None:
+    story = Story(clients=False)
+    node = story["n1"]
+    guard = node.guard
+    assert guard is not None
+    before = guard.deadline
+    story.until("the deadline moves", lambda: guard.deadline != before, 1.5)
+    change_settings(story, "n1", lease=4.5)
+    story.run(0.15)
+    assert guard.deadline is not None
+    assert guard.deadline <= node.clock() + 4.5

@@ -1,0 +1,80 @@
+"""Tests the pace of the heartbeats, and failovers, in a real cluster with long timeouts, with and
+without a member of a release that expects ten heartbeats a second."""
+
+import time
+from pathlib import Path
+from typing import Any
+
+import pytest
+
+from pgregent.adapters.faults import frozen
+from tests.rigs.cluster.configured import ConfiguredCluster
+from tests.rigs.cluster.faults import HeldSession
+from tests.rigs.releases import source_of
+from tests.rigs.waiting import until
+
+pytestmark = [pytest.mark.timing, pytest.mark.needs("git")]
+
+WITHOUT_RELAXED_HEARTBEATS = "00767c99"
+TIMEOUT = 5.0
+
+
+class PatientCluster(ConfiguredCluster):
+    def write_file(self, name: str, **sections: Any) -> None:
+        super().write_file(name, pgregent={"suspect_after": TIMEOUT, "lease": 10}, **sections)
+
+
+def seconds_for_ten_heartbeats(cluster: ConfiguredCluster, name: str) -> float:
+    def beat() -> int:
+        members = cluster.get(name, "/pgregent/status")[1]["members"]
+        return next(member["beat"] for member in members if member["name"] == name)
+
+    began, first = time.monotonic(), beat()
+    until("ten heartbeats", lambda: beat() >= first + 10, every=0.2)
+    return time.monotonic() - began
+
+
+def wait_ready(cluster: ConfiguredCluster) -> str:
+    """Wait until the primary's failure would cause a failover, and return the primary."""
+    until("two standbys", lambda: len(cluster.passes("/quorum")) == 2)
+    primary = cluster.wait_passing("/primary")
+    until("a failover is possible", lambda: cluster.can_fail_over(primary))
+    return primary
+
+
+def seconds_until_replaced(cluster: ConfiguredCluster, primary: str) -> float:
+    began = time.monotonic()
+    others = [name for name in cluster.names if name != primary]
+    until("a new primary", lambda: any(cluster.get(n, "/primary")[0] == 200 for n in others))
+    return time.monotonic() - began
+
+
+@pytest.mark.parametrize("is_mixed", [False, True], ids=["alone", "beside 0.5"])
+def test_long_timeouts_hold_at_either_pace(bin_dir: Path, tmp_path: Path, is_mixed: bool) -> None:
+    older = source_of(WITHOUT_RELAXED_HEARTBEATS, tmp_path) if is_mixed else None
+    with PatientCluster(bin_dir, ("n1", "n2", "n3"), {"synchronous_mode": "quorum"}) as cluster:
+
+        def wait_for_pace(name: str) -> None:
+            until("the pace", lambda: (seconds_for_ten_heartbeats(cluster, name) < 2) is is_mixed)
+
+        cluster.start("n1").wait_passing("/primary")
+        cluster.start("n2").start("n3", release=older)
+        assert wait_ready(cluster) == "n1"
+        wait_for_pace("n1")
+        wait_for_pace("n2")
+        with HeldSession(cluster.superuser("n1")) as session:
+            with frozen(sorted(cluster.all_processes_of("n1"))):
+                time.sleep(TIMEOUT - 1.0)  # This is the fault's length.
+            wait_for_pace("n1")
+            assert session.intact()
+        assert wait_ready(cluster) == "n1"
+
+        with frozen(sorted(cluster.all_processes_of("n1"))):
+            after_freeze = seconds_until_replaced(cluster, "n1")
+        assert after_freeze > TIMEOUT - 0.2
+
+        primary = wait_ready(cluster)
+        wait_for_pace(primary)
+        cluster.kill(primary)
+        after_crash = seconds_until_replaced(cluster, primary)
+        assert after_crash < TIMEOUT / 2
