@@ -31,7 +31,6 @@ _PARAMETERS = {
     "fsync": "off",
     "autovacuum": "off",
     "max_connections": "20",
-    "shared_preload_libraries": "pg_stat_statements",
 }
 _ROWS = "SELECT generate_series(1, 3000) AS id"
 _ANALYZED = "SELECT relname FROM pg_stat_user_tables WHERE analyze_count + vacuum_count > 0"
@@ -103,10 +102,12 @@ async def result_of(round_: Awaitable[bool]) -> bool:
 
 @pytest.fixture(scope="module")
 def shared(bin_dir: Path) -> Iterator[Server]:
-    with PlainCluster(bin_dir, 1, _PARAMETERS, segment_mb=1) as cluster:
+    """The embedded servers have no pg_stat_statements."""
+    tracks = any(bin_dir.parent.glob("lib/**/pg_stat_statements.so"))
+    parameters = {**_PARAMETERS, "shared_preload_libraries": "pg_stat_statements" if tracks else ""}
+    with PlainCluster(bin_dir, 1, parameters, segment_mb=1) as cluster:
         made = Server(config_of(cluster.servers[0]))
         made.run("postgres", "CREATE ROLE tenant LOGIN PASSWORD 'tenant'")
-        made.run("postgres", "CREATE EXTENSION pg_stat_statements")
         for database in ("postgres", "template1"):
             made.run(database, "VACUUM ANALYZE")
         yield made
@@ -135,13 +136,23 @@ async def test_only_due_tables_are_analyzed_and_only_the_agents_log_shows_it(
         "VACUUM FULL ANALYZE rewritten",
     )
     server.run("shop", "SELECT pg_stat_reset()")
-    server.run("postgres", "SELECT pg_stat_statements_reset()")
+    server.run(
+        "postgres", "CREATE EXTENSION pg_stat_statements", "SELECT pg_stat_statements_reset()"
+    )
     assert await server.advance(CatchUp(time.time()))
     await visit_databases(server.config, [], Rotation())
     tracked = server.run("postgres", "SELECT query FROM pg_stat_statements")
     assert tracked == ["SELECT pg_stat_statements_reset()"]
     assert await eventually("the counts", lambda: server.run("shop", _ANALYZED)) == ["orders"]
     assert "analyzed 'public.orders' in database 'shop'" in caplog.messages
+
+
+@pytest.mark.postgresql(18)
+async def test_a_childs_pinned_statistics_stay_when_its_parent_is_analyzed(server: Server) -> None:
+    pinned = "WITH (autovacuum_analyze_threshold = 2000000000)"
+    server.run("shop", f"CREATE TABLE child () INHERITS (orders) {pinned}")
+    assert await server.advance(CatchUp(time.time()))
+    assert server.run("shop", _ANALYZED) == ["orders"]
 
 
 async def test_a_database_with_a_limit_is_entered_only_on_request_and_with_room(
