@@ -42,6 +42,9 @@ TARGET_MB = 50.0
 TARGET_RATIO = 30
 """Of a member's CPU time to that under Patroni."""
 SETTLE_S = 6.0
+FIRST_CHECKS_S = 20.0
+"""A comparison waits this much longer, since a new agent's first checks would count only against
+the cluster that starts last."""
 PATRONI_LOOP_S = 10
 UP = "local-sync"
 """The case that `pgregent up` runs."""
@@ -162,6 +165,7 @@ def _compare_case(bin_dir: Path, seconds: float, case: str, release: Path) -> li
     with ExitStack() as stack:
         clusters = [_start_agents(stack, bin_dir, case, source) for source in (release, None)]
         pids = {f"{title} {pid}": pid for one in clusters for title, pid in one.items()}
+        time.sleep(FIRST_CHECKS_S)
         costs = measure(pids, seconds)
     earlier, present = (
         sum(costs[f"{title} {pid}"].cpu_percent for title, pid in one.items()) / len(_NAMES)
