@@ -142,7 +142,7 @@ def record_of(state: State) -> Record:
         upgrade=state.operations.upgrade_work.report,
         slow_beats=accepts_slow_beats(state),
         accepts_relaxed=has_long_timeouts(settings),
-        is_relaxed=may_relax(state) and is_settled(state),
+        is_relaxed=may_relax(state) and is_settled(state) and not is_stalled(state),
         restored=state.durable.restored,
         # A primary with restored data has to see the election that replaces it.
         knows_early_votes=state.register is None or not is_restored(state, state.register),

@@ -8,6 +8,7 @@ import pytest
 
 from pgregent.core.events import PeerHeard
 from pgregent.core.state import State
+from pgregent.core.types.observation import Fault
 from pgregent.core.types.record import Record
 from tests.rigs.sim.agent import SimAgent
 from tests.rigs.sim.story import Story
@@ -180,3 +181,11 @@ def test_a_shorter_lease_reaches_the_guard_at_once() -> None:
     story.run(0.15)
     assert guard.deadline is not None
     assert guard.deadline <= node.clock() + 4.5
+
+
+def test_a_fault_of_the_primarys_server_ends_the_relaxed_pace() -> None:
+    """The primary has to learn soon whether its standbys have the same fault."""
+    story = Story(clients=False, **ASYNCHRONOUS)
+    story.observes("n1", fault=Fault(text="no login works", seconds=1.0, of_disk=False))
+    story.run(1.0)
+    assert paces(story) == {"usual"}
