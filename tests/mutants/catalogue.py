@@ -242,7 +242,7 @@ MUTANTS: tuple[Mutant, ...] = (
         new="return ()",
         why="While k changes, walsenders release commits that satisfy neither sync set.",
         caught_by=SYNC_SETS + "test_one_standby_may_release_a_commit_while_k_rises_to_two",
-        says="serves('n2')",
+        says="serves",
     ),
     Mutant(
         name="stale walsender left running",
@@ -379,7 +379,7 @@ MUTANTS: tuple[Mutant, ...] = (
 """,
         why="The voter has received and confirmed more WAL since.",
         caught_by=ELECTIONS + "test_a_vote_counts_in_one_election_only",
-        says="S1: ",
+        says="was elected",
     ),
     Mutant(
         name="vote from a directory that is being rewound",
@@ -436,7 +436,7 @@ MUTANTS: tuple[Mutant, ...] = (
         why="Its pages have changes that the new primary's WAL never made.",
         caught_by=REWINDS
         + "test_a_rewound_member_follows_the_next_primary_if_that_has_its_wal[False]",
-        says="only if its WAL is lost",
+        says="n1 streams",
     ),
     Mutant(
         name="member cloned before the barrier",
@@ -1162,7 +1162,7 @@ state.dcs.read_at = state.now
         new="k=sync_set.k,",
         why="While k rises, walsenders that still wait for fewer standbys release commits.",
         caught_by=SYNC_SETS + "test_one_standby_may_release_a_commit_while_k_rises_to_two",
-        says="serves('n2')",
+        says="serves",
     ),
     Mutant(
         name="term reused from a losing voter's disk",

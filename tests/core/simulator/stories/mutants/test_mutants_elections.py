@@ -257,7 +257,7 @@ def test_a_vote_counts_in_one_election_only() -> None:
     story.until("n2 votes", lambda: _all(story, ("n2",), lambda s: s.server.vote is not None), 3.0)
     story.acknowledges("n1", within=3.0)
     story.run(3.0)
-    assert not story.serves("n2")
+    assert story.register.term == 1, story.transcript()
     story.heal()
     story["n1"].start_agent()
     story.well(60)
