@@ -94,6 +94,29 @@ def test_the_hottest_blocks_return_if_the_kernel_evicts_them_for_a_dump(kernel: 
     assert len(kernel.cached(ORDERS)) == 10
 
 
+@pytest.mark.parametrize(
+    ("dumped", "cheap", "is_urgent", "left"),
+    [(50, 0, False, 10), (5, 0, False, 5), (5, MB, False, 10), (5, MB, True, 10)],
+)
+def test_the_hottest_blocks_are_not_the_next_to_go_if_that_is_cheap(
+    kernel: Kernel,
+    monkeypatch: pytest.MonkeyPatch,
+    *,
+    dumped: int,
+    cheap: int,
+    is_urgent: bool,
+    left: int,
+) -> None:
+    monkeypatch.setattr(loading, "_CHEAP_TO_USE", cheap)
+    kernel.capacity = 10 + dumped
+    kernel.create(ORDERS, 10, cached=range(10))
+    kernel.create(DUMPED, dumped, cached=range(dumped if is_urgent else 0))
+    listed = [(Heat.SHARED_BUFFERS, ORDERS, range(10)), (Heat.LASTING, DUMPED, range(dumped))]
+    load(kernel, *listed, is_urgent=is_urgent)
+    kernel.create(OTHER, 5, cached=range(5))
+    assert len(kernel.cached(ORDERS)) == left
+
+
 @pytest.mark.parametrize(("missing", "reads"), [(0, 0), (4, 0), (6, 6), (100, 100)])
 def test_a_switchover_leaves_a_nearly_warm_cache_alone(
     kernel: Kernel, missing: int, reads: int

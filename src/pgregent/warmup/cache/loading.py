@@ -25,6 +25,7 @@ _SAMPLES = 200
 """At most so many files of each heat are examined to tell how warm the cache is."""
 _RECENT_S = 3.0
 """A switchover spends at most so many seconds at the full rate on recent blocks."""
+_CHEAP_TO_USE = 256 << 20
 _KEEP_WAL_EVERY = 32 << 20
 
 
@@ -63,7 +64,7 @@ class Loading:
             self.done = sum(cached[heat] for heat in wanted if heat not in quotas)
             for heat, quota in quotas.items():
                 self._load(file, heat, quota, most_recent if heat is Heat.RECENT else math.inf)
-            if self._read:
+            if self._read or self.is_urgent:
                 self._restore_hottest(file, min(wanted[Heat.SHARED_BUFFERS], room))
                 self.keep_wal()
         note = decisions.explain_lack_of_room(self.wanted, room, has_readers=self.has_readers)
@@ -91,24 +92,25 @@ class Loading:
                 passed[heat] += record.count * BLOCK
                 if steps := passed[heat] * _SAMPLES // wanted[heat] - steps_passed[heat]:
                     steps_passed[heat] += steps
-                    with self._opened(file, record) as (_, missing):
+                    with self._opened(file, record) as (_, _, missing):
                         steps_missing[heat] += steps * missing.bit_count() / record.count
         return {heat: round(wanted[heat] * (1 - steps_missing[heat] / _SAMPLES)) for heat in wanted}
 
     @contextmanager
-    def _opened(self, file: BinaryIO, record: Record) -> Generator[tuple[int, int]]:
-        """Yield a descriptor for the record's file, and those of its blocks that are not cached."""
+    def _opened(self, file: BinaryIO, record: Record) -> Generator[tuple[int, int, int]]:
+        """Yield a descriptor for the record's file, and its cached and its missing blocks."""
         with ExitStack() as stack:
             try:
                 descriptor = stack.enter_context(opened(f"{self.data_dir}/{record.name}"))
             except FileNotFoundError:  # The table is unlogged, or has not been replayed yet.
-                yield -1, 0
+                yield -1, 0, 0
                 return
             blocks = record.read_blocks(file)
             size = self._file_systems.visible_blocks(descriptor, record.name)
             count = min(size, blocks.bit_length())
             existing = blocks & ((1 << count) - 1)
-            yield descriptor, existing & ~page_cache.cached_blocks(descriptor, count)
+            cached = page_cache.cached_blocks(descriptor, count)
+            yield descriptor, existing & cached, existing & ~cached
 
     def _load(self, file: BinaryIO, heat: Heat, quota: int, most_cost: float = math.inf) -> None:
         """Read missing blocks of this heat: up to `quota` bytes, at a cost of about `most_cost`."""
@@ -116,24 +118,33 @@ class Loading:
         cost_limit = self._cost + most_cost
         for record in self._records(file):
             if record.heat is heat:
-                with self._opened(file, record) as (descriptor, missing):
+                with self._opened(file, record) as (descriptor, _, missing):
                     self.done += (record.count - missing.bit_count()) * BLOCK
                     fitting = decisions.first_blocks(missing, (read_limit - self._read) // BLOCK)
-                    runs = _RUN.finditer(f"{fitting:b}"[::-1])
-                    while self._cost < cost_limit and (some := [*islice(runs, _AT_ONCE)]):
-                        self._request(descriptor, some)
+                    for requests in _batches(fitting):
+                        if self._cost >= cost_limit:
+                            return
+                        self._request(descriptor, requests)
 
-    def _restore_hottest(self, file: BinaryIO, quota: int) -> None:
-        """The kernel evicts the oldest pages for new ones, and the hottest were loaded first."""
+    def _restore_hottest(self, file: BinaryIO, size: int) -> None:
+        """The kernel evicts the oldest pages for new ones, and the hottest were loaded first. The
+        rest of them would be the next to go, for example in a promotion, so they are used once
+        more, unless that costs much more than the loading did."""
+        if size <= max(self._read, _CHEAP_TO_USE):
+            for record in self._records(file):
+                if record.heat is Heat.SHARED_BUFFERS:
+                    with self._opened(file, record) as (descriptor, cached, _):
+                        for requests in _batches(cached):
+                            page_cache.read(descriptor, requests, activates=not self.has_readers)
+                            self.pace.rest()
         done = self.done
-        self._load(file, Heat.SHARED_BUFFERS, quota)
+        self._load(file, Heat.SHARED_BUFFERS, size)
         self.done = done
 
-    def _request(self, descriptor: int, runs: list[re.Match[str]]) -> None:
+    def _request(self, descriptor: int, requests: list[tuple[int, int]]) -> None:
         if self._read >= self._wal_due_at:
             self._wal_due_at = self._read + _KEEP_WAL_EVERY
             self.keep_wal()
-        requests = [(run.start() * BLOCK, len(run[0]) * BLOCK) for run in runs]
         page_cache.read(descriptor, requests, activates=not self.has_readers)
         size = sum(size for _, size in requests)
         cost = sum(max(size, _SMALLEST_COST) for _, size in requests)
@@ -141,3 +152,10 @@ class Loading:
         self.done += size
         self._cost += cost
         self.pace.rest(cost)
+
+
+def _batches(blocks: int) -> Iterator[list[tuple[int, int]]]:
+    """Yield the offsets and sizes of the requests for these blocks, a few at a time."""
+    runs = _RUN.finditer(f"{blocks:b}"[::-1])
+    while some := [(run.start() * BLOCK, len(run[0]) * BLOCK) for run in islice(runs, _AT_ONCE)]:
+        yield some
