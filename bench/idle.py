@@ -1,13 +1,13 @@
 """Measure the memory and CPU use of idle clusters of three, and the startup time of `up`.
 
 python -m bench.idle --seconds 15
-python -m bench.idle --against 00767c99 --cases etcd-sync etcd-sync-patient etcd-async
+python -m bench.idle --against 00767c99 --seconds 60 --cases etcd-sync etcd-sync-patient etcd-async
 
 A member's CPU time is that of its agent and guard, or of Patroni, and of their sessions in
 PostgreSQL. Patroni runs with its default timers, and is measured for a whole number of its loops.
 Most of an agent's time goes to ten heartbeats and two status queries a second; fewer would delay
 detection, or tolerate only shorter network faults. With long timeouts, as in the asynchronous and
-the patient cases, an agent sends a third of those heartbeats.
+the patient cases, an agent sends a third of those heartbeats, and a standby half of those queries.
 
 `--against` compares the CPU time with that of an earlier commit. Both clusters run at the same
 time, so that other load on the machine affects them alike.
@@ -42,9 +42,9 @@ TARGET_MB = 50.0
 TARGET_RATIO = 30
 """Of a member's CPU time to that under Patroni."""
 SETTLE_S = 6.0
-FIRST_CHECKS_S = 20.0
-"""A comparison waits this much longer, since a new agent's first checks would count only against
-the cluster that starts last."""
+FIRST_CHECKS_S = 80.0
+"""A comparison waits this much longer, until both clusters have run their first checks and probes.
+Those are no idle cost, and might count against only one of them."""
 PATRONI_LOOP_S = 10
 UP = "local-sync"
 """The case that `pgregent up` runs."""
