@@ -32,6 +32,7 @@ from pgregent.core.operations.restart import restart_refusal
 from pgregent.periodic.runner import Runner
 from pgregent.periodic.work import Plan
 from pgregent.ports.time_limits import time_limit
+from pgregent.utilities.asyncio_tasks import aligned
 
 log = logging.getLogger("pgregent")
 
@@ -113,7 +114,7 @@ class RestartService:
 
         async def wait() -> None:
             waits = self.node.scheduled_restart is not None
-            await asyncio.sleep(_SCHEDULE_POLL_S if waits else _NO_SCHEDULE_POLL_S)
+            await asyncio.sleep(_SCHEDULE_POLL_S if waits else aligned(_NO_SCHEDULE_POLL_S))
 
         runner.repeat(Plan(name="starting a scheduled restart"), start_if_due, wait)
 

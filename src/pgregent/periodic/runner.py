@@ -9,6 +9,7 @@ from pgregent.core.types.observation import Problem
 from pgregent.core.types.problem_kinds import WORK_FAILING
 from pgregent.periodic.status import WorkStatus
 from pgregent.periodic.work import NO_PAUSES, USUAL_PAUSES, Plan, Turn, Work
+from pgregent.utilities.asyncio_tasks import aligned
 
 STEADY_S = 60.0
 """Seconds for which a lasting task has to run again, until its earlier end is forgotten."""
@@ -80,7 +81,7 @@ async def _repeat(work: Work, turn: Turn, wait: Turn | None) -> None:
             if work.has_failed and work.plan.backoff != NO_PAUSES:
                 await asyncio.sleep(work.pause_left)
             elif wait is None:
-                await asyncio.sleep(work.plan.interval)
+                await asyncio.sleep(aligned(work.plan.interval))
             else:
                 await wait()
         except (Exception, asyncio.CancelledError) as error:

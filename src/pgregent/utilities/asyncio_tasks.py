@@ -19,6 +19,14 @@ def now() -> float:
     return time.clock_gettime(time.CLOCK_BOOTTIME)
 
 
+def aligned(seconds: float) -> float:
+    """Adjust a pause of a second or more by up to half a second, so that it ends at a whole second
+    of the clock. Such pauses then share one wake-up, which costs an idle process more than most of
+    the work that follows."""
+    at = time.monotonic()
+    return seconds if seconds < 1.0 else round(at + seconds, 0) - at
+
+
 class Poll:
     """Paces an `async for` loop: one round at once, and then one after each pause of `interval`
     seconds, until a round ends more than `timeout` seconds after the start or the last `extend`."""

@@ -17,6 +17,7 @@ from pgregent.core.types.register import ANALYZING
 from pgregent.periodic.runner import Runner
 from pgregent.periodic.work import Plan
 from pgregent.utilities import state_files
+from pgregent.utilities.asyncio_tasks import aligned
 from pgregent.utilities.threads import start_thread
 from pgregent.warmup.autovacuum.catch_up import CatchUp
 from pgregent.warmup.autovacuum.decisions import Loss, find_stragglers, latest_loss
@@ -77,7 +78,7 @@ class AutovacuumKeeper:
 
     def start(self) -> None:
         def pause() -> Awaitable[None]:
-            return asyncio.sleep(min(_LOOK_EVERY_S, self._settings().interval))
+            return asyncio.sleep(aligned(min(_LOOK_EVERY_S, self._settings().interval)))
 
         self._runner.repeat(_LOOKING, self.look, pause)
         self._runner.at_end(self._work.cancel)

@@ -20,6 +20,7 @@ from pgregent.messages.warmup import FetchBlockMap, WarmupProgress
 from pgregent.periodic.runner import Runner
 from pgregent.periodic.work import Plan
 from pgregent.ports.time_limits import time_limit
+from pgregent.utilities.asyncio_tasks import aligned
 from pgregent.utilities.threads import start_thread
 from pgregent.warmup.cache import block_map, newest_wal, shared_buffers
 from pgregent.warmup.cache.loading import Loading
@@ -171,7 +172,7 @@ class CacheWarmer:
         self._report()
 
     async def _wait(self) -> None:
-        await asyncio.sleep(min(_LOOK_EVERY_S, self.settings().interval))
+        await asyncio.sleep(aligned(min(_LOOK_EVERY_S, self.settings().interval)))
 
     def _note_role(self) -> bool:
         """Begin again if the role has changed, and return whether it has."""
