@@ -5,7 +5,7 @@ import contextlib
 import logging
 from collections.abc import Awaitable, Callable
 
-from pgregent.agent.server_poller import POLL_UNSTABLE_S, slowdown
+from pgregent.agent.server_poller import POLL_UNSTABLE_S, resting_position, slowdown
 from pgregent.core.cluster.view import is_foreign_register
 from pgregent.core.codec import (
     Keys,
@@ -166,7 +166,8 @@ class DcsLink:
         self._post(RegisterRead(register, asked_at, tuple(members)))
 
     async def read_forever(self) -> None:
-        """Read all keys at intervals, and after each change."""
+        """Read all keys at intervals, and after each change. A resting standby leaves out every
+        second routine read, which still keeps its last one within DCS_FRESH."""
         while True:
             self._read_now.clear()
             try:
@@ -176,9 +177,14 @@ class DcsLink:
                 await asyncio.sleep(0.2)
             # A read renews the lease: read often enough that one read may fail.
             wait = min(READ_EVERY, self._state.settings.lease / 3)
-            with contextlib.suppress(TimeoutError):
-                async with asyncio.timeout(wait):
-                    await self._read_now.wait()
+            await self._wait_for_change(wait)
+            if self._state.dcs.ok and resting_position(self._state) is not None:
+                await self._wait_for_change(wait)
+
+    async def _wait_for_change(self, seconds: float) -> None:
+        with contextlib.suppress(TimeoutError):
+            async with asyncio.timeout(seconds):
+                await self._read_now.wait()
 
     async def watch(self) -> None:
         """Watch the keys until cancelled."""

@@ -15,10 +15,13 @@ from pgregent.core.state import State
 from pgregent.core.types.observation import PgState
 from pgregent.core.types.problem_kinds import SLOT_UNPROTECTED
 from pgregent.core.types.record import Record
+from pgregent.core.types.register import Position
 from pgregent.ports.clock import Clock
 from pgregent.ports.postgres import PostgresServer
 
 POLL_STABLE_S = 0.5
+"""A resting standby leaves out every second poll. A primary never does, since the age of its
+server's last response decides about a failover."""
 POLL_UNSTABLE_S = 0.04
 POLL_SOON_S = 0.01
 """Seconds between an event that calls for a poll and that poll."""
@@ -38,6 +41,20 @@ def slowdown(state: State) -> int:
     end = postgres.position if postgres.state is PgState.STANDBY else None
     waits = end is not None and (postgres.streaming or postgres.replay_lsn >= end.lsn)
     return state.crowding if (waits or state.stopped) and not state.is_primary else 1
+
+
+def resting_position(state: State) -> Position | None:
+    """The primary's end of WAL, if this standby sends relaxed heartbeats and has replayed all that
+    it has; otherwise None. While that position stays the same, a poll is unlikely to show news."""
+    own = state.heartbeats.published
+    register = state.register
+    postgres = state.postgres
+    if own is None or not own.is_relaxed or register is None or not postgres.streaming:
+        return None
+    if postgres.position is None or postgres.replay_lsn < postgres.position.lsn or postgres.fault:
+        return None
+    primary = state.last_record(register.primary.name)
+    return primary.position if primary is not None else None
 
 
 class ServerPoller:
@@ -60,19 +77,33 @@ class ServerPoller:
 
     async def run(self) -> None:
         """Poll until cancelled."""
+        is_resting = False
         while True:
             await self._executor.wait_until_idle(POLL_POSTPONED_S)
             self._now.clear()
             count = self._state.process.effects_done
-            self._post(Observed(await self._server.observe(), count))
+            position = resting_position(self._state)
+            self._post(Observed(await self._server.observe(is_resting=is_resting), count))
             exposed = any(p.kind == SLOT_UNPROTECTED for p in self._state.postgres.problems)
             stable_interval = POLL_CONSUMERS_S if exposed else POLL_STABLE_S
             wait = stable_interval if self._is_stable() else POLL_UNSTABLE_S * slowdown(self._state)
-            with contextlib.suppress(TimeoutError):
-                async with asyncio.timeout(wait):
-                    await self._now.wait()
-                    await asyncio.sleep(POLL_UNSTABLE_S * (slowdown(self._state) - 1))
-                await asyncio.sleep(POLL_SOON_S)
+            await self._wait(wait)
+            if self._rests_at(position):
+                await self._wait(wait)
+            is_resting = self._rests_at(position)
+
+    def _rests_at(self, position: Position | None) -> bool:
+        """Whether this standby still rests at this position, and nothing has called for a poll."""
+        is_unchanged = position is not None and position == resting_position(self._state)
+        return is_unchanged and not self._now.is_set() and self._is_stable()
+
+    async def _wait(self, seconds: float) -> None:
+        """Wait this long, or until shortly after a call of `poll_soon`."""
+        with contextlib.suppress(TimeoutError):
+            async with asyncio.timeout(seconds):
+                await self._now.wait()
+                await asyncio.sleep(POLL_UNSTABLE_S * (slowdown(self._state) - 1))
+            await asyncio.sleep(POLL_SOON_S)
 
     def poll_soon(self) -> None:
         """Poll without waiting for the rest of the interval."""
