@@ -276,6 +276,19 @@ async def test_a_switchover_replaces_a_slow_round_and_shows_its_progress(start: 
     assert member.cached == 400 and len(member.loadings) == 2
 
 
+async def test_a_fast_round_that_a_fault_has_interrupted_is_resumed_at_once(start: Start) -> None:
+    member = start(standby())
+    await member.after(0)
+    member.publish(5)
+    member.warmer.hurry("ticket")
+    member.node.state.postgres = replace(STANDBY, fault="hangs")
+    await member.after(0)
+    assert member.cached == 3
+    member.node.state.postgres = STANDBY
+    await member.after(0)
+    assert member.cached == 5
+
+
 @pytest.mark.parametrize(("lag", "waits"), [(64 * MB, False), (65 * MB, True)])
 async def test_loading_waits_while_replay_lags_by_64_mb(
     start: Start, lag: int, waits: bool

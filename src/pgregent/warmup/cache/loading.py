@@ -137,9 +137,10 @@ class Loading:
                         for requests in _batches(cached):
                             page_cache.read(descriptor, requests, activates=not self.has_readers)
                             self.pace.rest()
-        done = self.done
-        self._load(file, Heat.SHARED_BUFFERS, size)
-        self.done = done
+        if self._read:
+            done = self.done
+            self._load(file, Heat.SHARED_BUFFERS, size)
+            self.done = done
 
     def _request(self, descriptor: int, requests: list[tuple[int, int]]) -> None:
         if self._read >= self._wal_due_at:
