@@ -1,5 +1,4 @@
-"""Tests when a standby rests: it then leaves out every second poll, every second read of the DCS,
-and most login checks."""
+"""Tests when a standby rests: it then leaves out every second poll and every second DCS read."""
 
 import asyncio
 from collections.abc import Callable
@@ -11,15 +10,14 @@ import pytest
 
 from pgregent.agent.dcs_link import DcsLink
 from pgregent.agent.server_poller import ServerPoller
-from pgregent.core.fitness.responsiveness import Responses, is_login_due
 from pgregent.core.state import State
 from pgregent.core.types.observation import Fault, Postgres
 from pgregent.core.types.register import Position
 from tests.rigs.api.members import END, N1, NOW, PRIMARY, STANDBY, primary, record, standby
 
 CAUGHT_UP = replace(STANDBY, position=Position(3, END), replay_lsn=END)
-RESTING = (1.0, True)
-USUAL = (0.5, False)
+RESTING = 1.0
+USUAL = 0.5
 
 
 def relaxed(state: State) -> State:
@@ -29,20 +27,18 @@ def relaxed(state: State) -> State:
 
 async def next_poll(
     state: State, meanwhile: Callable[[ServerPoller], None] = lambda _: None
-) -> tuple[float, bool]:
-    """Return the seconds that a poller waits after its first poll, and whether the second poll
-    says that the server rests. `meanwhile` is called during each wait."""
+) -> float:
+    """Return the seconds that a poller waits after its first poll. `meanwhile` is called during
+    each wait."""
     waits: list[float] = []
-    polls: list[bool] = []
 
     class Poller(ServerPoller):
         async def _wait(self, seconds: float) -> None:
             waits.append(seconds)
             meanwhile(self)
 
-    async def observe(*, is_resting: bool) -> Postgres:
-        polls.append(is_resting)
-        if len(polls) == 2:
+    async def observe() -> Postgres:
+        if waits:
             raise EOFError
         return state.postgres
 
@@ -51,7 +47,7 @@ async def next_poll(
     )
     with pytest.raises(EOFError):
         await Poller(state, parts, parts, parts, lambda _: None).run()
-    return sum(waits), polls[1]
+    return sum(waits)
 
 
 async def test_only_a_standby_with_relaxed_heartbeats_rests() -> None:
@@ -103,19 +99,3 @@ async def test_a_resting_standby_reads_the_dcs_half_as_often(
     with pytest.raises(EOFError):
         await Link(state, unused, unused, unused, unused, check_unused=unused).read_forever()
     assert sum(waits) == expected
-
-
-@pytest.mark.parametrize(
-    ("ago", "is_resting", "has_failed", "is_due"),
-    [
-        (3, False, False, True),
-        (8, True, False, False),
-        (9, True, False, True),
-        (3, True, True, True),
-    ],
-)
-def test_a_resting_standby_logs_in_less_often_unless_a_login_has_failed(
-    ago: float, is_resting: bool, has_failed: bool, is_due: bool
-) -> None:
-    facts = Responses(login_began_at=NOW - ago, login_unanswered=has_failed)
-    assert is_login_due(facts, NOW, ready=True, is_resting=is_resting) is is_due

@@ -21,7 +21,8 @@ from pgregent.ports.postgres import PostgresServer
 
 POLL_STABLE_S = 0.5
 """A resting standby leaves out every second poll. A primary never does, since the age of its
-server's last response decides about a failover."""
+server's last response decides about a failover. Logins are not left out: if they hang on all
+members, a standby has to know that before the primary steps down."""
 POLL_UNSTABLE_S = 0.04
 POLL_SOON_S = 0.01
 """Seconds between an event that calls for a poll and that poll."""
@@ -77,20 +78,18 @@ class ServerPoller:
 
     async def run(self) -> None:
         """Poll until cancelled."""
-        is_resting = False
         while True:
             await self._executor.wait_until_idle(POLL_POSTPONED_S)
             self._now.clear()
             count = self._state.process.effects_done
             position = resting_position(self._state)
-            self._post(Observed(await self._server.observe(is_resting=is_resting), count))
+            self._post(Observed(await self._server.observe(), count))
             exposed = any(p.kind == SLOT_UNPROTECTED for p in self._state.postgres.problems)
             stable_interval = POLL_CONSUMERS_S if exposed else POLL_STABLE_S
             wait = stable_interval if self._is_stable() else POLL_UNSTABLE_S * slowdown(self._state)
             await self._wait(wait)
             if self._rests_at(position):
                 await self._wait(wait)
-            is_resting = self._rests_at(position)
 
     def _rests_at(self, position: Position | None) -> bool:
         """Whether this standby still rests at this position, and nothing has called for a poll."""

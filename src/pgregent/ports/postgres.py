@@ -150,9 +150,8 @@ class PostgresServer(Protocol):
         `on_suspension` when a suspension is found, begins or ends."""
         ...
 
-    async def observe(self, *, is_resting: bool = False) -> Postgres:
-        """Observe the server, or the data directory if none runs. Never raises. A standby that
-        `is_resting`, in a cluster that writes nothing, needs fewer login checks."""
+    async def observe(self) -> Postgres:
+        """Observe the server, or the data directory if none runs. Never raises."""
         ...
 
     async def start(

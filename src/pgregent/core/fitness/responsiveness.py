@@ -20,7 +20,6 @@ from pgregent.core.timing import (
     LOGIN_EVERY,
     LOGIN_HANGS_AFTER,
     RESPONSE_TIMEOUT,
-    RESTING_LOGIN_EVERY,
     UNKNOWN_AFTER,
 )
 from pgregent.core.types.observation import Fault
@@ -135,17 +134,12 @@ def login_interval(*, in_doubt: bool) -> float:
     return RESPONSE_TIMEOUT if in_doubt else LOGIN_EVERY
 
 
-def is_login_due(facts: Responses, now: float, *, ready: bool, is_resting: bool = False) -> bool:
+def is_login_due(facts: Responses, now: float, *, ready: bool) -> bool:
     """True if the agent should begin another login check. It checks sooner if the last login has
-    failed, if the disk may be hanging, or if postmaster.pid does not show the server as `ready`.
-    Otherwise a standby that `is_resting` checks later."""
+    failed, if the disk may be hanging, or if postmaster.pid does not show the server as `ready`."""
     failed = facts.login_unanswered or facts.session_error is not None
     flush_hangs = now - facts.flush_waits_since >= RESPONSE_TIMEOUT
-    in_doubt = failed or flush_hangs or not ready
-    every = (
-        RESTING_LOGIN_EVERY if is_resting and not in_doubt else login_interval(in_doubt=in_doubt)
-    )
-    return now - facts.login_began_at >= every
+    return now - facts.login_began_at >= login_interval(in_doubt=failed or flush_hangs or not ready)
 
 
 def has_recent_login(facts: Responses, now: float) -> bool:
