@@ -152,10 +152,14 @@ def test_settings_and_access_and_what_the_page_may_tell(cluster: Cluster) -> Non
             ("command_differs", name, f"restore_command is set on {name}, but not on"),
         )
         url = cluster.members[name].api_url
-        public = get(f"{url}/pgregent/doctor")
-        assert "autovacuum" in json.dumps(public["findings"])
-        private = ("192.0.2", "md5", "s3cret")
-        assert not any(word in json.dumps(public["findings"]) for word in private)
+
+        def current_findings() -> str:
+            """The page may get the facts that a regular check has gathered before the edit."""
+            public = json.dumps(get(f"{url}/pgregent/doctor")["findings"])
+            return public if "autovacuum" in public else ""
+
+        public = until("the page has the new findings", current_findings)
+        assert not any(word in public for word in ("192.0.2", "md5", "s3cret"))
         with pytest.raises(urllib.error.HTTPError, match="401"):
             get(f"{url}/pgregent/facts", b"{}")
         (cluster.dir / "nodes" / name / "agent.yml").write_text("scope: [")
