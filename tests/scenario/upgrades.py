@@ -19,7 +19,15 @@ from tests.scenario.backups import BaseBackup, PgBackRest
 from tests.scenario.consumers import TABLE, Consumers
 from tests.scenario.contents import INTACT_KEYS, stored_keys
 from tests.scenario.hosts import Machine
-from tests.scenario.system import CLUSTER_SLOT, WITHIN_S, Cluster, System, say, wait_through_errors
+from tests.scenario.system import (
+    CLUSTER_SLOT,
+    TAGS,
+    WITHIN_S,
+    Cluster,
+    System,
+    say,
+    wait_through_errors,
+)
 
 _KEYS = f"SELECT key FROM {TABLE}"
 BEFORE_COMMIT = ("preparing", "pg_upgrade", "linking")
@@ -169,6 +177,9 @@ class Upgrades:
         if strike:  # Standbys that have not linked their files by the commit are left out.
             standbys = set(cluster.names) - {primary}
             system.journal.allow("interrupted upgrade", *standbys)
+        # The old version's last checkpoint is never archived, as the command's check says.
+        readers = (name for name in cluster.names if TAGS.get(name, {}).get("nostream"))
+        system.journal.allow("upgrade without streaming", *readers)
         system.kept = {keep} if keep else set()
         return rows
 
