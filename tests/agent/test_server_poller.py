@@ -20,11 +20,6 @@ RESTING = 1.0
 USUAL = 0.5
 
 
-def relaxed(state: State) -> State:
-    state.heartbeats.published = record(state.me, state.postgres, is_relaxed=True)
-    return state
-
-
 async def next_poll(
     state: State, meanwhile: Callable[[ServerPoller], None] = lambda _: None
 ) -> float:
@@ -50,10 +45,19 @@ async def next_poll(
     return sum(waits)
 
 
-async def test_only_a_standby_with_relaxed_heartbeats_rests() -> None:
-    assert await next_poll(relaxed(standby(postgres=CAUGHT_UP))) == RESTING
-    assert await next_poll(standby(postgres=CAUGHT_UP)) == USUAL
-    assert await next_poll(relaxed(primary())) == USUAL
+async def test_only_a_standby_rests() -> None:
+    assert await next_poll(standby(postgres=CAUGHT_UP)) == RESTING
+    assert await next_poll(primary()) == USUAL
+
+
+async def test_a_fault_of_the_primary_ends_the_rest() -> None:
+    """The standby may have the same fault, and then the primary must not step down."""
+    state = standby(postgres=CAUGHT_UP)
+
+    def stall(_: ServerPoller) -> None:
+        state.peers["n1"].record = record(N1, PRIMARY, serving=True, stalled=True)
+
+    assert await next_poll(state, stall) == USUAL
 
 
 @pytest.mark.parametrize(
@@ -62,11 +66,11 @@ async def test_only_a_standby_with_relaxed_heartbeats_rests() -> None:
     ids=["replay", "fault"],
 )
 async def test_a_standby_with_work_or_trouble_does_not_rest(postgres: Postgres) -> None:
-    assert await next_poll(relaxed(standby(postgres=postgres))) == USUAL
+    assert await next_poll(standby(postgres=postgres)) == USUAL
 
 
 async def test_new_wal_on_the_primary_ends_the_rest() -> None:
-    state = relaxed(standby(postgres=CAUGHT_UP))
+    state = standby(postgres=CAUGHT_UP)
 
     def write(_: ServerPoller) -> None:
         written = replace(PRIMARY, position=Position(3, END + 8))
@@ -76,12 +80,12 @@ async def test_new_wal_on_the_primary_ends_the_rest() -> None:
 
 
 async def test_a_call_for_a_poll_ends_the_rest() -> None:
-    assert await next_poll(relaxed(standby(postgres=CAUGHT_UP)), ServerPoller.poll_soon) == USUAL
+    assert await next_poll(standby(postgres=CAUGHT_UP), ServerPoller.poll_soon) == USUAL
 
 
-@pytest.mark.parametrize(("is_relaxed", "expected"), [(False, 1.0), (True, 2.0)])
+@pytest.mark.parametrize(("is_settled", "expected"), [(False, 1.0), (True, 2.0)])
 async def test_a_resting_standby_reads_the_dcs_half_as_often(
-    is_relaxed: bool, expected: float
+    is_settled: bool, expected: float
 ) -> None:
     state = standby(postgres=CAUGHT_UP)
     waits: list[float] = []
@@ -95,7 +99,7 @@ async def test_a_resting_standby_reads_the_dcs_half_as_often(
             waits.append(seconds)
 
     unused: Any = None
-    state = relaxed(state) if is_relaxed else state
+    state.agent.settled = is_settled
     with pytest.raises(EOFError):
         await Link(state, unused, unused, unused, unused, check_unused=unused).read_forever()
     assert sum(waits) == expected

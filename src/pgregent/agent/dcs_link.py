@@ -5,7 +5,7 @@ import contextlib
 import logging
 from collections.abc import Awaitable, Callable
 
-from pgregent.agent.server_poller import POLL_UNSTABLE_S, resting_position, slowdown
+from pgregent.agent.server_poller import POLL_UNSTABLE_S, slowdown
 from pgregent.core.cluster.view import is_foreign_register
 from pgregent.core.codec import (
     Keys,
@@ -25,6 +25,7 @@ from pgregent.core.events import (
     RegisterChanged,
     RegisterRead,
 )
+from pgregent.core.resting import skips_read
 from pgregent.core.state import State
 from pgregent.core.timing import READ_EVERY
 from pgregent.core.types.record import Record
@@ -166,8 +167,7 @@ class DcsLink:
         self._post(RegisterRead(register, asked_at, tuple(members)))
 
     async def read_forever(self) -> None:
-        """Read all keys at intervals, and after each change. A resting standby leaves out every
-        second routine read, which still keeps its last one within DCS_FRESH."""
+        """Read all keys at intervals, and after each change."""
         while True:
             self._read_now.clear()
             try:
@@ -178,7 +178,7 @@ class DcsLink:
             # A read renews the lease: read often enough that one read may fail.
             wait = min(READ_EVERY, self._state.settings.lease / 3)
             await self._wait_for_change(wait)
-            if self._state.dcs.ok and resting_position(self._state) is not None:
+            if skips_read(self._state):
                 await self._wait_for_change(wait)
 
     async def _wait_for_change(self, seconds: float) -> None:

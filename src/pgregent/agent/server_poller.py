@@ -11,6 +11,7 @@ from pgregent.core.events import (
 )
 from pgregent.core.failover.suspicion import wants_probe
 from pgregent.core.heartbeats.heartbeat import serving
+from pgregent.core.resting import resting_position
 from pgregent.core.state import State
 from pgregent.core.types.observation import PgState
 from pgregent.core.types.problem_kinds import SLOT_UNPROTECTED
@@ -20,9 +21,7 @@ from pgregent.ports.clock import Clock
 from pgregent.ports.postgres import PostgresServer
 
 POLL_STABLE_S = 0.5
-"""A resting standby leaves out every second poll. A primary never does, since the age of its
-server's last response decides about a failover. Logins are not left out: if they hang on all
-members, a standby has to know that before the primary steps down."""
+"""A resting standby leaves out every second poll; see core/resting.py."""
 POLL_UNSTABLE_S = 0.04
 POLL_SOON_S = 0.01
 """Seconds between an event that calls for a poll and that poll."""
@@ -42,20 +41,6 @@ def slowdown(state: State) -> int:
     end = postgres.position if postgres.state is PgState.STANDBY else None
     waits = end is not None and (postgres.streaming or postgres.replay_lsn >= end.lsn)
     return state.crowding if (waits or state.stopped) and not state.is_primary else 1
-
-
-def resting_position(state: State) -> Position | None:
-    """The primary's end of WAL, if this standby sends relaxed heartbeats and has replayed all that
-    it has; otherwise None. While that position stays the same, a poll is unlikely to show news."""
-    own = state.heartbeats.published
-    register = state.register
-    postgres = state.postgres
-    if own is None or not own.is_relaxed or register is None or not postgres.streaming:
-        return None
-    if postgres.position is None or postgres.replay_lsn < postgres.position.lsn or postgres.fault:
-        return None
-    primary = state.last_record(register.primary.name)
-    return primary.position if primary is not None else None
 
 
 class ServerPoller:

@@ -75,12 +75,13 @@ from pgregent.core.heartbeats.heartbeat import serving
 from pgregent.core.pace import next_tick
 from pgregent.core.reasons import Reason
 from pgregent.core.replication.upstream import REMOTE
+from pgregent.core.resting import resting_position, skips_read
 from pgregent.core.state import State
 from pgregent.core.step import step
 from pgregent.core.synchronous.sync_sets import placeholder_names, synchronous_standby_names
 from pgregent.core.timing import HEARTBEAT, READ_EVERY
 from pgregent.core.types.record import Record
-from pgregent.core.types.register import Incarnation, Register
+from pgregent.core.types.register import Incarnation, Position, Register
 from tests.rigs.sim.assertions import broken_rules
 from tests.rigs.sim.fake_upgrade import Upgrader
 from tests.rigs.sim.world import Proc, Task, Work
@@ -512,10 +513,12 @@ class SimAgent:
             self._read()
         else:
             wait = min(READ_EVERY, self.state.settings.lease / 3)
-            self.world.call(wait, self.proc, self._read_due, self._read_timer)
+            self.world.call(wait, self.proc, self._read_due, self._read_timer, wait)
 
-    def _read_due(self, timer: int) -> None:
-        if timer == self._read_timer:
+    def _read_due(self, timer: int, rest: float) -> None:
+        if rest and skips_read(self.state):
+            self.world.call(rest, self.proc, self._read_due, timer, 0.0)
+        elif timer == self._read_timer:
             self._read()
 
     def _look_soon(self) -> None:
@@ -541,7 +544,14 @@ class SimAgent:
             self.world.call(delay, self.proc, self._looked, count, self.port.look())
             self._look_timer += 1
             wait = 0.5 if self._settled() else 0.03 + self._hesitation()
-            self.world.call(delay + wait, self.proc, self._look, self._look_timer)
+            position = resting_position(self.state)
+            self.world.call(delay + wait, self.proc, self._look_or_rest, self._look_timer, position)
+
+    def _look_or_rest(self, timer: int, position: Position | None) -> None:
+        if position is not None and position == resting_position(self.state) and self._settled():
+            self.world.call(0.5, self.proc, self._look, timer)
+        else:
+            self._look(timer)
 
     def _looked(self, count: int, postgres: Any) -> None:
         self.post(Observed(postgres, count))

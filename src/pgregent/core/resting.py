@@ -1,0 +1,30 @@
+"""When a standby rests: while its primary writes no WAL, the agent asks less often for news.
+
+A resting standby leaves out every second poll of its server, and every second read of the DCS,
+which still keeps its last read within DCS_FRESH. A primary never rests, since the age of its
+server's last response decides about a failover. Logins are not left out: if they hang on all
+members, a standby has to know that before the primary steps down.
+"""
+
+from pgregent.core.state import State
+from pgregent.core.types.register import Position
+
+
+def resting_position(state: State) -> Position | None:
+    """The primary's end of WAL, if this standby has replayed all that it has, and neither server
+    has a fault; otherwise None. While that position stays the same, a poll is unlikely to show
+    news."""
+    register = state.register
+    postgres = state.postgres
+    if register is None or not postgres.streaming or postgres.fault:
+        return None
+    if postgres.position is None or postgres.replay_lsn < postgres.position.lsn:
+        return None
+    primary = state.last_record(register.primary.name)
+    return primary.position if primary is not None and not primary.stalled else None
+
+
+def skips_read(state: State) -> bool:
+    """Whether this member leaves out the routine read of the DCS that is due now. A standby that
+    misses its primary needs that read, as evidence that it is not cut off itself."""
+    return state.agent.settled and state.dcs.ok and resting_position(state) is not None
