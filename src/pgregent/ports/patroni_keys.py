@@ -27,10 +27,11 @@ class PatroniKeys(Protocol):
     whether a write took effect."""
 
     async def read(self, keys: Collection[str]) -> Mapping[str, StoredKey]:
-        """Return those of `keys` that exist. The values may not be the newest.
+        """Do `keep_alive`, and return those of `keys` that exist. The values may be outdated."""
+        ...
 
-        This also keeps the keys alive that this agent holds, so call it once a second.
-        """
+    async def keep_alive(self) -> None:
+        """Renew the keys that this agent holds. Call this or `read` twice within their TTL."""
         ...
 
     async def put(

@@ -32,9 +32,11 @@ from pgregent.ports.service import HasService, Offer, Service
 from pgregent.ports.time_limits import time_limit
 
 ROUND_S = 1.0
-"""Seconds between checks that the keys still exist."""
+"""Seconds between renewals of the keys' TTL, and between checks that the keys are up to date."""
 SETTLED_ROUND_S = 2.0
-"""The same while the member is settled, if that renews the keys' TTL in time."""
+SETTLED_CHECK_S = 5.0
+"""While the member is settled, the keys are renewed less often if their TTL allows that. Unless the
+member has changed, they are then checked only in the first round after this many seconds."""
 RETRY_S = 0.2
 REPORT_AFTER_S = 15.0
 """Other tools route clients by these keys, so a failure is reported soon."""
@@ -98,7 +100,7 @@ class PatroniKeyWriter:
         name = node.state.me.name
         service = dcs.service(scope, name) if isinstance(dcs, HasService) else None
         self._registration = _Registration(service, node) if service is not None else None
-        self._checked_at = float("-inf")
+        self._read_at = self._checked_at = float("-inf")
         self._patronis: tuple[str, ...] = ()
         self._member = f"{base}/members/{node.state.me.name}"
         self._leader = f"{base}/leader"
@@ -131,12 +133,15 @@ class PatroniKeyWriter:
             registering = runner.add(replace(plan, name="registering the member's service"))
 
         async def update() -> None:
+            is_routine = self._is_routine()
             self._seen = self._snapshot()
             self._is_up_to_date = False
             if registering is not None:
                 await registering.run(self._register_service)
             async with self._updating:
-                self._is_up_to_date = await self._update_keys()
+                if is_routine:
+                    await self._keys.keep_alive()
+                self._is_up_to_date = is_routine or await self._update_keys()
             await self._check_for_patroni()
 
         runner.repeat(plan, update, partial(self._wait_for_change, unsettled))
@@ -147,6 +152,12 @@ class PatroniKeyWriter:
             async with asyncio.timeout(time_limit(FLUSH_S)), self._updating:
                 if not await self._update_keys():  # ZooKeeper may have lacked the keys' parents.
                     await self._update_keys()
+
+    def _is_routine(self) -> bool:
+        """Whether it is enough to renew the keys, because nothing suggests that they are wrong."""
+        is_recent = time.monotonic() - self._read_at < SETTLED_CHECK_S
+        is_calm = self._round_s() == SETTLED_ROUND_S and self._seen == self._snapshot()
+        return self._is_up_to_date and is_recent and is_calm
 
     def _round_s(self) -> float:
         state = self._node.state
@@ -187,6 +198,8 @@ class PatroniKeyWriter:
             node.role,
             node.replication_state,
             node.scheduled_restart,
+            node.current_pending_restart,
+            state.settings,
             position.timeline if position is not None else 0,
             register.sync_sets if register is not None else (),
         )
@@ -217,6 +230,7 @@ class PatroniKeyWriter:
 
     async def _update_keys(self) -> bool:
         """Write the outdated keys; True if all are now current. Raises Unavailable, Refused."""
+        self._read_at = time.monotonic()
         found = await self._keys.read(self._all)
         if self._is_patroni_running(found):
             raise Refused(

@@ -37,7 +37,7 @@ class ConsulKeys:
         self._renewed_at = 0.0
 
     async def read(self, keys: Collection[str]) -> dict[str, StoredKey]:
-        await self._keep_alive()
+        await self.keep_alive()
         with self._call() as (link, deadline):
             # `get` would fail for an absent key.
             items = await link.transact([operation("get-tree", key) for key in keys], deadline)
@@ -103,7 +103,7 @@ class ConsulKeys:
             case _:
                 raise Unavailable("dcs", f"{link.name}: no session: {response.summary}")
 
-    async def _keep_alive(self) -> None:
+    async def keep_alive(self) -> None:
         if not self._session or time.monotonic() - self._renewed_at < self._ttl / 4:
             return
         with self._call() as (link, deadline):

@@ -39,7 +39,7 @@ class EtcdKeys:
         self._renewed_at = 0.0
 
     async def read(self, keys: Collection[str]) -> dict[str, StoredKey]:
-        await self._keep_alive()
+        await self.keep_alive()
         reads = [{"request_range": {"key": to_base64(key)}} for key in keys]
         found: dict[str, StoredKey] = {}
         for kv in found_keys(await self._request("kv/txn", {"success": reads})):
@@ -81,7 +81,7 @@ class EtcdKeys:
         self._renewed_at = time.monotonic()
         return self._lease
 
-    async def _keep_alive(self) -> None:
+    async def keep_alive(self) -> None:
         if not self._lease or time.monotonic() - self._renewed_at < self._ttl / 4:
             return
         answer = await self._request("lease/keepalive", {"ID": self._lease})

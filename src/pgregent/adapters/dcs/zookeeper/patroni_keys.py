@@ -48,6 +48,9 @@ class ZookeeperKeys:
                     found[key] = StoredKey(value or b"", stat.version, held)
         return found
 
+    async def keep_alive(self) -> None:
+        """The keys last as long as the session, which the connection keeps alive."""
+
     async def put(
         self,
         key: str,
