@@ -76,6 +76,24 @@ class _Link:
         self.skipped_at = -math.inf
         self.sending_since = math.inf
         self.task = asyncio.current_task()
+        self._alarm: asyncio.Timeout | None = None
+
+    def note_receipt(self) -> None:
+        self.received_at = time.monotonic()
+        if self._alarm is not None and not self._alarm.expired():
+            self._alarm.reschedule(asyncio.get_running_loop().time() + self.stuck_in())
+
+    async def wait_unless_stuck(self, tasks: Collection[asyncio.Task[None]]) -> None:
+        """Wait for the end of the tasks, or until the link may be stuck. Each frame puts that off,
+        so a working link causes no wake-ups of its own."""
+        alarm = self._alarm = asyncio.timeout(self.stuck_in())
+        try:
+            with contextlib.suppress(TimeoutError):
+                async with alarm:
+                    await asyncio.wait(tasks)
+        finally:
+            if self._alarm is alarm:
+                self._alarm = None
 
     def stuck_in(self) -> float:
         """Return the seconds until it counts as stuck, in either direction; at most 0 if it is."""
@@ -232,18 +250,18 @@ class PeerChannel:
         running: set[asyncio.Task[None]] = set()
         async with asyncio.TaskGroup() as group:
             while True:
-                if (wait := self._needs_link_in(name)) <= 0:
+                if (link := self._working_link(name)) is None:
                     running.add(group.create_task(attempt()))
-                    wait = REDIAL_S
-                # After a change of address, the link can briefly be the previous dialer's.
-                if running:
-                    _, running = await asyncio.wait(running, timeout=wait)
+                    await asyncio.wait(running, timeout=REDIAL_S)
+                elif running:  # After a change of address, the link can be the previous dialer's.
+                    await link.wait_unless_stuck(running)
+                running = {task for task in running if not task.done()}
                 if not running:
                     await asyncio.sleep(random.uniform(*RETRY_S))
 
-    def _needs_link_in(self, name: str) -> float:
+    def _working_link(self, name: str) -> _Link | None:
         link = self._links.get((Role.PEER, name))
-        return 0.0 if link is None else link.stuck_in()
+        return link if link is not None and link.stuck_in() > 0 else None
 
     async def _dial(self, session: aiohttp.ClientSession, name: str, host: str, port: int) -> str:
         """Open a connection and run it to its end. Return why it ended; "" if it was not needed."""
@@ -289,7 +307,7 @@ class PeerChannel:
         hello = auth.make_hello(key, auth.Hello(name=self._me, to=name, role=self._role), challenge)
         # A hello from before this attempt has had two round trips for its welcome. Later ones have
         # not, and overtaking them could go on forever.
-        if self._needs_link_in(name) > 0 or hellos.last_sent_at > began:
+        if self._working_link(name) is not None or hellos.last_sent_at > began:
             return None
         hellos.last_sent_at = sent_at = time.monotonic()
         hellos.open += 1
@@ -432,7 +450,7 @@ class PeerChannel:
                 payload = link.verifier.verify(await link.wire.receive(None))
                 if link.over.is_set():
                     return  # Its successor may have delivered newer payloads.
-                link.received_at = time.monotonic()
+                link.note_receipt()
                 if link.role is Role.SUBSCRIBER:
                     self._on_event(SubscriberMessage(link.name, payload))
                 elif payload != repeated:
