@@ -24,7 +24,7 @@ FRESH_S = 1.0
 """Seconds for which an answer is used without another look-up."""
 PREFETCHED_S = 10.0
 """Seconds after which `prefetch` looks a known name up again."""
-PREFETCH_EVERY_S = 1.0
+PREFETCH_EVERY_S = 2.0
 
 
 @dataclass(frozen=True, slots=True)

@@ -7,7 +7,7 @@ import asyncio
 import logging
 from collections.abc import Awaitable, Callable, Mapping
 from contextlib import suppress
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from typing import Any
 
 from aiohttp import web
@@ -32,14 +32,12 @@ from pgregent.core.operations.restart import restart_refusal
 from pgregent.periodic.runner import Runner
 from pgregent.periodic.work import Plan
 from pgregent.ports.time_limits import time_limit
-from pgregent.utilities.asyncio_tasks import aligned
 
 log = logging.getLogger("pgregent")
 
 TRIAL_S = 15.0
 """Seconds for which a restart waits for its trial start."""
 _SCHEDULE_POLL_S = 0.1
-_NO_SCHEDULE_POLL_S = 1.0
 _BEGIN_S = 10.0
 """Seconds to wait for a reinitialization to start its base backup, or to be cancelled."""
 _ROLES = ("primary", "standby_leader", "replica")
@@ -56,6 +54,7 @@ class RestartService:
     post: Callable[[Event], None]
     find_obstacle: Callable[[], Awaitable[str]] | None = None
     flush_keys: Callable[[], Awaitable[None]] | None = None
+    _scheduled: asyncio.Event = field(default_factory=asyncio.Event)
 
     async def try_start(self) -> None:
         """Raise Refused if the running server would not start again. A trial that cannot run
@@ -99,6 +98,7 @@ class RestartService:
         if node.scheduled_restart is not None and not replace:
             raise Rejected(409, "Another restart is already scheduled", "already_scheduled")
         node.scheduled_restart = ScheduledRestart(at, body, node.state.postgres.started_at)
+        self._scheduled.set()
 
     async def publish_schedule(self) -> None:
         """Wait briefly until patronictl can see a changed schedule. Call this before responding."""
@@ -113,8 +113,10 @@ class RestartService:
                 self.post(Restart())  # The core announces the reason if it rejects the restart.
 
         async def wait() -> None:
-            waits = self.node.scheduled_restart is not None
-            await asyncio.sleep(_SCHEDULE_POLL_S if waits else aligned(_NO_SCHEDULE_POLL_S))
+            if self.node.scheduled_restart is None:
+                self._scheduled.clear()
+                await self._scheduled.wait()
+            await asyncio.sleep(_SCHEDULE_POLL_S)
 
         runner.repeat(Plan(name="starting a scheduled restart"), start_if_due, wait)
 

@@ -152,7 +152,8 @@ def step(
         agent.decided_at = now
         if not agent.exiting:
             _decide(state)
-    instruct_guard(state)
+    if acts or not agent.settled:  # In a steady state, a renewed lease can wait for the heartbeat.
+        instruct_guard(state)
     if not acts:
         return state.out
     publish(state)

@@ -192,8 +192,8 @@ class Work:
 
     @property
     def _hangs(self) -> bool:
-        limit = time_limit(self.plan.time_limit)
-        return self._active_at is not None and now() - self._active_at > limit
+        active_at = self._active_at
+        return active_at is not None and now() - active_at > time_limit(self.plan.time_limit)
 
     @property
     def trouble(self) -> str:

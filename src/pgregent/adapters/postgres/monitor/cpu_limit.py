@@ -13,6 +13,8 @@ from pgregent.utilities import control_groups
 from pgregent.utilities.small_files import read_small_file
 
 SAMPLE_EVERY = 1.0
+UNLIMITED_SAMPLE_EVERY = 5.0
+"""Seconds between the routine samples while none of the groups has ever had a quota."""
 SATURATED = 0.5
 """The part of the scheduler's periods in which a saturated group is throttled."""
 SATURATED_FOR = 5.0
@@ -46,6 +48,12 @@ class CpuLimit:
         """The warning about a saturated limit; empty if there is none."""
         text = "PostgreSQL has used up its CPU limit, which delays clients; raise or remove it"
         return text if self.is_saturated else ""
+
+    def sample_routinely(self, pid: int | None) -> None:
+        """Like `sample`, but seldom if there is no quota."""
+        has_quota = any(periods for periods, _ in self._counters.values())
+        if has_quota or time.monotonic() - self._sampled_at >= UNLIMITED_SAMPLE_EVERY:
+            self.sample(pid)
 
     def sample(self, pid: int | None) -> None:
         """Read the counters of the process's groups, if that is due."""

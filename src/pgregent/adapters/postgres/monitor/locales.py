@@ -19,7 +19,7 @@ from pgregent.periodic.runner import Runner
 from pgregent.periodic.work import Plan
 from pgregent.utilities.asyncio_tasks import now
 
-LIST_EVERY = 5.0
+LIST_EVERY = 10.0
 TEST_EVERY = 60.0
 """Seconds between readings of pg_database, and between tests of the same locales."""
 TIMEOUT = 2.0
@@ -42,7 +42,7 @@ class LocaleMonitor:
     def __init__(self, observer: Observer, runner: Runner) -> None:
         self._observer = observer
         self._work = runner.add(
-            Plan(name="checking the locales", interval=LIST_EVERY, delay=LIST_EVERY)
+            Plan(name="checking the locales", interval=LIST_EVERY, delay=LIST_EVERY / 2)
         )
         self._tested_at = float("-inf")
         self._is_missing: dict[str, bool] = {}

@@ -19,7 +19,7 @@ from pgregent.periodic.runner import Runner
 from pgregent.periodic.work import Plan
 from pgregent.utilities.asyncio_tasks import FileRunner
 
-CHECK_EVERY = 5.0
+CHECK_EVERY = 10.0
 CHECK_AFTER = 1.0
 """Seconds between a reload and the check, so that the queries do not delay an election."""
 REVERT_PAUSES = Backoff(first=1.0, limit=8.0, steady=5)

@@ -30,11 +30,13 @@ def needed_lsn(slots: Mapping[str, Slot], name: str) -> int:
 
 
 async def drop_unneeded(
-    conn: sql.Connection, wanted: Set[str], cascaded_lsns: Mapping[str, int]
+    conn: sql.Connection,
+    slots: Mapping[str, slot_queries.Slot],
+    wanted: Set[str],
+    cascaded_lsns: Mapping[str, int],
 ) -> None:
     """Drop the copies of other slots than `wanted`, those that have lost WAL, and those whose job
-    the member's own slot on this server has taken over."""
-    slots = await slot_queries.physical_slots_by_name(conn)
+    the member's own slot on this server has taken over. `slots` are all physical slots."""
     originals = {copy_name(name): name for name in wanted}
     for copy in slots.values():
         if not is_copy(copy.name) or copy.active:

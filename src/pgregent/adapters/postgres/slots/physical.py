@@ -7,7 +7,6 @@ from dataclasses import dataclass, field
 
 from pgregent.adapters.postgres import slot_files, sql
 from pgregent.adapters.postgres.queries import slots as slot_queries
-from pgregent.adapters.postgres.queries import status as status_queries
 from pgregent.adapters.postgres.server_config import ARCHIVE_SLOT, ServerConfig
 from pgregent.adapters.postgres.slots import member_copies
 from pgregent.core.errors import Refused, Unavailable
@@ -56,13 +55,12 @@ async def maintain(
     of_members = member_slots if config.use_slots else set[str]()
     existing = await slot_queries.physical_slots_by_name(conn)
     if any(map(member_copies.is_copy, existing)):
-        await member_copies.drop_unneeded(conn, of_members, cascaded_lsns)
+        await member_copies.drop_unneeded(conn, existing, of_members, cascaded_lsns)
         existing = {n: slot for n, slot in existing.items() if not member_copies.is_copy(n)}
     idle = {s.name for s in existing.values() if not s.active}
     others = set(existing) - config.permanent_slots - config.ignored_slots - {ARCHIVE_SLOT}
     droppable = idle & others if "*" not in config.ignored_slots else set[str]()
-    status = await status_queries.observe(conn)
-    if status.in_recovery:
+    if await sql.value(conn, "SELECT pg_is_in_recovery()"):
         for name in sorted(droppable & member_slots - downstream):
             if config.copies_member_slots:
                 await member_copies.replace_by_copy(conn, existing[name])
