@@ -90,14 +90,21 @@ class Failback(Section):
 class Dcs(Section):
     """The dynamic configuration."""
 
+    failover_timeout: Annotated[float, seconds(1, 3600)] | None = Field(
+        default=None,
+        description="seconds for which [a silent primary](timeout.md) is tolerated, in both modes; "
+        "default: 1 in synchronous mode, else ttl − loop_wait + 0.7. A crash that closes "
+        "connections does not wait for it. In asynchronous mode, a failover loses commits, and "
+        "takes at least 1.3 s",
+    )
     ttl: Annotated[float, seconds(1, 3600)] = Field(
         default=30,
         description="seconds after which a silent member is no longer listed. A primary that was "
         "suspended because it is cut off is also killed after this time; see "
-        "`primary_silence_timeout` for failovers",
+        "`failover_timeout` for failovers",
     )
     loop_wait: Annotated[float, seconds(0.1, 3600)] = Field(
-        default=10, description="only sets the default of `primary_silence_timeout`"
+        default=10, description="only sets the asynchronous default of `failover_timeout`"
     )
     retry_timeout: Annotated[float, seconds(0.1, 3600)] = Field(
         default=10,
@@ -106,10 +113,8 @@ class Dcs(Section):
     )
     primary_silence_timeout: Annotated[float, seconds(1.3, 3600)] | None = Field(
         default=None,
-        description="seconds after which an asynchronous primary whose host is silent is replaced; "
-        "default: ttl − loop_wait + 0.7, unless `pgregent.suspect_after` or `pgregent.lease` is "
-        "set. A lower value shortens the downtime after a host has died, but any network fault "
-        "that lasts as long then loses acknowledged commits",
+        description="an older form of `failover_timeout`, which takes precedence. It applies only "
+        "in asynchronous mode, and is no shorter than `pgregent.suspect_after`",
     )
     failover_damping_period: Annotated[float, seconds(0, 86400)] = Field(
         default=600,

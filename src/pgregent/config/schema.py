@@ -422,13 +422,16 @@ class Pgregent(Section):
 
     suspect_after: Annotated[float, seconds(0.2, 60), RELOADED] = Field(
         default=1.0,
-        description="seconds of silence after which standbys suspect that the primary has failed. "
-        "If this or `lease` is set, an asynchronous failover does not wait for Patroni's timers",
+        description="seconds for which commits wait for a silent standby. The limits for a hung "
+        "PostgreSQL and a hung disk are 3 and 4 times this, but at least 3 and 4 s. Without "
+        "`failover_timeout`, a silent primary is replaced after this time too: in asynchronous "
+        "mode only if this key or `lease` is set, and `primary_silence_timeout` is not",
     )
     lease: Annotated[float, seconds(1, 300), RELOADED] = Field(
         default=5.0,
         description="seconds that a primary may keep serving without contact to its standbys or "
-        "the DCS (prevents split brain); must exceed suspect_after",
+        "the DCS (prevents split brain); must exceed suspect_after. A long `failover_timeout` "
+        "lengthens it",
     )
     short_lease: Annotated[Flag, RELOADED] = Field(
         default=True,

@@ -4,7 +4,7 @@ from dataclasses import replace
 
 from pgregent.config.dynamic import Dcs
 from pgregent.config.schema import AgentConfig, Pgregent
-from pgregent.core.timing import RECONNECT_TIME
+from pgregent.core.timing import RECONNECT_TIME, with_failover_timeout
 from pgregent.core.types.settings import Settings
 
 PATRONI_MIN_TTL = 20.0
@@ -43,7 +43,9 @@ def timing_settings(own: Pgregent, dcs: Dcs) -> Settings:
         damped_timeout=like_patroni,
         damping_period=dcs.failover_damping_period,
     )
-    chosen = dcs.primary_silence_timeout
+    if dcs.failover_timeout is not None:
+        settings = with_failover_timeout(settings, dcs.failover_timeout)
+    chosen = dcs.failover_timeout or dcs.primary_silence_timeout
     if chosen is None and own.model_fields_set & {"suspect_after", "lease"}:
         return settings
     timeout = like_patroni if chosen is None else chosen

@@ -30,7 +30,9 @@ from pgregent.core.types.settings import Settings
 def has_long_timeouts(settings: Settings) -> bool:
     """Whether a silent primary keeps its role and its lease for so long that a failover which comes
     RELAXED_DELAY later does not matter."""
-    timeout = settings.suspect_after if settings.is_standby_cluster else replaced_after(settings)
+    timeout = replaced_after(settings)
+    if settings.is_standby_cluster:
+        timeout = settings.failover_timeout or settings.suspect_after
     lease = settings.lease if settings.synchronous else asynchronous_lease(settings)
     return min(timeout, lease) >= LONG_TIMEOUT
 

@@ -10,6 +10,7 @@ Changes: network, peers.
 
 from pgregent.core.state import State
 from pgregent.core.state.peer import Peer
+from pgregent.core.timing import suspect_primary_after
 from pgregent.core.types.register import Register
 
 FAILOVERS = 2
@@ -62,10 +63,13 @@ def note_heartbeat(state: State, name: str, peer: Peer) -> None:
     heard_at = max(peer.unheard_since, state.agent.awake_since)
     if register is None or peer.closed or peer.heard_at < state.started_at:
         return
-    if state.now - heard_at >= state.settings.suspect_after:
+    settings = state.settings
+    if state.now - heard_at >= settings.suspect_after:
         peer.returned_at = state.now
-        if is_damped(state) and register.primary.name in (name, state.me.name):
-            state.network.damped_until = state.now + state.settings.damping_period
+    timeout = suspect_primary_after(settings, asynchronous=not settings.synchronous)
+    is_primary_link = register.primary.name in (name, state.me.name)
+    if is_damped(state) and is_primary_link and state.now - heard_at >= timeout:
+        state.network.damped_until = state.now + settings.damping_period
 
 
 def was_only_silent(state: State, register: Register) -> bool:

@@ -6,7 +6,7 @@ from pgregent.core.quorum import missing_voters
 from pgregent.core.reasons import Reason
 from pgregent.core.state import State
 from pgregent.core.synchronous.sites import is_local, is_remote
-from pgregent.core.timing import DCS_RECONNECT
+from pgregent.core.timing import DCS_RECONNECT, suspect_primary_after
 from pgregent.core.types.record import Suspicion
 from pgregent.core.types.register import Incarnation, Register
 
@@ -30,7 +30,7 @@ def pre_vote(state: State, register: Register, mine: Suspicion) -> frozenset[Inc
     Example: n1 is the primary with ANY 1 (n2, n3), and falls silent at 10.0 s. At 11.0 s only n2
     suspects n1, and waits, because an election needs n3 too. At 11.1 s n3 agrees. Two of three are
     a majority, so the result is {n2, n3}. In a cluster of only n1 and n2, n2 is no majority, and
-    goes ahead only if n1's key in the DCS has also been unchanged for 1 s (`suspect_after`).
+    goes ahead only if n1's key in the DCS has also been unchanged for the timeout of 1 s.
     """
     agree = {state.me: state.postgres.position}
     has_evidence = mine.has_evidence
@@ -57,7 +57,7 @@ def pre_vote(state: State, register: Register, mine: Suspicion) -> frozenset[Inc
         return Reason("waiting_for_primary", f"{state.me.name} was just cut off itself")
     nodes = {register.primary, *register.sync_set.members}
     decided = has_evidence or len(holders & nodes) * 2 > len(nodes)
-    limit = state.settings.suspect_after
+    limit = suspect_primary_after(state.settings, asynchronous=register.sync_set.asynchronous)
     if register.sync_set.asynchronous:
         decided = has_evidence and state.recent_record(register.primary.name) is not None
     elif not has_evidence and _may_be_cut_link(state, register, holders):

@@ -60,7 +60,9 @@ def replace_leader(state: State, role: Standby, register: Register) -> None:
         # A member that has diverged could not stream from the upstream cluster either.
         gone = bool(ends) and not diverged_at(state.postgres) and state.now - ran_at >= RESTART_TIME
     else:
-        limit = state.settings.suspect_after if ends else GONE_AFTER
+        settings = state.settings
+        timeout = 0.0 if state.peer(name).closed else settings.failover_timeout
+        limit = (timeout or settings.suspect_after) if ends else max(timeout, GONE_AFTER)
         gone = silent >= limit or (record is not None and record.leaving)
     if not gone or state.settings.paused or state.operations.leaving is not None:
         return

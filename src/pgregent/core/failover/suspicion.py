@@ -26,7 +26,7 @@ def suspicion(state: State, register: Register) -> Suspicion | None:
     connection was closed and PostgreSQL does not respond. Otherwise only a timeout has expired. A
     suspicion alone starts no election; see `pre_vote`.
 
-    Example, with synchronous replication, `suspect_after` 1 s and `lease` 5 s: n2 gets the last
+    Example, with synchronous replication, a timeout of 1 s and a lease of 5 s: n2 gets the last
     heartbeat of the primary n1 at 10.0 s, and after 10.3 s tries to connect to n1's PostgreSQL. If
     n1's host has frozen, nothing answers, and n2 suspects n1 at about 11.0 s. If only n1's agent
     hangs, PostgreSQL answers, and n2 waits for a heartbeat until 15.0 s. If n1's agent instead

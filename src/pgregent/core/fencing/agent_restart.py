@@ -13,7 +13,13 @@ from pgregent.core.effects import Detach
 from pgregent.core.fencing.lease import lease_end
 from pgregent.core.fencing.short_lease import promised_seconds
 from pgregent.core.state import State
-from pgregent.core.timing import AGENT_RESTART_LIMIT, DCS_FRESH, FAILOVER_TIME, STEP_TIMEOUT
+from pgregent.core.timing import (
+    AGENT_RESTART_LIMIT,
+    DCS_FRESH,
+    FAILOVER_TIME,
+    STEP_TIMEOUT,
+    suspect_primary_after,
+)
 from pgregent.core.types.register import Register
 
 
@@ -51,13 +57,14 @@ def suspicion_timeouts(state: State, register: Register) -> tuple[float, float]:
     applies if both the primary's agent and its PostgreSQL are silent, the second if only the agent
     is. An election stops replication, so it begins no earlier than necessary."""
     settings = state.settings
-    lease = max(settings.lease, register.sync_set.lease)
+    timeout = suspect_primary_after(settings, asynchronous=register.sync_set.asynchronous)
+    lease = max(settings.lease, register.sync_set.lease, timeout)
     if awaited_term(state):
         # A busy machine, on which a restart is slow, also answers late.
-        return max(STEP_TIMEOUT, settings.suspect_after), AGENT_RESTART_LIMIT
+        return max(STEP_TIMEOUT, timeout), max(AGENT_RESTART_LIMIT, timeout)
     if may_be_suspended(state):
         return lease, lease
-    return max(settings.suspect_after, promised_seconds(state, register) - FAILOVER_TIME), lease
+    return max(timeout, promised_seconds(state, register) - FAILOVER_TIME), lease
 
 
 def plan_agent_restart(state: State) -> None:

@@ -35,6 +35,9 @@ class Settings:
     seconds."""
 
     name: str
+    failover_timeout: float = 0.0
+    """The operator's choice of how long a silent primary is tolerated, in both modes; 0 if there is
+    none. `lease` and `silence_timeout` follow from it; see `with_failover_timeout`."""
     suspect_after: float = 1.0
     lease: float = 5.0
     short_lease: bool = True
