@@ -1,6 +1,7 @@
 """Tests when real agents with real servers run the scripts under `postgresql.callbacks`."""
 
 import asyncio
+import json
 import os
 import signal
 import stat
@@ -61,6 +62,24 @@ async def test_a_restart_is_neither_stop_nor_start(agents: Agents) -> None:
     first.process.send_signal(signal.SIGINT)
     before = ("on_start primary demo", "on_restart primary demo")
     await wait_for_calls(agents, "n1", *before, "on_stop primary demo")
+
+
+async def test_a_failed_callback_is_a_finding_until_a_reload(agents: Agents) -> None:
+    first = start(agents, "n1", "on_start", "on_restart")
+    await wait_for_calls(agents, "n1", "on_start primary demo")
+
+    async def is_reported() -> bool:
+        return "work_failing" in json.dumps(await first.status())
+
+    async def is_quiet() -> bool:
+        return not await is_reported()
+
+    assert await is_quiet()
+    (agents.root / "n1.sh").write_text("#!/bin/sh\nexit 3\n")
+    await first.post("/restart")
+    await pg.eventually("the finding", is_reported)
+    first.process.send_signal(signal.SIGHUP)
+    await pg.eventually("the finding ends", is_quiet)
 
 
 async def wait_for_check(agent: Agent, path: str) -> Any:

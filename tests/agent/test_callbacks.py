@@ -15,7 +15,9 @@ from pgregent.config.sections.callbacks import Callbacks as Section
 from pgregent.core.state import State
 from pgregent.core.state.operations import Shutdown
 from pgregent.core.types.observation import PgState, Postgres
+from pgregent.periodic.runner import Runner
 from tests.rigs.api.members import N1, N2, PRIMARY, STANDBY, primary, standby, with_register
+from tests.rigs.background_work import findings
 from tests.rigs.waiting import LIMIT_S, eventually
 
 STOPPED, STARTING, ABSENT, UNKNOWN = (
@@ -49,11 +51,16 @@ Watch = Callable[[State, Scripts], Callbacks]
 
 
 @pytest.fixture
-async def watch() -> AsyncIterator[Watch]:
+def runner() -> Runner:
+    return Runner()
+
+
+@pytest.fixture
+async def watch(runner: Runner) -> AsyncIterator[Watch]:
     made: list[Callbacks] = []
 
     def begin(state: State, scripts: Scripts) -> Callbacks:
-        made.append(Callbacks(state, "demo", scripts.section))
+        made.append(Callbacks(state, "demo", scripts.section, runner))
         return made[-1]
 
     yield begin
@@ -183,8 +190,9 @@ def is_running(pid: int) -> bool:
     return text.rpartition(") ")[2][0] != "Z"
 
 
-async def test_script_failures_are_logged(
+async def test_script_failures_are_logged_and_reported(
     tmp_path: Path,
+    runner: Runner,
     watch: Watch,
     caplog: pytest.LogCaptureFixture,
     monkeypatch: pytest.MonkeyPatch,
@@ -194,17 +202,36 @@ async def test_script_failures_are_logged(
     one = watch(state, scripts)
 
     def logged(text: str) -> bool:
-        return text in caplog.text
+        return text in caplog.text and text in findings(runner)
 
     with caplog.at_level(logging.WARNING):
         await observe(one, state, STANDBY)
-        await eventually("too long", lambda: logged(f"on_start: killed {scripts.file} after 0.2 s"))
+        await eventually("too long", lambda: logged(f"replica: killed {scripts.file} after 0.2 s"))
         monkeypatch.setattr(callbacks, "TIME_LIMIT", LIMIT_S)
         await observe(one, state, STOPPED)
         await eventually("its code", lambda: logged(f"{scripts.file} exited with code 3"))
         scripts.file.unlink()
         await observe(one, state, STANDBY)
         await eventually("none", lambda: logged(f"could not run {scripts.file}: No such file"))
+
+
+async def test_a_failure_is_reported_until_the_next_script_or_the_operator_ends_it(
+    tmp_path: Path, watch: Watch, runner: Runner
+) -> None:
+    scripts, state = Scripts(tmp_path, '[ "$2" != on_start ]'), standby()
+    one = watch(state, scripts)
+    await observe(one, state, STANDBY)
+    await eventually("it is reported", lambda: "on_start" in findings(runner))
+    await one.reload(scripts.section, lambda: asyncio.sleep(0))
+    await scripts.wait_for_calls(2)
+    assert runner.problems, "on_reload does not make up for it"
+    await observe(one, state, STOPPED)
+    await scripts.wait_for_calls(3)
+    assert not runner.problems
+    await observe(one, state, STANDBY)
+    await eventually("it is reported again", lambda: runner.problems)
+    one.forget_failures()
+    assert not runner.problems and len(scripts.lines()) == 4
 
 
 async def test_on_stop_runs_when_the_agent_exits(

@@ -13,7 +13,7 @@ from pgregent.core.errors import Refused, Unavailable
 from pgregent.periodic import work as work_module
 from pgregent.periodic.runner import Runner
 from pgregent.periodic.status import WorkStatus
-from pgregent.periodic.work import Plan, Work
+from pgregent.periodic.work import Plan, ReportedElsewhere, Work
 from pgregent.ports.time_limits import time_limit
 from pgregent.utilities import repeated_work
 
@@ -205,3 +205,19 @@ async def test_a_cancelled_turn_says_nothing_about_the_next(subject: Subject) ->
     assert (ended.is_set(), work.status.state, subject.reports) == (True, "running", [])
     work.cancel()
     await work.run(lambda: asyncio.sleep(0))
+
+
+async def test_each_round_of_a_loop_has_a_result(subject: Subject) -> None:
+    work = subject.plan(report_after=10.0, backoff=Backoff(first=3.0, limit=3.0))
+    seen: list[tuple[str, float, int]] = []
+
+    async def loop() -> None:
+        for error in (Refused("no"), Refused("no"), ReportedElsewhere("down"), None):
+            subject.now += 100.0
+            with work.attempt():
+                if error is not None:
+                    raise error
+            seen.append((work.status.state, work.pause_left, len(subject.reports)))
+
+    await work.run(loop)
+    assert seen == [("failing", 3, 0), ("failing", 3, 1), ("waiting", 0, 0), ("running", 0, 0)]

@@ -1,20 +1,22 @@
 """Runs Patroni's callbacks: the operator's scripts for changes in PostgreSQL's state.
 
 The scripts decide nothing, and nothing waits for them. One script runs at a time, plus one
-on_reload. A new script kills the previous one and all its child processes.
+on_reload. A new script kills the previous one and all its child processes. A failed script is
+reported, but not repeated: it may not be safe to run twice.
 """
 
 import asyncio
-import logging
+import math
 from collections.abc import Awaitable, Callable
 
 from pgregent.adapters.postgres.process.scripts import run_script
 from pgregent.config.sections.callbacks import Callbacks as Section
+from pgregent.core.errors import Refused
 from pgregent.core.heartbeats.heartbeat import serving
 from pgregent.core.state import State
 from pgregent.core.types.observation import PgState
-
-log = logging.getLogger("pgregent")
+from pgregent.periodic.runner import Runner
+from pgregent.periodic.work import Plan
 
 POLL_S = 0.05
 TIME_LIMIT = 300.0
@@ -25,7 +27,7 @@ LAST_LIMIT = 5.0
 class Callbacks:
     """Runs a script when the core's state has changed; `run` needs a task of its own."""
 
-    def __init__(self, state: State, scope: str, section: Section) -> None:
+    def __init__(self, state: State, scope: str, section: Section, runner: Runner) -> None:
         self._state = state
         self._scope = scope
         self._section = section
@@ -33,8 +35,8 @@ class Callbacks:
         self._restarting = False
         self._failures = 0
         """The number of failed starts at the time when the server was seen to have stopped."""
-        self._changes = _ScriptRunner()
-        self._reloads = _ScriptRunner()
+        self._changes = _ScriptRunner(runner, "the last callback")
+        self._reloads = _ScriptRunner(runner, "the last callback for a reload")
 
     async def run(self, unsettled: asyncio.Event) -> None:
         """Until cancelled, poll for changes while `unsettled` is set, and once afterwards."""
@@ -83,6 +85,11 @@ class Callbacks:
         if self._role:
             self._call(self._reloads, "on_reload", self._role)
 
+    def forget_failures(self) -> None:
+        """End the findings about failed scripts, because the operator has dealt with them."""
+        self._changes.work.forget_failures()
+        self._reloads.work.forget_failures()
+
     async def close(self) -> None:
         """Run the last script and end all running ones. They get 5 s, or no time if PostgreSQL
         keeps running: the next agent must take the server over before the guard's deadline."""
@@ -124,28 +131,29 @@ def _awaits_promotion(state: State) -> bool:
 class _ScriptRunner:
     """Runs one script at a time: the newest."""
 
-    def __init__(self) -> None:
+    def __init__(self, runner: Runner, name: str) -> None:
         self._one_at_a_time = asyncio.Lock()
-        self._task: asyncio.Task[None] | None = None
+        self.work = runner.add(Plan(name=name, time_limit=math.inf, is_retried=False))
 
     def start(self, argv: tuple[str, ...]) -> None:
         """Run this command, and kill the previous one."""
-        if self._task is not None:
-            self._task.cancel()
-        self._task = asyncio.create_task(self._run(argv))
+        self.work.cancel()
+        self.work.start(self._run, argv)
 
     async def close(self, limit: float) -> None:
         """Wait for the last script, and kill it after `limit` seconds."""
-        if self._task is not None:
-            await asyncio.wait({self._task}, timeout=limit)
-            self._task.cancel()
+        if (task := self.work.task) is not None:
+            await asyncio.wait({task}, timeout=limit)
+            task.cancel()
 
     async def _run(self, argv: tuple[str, ...]) -> None:
+        """Raises Refused."""
         async with self._one_at_a_time:
             try:
                 async with asyncio.timeout(TIME_LIMIT):
                     failure = await run_script(argv)
             except TimeoutError:
                 failure = f"killed {argv[0]} after {TIME_LIMIT:g} s"
-            if failure:
-                log.warning("callback %s: %s", argv[-3], failure)
+        if failure:
+            action, role, _ = argv[-3:]
+            raise Refused(f"{action} {role}: {failure}; run it yourself before `pgregent reload`")

@@ -11,6 +11,7 @@ import json
 import logging
 from collections.abc import Awaitable, Callable, Mapping
 from contextlib import suppress
+from functools import partial
 from pathlib import Path
 from typing import Any, cast
 
@@ -21,6 +22,8 @@ from pgregent.config.load import LoadedDynamic, parse_dynamic, parse_patroni_dyn
 from pgregent.config.parse_thread import run_in_parse_thread
 from pgregent.config.sections.slots import SLOTS_KEYS
 from pgregent.core.errors import Refused, Unavailable
+from pgregent.periodic.runner import Runner
+from pgregent.periodic.work import NO_PAUSES, Plan, ReportedElsewhere, Work
 from pgregent.ports.dcs import CasDone, CasResult, Dcs
 from pgregent.utilities.atomic_files import write_file
 
@@ -29,6 +32,8 @@ log = logging.getLogger("pgregent")
 COPY_FILE = "dynamic.json"
 STANDBY_CLUSTER = "standby_cluster"
 READ_AGAIN_S = 0.5
+APPLY_S = 900.0
+"""Seconds after which applying a change counts as hanging."""
 CAS_ATTEMPTS = 3
 """More than one, because in ZooKeeper the first write to a key that Patroni created conflicts."""
 
@@ -65,6 +70,7 @@ class DynamicConfig:
         self._copy = state_dir / COPY_FILE
         self._text = document(bootstrap)
         self._copy_lock = asyncio.Lock()
+        self._copy_is_outdated = asyncio.Event()
         self.current = bootstrap
 
     def for_running_agent(
@@ -85,6 +91,7 @@ class DynamicConfig:
             on_saved=on_saved,
         )
         made._text = self._text
+        made._copy_is_outdated = self._copy_is_outdated
         return made
 
     @property
@@ -202,35 +209,51 @@ class DynamicConfig:
         await self._save_copy(text)
         return loaded.dcs
 
-    async def watch(self, on_change: Check) -> None:
-        """Until cancelled, call `on_change` with each changed configuration, and store the last one
-        again if the DCS has lost it."""
+    def start(self, runner: Runner, on_change: Check, *, is_dcs_down: Callable[[], bool]) -> None:
+        """Call `on_change` with each changed configuration, and store the last one again if the DCS
+        has lost it. The owner of `on_change` reports its errors."""
+        name = "the dynamic configuration"
+        reading = runner.add(
+            Plan(name=f"reading {name}", backoff=NO_PAUSES, is_excused=is_dcs_down)
+        )
+        applying = runner.add(Plan(name=f"applying {name}", time_limit=APPLY_S, is_retried=False))
+        runner.keep_running(f"watching {name}", partial(self._watch, on_change, reading, applying))
+        saving = Plan(name=f"saving the local copy of {name}")
+        runner.repeat(saving, self._save_outdated_copy, self._copy_is_outdated.wait)
+
+    async def _watch(self, on_change: Check, reading: Work, applying: Work) -> None:
         last_seen = self._text
         async for _ in self._dcs.watch(self._key):
-            try:
-                text = await self._read_with_retry()
-                if text == last_seen:
-                    continue
+            text = await self._read_with_retry(reading)
+            if text != last_seen:
                 last_seen = text
-                loaded = await run_in_parse_thread(parse_stored, text, f"the DCS key {self._key}")
-                await on_change(loaded.dcs)
-                for warning in loaded.warnings:
-                    log.warning("%s", warning)
-                self.current = loaded.dcs
-                await self._save_copy(text)
-            except Unavailable as error:
-                log.error("could not apply the changed dynamic configuration: %s", error)
-            except Refused as error:
-                log.error("ignoring an invalid change to the dynamic configuration: %s", error)
+                await applying.run(partial(self._apply, text, on_change))
 
-    async def _read_with_retry(self) -> str:
+    async def _apply(self, text: str, on_change: Check) -> None:
+        """Raises Refused for an invalid configuration, and ReportedElsewhere."""
+        loaded = await run_in_parse_thread(parse_stored, text, f"the DCS key {self._key}")
+        try:
+            await on_change(loaded.dcs)
+        except (Refused, Unavailable) as error:
+            log.error("could not apply the changed dynamic configuration: %s", error)
+            raise ReportedElsewhere(error) from error
+        for warning in loaded.warnings:
+            log.warning("%s", warning)
+        self.current = loaded.dcs
+        await self._save_copy(text)
+
+    async def _read_with_retry(self, reading: Work) -> str:
         """A watch reports a change only once, even if the read after it is throttled or fails."""
+        found: list[str] = []
+
+        async def read() -> None:
+            found.append(await self._read_or_create(self._text, str(self._copy)))
+
         while True:
-            try:
-                return await self._read_or_create(self._text, str(self._copy))
-            except Unavailable as error:
-                log.debug("could not read the dynamic configuration: %s", error)
-                await asyncio.sleep(READ_AGAIN_S)
+            await reading.run(read)
+            if found:
+                return found[0]
+            await asyncio.sleep(READ_AGAIN_S)
 
     async def _read_or_create(self, ours: str, where: str) -> str:
         """Return the text in the DCS. If there is none, first store `ours`, read from `where`."""
@@ -253,9 +276,18 @@ class DynamicConfig:
         async with self._copy_lock:
             try:
                 await asyncio.to_thread(write_file, self._copy, text)
+                self._copy_is_outdated.clear()
             except Refused as error:
+                self._copy_is_outdated.set()
                 log.warning("could not save the local copy of the dynamic configuration: %s", error)
             await self._on_saved()
+
+    async def _save_outdated_copy(self) -> None:
+        """Raises Refused."""
+        async with self._copy_lock:
+            if self._copy_is_outdated.is_set():
+                await asyncio.to_thread(write_file, self._copy, self._text)
+                self._copy_is_outdated.clear()
 
 
 def _read_copy(*paths: Path | None) -> tuple[str, str] | None:

@@ -3,6 +3,7 @@
 import asyncio
 import contextlib
 import logging
+import math
 from collections.abc import Callable, Coroutine, Mapping
 
 from pgregent.core.effects import (
@@ -72,6 +73,8 @@ from pgregent.core.state import State
 from pgregent.core.synchronous.sync_sets import placeholder_names, synchronous_standby_names
 from pgregent.core.types.record import Record
 from pgregent.core.types.register import Incarnation, SyncSet
+from pgregent.periodic.tasks import HANGS_AFTER_S, report_failure, start_task
+from pgregent.periodic.work import EXPECTED_ERRORS
 from pgregent.ports.clock import Clock
 from pgregent.ports.postgres import Answer, Donor, PostgresServer, Upgrades, Upstream
 
@@ -81,11 +84,9 @@ _NEEDS_NO_OBSERVATION = (Seal, CatchUp, CompleteWal, Follow, Promote, ApplySyncS
 """After these effects, the result tells the core enough about the server."""
 
 
-def _log_if_bug(effect: object, error: Exception) -> None:
-    if not isinstance(error, Refused | Unavailable | OSError):
-        log.error(
-            "internal error in %s: please report this bug", type(effect).__name__, exc_info=error
-        )
+def _report_if_bug(effect: object, error: Exception) -> None:
+    if not isinstance(error, EXPECTED_ERRORS):
+        report_failure(f"the action {type(effect).__name__}", error)
 
 
 class Executor:
@@ -135,9 +136,10 @@ class Executor:
             case EndWalsender():
                 spawn(self._others, self._end_walsender(effect))
             case Deadline():
-                spawn(self._others, self._set_deadline(effect))
+                # If a renewal hangs, the lease ends, which is reported.
+                spawn(self._others, self._set_deadline(effect), hangs_after=math.inf)
             case Suspend():
-                spawn(self._others, self._suspend(effect))
+                spawn(self._others, self._suspend(effect), hangs_after=math.inf)
             case Probe():
                 spawn(self._others, self._probe(effect))
             case FindLosses():
@@ -157,7 +159,7 @@ class Executor:
     def _replace(self, kind: type | None, work: Coroutine[None, None, None]) -> None:
         if kind in self._latest:
             self._latest[kind].cancel()
-        self._latest[kind] = asyncio.create_task(work)
+        self._latest[kind] = start_task(_task_name(work), work, hangs_after=math.inf)
 
     async def wait_until_idle(self, timeout: float) -> None:
         """Wait for up to `timeout` seconds until no PostgreSQL effect is in progress."""
@@ -340,14 +342,14 @@ class Executor:
             await self._server.keep_slots(effect.members, effect.downstreams, cascading, primary)
         except Exception as error:
             log.warning("could not update the members' replication slots: %s", error)
-            _log_if_bug(effect, error)
+            _report_if_bug(effect, error)
 
     async def _end_walsender(self, effect: EndWalsender) -> None:
         try:
             await self._server.end_walsender(effect.member, effect.pid, effect.flush_lsn)
         except Exception as error:
             log.warning("could not end the stale walsender of %s: %s", effect.member, error)
-            _log_if_bug(effect, error)
+            _report_if_bug(effect, error)
 
     async def _set_deadline(self, effect: Deadline) -> None:
         asked_at = self._clock.now()
@@ -355,7 +357,7 @@ class Executor:
             await self._server.set_deadline(effect.at, effect.grace)
             self._post(DeadlineConfirmed(at=effect.at, asked_at=asked_at))
         except Exception as error:
-            _log_if_bug(effect, error)
+            _report_if_bug(effect, error)
             self._warn_if_running(
                 f"could not extend the primary's lease, so it may be stopped soon: {error}"
             )
@@ -365,7 +367,7 @@ class Executor:
             if await self._server.suspend_at(effect.at):
                 self._post(SuspendConfirmed(effect))
         except Exception as error:
-            _log_if_bug(effect, error)
+            _report_if_bug(effect, error)
             self._warn_if_running(f"could not renew the primary's short lease: {error}")
 
     def _warn_if_running(self, message: str) -> None:
@@ -394,8 +396,9 @@ class Executor:
         try:
             if record is not None and record.host:
                 answer = await self._server.probe(record.host, record.port)
-        except Exception:
-            log.exception("could not probe %s", effect.name)
+        except Exception as error:
+            log.warning("could not probe %s: %s", effect.name, error)
+            _report_if_bug(effect, error)
         refused = answer is Answer.REFUSED
         self._post(
             Probed(
@@ -407,11 +410,20 @@ class Executor:
         )
 
 
-def spawn(tasks: set[asyncio.Task[None]], work: Coroutine[None, None, None]) -> None:
-    """Run `work` in a task, and keep the task in `tasks` until it ends."""
-    task = asyncio.create_task(work)
+def spawn(
+    tasks: set[asyncio.Task[None]],
+    work: Coroutine[None, None, None],
+    *,
+    hangs_after: float = HANGS_AFTER_S,
+) -> None:
+    """Run `work` with `start_task`, and keep the task in `tasks` until it ends."""
+    task = start_task(_task_name(work), work, hangs_after=hangs_after)
     tasks.add(task)
     task.add_done_callback(tasks.discard)
+
+
+def _task_name(work: Coroutine[None, None, None]) -> str:
+    return f"the task {work.__qualname__}"
 
 
 def _names(sync_set: SyncSet | None) -> tuple[str, ...]:

@@ -25,6 +25,7 @@ from pgregent.core.routing.route_reports import (
 )
 from pgregent.core.types.gate_status import GateStatus
 from pgregent.core.types.record import Record
+from pgregent.periodic.runner import Runner
 
 MAX_GATES = 500
 KEEP_ALIVE_S = 1.0
@@ -72,6 +73,9 @@ class RouteStream:
             self._due_at = now + KEEP_ALIVE_S
             self._due.set()
         self._urgent = urgent
+
+    def start(self, runner: Runner) -> None:
+        runner.keep_running("sending routes to gates", self.run)
 
     async def run(self) -> None:
         """Send the lines until cancelled, and then end all streams."""

@@ -124,7 +124,7 @@ def _work_lines(listed: Mapping[str, Sequence[WorkStatus]]) -> Iterator[str]:
         if not own:
             yield "  unknown: its agent does not answer, or is of an older release"
         for one in own:
-            last = "no turn has ended yet"
+            last = f"failed: {one.error}" if one.error else "no turn has ended yet"
             if one.ended_ago is not None:
                 result = f"failed: {one.error}" if one.error else "succeeded"
                 last = f"{one.ended_ago:.0f} s ago, a turn of {one.took:.2f} s {result}"

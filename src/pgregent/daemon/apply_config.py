@@ -81,6 +81,8 @@ class RunningMember:
         # Some keys keep their old values until the agent restarts: check the mix that will be used.
         await check_files(server.config.with_reloadable(changed))
         reconfigure = partial(server.reconfigure, changed)
+        if files:
+            self.callbacks.forget_failures()
         return partial(self.callbacks.reload, config.postgresql.callbacks, reconfigure)
 
     async def pending_restart(self) -> Pending:

@@ -170,7 +170,7 @@ async def serve(
     gates = RouteStream(node)
     access = build_access(config, agent, key, [a.host for a in config.pgregent.peers.values()])
     port_tls = server_context(config.restapi)
-    callbacks = Callbacks(state, config.scope, config.postgresql.callbacks)
+    callbacks = Callbacks(state, config.scope, config.postgresql.callbacks, runner)
     member = RunningMember(node, access, key, (port_tls, tls), server, callbacks)
     member.apply(config, dynamic_config.current)
     reload = Reload(config, dynamic_config.current, load_config, member)
@@ -249,14 +249,11 @@ async def serve(
     )
     await asyncio.gather(channel.start(), introducer.start())
     _handle_signals(agent, reload)
-    for name, task in {
-        "watching the dynamic configuration": partial(dynamic_config.watch, reload.apply_dynamic),
-        "running the callbacks": partial(callbacks.run, agent.unsettled),
-        "sending routes to gates": gates.run,
-    }.items():
-        runner.keep_running(name, task)
+    dynamic_config.start(runner, reload.apply_dynamic, is_dcs_down=lambda: not state.dcs.ok)
+    runner.keep_running("running the callbacks", partial(callbacks.run, agent.unsettled))
     reload.start(runner, is_server_down=lambda: not state.running)
     for part in (
+        gates,
         restarts,
         failover,
         site,
@@ -293,6 +290,7 @@ async def _run(
     *,
     closers: Sequence[Callable[[], Awaitable[object]]],
 ) -> None:
+    runner.report_failed_tasks()
     try:
         await agent.run()
         await agent.dcs.flush_member_key()

@@ -3,16 +3,20 @@
 import asyncio
 import math
 from collections.abc import Callable
+from typing import Any
 
 from pgregent.core.errors import Bug
 from pgregent.core.types.observation import Problem
 from pgregent.core.types.problem_kinds import WORK_FAILING
 from pgregent.periodic.status import WorkStatus
+from pgregent.periodic.tasks import FAILED_WORK
 from pgregent.periodic.work import NO_PAUSES, USUAL_PAUSES, Plan, Turn, Work
 from pgregent.utilities.asyncio_tasks import aligned
 
 STEADY_S = 60.0
 """Seconds for which a lasting task has to run again, until its earlier end is forgotten."""
+FAILED_TASK_S = 3600.0
+"""Seconds for which the failure of a single task is reported."""
 END_S = 0.5
 """Seconds for which an agent that exits waits for its cancelled work."""
 
@@ -46,6 +50,24 @@ class Runner:
             raise Bug("the task has ended")
 
         work = self.repeat(Plan(name=name, time_limit=math.inf, report_after=0.0), turn)
+
+    def report_failed_tasks(self) -> None:
+        """Make findings of what `tasks` reports in this event loop."""
+        failed: dict[str, tuple[Work, asyncio.TimerHandle]] = {}
+
+        def handle(loop: asyncio.AbstractEventLoop, context: dict[str, Any]) -> None:
+            if (name := context.get(FAILED_WORK)) is None:
+                loop.default_exception_handler(context)
+                return
+            if name in failed:
+                work, timer = failed[name]
+                timer.cancel()
+            else:
+                work = self.add(Plan(name=name, is_retried=False))
+            work.note_result(context["exception"])
+            failed[name] = work, loop.call_later(FAILED_TASK_S, work.cancel)
+
+        asyncio.get_running_loop().set_exception_handler(handle)
 
     def at_end(self, callback: Callable[[], None]) -> None:
         self._at_end.append(callback)

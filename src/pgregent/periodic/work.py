@@ -3,7 +3,8 @@
 import asyncio
 import logging
 import math
-from collections.abc import Awaitable, Callable
+from collections.abc import Awaitable, Callable, Generator
+from contextlib import contextmanager
 from dataclasses import dataclass
 from functools import partial
 from typing import ParamSpec
@@ -27,6 +28,10 @@ Turn = Callable[[], Awaitable[object]]
 log = logging.getLogger("pgregent")
 
 
+class ReportedElsewhere(Exception):
+    """A turn has failed, but another finding reports that if it lasts. No pause follows."""
+
+
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Plan:
     """All times are seconds. A turn fails by raising an exception."""
@@ -42,6 +47,8 @@ class Plan:
     """After a failure, these pauses take the place of the interval."""
     report_after: float = 300.0
     """How long the work has to keep failing until that is reported. A bug is reported at once."""
+    is_retried: bool = True
+    """If False, the first failure is reported, and no pause follows it."""
     has_own_finding: bool = False
     """True if the owner reports the failures that are no bugs."""
     is_excused: Callable[[], bool] = bool
@@ -54,7 +61,7 @@ class Work:
     def __init__(self, plan: Plan) -> None:
         self.plan = plan
         self._task: asyncio.Task[None] | None = None
-        self._attempts = Attempts(plan.backoff)
+        self._attempts = Attempts(plan.backoff if plan.is_retried else NO_PAUSES)
         self._started_at = -math.inf
         self._not_before: float | None = None
         self._active_at: float | None = None
@@ -112,6 +119,21 @@ class Work:
         if self._task is not None and self.is_running:
             await self._task
 
+    @contextmanager
+    def attempt(self) -> Generator[None]:
+        """For a turn that is a loop: record one round like a turn, and suppress its exception."""
+        began = now()
+        failure: Exception | None = None
+        try:
+            yield
+        except Exception as error:
+            if asyncio.current_task() is not self._task:
+                raise  # A failing clean-up has hidden the cancellation.
+            failure = error
+        self._ended = now(), now() - began
+        self.note_progress()
+        self.note_result(failure)
+
     def note_progress(self) -> None:
         """Count the running turn's time limit from now."""
         if self.is_running:
@@ -137,6 +159,8 @@ class Work:
         if self._task is not None:
             self._task.cancel()
         self._task = self._active_at = self._not_before = None
+        if not self.plan.is_retried:
+            self._logged = None
         self._started_at = -math.inf
         self.forget_failures()
 
@@ -162,7 +186,7 @@ class Work:
                 log.info("%s works again", self.plan.name)
                 self._logged = None
             self.forget_failures()
-        elif isinstance(error, Unavailable) and self.plan.is_excused():
+        elif self._is_excused(error):
             self.forget_failures()
             self._excuse = shortened(str(error))
         else:
@@ -174,6 +198,11 @@ class Work:
             self._attempts.note_failure(text)
             self._log_failure(error)
 
+    def _is_excused(self, error: Exception) -> bool:
+        if isinstance(error, Unavailable):
+            return self.plan.is_excused()
+        return isinstance(error, ReportedElsewhere)
+
     def _log_failure(self, error: Exception) -> None:
         """The same failure is logged once, and once more when it is reported."""
         level = logging.WARNING if self._is_reported else logging.INFO
@@ -182,13 +211,13 @@ class Work:
         if (level, text) != self._logged:
             self._logged = level, text
             cause = error if self._has_bug else None
-            log.log(
-                level, "%s has failed, and is retried: %s", self.plan.name, text, exc_info=cause
-            )
+            failed = "has failed, and is retried" if self.plan.is_retried else "has failed"
+            log.log(level, "%s %s: %s", self.plan.name, failed, text, exc_info=cause)
 
     @property
     def _is_reported(self) -> bool:
-        return self._has_bug or self._attempts.has_failed_for(self.plan.report_after)
+        after = self.plan.report_after if self.plan.is_retried else 0.0
+        return self._has_bug or self._attempts.has_failed_for(after)
 
     @property
     def _hangs(self) -> bool:
@@ -202,7 +231,8 @@ class Work:
             limit = time_limit(self.plan.time_limit)
             return f"{self.plan.name} hangs: it has made no progress for over {limit:g} s"
         if self._is_reported:
-            return f"{self.plan.name} keeps failing: {self._attempts.report}"
+            failed = "keeps failing" if self.plan.is_retried else "has failed"
+            return f"{self.plan.name} {failed}: {self._attempts.report}"
         return ""
 
     @property

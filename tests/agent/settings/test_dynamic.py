@@ -16,7 +16,9 @@ from pgregent.agent.dynamic_config import COPY_FILE, DynamicConfig, merge_patch
 from pgregent.config.dynamic import Dcs as Dynamic
 from pgregent.config.load import parse_dynamic
 from pgregent.core.errors import Refused, Unavailable
+from pgregent.periodic.runner import Runner
 from pgregent.ports.dcs import Dcs, Versioned
+from tests.rigs.background_work import findings, report_at_once, status_of
 from tests.rigs.dcs.memory_dcs import MemoryDcs
 from tests.rigs.waiting import eventually
 
@@ -67,7 +69,9 @@ async def put(dcs: Dcs, text: str) -> None:
 
 
 @asynccontextmanager
-async def watched(config: DynamicConfig) -> AsyncIterator[list[Dynamic]]:
+async def watched(
+    config: DynamicConfig, runner: Runner | None = None, *, is_dcs_down: bool = False
+) -> AsyncIterator[list[Dynamic]]:
     """Watch the configuration, and yield the list of the changes that were applied."""
     applied: list[Dynamic] = []
 
@@ -76,12 +80,14 @@ async def watched(config: DynamicConfig) -> AsyncIterator[list[Dynamic]]:
             raise Refused("it cannot be used")
         applied.append(dynamic)
 
-    task = asyncio.create_task(config.watch(use))
+    runner = runner or Runner()
+    config.start(runner, use, is_dcs_down=lambda: is_dcs_down)
+    report_at_once(runner)
     try:
         yield applied
-        assert not task.done()
+        assert status_of(runner, "watching").state == "running"
     finally:
-        task.cancel()
+        await runner.end()
 
 
 # --- who stores it, and what counts --------------------------------------------------------------
@@ -311,33 +317,51 @@ async def test_a_change_is_used_and_kept(dcs: LocalDcs, away: MemoryDcs, tmp_pat
 
 
 @pytest.mark.parametrize("wrong", [WRONG, "{", ""])
-async def test_a_wrong_change_is_an_error_and_not_kept(
-    dcs: LocalDcs, tmp_path: Path, caplog: pytest.LogCaptureFixture, wrong: str
+async def test_a_wrong_change_is_a_finding_and_not_kept(
+    dcs: LocalDcs, tmp_path: Path, wrong: str
 ) -> None:
-    config = member(dcs, tmp_path, "n1")
+    config, runner = member(dcs, tmp_path, "n1"), Runner()
     await load(config)
-    async with watched(config) as applied:
+    async with watched(config, runner) as applied:
         await put(dcs, wrong)
-        await eventually(
-            "the error is logged", lambda: f"configuration: the DCS key {KEY}" in caplog.text
-        )
+        await eventually("it is reported", lambda: KEY in findings(runner))
         assert applied == []
         await put(dcs, THEIRS)
         copy = tmp_path / "n1" / COPY_FILE
         await eventually("it goes on", lambda: json.loads(copy.read_text()) == json.loads(THEIRS))
+        await eventually("the finding ends", lambda: not runner.problems)
     assert config.current.maximum_lag_on_failover == 222
 
 
-async def test_the_watch_outlives_an_outage(
-    away: MemoryDcs, tmp_path: Path, caplog: pytest.LogCaptureFixture
+@pytest.mark.parametrize("is_dcs_down", [True, False])
+async def test_failing_reads_are_repeated_and_reported_unless_the_dcs_is_down(
+    away: MemoryDcs, tmp_path: Path, is_dcs_down: bool
 ) -> None:
-    caplog.set_level(logging.DEBUG, "pgregent")
-    config = member(away, tmp_path, "n1")
+    config, runner = member(away, tmp_path, "n1"), Runner()
     await load(config)
-    async with watched(config):
-        await eventually("it has tried", lambda: "could not read the dynamic" in caplog.text)
+    async with watched(config, runner, is_dcs_down=is_dcs_down):
+        await eventually("it has tried", lambda: status_of(runner, "reading").error)
+        assert bool(runner.problems) != is_dcs_down
         away.set_unavailable(False)
         await stored_again(away, OURS)
+        await eventually("the finding ends", lambda: not runner.problems)
+
+
+@pytest.mark.slow
+async def test_a_copy_that_cannot_be_saved_is_reported_and_saved_later(
+    dcs: LocalDcs, tmp_path: Path
+) -> None:
+    config, runner = member(dcs, tmp_path, "n1"), Runner()
+    await load(config)
+    copy = tmp_path / "n1" / COPY_FILE
+    copy.unlink()
+    copy.mkdir()
+    async with watched(config, runner):
+        await put(dcs, THEIRS)
+        await eventually("it is reported", lambda: COPY_FILE in findings(runner))
+        copy.rmdir()
+        await eventually("the finding ends", lambda: not runner.problems)
+    assert json.loads(copy.read_text()) == json.loads(THEIRS)
 
 
 async def test_a_change_is_applied_although_the_read_after_it_fails(

@@ -17,6 +17,7 @@ from urllib.parse import urlsplit
 
 from pgregent.adapters import dns
 from pgregent.core.errors import Unavailable
+from pgregent.periodic.tasks import start_lasting_task
 from pgregent.ports.dcs import CasResult, CasUnknown, Dcs
 from pgregent.ports.time_limits import time_limit
 
@@ -145,7 +146,7 @@ class TaskWatcher(Watcher[L]):
     def start(self, link: L) -> None:
         self.stop()
         self.complete.clear()
-        self._task = asyncio.create_task(self._follow(link))
+        self._task = start_lasting_task("watching the DCS", lambda: self._follow(link))
 
     def stop(self) -> None:
         if self._task is not None:
@@ -192,7 +193,7 @@ class NetworkDcs(Dcs, Generic[L]):
         CALL_TIMEOUT_S. The timeout factor lengthens that only until every server has failed."""
         if wait_for_dns:
             await dns.resolve_first(map(host_of, self._servers))
-        self._connecting = asyncio.create_task(self._keep_connected())
+        self._connecting = start_lasting_task("connecting to the DCS", self._keep_connected)
         await self._wait_or_close(self._connected, CALL_TIMEOUT_S)
         if (longer := time_limit(CALL_TIMEOUT_S) - CALL_TIMEOUT_S) > 0:
             await self._wait_or_close(self._tried_all, longer)

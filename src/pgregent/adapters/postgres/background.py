@@ -1,7 +1,6 @@
 """Background tasks that support a member's server, and are cancelled when it stops."""
 
 import asyncio
-import contextlib
 import logging
 import math
 
@@ -20,7 +19,7 @@ from pgregent.core.errors import Refused, Unavailable
 from pgregent.core.types.observation import NEEDS_CLONE, Divergence, PgState, Postgres, Problem
 from pgregent.core.types.register import Position
 from pgregent.periodic.runner import Runner
-from pgregent.periodic.work import Plan
+from pgregent.periodic.work import Plan, ReportedElsewhere
 from pgregent.ports.postgres import Upstream
 from pgregent.utilities.asyncio_tasks import FileRunner, now
 
@@ -41,7 +40,13 @@ class BackgroundTasks:
     def __init__(self, observer: Observer, runner: Runner, files: FileRunner) -> None:
         self._observer = observer
         self._files = files
-        self._restoring = runner.add(Plan(name="restoring WAL for a standby", time_limit=math.inf))
+        self._restoring = runner.add(
+            Plan(
+                name="restoring WAL for a standby",
+                time_limit=math.inf,
+                backoff=Backoff(first=COMPARE_AFTER, limit=COMPARE_AFTER),
+            )
+        )
         self._wal_end_search = runner.add(
             Plan(
                 name="finding the end of WAL",
@@ -126,8 +131,10 @@ class BackgroundTasks:
         if not (config.restore_command and stalled):
             self._restoring.withdraw()
         elif self._restoring.is_due():
-            self._feeder = ArchiveRestorer(config, self._files, self._observer)
-            self._restoring.start(self._feeder.run, upstream)
+            self._feeder = ArchiveRestorer(
+                config, self._files, self._observer, on_restored=self._restoring.forget_failures
+            )
+            self._restoring.start(self._feeder.run, upstream, self._restoring)
         if config.upstream_cluster is not None:
             wait = COMPARE_EVERY if seen.streaming and self._can_follow else COMPARE_AFTER
             self._comparing.start(self._compare, config, upstream, wait)
@@ -158,10 +165,7 @@ class BackgroundTasks:
             self._record_divergence(found.diverged_at)
 
     async def _compare_with_archive(self, config: ServerConfig, end: Position) -> None:
-        with contextlib.suppress(Refused):
-            self.problems = await asyncio.to_thread(
-                upstream_archive.divergence_problems, config, end
-            )
+        self.problems = await asyncio.to_thread(upstream_archive.divergence_problems, config, end)
         await asyncio.sleep(COMPARE_EVERY)
 
     def _record_divergence(self, lsn: int, archive_failed_for: float = math.inf) -> None:
@@ -187,13 +191,21 @@ class BackgroundTasks:
             self._restoring.start(self._support_starting, config, upstream)
 
     async def _support_starting(self, config: ServerConfig, upstream: Upstream) -> None:
+        """A server that does not finish its start has a finding of its own."""
         await asyncio.sleep(COMPARE_AFTER)
-        if config.nostream and config.restore_command:
-            await self._restore_awaited(config, upstream)
-        try:
-            number = await divergence.awaited_removed_segment(config, self._observer, upstream)
-        except (Refused, Unavailable):
-            return
+        failure: Exception | None = None
+        # The second step has to run even if the first has failed: the WAL may be lost.
+        for step in (self._restore_awaited, self._restore_removed):
+            try:
+                await step(config, upstream)
+            except (Refused, Unavailable) as error:
+                failure = error
+        if failure is not None:
+            raise ReportedElsewhere(failure) from failure
+
+    async def _restore_removed(self, config: ServerConfig, upstream: Upstream) -> None:
+        """Raises Refused, Unavailable."""
+        number = await divergence.awaited_removed_segment(config, self._observer, upstream)
         if number != self._awaited and self.divergence and self.divergence.lsn == NEEDS_CLONE:
             self.divergence = None
         if number is None:
@@ -209,15 +221,17 @@ class BackgroundTasks:
                 )
         except (Refused, Unavailable) as error:
             self._warn(f"{upstream.name} has removed WAL that this standby needs: {error}")
+            raise
 
     async def _restore_awaited(self, config: ServerConfig, upstream: Upstream) -> None:
         """A nostream standby also needs the archive for WAL that its upstream still has. That may
-        not be archived yet."""
-        with contextlib.suppress(Refused, Unavailable):
-            if (number := await divergence.awaited_segment(config, self._observer)) is not None:
-                await catch_up_from_archive.restore_during_startup(
-                    config, self._files, self._observer, upstream, number
-                )
+        not be archived yet. Raises Refused, Unavailable."""
+        if not (config.nostream and config.restore_command):
+            return
+        if (number := await divergence.awaited_segment(config, self._observer)) is not None:
+            await catch_up_from_archive.restore_during_startup(
+                config, self._files, self._observer, upstream, number
+            )
 
     def _warn(self, text: str) -> None:
         if text != self._last_warning:

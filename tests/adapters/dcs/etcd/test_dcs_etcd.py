@@ -28,6 +28,7 @@ from pgregent.agent.open_dcs import etcd_options, open_dcs
 from pgregent.config.load import check_config
 from pgregent.config.sections.etcd import Etcd3
 from pgregent.core.errors import Refused, Unavailable
+from pgregent.periodic.runner import Runner
 from pgregent.ports.dcs import CasConflict, CasDone, CasUnknown, Versioned
 from tests.adapters.dcs.dcs_faults import (
     limit_calls,
@@ -39,6 +40,7 @@ from tests.adapters.dcs.test_dcs import cas_must_succeed, next_of
 from tests.config.test_etcd_config import LOCAL
 from tests.config.test_load import MINIMAL
 from tests.rigs import timeouts
+from tests.rigs.background_work import findings, report_at_once, status_of
 from tests.rigs.dcs import etcd_servers
 from tests.rigs.dcs.etcd_servers import EtcdServer, Peers, delete_below, put, to_base64
 from tests.rigs.waiting import LIMIT_S, eventually
@@ -924,6 +926,49 @@ def test_unusable_files_are_refused(files: dict[str, str], code: str, named: str
     with pytest.raises(Refused, match=f"^etcd3.{named}.* {files[named]}") as caught:
         configured(hosts=("127.0.0.1:1",), protocol="https", **files)
     assert caught.value.code == code
+
+
+async def test_a_bug_does_not_end_the_attempts_to_connect(
+    server: EtcdServer, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    runner, connect = Runner(), Link.connect
+    runner.report_failed_tasks()
+
+    async def fail_once(_: Link) -> None:
+        monkeypatch.setattr(Link, "connect", connect)
+        raise KeyError
+
+    monkeypatch.setattr(Link, "connect", fail_once)
+    put(server, KEY, b"there")
+    async with client(server.host) as dcs:
+        assert await read_value(dcs) == b"there"
+    assert "connecting to the DCS" in findings(runner)
+
+
+async def test_a_refused_compaction_is_neither_a_success_nor_a_finding(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    """The quota has a finding of its own."""
+    for name in ("FULL", "KEEP_S", "CHECK_EVERY_S"):
+        monkeypatch.setattr(compaction, name, 0.0)
+    with etcd_servers.running() as server:
+        for _ in range(4):
+            put(server, KEY, b"x")
+        server.ask("auth/user/add", {"name": "root", "password": "secret"})
+        server.ask("auth/role/add", {"name": "root"})
+        server.ask("auth/user/grant", {"user": "root", "role": "root"})
+        server.ask("auth/enable", {})
+        options = EtcdOptions(hosts=(server.host,))
+        compactor, runner = compaction.Compactor(options), Runner()
+        await compactor.check()
+        for _ in range(3):
+            with pytest.raises(Refused, match="was not compacted"):
+                await compactor.check()
+        compactor.start(runner)
+        report_at_once(runner)
+        await eventually("it fails", lambda: status_of(runner, "compacting").error)
+        assert not runner.problems
+        await runner.end()
 
 
 async def test_a_small_etcd_never_fills(

@@ -12,6 +12,7 @@ from pgregent.adapters.postgres.server import LocalServer
 from pgregent.core.types.observation import PgState
 from pgregent.core.types.register import Position
 from pgregent.utilities.atomic_files import write_file
+from tests.rigs.background_work import findings, report_at_once, status_of
 from tests.rigs.postgresql import pg
 from tests.rigs.postgresql.members import NOBODY, SMALL, Members, run, shown, upstream
 from tests.rigs.postgresql.trio import any_of, label
@@ -111,6 +112,33 @@ async def test_a_nostream_standby_gets_the_wal_that_it_needs_to_open(members: Me
 
     await pg.eventually("n2 accepts connections", is_open)
     assert await rows(n2) == [1]
+
+
+async def test_a_nostream_standby_reports_a_failing_restore_command(members: Members) -> None:
+    """Like rsync, this command has an exit code of its own for a missing file."""
+    asked, broken = (members.root / "archive" / name for name in ("asked", "broken"))
+    copy = f"echo >>{asked}; test ! -e {broken} && cp {members.root}/archive/%f %p || exit 23"
+    n1, n2 = await add(members, "n1", copy), await add(members, "n2", copy)
+    await members.start_primary(n1)
+    await members.start_standby(n2, n1)
+    await n2.stop(False)
+    await n2.reconfigure(replace(n2.config, nostream=True))
+    await n2.start(label("n2"), NOBODY, upstream(n1), True, members.deadline)
+    runner = n2._runner
+    report_at_once(runner)
+
+    async def waits_for_the_next_segment() -> bool:
+        if (await n2.observe()).state is not PgState.STANDBY:
+            asked.unlink(missing_ok=True)
+        return asked.exists() and len(asked.read_text()) > 2
+
+    await pg.eventually("n2 keeps asking the archive", waits_for_the_next_segment)
+    assert not status_of(runner, "restoring WAL").error
+    broken.touch()
+    await run(n1, "CREATE TABLE public.t (t int)", "SELECT pg_switch_wal()")
+    await pg.eventually("it is reported", lambda: "restore_command" in findings(runner))
+    broken.unlink()
+    await pg.eventually("the finding ends", lambda: not findings(runner))
 
 
 async def test_a_failover_while_a_standby_reads_the_archive_loses_nothing(members: Members) -> None:

@@ -14,10 +14,12 @@ from pgregent.adapters.postgres.datadir.replacement import Replacement
 from pgregent.adapters.postgres.server_config import ServerConfig
 from pgregent.adapters.postgres.storage import suspects
 from pgregent.core.errors import Refused
+from pgregent.periodic.runner import Runner
 from pgregent.ports.postgres import ReplicaMethod, Upstream
 from pgregent.utilities import state_files
 from tests.adapters.postgres.storage import layout
 from tests.adapters.postgres.storage.layout import write
+from tests.rigs.background_work import findings
 from tests.rigs.postgresql.pg import small_disk
 from tests.rigs.refusals import refused
 from tests.rigs.waiting import eventually
@@ -145,6 +147,19 @@ async def test_old_directories_are_reported_and_go_each_time_that_new_data_has_w
         await replacement.confirm_working(config)
         await eventually("one is left", lambda: len(list(tmp_path.glob("main.aside-*"))) == 1)
         assert aside.exists()
+
+
+async def test_an_old_directory_that_cannot_be_removed_is_a_finding(
+    config: ServerConfig, tmp_path: Path
+) -> None:
+    runner = Runner()
+    runner.report_failed_tasks()
+    write(tmp_path / "main.aside-0")
+    for number in (1, 2):
+        write(tmp_path / f"main.aside-{number}/PG_VERSION")
+    await Replacement(asyncio.to_thread, lambda *_: None).confirm_working(config)
+    await eventually("it is reported", lambda: "main.aside-0" in findings(runner))
+    assert not (tmp_path / "main.aside-1").exists()
 
 
 @pytest.mark.needs("root")

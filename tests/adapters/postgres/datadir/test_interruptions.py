@@ -68,10 +68,7 @@ def test_the_old_directory_is_out_of_the_way_on_disk_before_the_new_one_moves(
 
 
 def test_an_old_directory_that_cannot_be_removed_is_named_and_holds_up_no_other(
-    config: ServerConfig,
-    tmp_path: Path,
-    monkeypatch: pytest.MonkeyPatch,
-    caplog: pytest.LogCaptureFixture,
+    config: ServerConfig, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     asides = [write(tmp_path / f"main.aside-{n}/PG_VERSION").parent for n in range(3)]
 
@@ -81,9 +78,9 @@ def test_an_old_directory_that_cannot_be_removed_is_named_and_holds_up_no_other(
         shutil.rmtree(aside)
 
     monkeypatch.setattr(tablespaces, "remove_old_data_dir", remove)
-    swap.remove_older_asides(config)
+    with refused("", asides[0].name):
+        swap.remove_older_asides(config)
     assert [aside.exists() for aside in asides] == [True, False, True]
-    assert str(asides[0]) in caplog.text
 
 
 async def test_a_former_primary_without_its_wal_disk_is_known_to_have_diverged(

@@ -19,6 +19,7 @@ from pgregent.adapters.postgres.server import LocalServer
 from pgregent.core.errors import Unavailable
 from pgregent.periodic.runner import Runner
 from tests.adapters.postgres.health.test_liveness import error, fake_server
+from tests.rigs.background_work import report_at_once, status_of
 from tests.rigs.postgresql import pg
 from tests.rigs.postgresql.members import SMALL, Members, run
 
@@ -79,6 +80,22 @@ async def test_a_fault_is_found_with_every_way_to_log_in(members: Members) -> No
         await run(server, f"ALTER ROLE {role.user} SET session_preload_libraries = 'missing'")
         fault = (await after_login(server, role)).session_fault
         assert fault is not None and "missing" in fault.text and not fault.restart_helps, role
+
+
+async def test_a_rejected_login_check_has_not_succeeded(members: Members) -> None:
+    server = await members.add("n1")
+    await members.start_primary(server)
+    await server.admit()
+    runner = server._runner
+    report_at_once(runner)
+    await run(server, f"ALTER ROLE {server.config.superuser.user} NOLOGIN")
+
+    async def has_failed() -> bool:
+        await server.observe()
+        return bool(status_of(runner, "a login to this server").error)
+
+    await pg.eventually("the check fails", has_failed)
+    assert not any("login to this" in problem.text for problem in runner.problems)
 
 
 @pytest.mark.needs("openssl")

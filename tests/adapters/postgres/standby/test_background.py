@@ -1,6 +1,8 @@
 """Tests when the agent compares a member of a standby cluster with the upstream cluster."""
 
 import asyncio
+from pathlib import Path
+from types import SimpleNamespace
 from typing import Any, cast
 
 import pytest
@@ -9,9 +11,12 @@ from pgregent.adapters.postgres import background
 from pgregent.adapters.postgres.server_config import ServerConfig
 from pgregent.adapters.postgres.standby import divergence
 from pgregent.core.types.observation import PgState, Postgres
+from pgregent.core.types.register import Position
 from pgregent.core.wal.divergence import diverged_at
 from pgregent.periodic.runner import Runner
 from pgregent.ports.postgres import Upstream
+from tests.rigs.background_work import findings, report_at_once
+from tests.rigs.waiting import eventually
 
 UPSTREAM = Upstream(name="the upstream cluster", host="db1", port=5432)
 
@@ -65,4 +70,16 @@ async def test_single_comparison_does_not_trigger_reclone(monkeypatch: pytest.Mo
         await asyncio.sleep(0)
         assert diverged_at(Postgres(divergence=work.divergence)) == 0
     assert next(answers, None) is None
+    work.cancel_all()
+
+
+async def test_a_history_file_that_cannot_be_compared_is_a_finding(tmp_path: Path) -> None:
+    (tmp_path / "pg_wal" / "00000002.history").mkdir(parents=True)
+    config = SimpleNamespace(upstream_cluster=UPSTREAM, restore_command="", data_dir=tmp_path)
+    runner = Runner()
+    work = background.BackgroundTasks(cast(Any, None), runner, cast(Any, no_files))
+    report_at_once(runner)
+    seen = Postgres(PgState.STANDBY, Position(1, 4711))
+    work.start_due_tasks(cast(Any, config), seen, Upstream(name="the archive", host="", port=0))
+    await eventually("it is reported", lambda: "00000002.history" in findings(runner))
     work.cancel_all()

@@ -3,6 +3,9 @@
 Compaction discards the history of all keys, also those of etcd's other users. So it is a last
 resort: only near the quota, only of the older half of the revisions, and never of recent ones. etcd
 reuses the freed space. Its file is not defragmented, which would block the member.
+
+A failure is no finding of its own. It does no harm while etcd has room, and `dcs_quota` says when
+it has little.
 """
 
 import logging
@@ -13,7 +16,8 @@ from pgregent.adapters.dcs.etcd import metrics
 from pgregent.adapters.dcs.etcd.connection import Link
 from pgregent.adapters.dcs.etcd.options import EtcdOptions
 from pgregent.adapters.dcs.network import CALL_TIMEOUT_S, OutcomeUnknown
-from pgregent.core.errors import Unavailable
+from pgregent.core.backoff import Backoff
+from pgregent.core.errors import Refused, Unavailable
 from pgregent.periodic.runner import Runner
 from pgregent.periodic.work import Plan
 from pgregent.ports.time_limits import time_limit
@@ -49,36 +53,46 @@ class Compactor:
         """The first report of a full database since the last compaction."""
         self._compacted = 0
         """A revision that is known to be compacted. After a restart, etcd may report none."""
-        self._warning = ""
+        self._refusal = ""
+        """Why the last attempt has failed, as long as etcd is full and nobody has compacted it."""
 
     def start(self, runner: Runner) -> None:
-        plan = Plan(name="compacting a full etcd", interval=CHECK_EVERY_S, delay=CHECK_EVERY_S)
+        plan = Plan(
+            name="compacting a full etcd",
+            interval=CHECK_EVERY_S,
+            delay=CHECK_EVERY_S,
+            backoff=Backoff(first=CHECK_EVERY_S, limit=CHECK_EVERY_S),
+            has_own_finding=True,
+        )
         runner.repeat(plan, self.check)
 
     async def check(self) -> None:
-        """Compact if that is due, and log what was done or refused."""
+        """Compact if that is due. Raises Refused, also between two attempts, and Unavailable."""
         usage = await self._read_usage()
         first = self._first
-        if usage is None:
-            return
         if usage.share < FULL:
             self._first = None
             self._compacted = 0
-            self._warning = ""
-        elif first is None or usage.compacted != first.compacted or usage.revision < first.revision:
+            self._refusal = ""
+        elif first is None:
             self._first = usage
+        elif usage.compacted != first.compacted or usage.revision < first.revision:
+            self._first = usage
+            self._refusal = ""
         elif usage.at - first.at >= KEEP_S:
             self._first = None
-            await self._compact(usage, first.revision)
+            self._refusal = await self._compact(usage, first.revision)
+        if self._refusal:
+            raise Refused(f"etcd uses over {FULL:.0%} of its quota, and {self._refusal}")
 
-    async def _read_usage(self) -> Usage | None:
-        """Ask the first member that answers: all have the same keys."""
-        why = ""
+    async def _read_usage(self) -> Usage:
+        """Ask the first member that answers: all have the same keys. Raises Unavailable."""
+        why = "no member has sent its metrics"
         for url in self._options.urls:
             try:
                 text = await metrics.read(url, self._options.tls)
             except metrics.ERRORS:
-                continue  # The agent reports an unreachable DCS.
+                continue
             try:
                 names = (_IN_USE, metrics.QUOTA, _REVISION, _COMPACTED)
                 used, quota, revision, compacted = (metrics.value(text, name) for name in names)
@@ -92,27 +106,22 @@ class Compactor:
                 revision=revision,
                 compacted=compacted,
             )
-        if why:
-            self._warn(f"cannot tell whether etcd fills up ({why})")
-        return None
+        raise Unavailable("dcs", f"cannot tell whether etcd fills up ({why})")
 
-    async def _compact(self, usage: Usage, newest: int) -> None:
+    async def _compact(self, usage: Usage, newest: int) -> str:
+        """Return why etcd is not compacted; empty if it is."""
         oldest = max(usage.compacted, self._compacted)
         revision = min(newest, (oldest + usage.revision) // 2)
         if revision <= oldest:
             self._compacted = 0
-            self._warn(f"etcd uses over {FULL:.0%} of its quota, and has no history to compact")
-            return
+            return "has no history to compact"
         try:
             await self._request(usage.url, revision)
         except (OutcomeUnknown, Unavailable) as error:
-            if "has been compacted" in str(error):
-                self._compacted = revision
-            else:
-                self._warn(
-                    f"etcd uses over {FULL:.0%} of its quota, and was not compacted: {error}"
-                )
-            return
+            if "has been compacted" not in str(error):
+                return f"was not compacted: {error}"
+            self._compacted = revision
+            return ""
         self._compacted = revision
         log.warning(
             "etcd used %.0f%% of its quota: compacted the history of all its keys up to revision "
@@ -121,6 +130,7 @@ class Compactor:
             revision,
             usage.revision,
         )
+        return ""
 
     async def _request(self, url: str, revision: int) -> None:
         """Use a connection of its own, which an error may end."""
@@ -131,8 +141,3 @@ class Compactor:
             await link.request("kv/compaction", {"revision": str(revision)}, deadline)
         finally:
             await link.close()
-
-    def _warn(self, text: str) -> None:
-        if text != self._warning:
-            self._warning = text
-            log.warning("%s; see docs/troubleshooting.md#the-dcs-refuses-writes", text)

@@ -14,6 +14,7 @@ from pgregent.adapters.dcs.kubernetes.connection import THROTTLED_S, Link
 from pgregent.adapters.dcs.network import CALL_TIMEOUT_S, OutcomeUnknown
 from pgregent.adapters.dcs.versions import is_under
 from pgregent.core.errors import Unavailable
+from pgregent.periodic.tasks import start_lasting_task
 from pgregent.ports.time_limits import time_limit
 
 STREAM_S = 10
@@ -35,7 +36,7 @@ class Feed:
         self._watchers.add(watcher)
         if link is not self._link:
             self._stop()
-            self._task = asyncio.create_task(self._follow(link))
+            self._task = start_lasting_task("watching the DCS", lambda: self._follow(link))
             self._link = link
         elif self._revisions is not None:
             watcher.complete.set()

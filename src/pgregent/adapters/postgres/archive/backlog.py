@@ -18,7 +18,7 @@ from pgregent.adapters.postgres.queries import archive as archive_queries
 from pgregent.adapters.postgres.server_config import ServerConfig
 from pgregent.core.backoff import Backoff
 from pgregent.core.errors import Refused, Unavailable
-from pgregent.utilities.repeated_work import Attempts
+from pgregent.periodic.work import Work
 
 PAUSES = Backoff(first=5.0, limit=60.0, steady=6)
 """After a round with a failure."""
@@ -28,25 +28,23 @@ MAX_FAILURES = 3
 Connection = Callable[[], AbstractAsyncContextManager[sql.Connection]]
 
 
-async def archive(config: ServerConfig, connection: Connection, attempts: Attempts) -> None:
+async def archive(config: ServerConfig, connection: Connection, work: Work) -> None:
     """Run archive_command for each .ready file, until none is left or the standby is promoted."""
     failures = Counter[str]()
     while waiting := await asyncio.to_thread(archive_status.ready_files, config):
-        tried = len(failures)
-        try:
+        with work.attempt():
             async with connection() as conn:
                 command = await archive_queries.standbys_archive_command(conn)
             if command is None:
-                break
-            # A file that is rejected because the archive has it must not block the others.
-            await _push(config, command, sorted(waiting, key=failures.__getitem__), failures)
-            attempts.reset()
-        except (Refused, Unavailable, OSError) as error:
-            if len(failures) > tried:
-                attempts.reset()  # The next round may get to files that were not tried yet.
-            attempts.note_failure(error)
-        await asyncio.sleep(max(PAUSES.first, attempts.pause_left))
-    attempts.reset()
+                return
+            tried = len(failures)
+            try:
+                # A file that is rejected because the archive has it must not block the others.
+                await _push(config, command, sorted(waiting, key=failures.__getitem__), failures)
+            finally:
+                if len(failures) > tried:
+                    work.forget_failures()  # The next round may get to files that were not tried.
+        await asyncio.sleep(max(PAUSES.first, work.pause_left))
 
 
 async def _push(

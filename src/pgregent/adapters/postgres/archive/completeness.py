@@ -31,7 +31,7 @@ from pgregent.core.types.observation import PgState, Postgres, Problem
 from pgregent.core.types.problem_kinds import ARCHIVE_FAILING
 from pgregent.core.wal.divergence import diverged_at
 from pgregent.periodic.runner import Runner
-from pgregent.periodic.work import Plan
+from pgregent.periodic.work import Plan, Work
 from pgregent.ports.postgres import FOLLOWED, ArchiveIncomplete, Upstream
 from pgregent.utilities.asyncio_tasks import FileRunner
 from pgregent.utilities.repeated_work import Attempts
@@ -82,11 +82,22 @@ class Archiving:
         self._observer = observer
         self._files = files
         self._loop: _ArchiveLoop | None = None
-        self._checking = runner.add(Plan(name="checking the WAL archive", time_limit=PASS_LIMIT))
-        self._backlog = runner.add(
-            Plan(name="archiving the WAL from its time as the primary", time_limit=math.inf)
+        self._checking = runner.add(
+            Plan(
+                name="checking the WAL archive",
+                time_limit=PASS_LIMIT,
+                backoff=PASS_PAUSES,
+                report_after=STALLED_AFTER,
+            )
         )
-        self._backlog_attempts = Attempts(backlog.PAUSES)
+        self._backlog = runner.add(
+            Plan(
+                name="archiving the WAL from its time as the primary",
+                time_limit=math.inf,
+                backoff=backlog.PAUSES,
+                report_after=STALLED_AFTER,
+            )
+        )
         self._standby = False
         self._system_id = ""
         """That of the server that has last answered; empty if its data has been replaced."""
@@ -100,8 +111,7 @@ class Archiving:
 
     @property
     def problems(self) -> tuple[Problem, ...]:
-        left = self._backlog_attempts.problems(self._backlog.plan.name, after=STALLED_AFTER)
-        return () if self._loop is None else (*self._loop.problems, *left)
+        return () if self._loop is None else self._loop.problems
 
     def before_start(self, config: ServerConfig, upstream: Upstream | None) -> None:
         """Prepare the files of a stopped server that is about to start. Blocks."""
@@ -138,7 +148,7 @@ class Archiving:
         if self._loop is None:
             self._loop = _ArchiveLoop(self._observer, self._files, config)
             delay = AFTER_PROMOTION if can_wait else 0.0
-            self._checking.start(self._loop.run, delay, self._checking.note_progress)
+            self._checking.start(self._loop.run, delay, self._checking)
         self._loop.config = config
         self._loop.upstream = upstream
         self._standby = seen.state is PgState.STANDBY
@@ -148,13 +158,11 @@ class Archiving:
         may_swap_roles = is_leader and bool(config.restore_command) and not diverged_at(seen)
         # Once for each start of the server, or end of a divergence.
         if self._standby and (in_lineage or may_swap_roles) and self._backlog.is_due(math.inf):
-            connection = self._observer.connection
-            self._backlog.start(backlog.archive, config, connection, self._backlog_attempts)
+            self._backlog.start(backlog.archive, config, self._observer.connection, self._backlog)
             self._last_run.may_archive_backlog = True
         elif diverged_at(seen):
             self._last_run.may_archive_backlog = False
             self._backlog.cancel()
-            self._backlog_attempts.reset()
 
     def stop(self) -> None:
         """Cancel all work, because the server stops or starts, or the agent shuts down."""
@@ -164,7 +172,6 @@ class Archiving:
             self._last_run.status = self._loop.status or self._last_run.status
             self._last_run.inherited = self._loop.inherited or self._last_run.inherited
         self._loop = None
-        self._backlog_attempts.reset()
 
     def forget_data(self) -> None:
         """Archive nothing at the exit, because the data is being replaced or rewound."""
@@ -217,7 +224,6 @@ class _ArchiveLoop:
         """As of the last pass."""
         self._archived_count = -1
         self._progress_at = time.monotonic()
-        self._passes = Attempts(PASS_PAUSES)
         self._wakes = Attempts(WAKE_PAUSES)
         self._switched_at = float("-inf")
         self._stuck: tuple[Problem, ...] = ()
@@ -227,31 +233,30 @@ class _ArchiveLoop:
     @property
     def problems(self) -> tuple[Problem, ...]:
         inherited = () if self.inherited is None else self.inherited.problems
-        failing = self._passes.problems("checking the WAL archive", after=STALLED_AFTER)
-        return (*self._stuck, *inherited, *failing, *([UNKNOWN] if self._guessed else []))
+        return (*self._stuck, *inherited, *([UNKNOWN] if self._guessed else []))
 
     @property
     def has_seen_primary(self) -> bool:
         """True if a pass has found the server to be a primary."""
         return self.inherited is not None
 
-    async def run(self, delay: float, note_progress: Callable[[], None]) -> None:
+    async def run(self, delay: float, work: Work) -> None:
         """Run until cancelled, or until archive_mode is off, which only a restart can change."""
         try:
             await asyncio.sleep(delay)
-            while await self._try_pass():
-                note_progress()
+            while True:
+                with work.attempt():  # If the loop ended, the slot would keep WAL forever.
+                    self.is_off = not await self._connect_and_run_pass()
+                if self.is_off:
+                    return
                 busy = self.inherited is not None and self.inherited.is_busy
                 soon = busy and time.monotonic() - self._progress_at < FAILING_AFTER
-                await asyncio.sleep(
-                    self._passes.pause_left or (BUSY_PASS_EVERY if soon else PASS_EVERY)
-                )
-            self.is_off = True
+                await asyncio.sleep(work.pause_left or (BUSY_PASS_EVERY if soon else PASS_EVERY))
         finally:
             await self._disconnect()
             await self._watermark.close()
 
-    async def _try_pass(self) -> bool:
+    async def _connect_and_run_pass(self) -> bool:
         config = self.config
         try:
             if self._conn is None:
@@ -261,18 +266,9 @@ class _ArchiveLoop:
             archives = await self._run_pass(config, self._conn)
             if self._conn.info.dbname == sql.FALLBACK_DATABASE:
                 await self._disconnect()  # A session in template1 blocks CREATE DATABASE.
-        except Unavailable as error:
-            self._passes.note_failure(error)
+        except Unavailable:
             await self._disconnect()
-            return True
-        except Exception as error:  # If the loop ended, the slot would keep WAL forever.
-            before = self._passes.error
-            self._passes.note_failure(error)
-            if self._passes.error != before:
-                bug = not isinstance(error, Refused | OSError)
-                log.warning("could not check the WAL archive: %s", error, exc_info=bug)
-            return True
-        self._passes.reset()
+            raise
         return archives
 
     async def _disconnect(self) -> None:

@@ -5,6 +5,7 @@ WAL that the clone needs next.
 """
 
 import asyncio
+import math
 from collections.abc import Awaitable, Callable, Coroutine
 from pathlib import Path
 
@@ -14,11 +15,15 @@ from pgregent.adapters.postgres.datadir.repair import directory as repaired
 from pgregent.adapters.postgres.datadir.repair.steps import Repair
 from pgregent.adapters.postgres.server_config import ServerConfig
 from pgregent.core.errors import Refused
+from pgregent.periodic.tasks import start_task
 from pgregent.ports.postgres import Donor, Upstream
 from pgregent.utilities.asyncio_tasks import FileRunner
 
 UNUSED_AFTER = 60.0
 """Seconds for which the source keeps WAL for a complete clone that is not in use yet."""
+REMOVAL_S = 6 * 3600.0
+"""Seconds after which the removal of old data directories counts as hanging."""
+_REMOVING = "removing old data directories"
 
 
 class Replacement:
@@ -30,6 +35,7 @@ class Replacement:
         self._on_set_aside = on_set_aside
         self._repair = Repair(on_set_aside)
         self._lock = asyncio.Lock()
+        self._removal_lock = asyncio.Lock()
         self._is_confirmed = False
         self._background: set[asyncio.Task[None]] = set()
         self._wal_holder: sql.Connection | None = None
@@ -110,7 +116,7 @@ class Replacement:
         if not self._is_confirmed:
             self._is_confirmed = True
             await self.close()
-            self._start_task(asyncio.to_thread(swap.remove_older_asides, config))
+            self._start_task(_REMOVING, self._remove_older_asides(config), REMOVAL_S)
 
     async def close(self) -> None:
         """Close the connection to the newest clone's source, which releases its WAL."""
@@ -126,7 +132,8 @@ class Replacement:
         if wal_holder is not None:
             await self.close()
             self._wal_holder = wal_holder
-            self._start_task(self._release_if_unused(config, wal_holder))
+            release = self._release_if_unused(config, wal_holder)
+            self._start_task("releasing the WAL for an unused clone", release, math.inf)
 
     async def _release_if_unused(self, config: ServerConfig, wal_holder: sql.Connection) -> None:
         """Let the source remove the WAL for a clone that the core no longer needs. If the core uses
@@ -140,14 +147,19 @@ class Replacement:
     def _after_swap(self, config: ServerConfig, aside: Path | None) -> None:
         self._is_confirmed = False
         if aside is not None:
-            self._start_task(self._report_aside(config, aside))
+            self._start_task(_REMOVING, self._report_aside(config, aside), REMOVAL_S)
 
     async def _report_aside(self, config: ServerConfig, aside: Path) -> None:
-        size = await asyncio.to_thread(swap.prune_and_measure, config, aside)
+        async with self._removal_lock:
+            size = await asyncio.to_thread(swap.prune_and_measure, config, aside)
         self._on_set_aside(aside, size)
 
-    def _start_task(self, work: Coroutine[None, None, None]) -> None:
+    async def _remove_older_asides(self, config: ServerConfig) -> None:
+        async with self._removal_lock:
+            await asyncio.to_thread(swap.remove_older_asides, config)
+
+    def _start_task(self, name: str, work: Coroutine[None, None, None], limit: float) -> None:
         """Start work that may take minutes, without waiting for it."""
-        task = asyncio.create_task(work)
+        task = start_task(name, work, hangs_after=limit)
         self._background.add(task)
         task.add_done_callback(self._background.discard)

@@ -59,7 +59,8 @@ def prune_and_measure(config: ServerConfig, aside: Path) -> int:
     except OSError:
         asides = []  # Any of them may have worked.
     for unproven in asides[first:-1]:
-        _remove(config, unproven)
+        if failure := _remove(config, unproven):
+            warn_once(failure)  # `remove_older_asides` tries again.
     return size_of(aside)
 
 
@@ -72,21 +73,26 @@ def size_of(directory: Path) -> int:
 
 def remove_older_asides(config: ServerConfig) -> None:
     """Remove all old data directories but the newest. Call this only once the current one has
-    proved to work."""
+    proved to work. Raises Refused, OSError."""
     asides = _list_asides(tablespaces.real_data_dir(config))
     write_file(config.state_dir / KEPT, asides[-1].name if asides else "")
+    failures: list[str] = []
     for old in asides:
         # Earlier releases left the tablespaces in their locations.
         old_tablespaces.move_out_of_reach(config, old)
-        if old != asides[-1]:
-            _remove(config, old)
+        if old != asides[-1] and (failure := _remove(config, old)):
+            failures.append(failure)
+    if failures:
+        raise Refused("; ".join(failures))
 
 
-def _remove(config: ServerConfig, aside: Path) -> None:
+def _remove(config: ServerConfig, aside: Path) -> str:
+    """Return why files are left; empty if none are."""
     try:
         tablespaces.remove_old_data_dir(config, aside)
     except (Refused, OSError) as error:
-        warn_once(f"could not remove all files of the old data directory {aside}: {error}")
+        return f"could not remove all files of the old data directory {aside}: {error}"
+    return f"could not remove {aside}: check its owner and permissions" if aside.exists() else ""
 
 
 def _next_aside(data: Path) -> Path:

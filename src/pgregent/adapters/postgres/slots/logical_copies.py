@@ -28,6 +28,7 @@ from pgregent.core.backoff import Backoff
 from pgregent.core.errors import Bug, Refused, Unavailable
 from pgregent.core.types.observation import Problem
 from pgregent.core.types.problem_kinds import SLOT_LOST, SLOT_MISSING, SLOT_UNPROTECTED
+from pgregent.periodic.tasks import start_task
 from pgregent.ports.postgres import Upstream
 from pgregent.ports.time_limits import time_limit
 from pgregent.utilities.asyncio_tasks import FileRunner
@@ -271,7 +272,7 @@ class LogicalCopies:
             if held:
                 await self._stop_holding()
                 holding = _hold_until_feedback(config, held[0], sessions.pop_all())
-                self._hold_task = asyncio.create_task(holding)
+                self._hold_task = start_task("holding the copied logical slots", holding)
 
     async def _install_missing(
         self,
@@ -355,8 +356,7 @@ class LogicalCopies:
     async def _stop_holding(self) -> None:
         if self._hold_task is not None:
             self._hold_task.cancel()
-            with suppress(asyncio.CancelledError):
-                await self._hold_task
+            await asyncio.wait([self._hold_task])
 
     async def close(self) -> None:
         """Close all sessions on the primary."""

@@ -27,6 +27,7 @@ from pgregent.core.errors import Refused, Unavailable
 from pgregent.core.types.observation import Problem
 from pgregent.core.types.problem_kinds import ARCHIVE_GAP
 from pgregent.core.types.register import Position
+from pgregent.periodic.work import ReportedElsewhere, Work
 from pgregent.ports.postgres import Upstream
 from pgregent.utilities.asyncio_tasks import FileRunner, Poll, now
 from pgregent.utilities.atomic_files import file_errors
@@ -66,11 +67,13 @@ class ArchiveRestorer:
         observer: Observer,
         *,
         promoting: bool = False,
+        on_restored: Callable[[], None] = lambda: None,
     ) -> None:
         self._config = config
         self._files = files
         self._observer = observer
         self._promoting = promoting
+        self._on_restored = on_restored
         self._timeout = LAST_COMMAND_S if promoting else restore_command.COMMAND_S
         self.timelines = upstream_archive.ArchivedTimelines(config, self._timeout)
         self.restored: set[str] = set()
@@ -78,35 +81,53 @@ class ArchiveRestorer:
         self.failed_for = 0.0
         """Seconds for which the archive has lacked a segment that the upstream has removed."""
         self._failing_since: float | None = None
+        self._last_error = ""
+        self._is_needed = True
+        self._upstream_segment = 0
+        """The segment that the upstream was writing when this round began."""
+        self._wanted_segment = -1
+        """The segment that this round has last asked the archive for."""
 
-    async def run(self, source: Upstream) -> None:
+    async def run(self, source: Upstream, work: Work) -> None:
         """Restore the WAL that `source` has removed, whenever recovery waits for it, until `source`
         has the rest. A nostream standby gets all its WAL this way.
 
         Do not cancel this because the standby is streaming: a walreceiver also reports that state
         briefly before it learns that the segment is gone.
         """
-        last_error = ""
-        needed = True
-        while needed:
-            # The operator may have corrected restore_command meanwhile.
-            config = self._config = self.timelines.config = self._observer.config
-            try:
-                await self._restore_removed(source)
-                needed = config.nostream
-            except Unavailable:  # The upstream or this standby did not answer.
-                self._failing_since = None
-                self.failed_for = 0.0
-                needed = config.upstream_cluster is None or await self._restore_without_upstream()
-            except Refused as error:
-                if not config.nostream:  # With nostream, it may just not be archived yet.
-                    absent = isinstance(error, restore_command.NotArchived)
-                    self._failing_since = (absent and self._failing_since) or now()
-                    self.failed_for = now() - self._failing_since
-                    if str(error) != last_error:
-                        last_error = str(error)
-                        log.warning(_RESTORE_FAILED, source.name, last_error)
+        while self._is_needed:
+            with work.attempt():
+                await self._run_round(source)
             await asyncio.sleep(RETRY_S)
+
+    async def _run_round(self, source: Upstream) -> None:
+        """Raises Refused if a nostream standby cannot restore a finished segment. After the other
+        failures, the standby is reported as not streaming, or as lagging."""
+        # The operator may have corrected restore_command meanwhile.
+        config = self._config = self.timelines.config = self._observer.config
+        self._wanted_segment = -1
+        try:
+            await self._restore_removed(source)
+            self._is_needed = config.nostream
+        except Unavailable as error:  # The upstream or this standby did not answer.
+            self._failing_since = None
+            self.failed_for = 0.0
+            if config.upstream_cluster is not None:
+                self._is_needed = await self._restore_without_upstream()
+            raise ReportedElsewhere(error) from error
+        except Refused as error:
+            absent = isinstance(error, restore_command.NotArchived)
+            if config.nostream:
+                # Some commands have an exit code of their own for a file that is not archived yet.
+                if absent or self._wanted_segment >= self._upstream_segment:
+                    return
+                raise
+            self._failing_since = (absent and self._failing_since) or now()
+            self.failed_for = now() - self._failing_since
+            if str(error) != self._last_error:
+                self._last_error = str(error)
+                log.warning(_RESTORE_FAILED, source.name, error)
+            raise ReportedElsewhere(error) from error
 
     async def _restore_removed(self, source: Upstream) -> None:
         """Restore the WAL on the timeline history of `source` that it no longer has."""
@@ -117,6 +138,7 @@ class ArchiveRestorer:
                 raise Unavailable("postgres", f"{source.name} is not the primary yet")
             timeline = status.timeline
             size = status.wal_segment_size
+            self._upstream_segment = status.end_lsn // size
             history = await wal_queries.history(conn, timeline)
             lineage = restore_command.Lineage(
                 system_id=status.system_identifier,
@@ -177,12 +199,14 @@ class ArchiveRestorer:
             name = lineage.segment_name(number)
             if name in self.restored:
                 continue  # Its last record continues in the next segment.
+            self._wanted_segment = number
             path = await restore_command.fetch(config, config.data_dir, name, timeout=self._timeout)
             self._observer.restored_lsn = (number + 1) * size
             await self._files(self._install, path, name, lineage)
             self.restored = {n for n in self.restored if segment_number(n, size) >= wanted} | {name}
             self._failing_since = None
             self.failed_for = 0.0
+            self._on_restored()
 
     def _install(self, path: Path, name: str, lineage: restore_command.Lineage) -> None:
         restore_command.write_history(self._config, self._config.data_dir, lineage)
