@@ -118,7 +118,7 @@ async def test_the_check_lists_what_would_change(host: Host) -> None:
     assert section(shown, "pg_hba.conf") == [REPLICATION_HBA]
     assert "bootstrap.users" in section(shown, "ignored")[0]
     assert any("NAME@ID" in line for line in section(shown, "other changes"))
-    assert "network" in shown.splitlines()[-1] and not warnings(shown)
+    assert "network" in shown and not warnings(shown)
 
 
 async def test_the_check_does_not_mistake_its_own_sessions_settings_for_the_servers(

@@ -4,6 +4,7 @@ import asyncio
 
 import click
 
+from pgregent.cli.options import failover_timeout_option
 from pgregent.core.errors import Refused
 
 
@@ -18,7 +19,8 @@ from pgregent.core.errors import Refused
     help="Make a standalone server (no Patroni) the first member of a new cluster. FILE is the "
     "configuration file for its agent.",
 )
-def adopt(file: str, check: bool, standalone: bool) -> None:
+@failover_timeout_option("as long as under Patroni; with --standalone, as in a new cluster")
+def adopt(file: str, check: bool, standalone: bool, failover_timeout: float | None) -> None:
     """Migrate this host's PostgreSQL from Patroni. FILE is Patroni's configuration file.
 
     Pause Patroni (`patronictl pause`) and stop it on all hosts. Run this command on the primary's
@@ -26,25 +28,26 @@ def adopt(file: str, check: bool, standalone: bool) -> None:
     Data, roles and slots are kept. Each agent restarts its PostgreSQL once, which ends its
     sessions.
 
+    The cluster tolerates a silent primary for as long as it did under Patroni: the first host's
+    adoption writes failover_timeout into the dynamic configuration, unless a timeout is set there.
+
     If commits could be lost, the command fails and changes nothing. If it is interrupted, run it
     again. To return to Patroni, use `pgregent release`.
     """
-    from pgregent.migration.scope import load_member_config, load_patroni_config
-
     if check and standalone:
         raise Refused("--check cannot be used with --standalone: it is for Patroni clusters only")
     if check:
         from pgregent.migration.check import show_changes
 
-        asyncio.run(show_changes(file))
+        asyncio.run(show_changes(file, failover_timeout))
     elif standalone:
         from pgregent.migration.standalone import adopt_standalone
 
-        asyncio.run(adopt_standalone(load_member_config(file)))
+        asyncio.run(adopt_standalone(file, failover_timeout))
     else:
         from pgregent.migration.adopt import adopt_host
 
-        asyncio.run(adopt_host(load_patroni_config(file)))
+        asyncio.run(adopt_host(file, failover_timeout))
 
 
 @click.command("release")

@@ -7,6 +7,7 @@ from typing import Any
 import click
 
 from pgregent.client.output import as_yaml
+from pgregent.core.errors import Refused
 
 _TABLE_WIDTH_MAX = 500
 FORMATS = ("pretty", "json", "yaml", "yml", "tsv")
@@ -110,3 +111,30 @@ wal_segment_size_option = click.option(
     help="Size of a new cluster's WAL segments, a power of two from 1 to 64. Smaller ones shorten "
     "a failover, but make more files to archive [default: 16].",
 )
+
+
+def _as_failover_timeout(
+    _context: click.Context, _option: click.Parameter, text: str | None
+) -> float | None:
+    if text is None:
+        return None
+    from pydantic import ValidationError
+
+    from pgregent.config.dynamic import Dcs
+
+    try:
+        return Dcs.model_validate({"failover_timeout": text.strip()}).failover_timeout
+    except ValidationError as error:
+        expected = error.errors()[0].get("ctx", {}).get("error")
+        raise Refused(f"--failover-timeout: found {text!r}, expected {expected}") from None
+
+
+def failover_timeout_option(default: str) -> Any:
+    """Return the option for the dynamic setting failover_timeout. `default` is for its help."""
+    return click.option(
+        "--failover-timeout",
+        metavar="SECONDS",
+        callback=_as_failover_timeout,
+        help="How long the primary's host may be silent before a standby replaces it. A crash of "
+        f"PostgreSQL does not wait for this time [default: {default}].",
+    )

@@ -10,28 +10,27 @@ from pgregent.adapters.postgres.conf.auto_conf import read_owned_settings
 from pgregent.adapters.postgres.datadir import roles
 from pgregent.adapters.postgres.server_config import ServerConfig
 from pgregent.client.output import say
-from pgregent.config.schema import AgentConfig
 from pgregent.core.codec import encode
 from pgregent.core.errors import Refused
 from pgregent.core.types.observation import PgState
 from pgregent.core.types.record import Record
 from pgregent.core.types.register import Incarnation
-from pgregent.migration import patroni_files
+from pgregent.migration import patroni_files, timeout
 from pgregent.migration.decisions.adoption import NothingToDo, TakeOver
 from pgregent.migration.patroni_state import read_patroni_state
 from pgregent.migration.plan import plan_adoption
-from pgregent.migration.scope import Scope, open_scope
+from pgregent.migration.scope import Scope, load_patroni_config, open_scope
 from pgregent.ports.patroni_keys import HasPatroniKeys
 
 _KEY_TTL_S = 10
 """The TTL in seconds that `patroni_keys` requires. Unused: this command only removes keys."""
 
 
-async def adopt_host(config: AgentConfig) -> None:
+async def adopt_host(file: str, failover_timeout: float | None) -> None:
     """Take over this host from Patroni. Raises Refused, Unavailable."""
-
+    config = load_patroni_config(file)
     async with open_scope(config) as scope:
-        found = await plan_adoption(scope)
+        found = await plan_adoption(scope, file, failover_timeout)
         plan = found.plan
         if isinstance(plan, NothingToDo):
             say(f"nothing to be done: {plan.why}")
@@ -42,6 +41,9 @@ async def adopt_host(config: AgentConfig) -> None:
             if not plan.register.is_standby_cluster:
                 roles.request_creation(found.server.data_dir, found.server.owner)
             await write_register(scope, plan, found.changes)
+        # This saves a copy. Without one, an agent that starts while the DCS is unreachable would
+        # take its timeout from bootstrap.dcs.
+        await scope.dynamic.load(on_warning=lambda _: None)
         # Remove the key `leader` late: it may be the only record of which member was the primary.
         await remove_stale_keys(scope, found.stopped)
         await create_member_keys(scope, plan.durable.incarnation, found.standbys)
@@ -50,6 +52,8 @@ async def adopt_host(config: AgentConfig) -> None:
             scope.store.save(replace(plan.durable, register=plan.register))
         others = ", then do the same on the other hosts" if isinstance(plan, TakeOver) else ""
         say(f"{config.name} is adopted as {found.role}: start its agent{others}")
+        for line in timeout.describe(found.timeout, config, file):
+            say(line)
 
 
 def back_up_files(scope: Scope, server: ServerConfig) -> None:

@@ -7,19 +7,19 @@ from pathlib import Path
 from pgregent.adapters.postgres import conf_format
 from pgregent.client.output import say
 from pgregent.config.load import read
-from pgregent.migration import parameter_changes, patroni_files, standby_lag
+from pgregent.migration import parameter_changes, patroni_files, standby_lag, timeout
 from pgregent.migration.decisions.adoption import NothingToDo
 from pgregent.migration.plan import AdoptionPlan, plan_adoption
 from pgregent.migration.scope import load_patroni_config, open_scope
 
 
-async def show_changes(file: str) -> None:
+async def show_changes(file: str, failover_timeout: float | None) -> None:
     """Print what adopting this host would change. Raises the same errors as the adoption, except
     that Patroni may be running."""
     warnings = tuple(remark.format(file) for remark in read(Path(file), os.environ).warnings)
     config = load_patroni_config(file)
     async with open_scope(config) as scope:
-        plan = await plan_adoption(scope, patroni_runs=True)
+        plan = await plan_adoption(scope, file, failover_timeout, patroni_runs=True)
         if isinstance(plan.plan, NothingToDo):
             say(f"nothing to be done: {plan.plan.why}")
             return
@@ -38,6 +38,8 @@ async def show_changes(file: str) -> None:
         say(plan.tolerance)
         for line in _lag_warnings(plan.maximum_lag, lag):
             say(f"warning: {line}")
+        for line in timeout.describe(plan.timeout, config, file, written=False):
+            say(line)
 
 
 def _parameters(changed: Mapping[str, tuple[str, str]]) -> Iterator[str]:

@@ -13,7 +13,7 @@ from pgregent.config.parameters import is_weak_commit
 from pgregent.config.timers import member_timing
 from pgregent.core.errors import Refused
 from pgregent.core.reports.tolerance import describe_tolerance
-from pgregent.migration import inspection
+from pgregent.migration import inspection, timeout
 from pgregent.migration.decisions.adoption import Join, NothingToDo, TakeOver, adopt, check_scope
 from pgregent.migration.decisions.standby_adoption import adopt_standby
 from pgregent.migration.patroni_state import read_patroni_state
@@ -42,6 +42,7 @@ class AdoptionPlan:
     """maximum_lag_on_failover, if it applies: only with asynchronous replication."""
     tolerance: str
     """Which network faults the cluster rides out."""
+    timeout: timeout.TimeoutChoice
 
     @property
     def role(self) -> str:
@@ -54,9 +55,11 @@ class AdoptionPlan:
         )
 
 
-async def plan_adoption(scope: Scope, *, patroni_runs: bool = False) -> AdoptionPlan:
-    """Plan the adoption of this host. Raises Unavailable, and Refused, also if Patroni is running,
-    unless `patroni_runs` allows that."""
+async def plan_adoption(
+    scope: Scope, file: str, failover_timeout: float | None, *, patroni_runs: bool = False
+) -> AdoptionPlan:
+    """Plan the adoption of this host, whose configuration is in `file`. Raises Unavailable, and
+    Refused, also if Patroni is running, unless `patroni_runs` allows that."""
     name = scope.config.name
     patroni_state = read_patroni_state(
         scope.entries, scope.base, leader_counts=not _is_register_active(scope)
@@ -85,17 +88,22 @@ async def plan_adoption(scope: Scope, *, patroni_runs: bool = False) -> Adoption
         plan = adopt(own, seen.data, patroni_state, register, now=time.time(), strict=strict)
     synchronous = dynamic.dcs.synchronous_mode != "off"
     limit = None if synchronous or follows else dynamic.dcs.maximum_lag_on_failover
-    line = describe_tolerance(member_timing(scope.config, dynamic.dcs))
+    if isinstance(plan, TakeOver) or not _is_register_active(scope):
+        chosen = timeout.for_patroni_cluster(dynamic.dcs, failover_timeout)
+    else:
+        chosen = timeout.for_managed_cluster(dynamic.dcs, failover_timeout, file)
+    line = describe_tolerance(member_timing(scope.config, chosen.dynamic))
     return AdoptionPlan(
         plan=plan,
         server=server,
-        changes=changed,
+        changes={**changed, **chosen.changes},
         warnings=dynamic.warnings,
         standbys=seen.standbys,
         stopped=stopped,
         synchronous=synchronous,
         maximum_lag=limit,
         tolerance=line,
+        timeout=chosen,
     )
 
 

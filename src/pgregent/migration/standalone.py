@@ -9,18 +9,18 @@ from pgregent.adapters.postgres.server_config import ServerConfig, cluster_wide_
 from pgregent.adapters.postgres.wal.control_file import controldata
 from pgregent.agent.dynamic_config import merge_patch
 from pgregent.client.output import say
-from pgregent.config.schema import AgentConfig
 from pgregent.core.errors import Refused, Unavailable
-from pgregent.migration import inspection
+from pgregent.migration import inspection, timeout
 from pgregent.migration.adopt import back_up_files, create_member_keys
 from pgregent.migration.decisions.adoption import DataDir, NothingToDo, first_member
 from pgregent.migration.patroni_state import read_patroni_state
 from pgregent.migration.plan import check_server, dynamic_config_changes
-from pgregent.migration.scope import open_scope
+from pgregent.migration.scope import load_member_config, open_scope
 
 
-async def adopt_standalone(config: AgentConfig) -> None:
+async def adopt_standalone(file: str, failover_timeout: float | None) -> None:
     """Make this host's server the first member. Raises Refused, Unavailable."""
+    config = load_member_config(file)
     async with open_scope(config) as scope:
         stored = scope.dynamic.document
         document = merge_patch(stored, dynamic_config_changes(stored))
@@ -34,12 +34,16 @@ async def adopt_standalone(config: AgentConfig) -> None:
         strict = dynamic.synchronous_mode_strict
         plan = first_member(own, data, patroni, scope.register, now=time.time(), strict=strict)
         if isinstance(plan, NothingToDo):
+            if failover_timeout is not None:
+                in_force = await scope.dynamic.preview({})
+                timeout.for_managed_cluster(in_force.dcs, failover_timeout, file)
             say(f"nothing to be done: {plan.why}")
             return
+        chosen = timeout.for_standalone_server(dynamic, failover_timeout)
         back_up_files(scope, server)
         roles.request_creation(server.data_dir, server.owner)
         scope.store.save(plan.durable)
-        await scope.dynamic.replace(document)
+        await scope.dynamic.replace({**document, **chosen.changes})
         if scope.register != plan.register:
             await scope.replace_register(plan.expected, plan.register)
         await create_member_keys(scope, own.incarnation, ())
@@ -47,6 +51,8 @@ async def adopt_standalone(config: AgentConfig) -> None:
         scope.store.save(replace(plan.durable, register=plan.register))
     say(f"{config.name} is the first member of the cluster {config.scope}")
     say("now start this host's agent, which restarts PostgreSQL, and then the others")
+    for line in timeout.describe(chosen, config, file):
+        say(line)
 
 
 async def _inspect_data_dir(server: ServerConfig) -> DataDir:
