@@ -10,6 +10,7 @@ from pgregent.core.failover.early_votes import (
     withdraw_early_votes,
 )
 from pgregent.core.failover.election import rank, with_election
+from pgregent.core.failover.paused import note_withheld_failover
 from pgregent.core.failover.pre_vote import pre_vote
 from pgregent.core.failover.suspicion import suspicion, wants_probe
 from pgregent.core.register_writes import write_register
@@ -49,7 +50,10 @@ def _update_suspicion(state: State, role: Standby, register: Register) -> Suspic
         primary = state.peer(register.primary.name)
         # After a pause, the primary has the full time to start again.
         primary.not_primary_since = max(primary.not_primary_since, state.now)
+        if not state.operations.cluster_stops:
+            note_withheld_failover(state, role, register)
         return None
+    role.withholds_failover = False
     if wants_probe(state, register):
         probe(state, register.primary.name)
     before = role.suspicion

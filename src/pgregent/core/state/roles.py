@@ -98,6 +98,8 @@ class Standby:
 
     suspicion: Suspicion | None = None
     suspected_at: float = float("-inf")
+    withholds_failover: bool = False
+    """Whether this standby has announced that only the pause prevents a failover."""
     detached_in_term: int | None = None
     """The term in which this standby was restarted because it was stuck while the primary was gone.
     It runs without an upstream until that primary is back, or a new term begins."""
