@@ -131,6 +131,7 @@ def step(
     agent = state.agent
     if now - state.now > HEARD_WITHIN:  # Ticks come much more often, so this process was frozen.
         agent.awake_since = now
+        agent.frozen_for = now - state.now
         # Earlier silence counts, or an agent that often stalls would never report a hung server.
         state.server.silent_since = silent_since(state) + now - state.now
     state.now = now

@@ -84,10 +84,15 @@ def is_still_committing(state: State) -> bool:
 
 
 def lasting_fault(state: State) -> Fault | None:
-    """The local server's disk or session fault, if it has lasted long enough to act on."""
-    fault = state.postgres.fault
+    """The local server's disk or session fault, if it has lasted long enough to act on. A freeze of
+    the host does not count: a write that began just before it could not complete meanwhile."""
+    if (fault := state.postgres.fault) is None:
+        return None
     limit = give_up_fault_after(state.settings.suspect_after)
-    return fault if fault is not None and fault.seconds >= limit else None
+    observed_after = state.server.observed_at - state.agent.awake_since
+    if 0.0 <= observed_after < fault.seconds:
+        limit += state.agent.frozen_for
+    return fault if fault.seconds >= limit else None
 
 
 def why_unfit(state: State) -> str:

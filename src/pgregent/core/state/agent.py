@@ -19,6 +19,8 @@ class AgentRun:
     awake_since: float = float("-inf")
     """When the agent last resumed after being frozen. It could hear nobody while frozen, so silence
     before this time is no evidence of a failure."""
+    frozen_for: float = 0.0
+    """For how many seconds the agent was frozen before `awake_since`."""
     restart_since: float = float("inf")
     """When the agent began to announce its own restart to the other members; inf if it has not."""
     exiting: bool = False
