@@ -4,7 +4,7 @@ import re
 
 import pytest
 
-from pgregent.config.downtime import estimate_downtime
+from pgregent.config.downtime import estimate_downtime, hold_seconds, shorter_timeout_warnings
 from pgregent.config.dynamic import Dcs
 from pgregent.config.schema import Pgregent
 from pgregent.config.timers import timing_settings
@@ -30,6 +30,38 @@ def test_silence_costs_suspect_after_and_a_kill_does_not() -> None:
     }
 
 
+def test_failover_timeout_lengthens_only_the_wait_for_a_silent_primary() -> None:
+    patient = Dcs(synchronous_mode="on", failover_timeout=60)
+    slow = bounds(Pgregent(), patient)
+    fast = bounds(Pgregent(), WAITS)
+    changed = {fault: slow[fault] for fault in fast if fast[fault] != slow[fault]}
+    assert changed == {"primary's host freezes, loses power or is cut off": 60.5}
+    assert hold_seconds(Pgregent(), patient) > 60.5
+
+
+def test_the_older_timeout_still_does_not_delay_a_synchronous_failover() -> None:
+    older = Dcs(synchronous_mode="on", primary_silence_timeout=60)
+    assert estimate_downtime(Pgregent(), older) == estimate_downtime(Pgregent(), WAITS)
+
+
+@pytest.mark.parametrize(
+    ("old", "new", "warns"),
+    [
+        (Dcs(), Dcs(failover_timeout=5), True),
+        (Dcs(synchronous_mode="on", failover_timeout=5), Dcs(failover_timeout=5), True),
+        (Dcs(failover_timeout=5), Dcs(failover_timeout=5, ttl=40), False),
+        (Dcs(failover_timeout=5), Dcs(failover_timeout=9), False),
+        (Dcs(), Dcs(failover_timeout=20.7), False),
+        (WAITS, Dcs(), False),
+        (Dcs(), Dcs(synchronous_mode="on", failover_timeout=1), False),
+    ],
+)
+def test_a_change_that_lets_shorter_faults_lose_commits_gets_a_warning(
+    old: Dcs, new: Dcs, warns: bool
+) -> None:
+    assert bool(shorter_timeout_warnings(old, new)) == warns
+
+
 def test_patronis_timers_do_not_delay_a_synchronous_failover() -> None:
     timers = Dcs(synchronous_mode="on", ttl=3600, loop_wait=3600, retry_timeout=3600)
     assert estimate_downtime(Pgregent(), timers) == estimate_downtime(Pgregent(), WAITS)
@@ -47,6 +79,9 @@ def test_patronis_timers_do_not_delay_a_synchronous_failover() -> None:
         (Pgregent(lease=8), Dcs(), 0.6, 1),
         (Pgregent(), Dcs(primary_silence_timeout=1.3), 0.6, 1),
         (Pgregent(lease=8), Dcs(primary_silence_timeout=15.7), 15, 10),
+        (Pgregent(), Dcs(failover_timeout=1), 0.6, 1),
+        (Pgregent(suspect_after=20, lease=30), Dcs(failover_timeout=15.7), 15, 10),
+        (Pgregent(), Dcs(failover_timeout=15.7, primary_silence_timeout=2), 15, 10),
     ],
 )
 def test_the_tolerance_of_an_asynchronous_cluster(

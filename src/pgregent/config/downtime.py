@@ -17,6 +17,7 @@ from pgregent.core.timing import (
     replaced_after,
     stop_server_after,
     surely_expired,
+    suspect_primary_after,
     suspect_server_after,
 )
 from pgregent.ports.postgres import DISK_PROBE_EVERY, PROBE_TIMEOUT
@@ -95,6 +96,19 @@ def longer_hold_warnings(old: Dcs, new: Dcs) -> tuple[str, ...]:
     )
 
 
+def shorter_timeout_warnings(old: Dcs, new: Dcs) -> tuple[str, ...]:
+    """Warn if a change of the dynamic configuration lets shorter faults lose commits. That includes
+    the change to asynchronous mode with a timeout that was chosen for synchronous mode."""
+    before, after = (timing_settings(Pgregent(), dcs) for dcs in (old, new))
+    limit = after.damped_timeout if before.synchronous else replaced_after(before)
+    if after.synchronous or not after.failover_timeout or replaced_after(after) > limit - 0.1:
+        return ()
+    return (
+        f"warning: replication is asynchronous, and failover_timeout is {after.failover_timeout:g}"
+        " s, so a stall or network fault of that length loses acknowledged commits",
+    )
+
+
 def common_hold_timeout(
     files: tuple[str, ...], configs: list[AgentConfig], hint: str = ""
 ) -> float:
@@ -120,7 +134,8 @@ def estimate_downtime(own: Pgregent, dcs: Dcs) -> tuple[Downtime, ...]:
     if dcs.synchronous_mode == "off":
         return _asynchronous(own, dcs)
     hung = suspect_server_after(own.suspect_after)
-    silence = own.suspect_after
+    silence = dcs.failover_timeout or own.suspect_after
+    timer = "failover_timeout" if dcs.failover_timeout else "suspect_after"
     return (
         Downtime(
             fault="primary's PostgreSQL or host crashes, and its connections are closed",
@@ -129,7 +144,7 @@ def estimate_downtime(own: Pgregent, dcs: Dcs) -> tuple[Downtime, ...]:
         ),
         Downtime(
             fault="primary's host freezes, loses power or is cut off",
-            formula=f"suspect_after {silence:g} s + takeover",
+            formula=f"{timer} {silence:g} s + takeover",
             seconds=silence + TAKEOVER_S,
         ),
         Downtime(
@@ -164,10 +179,12 @@ def _asynchronous(own: Pgregent, dcs: Dcs) -> tuple[Downtime, ...]:
     """Return the downtime with asynchronous replication. To prevent split brain, a failover waits
     until the old primary is known to have stopped."""
     settings = timing_settings(own, dcs)
-    silence = 0.0 if own.short_lease else own.suspect_after
+    silence = 0.0 if own.short_lease else suspect_primary_after(settings, asynchronous=True)
     stopped_after = replaced_after(settings) - silence
     if settings.silence_timeout:
-        lease = f"primary_silence_timeout {settings.silence_timeout:g} s"
+        is_older = dcs.primary_silence_timeout and not dcs.failover_timeout
+        timer = "primary_silence_timeout" if is_older else "failover_timeout"
+        lease = f"{timer} {settings.silence_timeout:g} s"
     elif own.short_lease:
         lease = f"max(suspect_after, {MIN_SHORT_LEASE:g} s) + {GUARD_TIME:g} s"
     else:

@@ -119,7 +119,8 @@ def _fast_timing(document: Document, config: AgentConfig) -> Iterator[Finding]:
     """Warn if a key that seems to make an asynchronous cluster more patient does the opposite."""
     dcs = config.bootstrap.dcs
     keys = [key for key in ("suspect_after", "lease") if key in config.pgregent.model_fields_set]
-    if not keys or dcs.synchronous_mode != "off" or dcs.primary_silence_timeout is not None:
+    is_chosen = dcs.failover_timeout or dcs.primary_silence_timeout
+    if not keys or dcs.synchronous_mode != "off" or is_chosen:
         return
     default = default_silence_timeout(dcs)
     timeout = replaced_after(member_timing(config, dcs))
@@ -127,7 +128,7 @@ def _fast_timing(document: Document, config: AgentConfig) -> Iterator[Finding]:
         text = (
             "in asynchronous mode, setting this selects the fast timing: a network fault of more "
             f"than {timeout - RECONNECT_TIME:.1f} s can cause a failover that loses commits, "
-            f"instead of {default - RECONNECT_TIME:.1f} s; set `primary_silence_timeout` in the "
+            f"instead of {default - RECONNECT_TIME:.1f} s; set `failover_timeout` in the "
             f"dynamic configuration and in bootstrap.dcs: {default:g} keeps the default"
         )
         yield document.finding(("pgregent", keys[0]), text)

@@ -26,6 +26,7 @@ from pgregent.core.timing import (
     HEARD_WITHIN,
     RECOVERY_LIMIT,
     STEP_TIMEOUT,
+    suspect_primary_after,
 )
 from pgregent.core.types.durable import Stage
 from pgregent.core.types.observation import PgState
@@ -156,8 +157,9 @@ def _why_wait_for_primary(
 ) -> Reason | None:
     """Why the election must still wait for the old primary of the asynchronous sync sets `lost`:
     that primary may yet vote, or may still acknowledge commits. None if the wait is over."""
+    heard_within = suspect_primary_after(state.settings, asynchronous=True)
     for primary in (sync_set.primary for sync_set in lost):
-        record = state.recent_record(primary.name)
+        record = state.recent_record(primary.name, heard_within)
         if record is None or record.incarnation != primary:
             continue
         if record.state is PgState.ABSENT and not record.awaits_disk:

@@ -143,6 +143,7 @@ def record_of(state: State) -> Record:
         slow_beats=accepts_slow_beats(state),
         accepts_relaxed=has_long_timeouts(settings),
         is_relaxed=may_relax(state) and is_settled(state) and not is_stalled(state),
+        failover_timeout=settings.failover_timeout,
         restored=state.durable.restored,
         # A primary with restored data has to see the election that replaces it.
         knows_early_votes=state.register is None or not is_restored(state, state.register),

@@ -128,7 +128,7 @@ def _with_primary(
             text=f"{text}; commits could be lost" if loses else text,
         )
     text = f"{' or '.join(able)} would take over, "
-    if register.sync_set.asynchronous:
+    if register.sync_set.asynchronous or state.settings.failover_timeout:
         text += f"after {silence_timeout(state):.1f} s, "
     if loses:
         text += "and the last commits could be lost"

@@ -10,27 +10,49 @@ from pgregent.core.timing import (
     replaced_after,
     short_lease_seconds,
     surely_expired,
+    suspect_primary_after,
 )
+from pgregent.core.types.register import SyncSet
 from pgregent.core.types.settings import Settings
 
 
 def silence_timeout(state: State) -> float:
     """Seconds of silence after which the primary's host would be replaced now."""
     register = state.register
-    seconds = state.settings.suspect_after
-    damped = state.settings.damped_timeout if is_damped(state) else 0.0
+    settings = state.settings
+    damped = settings.damped_timeout if is_damped(state) else 0.0
     if register is None or not register.sync_sets:
-        return max(seconds, damped)
+        return max(suspect_primary_after(settings, asynchronous=False), damped)
     if not register.sync_set.asynchronous:
         sites = members_by_site(state).values()
         faces_one_site = len(sites) == 2 and [register.primary.name] in sites
+        seconds = _timeout_of_voters(state, register.sync_set)
         return max(seconds + DCS_RECONNECT * faces_one_site, damped)
+    seconds = suspect_primary_after(settings, asynchronous=True)
     record = (
         state.heartbeats.published if state.is_primary else state.peer(register.primary.name).record
     )
     if record is not None and record.short_lease:
         return max(surely_expired(record.short_lease), damped)
     return max(seconds + surely_expired(register.sync_set.lease), damped)
+
+
+def _timeout_of_voters(state: State, sync_set: SyncSet) -> float:
+    """After how many seconds enough synchronous standbys suspect a silent primary. A member that
+    lacks `failover_timeout` is assumed to have this member's `suspect_after`."""
+    own = suspect_primary_after(state.settings, asynchronous=False)
+    records = (state.last_record(member.name) for member in sync_set.members)
+    timeouts = sorted(
+        own if record is None else record.failover_timeout or state.settings.suspect_after
+        for record in records
+    )
+    return timeouts[sync_set.electors - 1] if sync_set.k else own
+
+
+def members_ignoring_timeout(state: State) -> list[str]:
+    """The running members whose release does not know `failover_timeout`, if that is set."""
+    records = state.recent_records() if state.settings.failover_timeout else ()
+    return [record.incarnation.name for record in records if record.failover_timeout is None]
 
 
 def describe_tolerance(settings: Settings, timeout: float | None = None) -> str:
@@ -45,10 +67,11 @@ def describe_tolerance(settings: Settings, timeout: float | None = None) -> str:
     first = _seconds(lease)
     if settings.isolation_timeout < lease:
         first = f"{settings.isolation_timeout:g}-{first}"
+    synchronous_timeout = suspect_primary_after(settings, asynchronous=False)
     return (
         f"{rides_out}; a longer one can lose the commits of its first "
         f"{first}, and what had not been replicated; "
-        f"`synchronous_mode: on` loses none, and fails over after {settings.suspect_after:g} s"
+        f"`synchronous_mode: on` loses none, and fails over after {synchronous_timeout:g} s"
     )
 
 

@@ -356,6 +356,18 @@ def _is_connecting(state: State, member: Incarnation) -> bool:
     return can_follow and record.state is PgState.STANDBY and not record.stalled
 
 
+def _is_reconnecting(state: State, member: Incarnation, missing: float) -> bool:
+    """Whether a healthy standby may be missing only because this primary has just returned from a
+    silence that `failover_timeout` allows. A walreceiver gives up after a few seconds of that."""
+    record = state.recent_record(member.name)
+    if not state.settings.failover_timeout or record is None or record.stalled:
+        return False
+    began, ended = state.network.isolated
+    wait = connect_wait(state.settings)
+    is_recent = state.now - ended < wait and missing < ended - began + wait
+    return is_recent and record.state is PgState.STANDBY
+
+
 def _may_leave(state: State, member: Incarnation, met: bool) -> bool:
     missing = state.now - state.server.missing_since.setdefault(member, state.now)
     record = state.last_record(member.name)
@@ -365,7 +377,7 @@ def _may_leave(state: State, member: Incarnation, met: bool) -> bool:
         return True
     if not _may_be_synchronous(state, member):
         return True
-    if may_be_own_isolation(state, member.name):
+    if may_be_own_isolation(state, member.name) or _is_reconnecting(state, member, missing):
         return False
     if met:
         return max(missing, state.silent_for(member.name)) >= state.settings.standby_grace

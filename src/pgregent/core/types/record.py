@@ -243,6 +243,9 @@ class Record:
     see core/relaxed_pace.py."""
     is_relaxed: bool = False
     """Whether the sender's next heartbeat may follow only after SLOW_HEARTBEAT."""
+    failover_timeout: float | None = None
+    """The sender's value of this setting; 0 if it is not set. None: the sender's release ignores
+    the setting."""
     restored: int | None = None
     """The id of the last restore of the cluster that the sender has caught up with, so that it uses
     no older data. None: the sender's release does not support restores."""
