@@ -79,6 +79,8 @@ class Checker:
         self.promises: dict[tuple[int, str], float] = {}
         """This has the short lease that a heartbeat has promised, by the register's version and the
         standby's incarnation id."""
+        self.longest_lease = 0.0
+        """In a run that changes the timeout, this is the longest lease that a member has had."""
         self._loss_requested = False
         self._now: dict[str, Incarnation] = {}
         self._before: dict[str, Incarnation] = {}
@@ -334,7 +336,7 @@ class Checker:
         newest = max(self.opened_at, default=0)
         if term >= newest:
             return
-        lease = max(node.settings.lease for node in self.nodes.values())
+        lease = max(self.longest_lease, *(node.settings.lease for node in self.nodes.values()))
         if self.world.now - self.opened_at[newest] > lease + STALE_ROUTE:
             self.broken(f"S6: routed to term {term} long after term {newest} began to serve")
 
@@ -404,7 +406,7 @@ class Checker:
         if term not in self.opened_logs:
             self.opened_logs[term] = (node.disk.log, len(node.disk.log))
             self.opened_at[term] = self.world.now
-            after = node.settings.lease + STALE_SLACK
+            after = max(self.longest_lease, node.settings.lease) + STALE_SLACK
             for name in self.nodes:
                 self.world.call(after, None, self._deposed, name, term, self._thaws.get(name))
 

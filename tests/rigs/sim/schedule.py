@@ -19,6 +19,7 @@ from tests.rigs.sim import (
     sites,
     standby_cluster,
     successors,
+    timeouts,
     upgrades,
     without_dcs,
 )
@@ -52,7 +53,14 @@ _OF_ONE_THEME = {
     **without_dcs.FAULTS,
 }
 _OUTCOMES = {**sickness.OUTCOMES, **sites.OUTCOMES, **without_dcs.OUTCOMES}
-FAULTS: tuple[str, ...] = (*faults.FAULTS, *_OF_ONE_THEME, *COUNTED, *REMEDIES, successors.EMPTIED)
+FAULTS: tuple[str, ...] = (
+    *faults.FAULTS,
+    *_OF_ONE_THEME,
+    *COUNTED,
+    *REMEDIES,
+    successors.EMPTIED,
+    timeouts.CHANGE,
+)
 """These are the names of all faults, each of which has to occur in a large batch of schedules."""
 
 _CRASHES = ("kill server", "kill node", "kill two nodes", "double strike")
@@ -464,6 +472,8 @@ class Schedule:
             lengths = (15.0, 20.0, 30.0)
         if self.theme not in (STANDBY_CLUSTER, SICK):
             OutageWatch(chaos, accepts_loss=tape.choose("operator accepts a loss", False, True))
+        if tape.choose("the timeout changes", False, False, False, True):
+            timeouts.TimeoutChanges(chaos, random.Random(f"{tape.seed} timeouts"))
         self._trouble(tape.choose("seconds", *lengths))
         if cluster.checker.violations:
             return cluster.checker.violations[0]
