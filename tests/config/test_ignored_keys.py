@@ -1,5 +1,5 @@
-"""Tests that a configuration key which Patroni ignores, or which has no effect in pgregent, causes
-a warning or an error."""
+"""Tests that a configuration key which pgregent does not know or does not apply causes a warning or
+an error."""
 
 import re
 from typing import Any
@@ -47,6 +47,7 @@ def test_an_unknown_key_gets_one_warning(key: str, suggested: list[str]) -> None
     accepted, warning = found(key)
     assert accepted and warning.text.startswith(NO_EFFECT)
     assert (warning.key, keys_in(warning)) == (key, suggested)
+    assert "Patroni" not in warning.text, "a later release of Patroni may know the key"
 
 
 @pytest.mark.parametrize(

@@ -109,7 +109,7 @@ class Host:
     async def assert_refused(self, command: str, why: str) -> None:
         """Assert that the command fails with this reason and changes nothing."""
         before = self.revision(), self._files(), self.server.process and self.server.process.pid
-        done = await self.run(command)
+        done = await self.run(*command.split())
         assert (done.code, done.out) == (2, ""), done.message
         assert why in done.err, done.err
         assert before[:2] == (self.revision(), self._files())
@@ -209,6 +209,26 @@ async def test_adopt_rejects_unusable_configurations(host: Host) -> None:
     await host.assert_refused("adopt", "no data directory to adopt")
     aside.rename(host.data_dir)
     host.server.signal_all(9)
+
+
+async def test_adopt_rejects_settings_for_one_role(host: Host) -> None:
+    for_primary = {"pg_hba_primary": ["host all reporter all reject"]}
+    host.put(config={**CONFIG, "postgresql": for_primary})
+    for command in ("adopt", "adopt --check"):
+        await host.assert_refused(command, "postgresql.pg_hba_primary in the dynamic")
+    host.put(config=CONFIG)
+    own = yaml.safe_load(host.file.read_text())["postgresql"]
+    host.write(postgresql=own | {"parameters_replica": {"work_mem": "1GB"}})
+    await host.assert_refused("adopt", "postgresql.parameters_replica in the member's")
+    host.write(bootstrap={"dcs": {"postgresql": for_primary}})
+    await host.assert_refused("adopt", "bootstrap.dcs.postgresql.pg_hba_primary")
+    host.write(scope="new", postgresql=own | for_primary)
+    await host.assert_refused("adopt --standalone", "postgresql.pg_hba_primary")
+    assert not host.state_dir.exists()
+    host.write()
+    assert (await host.run("adopt")).code == 0
+    host.write(postgresql=own | for_primary)
+    assert (await host.run("adopt")).code == 0, "nothing is lost on a host that is adopted"
 
 
 async def test_warns_if_data_dir_is_a_mount_point(

@@ -7,13 +7,14 @@ from pgregent.adapters.postgres.server import LocalServer
 from pgregent.agent.dynamic_config import DynamicConfig
 from pgregent.agent.reload import Reload
 from pgregent.api.polling import wait_until
+from pgregent.config import role_keys
 from pgregent.config.dynamic import DYNAMIC_HBA, Dcs
 from pgregent.config.schema import AgentConfig
 from pgregent.core.errors import Refused, Unavailable
 from pgregent.core.reports.tolerance import members_ignoring_timeout
 from pgregent.core.state import State
 from pgregent.core.timing import replaced_after
-from pgregent.core.types.unapplied import LOCAL, NOT_APPLIED, OVERRIDDEN, Unapplied
+from pgregent.core.types.unapplied import LOCAL, NOT_APPLIED, OVERRIDDEN, UNSUPPORTED, Unapplied
 
 SETTLE_S = 5.0
 """Seconds to wait for new passwords and a new synchronous_mode, which involve other members."""
@@ -80,6 +81,7 @@ async def check_change(
 async def find_unapplied(reload: Reload, server: LocalServer, state: State) -> list[Unapplied]:
     """Raises OSError, Refused, Unavailable."""
     found = list(_overridden_by_file(reload.config, reload.dynamic))
+    found += _for_one_role(reload.config, reload.dynamic)
     if reload.failure is not None:
         text = f"the agent could not apply the dynamic configuration: {reload.failure[1]}"
         remedy = "correct it with `pgregent edit-config`, or remove the cause and restart the agent"
@@ -89,6 +91,16 @@ async def find_unapplied(reload: Reload, server: LocalServer, state: State) -> l
         remedy = "run `pgregent resume`" if state.settings.paused else "see `pgregent why`"
         return [*found, Unapplied(kind="postgres_down", setting="", text=text, remedy=remedy)]
     return found + await in_effect.compare(server.config)
+
+
+def _for_one_role(config: AgentConfig, dynamic: Dcs) -> Iterator[Unapplied]:
+    for keys, where in role_keys.locate(config, dynamic):
+        yield Unapplied(
+            kind=UNSUPPORTED,
+            setting=str(keys[-1]),
+            text=f"{where} has no effect: {role_keys.consequence(keys)}",
+            remedy=f"{role_keys.remedy(keys)}, and remove {keys[-1]}",
+        )
 
 
 def _overridden_by_file(config: AgentConfig, dynamic: Dcs) -> Iterator[Unapplied]:

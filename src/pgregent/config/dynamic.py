@@ -13,6 +13,7 @@ from typing import Annotated, Any, Literal, Self
 from pydantic import AliasChoices, Field, model_validator
 
 from pgregent.config.parameters import Parameters, RecoveryConf
+from pgregent.config.role_keys import WithRoleKeys
 from pgregent.config.sections.base import Flag, Lines, Name, Section, Site, config_error
 from pgregent.config.sections.basebackup import Options
 from pgregent.config.sections.slots import SLOTS_KEYS, Ignored, Slots
@@ -87,7 +88,7 @@ class Failback(Section):
         return self
 
 
-class Dcs(Section):
+class Dcs(WithRoleKeys):
     """The dynamic configuration."""
 
     failover_timeout: Annotated[float, seconds(1, 3600)] | None = Field(

@@ -1,8 +1,9 @@
-"""Removes the keys that Patroni ignores or that have no effect in pgregent, and adds a warning for
-each that says what applies instead."""
+"""Removes the keys that pgregent does not know or does not apply, and adds a warning for each that
+says what applies instead."""
 
 from pydantic import BaseModel
 
+from pgregent.config import role_keys
 from pgregent.config.misspelt_keys import suggest_key
 from pgregent.config.patroni_keys import IGNORED_KEYS, UNSUPPORTED_KEYS
 from pgregent.config.schema import DCS_SECTIONS, AgentConfig
@@ -47,16 +48,18 @@ def remove_ignored_keys(
         path = (*section, *keys)
         if path[0] in _STRICT_SECTIONS:
             continue
-        if path in UNSUPPORTED_KEYS:
+        if path in UNSUPPORTED_KEYS or role_keys.is_role_key(path):
             if not document.at(keys):
                 document.pop(keys)  # Switched off, or empty.
+            elif path not in UNSUPPORTED_KEYS:
+                document.ignore(keys, role_keys.explain(path))
             continue
         known = suggest_key(path)
         if dotted(path) in IGNORED_KEYS:
             document.ignore(keys, IGNORED_KEYS[dotted(path)])
         elif known is None or not _is_missing(document, known, section):
             hint = _hint(path, known, document.at(keys))
-            document.ignore(keys, f"unknown key, which Patroni ignores too{hint}")
+            document.ignore(keys, f"unknown key{hint}")
         elif path[-1] == "synchronous_mode":
             document.ignore(keys, _ASYNCHRONOUS)
 

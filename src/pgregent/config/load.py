@@ -9,6 +9,7 @@ from typing import Any, cast
 
 from pydantic import BaseModel, ValidationError
 
+from pgregent.config import role_keys
 from pgregent.config.bounded_json import TooLarge, parse_json
 from pgregent.config.dynamic import Dcs
 from pgregent.config.environment import FULL_CONFIG, apply_environment, full_config_text
@@ -21,7 +22,15 @@ from pgregent.config.schema import ANY_OTHER, DCS_SECTIONS, AgentConfig
 from pgregent.config.sections.base import all_keys, unknown_keys
 from pgregent.config.sections.replica_methods import remove_replica_methods
 from pgregent.config.warnings import dynamic_warnings, file_warnings
-from pgregent.config.yaml_document import Document, Finding, Keys, display_value, dotted, parse_yaml
+from pgregent.config.yaml_document import (
+    NO_EFFECT,
+    Document,
+    Finding,
+    Keys,
+    display_value,
+    dotted,
+    parse_yaml,
+)
 from pgregent.core.errors import Refused
 
 _DYNAMIC = "bootstrap.dcs"
@@ -136,12 +145,16 @@ def parse_dynamic(text: str, where: str, stored: object = None) -> LoadedDynamic
     and `stored` is ignored with a warning: members of a newer release may use it.
     """
     document = _parse_json(text, where)
-    return _validate_dynamic(document, where, _ignore_stored(document, Document(value=stored)))
+    for_roles = role_keys.find_role_keys(document)
+    ignored = _ignore_stored(document, Document(value=stored))
+    return _validate_dynamic(document, where, ignored, for_roles)
 
 
-def _validate_dynamic(document: Document, where: str, ignored: list[Finding]) -> LoadedDynamic:
+def _validate_dynamic(
+    document: Document, where: str, ignored: list[Finding], for_roles: tuple[Keys, ...]
+) -> LoadedDynamic:
     try:
-        dcs = Dcs.model_validate(document.value)
+        dcs = Dcs.model_validate(document.value).with_role_keys(for_roles)
     except ValidationError as error:
         first = [_describe_error(document, e, Dcs, _DYNAMIC) for e in error.errors()[:FINDINGS_MAX]]
         raise refusal(where, first, error.error_count() - len(first)) from None
@@ -156,11 +169,12 @@ def parse_patroni_dynamic(text: str, where: str) -> LoadedDynamic:
     """Parse a dynamic configuration that Patroni wrote. Keys without effect are ignored with a
     warning. Raises Refused with a message that begins with `where`."""
     document = _parse_json(text, where)
+    for_roles = role_keys.find_role_keys(document)
     if isinstance(document.value, dict):
         normalise_parameters(document)
         remove_replica_methods(document)
         remove_ignored_keys(document, Dcs, ("bootstrap", "dcs"))
-    return _validate_dynamic(document, where, document.warnings)
+    return _validate_dynamic(document, where, document.warnings, for_roles)
 
 
 def parse_stored(text: str, where: str) -> LoadedDynamic:
@@ -189,11 +203,16 @@ def _ignore_stored(document: Document, stored: Document) -> list[Finding]:
     found: list[Finding] = []
     for keys in list(unknown_keys(Dcs, document.value)):
         if stored.has(keys) and stored.at(keys) == document.at(keys):
-            is_shown = len(found) < FINDINGS_MAX
-            what = _describe_unknown_key(Dcs, _DYNAMIC, keys)[0] if is_shown else "unknown key"
-            found.append(document.finding(keys, f"{what}; ignored, a newer pgregent may use it"))
+            text = _why_ignored(keys) if len(found) < FINDINGS_MAX else ""
+            found.append(document.finding(keys, text))
             document.pop(keys)
     return found
+
+
+def _why_ignored(keys: Keys) -> str:
+    if role_keys.is_role_key(keys):
+        return f"{NO_EFFECT}: {role_keys.explain(keys)}"
+    return f"{_describe_unknown_key(Dcs, _DYNAMIC, keys)[0]}; ignored, a newer pgregent may use it"
 
 
 def refusal(where: str, errors: Sequence[Finding], more: int = 0) -> Refused:
@@ -213,6 +232,7 @@ def format_errors(where: str, errors: Sequence[Finding], more: int = 0) -> str:
 def _check_document(document: Document) -> AgentConfig | None:
     """Return the configuration, or None if the document has errors, which are sorted by line."""
     config = None
+    for_roles = role_keys.find_role_keys(document)
     _report_duplicates(document)
     if isinstance(document.value, dict):
         rewrite_legacy_keys(document)
@@ -220,7 +240,7 @@ def _check_document(document: Document) -> AgentConfig | None:
         config = _validate_schema(document)
         _expect_one_dcs(document)
     document.errors.sort(key=lambda m: (m.file, m.line))
-    return None if document.errors else config
+    return None if document.errors or config is None else config.with_role_keys(for_roles)
 
 
 def _report_duplicates(document: Document) -> None:
@@ -295,6 +315,8 @@ def _describe_unknown_key(model: type[BaseModel], section: str, loc: Keys) -> tu
     path: Keys = (*filter(None, section.split(".")), *loc)
     if instead := UNSUPPORTED_KEYS.get(path):
         return f"not supported yet (a key of Patroni's): {instead}", "unsupported_key"
+    if role_keys.is_role_key(path):
+        return f"would have {NO_EFFECT}: {role_keys.explain(path)}", "unsupported_key"
     if loc in all_keys(model):
         return "this key is also set under its current name: remove one of the two", "duplicate_key"
     known = suggest_key(path, guess=True)

@@ -3,8 +3,10 @@
 from collections.abc import Mapping
 from typing import Any, cast
 
+from pgregent.config.role_keys import ROLE_KEYS
+
 _OWN = ("pause", "standby_cluster")
-_OWN_POSTGRESQL = ("pg_hba", "pg_ident")
+_OWN_POSTGRESQL = ("pg_hba", "pg_ident", *ROLE_KEYS)
 _OWN_PARAMETERS = ("ssl", "listen_addresses", "port", "unix_socket_", "hba_file", "ident_file")
 """What always stays the new cluster's: its state, and its addresses and certificates. Parameters
 match by prefix."""

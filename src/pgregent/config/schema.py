@@ -21,6 +21,7 @@ from pydantic import (
 from pgregent.config.closest_name import nearest
 from pgregent.config.dynamic import DYNAMIC_HBA, Dcs
 from pgregent.config.parameters import Parameters, RecoveryConf, merge
+from pgregent.config.role_keys import WithRoleKeys
 from pgregent.config.sections.backup import BackupSchedule
 from pgregent.config.sections.base import (
     RELOADED,
@@ -490,7 +491,7 @@ class Pgregent(Section):
 DCS_SECTIONS = ("zookeeper", "etcd3", "consul", "kubernetes", "local")
 
 
-class AgentConfig(Section):
+class AgentConfig(WithRoleKeys):
     """One agent's configuration file. Exactly one of DCS_SECTIONS is given (see load.py)."""
 
     scope: Name = Field(description="the cluster's name")

@@ -10,6 +10,7 @@ from pgregent.adapters.postgres.preflight import check_data_dir
 from pgregent.adapters.postgres.server_config import ServerConfig
 from pgregent.config.dynamic import Dcs as Dynamic
 from pgregent.config.parameters import is_weak_commit
+from pgregent.config.role_keys import refuse_role_keys
 from pgregent.config.timers import member_timing
 from pgregent.core.errors import Refused
 from pgregent.core.reports.tolerance import describe_tolerance
@@ -86,6 +87,8 @@ async def plan_adoption(
     else:
         strict = dynamic.dcs.synchronous_mode_strict
         plan = adopt(own, seen.data, patroni_state, register, now=time.time(), strict=strict)
+    if not isinstance(plan, NothingToDo):
+        refuse_role_keys(scope.config, dynamic.dcs)
     synchronous = dynamic.dcs.synchronous_mode != "off"
     limit = None if synchronous or follows else dynamic.dcs.maximum_lag_on_failover
     if isinstance(plan, TakeOver) or not _is_register_active(scope):

@@ -9,6 +9,7 @@ from pgregent.adapters.postgres.server_config import ServerConfig, cluster_wide_
 from pgregent.adapters.postgres.wal.control_file import controldata
 from pgregent.agent.dynamic_config import merge_patch
 from pgregent.client.output import say
+from pgregent.config.role_keys import refuse_role_keys
 from pgregent.core.errors import Refused, Unavailable
 from pgregent.migration import inspection, timeout
 from pgregent.migration.adopt import back_up_files, create_member_keys
@@ -40,6 +41,7 @@ async def adopt_standalone(file: str, failover_timeout: float | None) -> None:
             say(f"nothing to be done: {plan.why}")
             return
         chosen = timeout.for_standalone_server(dynamic, failover_timeout)
+        refuse_role_keys(config, dynamic)
         back_up_files(scope, server)
         roles.request_creation(server.data_dir, server.owner)
         scope.store.save(plan.durable)

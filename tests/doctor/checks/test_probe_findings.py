@@ -6,7 +6,7 @@ from typing import Any
 
 import pytest
 
-from pgregent.core.types.unapplied import LOCAL, NOT_APPLIED, OVERRIDDEN, Unapplied
+from pgregent.core.types.unapplied import LOCAL, NOT_APPLIED, OVERRIDDEN, UNSUPPORTED, Unapplied
 from pgregent.doctor.checks.storage import check_room_for_clones
 from pgregent.doctor.facts import Cluster
 from pgregent.doctor.probe_results import Databases, FailedLogin, ReadOnly, SmallDisk
@@ -40,6 +40,7 @@ def unapplied(kind: str) -> dict[str, Any]:
         ({"blocked_poolers": {"app": "it is paused"}}, "critical pooler_blocked"),
         (unapplied(NOT_APPLIED), "warning setting_not_applied n2"),
         (unapplied(OVERRIDDEN), "warning setting_overridden n2"),
+        (unapplied(UNSUPPORTED), "warning setting_unsupported n2"),
         (unapplied(LOCAL), "note setting_local n2"),
     ],
 )

@@ -569,6 +569,12 @@ BY_SUBJECT = {
             remedy="remove what overrides it",
             detail="as by `ALTER SYSTEM`",
         ),
+        "setting_unsupported": Kind(
+            severity=WARNING,
+            summary="Patroni's settings for one role have no effect",
+            remedy="see docs/from-patroni.md#settings-for-one-role",
+            detail="such as `pg_hba_primary`",
+        ),
         "setting_local": Kind(
             severity=NOTE,
             summary="a member or a role has its own value",

@@ -11,6 +11,8 @@ NOT_APPLIED: PostgreSQL has rejected or not yet loaded it, or a file that the ag
 outdated or was edited. OVERRIDDEN: ALTER SYSTEM, the command line or another file sets another
 value. LOCAL, often harmless: a role or database has its own value, the agent sets a value that
 logical slots need, or this server cannot use the parameter or pg_hba.conf line."""
+UNSUPPORTED = "setting_unsupported"
+"""The configuration has one of Patroni's keys for one role, which pgregent does not apply."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -3,7 +3,7 @@
 from collections.abc import Iterator, Mapping
 
 from pgregent.core.reports.finding_kinds import CRITICAL, NOTE, WARNING
-from pgregent.core.types.unapplied import LOCAL, NOT_APPLIED, OVERRIDDEN
+from pgregent.core.types.unapplied import LOCAL, NOT_APPLIED, OVERRIDDEN, UNSUPPORTED
 from pgregent.doctor.checks.maintenance import RENEW_WITHIN
 from pgregent.doctor.facts import Cluster
 from pgregent.doctor.findings import DAY, Finding, finding, format_expiry, format_list
@@ -27,7 +27,8 @@ def check_starts(cluster: Cluster) -> Iterator[Finding]:
             text = f"backups, clones and rewinds fail on unreadable files: {format_list(files)}"
             yield finding("file_unreadable", name, text)
         for one in probes.unapplied:
-            if one.kind in (NOT_APPLIED, OVERRIDDEN, LOCAL):  # Other checks report the other kinds.
+            # Other checks report the other kinds.
+            if one.kind in (NOT_APPLIED, OVERRIDDEN, UNSUPPORTED, LOCAL):
                 yield finding(one.kind, name, one.text, remedy=one.remedy)
     for name, catalog in _catalogs(cluster).items():
         if errors := catalog.file_errors:
