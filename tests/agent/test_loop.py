@@ -91,7 +91,7 @@ class NoServer:
     async def open(self, on_exit: Any, on_suspension: Any) -> None:
         pass
 
-    async def observe(self) -> Postgres:
+    async def observe(self, *, is_resting: bool = False) -> Postgres:
         return Postgres(PgState.ABSENT)
 
 

@@ -63,12 +63,14 @@ class ServerPoller:
 
     async def run(self) -> None:
         """Poll until cancelled."""
+        position = None
         while True:
             await self._executor.wait_until_idle(POLL_POSTPONED_S)
+            is_resting = self._rests_at(position)
             self._now.clear()
             count = self._state.process.effects_done
             position = resting_position(self._state)
-            self._post(Observed(await self._server.observe(), count))
+            self._post(Observed(await self._server.observe(is_resting=is_resting), count))
             exposed = any(p.kind == SLOT_UNPROTECTED for p in self._state.postgres.problems)
             stable_interval = POLL_CONSUMERS_S if exposed else POLL_STABLE_S
             wait = stable_interval if self._is_stable() else POLL_UNSTABLE_S * slowdown(self._state)

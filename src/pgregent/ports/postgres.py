@@ -150,8 +150,9 @@ class PostgresServer(Protocol):
         `on_suspension` when a suspension is found, begins or ends."""
         ...
 
-    async def observe(self) -> Postgres:
-        """Observe the server, or the data directory if none runs. Never raises."""
+    async def observe(self, *, is_resting: bool = False) -> Postgres:
+        """Observe the server, or the data directory if none runs. A standby that `is_resting`
+        checks logins less often. Never raises."""
         ...
 
     async def start(

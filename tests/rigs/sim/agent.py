@@ -534,11 +534,12 @@ class SimAgent:
         waits = (self.state.running or self.state.stopped) and not self.state.is_primary
         return 0.04 * (self.state.crowding - 1) if waits else 0.0
 
-    def _look(self, timer: int) -> None:
+    def _look(self, timer: int, rested_at: Position | None = None) -> None:
         if timer == self._look_timer and self.node.guard is None:
             self._look_timer += 1
             self._spawn(self.port.connect_guard(), lambda r, e: self._look_soon())
         elif timer == self._look_timer:
+            self.port.is_resting = self._rests_at(rested_at)
             count = self.state.process.effects_done
             delay = self.world.between(0.001, 0.01)
             self.world.call(delay, self.proc, self._looked, count, self.port.look())
@@ -548,10 +549,13 @@ class SimAgent:
             self.world.call(delay + wait, self.proc, self._look_or_rest, self._look_timer, position)
 
     def _look_or_rest(self, timer: int, position: Position | None) -> None:
-        if position is not None and position == resting_position(self.state) and self._settled():
-            self.world.call(0.5, self.proc, self._look, timer)
+        if self._rests_at(position):
+            self.world.call(0.5, self.proc, self._look, timer, position)
         else:
             self._look(timer)
+
+    def _rests_at(self, position: Position | None) -> bool:
+        return position is not None and position == resting_position(self.state) and self._settled()
 
     def _looked(self, count: int, postgres: Any) -> None:
         self.post(Observed(postgres, count))

@@ -53,7 +53,7 @@ class Port:
 
     def __init__(self, node: "Node") -> None:
         self.node, self.world = node, node.world
-        self.stopping = self.knows_suspension = False
+        self.stopping = self.knows_suspension = self.is_resting = False
         self._made_at = self._answered_at = 0.0
         self._closed_since = float("inf")
         """Since this time, the agent has seen its server reject connections after replaying its

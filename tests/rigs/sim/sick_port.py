@@ -113,7 +113,7 @@ class SickPort(Port):
             error = CANNOT_FORK if not server.can_fork else LOCKED if server.is_locked else ""
             if error != self._login_error:
                 self._login_error, self._fails_since = error, now
-            self._login_due = now + login_interval(in_doubt=bool(error))
+            self._login_due = now + login_interval(in_doubt=bool(error), is_resting=self.is_resting)
 
     def _problems(self) -> list[Problem]:
         node = self.node

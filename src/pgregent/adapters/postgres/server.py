@@ -155,7 +155,7 @@ class LocalServer:
 
     # --- monitoring ----------------------------------------------------------------------------
 
-    async def observe(self) -> Postgres:
+    async def observe(self, *, is_resting: bool = False) -> Postgres:
         supervisor = self._supervisor
         watchdog = self._supervisor.watchdog
         is_ending = supervisor.closing or supervisor.is_exiting
@@ -164,7 +164,7 @@ class LocalServer:
                 await watchdog.set_up(await supervisor.connect(), self.config.watchdog)
         with contextlib.suppress(Unavailable):
             await supervisor.find_started_server()
-        observed = await self._observer.observe()
+        observed = await self._observer.observe(is_resting=is_resting)
         self._live.commit_release.start_due_task(observed)
         observed = self._live.commit_release.without_stand_in(observed)
         if observed.state is PgState.PRIMARY and observed.position is not None:

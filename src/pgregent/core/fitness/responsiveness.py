@@ -20,6 +20,7 @@ from pgregent.core.timing import (
     LOGIN_EVERY,
     LOGIN_HANGS_AFTER,
     RESPONSE_TIMEOUT,
+    RESTING_LOGIN_EVERY,
     UNKNOWN_AFTER,
 )
 from pgregent.core.types.observation import Fault
@@ -129,17 +130,25 @@ def excuse_late_query(
 # --- logins ------------------------------------------------------------------------------------
 
 
-def login_interval(*, in_doubt: bool) -> float:
+def login_interval(*, in_doubt: bool, is_resting: bool) -> float:
     """Seconds between the agent's login checks: fewer if the server's health is in doubt."""
-    return RESPONSE_TIMEOUT if in_doubt else LOGIN_EVERY
+    if in_doubt:
+        return RESPONSE_TIMEOUT
+    return RESTING_LOGIN_EVERY if is_resting else LOGIN_EVERY
 
 
-def is_login_due(facts: Responses, now: float, *, ready: bool) -> bool:
+def is_login_due(facts: Responses, now: float, *, ready: bool, is_resting: bool = False) -> bool:
     """True if the agent should begin another login check. It checks sooner if the last login has
     failed, if the disk may be hanging, or if postmaster.pid does not show the server as `ready`."""
     failed = facts.login_unanswered or facts.session_error is not None
     flush_hangs = now - facts.flush_waits_since >= RESPONSE_TIMEOUT
-    return now - facts.login_began_at >= login_interval(in_doubt=failed or flush_hangs or not ready)
+    interval = login_interval(in_doubt=failed or flush_hangs or not ready, is_resting=is_resting)
+    return now - facts.login_began_at >= interval
+
+
+def is_login_late(facts: Responses, now: float, *, login_pending: bool) -> bool:
+    """True if the latest login check is late or got no response, whatever the cause."""
+    return facts.login_unanswered or (login_pending and not has_recent_login(facts, now))
 
 
 def has_recent_login(facts: Responses, now: float) -> bool:

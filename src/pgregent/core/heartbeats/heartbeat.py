@@ -19,6 +19,7 @@ from pgregent.core.primary.admission import admits_clients
 from pgregent.core.primary.in_place_restore import is_restored
 from pgregent.core.relaxed_pace import beat_interval, delay_after, has_long_timeouts, may_relax
 from pgregent.core.replication.stale_walsenders import lacks_stream
+from pgregent.core.resting import allows_rest
 from pgregent.core.retries import failing_work
 from pgregent.core.routing.poolers import pause_request
 from pgregent.core.routing.readers import takes_reads
@@ -143,6 +144,7 @@ def record_of(state: State) -> Record:
         slow_beats=accepts_slow_beats(state),
         accepts_relaxed=has_long_timeouts(settings),
         is_relaxed=may_relax(state) and is_settled(state) and not is_stalled(state),
+        allows_rest=allows_rest(state),
         failover_timeout=settings.failover_timeout,
         restored=state.durable.restored,
         # A primary with restored data has to see the election that replaces it.
@@ -324,6 +326,7 @@ def _is_equivalent(stored: Record | None, record: Record, mark_delegated: bool) 
         sessions_fail=record.sessions_fail,
         slow=record.slow,
         is_relaxed=record.is_relaxed,
+        allows_rest=record.allows_rest,
         short_lease=record.short_lease,
         short_lease_for=record.short_lease_for,
     )

@@ -243,6 +243,9 @@ class Record:
     see core/relaxed_pace.py."""
     is_relaxed: bool = False
     """Whether the sender's next heartbeat may follow only after SLOW_HEARTBEAT."""
+    allows_rest: bool = False
+    """Whether this primary has no sign of a fault that its standbys may share; see
+    core/resting.py."""
     failover_timeout: float | None = None
     """The sender's value of this setting; 0 if it is not set. None: the sender's release ignores
     the setting."""

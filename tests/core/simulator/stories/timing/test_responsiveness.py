@@ -102,6 +102,18 @@ def test_login_due(seen: Responses, ready: bool, due: bool) -> None:
 
 
 @pytest.mark.parametrize(
+    ("seen", "due"),
+    [
+        (facts(login_began_at=92), False),
+        (facts(login_began_at=91), True),
+        (facts(session_error=CANNOT_FORK), True),
+    ],
+)
+def test_a_resting_standby_logs_in_less_often(seen: Responses, due: bool) -> None:
+    assert r.is_login_due(seen, NOW, ready=True, is_resting=True) is due
+
+
+@pytest.mark.parametrize(
     ("took", "pending", "locked", "hangs"),
     [
         (0, True, False, True),
