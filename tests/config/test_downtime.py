@@ -39,6 +39,11 @@ def test_failover_timeout_lengthens_only_the_wait_for_a_silent_primary() -> None
     assert hold_seconds(Pgregent(), patient) > 60.5
 
 
+def test_slots_outlast_a_tolerated_silence() -> None:
+    assert Dcs(member_slots_ttl=0, failover_timeout=60).slot_ttl > 70
+    assert Dcs(member_slots_ttl=0).slot_ttl == 30
+
+
 def test_the_older_timeout_still_does_not_delay_a_synchronous_failover() -> None:
     older = Dcs(synchronous_mode="on", primary_silence_timeout=60)
     assert estimate_downtime(Pgregent(), older) == estimate_downtime(Pgregent(), WAITS)

@@ -94,8 +94,8 @@ class Dcs(WithRoleKeys):
     failover_timeout: Annotated[float, seconds(1, 3600)] | None = Field(
         default=None,
         description="seconds for which [a silent primary](timeout.md) is tolerated, in both modes; "
-        "default: 1 in synchronous mode, else ttl − loop_wait + 0.7. A crash that closes "
-        "connections does not wait for it. In asynchronous mode, a failover loses commits, and "
+        "default: 1 in synchronous mode, else ttl − loop_wait + 0.7. A crash of PostgreSQL "
+        "does not wait for it. In asynchronous mode, a failover loses commits, and "
         "takes at least 1.3 s",
     )
     ttl: Annotated[float, seconds(1, 3600)] = Field(
@@ -196,7 +196,7 @@ class Dcs(WithRoleKeys):
     member_slots_ttl: Annotated[float, DURATION] = Field(
         default=1800,
         description="seconds for which the members keep WAL for an absent member, "
-        "and a standby keeps an unused slot; at least `ttl`",
+        "and a standby keeps an unused slot; at least `ttl`, and twice `failover_timeout`",
     )
     slots: Slots = Field(
         default={},
@@ -222,8 +222,9 @@ class Dcs(WithRoleKeys):
 
     @property
     def slot_ttl(self) -> float:
-        """Seconds after which the slot of an absent member is dropped."""
-        return max(self.ttl, self.member_slots_ttl)
+        """Seconds after which the slot of an absent member is dropped. A primary that returns
+        within the failover timeout must still have its standbys' slots."""
+        return max(self.ttl, self.member_slots_ttl, 2 * (self.failover_timeout or 0.0))
 
     @property
     def ends_standby_cluster(self) -> bool:

@@ -177,7 +177,9 @@ def awaits_new_version(state: State, upgrade: Upgrade) -> bool:
     for name in sorted(state.peers):
         record = state.recent_record(name)
         if record is None:
-            may_write = waited < lease * DRIFT
+            last = state.last_record(name)  # It may have missed a change of the timeout.
+            its_timeout = last.failover_timeout if last is not None else None
+            may_write = waited < max(lease, its_timeout or 0.0) * DRIFT
         else:
             informed = record.register is not None and record.register.seq >= upgrade.id
             may_write = not informed or record.state in (PgState.PRIMARY, PgState.UNKNOWN)

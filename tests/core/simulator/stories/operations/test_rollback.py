@@ -1,6 +1,7 @@
 """Tests in the simulator that with `upgrade --keep` one standby keeps the old version, and can take
 over with `--rollback`."""
 
+from dataclasses import replace
 from typing import Any
 
 import pytest
@@ -102,6 +103,18 @@ def test_the_rollback_waits_for_the_new_primary_to_stop(fault: str) -> None:
     story.heal()
     story["n1"].hang_disk(False)
     ends_with(story, OLD)
+
+
+def test_the_rollback_waits_for_a_primary_that_has_missed_a_shorter_timeout() -> None:
+    story = upgraded(synchronous=False, short_lease=False)
+    story["n1"].settings = replace(story["n1"].settings, failover_timeout=20.0, lease=18.8)
+    state(story).settings = story["n1"].settings
+    story.checker.longest_lease = 18.8
+    story.run(3.0)
+    story.isolate("n1")
+    roll_back(story)
+    story.primary_is("n2", 30.0)
+    story.never_acknowledges("n1", 0.2)
 
 
 def test_the_new_version_goes_on_if_the_kept_data_is_incomplete() -> None:
