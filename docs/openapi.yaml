@@ -996,6 +996,21 @@ paths:
         "403": {$ref: "#/components/responses/Forbidden"}
         "408": {$ref: "#/components/responses/Error"}
         "409": {description: it has another one}
+  /pgregent/report:
+    post:
+      tags: [signed]
+      summary: this member's configuration, state and logs, or its clock, for `pgregent report`
+      security: [{signature: []}]
+      responses:
+        "200":
+          description: the member's part of the report, or its time; internal to pgregent
+          content:
+            application/json: {schema: {type: object}}
+        "400": {$ref: "#/components/responses/Error"}
+        "401": {$ref: "#/components/responses/Error"}
+        "403": {$ref: "#/components/responses/Forbidden"}
+        "408": {$ref: "#/components/responses/Error"}
+        "503": {$ref: "#/components/responses/Error"}
   /pgregent/regular-facts:
     post:
       tags: [signed]

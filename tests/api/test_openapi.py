@@ -16,6 +16,7 @@ from pgregent.backups.endpoints import SignedBackup
 from pgregent.backups.restore.endpoints import SignedRestore
 from pgregent.daemon import routes as app
 from pgregent.ports.dcs import CasDone, CasResult
+from pgregent.report.endpoints import SignedReport
 from pgregent.upgrade.endpoints import SignedUpgrade
 from pgregent.warmup.cache.endpoints import CacheEndpoints
 from pgregent.web_page.site import Site
@@ -85,6 +86,7 @@ def test_the_document_lists_the_agents_routes(document: Any) -> None:
         read_wal=read_wal,
         disks=cast(Any, None),
         examined=cast(Any, None),
+        report=SignedReport(b"key", cast(Any, None), cast(Any, None)),
         find_unlogged=cast(Any, None),
     )
     found = {(route.method, route.path.rstrip("/") or "/") for route in routes}

@@ -6,7 +6,7 @@ import pytest
 from pgregent.api.client import Statuses
 from pgregent.api.metrics import render
 from pgregent.api.status import status
-from pgregent.cli.why import _lines
+from pgregent.cli.why import explanation_lines
 from pgregent.core.state import State
 from pgregent.core.types.record import Suspicion
 from pgregent.core.types.register import SyncSet
@@ -43,7 +43,7 @@ def test_all_report_the_outage(made: State, condition: str, metric: str, is_olde
         document |= {key: healthy[key] for key in ("serving", "why", "succession", "if_dies")}
         del document["verdict"]
     statuses = Statuses({made.me.name: document})
-    assert not any("failed now" in line for line in _lines(statuses))
+    assert not any("failed now" in line for line in explanation_lines(statuses))
     assert next(check_leader(Cluster(statuses.judged, made.register, {}, {}))).kind == condition
     assert view(node(made), [], {})["verdict"]["condition"] == condition
     assert f'{metric}{{scope="demo",name="{made.me.name}"}} 1' in render(node(made))
@@ -52,7 +52,7 @@ def test_all_report_the_outage(made: State, condition: str, metric: str, is_olde
 def test_why_begins_with_the_time_the_reason_and_the_remedy() -> None:
     document = status(node(survivor()), dict)
     assert (document["serving"], document["verdict"]["since"]) == (False, EPOCH - 35)
-    first, reason, remedy, _, of_n1, *_ = _lines(Statuses({"n3": document}))
+    first, reason, remedy, _, of_n1, *_ = explanation_lines(Statuses({"n3": document}))
     assert "35 s" in first and "35 s" in of_n1
     assert "n1 or n2" in reason and "--candidate n3 --accept-loss" in remedy
 

@@ -26,6 +26,7 @@ from tests.scenario.gated import LocalGate
 from tests.scenario.lost_marker import lose_marker_and_trust
 from tests.scenario.missing_disk import reboot_without_disk
 from tests.scenario.rehearsal import rehearse
+from tests.scenario.reports import take_report
 from tests.scenario.system import CLUSTER_SLOT, TAGS, Cluster, System, say, wait_through_errors
 from tests.scenario.upgrades import Upgrades
 
@@ -277,6 +278,13 @@ class Operations:
         system.execute("ALTER ROLE standby VALID UNTIL 'infinity'")
         assert done.code == 2, done.message
         assert {name: cluster.postmaster(name) for name in before} == before
+
+    def report(self) -> None:
+        """Take a report with the file of any member, even one that is down."""
+        cluster = self._cluster()
+        name = self._random.choice(cluster.names)
+        say(f"    {name}")
+        take_report(cluster, name, self._system.running(cluster))
 
     def reinit(self) -> None:
         cluster = self._cluster()
@@ -717,6 +725,7 @@ OPERATIONS: dict[str, tuple[Callable[[Operations], None], int]] = {
     "damage": (Operations.damage, 1),
     "restart": (Operations.restart, 2),
     "locked-out-restart": (Operations.locked_out_restart, 1),
+    "report": (Operations.report, 1),
     "reinit": (Operations.reinit, 2),
     "repair-in-place": (Operations.repair_in_place, 3),
     "lost-marker": (Operations.lost_marker, 1),
@@ -780,6 +789,7 @@ NOT_IN_RELEASES = (
     "agent-without-dcs",
     "rehearsal",
     "locked-out-restart",
+    "report",
     *USING_BACKUPS,
 )
 """Operations whose names begin like this are not drawn for an earlier release."""

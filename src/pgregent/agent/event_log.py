@@ -17,6 +17,9 @@ from pgregent.messages.events import Event, LoggedEvent, SetAsideEvent
 
 log = logging.getLogger("pgregent")
 
+FILE = "events.jsonl"
+"""In the state directory."""
+ROTATED_SUFFIX = ".old.jsonl"
 VERSION = 1
 ROTATE_BYTES = 5_000_000
 MAX_RECENT = 100
@@ -86,7 +89,7 @@ class EventLog:
         self._recent.append(line)
         try:
             if self._path.exists() and self._path.stat().st_size > ROTATE_BYTES:
-                self._path.rename(self._path.with_suffix(".old.jsonl"))
+                self._path.rename(self._path.with_suffix(ROTATED_SUFFIX))
             with self._path.open("a", encoding="utf-8") as file:
                 file.write(json.dumps(line) + "\n")
         except OSError:

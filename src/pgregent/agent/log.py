@@ -1,15 +1,20 @@
-"""Sets up logging from the configuration section `log`."""
+"""Sets up logging from the configuration section `log`, and the log's copy for reports."""
 
 import contextlib
+import copy
 import logging
+import os
 import queue
 import sys
 import threading
 import time
+from collections.abc import Generator
 from logging.handlers import QueueHandler, RotatingFileHandler
 from pathlib import Path
 from typing import Any
 
+from pgregent import __version__
+from pgregent.agent.log_copy import LogCopy
 from pgregent.config.sections.log import Log
 from pgregent.core.errors import Refused
 
@@ -17,6 +22,7 @@ FILE = "pgregent.log"
 _HANDLER_NAME = "pgregent"
 _FORMAT = "%(asctime)s %(levelname)s %(message)s"
 _END = object()
+_COPY_QUEUE_SIZE = 1000
 FLUSH_S = 1.0
 """Seconds to wait for unwritten lines when a log is closed."""
 _named: set[str] = set()
@@ -45,6 +51,29 @@ def configure_log(config: Log) -> None:
     _named.update(config.loggers)
 
 
+@contextlib.contextmanager
+def copying_log(state_dir: Path) -> Generator[None]:
+    """Copy the log to the state directory during the block, without the level `debug`. The copy
+    also gets the agent's start, and the error that ends the block, which Python only prints.
+
+    The copy has a thread of its own: while the data's disk hangs, the log itself has to go on.
+    """
+    handler = _QueuedHandler(LogCopy(state_dir), _COPY_QUEUE_SIZE)
+    handler.setLevel(logging.INFO)
+    only_copy = logging.Logger(_HANDLER_NAME)
+    only_copy.addHandler(handler)
+    only_copy.info("agent starting: pgregent %s, process %d", __version__, os.getpid())
+    logging.getLogger().addHandler(handler)
+    try:
+        yield
+    except Exception as error:
+        only_copy.error("agent exiting: %s", error, exc_info=not isinstance(error, Refused))
+        raise
+    finally:
+        logging.getLogger().removeHandler(handler)
+        handler.close()
+
+
 class _QueuedHandler(QueueHandler):
     """Writes the log in a separate thread, so that no caller blocks on a hung disk or pipe. Lines
     are dropped while the queue is full; a later line reports how many."""
@@ -58,7 +87,9 @@ class _QueuedHandler(QueueHandler):
         self._thread.start()
 
     def prepare(self, record: logging.LogRecord) -> logging.LogRecord:
-        """Format now: the arguments may change before the thread writes."""
+        """Format now: the arguments may change before the thread writes. The next handler may
+        change the record, too."""
+        record = copy.copy(record)
         record.msg = record.getMessage()
         record.args = None
         return record

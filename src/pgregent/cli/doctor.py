@@ -92,11 +92,11 @@ def command(target: Target, form: str, ignore: tuple[str, ...], work: bool) -> N
             {**asdict(report), "tolerance": tolerance, **({"work": by_member} if work else {})}
         )
     else:
-        click.echo("\n".join((*_lines(report, tolerance), *_work_lines(listed))))
+        click.echo("\n".join((*finding_lines(report, tolerance), *work_lines(listed))))
     raise SystemExit(EXIT_CODES[report.status])
 
 
-def _lines(report: Report, tolerance: str | None) -> Iterator[str]:
+def finding_lines(report: Report, tolerance: str | None) -> Iterator[str]:
     """Yield a summary, and then each finding once for all members that have it."""
     members: dict[tuple[str, str, str, str], list[str]] = {}
     for one in report.findings:
@@ -118,7 +118,7 @@ def _lines(report: Report, tolerance: str | None) -> Iterator[str]:
         yield f"\n{severity}: {where}{text} [{kind}]\n  remedy: {remedy}"
 
 
-def _work_lines(listed: Mapping[str, Sequence[WorkStatus]]) -> Iterator[str]:
+def work_lines(listed: Mapping[str, Sequence[WorkStatus]]) -> Iterator[str]:
     for name, own in sorted(listed.items()):
         yield f"\nbackground work of {name}:"
         if not own:

@@ -4,6 +4,7 @@ import time
 
 import click
 
+from pgregent.api.client import Statuses
 from pgregent.cli.options import FORMATS, format_option, print_rows, print_table
 from pgregent.cli.target import cluster_argument, target_options
 from pgregent.client.target import Target, poll_agents_or_fail
@@ -21,10 +22,13 @@ def command(target: Target, form: str) -> None:
 
     TL is the timeline that ended, and LSN (in bytes) is where. Both are 0 for the first primary.
     """
-    statuses = poll_agents_or_fail(target)
+    print_history(target.scope, poll_agents_or_fail(target), form)
+
+
+def print_history(scope: str, statuses: Statuses, form: str) -> None:
     rows = [_row(entry) for entry in (statuses.best or {}).get("history") or ()]
     if form == "pretty":
-        print_table(f"Cluster: {target.scope}", COLUMNS, rows)
+        print_table(f"Cluster: {scope}", COLUMNS, rows)
     else:
         print_rows(form, COLUMNS, rows)
 

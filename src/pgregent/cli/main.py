@@ -28,6 +28,7 @@ COMMANDS = {
     "top": ("top", "Show a live view of members, failovers and events."),
     "why": ("why", "Explain the cluster's state and the effect of a failure."),
     "doctor": ("doctor", "Find risks to the cluster's data and availability."),
+    "report": ("report", "Write an archive for a bug report, with the members' state and logs."),
     "ps": ("ps", "Show the process IDs of a cluster run by `up`."),
     "dsn": ("dsn", "Print a connection string."),
     "history": ("history", "Show past failovers and switchovers, with their reasons."),

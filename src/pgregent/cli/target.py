@@ -11,6 +11,15 @@ from pgregent.client.target import Source, Target, find_target, target_from
 from pgregent.client.variables import CONFIG_VARIABLE
 from pgregent.core.errors import Refused
 
+config_option = click.option(
+    "-c",
+    "--config",
+    "config_file",
+    metavar="FILE.yml",
+    help="Configuration file of any agent, or one with only the DCS; works from any machine "
+    f"that reaches the cluster [default: ${CONFIG_VARIABLE}].",
+)
+
 
 def target_options(command: Callable[..., Any]) -> Callable[..., Any]:
     """Add the options -d and -c, and pass the Target that they select to the command."""
@@ -23,15 +32,7 @@ def target_options(command: Callable[..., Any]) -> Callable[..., Any]:
             return command(find_target(directory, config_file, named), **others)
         return command(target_from(source, named), **others)
 
-    config = click.option(
-        "-c",
-        "--config",
-        "config_file",
-        metavar="FILE.yml",
-        help="Configuration file of any agent, or one with only the DCS; works from any machine "
-        f"that reaches the cluster [default: ${CONFIG_VARIABLE}].",
-    )
-    return dir_option(config(with_target))
+    return dir_option(config_option(with_target))
 
 
 def cluster_argument(command: Callable[..., Any]) -> Callable[..., Any]:

@@ -22,7 +22,7 @@ def command(target: Target, form: str) -> None:
     if form == "json":
         print_json(_summary(statuses))
         return
-    for line in _lines(statuses):
+    for line in explanation_lines(statuses):
         click.echo(line)
 
 
@@ -65,7 +65,7 @@ def _failback(statuses: Statuses) -> str:
     return (statuses.by_node.get(statuses.primary or "") or {}).get("failback") or ""
 
 
-def _lines(statuses: Statuses) -> list[str]:
+def explanation_lines(statuses: Statuses) -> list[str]:
     best = statuses.judged
     members = {member["name"]: member for member in best.get("members") or ()}
     lines = verdict_lines(statuses) or ["the agents have not reported a cluster state yet"]

@@ -78,7 +78,7 @@ def find_target(directory: str | None, config_file: str | None, named: str | Non
             f"-d {directory} and -c {config_file} both select a cluster; use only one",
             "two_clusters",
         )
-    chosen = config_file or (None if directory else _file_from_environment())
+    chosen = config_file or (None if directory else file_from_environment())
     if chosen:
         path = Path(chosen).absolute()
         return target_from(Source(path), None if _has_scope(path) else named)
@@ -92,8 +92,9 @@ def find_target(directory: str | None, config_file: str | None, named: str | Non
     )
 
 
-def _file_from_environment() -> str | None:
-    """The fallbacks must not redirect a command that is meant for a cluster of `up`."""
+def file_from_environment() -> str | None:
+    """Return the configuration file of a command without -c and -d, if there is one. The fallbacks
+    must not redirect a command that is meant for a cluster of `up`."""
     is_for_up = os.environ.get("PGREGENT_DIR") or resolve_dir(None, None).exists()
     installed = INSTALLED_FILE if os.path.exists(INSTALLED_FILE) else None
     fallback = None if is_for_up else os.environ.get(PATRONICTL_VARIABLE) or installed

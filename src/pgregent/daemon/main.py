@@ -19,7 +19,7 @@ from pgregent.adapters.postgres.process.guard_client import is_guard_running
 from pgregent.adapters.postgres.server_config import ServerConfig
 from pgregent.adapters.postgres.start_failure import correct_mode
 from pgregent.agent.dynamic_config import DynamicConfig
-from pgregent.agent.log import configure_log
+from pgregent.agent.log import configure_log, copying_log
 from pgregent.agent.open_dcs import keys, open_dcs
 from pgregent.agent.publish_address import address_publisher
 from pgregent.agent.settings import (
@@ -49,6 +49,11 @@ log = logging.getLogger("pgregent")
 def run_agent(loaded: Loaded, load_config: Callable[[], Loaded]) -> int:
     """Run the agent until a signal or the core ends it, and return the exit code. `load_config`
     rereads the configuration. Raises Refused if the agent cannot start."""
+    with copying_log(loaded.config.state_dir):
+        return _lock_and_run(loaded, load_config)
+
+
+def _lock_and_run(loaded: Loaded, load_config: Callable[[], Loaded]) -> int:
     config = loaded.config
     configure_log(config.log)
     for warning in loaded.warnings:

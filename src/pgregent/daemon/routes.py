@@ -17,6 +17,7 @@ from pgregent.backups.ownership.guard import ArchiveGuard
 from pgregent.backups.restore.endpoints import SignedRestore
 from pgregent.doctor import endpoints as doctor
 from pgregent.doctor.member import ExaminedMember
+from pgregent.report.endpoints import SignedReport
 from pgregent.upgrade.endpoints import SignedUpgrade
 from pgregent.warmup.cache.endpoints import CacheEndpoints
 from pgregent.web_page import doctor_report
@@ -41,6 +42,7 @@ def routes(
     read_wal: wal.ReadWal,
     disks: storage.Disks,
     examined: ExaminedMember,
+    report: SignedReport,
     find_unlogged: unlogged.FindUnlogged,
     configured_passwords: Callable[[], Mapping[str, str]] = dict,
 ) -> list[web.RouteDef]:
@@ -71,5 +73,6 @@ def routes(
         *site.routes(),
         *doctor_report.routes(node, key, tls),
         *doctor.routes(key, examined),
+        *report.routes(),
         *drill.routes(node, key, processes),
     ]

@@ -20,12 +20,12 @@ from pgregent.adapters.postgres.queries.unlogged import find_unlogged_tables
 from pgregent.adapters.postgres.server import LocalServer
 from pgregent.adapters.postgres.server_config import ServerConfig
 from pgregent.adapters.postgres.sql import Server
+from pgregent.agent import event_log
 from pgregent.agent.authentication import build_access
 from pgregent.agent.callbacks import Callbacks
 from pgregent.agent.certificates import watch_certificates
 from pgregent.agent.dcs_servers import dcs_survey
 from pgregent.agent.dynamic_config import DynamicConfig
-from pgregent.agent.event_log import EventLog
 from pgregent.agent.loop import Agent
 from pgregent.agent.memory import release_free_memory
 from pgregent.agent.open_dcs import keep_etcd_compact, keys
@@ -79,6 +79,7 @@ from pgregent.periodic.runner import Runner
 from pgregent.periodic.work import Plan
 from pgregent.ports import dcs as port
 from pgregent.ports.peers import Introduction
+from pgregent.report.endpoints import SignedReport
 from pgregent.upgrade.endpoints import SignedUpgrade, fetch_bundle
 from pgregent.upgrade.steps.upgrader import Upgrader
 from pgregent.warmup.autovacuum.service import AutovacuumKeeper
@@ -105,7 +106,7 @@ async def serve(
     """Run the agent and its background work until the agent exits. `check_dynamic` gets a new and
     the current dynamic configuration. A lambda stands for a part that is constructed later."""
     clock = BoottimeClock()
-    events = EventLog(server_config.state_dir / "events.jsonl", config.name, clock.epoch)
+    events = event_log.EventLog(server_config.state_dir / event_log.FILE, config.name, clock.epoch)
     key = open_keyring(config, server_config.state_dir, load_config)
     tls = client_context(config.restapi, config.ctl)
     runner = Runner()
@@ -239,6 +240,7 @@ async def serve(
         read_wal=server.read_wal,
         disks=server.storage,
         examined=examined,
+        report=SignedReport(key, lambda: reload.config, load_config),
         configured_passwords=lambda: {
             role.user: role.new_password or role.password for role in server.config.roles
         },

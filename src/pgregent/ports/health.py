@@ -30,6 +30,8 @@ class DcsServer:
     host: str = ""
     votes: bool = True
     """False for an observer of ZooKeeper."""
+    version: str = ""
+    """The release of the server's program; empty if it is unknown."""
 
 
 @dataclass(frozen=True, slots=True)

@@ -28,7 +28,8 @@ NOT_FROM_THE_TEXT = {
 _FILE_OR_OUTPUT = re.compile(r'[\w.-]+:\s|\{|\w+ "[^"]*" \{')
 _ONLY_READS = re.compile(
     r"SELECT |findmnt |journalctl |systemctl status |\S*pg_waldump |\S+ psql .* -c 'select "
-    r"|(kubectl -n db|docker-compose) (logs|describe) |(.* exec .*)?pgregent (list|why|doctor)\b"
+    r"|(kubectl -n db|docker-compose) (logs|describe) "
+    r"|(.* exec .*)?pgregent (list|why|doctor|report)\b"
 )
 _CALL = re.compile(r"\b(recipe|demo\.run|demo\.follow)\(")
 

@@ -35,7 +35,10 @@ async def _ask_about_servers(link: Link) -> DcsFacts:
     except (Unavailable, OutcomeUnknown) as error:
         return _unchecked(link, str(error))
     try:
-        rows = [(one["Name"], one["Healthy"], one["Address"]) for one in report["Servers"]]
+        rows = [
+            (one["Name"], one["Healthy"], one["Address"], one.get("Version", ""))
+            for one in report["Servers"]
+        ]
         voters = sum(one["Voter"] for one in report["Servers"])
     except (KeyError, TypeError):
         return _unchecked(link, "Consul has no report on them")
@@ -44,8 +47,9 @@ async def _ask_about_servers(link: Link) -> DcsFacts:
             name=f"Consul {name}",
             error="" if is_healthy else "Consul finds it unhealthy",
             host=host_of(address),
+            version=version,
         )
-        for name, is_healthy, address in rows
+        for name, is_healthy, address, version in rows
     )
     return DcsFacts("consul", servers, voters)
 

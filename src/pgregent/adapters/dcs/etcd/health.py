@@ -1,6 +1,7 @@
 """Asks each given or learned etcd server about its health, on connections of their own."""
 
 import asyncio
+import re
 import ssl
 import time
 from collections.abc import Awaitable, Callable
@@ -20,6 +21,7 @@ from pgregent.ports.time_limits import time_limit
 from pgregent.ports.unchecked import Unchecked
 
 _SIZE = "etcd_mvcc_db_total_size_in_bytes"
+_VERSION = re.compile(r'^etcd_server_version\{server_version="([^"]+)"', re.MULTILINE)
 
 
 class _Answer(NamedTuple):
@@ -123,4 +125,5 @@ async def _read_size(link: Link, tls: ssl.SSLContext | None) -> DcsFacts:
     except metrics.ERRORS as error:
         gap = Unchecked(what=f"the quota of {link.name}", why=str(error) or "no answer")
         return DcsFacts("etcd3", (DcsServer(name=link.name),), unchecked=(gap,))
-    return DcsFacts("etcd3", (DcsServer(name=link.name, size=size, quota=quota),))
+    version = found[1] if (found := _VERSION.search(text)) else ""
+    return DcsFacts("etcd3", (DcsServer(name=link.name, size=size, quota=quota, version=version),))

@@ -13,6 +13,7 @@ from pgregent.ports.health import DcsFacts, DcsServer
 from pgregent.ports.unchecked import Unchecked
 
 _MODE = re.compile(r"^Mode: (\S+)", re.MULTILINE)
+_VERSION = re.compile(r"^Zookeeper version: ([0-9.]+)", re.MULTILINE)
 _BYTES_MAX = 1 << 16
 
 
@@ -35,7 +36,10 @@ async def health(options: ZookeeperOptions) -> DcsFacts:
             )
         standalone = standalone or mode == "standalone"
         votes = mode != "observer"
-        servers.append(DcsServer(name=name, error=error, host=host_of(address), votes=votes))
+        version = found[1] if (found := _VERSION.search(text)) else ""
+        servers.append(
+            DcsServer(name=name, error=error, host=host_of(address), votes=votes, version=version)
+        )
     return DcsFacts("zookeeper", tuple(servers), int(standalone), unchecked=tuple(unchecked))
 
 

@@ -1,0 +1,309 @@
+"""Collects the parts of a report from the agents, the DCS and this host, all at the same time.
+
+Every step has a time limit, and no failure ends the collection: it is noted as something missing.
+"""
+
+import asyncio
+import json
+import os
+import sqlite3
+import time
+from collections.abc import Awaitable, Callable, Mapping
+from dataclasses import dataclass, field, replace
+from functools import partial
+from typing import Any, TypeVar, cast
+
+from pgregent.agent.open_dcs import keys
+from pgregent.agent.state_file import StateFile
+from pgregent.api.client import (
+    EVENTS_PATH,
+    Statuses,
+    fetch_statuses,
+    parse_events,
+    request,
+    with_checked_dcs,
+)
+from pgregent.client.target import known_agents, opened_dcs
+from pgregent.config.schema import AgentConfig
+from pgregent.core.codec import api_address
+from pgregent.core.errors import Refused, Unavailable
+from pgregent.doctor.dcs_health import DcsHealth
+from pgregent.doctor.examine import examine
+from pgregent.doctor.facts import Cluster
+from pgregent.doctor.findings import Finding
+from pgregent.messages.json_format import read_answer
+from pgregent.messages.request import Request
+from pgregent.messages.signing import sign_request
+from pgregent.ports.health import DcsFacts, DcsServer
+from pgregent.ports.time_limits import time_limit
+from pgregent.report.endpoints import READ_S
+from pgregent.report.logs import event_entry
+from pgregent.report.member import Member, all_secrets, read_member
+from pgregent.report.messages import MemberPart, ReadClock, ReadMember
+from pgregent.report.place import Place
+from pgregent.utilities.threads import start_thread
+
+T = TypeVar("T")
+
+ANSWER_S = 3.0
+MEMBER_S = READ_S + 12.0
+"""Seconds for an agent to read and send some megabytes."""
+DCS_S = 10.0
+DOCTOR_S = 55.0
+"""More seconds than `doctor` waits for the statuses, the facts and the probes together."""
+_CLOCK_READINGS = 3
+_NO_KEY = "the configuration lacks the cluster's key; use a member's file"
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class ClockOffset:
+    """The seconds by which a member's clock is ahead of this host's, give or take `error`."""
+
+    ahead: float
+    error: float
+
+
+@dataclass(slots=True, kw_only=True)
+class Collected:
+    """All that a report has. It may still contain secrets."""
+
+    scope: str
+    taken_at: float
+    asked: ReadMember
+    statuses: Statuses = field(default_factory=lambda: Statuses({}))
+    parts: dict[str, MemberPart] = field(default_factory=dict[str, MemberPart])
+    clocks: dict[str, ClockOffset] = field(default_factory=dict[str, ClockOffset])
+    doctor: tuple[list[Finding], Cluster | None] | None = None
+    register: dict[str, Any] | None = None
+    """As the DCS has it."""
+    dynamic_configuration: dict[str, Any] | None = None
+    """As the DCS has it, with its secrets."""
+    dcs: DcsFacts | None = None
+    secrets: set[str] = field(default_factory=set[str])
+    missing: list[str] = field(default_factory=list[str])
+
+    @property
+    def names(self) -> list[str]:
+        """The names of all members that are known to exist."""
+        listed = (self.statuses.best or {}).get("members") or ()
+        return sorted({*self.statuses.by_node, *self.parts, *(one["name"] for one in listed)})
+
+
+async def collect(place: Place, asked: ReadMember, progress: Callable[[str], None]) -> Collected:
+    """Return whatever can be had. `progress` gets a line whenever a step ends."""
+    return await _Collector(place, asked, progress).run()
+
+
+class _Collector:
+    def __init__(self, place: Place, asked: ReadMember, progress: Callable[[str], None]) -> None:
+        self._place = place
+        self._target = place.target
+        self._progress = progress
+        self._agents = dict(place.target.agents)
+        self._local: dict[str, Member] = {}
+        """The members whose state directories are on this host."""
+        self._found = Collected(
+            scope=place.target.scope,
+            taken_at=time.time(),
+            asked=asked,
+            secrets=set(place.secrets),
+            missing=list(place.missing),
+        )
+
+    async def run(self) -> Collected:
+        await asyncio.gather(self._read_dcs(), self._read_members())
+        return self._found
+
+    async def _attempt(self, what: str, work: Awaitable[T], limit: float) -> T | None:
+        """Return the result of `work`, or note why `what` is missing."""
+        try:
+            async with asyncio.timeout(time_limit(limit)):
+                return await work
+        except TimeoutError:
+            why = f"no answer within {time_limit(limit):g} s"
+        except (Refused, Unavailable, OSError) as error:
+            why = str(error)
+        except Exception as error:
+            # A broken cluster may send anything, and the report is still wanted.
+            why = f"unexpected error: {error!r}"
+        self._found.missing.append(f"{what}: {why}")
+        return None
+
+    async def _read_members(self) -> None:
+        found = self._found
+        await asyncio.gather(*map(self._look_on_this_host, self._place.members.values()))
+        statuses = await fetch_statuses(self._agents, self._target.tls)
+        if others := known_agents(statuses).keys() - self._agents.keys():
+            self._agents |= {name: known_agents(statuses)[name] for name in others}
+            statuses = await fetch_statuses(self._agents, self._target.tls)
+        found.statuses = statuses
+        answering = [name for name, status in statuses.by_node.items() if status]
+        self._progress(f"{len(answering)} of {len(self._agents)} agents answer")
+        # The clocks come first, because other work would delay their answers.
+        await asyncio.gather(*map(self._compare_clock, answering))
+        names = {*found.names, *self._place.members}
+        await asyncio.gather(self._forecast(), self._examine(), *map(self._read_member, names))
+
+    async def _look_on_this_host(self, member: Member) -> None:
+        """Learn the secrets and the other agents' addresses from the member's state directory."""
+        what = f"{member.name}: its files on this host"
+        reading = start_thread(partial(_read_state_dir, member), "report")
+        if (saved := await self._attempt(what, reading, READ_S)) is None:
+            return
+        secrets, urls = saved
+        self._local[member.name] = member
+        self._found.secrets |= secrets
+        addresses = {name: at for name, url in urls.items() if (at := api_address(url))}
+        self._agents = addresses | self._agents
+
+    async def _forecast(self) -> None:
+        found = self._found
+        found.statuses = await with_checked_dcs(found.statuses, self._agents, self._target.tls)
+
+    async def _examine(self) -> None:
+        if self._found.statuses.best is not None:
+            self._found.doctor = await self._attempt("doctor", self._run_doctor(), DOCTOR_S)
+            self._progress("doctor has ended")
+
+    async def _run_doctor(self) -> tuple[list[Finding], Cluster | None]:
+        return await examine(self._agents, self._target.key(), self._target.tls)
+
+    async def _compare_clock(self, name: str) -> None:
+        """A failure is not noted, because the request for the member's part will fail too."""
+        readings: list[ClockOffset] = []
+        try:
+            async with asyncio.timeout(time_limit(ANSWER_S)):
+                for _ in range(_CLOCK_READINGS):
+                    sent = time.time()
+                    now = (await self._ask(name, ReadClock())).now
+                    half = (time.time() - sent) / 2
+                    readings.append(ClockOffset(ahead=now - sent - half, error=half))
+        except Exception:
+            return
+        self._found.clocks[name] = min(readings, key=lambda reading: reading.error)
+
+    async def _read_member(self, name: str) -> None:
+        """Ask the agent; else read this host's files; else take the agent's recent events."""
+        found = self._found
+        what = f"{name}: its configuration, state and logs"
+        answers = found.statuses.by_node.get(name) is not None
+        local = self._local.get(name)
+        part = None
+        if answers:
+            from_agent = f"{name}: its agent's part (read on this host instead)" if local else what
+            part = await self._attempt(from_agent, self._ask(name, found.asked), MEMBER_S)
+        else:
+            address = "{}:{}".format(*self._agents[name]) if name in self._agents else "any address"
+            lacking = "its status" if local else "its status, configuration, state and logs"
+            found.missing.append(f"{name}: {lacking}: its agent does not answer at {address}")
+        if part is None and local:
+            reading = start_thread(partial(read_member, local, found.asked), "report")
+            part = await self._attempt(what, reading, READ_S)
+        elif configured := self._place.members.get(name):
+            found.missing += [f"{name}: {text}" for text in configured.missing]
+        if part is None and answers:
+            part = await self._attempt(f"{name}: its events", self._recent_events(name), ANSWER_S)
+        if part is not None:
+            found.parts[name] = replace(part, name=name)
+            found.missing += [f"{name}: {text}" for text in part.missing]
+        self._progress(f"{name}: {len(part.entries)} entries" if part else f"{name}: no logs")
+
+    async def _recent_events(self, name: str) -> MemberPart:
+        events = parse_events(name, await self._send(name, "GET", EVENTS_PATH))
+        entries = [event_entry(one) for one in events if one["ts"] >= self._found.asked.since]
+        return MemberPart(name=name, entries=entries, missing=["all but its last 100 events"])
+
+    async def _ask(self, name: str, asked: Request[T]) -> T:
+        if not self._target.has_secret:
+            raise Refused(_NO_KEY)
+        body, headers = sign_request(self._target.key(), asked)
+        answer = await self._send(name, "POST", asked.path, body, headers)
+        return read_answer(asked.answer_type(), answer)
+
+    async def _send(
+        self,
+        name: str,
+        verb: str,
+        path: str,
+        body: bytes = b"",
+        headers: Mapping[str, str] | None = None,
+    ) -> dict[str, Any]:
+        code, answer, _ = await request(
+            *self._agents[name], verb, path, body=body, headers=headers, tls=self._target.tls
+        )
+        if code == 200:
+            return json.loads(answer)
+        version = (self._found.statuses.by_node.get(name) or {}).get("version", "unknown")
+        raise Refused(explain_refusal(code, answer.decode(errors="replace"), version))
+
+    async def _read_dcs(self) -> None:
+        if (config := self._place.dcs) is None:
+            self._found.missing.append("the DCS's keys: no valid configuration names the DCS")
+            return
+        if config.local is not None and not config.local.path.exists():
+            # Opening the file would create it.
+            self._found.missing.append(f"the DCS's keys: {config.local.path} does not exist")
+            return
+        _, self._found.dcs = await asyncio.gather(
+            self._attempt("the DCS's keys", self._read_keys(config), DCS_S),
+            self._attempt("the DCS's servers", _ask_servers(config), DCS_S),
+        )
+        self._progress("read the DCS" if self._found.register else "no register from the DCS")
+
+    async def _read_keys(self, config: AgentConfig) -> None:
+        register = keys(config).register
+        dynamic = f"{config.dcs_path}/config"
+        async with opened_dcs(config) as dcs:
+            values = {**await dcs.read(register), **await dcs.read(dynamic)}
+        documents: dict[str, dict[str, Any]] = {}
+        for key in (register, dynamic):
+            if key not in values:
+                self._found.missing.append(f"the DCS key {key}: it does not exist")
+            elif (document := _json_object(values[key].value)) is None:
+                self._found.missing.append(f"the DCS key {key}: it is not a JSON object")
+            else:
+                documents[key] = document
+        self._found.register = documents.get(register)
+        self._found.dynamic_configuration = documents.get(dynamic)
+
+
+def explain_refusal(code: int, text: str, version: str) -> str:
+    """Say why an agent of this version has answered a request with this HTTP status and body."""
+    error = (_json_object(text) or {}).get("error")
+    # An agent that lacks the route demands Patroni's password for it, in plain text.
+    if code in (404, 405) or (code == 401 and error is None):
+        return f"its agent is of release {version}, which does not serve reports"
+    if code == 401:
+        return "its agent has another key; use a current configuration file of this cluster"
+    return f"its agent returned HTTP status {code}: {error or text[:200]}"
+
+
+def _json_object(text: str | bytes) -> dict[str, Any] | None:
+    try:
+        found: object = json.loads(text)
+    except ValueError:
+        return None
+    return cast(dict[str, Any], found) if isinstance(found, dict) else None
+
+
+def _read_state_dir(member: Member) -> tuple[frozenset[str], Mapping[str, str]] | None:
+    """Return the member's secrets and its peers' URLs; None if it is on another host. Blocks.
+    Raises OSError if this user may not read the directory."""
+    assert member.state_dir is not None
+    try:
+        os.listdir(member.state_dir)
+    except FileNotFoundError:
+        return None
+    try:
+        urls = StateFile(member.state_dir).load(member.name).api_urls
+    except Refused as error:
+        if error.code == "name_mismatch":  # All members may use the same path.
+            return None
+        urls = dict[str, str]()
+    return all_secrets(member), urls
+
+
+async def _ask_servers(config: AgentConfig) -> DcsFacts:
+    if config.local is not None:
+        return DcsFacts("local", (DcsServer(name="SQLite", version=sqlite3.sqlite_version),))
+    return await DcsHealth(config).ask()

@@ -1,0 +1,82 @@
+"""Removes secrets from the texts of a report: logs, errors and the agents' explanations."""
+
+import json
+import re
+from collections.abc import Callable, Iterable, Mapping
+from typing import Any, cast
+from urllib.parse import quote, unquote
+
+from pgregent.config.redact import HIDDEN, mask_secrets
+from pgregent.report.settings import is_harmless_parameter
+
+_DISTINCT_LENGTH = 10
+"""A shorter secret, such as `postgres`, is not looked for within longer words."""
+_QUOTATIONS = (
+    # pgregent quotes an invalid configuration.
+    re.compile(r"(not valid YAML: ).*"),
+    re.compile(r'(: found )"(?:[^"\\]|\\.){0,400}"'),
+    # PostgreSQL quotes commands, connection strings and statements.
+    re.compile(r'(command was: |_command "|\bcommand "|connection string syntax: ).*'),
+    re.compile(r"""(\bpassword\s+)(?:[EU]&?)?['$].*""", re.IGNORECASE),
+    re.compile(r"(Connection matched .{0,300}?line \d+: ).*"),
+    re.compile(r"()(?:SCRAM-SHA-256\$\d+:\S+|\bmd5[0-9a-f]{32}\b)"),
+)
+"""Each matches a prefix, and then a text that may have a secret that the configuration no longer
+has, or never had."""
+_PARAMETER = re.compile(r'(parameter "([\w.]+)"(?: changed to|:) ")(.*)')
+
+
+class KnownSecrets:
+    """Finds these secrets in a text, also where they are escaped."""
+
+    def __init__(self, secrets: Iterable[str]) -> None:
+        forms = {form for secret in secrets for form in _spellings(secret) if form.strip()}
+        self._forms = sorted(forms, key=len, reverse=True)
+
+    def remove(self, text: str) -> str:
+        """Return the text without these secrets. This is fast enough for an agent."""
+        for form in self._forms:
+            if form in text:
+                edge = "" if len(form) >= _DISTINCT_LENGTH else "[A-Za-z0-9]"
+                whole = f"(?<!{edge}){re.escape(form)}(?!{edge})" if edge else re.escape(form)
+                text = re.sub(whole, HIDDEN, text)
+        return text
+
+    def remove_all(self, text: str) -> str:
+        """Return the text without these secrets, and without anything that may be another one."""
+        text = _PARAMETER.sub(_without_value, self.remove(text))
+        for pattern in _QUOTATIONS:
+            text = pattern.sub(lambda found: found[1] + HIDDEN, text)
+        return mask_secrets(text, ())
+
+
+def map_texts(change: Callable[[str], str], value: object) -> Any:
+    """Return a JSON value with each of its strings changed. The keys stay."""
+    match value:
+        case str():
+            return change(value)
+        case Mapping():
+            items = cast(Mapping[str, object], value).items()
+            return {key: map_texts(change, one) for key, one in items}
+        case list() | tuple():
+            return [map_texts(change, one) for one in cast(Iterable[object], value)]
+        case _:
+            return value
+
+
+def _spellings(secret: str) -> set[str]:
+    """Return the secret as URLs, JSON, Python, SQL and libpq write it."""
+    return {
+        secret,
+        quote(secret, safe="", errors="replace"),
+        unquote(secret),
+        json.dumps(secret)[1:-1],
+        repr(secret)[1:-1],
+        secret.replace("'", "''"),
+        secret.replace("\\", "\\\\").replace("'", "\\'"),
+    }
+
+
+def _without_value(found: re.Match[str]) -> str:
+    is_harmless = is_harmless_parameter(found[2], found[3].partition('"')[0])
+    return found[0] if is_harmless else f'{found[1]}{HIDDEN}"'
