@@ -126,7 +126,7 @@ class LocalServer:
         self.tuning = WalreceiverTuning(self._observer, runner, self._live, hooks.awaits_promotion)
         self._primary: Upstream | None = None
         """The primary, as of the last `keep_slots` call."""
-        self.slots = MemberSlots(self._observer, self._files)
+        self.slots = MemberSlots(self._observer, self._files, runner)
         self.upgrade_progress = 0
         """Grows while this standby builds its upgraded cluster, which keeps the primary waiting."""
         self._password_tried_at = float("-inf")

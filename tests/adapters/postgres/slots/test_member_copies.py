@@ -12,6 +12,7 @@ from pgregent.adapters.postgres.queries.slots import Slot
 from pgregent.adapters.postgres.server import LocalServer
 from pgregent.adapters.postgres.server_config import copy_name
 from pgregent.adapters.postgres.slots import manager
+from pgregent.core.errors import Refused
 from pgregent.core.types.problem_kinds import WORK_FAILING
 from pgregent.doctor.queries import server_facts
 from pgregent.ports.postgres import Upstream
@@ -208,6 +209,18 @@ async def test_copies_make_room_for_other_slots(trio: RealTrio) -> None:
     await n1.stop(False)
     await promote(trio, "n2", 2, "n1", "n3")
     assert (await slots(trio, "n2")).keys() == {"mine", "n1", "n3"}
+
+
+async def test_a_primary_that_has_no_slot_left_for_a_member_reports_that(
+    trio: RealTrio, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(manager, "REPORTED_AFTER", 0.0)
+    n1, _, _ = await three(trio)
+    with pytest.raises(Refused):
+        await n1.keep_slots(tuple(f"n{number}" for number in range(2, 40)))
+    assert await problems(n1) == {WORK_FAILING}
+    await n1.keep_slots(("n2", "n3"))
+    assert await problems(n1) == set()
 
 
 def test_long_names_have_different_copies() -> None:

@@ -16,11 +16,13 @@ from pgregent.adapters.postgres.slots.logical_copies import LogicalCopies
 from pgregent.core.errors import Refused, Unavailable
 from pgregent.core.types.observation import PgState, Postgres, Problem
 from pgregent.core.types.problem_kinds import SLOT_MISSING, WORK_FAILING
+from pgregent.periodic.runner import Runner
+from pgregent.periodic.work import Plan
 from pgregent.ports.postgres import KeptSlots, Upstream
 from pgregent.utilities.asyncio_tasks import FileRunner
 
 REPORTED_AFTER = 30.0
-"""Seconds before a streaming standby reports that it fails to update its slot copies."""
+"""Seconds before a member reports that it fails to update its slots, or their copies."""
 QUIET_SYNC_EVERY = 30.0
 """Seconds between updates of the copies of members' slots while nothing changes on the standby.
 Each update takes a login on the primary."""
@@ -64,8 +66,15 @@ class _IdleSlots:
 class MemberSlots:
     """The other members' slots, the logical slots of a primary, and a standby's copies."""
 
-    def __init__(self, observer: Observer, files: FileRunner) -> None:
+    def __init__(self, observer: Observer, files: FileRunner, runner: Runner) -> None:
         self._observer = observer
+        # A server that does not answer has findings of its own.
+        plan = Plan(
+            name="maintaining the members' replication slots",
+            report_after=REPORTED_AFTER,
+            is_excused=lambda: True,
+        )
+        self._upkeep = runner.add(plan)
         self._files = files
         self._idle = _IdleSlots()
         self._physical_copies = physical_copies.PhysicalCopies(files)
@@ -83,6 +92,16 @@ class MemberSlots:
         self, config: ServerConfig, members: physical.SlotMembers, standby: bool
     ) -> None:
         """Create, advance and drop the members' slots. Raises Refused, Unavailable."""
+        try:
+            await self._maintain(config, members, standby)
+        except (Refused, Unavailable) as error:
+            self._upkeep.note_result(error)
+            raise
+        self._upkeep.note_result(None)
+
+    async def _maintain(
+        self, config: ServerConfig, members: physical.SlotMembers, standby: bool
+    ) -> None:
         async with self._observer.connection() as conn:
             await physical.maintain(conn, config, members, self._files)
             self.kept = await physical.slot_positions(conn, config, members.members)
