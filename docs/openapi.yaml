@@ -300,6 +300,18 @@ paths:
             for 10 s after such a check. It takes up to 5 s if a server hangs
           content:
             application/json: {schema: {type: object}}
+  /pgregent/stalls:
+    get:
+      tags: [documents]
+      summary: the stalls that this agent has recorded
+      description: timeout.md explains the record. /pgregent/doctor has the stalls of all agents, combined.
+      responses:
+        "200":
+          description: >-
+            `since`, `watched`, `counts` and `longest` as in `pgregent doctor --format json`; the
+            `absences` of primaries that came back, and the `boots` of this host
+          content:
+            application/json: {schema: {type: object}}
   /pgregent/routes:
     get:
       tags: [documents]

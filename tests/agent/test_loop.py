@@ -23,6 +23,8 @@ from pgregent.core.types.record import Record
 from pgregent.core.types.register import Incarnation, Register, SyncSet, Term
 from pgregent.core.types.settings import Settings
 from pgregent.ports.dcs import CasResult, Versioned
+from pgregent.stalls.decisions.record import StallRecord
+from pgregent.stalls.recorder import StallRecorder
 from tests.rigs.dcs.memory_dcs import MemoryDcs
 from tests.rigs.waiting import LIMIT_S, eventually
 
@@ -138,6 +140,7 @@ def member(state_dir: Path, dcs: MemoryDcs, clock: Clock) -> tuple[Agent, Listen
         peers=listener,
         introducer=SimpleNamespace(send_to=lambda members: None),
         on_heartbeat=lambda record: None,
+        stalls=StallRecorder(state, state_dir, StallRecord(), epoch=clock.epoch),
     )
     return agent, listener
 

@@ -9,6 +9,8 @@ from pathlib import Path
 from pgregent.api import metrics
 from pgregent.core.types.backup_status import BackupStatus
 from pgregent.core.types.check_results import CheckResults, FindingLabels
+from pgregent.stalls.decisions.record import Day, StallRecord
+from pgregent.stalls.recorder import StallRecorder
 from tests.rigs.api.members import PRIMARY, STANDBY, node, primary, standby
 
 ROOT = Path(__file__).parents[2]
@@ -33,6 +35,8 @@ def served() -> set[str]:
         last_test=1.0,
         last_successful_test=1.0,
     )
+    watched = StallRecord(days=(Day(at=1.0, watched={"n1": 1.0}),))
+    members[0].stalls = StallRecorder(leader, Path(), watched, epoch=lambda: 2.0)
     members[0].ignored_kinds = ("paused",)
     found = FindingLabels(kind="no_backup", severity="warning", member="")
     members[0].checks = CheckResults(findings=(found,))

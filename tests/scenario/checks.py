@@ -131,9 +131,9 @@ class Checks:
     def _deserved_warnings(self) -> set[str]:
         """The DCS has one server, and the operations on sites check what the loss of one does.
         The operator's own tools take and test most backups. Reports of excused damage stay for a
-        day."""
+        day, and a near miss after a freeze for an hour."""
         own_backups = {"backup_unknown", "backup_untested"}
-        return {"dcs_not_redundant", "site_critical"} | own_backups | self._excused
+        return {"dcs_not_redundant", "site_critical", "near_miss"} | own_backups | self._excused
 
     def _is_healthy_for_doctor(self) -> bool:
         """Return whether `doctor` finds nothing critical. Archive gaps and lost slots are ignored,

@@ -62,6 +62,7 @@ def test_page_switches_to_another_agent_and_shows_the_failover(
     expect(page.get_by_text(f"v{__version__}")).to_have_count(len(cluster.members))
     expect(page.locator("#findings [data-kind=no_archive]")).to_contain_text("Remedy: see docs")
     expect(page.locator("#backups")).to_contain_text("Last backup: unknown")
+    expect(page.locator("#stalls [data-stalls-of]")).to_have_count(len(cluster.members))
     agent = some(cluster.node(old).agent, "agent")
     with frozen({agent}):
         kill_postgres(cluster, old)

@@ -54,6 +54,7 @@ from pgregent.ports.dcs import Dcs
 from pgregent.ports.peers import Introduction, Introductions, Peers
 from pgregent.ports.postgres import PostgresServer, Upgrades
 from pgregent.ports.time_limits import time_limit
+from pgregent.stalls.recorder import StallRecorder
 
 PROMOTION_WAIT_S = 10.0
 """Seconds for which a member that exits waits to see its successor promoted."""
@@ -83,6 +84,7 @@ class Agent:
         peers: Peers,
         introducer: Introductions,
         on_heartbeat: Callable[[Record], None],
+        stalls: StallRecorder,
     ) -> None:
         self.state = state
         self._store = store
@@ -94,6 +96,7 @@ class Agent:
         self._peers = peers
         self._introducer = introducer
         self._on_heartbeat = on_heartbeat
+        self._stalls = stalls
         self.unsettled = asyncio.Event()
         """Set while the member is not settled: only then can its role change."""
         self.unsettled.set()
@@ -222,6 +225,7 @@ class Agent:
         else:
             self.unsettled.set()
         if isinstance(event, PeerHeard):
+            self._stalls.note_heard(event.record)
             self._duplicate_addresses.check(event.record)
             if (position := event.record.position) is not None:
                 self._heard_timeline = max(self._heard_timeline, position.timeline)
@@ -295,6 +299,7 @@ class Agent:
     def _publish(self, effect: Publish) -> None:
         self._peers.publish(self._encoder.encode(effect.record), effect.skipped)
         self._on_heartbeat(effect.record)
+        self._stalls.note_sent(effect.record)
         self._connect_peers()
 
     def _connect_peers(self) -> None:

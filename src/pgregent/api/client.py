@@ -4,6 +4,7 @@ A fetch takes at most TIMEOUT_S times the timeout factor, once the hosts' names 
 """
 
 import asyncio
+import contextlib
 import json
 import re
 import ssl
@@ -12,14 +13,19 @@ from dataclasses import dataclass
 from typing import cast
 
 from pgregent.adapters import dns
+from pgregent.core import codec
+from pgregent.core.errors import Refused
+from pgregent.core.types.register import Register
 from pgregent.messages.events import Event
 from pgregent.messages.older_agents import is_forecast
 from pgregent.messages.status import MemberStatus, ProblemStatus, Status, VerdictStatus
 from pgregent.ports.time_limits import time_limit
+from pgregent.stalls.decisions.record import Summary
 
 TIMEOUT_S = 1.0
 EVENTS_PATH = "/pgregent/events"
 FORECAST_PATH = "/pgregent/forecast"
+STALLS_PATH = "/pgregent/stalls"
 FORECAST_S = 6.0
 """More seconds than an agent waits for the DCS's servers."""
 _BYTES_MAX = 4 << 20
@@ -77,6 +83,13 @@ class Statuses:
             if (own := _members(status).get(name)) and "problems" in own:
                 found[name] = own["problems"]
         return found
+
+    def decode_register(self) -> Register | None:
+        """Return the register of the best status. Raises Refused if its format is unknown."""
+        if not (fields := (self.best or {}).get("register")):
+            return None
+        stored = json.dumps({"v": codec.VERSION, **fields}).encode()
+        return codec.decode(Register, stored, f"the register of {self.best_name}")
 
     @property
     def unreachable(self) -> list[str]:
@@ -192,6 +205,18 @@ async def fetch_events(
     answers = await asyncio.gather(*(_get_json(*agents[name], EVENTS_PATH, tls) for name in agents))
     by_member = (parse_events(name, answer) for name, answer in zip(agents, answers, strict=True))
     return sorted((e for events in by_member for e in events), key=lambda e: e["ts"], reverse=True)
+
+
+async def fetch_stalls(
+    agents: Mapping[str, tuple[str, int]], tls: ssl.SSLContext | None = None
+) -> dict[str, Summary]:
+    """Fetch the records of stalls from those agents that answer, and whose release keeps one."""
+    answers = await asyncio.gather(*(_get_json(*agents[name], STALLS_PATH, tls) for name in agents))
+    found: dict[str, Summary] = {}
+    for name, answer in zip(agents, answers, strict=True):
+        with contextlib.suppress(Refused):
+            found[name] = codec.decode(Summary, json.dumps(answer).encode(), f"{name}'s stalls")
+    return found
 
 
 def parse_events(member: str, answer: Mapping[str, object]) -> list[Event]:

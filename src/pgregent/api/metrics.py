@@ -5,6 +5,7 @@ No client library is used: Patroni's counters do not end in _total, as libraries
 
 from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import asdict
+from itertools import accumulate
 
 from pgregent import __version__
 from pgregent.api.node import Node, is_silent
@@ -16,6 +17,8 @@ from pgregent.core.reports.finding_kinds import KINDS
 from pgregent.core.reports.tolerance import silence_timeout
 from pgregent.core.reports.verdict import Condition, verdict
 from pgregent.core.types.observation import PgState
+from pgregent.stalls.decisions.record import BUCKETS, KEPT_DAYS, Summary
+from pgregent.stalls.recorder import Totals
 
 STATES = {
     "initializing new cluster": 0,
@@ -50,7 +53,39 @@ def render(node: Node) -> str:
         samples = [f"{name}{labels[:-1]}{_labels(more)}}} {_number(n)}" for more, n in series]
         if samples:
             lines += [f"# HELP {name} {help_text}", f"# TYPE {name} gauge", *samples]
+    if node.stalls is not None:
+        lines += _stall_histogram(node, node.stalls.totals, labels)
     return "\n".join(lines) + "\n"
+
+
+def _stall_histogram(node: Node, totals: Mapping[str, Totals], labels: str) -> Iterator[str]:
+    name = "pgregent_stall_seconds"
+    yield f"# HELP {name} The member's stalls that this agent has seen since it started."
+    yield f"# TYPE {name} histogram"
+    for member in sorted({node.state.me.name, *node.state.peers}):
+        own = totals.get(member, Totals())
+        of_member = labels[:-1] + _labels({"member": member})
+        bounds = (*(f"{bound}" for bound in BUCKETS), "+Inf")
+        for bound, count in zip(bounds, accumulate(own.counts), strict=True):
+            yield f'{name}_bucket{of_member},le="{bound}"}} {count}'
+        yield f"{name}_sum{of_member}}} {_number(own.seconds)}"
+        yield f"{name}_count{of_member}}} {sum(own.counts)}"
+
+
+def _recorded_stalls(summary: Summary) -> Iterator[Family]:
+    def longest(member: str) -> float:
+        return max((one.seconds for one in summary.longest if one.member == member), default=0.0)
+
+    yield (
+        "pgregent_longest_stall_seconds",
+        f"The member's longest stall that this agent has seen in {KEPT_DAYS} days; 0 if none.",
+        (({"member": member}, longest(member)) for member in summary.watched),
+    )
+    yield (
+        "pgregent_stalls_watched_seconds",
+        f"For how long this agent has watched the member for stalls in {KEPT_DAYS} days.",
+        (({"member": member}, seconds) for member, seconds in summary.watched.items()),
+    )
 
 
 def _families(node: Node) -> Iterator[Family]:
@@ -74,6 +109,8 @@ def _families(node: Node) -> Iterator[Family]:
         "1 if this agent gets heartbeats from the member.",
         (({"member": r.incarnation.name}, not is_silent(node.state, r)) for r in node.peer_records),
     )
+    if node.stalls is not None:
+        yield from _recorded_stalls(node.stalls.summary())
     yield "pgregent_info", "Version of pgregent.", [({"version": __version__}, 1)]
 
 

@@ -19,6 +19,7 @@ from pgregent.core.types.record import Record
 from pgregent.core.types.register import SyncSet
 from pgregent.core.types.warmup_status import WarmupStatus
 from pgregent.ports.postgres import KeptSlots
+from pgregent.stalls.recorder import StallRecorder
 
 LOOP_STALE_S = 3.0
 """Seconds without an event after which the main loop counts as dead. Ten come each second."""
@@ -66,6 +67,7 @@ class Node:
     """The SHA-256 of each CA by which this agent verifies other agents."""
     gates: Callable[[], tuple[GateStatus, ...]] = tuple
     """Returns the gates that subscribe to this agent."""
+    stalls: StallRecorder | None = None
     backups: BackupStatus = field(default_factory=BackupStatus)
     warmup: WarmupStatus = field(default_factory=WarmupStatus)
     checks: CheckResults = field(default_factory=CheckResults)

@@ -110,6 +110,8 @@ def finding_lines(report: Report, tolerance: str | None) -> Iterator[str]:
     yield f"{report.status.upper()}: {report.scope}: {summary or 'no findings'}"
     if tolerance:
         yield tolerance
+    if report.stalls:
+        yield report.stalls.text
     yield report.backups.text
     if names := [gate.name or gate.address for gate in report.gates]:
         yield f"gates: {format_list(names)}"

@@ -5,7 +5,7 @@ from collections.abc import Callable, Mapping
 
 from aiohttp import web
 
-from pgregent.api import cluster, configuration, server, status, unlogged
+from pgregent.api import cluster, configuration, server, stalls, status, unlogged
 from pgregent.api.route_stream import RouteStream
 from pgregent.api.signed import drill, passwords, storage, wal
 from pgregent.api.signed.config import SignedConfig
@@ -52,6 +52,7 @@ def routes(
     return [
         *status.routes(node, processes),
         *server.routes(node),
+        *stalls.routes(node),
         *cluster.routes(node, tls),
         *configuration.routes(config.stored),
         *configuration.reload_routes(reload),

@@ -80,6 +80,7 @@ from pgregent.periodic.work import Plan
 from pgregent.ports import dcs as port
 from pgregent.ports.peers import Introduction
 from pgregent.report.endpoints import SignedReport
+from pgregent.stalls.recorder import open_recorder
 from pgregent.upgrade.endpoints import SignedUpgrade, fetch_bundle
 from pgregent.upgrade.steps.upgrader import Upgrader
 from pgregent.warmup.autovacuum.service import AutovacuumKeeper
@@ -140,6 +141,7 @@ async def serve(
         Introduction(member=config.name, api_url=state.settings.api_url), key, tls
     )
     upgrader = Upgrader(server, partial(fetch_bundle, forward))
+    stalls = await open_recorder(state, server_config.state_dir, clock, lambda: node.drill)
     agent: Agent = Agent(
         state,
         upgrades=upgrader,
@@ -154,6 +156,7 @@ async def serve(
         peers=channel,
         introducer=introducer,
         on_heartbeat=lambda record: gates.on_heartbeat(record),
+        stalls=stalls,
     )
     agent.set_configured_peers(
         {n: (a.host, a.port) for n, a in config.pgregent.peers.items() if n != config.name}
@@ -167,6 +170,7 @@ async def serve(
         upgrade_step=lambda: upgrader.step,
         dcs_survey=dcs_survey(config, dcs),
         gates=lambda: gates.gates,
+        stalls=stalls,
     )
     gates = RouteStream(node)
     access = build_access(config, agent, key, [a.host for a in config.pgregent.peers.values()])
@@ -263,14 +267,13 @@ async def serve(
         watch,
         archive_guard,
         backup_config,
+        stalls,
         BackupScheduler(node, server, backup_jobs, lambda: reload.config.pgregent.backup),
         KeySaver(key, server_config.state_dir, state, tls),
     ):
         part.start(runner)
     RegularChecks(runner, examined, node, key, tls).start()
     _start_upkeep(runner, config, server, node, access)
-    if keeper is not None:
-        keeper.start(runner, agent.unsettled)
     warmer.start()
     AutovacuumKeeper(node, lambda: server.config, warmer.settings, runner).start()
     await _run(
@@ -281,6 +284,7 @@ async def serve(
             lambda: asyncio.gather(channel.close(), introducer.close()),
             listener.cleanup,
             callbacks.close,
+            stalls.close,
         ),
     )
 
@@ -293,6 +297,8 @@ async def _run(
     closers: Sequence[Callable[[], Awaitable[object]]],
 ) -> None:
     runner.report_failed_tasks()
+    if keeper is not None:
+        keeper.start(runner, agent.unsettled)
     try:
         await agent.run()
         await agent.dcs.flush_member_key()

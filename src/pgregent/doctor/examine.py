@@ -1,7 +1,6 @@
 """Collects the status and the facts of all agents, and runs the checks of `pgregent doctor`."""
 
 import asyncio
-import json
 import ssl
 from collections.abc import Mapping
 from dataclasses import replace
@@ -11,7 +10,6 @@ from pgregent.api.client import fetch_statuses, request, with_checked_dcs
 from pgregent.core import codec
 from pgregent.core.errors import Refused
 from pgregent.core.reports.finding_kinds import INTERNAL_ERROR
-from pgregent.core.types.register import Register
 from pgregent.doctor.facts import Cluster, Facts, has_facts
 from pgregent.doctor.findings import Finding, finding, worst_first
 from pgregent.doctor.messages import GatherFacts, GatherRegularFacts, RunProbes
@@ -93,16 +91,13 @@ async def _gather(
 ) -> tuple[list[Finding], Cluster | None]:
     """Return the findings about the requests themselves, and the statuses and facts."""
     statuses = await with_checked_dcs(await fetch_statuses(agents, tls), agents, tls)
-    if (best := statuses.best) is None:
+    if statuses.best is None:
         names = ", ".join(f"{name} at {host}:{port}" for name, (host, port) in agents.items())
         text = f"nothing was checked: no answer from {names}"
         return [finding("no_agent", None, text)], None
     able = {n: agents[n] for n, one in sorted(statuses.by_node.items()) if one and has_facts(one)}
     facts, defects = await _ask_all(asked, able, key, tls)
-    register = None
-    if fields := best.get("register"):
-        stored = json.dumps({"v": codec.VERSION, **fields}).encode()
-        register = codec.decode(Register, stored, f"the register of {statuses.best_name}")
+    register = statuses.decode_register()
     return defects, Cluster(statuses.judged, register, statuses.by_node, statuses.problems, facts)
 
 

@@ -17,6 +17,7 @@ from pgregent.messages.status import MemberStatus, ProblemStatus, Status
 from pgregent.periodic.status import WorkStatus
 from pgregent.ports.health import DcsFacts, Disk
 from pgregent.ports.unchecked import Unchecked
+from pgregent.stalls.decisions.record import Summary
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -113,6 +114,10 @@ class Facts:
     short_lease_allowed: bool = True
     short_lease_standbys: int = 0
     failover_without_short_lease: float = 0.0
+    stalls: Summary | None = None
+    failover_timeout: float = 0.0
+    """The silence after which this member's settings replace a primary; sent with `stalls`."""
+    failover_loses_commits: bool = False
     backups: BackupStatus = field(default_factory=BackupStatus)
     test_awaited_for: float | None = None
     """For how long this agent has known of a backup, and of a schedule for tests, but of no result.
@@ -166,6 +171,10 @@ class Cluster:
         """Return the kinds of findings that all members that sent their facts ignore."""
         lists = [set(one.ignored) for one in self.facts.values() if one.access is not None]
         return lists[0].intersection(*lists) if lists else set()
+
+    def stalls(self) -> dict[str, Summary]:
+        """Return the record of each agent that has sent one."""
+        return {name: one.stalls for name, one in self.facts.items() if one.stalls is not None}
 
     def servers(self) -> dict[str, ServerFacts]:
         """Return the facts about each PostgreSQL that answered."""

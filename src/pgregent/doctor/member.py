@@ -118,6 +118,7 @@ class ExaminedMember:
             facts,
             ignored=self.settings.ignore,
             warmup=self.node.warmup,
+            stalls=self.node.stalls.summary() if self.node.stalls else None,
             gates=self.node.gates(),
             has_all_gates=state.now - state.started_at > GATES_RETURN_S,
         )

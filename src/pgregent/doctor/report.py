@@ -17,10 +17,12 @@ from pgregent.doctor.checks import (
     readiness,
     redundancy,
     sites,
+    stalls,
     storage,
     warmup,
 )
 from pgregent.doctor.checks.backups import BackupSummary, summarize
+from pgregent.doctor.checks.stalls import StallReport, report_stalls
 from pgregent.doctor.facts import Cluster
 from pgregent.doctor.findings import Finding, finding, worst_first
 
@@ -37,6 +39,7 @@ SUBJECTS = (
     readiness,
     gates,
     warmup,
+    stalls,
     access,
 )
 """The modules with checks. Findings of equal severity are shown in this order."""
@@ -62,6 +65,7 @@ class Report:
     """The kinds whose findings were left out."""
     backups: BackupSummary
     gates: tuple[GateStatus, ...] = ()
+    stalls: StallReport | None = None
 
 
 def run_checks(cluster: Cluster) -> list[Finding]:
@@ -93,4 +97,5 @@ def build_report(
         ignored=tuple(sorted(hidden)),
         backups=summarize(cluster),
         gates=gates.list_gates(cluster),
+        stalls=report_stalls(cluster),
     )

@@ -207,6 +207,20 @@ BY_SUBJECT = {
             has_gauge=True,
         ),
     },
+    "[stalls](timeout.md#choose-it-from-evidence)": {
+        "near_miss": Kind(
+            severity=WARNING,
+            summary="a member was silent for almost as long as the failover timeout, or longer",
+            remedy="look for the cause on its host and network, or raise failover_timeout; see "
+            "docs/timeout.md#choose-it-from-evidence",
+            detail="for an hour, then a note for a day",
+        ),
+        "timeout_advice": Kind(
+            severity=NOTE,
+            summary="the recorded stalls suggest another failover timeout",
+            remedy="see docs/timeout.md#choose-it-from-evidence",
+        ),
+    },
     "archive": {
         kinds.ARCHIVE_GAP: Kind(
             severity=CRITICAL,

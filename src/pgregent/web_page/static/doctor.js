@@ -2,6 +2,7 @@
 
 import { icon, make, show } from "./dom.js";
 import { clock, sentence } from "./format.js";
+import { showStalls } from "./stalls.js";
 
 const EVERY_MS = 15000;
 const TIMEOUT_MS = 12000;
@@ -30,12 +31,14 @@ async function refresh() {
     latest = { ...report, receivedAt: Date.now() };
     show("findings", report.findings, (list) => grouped(list).map(item));
     backups.textContent = sentence(report.backups?.text, []);
+    showStalls(report.stalls);
     const result = report.status === "ok" ? "Nothing needs attention. " : "";
     summary.textContent = `${result}Checked at ${clock(report.at)}. Only the command pgregent doctor repeats the trial starts and logins now, and reports open access.`;
   } catch (error) {
     latest = null;
     backups.textContent = "";
     show("findings", [], () => []);
+    showStalls(null);
     summary.textContent = `The checks could not run: ${error.message}`;
   }
 }
