@@ -109,6 +109,21 @@ def test_a_password_that_only_one_member_has_is_named(cluster: Cluster) -> None:
         assert has(warnings(cluster, "reload", "n2"), "n2", "password")
 
 
+def test_keys_without_effect_are_named(cluster: Cluster) -> None:
+    def change(file: Any) -> None:
+        file["postgresql"] |= {"pg_hba_primary": [REJECT], "pg_hosts": ["* a.crt a.key"]}
+
+    with edited(cluster, "n2", change):
+        wanted = (
+            ("setting_unsupported", "n2", "pg_hba_primary"),
+            ("setting_local", "n2", "pg_hosts"),
+        )
+        expect(cluster, *wanted, probe=True)
+        assert not (cluster.members["n2"].data_dir / "pg_hosts.conf").exists()
+    assert not warnings(cluster, "reload", "n2")
+    assert has(edit(cluster, "-s", "postgresql.pg_hba_replica=[a]", code=2), "pg_hba_replica")
+
+
 def test_a_member_that_cannot_be_asked_is_named(cluster: Cluster) -> None:
     without_login = replace(find_target(str(cluster.dir), None), has_secret=False)
     found = find_unapplied(without_login, {"n1": True, "n2": False}, dynamic=True)

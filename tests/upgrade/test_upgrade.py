@@ -20,6 +20,7 @@ from tests.rigs.waiting import until
 
 _FILE_OF_ITEMS = "SELECT pg_relation_filepath('items')"
 _ANALYZED = "SELECT DISTINCT tablename FROM pg_stats WHERE tablename IN ('items', 'parts')"
+_OWN_FILES = ("notes.txt", "pg_hosts.conf")
 
 
 def _inodes(cluster: UpgradeCluster) -> list[int]:
@@ -44,7 +45,8 @@ def test_a_major_upgrade_keeps_data_files_and_redundancy(majors: tuple[int, int]
         digest, primary = cluster.fill(), cluster.wait_healthy()
         for name in cluster.names:
             cluster.wait_sql(name, DIGEST, digest)
-            (cluster.base / name / "data" / "notes.txt").write_text(name)
+            for own in _OWN_FILES:
+                (cluster.base / name / "data" / own).write_text(f"# {name}")
         cluster.sql("b", "ALTER SYSTEM SET work_mem = '5MB'")
         with (cluster.base / primary / "data" / "postgresql.base.conf").open("a") as base:
             base.write("data_directory = '/before/it/was/moved'\n")
@@ -63,7 +65,8 @@ def test_a_major_upgrade_keeps_data_files_and_redundancy(majors: tuple[int, int]
         assert not lost_or_repeated(writers.history, cluster.keys(primary))
         for name in cluster.names:
             assert cluster.sql(name, DIGEST) == digest
-            assert (cluster.base / name / "data" / "notes.txt").read_text() == name
+            for own in _OWN_FILES:
+                assert (cluster.base / name / "data" / own).read_text() == f"# {name}"
         assert cluster.sql(primary, "SHOW io_method") == [("sync",)]
         assert cluster.sql("b", "SHOW work_mem") == [("5MB",)]
         assert cluster.sql(primary, "SELECT * FROM scratch") == [(1,)]

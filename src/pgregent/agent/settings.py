@@ -71,6 +71,7 @@ def build_server_config(
         creates_buffercache=config.bootstrap.pg_buffercache,
         pg_hba=config.server_hba(dynamic),
         pg_ident=config.server_ident(dynamic),
+        pg_hosts=config.server_hosts(dynamic),
         initdb_hba=initdb_hba(config.bootstrap.initdb) if config.uses_initdb_hba else (),
         bootstrap_hba=config.bootstrap.pg_hba,
         config_dir=postgresql.config_dir,

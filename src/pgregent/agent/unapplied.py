@@ -108,7 +108,7 @@ def _overridden_by_file(config: AgentConfig, dynamic: Dcs) -> Iterator[Unapplied
     shared = dynamic.postgresql
     used = config.server_parameters(dynamic)
     names = [n for n, value in shared.parameters.items() if not in_effect.is_same(used[n], value)]
-    for key in ("pg_hba", "pg_ident", "recovery_conf", "basebackup", "pg_ctl_timeout"):
+    for key in ("pg_hba", "pg_ident", "pg_hosts", "recovery_conf", "basebackup", "pg_ctl_timeout"):
         ours = getattr(own, key)
         theirs = key in shared.model_fields_set and getattr(shared, key)
         if ours and theirs and ours != theirs and not (key == "pg_hba" and DYNAMIC_HBA in ours):

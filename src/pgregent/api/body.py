@@ -5,6 +5,7 @@ from typing import Any, cast
 
 from aiohttp import web
 
+from pgregent.api import timeouts
 from pgregent.config.bounded_json import TooLarge, parse_json
 from pgregent.config.parse_thread import run_in_parse_thread
 from pgregent.ports.time_limits import time_limit
@@ -17,11 +18,12 @@ Body = dict[str, Any]
 async def read(request: web.Request) -> bytes:
     """Return the body. Raises HTTPRequestTimeout (408) if it does not arrive in time, 413 if it is
     too long, and 400 if it is truncated or cannot be decoded."""
+    limit = timeouts.for_transfer(request, time_limit(BODY_S))
     try:
-        async with asyncio.timeout(time_limit(BODY_S)):
+        async with asyncio.timeout(limit):
             return await request.read()
     except TimeoutError as error:
-        why = f"the request body did not arrive within {time_limit(BODY_S):g} s"
+        why = f"the request body did not arrive within {limit:g} s"
         raise web.HTTPRequestTimeout(reason=why) from error
     except (ConnectionError, web.RequestPayloadError) as error:
         raise web.HTTPBadRequest(reason="the request body does not match its headers") from error

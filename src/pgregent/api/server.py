@@ -8,15 +8,15 @@ from collections.abc import Awaitable, Callable, Iterable
 
 from aiohttp import web
 
-from pgregent.api import health, metrics, patroni_documents
+from pgregent.api import health, metrics, patroni_documents, timeouts
 from pgregent.api.access import Access
 from pgregent.api.node import Node
 from pgregent.api.responses import Handler, error_response, json_errors
 from pgregent.config.bounded_json import BYTES_MAX
 
 IDLE_S = 10.0
-"""Seconds after which a connection without complete request headers is closed. Not for
-WebSockets."""
+"""Seconds after which a connection without complete request headers is closed, unless
+`restapi` has other timeouts. Not for WebSockets."""
 WRITE_S = 5.0
 """Seconds after which a client that does not read its response is disconnected."""
 LINGER_S = 1.0
@@ -33,6 +33,8 @@ def application(routes: Iterable[web.RouteDef], access: Access | None = None) ->
     """Return the web application for `routes`. `access` authorizes the requests."""
     app = web.Application(middlewares=[_write_with_timeout], client_max_size=BYTES_MAX)
     if access is not None:
+        app[timeouts.HANDSHAKE_TIMEOUT] = access.rest.handshake_timeout
+        app[timeouts.REQUEST_TIMEOUT] = access.rest.request_timeout
 
         @web.middleware
         async def admit(request: web.Request, handler: Handler) -> web.StreamResponse:
@@ -54,7 +56,7 @@ def runner(app: web.Application) -> web.AppRunner:
         app,
         access_log=None,
         shutdown_timeout=0.2,
-        keepalive_timeout=IDLE_S,
+        keepalive_timeout=app.get(timeouts.REQUEST_TIMEOUT) or IDLE_S,
         lingering_time=LINGER_S,
     )
 
@@ -75,6 +77,7 @@ class _Site(web.BaseSite):
         super().__init__(app_runner, ssl_context=tls, backlog=BACKLOG)
         self._host = host
         self._port = port
+        self._handshake_timeout = app_runner.app.get(timeouts.HANDSHAKE_TIMEOUT) or IDLE_S
 
     @property
     def name(self) -> str:
@@ -85,7 +88,7 @@ class _Site(web.BaseSite):
         await super().start()
         server = self._runner.server
         assert server is not None
-        limit = None if self._ssl_context is None else IDLE_S
+        limit = None if self._ssl_context is None else self._handshake_timeout
         self._server = await asyncio.get_running_loop().create_server(
             server,
             self._host,
@@ -184,7 +187,7 @@ async def _write_with_timeout(request: web.Request, handler: Handler) -> web.Str
     try:
         # aiohttp itself handles a client that has disconnected.
         with contextlib.suppress(ConnectionError):
-            async with asyncio.timeout(WRITE_S):
+            async with asyncio.timeout(timeouts.for_transfer(request, WRITE_S)):
                 await response.prepare(request)
                 await response.write_eof()
     except TimeoutError:

@@ -50,6 +50,9 @@ class DcsPostgresql(Section):
     pg_ident: Lines = Field(
         default=(), description="lines of pg_ident.conf, unless postgresql.pg_ident is set"
     )
+    pg_hosts: Lines = Field(
+        default=(), description="lines of pg_hosts.conf, unless postgresql.pg_hosts is set"
+    )
     basebackup: Options = Field(
         default=(), description="pg_basebackup options, unless postgresql.basebackup is set"
     )

@@ -1,6 +1,9 @@
 """Removes the keys that pgregent does not know or does not apply, and adds a warning for each that
 says what applies instead."""
 
+from collections.abc import Callable, Iterator
+from typing import Any, cast
+
 from pydantic import BaseModel
 
 from pgregent.config import role_keys
@@ -8,6 +11,8 @@ from pgregent.config.misspelt_keys import suggest_key
 from pgregent.config.patroni_keys import IGNORED_KEYS, UNSUPPORTED_KEYS
 from pgregent.config.schema import DCS_SECTIONS, AgentConfig
 from pgregent.config.sections.base import all_keys, unknown_keys
+from pgregent.config.sections.rest import TIMEOUT
+from pgregent.config.types import LINES
 from pgregent.config.yaml_document import Document, Keys, dotted
 
 _ASYNCHRONOUS = (
@@ -38,12 +43,22 @@ _DANGEROUS = frozenset(
 miss the primary. So a misspelt or misplaced one is an error. A misplaced `synchronous_mode` only
 gets a warning: existing clusters run with such files, asynchronously."""
 
+_FORMERLY_UNKNOWN = {
+    ("restapi", "handshake_timeout"): TIMEOUT,
+    ("restapi", "request_timeout"): TIMEOUT,
+    ("postgresql", "pg_hosts"): LINES,
+    ("bootstrap", "dcs", "postgresql", "pg_hosts"): LINES,
+}
+"""Earlier releases ran with any value of these keys, so a wrong one only gets a warning."""
+
 
 def remove_ignored_keys(
     document: Document, model: type[BaseModel] = AgentConfig, section: Keys = ()
 ) -> None:
     """Remove the ignored keys. `model` is the schema of the document, which is at `section` of an
     agent's file. Keys that must be rejected stay, so that the schema reports them."""
+    for keys, why in list(tolerated_errors(document)):
+        document.ignore(keys, why)
     for keys in list(unknown_keys(model, document.value)):
         path = (*section, *keys)
         if path[0] in _STRICT_SECTIONS:
@@ -62,6 +77,17 @@ def remove_ignored_keys(
             document.ignore(keys, f"unknown key{hint}")
         elif path[-1] == "synchronous_mode":
             document.ignore(keys, _ASYNCHRONOUS)
+
+
+def tolerated_errors(document: Document) -> Iterator[tuple[Keys, str]]:
+    """Yield each key whose value is wrong but no error, and what is expected. The document may also
+    be a dynamic configuration."""
+    for keys, validator in _FORMERLY_UNKNOWN.items():
+        try:
+            if (value := document.at(keys)) is not None:
+                cast(Callable[[Any], object], validator.func)(value)
+        except ValueError as error:
+            yield keys, f"expected {error}"
 
 
 def _is_missing(document: Document, known: Keys, section: Keys) -> bool:

@@ -14,7 +14,7 @@ from pgregent.config.bounded_json import TooLarge, parse_json
 from pgregent.config.dynamic import Dcs
 from pgregent.config.environment import FULL_CONFIG, apply_environment, full_config_text
 from pgregent.config.files import read_document
-from pgregent.config.ignored_keys import remove_ignored_keys
+from pgregent.config.ignored_keys import remove_ignored_keys, tolerated_errors
 from pgregent.config.legacy_keys import normalise_parameters, rename_etcd, rewrite_legacy_keys
 from pgregent.config.misspelt_keys import suggest_key
 from pgregent.config.patroni_keys import UNSUPPORTED_DCS, UNSUPPORTED_KEYS
@@ -199,8 +199,13 @@ def _parse_json(text: str, where: str) -> Document:
 
 
 def _ignore_stored(document: Document, stored: Document) -> list[Finding]:
-    """Remove the unknown keys that `stored` also has, and return a warning for each."""
+    """Remove the unknown keys and tolerated errors that `stored` also has, and return a warning
+    for each."""
     found: list[Finding] = []
+    for keys, why in list(tolerated_errors(document)):
+        if stored.at(keys) == document.at(keys):
+            found.append(document.finding(keys, f"{NO_EFFECT}: {why}"))
+            document.pop(keys)
     for keys in list(unknown_keys(Dcs, document.value)):
         if stored.has(keys) and stored.at(keys) == document.at(keys):
             text = _why_ignored(keys) if len(found) < FINDINGS_MAX else ""

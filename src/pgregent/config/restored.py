@@ -6,8 +6,16 @@ from typing import Any, cast
 from pgregent.config.role_keys import ROLE_KEYS
 
 _OWN = ("pause", "standby_cluster")
-_OWN_POSTGRESQL = ("pg_hba", "pg_ident", *ROLE_KEYS)
-_OWN_PARAMETERS = ("ssl", "listen_addresses", "port", "unix_socket_", "hba_file", "ident_file")
+_OWN_POSTGRESQL = ("pg_hba", "pg_ident", "pg_hosts", *ROLE_KEYS)
+_OWN_PARAMETERS = (
+    "ssl",
+    "listen_addresses",
+    "port",
+    "unix_socket_",
+    "hba_file",
+    "ident_file",
+    "hosts_file",
+)
 """What always stays the new cluster's: its state, and its addresses and certificates. Parameters
 match by prefix."""
 _ARCHIVING = ("archive_mode", "archive_command", "archive_library", "restore_command")

@@ -202,6 +202,11 @@ class Postgresql(_Listening):
         default=(),
         description="lines of this member's pg_ident.conf; if unset, you manage the file",
     )
+    pg_hosts: Annotated[Lines, RELOADED] = Field(
+        default=(),
+        description="lines of this member's [pg_hosts.conf](#a-certificate-for-each-host-name), "
+        "from PostgreSQL 19 on; if unset, you manage the file",
+    )
     config_dir: AbsolutePath | None = Field(
         default=None,
         description="where the agent writes PostgreSQL's configuration files; default: data_dir",
@@ -611,6 +616,10 @@ class AgentConfig(WithRoleKeys):
     def server_ident(self, dcs: Dcs) -> tuple[str, ...]:
         """Return the lines of this member's pg_ident.conf."""
         return self.postgresql.pg_ident or dcs.postgresql.pg_ident
+
+    def server_hosts(self, dcs: Dcs) -> tuple[str, ...]:
+        """Return the lines of this member's pg_hosts.conf."""
+        return self.postgresql.pg_hosts or dcs.postgresql.pg_hosts
 
     def basebackup(self, dcs: Dcs) -> tuple[str, ...]:
         """Return the configured pg_basebackup options for cloning this member."""

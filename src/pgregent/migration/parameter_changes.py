@@ -12,7 +12,8 @@ _ROLE_PARAMETERS = frozenset(
     {"primary_conninfo", "primary_slot_name", "restore_command", "synchronous_standby_names"}
 )
 _PATH_PARAMETERS = frozenset(
-    {"config_file", "data_directory", "hba_file", "ident_file", "unix_socket_directories"}
+    {"config_file", "data_directory", "hba_file", "hosts_file", "ident_file"}
+    | {"unix_socket_directories"}
 )
 
 _NEXT_UNIT = {"B": "kB", "kB": "MB", "MB": "GB", "GB": "TB"}

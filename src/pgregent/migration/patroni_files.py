@@ -11,7 +11,7 @@ from pgregent.utilities.atomic_files import file_errors, remove_file, write_file
 
 BACKUP_DIR = "patroni"
 """The subdirectory of the state directory that holds the backups."""
-ACCESS_FILES = (conf_format.HBA_CONF, conf_format.IDENT_CONF)
+ACCESS_FILES = (conf_format.HBA_CONF, conf_format.IDENT_CONF, conf_format.HOSTS_CONF)
 RELEASE_HEADER = "# Written when pgregent gave this data directory back to Patroni.\n"
 
 
@@ -45,8 +45,8 @@ def restore(config: ServerConfig, custom_conf: Path | None) -> None:
     """Replace pgregent's configuration files, so that Patroni or pg_ctl can start the server. Does
     nothing unless `is_managed`; if so, the server must be stopped.
 
-    Patroni writes postgresql.conf at every start. If the configuration has lines for pg_hba.conf or
-    pg_ident.conf, the file is restored from its backup or, if pgregent created the data directory,
+    Patroni writes postgresql.conf at every start. If the configuration has lines for one of
+    ACCESS_FILES, the file is restored from its backup or, if pgregent created the data directory,
     gets those lines. Raises Refused.
     """
     if not is_managed(config):
@@ -56,7 +56,11 @@ def restore(config: ServerConfig, custom_conf: Path | None) -> None:
     owner = config.owner
     if not config.pg_hba:
         access_files.write_hba(config, open_to_clients=True)
-    lines = {conf_format.HBA_CONF: config.pg_hba, conf_format.IDENT_CONF: config.pg_ident}
+    lines = {
+        conf_format.HBA_CONF: config.pg_hba,
+        conf_format.IDENT_CONF: config.pg_ident,
+        conf_format.HOSTS_CONF: config.pg_hosts,
+    }
     for name in ACCESS_FILES:
         if not lines[name] or not _is_written_by_agent(folder / name):
             continue

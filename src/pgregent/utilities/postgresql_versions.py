@@ -64,5 +64,6 @@ class Since:
     """A logical slot can be created with wal_level = replica."""
     HALVED_LOCK_TABLE = 19
     """max_locks_per_transaction has to be twice as high for the same number of locks."""
+    HOSTS_FILE = 19
     PROMOTION_WAITS_FOR_PROCESSES = 19
     WALSENDER_SHUTDOWN_TIMEOUT = 19

@@ -28,6 +28,7 @@ ROLE_CONF = "pgregent.role.conf"
 AUTO_CONF = "postgresql.auto.conf"
 HBA_CONF = "pg_hba.conf"
 IDENT_CONF = "pg_ident.conf"
+HOSTS_CONF = "pg_hosts.conf"
 # Identifies the files that an agent wrote, also in 0.1.0: do not reword it.
 HEADER = "# Written by pgregent; edits are overwritten.\n"
 REMOVED_HEADER = (
@@ -272,12 +273,19 @@ def _setting(name: str, value: Value) -> str:
 
 
 def records_conf(lines: Iterable[str]) -> str:
-    """Render pg_hba.conf or pg_ident.conf with the given records."""
+    """Render pg_hba.conf, pg_ident.conf or pg_hosts.conf with the given records."""
     records = tuple(lines)
     for record in records:
         if "\n" in record or "\r" in record or "\0" in record:
-            raise Refused(f"pg_hba or pg_ident entry {record!r} contains a line break or NUL byte")
+            raise Refused(
+                f"pg_hba, pg_ident or pg_hosts entry {record!r} contains a line break or NUL byte"
+            )
     return HEADER + "".join(f"{record}\n" for record in records)
+
+
+def has_records(text: str) -> bool:
+    """Whether such a file has more than comments."""
+    return any(line.partition("#")[0].strip() for line in text.splitlines())
 
 
 def pass_file(entries: Iterable[PassEntry]) -> str:

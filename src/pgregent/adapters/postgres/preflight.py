@@ -211,7 +211,7 @@ async def check_start(config: ServerConfig) -> None:
 
 
 def _startup_inputs(config: ServerConfig) -> tuple[object, ...]:
-    return (config.parameters, config.pg_hba, config.pg_ident, config.custom_conf)
+    return (config.parameters, config.pg_hba, config.pg_ident, config.pg_hosts, config.custom_conf)
 
 
 async def check_files(config: ServerConfig) -> None:

@@ -121,6 +121,8 @@ class ServerConfig:
     pg_hba: tuple[str, ...] = ()
     """The lines of pg_hba.conf; empty if the operator manages the file."""
     pg_ident: tuple[str, ...] = ()
+    pg_hosts: tuple[str, ...] = ()
+    """The configured lines; conf/hosts_file.py says whether they apply."""
     initdb_hba: tuple[str, ...] = ()
     """initdb's lines, if a new cluster's pg_hba.conf starts with them."""
     bootstrap_hba: tuple[str, ...] = ()
@@ -191,6 +193,7 @@ class ServerConfig:
             unknown_parameters=new.unknown_parameters,
             pg_hba=new.pg_hba,
             pg_ident=new.pg_ident,
+            pg_hosts=new.pg_hosts,
             custom_conf=new.custom_conf,
             custom_conf_path=new.custom_conf_path,
             use_slots=new.use_slots,

@@ -10,7 +10,7 @@ from pathlib import Path
 from typing import Any, cast
 
 from pgregent.adapters.postgres import preflight
-from pgregent.adapters.postgres.conf import logging_collector
+from pgregent.adapters.postgres.conf import hosts_file, logging_collector
 from pgregent.adapters.postgres.process import upgraded_bin_dir
 from pgregent.adapters.postgres.process.installation import postgres_version
 from pgregent.adapters.postgres.server_config import ServerConfig
@@ -30,7 +30,7 @@ from pgregent.core.errors import Refused
 WOULD_START = "would start with these settings"
 _SECTIONS: tuple[Keys, ...] = (("postgresql",), ("bootstrap", "dcs", "postgresql"), ("bootstrap",))
 _PARAMETER = re.compile(r'^postgresql\.parameters\.([\w.]+)|parameter "([\w.]+)"')
-_ENTRY = re.compile(r"entry (\d+) of (pg_hba|pg_ident)")
+_ENTRY = re.compile(r"entry (\d+) of (pg_hba|pg_ident|pg_hosts)")
 _KEY = re.compile(r"^postgresql\.\w+")
 
 
@@ -68,6 +68,7 @@ def check_file(file: str | None, environ: Mapping[str, str]) -> CheckResult:
             warnings += (
                 _unknown_parameter_warning(parsed.document, *one) for one in sorted(unknown.items())
             )
+            warnings += _hosts_warnings(parsed.document, server, major)
             warnings[:0] = _hba_warnings(parsed.document, server)
             if on_its_host and (lacking := watchdog_error(config)):
                 warnings.append(parsed.document.finding(("watchdog", "device"), lacking))
@@ -119,6 +120,12 @@ def _hba_warnings(document: Document, server: ServerConfig) -> Iterator[Finding]
         yield _locate(document, str(refused), 0)
 
 
+def _hosts_warnings(document: Document, server: ServerConfig, major: int) -> Iterator[Finding]:
+    if major and (why := hosts_file.why_not_written(server, major)):
+        places = ((*section, "pg_hosts") for section in _SECTIONS)
+        yield from (document.finding(k, f"{NO_EFFECT}: {why}") for k in places if document.at(k))
+
+
 def _unknown_parameter_warning(document: Document, name: str, why: str) -> Finding:
     keys = next(_parameter_keys(document, name), ("postgresql", "parameters"))
     return document.finding(keys, f"{NO_EFFECT}: {why}")
@@ -130,7 +137,7 @@ def _locate(document: Document, text: str, initdb_lines: int) -> Finding:
     if named := _PARAMETER.search(text):
         places = _parameter_keys(document, named[1] or named[2])
     elif entry := _ENTRY.search(text):
-        n = int(entry[1]) - 1 - initdb_lines
+        n = int(entry[1]) - 1 - (initdb_lines if entry[2] == "pg_hba" else 0)
         places = ((*section, entry[2], n) for section in _SECTIONS)
         places = (keys for keys in places if keys in document.lines)
     elif text.startswith("pg_hba"):

@@ -6,6 +6,7 @@ from typing import Any, cast
 
 from pydantic import BaseModel, SecretStr
 
+from pgregent.adapters.postgres.conf import hosts_file
 from pgregent.adapters.postgres.server_config import (
     DEFAULT_PARAMETERS,
     FIXED_PARAMETERS,
@@ -24,7 +25,7 @@ _PGREGENT_DEFAULT = "pgregent's default"
 _DYNAMIC_DEFAULT = "default of the dynamic configuration"
 _FIXED = "fixed by pgregent"
 _DCS: Keys = ("bootstrap", "dcs")
-_MERGED_KEYS = ("parameters", "pg_hba", "pg_ident")
+_MERGED_KEYS = ("parameters", "pg_hba", "pg_ident", "pg_hosts")
 """Keys that occur in several sections, and are shown merged as the server gets them."""
 
 
@@ -36,7 +37,7 @@ def explain(
     settings = (
         *_settings(parsed, config, ()),
         *_parameters(parsed, config, unknown, major),
-        *_auth_records(parsed, config),
+        *_auth_records(parsed, config, major),
     )
     for keys, value, source in settings:
         shown = _format_value(value)
@@ -47,7 +48,7 @@ def explain(
         yield f"{dotted(keys)}: {shown}  # {source}"
 
 
-_FILES = ("postgresql.conf", "pg_hba.conf", "pg_ident.conf")
+_FILES = ("postgresql.conf", "pg_hba.conf", "pg_ident.conf", "pg_hosts.conf")
 _FREE_TEXT_KEYS = frozenset(
     {
         "create_replica_methods",
@@ -133,11 +134,13 @@ def _parameter_key(document: Document, section: Keys, name: str) -> Keys:
     return (*section, lower.get(name, older))
 
 
-def _auth_records(parsed: ParsedConfig, config: AgentConfig) -> Iterator[Setting]:
-    """Yield the lines of pg_hba.conf and pg_ident.conf of a new cluster."""
+def _auth_records(parsed: ParsedConfig, config: AgentConfig, major: int) -> Iterator[Setting]:
+    """Yield the lines of pg_hba.conf, pg_ident.conf and pg_hosts.conf of a new cluster."""
     server = build_server_config(config, initial_dynamic_config(config), Path("/"), None)
     yield from _numbered(parsed, "pg_hba", server.initial_hba, len(server.initdb_hba))
     yield from _numbered(parsed, "pg_ident", server.pg_ident, 0)
+    hosts = hosts_file.lines(server, major) if major else server.pg_hosts
+    yield from _numbered(parsed, "pg_hosts", hosts, 0)
 
 
 def _numbered(

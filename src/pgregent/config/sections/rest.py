@@ -17,9 +17,10 @@ from pgregent.config.sections.base import (
     Text,
     config_error,
 )
-from pgregent.config.types import choice, integer
+from pgregent.config.types import choice, integer, seconds
 from pgregent.config.yaml_document import NO_EFFECT
 
+TIMEOUT = seconds(1, 86400)
 _HOST_NAME = re.compile(r"(?!-)[A-Za-z0-9-]{1,63}(\.[A-Za-z0-9-]{1,63})*\.?")
 _SERVER: Mapping[str, Mapping[str, str]] = {
     "original": {},
@@ -128,6 +129,15 @@ class RestSecurity(Section):
         default="original",
         description="the Server header: `productonly` sends pgregent's name, `minimal` also its "
         "version",
+    )
+    handshake_timeout: Annotated[float | None, TIMEOUT] = Field(
+        default=None, description="seconds that a client has for the TLS handshake; default: 10"
+    )
+    request_timeout: Annotated[float | None, TIMEOUT] = Field(
+        default=None,
+        description="seconds that a client has to send a request's headers, also on an idle "
+        "connection; default: 10. It has as long to send the body, but at least 2 s, and to read "
+        "the response, but at least 5 s. Long operations and streams are not limited",
     )
     request_queue_size: Annotated[int, integer(0, 4096)] = Field(
         default=5, description=f"{NO_EFFECT}: connections are served concurrently"

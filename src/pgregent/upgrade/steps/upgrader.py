@@ -56,6 +56,7 @@ _REPLACED_FILES = (
     conf_format.AUTO_CONF,
     conf_format.HBA_CONF,
     conf_format.IDENT_CONF,
+    conf_format.HOSTS_CONF,
     "postmaster.opts",
 )
 """The files of the new cluster for which each member has its own."""

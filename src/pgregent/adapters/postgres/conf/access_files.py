@@ -1,5 +1,5 @@
-"""Writes pg_hba.conf and pg_ident.conf. If the configuration has no lines for a file, the operator
-manages it: it is generated for a new cluster only, and never regenerated.
+"""Writes pg_hba.conf, pg_ident.conf and pg_hosts.conf. If the configuration has no lines for a
+file, the operator manages it: it is generated for a new cluster only, and never regenerated.
 
 A marked block of records at the top of pg_hba.conf closes a server to clients. So one rename closes
 or opens the file, any later reader can open it (the next agent, a clone, a rewound member), and
@@ -16,8 +16,8 @@ from pathlib import Path
 
 from pgregent.adapters.dns import is_address
 from pgregent.adapters.postgres import conf_format
-from pgregent.adapters.postgres.conf import hba, manual_edits
-from pgregent.adapters.postgres.conf_format import HBA_CONF, HEADER, IDENT_CONF
+from pgregent.adapters.postgres.conf import hba, hosts_file, manual_edits
+from pgregent.adapters.postgres.conf_format import HBA_CONF, HEADER, HOSTS_CONF, IDENT_CONF
 from pgregent.adapters.postgres.server_config import DEFAULT_HBA, ServerConfig
 from pgregent.utilities.atomic_files import (
     Owner,
@@ -62,7 +62,7 @@ def _back_up_operator_file(config: ServerConfig, file: Path) -> None:
             manual_edits.save_and_log(file, config.state_dir)
             return
         text = _without_block(config, _read(file))
-        if not any(line.partition("#")[0].strip() for line in text.splitlines()):
+        if not conf_format.has_records(text):
             return
         suffixes = (f".base.{n}.conf" if n > 1 else ".base.conf" for n in itertools.count(1))
         names = map(file.with_suffix, suffixes)
@@ -140,15 +140,35 @@ def write_ident(config: ServerConfig) -> None:
     """Write the configured lines, if any, to pg_ident.conf. Raises Refused."""
     file = config.conf_dir / IDENT_CONF
     if config.pg_ident:
-        _back_up_operator_file(config, file)
-        _write(config, file, manual_edits.with_checksum(conf_format.records_conf(config.pg_ident)))
+        _write_records(config, file, config.pg_ident)
         return
     with file_errors(f"could not read or write {file}"):
         if not file.exists():
             _write(config, file, _read_copy(config, IDENT_CONF) or "")
-        if (current := _read(file)).startswith(HEADER):
-            _replace(file, manual_edits.CHECKSUM.sub("", current.removeprefix(HEADER)))
+        current = _read(file)
+        _leave_to_operator(file)
         _copy_for_clones(config, file, current, linked=file.is_symlink())
+
+
+def write_hosts(config: ServerConfig) -> None:
+    """Write the configured lines, if they apply, to pg_hosts.conf. Raises Refused."""
+    file = config.conf_dir / HOSTS_CONF
+    if lines := hosts_file.lines(config, config.major):
+        _write_records(config, file, lines)
+    elif os.access(file, os.R_OK):
+        with file_errors(f"could not read or write {file}"):
+            _leave_to_operator(file)
+
+
+def _write_records(config: ServerConfig, file: Path, lines: Sequence[str]) -> None:
+    _back_up_operator_file(config, file)
+    _write(config, file, manual_edits.with_checksum(conf_format.records_conf(lines)))
+
+
+def _leave_to_operator(file: Path) -> None:
+    """Keep the records of a file that an agent wrote, without the marks of that."""
+    if (current := _read(file)).startswith(HEADER):
+        _replace(file, manual_edits.CHECKSUM.sub("", current.removeprefix(HEADER)))
 
 
 def write_first_hba(config: ServerConfig, fresh: Path, *, restored: bool = False) -> None:

@@ -10,6 +10,7 @@ from pgregent.adapters.postgres import conf_format, slot_files, sql
 from pgregent.adapters.postgres.conf import (
     access_files,
     auto_conf,
+    hosts_file,
     logging_collector,
     manual_edits,
     operator_pgpass,
@@ -148,12 +149,14 @@ def write_static(
         # pg_rewind starts a server to finish recovery, which finds its data by this parameter.
         parameters["data_directory"] = str(config.data_dir)
     parameters["unix_socket_directories"] = _socket_directories(config)
+    parameters |= hosts_file.parameters(config)
     sizes = wal_sizes.defaults(segment_size or wal_sizes.segment_size(config))
-    defaults = {**DEFAULT_PARAMETERS, **sizes}
+    defaults = {**DEFAULT_PARAMETERS, **sizes, **hosts_file.defaults(config)}
     text = conf_format.postgresql_conf(parameters, defaults=defaults, include=include)
     manual_edits.save_and_log(config.conf_file, config.state_dir)
     _write(config, conf_format.POSTGRESQL_CONF, manual_edits.with_checksum(text))
     access_files.write_ident(config)
+    access_files.write_hosts(config)
     return raised
 
 

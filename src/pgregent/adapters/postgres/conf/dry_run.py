@@ -24,7 +24,13 @@ from pathlib import Path
 from typing import TypeVar
 
 from pgregent.adapters.postgres import conf_format, layout
-from pgregent.adapters.postgres.conf import conf_files, trial_files, trial_paths, wal_sizes
+from pgregent.adapters.postgres.conf import (
+    conf_files,
+    hosts_file,
+    trial_files,
+    trial_paths,
+    wal_sizes,
+)
 from pgregent.adapters.postgres.conf.auto_conf import strip_auto_conf
 from pgregent.adapters.postgres.process import installation, tools
 from pgregent.adapters.postgres.server_config import ServerConfig
@@ -60,7 +66,9 @@ _NOISE = re.compile(
     r"skipping missing|database system is shut down|starting PostgreSQL|listening on"
     r"|contains errors|external PID file"
 )
-_FILE_LINE = re.compile(r'line (\d+) of configuration file "[^"]*/(pg_hba|pg_ident)\.conf"')
+_FILE_LINE = re.compile(
+    r'line (\d+) of configuration file "[^"]*/(pg_hba|pg_ident|pg_hosts)\.conf"'
+)
 
 
 async def find_start_error(config: ServerConfig, *, server_stopped: bool = False) -> str:
@@ -179,7 +187,8 @@ def _configure(folder: Path, config: ServerConfig) -> ServerConfig:
     configured = {conf_format.HBA_CONF: config.pg_hba, conf_format.IDENT_CONF: config.pg_ident}
     for name, given in configured.items():
         if not given and (config.conf_dir / name).exists():
-            trial_files.copy_file(config, name, folder)
+            trial_files.copy_file(config, config.conf_dir / name, folder)
+    trial = _with_hosts_file(trial, config)
     conf_files.write_static(trial, segment_size=wal_sizes.segment_size(config))
     if not (folder / conf_format.HBA_CONF).exists():
         lines = conf_format.records_conf(config.initial_hba)
@@ -188,6 +197,17 @@ def _configure(folder: Path, config: ServerConfig) -> ServerConfig:
     write_file(folder / conf_format.ROLE_CONF, role, config.owner, durably=False)
     write_file(folder / "recovery.signal", b"", config.owner, durably=False)
     return trial
+
+
+def _with_hosts_file(trial: ServerConfig, config: ServerConfig) -> ServerConfig:
+    """Have the trial read the lines of pg_hosts.conf that the member's server would read."""
+    name = hosts_file.PARAMETER
+    if hosts_file.lines(config, trial.major):
+        return replace(trial, parameters={n: v for n, v in trial.parameters.items() if n != name})
+    if (file := hosts_file.operators_file(config)).exists():
+        trial_files.copy_file(config, file, trial.data_dir)
+    named = {name: str(hosts_file.path(config))} if name in config.parameters else {}
+    return replace(trial, pg_hosts=(), parameters={**trial.parameters, **named})
 
 
 def _read_base(config: ServerConfig) -> bytes:
@@ -250,8 +270,14 @@ def _name_real_files(error: str, config: ServerConfig, folder: Path) -> str:
 
     def place(found: re.Match[str]) -> str:
         file = config.conf_dir / f"{found[2]}.conf"
-        configured = config.pg_hba if file.name == conf_format.HBA_CONF else config.pg_ident
-        if not configured and file.exists():
+        if file.name == conf_format.HOSTS_CONF:
+            file = hosts_file.operators_file(config)
+        configured = {
+            "pg_hba": config.pg_hba,
+            "pg_ident": config.pg_ident,
+            "pg_hosts": config.pg_hosts,
+        }
+        if not configured[found[2]] and file.exists():
             return f"line {found[1]} of {file}"
         # pgregent writes one line above the first record, so entry N is in line N + 1.
         return f"entry {int(found[1]) - 1} of {found[2]}"

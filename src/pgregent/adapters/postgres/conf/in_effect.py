@@ -6,8 +6,14 @@ from pathlib import Path
 from typing import Any, LiteralString
 
 from pgregent.adapters.postgres import sql
-from pgregent.adapters.postgres.conf import manual_edits
-from pgregent.adapters.postgres.conf_format import AUTO_CONF, HBA_CONF, IDENT_CONF, ROLE_CONF
+from pgregent.adapters.postgres.conf import hosts_file, manual_edits
+from pgregent.adapters.postgres.conf_format import (
+    AUTO_CONF,
+    HBA_CONF,
+    HOSTS_CONF,
+    IDENT_CONF,
+    ROLE_CONF,
+)
 from pgregent.adapters.postgres.queries import roles
 from pgregent.adapters.postgres.server_config import LOGICAL_PARAMETERS, ServerConfig
 from pgregent.core.types.unapplied import LOCAL, NOT_APPLIED, OVERRIDDEN, Unapplied
@@ -47,8 +53,10 @@ async def compare(config: ServerConfig) -> list[Unapplied]:
             for query in (_PARAMETERS, _OF_ROLES, _HBA_ERRORS, _UNLOADED)
         ]
         found = await _compare_passwords(conn, config)
-    found += _compare_parameters(config, {row["name"]: row for row in parameters})
-    found += await asyncio.to_thread(lambda: list(_compare_files(config)))
+    rows = {row["name"]: row for row in parameters}
+    found += await asyncio.to_thread(
+        lambda: [*_compare_parameters(config, rows), *_compare_files(config)]
+    )
     for name in sorted(config.parameters.keys() & {row["name"] for row in of_roles}):
         text = f"ALTER ROLE or ALTER DATABASE overrides {name} for some sessions"
         found.append(
@@ -80,14 +88,15 @@ def _compare_parameters(config: ServerConfig, rows: Mapping[str, Any]) -> Iterat
         remedy = f"correct any errors that pg_file_settings shows, then {_RELOAD}"
         yield Unapplied(kind=NOT_APPLIED, setting="", text=text, remedy=remedy)
     # The agent adds its own directory to unix_socket_directories.
-    for name in sorted(config.parameters.keys() & rows.keys() - {"unix_socket_directories"}):
+    wanted = {**config.parameters, **hosts_file.parameters(config)}
+    for name in sorted(wanted.keys() & rows.keys() - {"unix_socket_directories"}):
         row = rows[name]
         kind = OVERRIDDEN
         file = Path(row["sourcefile"])
         if row["from_command_line"]:
             source = "PostgreSQL's command line"
             remedy = "run `pgregent restart`"
-        elif is_same(row["setting"], config.parameters[name]) or file.name == ROLE_CONF:
+        elif is_same(row["setting"], wanted[name]) or file.name == ROLE_CONF:
             continue
         elif file.name == AUTO_CONF:
             source = "ALTER SYSTEM"
@@ -110,7 +119,12 @@ def is_same(one: str, other: str) -> bool:
 
 
 def _compare_files(config: ServerConfig) -> Iterator[Unapplied]:
-    written = {HBA_CONF: config.pg_hba, IDENT_CONF: config.pg_ident}
+    hosts = hosts_file.lines(config, config.major)
+    if config.pg_hosts and not hosts:
+        text = f"pg_hosts has no effect: {hosts_file.why_not_written(config, config.major)}"
+        remedy = "unless that is intended, remove pg_hosts"
+        yield Unapplied(kind=LOCAL, setting="pg_hosts", text=text, remedy=remedy)
+    written = {HBA_CONF: config.pg_hba, IDENT_CONF: config.pg_ident, HOSTS_CONF: hosts}
     for file in (config.conf_file, *(config.conf_dir / n for n in written if written[n])):
         lines = "".join(f"\n{line}" for line in written.get(file.name, ()))
         if manual_edits.is_edited(file):

@@ -7,14 +7,20 @@ import zlib
 from contextlib import suppress
 from pathlib import Path
 
-from pgregent.adapters.postgres.conf_format import HBA_CONF, HEADER, IDENT_CONF, POSTGRESQL_CONF
+from pgregent.adapters.postgres.conf_format import (
+    HBA_CONF,
+    HEADER,
+    HOSTS_CONF,
+    IDENT_CONF,
+    POSTGRESQL_CONF,
+)
 from pgregent.core.errors import Refused
 from pgregent.utilities.atomic_files import write_file
 
 log = logging.getLogger("pgregent")
 
 CHECKSUM = re.compile(r"^# pgregent: checksum \w{8}\n", re.MULTILINE)
-_KEYS = {HBA_CONF: "pg_hba", IDENT_CONF: "pg_ident"}
+_KEYS = {HBA_CONF: "pg_hba", IDENT_CONF: "pg_ident", HOSTS_CONF: "pg_hosts"}
 
 
 def with_checksum(text: str) -> str:

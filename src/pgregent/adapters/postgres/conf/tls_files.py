@@ -5,6 +5,7 @@ import stat
 from collections.abc import Generator
 from pathlib import Path
 
+from pgregent.adapters.postgres.conf_format import HOSTS_CONF
 from pgregent.adapters.postgres.server_config import ServerConfig
 from pgregent.utilities.atomic_files import remove_file, write_file
 
@@ -13,7 +14,7 @@ BACKUP_DIR = "own-files"
 _TLS_FILES = {
     "ssl_cert_file": "server.crt",
     "ssl_key_file": "server.key",
-    "hosts_file": "pg_hosts.conf",
+    "hosts_file": HOSTS_CONF,
 }
 """PostgreSQL's defaults. A certificate names its host, so another member's does not work here."""
 

@@ -23,8 +23,8 @@ TOTAL_BYTES = 16 << 20
 TOTAL_FILES = 1000
 
 _NOT_COPIED = re.compile(
-    r"postgresql\.((base|custom|auto)\.)?conf|pg_(hba|ident)\.((base|copy)\.)?conf|pgregent\..*"
-    r"|.*\.signal|\.s\.PGSQL\..*|log"
+    r"postgresql\.((base|custom|auto)\.)?conf|pg_(hba|ident|hosts)\.((base|copy)\.)?conf"
+    r"|pgregent\..*|.*\.signal|\.s\.PGSQL\..*|log"
 )
 """What the trial must not have, or has of its own, beside PostgreSQL's data."""
 
@@ -70,9 +70,9 @@ def copy_files(config: ServerConfig, folder: Path) -> set[str]:
     return {entry.name for entry in entries if not entry.is_complete}
 
 
-def copy_file(config: ServerConfig, name: str, folder: Path) -> None:
+def copy_file(config: ServerConfig, file: Path, folder: Path) -> None:
     """Copy one configuration file, whatever its size."""
-    _copy_content((config.conf_dir / name).resolve(), folder / name, config.owner)
+    _copy_content(file.resolve(), folder / file.name, config.owner)
 
 
 def _list(directory: Path) -> list[str]:
