@@ -211,11 +211,10 @@ async def test_copies_make_room_for_other_slots(trio: RealTrio) -> None:
     assert (await slots(trio, "n2")).keys() == {"mine", "n1", "n3"}
 
 
-async def test_a_primary_that_has_no_slot_left_for_a_member_reports_that(
-    trio: RealTrio, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    monkeypatch.setattr(manager, "REPORTED_AFTER", 0.0)
+async def test_a_primary_that_has_no_slot_left_for_a_member_reports_that(trio: RealTrio) -> None:
     n1, _, _ = await three(trio)
+    upkeep = n1.slots._upkeep
+    upkeep.plan = replace(upkeep.plan, report_after=0.0)
     with pytest.raises(Refused):
         await n1.keep_slots(tuple(f"n{number}" for number in range(2, 40)))
     assert await problems(n1) == {WORK_FAILING}
