@@ -203,7 +203,9 @@ def seen(
     ("resumed", "boot_ago", "how"),
     [
         (True, 5000, "resumed"),
+        (False, 1001, "rebooted"),
         (False, 950, "rebooted"),
+        (False, 911, "rebooted"),
         (False, 5000, "restarted"),
         (False, 10, "restarted"),
     ],

@@ -191,6 +191,14 @@ def test_an_agent_that_hears_nobody_was_cut_off_itself() -> None:
     assert member.absences() == []
 
 
+def test_the_jitter_of_one_peer_does_not_hide_the_stall_of_another() -> None:
+    member = Member(primary())
+    member.run(0.2, without="n2")
+    member.run(0.3, without="n2 n3")
+    member.hear("n2", "n3")
+    assert member.stalls() == [("n2", "silent", 0.5)]
+
+
 def test_a_peer_that_is_down_is_no_witness() -> None:
     member = Member(primary())
     member.run(10, without="n3")

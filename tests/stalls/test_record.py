@@ -1,8 +1,10 @@
 """One agent's record: what it keeps, for how long, and in its file."""
 
+import asyncio
 import json
 from dataclasses import dataclass, replace
 from pathlib import Path
+from types import SimpleNamespace
 from typing import Any, cast
 
 import pytest
@@ -73,7 +75,8 @@ def test_everything_is_forgotten_after_60_days() -> None:
     record = with_watched(recorded(stall(0, 9), stall(30 * DAY, 2)), {"n1": 50}, MIDNIGHT + 60)
     record = with_boot(with_absence(record, absence(1, 0, 9)), MIDNIGHT)
     assert aged(record, MIDNIGHT + 59 * DAY) == record
-    assert aged(record, MIDNIGHT + 61 * DAY) == recorded(stall(30 * DAY, 2))
+    assert aged(record, MIDNIGHT + 60 * DAY + 10) == recorded(stall(30 * DAY, 2))
+    assert aged(record, MIDNIGHT + 90 * DAY) == StallRecord()
     assert aged(record, MIDNIGHT - 61 * DAY) == StallRecord()
 
 
@@ -144,7 +147,7 @@ async def test_a_running_agent_forgets_old_stalls(tmp_path: Path) -> None:
     [
         '{"at": ',
         '{"at": NaN}',
-        f'{{"at": {EPOCH}, "counts": {{"n1": [1]}}}}',
+        f'{{"at": {EPOCH}, "counts": {{"n1": [1], "n2": {[0] * 8}}}}}',
         f'{{"at": {EPOCH}, "watched": {{"n1": -5}}}}',
         f'{{"at": {EPOCH}, "watched": {{"n1": Infinity}}}}',
     ],
@@ -180,6 +183,28 @@ async def test_a_stall_is_saved_soon_and_a_bug_is_reported(
         await eventually("the finding", lambda: runner.problems)
     finally:
         await runner.end()
+
+
+@pytest.mark.parametrize(
+    ("pause", "has_stall", "saves_again"), [(0, False, False), (0, True, True), (60, True, False)]
+)
+async def test_only_news_causes_another_save_and_only_after_a_pause(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, pause: int, has_stall: bool, saves_again: bool
+) -> None:
+    monkeypatch.setattr(module, "SAVE_PAUSE_S", pause)
+    member, recorder = await started(tmp_path)
+    planned: list[Any] = []
+    recorder.start(cast(Any, SimpleNamespace(repeat=lambda _, *turns: planned.extend(turns))))
+    save, wait = planned
+    silence_primary(member, 1)
+    await save()
+    if has_stall:
+        silence_primary(member, 1)
+    waiting = asyncio.create_task(wait())
+    for _ in range(10):
+        await asyncio.sleep(0)
+    assert waiting.done() == saves_again
+    waiting.cancel()
 
 
 async def test_a_missing_directory_does_not_disturb_the_exit(tmp_path: Path) -> None:

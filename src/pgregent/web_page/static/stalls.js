@@ -14,7 +14,7 @@ export function showStalls(stalls) {
 
 function histogram({ buckets, counts, timeout }) {
   const most = Math.max(1, ...Object.values(counts).flat());
-  const titles = [...buckets.map((bound) => `≤ ${bound} s`), "longer"];
+  const titles = [...buckets.map((bound) => `≤${bound}`), `>${buckets.at(-1)}`];
   const cell = (count, index) => {
     const bar = make("span", { class: "column" });
     // The scale is logarithmic, so that one long stall shows beside thousands of short ones.
@@ -23,7 +23,7 @@ function histogram({ buckets, counts, timeout }) {
     return make("td", { class: isOver ? "over" : null }, count ? String(count) : "", bar);
   };
   return make("figure", {},
-    make("figcaption", {}, make("b", {}, "Stalls by length"), make("span", { class: "facts" }, `Shaded: over the timeout of ${timeout} s`)),
+    make("figcaption", {}, make("b", {}, "Stalls by length in seconds"), make("span", { class: "facts" }, `Shaded: over the timeout of ${timeout} s`)),
     make("table", {},
       make("tbody", {}, ...Object.entries(counts).map(([member, own]) =>
         make("tr", { "data-stalls-of": member }, make("th", { scope: "row" }, member), ...own.map(cell)))),
