@@ -1629,8 +1629,8 @@ state.dcs.read_at = state.now
     Mutant(
         name="flapping link does not prolong the damping",
         file="core/failover/damping.py",
-        old="            state.network.damped_until = state.now + state.settings.damping_period",
-        new="            pass",
+        old="        state.network.damped_until = state.now + settings.damping_period",
+        new="        pass",
         why="A link that goes on flapping causes two failovers in every period.",
         caught_by=NETWORK + "test_a_flapping_link_causes_two_failovers[on-3]",
         says="== 3",
@@ -1669,8 +1669,8 @@ state.dcs.read_at = state.now
     Mutant(
         name="standby_grace before a strict primary opens",
         file="core/synchronous/sync_sets.py",
-        old="    wait = connect_wait(state.settings)",
-        new="    wait = state.settings.standby_grace",
+        old="    wait = connect_wait(state.settings)\n    return all(",
+        new="    wait = state.settings.standby_grace\n    return all(",
         why="No member can be rewound or cloned, so commits wait for a long standby_grace.",
         caught_by=GRACE
         + "test_a_strict_new_primary_lets_a_member_rejoin_while_its_standby_is_silent",

@@ -71,6 +71,13 @@ def change_the_configuration(demo: Demo) -> None:
     demo.follow("Pause automatic failover")
 
 
+def choose_the_timeout(demo: Demo) -> None:
+    host = demo.hosts["db1"]
+    host.sh(recipe("timeout.md", "Choose the failover timeout"), "y\n")
+    until("the timeout is in force", lambda: "up to 5.3 s" in host.sh("pgregent why"))
+    host.sh("pgregent edit-config --force --set failover_timeout=null")
+
+
 def use_the_rest_api(demo: Demo) -> None:
     old, new = demo.primary(), demo.standby()
     commands = recipe("rest-api.md", "Changing something")
@@ -225,6 +232,7 @@ RECIPES: list[Callable[[Demo], None]] = [
     schedule_jobs_with_pg_cron,
     archive_and_take_a_base_backup,
     change_the_configuration,
+    choose_the_timeout,
     use_the_rest_api,
     create_the_rewind_role,
     admit_a_host_with_its_own_haproxy,

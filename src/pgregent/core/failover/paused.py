@@ -1,7 +1,7 @@
 """Logs the failover that a standby would begin if the cluster were not paused. Operators can thus
 watch what a timeout would do, before they let the agents act.
 
-Changes: peers, role.
+Changes: role.
 """
 
 from pgregent.core.failover.suspicion import reports_crash, suspicion, wants_probe
