@@ -1,10 +1,12 @@
 """Tests that `pgregent init` reports the mistakes in cluster.yml."""
 
+import re
 import shutil
 from pathlib import Path
 
 import pytest
 
+from pgregent.adapters.entry.haproxy import CONNECT_MS
 from pgregent.config.load import check_config
 from pgregent.hosts.cluster_file import Cluster
 from tests.hosts.test_init import HOSTS, contents, edit, run, share
@@ -32,6 +34,7 @@ def out(generated: Path, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Pat
     ("keys", "named"),
     [
         ("agent: {log: {level: DEBUG}}\nagent: {}", "[duplicate_key]"),
+        ("failover_timeout: 6s", "from 1 to 3600"),
         ("wal_segment_size: 4MB", "power of two"),
         ("wal_segment_size: 4\nagent: {bootstrap: {initdb: [locale: C]}}", "wal-segsize: 4"),
         ("pg_verison: 17", '"pg_version"'),
@@ -96,3 +99,18 @@ def test_the_segment_size_is_chosen_once(tmp_path: Path) -> None:
 def test_an_edited_segment_size_is_reported(out: Path) -> None:
     share(out, "wal_segment_size: 4")
     assert_names(run("init"), "warning", "wal_segment_size")
+
+
+def test_a_changed_failover_timeout_reaches_the_agents_and_haproxy(out: Path) -> None:
+    before = contents(out)
+    assert_names(run("init", "--failover-timeout=6s", code=2), "--failover-timeout")
+    assert contents(out) == before
+    assert "edit-config -s failover_timeout=120\n" in run("init", "--failover-timeout=120")
+    assert "edit-config" not in run("init")
+    config, _ = check_config((out / "db2/agent.yml").read_text())
+    assert config and config.bootstrap.dcs.failover_timeout == 120
+    haproxy = (out / "db2/haproxy.cfg").read_text()
+    numbers = dict(re.findall(r"(?m)^ +(retries|srvtcpka-cnt) ([1-9]\d*)$", haproxy))
+    assert int(numbers["retries"]) * CONNECT_MS > 120_000 and int(numbers["srvtcpka-cnt"]) * 5 > 125
+    share(out, "agent: {bootstrap: {dcs: {failover_timeout: 3}}}")
+    assert_names(run("init", code=2), "cluster.yml", "failover_timeout")

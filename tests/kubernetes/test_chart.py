@@ -155,6 +155,8 @@ def test_an_install_over_half_of_an_earlier_cluster_is_refused(cluster: Cluster)
         ("storage.size=10", "size"),
         ("podLabels.app\\.kubernetes\\.io/name=a", "podLabels.app.kubernetes.io/name: remove it"),
         ("extraVolumes[0].name=data", "choose another name"),
+        ("settings.failover_timeout=0", "failover_timeout"),
+        ("settings.failover_timeout=6s", "failover_timeout"),
         ("settings.pause=true", "settings.pause: remove it"),
         ("settings.postgresql.parameters.work_mem=8MB", "move it to the value parameters"),
         ("parameters.SSL=off", "parameters.SSL: remove it"),

@@ -89,8 +89,8 @@ def test_options_that_contradict_the_directory_are_refused(cluster: ClusterDir) 
         assert words in str(caught.value)
 
 
-def test_the_segment_size_is_chosen_once(tmp_path: Path) -> None:
-    small = UpOptions(wal_segment_size=4)
+def test_the_segment_size_and_the_timeout_are_chosen_once(tmp_path: Path) -> None:
+    small = UpOptions(wal_segment_size=4, failover_timeout=6.0)
     save_cluster(plan.plan_cluster(tmp_path, small, SERVER))
     cluster = open_cluster(tmp_path)
     for name in ("restapi", "superuser", "replication"):
@@ -99,7 +99,10 @@ def test_the_segment_size_is_chosen_once(tmp_path: Path) -> None:
     bootstrap = yaml.safe_load(agent_yaml(cluster, "n1"))["bootstrap"]
     assert {"wal-segsize": 4} in bootstrap["initdb"]
     assert bootstrap["dcs"]["postgresql"]["parameters"]["max_wal_size"] == "1024MB"
+    assert bootstrap["dcs"]["failover_timeout"] == 6
     plan.check_resume(cluster, small)
+    with refused("cluster_mismatch", "--failover-timeout"):
+        plan.check_resume(cluster, UpOptions(failover_timeout=3.0))
     with refused("cluster_mismatch", "--wal-segment-size"):
         plan.check_resume(cluster, UpOptions(wal_segment_size=16))
 

@@ -37,6 +37,9 @@ storage:
 # Its keys as under bootstrap.dcs in docs/configuration.md:
 settings:
   synchronous_mode: quorum
+  # Seconds for which a silent primary is tolerated; by default 1. See docs/timeout.md. A change
+  # takes effect with `helm upgrade`, and restarts nothing.
+  # failover_timeout: 6
 # PostgreSQL's parameters:
 parameters:
   max_slot_wal_keep_size: 4GB
@@ -71,7 +74,7 @@ sites:
   # nodeLabel needs no such right.
   clusterRole: true
 
-# The section `pgregent` of the agents' file, such as suspect_after and hold_timeout.
+# The section `pgregent` of the agents' file, such as hold_timeout.
 agent: {}
 
 passwords:

@@ -5,7 +5,7 @@ from typing import Any
 
 import click
 
-from pgregent.cli.options import keep_option, wal_segment_size_option
+from pgregent.cli.options import failover_timeout_option, keep_option, wal_segment_size_option
 
 
 @click.command("init")
@@ -45,6 +45,7 @@ from pgregent.cli.options import keep_option, wal_segment_size_option
     help="PostgreSQL's major version [default: the newest installed one].",
 )
 @wal_segment_size_option
+@failover_timeout_option("1")
 @click.option(
     "--layout",
     type=click.Choice(["debian", "rpm"]),

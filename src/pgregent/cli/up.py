@@ -5,7 +5,7 @@ from typing import Any
 
 import click
 
-from pgregent.cli.options import dir_option, wal_segment_size_option
+from pgregent.cli.options import dir_option, failover_timeout_option, wal_segment_size_option
 
 
 @click.command("up")
@@ -50,6 +50,7 @@ from pgregent.cli.options import dir_option, wal_segment_size_option
     "transaction. Not remembered for the next start.",
 )
 @wal_segment_size_option
+@failover_timeout_option("1")
 @click.option("--json", "as_json", is_flag=True, help="Print events as JSON, one object per line.")
 def command(
     directory_argument: str | None, directory: str | None, as_json: bool, **wished: Any

@@ -91,10 +91,13 @@ class Failback(Section):
         return self
 
 
+FailoverTimeout = Annotated[float, seconds(1, 3600)]
+
+
 class Dcs(WithRoleKeys):
     """The dynamic configuration."""
 
-    failover_timeout: Annotated[float, seconds(1, 3600)] | None = Field(
+    failover_timeout: FailoverTimeout | None = Field(
         default=None,
         description="seconds for which [a silent primary](timeout.md) is tolerated, in both modes; "
         "default: 1 in synchronous mode, else ttl − loop_wait + 0.7. A crash of PostgreSQL "

@@ -12,6 +12,7 @@ import yaml
 from pydantic import AfterValidator, BaseModel, ConfigDict, Field, PlainValidator, ValidationError
 
 from pgregent.config.closest_name import did_you_mean
+from pgregent.config.dynamic import FailoverTimeout
 from pgregent.config.files import read_document
 from pgregent.config.load import format_errors, refusal
 from pgregent.config.sections.backup import BackupSchedule
@@ -150,6 +151,7 @@ class Cluster(BaseModel):
     layout: LayoutName = "debian"
     pg_version: Annotated[int, Field(ge=min(MAJORS), le=max(MAJORS))] | None = None
     wal_segment_size: Annotated[int, PlainValidator(_segment_size)] = DEFAULT_SEGMENT_MB
+    failover_timeout: FailoverTimeout | None = None
     virtual_ip: Annotated[str, AfterValidator(_address)] | None = None
     host_sites: dict[HostName, Annotated[str, PlainValidator(_site)]] = {}
     """The site of every host, or of none."""
@@ -208,6 +210,7 @@ class Request:
     virtual_ip: str | None
     local_reads: bool = False
     wal_segment_size: int | None = None
+    failover_timeout: float | None = None
 
 
 def read(directory: Path) -> Cluster | None:
@@ -256,7 +259,11 @@ def apply(request: Request, before: Cluster | None, file: Path) -> Cluster:
     if request.local_reads and not values["host_sites"]:
         raise Refused("--local-reads needs sites: give each host one, as in db1=192.0.2.11@a")
     values["pgbouncer"] |= request.pgbouncer
-    chosen = {"pg_version": request.pg_version, "virtual_ip": request.virtual_ip}
+    chosen = {
+        "pg_version": request.pg_version,
+        "virtual_ip": request.virtual_ip,
+        "failover_timeout": request.failover_timeout,
+    }
     values |= {key: value for key, value in chosen.items() if value is not None}
     if request.pgbackrest is not None:
         if not request.pgbackrest.startswith("/"):
@@ -421,7 +428,11 @@ def _validate(document: Document, where: str) -> Cluster:
     for key, holds, expected in checks:
         if not holds:
             raise Refused(document.finding((key,), f"expected {expected}").format(where))
-    own = (*_NOT_SHARED, "site") if sites else _NOT_SHARED
+    own = [*_NOT_SHARED]
+    if sites:
+        own.append("site")
+    if cluster.failover_timeout is not None:
+        own.append("bootstrap.dcs.failover_timeout")
     for keys in (("agent", *key.split(".")) for key in own):
         if document.has(keys):
             raise Refused(document.finding(keys, "`init` sets this key: remove it").format(where))

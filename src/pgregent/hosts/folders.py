@@ -4,10 +4,11 @@ from collections.abc import Collection, Iterable
 from pathlib import Path
 
 from pgregent.core.errors import Refused
-from pgregent.hosts import authority, certificates, cluster_file, pgbackrest, sites
+from pgregent.hosts import authority, certificates, cluster_file, pgbackrest
 from pgregent.hosts.authority import CA_KEY, Authority
 from pgregent.hosts.cluster_file import Cluster
 from pgregent.hosts.merge import Update, plan_update, read_text
+from pgregent.hosts.running_cluster import edit_config_advice
 from pgregent.hosts.services import CA, HOST_PEM, PGBACKREST
 from pgregent.hosts.templates import host_files
 from pgregent.utilities.atomic_files import file_errors, write_file
@@ -27,8 +28,8 @@ def write(
     ca_step: int,
 ) -> tuple[dict[str, list[str]], str]:
     """Bring the directory up to date. Return each host's changed files, and what else the operator
-    has to do after a change of the sites or the CA. Raises Refused; for a conflict, before anything
-    is written."""
+    has to do after a change of the sites, the timeout or the CA. Raises Refused; for a conflict,
+    before anything is written."""
     if before is None:
         if new_ca or ca_step:
             raise Refused(
@@ -41,7 +42,7 @@ def write(
     updates = {
         name: _plan(directory, cluster, name, ca, renew=renew, keep=keep) for name in cluster.hosts
     }
-    site_advice = _site_advice(files[_AGENT] for files in updates.values() if _AGENT in files)
+    advice = _dynamic_config_advice(files[_AGENT] for files in updates.values() if _AGENT in files)
     ca.write(directory)
     if before is not None and before != cluster:
         write_file(directory / cluster_file.NAME, cluster.text())
@@ -53,14 +54,14 @@ def write(
             update.write()
             update.record()
     changed = {name: [f for f, one in files.items() if one.verb] for name, files in updates.items()}
-    return changed, "\n".join(filter(None, (site_advice, ca.advice)))
+    return changed, "\n".join(filter(None, (advice, ca.advice)))
 
 
-def _site_advice(agents: Iterable[Update]) -> str:
+def _dynamic_config_advice(agents: Iterable[Update]) -> str:
     """Compares with the last generated file, because the operator may have edited cluster.yml."""
     for agent in agents:
         if (previous := read_text(agent.base)) is not None:
-            return sites.edit_config_advice(previous, agent.generated)
+            return edit_config_advice(previous, agent.generated)
     return ""
 
 

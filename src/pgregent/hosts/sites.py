@@ -1,11 +1,8 @@
 """What follows from the hosts' sites: the dynamic configuration, and what `init` reports."""
 
-import json
-import shlex
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterator
 from typing import Any
 
-from pgregent.config.load import check_config
 from pgregent.core.types.settings import CrossSite
 from pgregent.hosts import cluster_file
 from pgregent.hosts.cluster_file import Cluster
@@ -65,29 +62,3 @@ def _dcs_remedy(cluster: Cluster) -> str:
     new = (name for name in spread if name not in current)
     moves = ", then ".join(f"from {a} to {b}" for a, b in zip(old, new, strict=True))
     return f"move a DCS server {moves}, as docs/operations.md says"
-
-
-def edit_config_advice(before: str, after: str) -> str:
-    """Say how a running cluster gets the sites of the agent.yml `after`, if it has those of
-    `before`; empty if they are the same. A mode that the operator has chosen since then stays,
-    unless the generated one changes."""
-    old = _bootstrap_keys(before)
-    new = _bootstrap_keys(after)
-    changed = (f"{key}={value}" for key, value in new.items() if value != old.get(key, value))
-    options = " ".join(f"-s {shlex.quote(pair)}" for pair in changed)
-    return options and (
-        "If the cluster already runs, install all folders, and then run this on one member:\n"
-        f"  pgregent edit-config {options}"
-    )
-
-
-def _bootstrap_keys(agent: str) -> Mapping[str, str]:
-    """The values are as `edit-config` takes them."""
-    config, _ = check_config(agent)
-    if config is None:
-        return {}
-    dcs = config.bootstrap.dcs
-    return {
-        "synchronous_cross_site": dcs.synchronous_cross_site,
-        "sites": json.dumps(dcs.sites) if dcs.sites else "null",
-    }

@@ -208,6 +208,8 @@ def _with_shared_keys(agent: str, cluster: Cluster) -> str:
         # The automatic value of wal_buffers is at most one segment.
         parameters = {**sizes, "wal_buffers": "16MB"}
         agent = overlay(agent, {"bootstrap": {"dcs": {"postgresql": {"parameters": parameters}}}})
+    if (timeout := cluster.failover_timeout) is not None:
+        agent = overlay(agent, {"bootstrap": {"dcs": {"failover_timeout": timeout}}})
     if cluster.pgbackrest:
         schedule = cluster.backup_schedule.model_dump(exclude_none=True)
         agent = overlay(agent, pgbackrest.agent_keys(cluster.scope, schedule, cluster.agent))

@@ -22,6 +22,7 @@ def agent_yaml(cluster: ClusterDir, name: str) -> str:
     node = cluster.node(name)
     sites = {"synchronous_cross_site": "prefer_remote", "sites": sorted(set(cluster.sites))}
     size = [{"wal-segsize": cluster.wal_segment_size}] if cluster.wal_segment_size else []
+    timeout = {"failover_timeout": cluster.failover_timeout} if cluster.failover_timeout else {}
     content: dict[str, Any] = {
         "scope": cluster.scope,
         "name": name,
@@ -37,6 +38,7 @@ def agent_yaml(cluster: ClusterDir, name: str) -> str:
             "dcs": {
                 "synchronous_mode": "quorum",
                 "synchronous_node_count": 1,
+                **timeout,
                 **(sites if node.site else {}),
                 "postgresql": {
                     "use_pg_rewind": True,

@@ -75,6 +75,8 @@ class ClusterDir:
     """PgBouncer's port; None if the last `up` ran without it."""
     wal_segment_size: int | None = None
     """In MB, for initdb; None for its default."""
+    failover_timeout: float | None = None
+    """The value that the cluster was created with; `edit-config` may have changed it since."""
 
     @property
     def sites(self) -> list[str]:
@@ -265,6 +267,7 @@ def parse_cluster(path: Path, content: str) -> ClusterDir:
             created=float(data["created"]),
             pooler_port=int(data["pooler_port"]) if "pooler_port" in data else None,
             wal_segment_size=int(data.get("wal_segment_size", 0)) or None,
+            failover_timeout=float(data.get("failover_timeout", 0)) or None,
         )
     except (ValueError, KeyError, TypeError) as error:
         raise Refused(
@@ -286,6 +289,7 @@ def save_cluster(cluster: ClusterDir) -> None:
         "created": cluster.created,
         **({"pooler_port": cluster.pooler_port} if cluster.pooler_port else {}),
         **({"wal_segment_size": cluster.wal_segment_size} if cluster.wal_segment_size else {}),
+        **({"failover_timeout": cluster.failover_timeout} if cluster.failover_timeout else {}),
     }
     write_file(cluster_file(cluster.path), json.dumps(data, indent=2) + "\n", 0o644)
 

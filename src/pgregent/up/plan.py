@@ -41,6 +41,7 @@ class UpOptions:
     pooler: bool = False
     sites: str | None = None
     wal_segment_size: int | None = None
+    failover_timeout: float | None = None
 
     @property
     def site_names(self) -> list[str]:
@@ -146,6 +147,7 @@ def plan_cluster(path: Path, options: UpOptions, server: Server) -> ClusterDir:
         hold_timeout=0.0,  # `complete_cluster` takes it from the agents' files.
         created=time.time(),
         wal_segment_size=options.wal_segment_size,
+        failover_timeout=options.failover_timeout,
     )
 
 
@@ -176,6 +178,7 @@ def check_resume(cluster: ClusterDir, options: UpOptions) -> None:
         ("--rest-port-base", options.rest_port_base or None, cluster.nodes[0].rest_port),
         ("--scope", options.scope, cluster.scope),
         ("--wal-segment-size", options.wal_segment_size, _segment_megabytes(cluster)),
+        ("--failover-timeout", options.failover_timeout, cluster.failover_timeout or "not given"),
     ]
     if options.bin_dir is not None and not _names_server(options.bin_dir, cluster.server):
         given.append(("--bin-dir", str(options.bin_dir), cluster.server.bin_dir))
