@@ -34,6 +34,11 @@ class PatroniKeys(Protocol):
         """Renew the keys that this agent holds. Call this or `read` twice within their TTL."""
         ...
 
+    def set_ttl(self, ttl: int) -> None:
+        """Use another TTL, if the DCS supports that. The ephemeral keys then no longer count as
+        `held`: put them again before the old TTL ends."""
+        ...
+
     async def put(
         self,
         key: str,

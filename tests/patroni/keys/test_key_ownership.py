@@ -130,6 +130,18 @@ async def test_guarded_put_needs_an_unchanged_register(connect: Connect) -> None
     assert not await keys.put(LEADER, b"late", found, ephemeral=True, guard=unread)
 
 
+async def test_a_key_is_held_again_under_another_ttl(connect: Connect) -> None:
+    dcs = await connect()
+    keys = dcs.patroni_keys(TTL_S)
+    await put(keys, LEADER, b"n1", ephemeral=True)
+    keys.set_ttl(TTL_S)
+    assert (await read_existing(keys)).held
+    keys.set_ttl(TTL_S + 60)
+    assert (await read_existing(keys)).held != isinstance(dcs, EtcdDcs | ConsulDcs)
+    await put(keys, LEADER, b"n1", ephemeral=True)
+    assert (await read_existing(keys)).held
+
+
 async def test_held_again_after_the_session_was_lost(connect: Connect) -> None:
     dcs, other = await connect(), (await connect()).patroni_keys(TTL_S)
     keys = dcs.patroni_keys(TTL_S)

@@ -24,6 +24,7 @@ from pgregent.core.codec import Keys, encode
 from pgregent.core.errors import Refused, Unavailable
 from pgregent.core.state import State
 from pgregent.core.state.operations import Shutdown
+from pgregent.core.timing import with_failover_timeout
 from pgregent.core.types.observation import PgState
 from pgregent.core.types.register import Position, Register, SyncSet
 from pgregent.periodic.runner import Runner
@@ -45,6 +46,7 @@ from tests.rigs.api.members import (
     standby,
     with_register,
 )
+from tests.rigs.dcs import etcd_servers
 from tests.rigs.suites.stores import each_store
 from tests.rigs.waiting import LIMIT_S, eventually
 
@@ -165,6 +167,27 @@ async def test_what_the_primary_writes(world: World) -> None:
             "pgregent": __version__,
         },
     }
+
+
+@pytest.mark.parametrize("world", each_store(["etcd"]), indirect=True)
+async def test_the_leader_keys_ttl_follows_the_failover_timeout(world: World) -> None:
+    etcd, state = etcd_servers.shared(), primary()
+    await world.store(REGISTER)  # `shared` has emptied the server.
+
+    def leader_key() -> dict[str, str]:
+        return etcd.ask("kv/range", {"key": etcd_servers.to_base64(f"{BASE}/leader")})["kvs"][0]
+
+    def ttl() -> int:
+        return int(etcd.ask("lease/timetolive", {"ID": leader_key()["lease"]})["grantedTTL"])
+
+    async with world.member(state):
+        await world.until("all keys", complete)
+        created, default = leader_key()["create_revision"], state.settings
+        assert ttl() == default.lease
+        for timeout in (120, 6):
+            state.settings = with_failover_timeout(default, timeout)
+            await eventually("another TTL", lambda t=timeout: t + 2 < ttl() < 2 * t)
+        assert leader_key()["create_revision"] == created, "the key was missing meanwhile"
 
 
 async def test_what_a_standby_writes(world: World) -> None:

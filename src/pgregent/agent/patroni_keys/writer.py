@@ -24,6 +24,7 @@ from pgregent.core.errors import Refused, Unavailable
 from pgregent.core.pace import awaits_primary
 from pgregent.core.types.observation import PgState
 from pgregent.core.types.register import Register
+from pgregent.core.types.settings import Settings
 from pgregent.periodic.runner import Runner
 from pgregent.periodic.work import NO_PAUSES, Plan
 from pgregent.ports.dcs import Dcs
@@ -231,6 +232,7 @@ class PatroniKeyWriter:
     async def _update_keys(self) -> bool:
         """Write the outdated keys; True if all are now current. Raises Unavailable, Refused."""
         self._read_at = time.monotonic()
+        self._keys.set_ttl(key_ttl(self._node.state.settings))
         found = await self._keys.read(self._all)
         if self._is_patroni_running(found):
             raise Refused(
@@ -312,11 +314,18 @@ class PatroniKeyWriter:
         return Precondition(self._register, entry.version) if mine else None
 
 
+def key_ttl(settings: Settings) -> int:
+    """Return the TTL of the ephemeral keys. The key `leader` has to outlast a silence that causes
+    no failover, because tools such as vip-manager act when it vanishes. That silence may begin just
+    before a renewal, which comes in the first round after a quarter of the TTL."""
+    return math.ceil(max(settings.lease, (settings.failover_timeout + SETTLED_ROUND_S) * 4 / 3))
+
+
 def patroni_key_writer(dcs: Dcs, dcs_keys: Keys, node: Node) -> PatroniKeyWriter | None:
     """Return the writer for this member; None for a DCS that Patroni's tools cannot read."""
     if not isinstance(dcs, HasPatroniKeys):
         return None
-    keys = dcs.patroni_keys(math.ceil(node.state.settings.lease))
+    keys = dcs.patroni_keys(key_ttl(node.state.settings))
     return PatroniKeyWriter(keys, dcs, dcs_keys, node)
 
 

@@ -50,7 +50,8 @@ def release(
     if live:
         raise Refused(
             f"agents of this cluster still run: {', '.join(live)}; stop all of them first, and if "
-            "one was killed, wait until its key expires (10 s)",
+            "one was killed, wait until its key expires (10 s, or longer with a long "
+            "failover_timeout)",
             "still_running",
         )
     if register is not None and register.is_released_to_patroni:

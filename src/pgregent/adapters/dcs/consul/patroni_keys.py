@@ -36,6 +36,12 @@ class ConsulKeys:
         self._session = ""
         self._renewed_at = 0.0
 
+    def set_ttl(self, ttl: int) -> None:
+        if (allowed := max(ttl, MIN_TTL_S)) != self._ttl:
+            # A session cannot change its TTL. The old one expires once its keys have left it.
+            self._ttl = allowed
+            self._session = ""
+
     async def read(self, keys: Collection[str]) -> dict[str, StoredKey]:
         await self.keep_alive()
         with self._call() as (link, deadline):

@@ -38,6 +38,12 @@ class EtcdKeys:
         self._lease = ""
         self._renewed_at = 0.0
 
+    def set_ttl(self, ttl: int) -> None:
+        if ttl != self._ttl:
+            # A lease cannot change its TTL. The old one expires once its keys have left it.
+            self._ttl = ttl
+            self._lease = ""
+
     async def read(self, keys: Collection[str]) -> dict[str, StoredKey]:
         await self.keep_alive()
         reads = [{"request_range": {"key": to_base64(key)}} for key in keys]

@@ -51,6 +51,9 @@ class ZookeeperKeys:
     async def keep_alive(self) -> None:
         """The keys last as long as the session, which the connection keeps alive."""
 
+    def set_ttl(self, ttl: int) -> None:
+        """The keys have no TTL of their own; see `keep_alive`."""
+
     async def put(
         self,
         key: str,
