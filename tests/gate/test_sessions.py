@@ -270,6 +270,37 @@ async def test_readers_leave_a_frozen_standby_soon_and_writers_wait_for_their_pr
 
 
 @pytest.mark.slow
+async def test_the_pooler_beside_a_silent_primary_keeps_its_sessions_until_a_failover(
+    stage: Staging, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(server, "_LOST_STANDBY_SECONDS", 0.02)
+    port, pooled, other = free_port(), (LOOPBACK, free_port()), ("127.0.0.2", free_port())
+    s = await stage({"ro": None, "pooled": pooled}, pooler_port=port, connect_timeout=0.1)
+    pooler = await s.fake("pooler", port=port)
+    primary, _ = await with_session(s)
+    client = await s.raw_at(pooled)
+    await client.welcome()
+    pooler.behaviour = "frozen"
+    s.gate.set_routes(Routes(primary=None, term=1, silent=(primary.address,), heard=(other,)))
+    await asyncio.sleep(0.5)  # This is longer than the limit for other silent servers.
+    assert await client.echoes()
+    s.gate.set_routes(Routes(primary=other, term=2, heard=(other,)))
+    assert await client.closed()
+
+
+async def test_keepalives_outlast_the_agents_longer_timeout(stage: Staging) -> None:
+    s = await stage(hold_timeout=1.0)
+    await with_session(s)
+    [client] = s.gate._clients
+    assert client.server is not None
+    for seconds in (30, 130):
+        s.gate.suggest_hold_timeout(seconds)
+        count = client.server.getsockopt(socket.IPPROTO_TCP, socket.TCP_KEEPCNT)
+        interval = client.server.getsockopt(socket.IPPROTO_TCP, socket.TCP_KEEPINTVL)
+        assert seconds <= (count - 1) * interval < seconds + interval
+
+
+@pytest.mark.slow
 async def test_sessions_without_news_last_as_long_as_their_server_responds(stage: Staging) -> None:
     s = await stage(connect_timeout=0.1, dead_after=0.5, hold_timeout=0.5)
     primary, client = await with_session(s)

@@ -2,6 +2,7 @@
 
 import asyncio
 import errno
+import math
 import socket
 from contextlib import suppress
 
@@ -11,6 +12,8 @@ from pgregent.core.routing.routes import Address
 _KEEPALIVE_IDLE_SECONDS = 10
 _KEEPALIVE_INTERVAL_SECONDS = 5
 _KEEPALIVE_COUNT = 3
+_KEEPALIVE_COUNT_MAX = 127
+"""The most that Linux accepts."""
 
 
 def tune(sock: socket.socket) -> None:
@@ -25,6 +28,14 @@ def tune(sock: socket.socket) -> None:
     sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_KEEPIDLE, _KEEPALIVE_IDLE_SECONDS)
     sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_KEEPINTVL, _KEEPALIVE_INTERVAL_SECONDS)
     sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_KEEPCNT, _KEEPALIVE_COUNT)
+
+
+def keepalive_count(silence: float) -> int:
+    """Return how many keepalives must go unanswered, so that an idle connection outlasts `silence`
+    seconds in which the peer's whole host is frozen. Its kernel answers nothing meanwhile, and the
+    first keepalive may be due at once."""
+    count = math.ceil(silence / _KEEPALIVE_INTERVAL_SECONDS) + 1
+    return min(max(count, _KEEPALIVE_COUNT), _KEEPALIVE_COUNT_MAX)
 
 
 async def dial(address: Address, timeout: float) -> socket.socket:

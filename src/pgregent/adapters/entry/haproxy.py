@@ -12,6 +12,7 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from pgregent.adapters.dns import is_address
+from pgregent.adapters.entry.connections import keepalive_count
 from pgregent.core.errors import Refused
 
 PRIMARY = "primary"
@@ -70,7 +71,7 @@ def render(nodes: Iterable[Node], entry: Entry, tls: Tls | None = None) -> str:
     _check(nodes, entry)
     sections = [
         _global(entry, tls),
-        _DEFAULTS,
+        _defaults(entry),
         _stats(entry),
         _listener(PRIMARY, entry.port, entry),
         *(_server(node, entry) for node in nodes),
@@ -157,7 +158,8 @@ resolvers names
 """
 
 
-_DEFAULTS = f"""\
+def _defaults(entry: Entry) -> str:
+    return f"""\
 defaults tcp
     mode tcp
     timeout connect {CONNECT_MS}ms
@@ -174,7 +176,8 @@ defaults tcp
     option srvtcpka
     srvtcpka-idle 10s
     srvtcpka-intvl 5s
-    srvtcpka-cnt 3
+    # Sessions wait for a frozen host for as long as new connections are held.
+    srvtcpka-cnt {keepalive_count(entry.hold)}
 
 defaults http
     mode http
@@ -193,6 +196,8 @@ defaults agent from http
     http-after-response set-status 404 unless {{ var(txn.answered) -m bool }} || {{ nbsrv lt 1 }}
 
 """
+
+
 _HOLDER = """\
     # Refuses every connection: while no other server is up, this keeps clients waiting in retries.
     server :hold 127.0.0.1:1 backup

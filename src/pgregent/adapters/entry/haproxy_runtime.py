@@ -133,7 +133,8 @@ class HaproxyEntry:
         routes = self._table.routes
         if address in routes.standbys:
             return ServerState.UP
-        stays = self._table.may_stay(Port.RO, address, routes.term) and address not in self._lost
+        is_lost = address in self._lost and not self._table.depends_on_last_primary(address)
+        stays = self._table.may_stay(Port.RO, address, routes.term) and not is_lost
         return ServerState.PAUSED if stays else ServerState.DOWN
 
     def _primary_state(self, address: Address) -> ServerState:

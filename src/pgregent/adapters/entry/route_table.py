@@ -97,10 +97,13 @@ class RouteTable:
             return bool(routes.heard or routes.silent)
         may_run = server in routes.silent and server != self._replaced
         is_listed = server in routes.standbys or server in routes.draining
-        return may_run or is_listed or self.is_last_primary(server)
+        return may_run or is_listed or self.depends_on_last_primary(server)
 
-    def is_last_primary(self, server: Address) -> bool:
-        return self._serving is not None and server == self._serving[0]
+    def depends_on_last_primary(self, server: Address) -> bool:
+        """Whether this is the last primary or the pooler on its host. Their sessions wait for that
+        host until a failover, whereas those of other silent servers have somewhere else to go."""
+        last = () if self._serving is None else (self._serving[0],)
+        return server in (*last, *self._poolers(last))
 
     def unconfirmed(self) -> frozenset[Address]:
         """Return the servers whose sessions may stay, although no agent says that they work."""

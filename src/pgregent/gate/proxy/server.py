@@ -66,6 +66,7 @@ class Gate:
         # Longer than an attempt takes, so that a silent server still counts as failing after it.
         self._table = RouteTable(failure_seconds=2 * connect_timeout, pooler_port=pooler_port)
         self._own_hold_timeout = hold_timeout
+        self._agents_hold_timeout = 0.0
         first_hold = _FIRST_HOLD_SECONDS if hold_timeout is None else hold_timeout
         self._holder = Holder(
             table=self._table, hold_timeout=first_hold, connect_timeout=connect_timeout
@@ -211,9 +212,16 @@ class Gate:
         return len(self._holder.held)
 
     def suggest_hold_timeout(self, seconds: float) -> None:
-        """Hold new clients for as long as the agents say, unless this gate has its own timeout."""
+        """Hold new clients for as long as the agents say, unless this gate has its own timeout.
+        In either case, sessions wait that long for a silent primary."""
         if self._own_hold_timeout is None:
             self._holder.hold_timeout = seconds
+        if seconds == self._agents_hold_timeout:
+            return
+        self._agents_hold_timeout = seconds
+        for client in self._clients:
+            if client.splice is not None:
+                client.splice.tolerate_silent_server(self._tolerated_silence)
 
     def set_routes(self, routes: Routes) -> None:
         """Use `routes` from now on. Sessions that they do not allow are closed before this method
@@ -242,10 +250,14 @@ class Gate:
 
     def _lost_after(self, server: Address) -> float:
         # While an agent is heard, the gate's own network works, and readers have another server.
-        if self._table.routes.heard and not self._table.is_last_primary(server):
+        if self._table.routes.heard and not self._table.depends_on_last_primary(server):
             return time_limit(_LOST_STANDBY_SECONDS)
-        # Until a failover is overdue, the primary may still resume with its sessions.
-        return max(self._dead_after, self._holder.hold_timeout)
+        return self._tolerated_silence
+
+    @property
+    def _tolerated_silence(self) -> float:
+        """Until a failover is overdue, the primary may still resume with its sessions."""
+        return max(self._dead_after, self._holder.hold_timeout, self._agents_hold_timeout)
 
     async def _close_sessions_if_lost(self, server: Address, limit: float) -> None:
         """Probe a server while it has sessions. No new term may ever come to close them."""
@@ -338,6 +350,7 @@ class Gate:
             on_key=remember if reads_key else None,
             drain_seconds=self._dead_after,
         )
+        client.splice.tolerate_silent_server(self._tolerated_silence)
         await client.splice.open()
         return client.splice
 

@@ -3,8 +3,10 @@
 import asyncio
 import socket
 from collections.abc import Callable
+from contextlib import suppress
 from typing import cast
 
+from pgregent.adapters.entry.connections import keepalive_count
 from pgregent.gate.proxy.protocol import KeyScanner
 from pgregent.gate.proxy.sockets import peer_is_dead
 
@@ -35,6 +37,7 @@ class Splice:
         self._on_key = on_key
         self._drain_seconds = drain_seconds
         self._scan = KeyScanner() if on_key is not None else None
+        self._server_silence = 0.0
         self._aborted = False
         self._flowing = False
         self.detaching = False
@@ -90,9 +93,18 @@ class Splice:
         self.abort()
         return copies
 
+    def tolerate_silent_server(self, seconds: float) -> None:
+        """Keep the session while the server's host answers no packet for so many seconds."""
+        self._server_silence = seconds
+        with suppress(OSError):  # The server may have closed the connection.
+            count = keepalive_count(seconds)
+            self._server.sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_KEEPCNT, count)
+
     def abort_if_dead(self, after_seconds: float) -> None:
-        """Abort if a peer has left data unacknowledged for `after_seconds`."""
-        if any(end.is_dead(after_seconds) for end in (self._client, self._server)):
+        """Abort if a peer has left data unacknowledged for `after_seconds`, unless that is the
+        server, and its silence is still tolerated."""
+        server_after = max(after_seconds, self._server_silence)
+        if self._client.is_dead(after_seconds) or self._server.is_dead(server_after):
             self.abort()
 
     def on_closed(self, end: "_End") -> None:

@@ -36,3 +36,12 @@ def test_after_lost_contact_no_session_is_closed_before_the_primary_is_known() -
     assert server_states(watch) == {"n1": ServerState.PAUSED, "n2": ServerState.PAUSED}
     watch.set_routes(Routes(primary=N2, term=2))
     assert server_states(watch) == {"n1": ServerState.DOWN, "n2": ServerState.UP}
+
+
+def test_readers_wait_for_a_silent_primary_but_not_for_a_silent_standby() -> None:
+    watch = entry()
+    watch.set_routes(Routes(primary=N1, term=1, standbys=(N2,)))
+    watch._lost = {N1, N2}
+    watch.set_routes(Routes(primary=None, term=1, silent=(N1, N2)))
+    assert watch.states["replica/n1"] is ServerState.PAUSED
+    assert watch.states["replica/n2"] is ServerState.DOWN
