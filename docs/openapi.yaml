@@ -684,6 +684,7 @@ paths:
               required: [fault, started_at]
               properties:
                 fault: {type: string, enum: [agent, postgres, node, freeze, partition]}
+                seconds: {type: number, default: 5, description: how long a freeze or a partition lasts}
                 started_at: {type: string, description: "this member's `started_at` in /pgregent/status"}
       responses:
         "202": {description: the fault is injected after 0.1 s}

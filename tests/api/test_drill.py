@@ -21,7 +21,7 @@ from tests.rigs.waiting import eventually, until
 
 KEY = b"the cluster's key"
 PARENT = "import subprocess; subprocess.run(['sleep', '600'])"
-Ask = Callable[[str, str], Awaitable[tuple[int, str]]]
+Ask = Callable[..., Awaitable[tuple[int, str]]]
 NOW = run_id(primary())
 
 
@@ -43,8 +43,8 @@ async def agent(postmaster: int, *, allowed: bool) -> AsyncIterator[Ask]:
     processes = {"agent": None, "guard": None, "postmaster": postmaster}
     async with served(member, drill.routes(member, KEY, lambda: processes)) as port:
 
-        async def ask(fault: str, started: str) -> tuple[int, str]:
-            body = json.dumps({"fault": fault, "started_at": started}).encode()
+        async def ask(fault: str, started: str, **more: float) -> tuple[int, str]:
+            body = json.dumps({"fault": fault, "started_at": started, **more}).encode()
             url, headers = f"http://{LOOPBACK}:{port}{DRILL}", {HEADER: sign(KEY, DRILL, body)}
             async with (
                 aiohttp.ClientSession() as session,
@@ -85,12 +85,10 @@ async def test_killed_processes_die_with_their_children(postmaster: int) -> None
 
 
 @pytest.mark.timing
-async def test_frozen_processes_are_resumed(
-    postmaster: int, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    monkeypatch.setattr(faults, "FREEZE_S", 0.5)
+async def test_frozen_processes_are_resumed(postmaster: int) -> None:
     (child,) = descendants(postmaster)
     async with agent(postmaster, allowed=True) as ask:
-        assert await ask("freeze", NOW) == (202, "")
+        assert await ask("freeze", NOW, seconds=0) == (400, "")
+        assert await ask("freeze", NOW, seconds=0.5) == (202, "")
         await eventually("both are frozen", lambda: is_frozen(postmaster) and is_frozen(child))
         await eventually("both run", lambda: not is_frozen(postmaster) and not is_frozen(child))

@@ -74,6 +74,17 @@ def test_two_killed_primaries_lose_nothing(cluster: Cluster) -> None:
     assert schemas(cluster) == []
 
 
+def test_a_freeze_outlasts_the_failover_timeout(cluster: Cluster) -> None:
+    before = cluster.wait_healthy()
+    assert cluster.cli("edit-config", "-s", "failover_timeout=8", "--force").code == 0
+    for name in cluster.members:
+        until("the timeout", lambda n=name: cluster.status(n).get("tolerance_seconds") == 8)
+    done = cluster.cli("drill", "--fault", "freeze", timeout=LONG_S)
+    assert cluster.cli("edit-config", "-s", "failover_timeout=null", "--force").code == 0
+    assert done.code == 0, done.message
+    assert cluster.wait_healthy() != before
+
+
 def test_a_lost_row_is_reported(cluster: Cluster, started: list[subprocess.Popen[str]]) -> None:
     drill = start(cluster, started, "dcs")
 

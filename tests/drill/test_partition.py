@@ -23,10 +23,10 @@ def answers(timeout=0.3):
         return False
     return True
 
-cut_off(["127.0.0.2"], dry_run=True)
+cut_off(["127.0.0.2"], 5, dry_run=True)
 assert answers(timeout=None), "it was only tried"
 began = time.monotonic()
-cut_off(["127.0.0.2", "::2"])
+cut_off(["127.0.0.2", "::2"], 4.5)
 assert not answers(), "not cut off"
 while not answers():
     pass

@@ -14,9 +14,6 @@ from pgregent.core.errors import Unavailable
 from pgregent.messages.status import ProcessIds
 from pgregent.ports.time_limits import time_limit
 
-FREEZE_S = 5.0
-"""Seconds that a freeze or a network partition lasts."""
-
 _LOCK_TIMEOUT_S = 5.0
 # `read` returns when this process closes the pipe or dies.
 _HEAL = 'read -r _; kill -CONT "$@"'
@@ -64,10 +61,10 @@ def frozen(pids: Iterable[int]) -> Generator[float]:
         _send(pids, signal.SIGCONT)
 
 
-def freeze(pids: Iterable[int]) -> None:
-    """Have a shell freeze the processes for 5 s. This process may be one of them."""
+def freeze(pids: Iterable[int], seconds: float) -> None:
+    """Have a shell freeze the processes for a while. This process may be one of them."""
     subprocess.Popen(
-        ["/bin/sh", "-c", _FREEZE, str(FREEZE_S), *map(str, pids)],
+        ["/bin/sh", "-c", _FREEZE, str(seconds), *map(str, pids)],
         stdin=subprocess.DEVNULL,
         stdout=subprocess.DEVNULL,
         stderr=subprocess.DEVNULL,

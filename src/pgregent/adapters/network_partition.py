@@ -1,12 +1,12 @@
 """Simulates a network partition with nftables, for `pgregent drill`."""
 
 import ipaddress
+import math
 import shutil
 import socket
 import subprocess
 from collections.abc import Iterable
 
-from pgregent.adapters.faults import FREEZE_S
 from pgregent.core.errors import Refused
 
 # The kernel expires the addresses after their timeout, even if this process dies.
@@ -59,12 +59,14 @@ def _is_own(address: str) -> bool:
     return True
 
 
-def cut_off(addresses: Iterable[str], *, dry_run: bool = False) -> None:
-    """Drop all packets from and to these addresses for 5 s. With `dry_run`, only check that this is
-    possible. Raises Refused."""
+def cut_off(addresses: Iterable[str], seconds: float, *, dry_run: bool = False) -> None:
+    """Drop all packets from and to these addresses for a while. With `dry_run`, only check that
+    this is possible. Raises Refused."""
     sets: dict[int, list[str]] = {4: [], 6: []}
     for address in addresses:
-        sets[ipaddress.ip_address(address).version].append(f"{address} timeout {FREEZE_S:g}s")
+        sets[ipaddress.ip_address(address).version].append(
+            f"{address} timeout {math.ceil(seconds)}s"
+        )
     elements = {v: f"elements = {{ {', '.join(a)} }};" if a else "" for v, a in sets.items()}
     nft = shutil.which("nft", path="/usr/sbin:/sbin:/usr/bin:/bin")
     if nft is None:

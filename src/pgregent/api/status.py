@@ -34,7 +34,7 @@ from pgregent.core.operations.accepted_loss import (
 from pgregent.core.reasons import code_of
 from pgregent.core.reports import explain
 from pgregent.core.reports.forecast import Loss, forecasts
-from pgregent.core.reports.tolerance import explain_tolerance
+from pgregent.core.reports.tolerance import explain_tolerance, silence_timeout
 from pgregent.core.reports.verdict import Condition, Verdict, verdict
 from pgregent.core.state import State
 from pgregent.core.state.roles import Primary
@@ -349,6 +349,7 @@ def verdict_fields(node: Node, own: Record) -> VerdictFields:
         "serving": has_primary,
         "why": _first_line(node, found),
         "tolerance": explain_tolerance(state) if has_primary else "",
+        "tolerance_seconds": silence_timeout(state),
         "candidates": explain.failover_candidates(state, own),
         "succession": succession,
         "if_dies": if_dies,

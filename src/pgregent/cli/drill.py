@@ -56,10 +56,13 @@ def command(target: Target, faults: Sequence[str], rounds: int) -> None:
     entry point.
 
     `postgres` and `agent` kill that process; `node` kills both and the guard. `freeze` suspends the
-    member for 5 s, `site` all members in the primary's site (if there are two sites), and `dcs` the
-    DCS (only with -d). `twice` kills PostgreSQL on the primary, then at once on the new primary.
-    `partition` isolates the primary's host from the other members for 5 s. It runs only on request,
-    and needs a separate host per member and agents that run as root.
+    member, `site` all members in the primary's site (if there are two sites), and `dcs` the DCS for
+    5 s (only with -d). `twice` kills PostgreSQL on the primary, then at once on the new primary.
+    `partition` isolates the primary's host from the other members. It runs only on request, and
+    needs a separate host per member and agents that run as root.
+
+    `freeze`, `site` and `partition` last 4 s longer than the failover timeout, so that they cause a
+    failover, or 5 s if a member runs release 0.5 or earlier. With -c, Ctrl-C does not shorten them.
 
     The report is saved as HTML and JSON in DIR/drills (with -c: ./drills). The exit code is 0 if no
     row was lost and the cluster is healthy again, 1 if the cluster did not recover fully, and 3 if

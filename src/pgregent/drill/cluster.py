@@ -9,6 +9,7 @@ from pgregent.client.members import require_status
 from pgregent.client.target import Target, poll_agents
 from pgregent.core.errors import Refused, Unavailable
 from pgregent.messages.operations import (
+    FREEZE_S,
     EndDamping,
     InjectFault,
     StartSwitchover,
@@ -48,9 +49,18 @@ def reset_damping(target: Target) -> None:
             ask_agent(target, name, EndDamping(term=status["term"]))
 
 
-def inject(target: Target, what: str, member: str) -> AbstractContextManager[object]:
+def failover_timeouts(target: Target) -> list[float]:
+    """Return for how many seconds each agent expects a silent primary to be tolerated. It is 0 for
+    an agent that does not answer, and for one of release 0.5 or earlier, which does not say."""
+    statuses = poll_agents(target).by_node.values()
+    return [status.get("tolerance_seconds", 0.0) if status else 0.0 for status in statuses]
+
+
+def inject(
+    target: Target, what: str, member: str, seconds: float
+) -> AbstractContextManager[object]:
     """Inject a fault into a member, or its site. Leaving the context ends the fault; in a staging
-    cluster, a frozen member resumes by itself."""
+    cluster, a freeze or a partition ends by itself after `seconds`."""
     statuses = poll_agents(target)
     hit = [member]
     if what == "site":
@@ -63,7 +73,8 @@ def inject(target: Target, what: str, member: str) -> AbstractContextManager[obj
     elif target.directory is None:
         for name in sorted(hit, key=lambda name: name == member):
             started_at = require_status(name, statuses.by_node[name])["started_at"]
-            ask_agent(target, name, InjectFault(fault=what, started_at=started_at))
+            request = InjectFault(fault=what, started_at=started_at, seconds=seconds or FREEZE_S)
+            ask_agent(target, name, request)
     elif what == "dcs":
         return locked(target.directory.dcs_file)
     else:

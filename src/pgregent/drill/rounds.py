@@ -8,7 +8,7 @@ from pgregent.api.client import Statuses
 from pgregent.client.follow import IdleClock
 from pgregent.client.target import Target, poll_agents
 from pgregent.core.errors import Unavailable
-from pgregent.drill.cluster import inject, reset_damping
+from pgregent.drill.cluster import failover_timeouts, inject, reset_damping
 from pgregent.drill.downtime import measure_downtime
 from pgregent.drill.faults import FAULTS
 from pgregent.drill.redundancy import why_not_redundant
@@ -49,6 +49,8 @@ class RoundRunner:
     """The fault of this round."""
     _started: dict[str, object] = field(default_factory=dict[str, object])
     """The start time that each affected member reported before the fault."""
+    _failover_timeout: float = 0.0
+    """The cluster's timeout in this round. Every wait may take that much longer."""
 
     def run_round(self, name: str) -> Round:
         """Inject a fault into the primary, and wait until the cluster is fully redundant again.
@@ -58,11 +60,15 @@ class RoundRunner:
         self._started.clear()
         self.wait_until_redundant()
         reset_damping(self.target)
+        timeouts = failover_timeouts(self.target)
+        self._failover_timeout = max(timeouts)
+        # With an agent of an earlier release, a fault has the only duration which that agent knows.
+        lasts = fault.duration(max(timeouts) if all(timeouts) else 0.0)
         before = time.monotonic()
         self._wait_for_commit()
         at = time.time()
         moment = time.monotonic()
-        hit = [self._inject(strike, fault.duration_s) for strike in fault.injections]
+        hit = [self._inject(strike, lasts) for strike in fault.injections]
         if not fault.restarts:
             self._started.clear()
         redundant_at = self.wait_until_redundant()
@@ -93,7 +99,7 @@ class RoundRunner:
 
         self._wait(pending, _WRITE_TIMEOUT_S)
         self._started[primary] = start
-        with inject(self.target, what, primary):
+        with inject(self.target, what, primary, lasts):
             healed_at = time.monotonic() + lasts
             while time.monotonic() < healed_at:
                 self._pause("")
@@ -113,7 +119,7 @@ class RoundRunner:
             elif now - since > _STEADY_S:
                 return since
             why = why or "checking that the cluster stays healthy"
-            if clock.advance(statuses) > within_s:
+            if clock.advance(statuses) > within_s + self._failover_timeout:
                 raise Unavailable("cluster", f"{why}, after {now - began:.0f} s")
             self._pause(why)
 
@@ -126,6 +132,7 @@ class RoundRunner:
         self._wait(pending, _WRITE_TIMEOUT_S)
 
     def _wait(self, pending: Callable[[], str], within_s: float) -> None:
+        within_s += self._failover_timeout
         deadline = time.monotonic() + within_s
         while why := pending():
             if time.monotonic() > deadline:

@@ -161,12 +161,18 @@ class EndDamping(Request[Started]):
     term: int
 
 
+FREEZE_S = 5.0
+"""How long the faults of a drill last at least. Agents up to 0.5 know no other duration."""
+
+
 @dataclass(frozen=True, kw_only=True)
 class InjectFault(Request[Started]):
     path = signing.DRILL
 
     fault: str
     started_at: str
+    seconds: float = FREEZE_S
+    """How long a freeze or a partition lasts."""
 
 
 @dataclass(frozen=True, kw_only=True)

@@ -147,6 +147,8 @@ class VerdictFields(TypedDict):
     """Whether a primary is open to clients. Only `verdict` tells whether it commits."""
     why: str
     tolerance: str
+    tolerance_seconds: float
+    """For how long the primary's host may now be silent before it is replaced."""
     candidates: Sequence[str]
     succession: str
     if_dies: dict[str, str]

@@ -20,6 +20,8 @@ from pgregent.messages.request import Started
 from pgregent.ports.keyring import Key
 
 FAULTS = ("agent", "postgres", "node", "freeze", "partition")
+_SECONDS_MAX = 7200
+"""Well above the longest failover_timeout."""
 _DELAY_S = 0.1
 """Seconds before the fault is injected, so that the response is sent before this process dies."""
 
@@ -30,31 +32,34 @@ def routes(node: Node, key: Key, processes: Processes) -> list[web.RouteDef]:
     async def post(request: InjectFault) -> Started:
         if (fault := request.fault) not in FAULTS:
             raise invalid_value("fault", fault, f"one of {', '.join(FAULTS)}")
+        if not 0 < request.seconds <= _SECONDS_MAX:
+            raise invalid_value("seconds", request.seconds, f"more than 0, at most {_SECONDS_MAX}")
         if not node.drill:
             why = "drills are disabled; set `pgregent.drill: true` to allow killing this member"
             raise Refused(why, "drills_disabled")
         require_same_run(node.state, request.started_at)
         if fault == "partition":
-            await asyncio.to_thread(_isolate, node, dry_run=True)
-        asyncio.get_running_loop().call_later(_DELAY_S, _inject, fault, node, processes)
+            await asyncio.to_thread(_isolate, node, request.seconds, dry_run=True)
+        asyncio.get_running_loop().call_later(_DELAY_S, _inject, request, node, processes)
         return Started()
 
     return [signed_route(key, Served(InjectFault, post))]
 
 
-def _isolate(node: Node, *, dry_run: bool = False) -> None:
+def _isolate(node: Node, seconds: float, *, dry_run: bool = False) -> None:
     """Cut this host off from those of the other members. Raises Refused."""
     hosts = (record.host for record in node.peer_records if record.host)
-    cut_off(addresses(hosts), dry_run=dry_run)
+    cut_off(addresses(hosts), seconds, dry_run=dry_run)
 
 
-def _inject(fault: str, node: Node, processes: Processes) -> None:
+def _inject(request: InjectFault, node: Node, processes: Processes) -> None:
+    fault = request.fault
     if fault == "partition":
-        _isolate(node)
+        _isolate(node, request.seconds)
         return
     pids = victims(fault, processes())
     if fault == "freeze":
-        freeze(pids)
+        freeze(pids, request.seconds)
         return
     own = os.getpid()
     kill_at_once(pid for pid in pids if pid != own)
