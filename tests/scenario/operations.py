@@ -16,6 +16,7 @@ from pgregent.adapters import faults
 from pgregent.drill.writers import Writers
 from tests.rigs import timeouts
 from tests.rigs.cluster import sickness
+from tests.rigs.cluster.faults import HeldSession
 from tests.rigs.cluster.processes import belonging_to, send, working_in
 from tests.rigs.waiting import until
 from tests.scenario import cluster_stop, copies, findings, forgotten_rows, repair
@@ -37,6 +38,9 @@ _ABSENCE = 3
 """For how many further operations a member stays down, or a consumer paused."""
 _OUTAGE_S = 10.0
 """How long a site stays down if no writes are expected without it."""
+_TIMEOUTS_S = (None, 4, 8, 15)
+_STALL_MARGIN_S = 2.5
+"""How much shorter than `failover_timeout` a stall is that must be tolerated."""
 _FAILBACK_AFTER_S, _FAILBACK_EVERY_S = 2, 3600
 
 
@@ -225,8 +229,11 @@ class Operations:
 
         The stall is longer than the lease in synchronous mode, and than `retry_timeout` in
         asynchronous mode. In synchronous mode the standbys are suspended too, because they would
-        take over.
+        take over. With a `failover_timeout`, the stall is somewhat shorter than that instead.
         """
+        if timeout := self._system.failover_timeout():
+            self._stall_within(timeout)
+            return
         system, started = self._system, "SELECT pg_postmaster_start_time()"
         cluster, name = system.active, system.primary()
         before, hosts = system.sql(name, started), cluster.names if system.synchronous else [name]
@@ -234,6 +241,32 @@ class Operations:
         with faults.frozen(sorted(set().union(*(belonging_to(cluster.base / h) for h in hosts)))):
             time.sleep(6.0 if system.synchronous else 12.0)
         assert system.execute(started) == before, f"{name} was replaced or restarted"
+
+    def timeout(self) -> None:
+        """Change or remove `failover_timeout` in both clusters, and test the new tolerance."""
+        system, before = self._system, self._system.failover_timeout()
+        timeout = self._random.choice([one for one in _TIMEOUTS_S if one != before])
+        say(f"    from {before} to {timeout}")
+        for cluster in system.clusters:
+            cluster.insist("edit-config", "--set", f"failover_timeout={timeout or 'null'}")
+        if timeout:
+            self._stall_within(timeout)
+
+    def _stall_within(self, timeout: float) -> None:
+        """Suspend only the primary's host. A session through the gate has to survive that."""
+        system, cluster, name = self._system, self._system.active, self._system.primary()
+
+        def is_tolerated() -> bool:
+            statuses = map(cluster.status, system.running(cluster))
+            return all(one.get("tolerance_seconds", 0) > timeout - 0.1 for one in statuses)
+
+        wait_through_errors(f"all members tolerate {timeout} s", is_tolerated)
+        say(f"    {name} stalls for {timeout - _STALL_MARGIN_S} s")
+        with HeldSession(self._gate.client(0).conninfo) as session:
+            with faults.frozen(sorted(belonging_to(cluster.base / name))):
+                time.sleep(timeout - _STALL_MARGIN_S)
+            assert system.primary() == name, f"{name} was replaced"
+            assert session.intact(), f"a session on {name} has ended"
 
     def lock(self) -> None:
         """Block all logins for a while with a lock. This must cause no failover and no restart."""
@@ -720,6 +753,7 @@ OPERATIONS: dict[str, tuple[Callable[[Operations], None], int]] = {
     "missing-disk": (Operations.missing_disk, 2),
     "freeze": (Operations.freeze, 2),
     "stall": (Operations.stall, 2),
+    "timeout": (Operations.timeout, 2),
     "lock": (Operations.lock, 1),
     "no-fork": (Operations.no_fork, 1),
     "damage": (Operations.damage, 1),
@@ -788,6 +822,7 @@ NOT_IN_RELEASES = (
     "lose-successor",
     "agent-without-dcs",
     "rehearsal",
+    "timeout",
     "locked-out-restart",
     "report",
     *USING_BACKUPS,
@@ -806,6 +841,6 @@ BEFORE_FINISH = ("reinit", "rewind", "switchover", "kill")
 """These come in a random order between each upgrade that is not cancelled and its `finish`."""
 PLANNED = frozenset(
     {"switchover", "stop", "restart", "mode", "parameters", "minor", "upgrade", "upgrade-keep"}
-    | {"cross-site", "site-switchover", "failback", "warmup", *USING_BACKUPS}
+    | {"cross-site", "site-switchover", "failback", "warmup", "timeout", *USING_BACKUPS}
 )
 """The operations that may fail no transaction behind the pooler."""

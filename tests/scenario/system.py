@@ -287,6 +287,13 @@ class System:
         """Run a statement on the primary, and retry it until it succeeds."""
         return wait_through_errors(query, lambda: [self.sql(self.primary(), query)])[0]
 
+    def failover_timeout(self) -> float | None:
+        """Return the active cluster's setting `failover_timeout`."""
+        config = wait_through_errors(
+            "the configuration", lambda: self.active.get(self.primary(), "/config")[1]
+        )
+        return config.get("failover_timeout")
+
     def is_cross_site(self) -> bool:
         """Return whether the first cluster is configured to have every commit in both of its
         sites."""
@@ -344,8 +351,9 @@ class System:
             )
 
     def adopt(self, names: Sequence[str]) -> None:
-        """Take these members of the active cluster over from Patroni; the first is the primary."""
-        cluster = self.active
+        """Take these members of the active cluster over from Patroni; the first is the primary.
+        A cluster that had no `failover_timeout` then returns to the default."""
+        cluster, timeout = self.active, self.failover_timeout()
 
         def wait_for_standbys() -> None:
             for name in names[1:]:
@@ -368,3 +376,6 @@ class System:
             wait_through_errors(
                 f"{name} runs", lambda name=name: cluster.get(name, "/health")[0] == 200
             )
+        if timeout is None:
+            cluster.configure({"failover_timeout": None})
+        assert self.failover_timeout() == timeout, "the adoption has changed the timeout"

@@ -48,3 +48,8 @@ def test_the_primary_goes_on_after_all_hosts_stalled_for_longer_than_its_lease(
     tmp_path: Path,
 ) -> None:
     play(["stall"], [15], tmp_path)
+
+
+@pytest.mark.timing
+def test_a_longer_timeout_tolerates_a_stall_and_outlasts_patroni(tmp_path: Path) -> None:
+    play(["timeout", "patroni", "freeze"], [15], tmp_path)
