@@ -277,6 +277,7 @@ async def test_adopted_released_and_adopted_again(host: Host) -> None:
         "synchronous_mode": True,
         "pause": True,
         "loop_wait": 10,
+        "failover_timeout": 20.7,
         "postgresql": {
             "parameters": {"work_mem": "8MB", "max_slot_wal_keep_size": -1},
         },
@@ -308,8 +309,10 @@ async def test_adopted_released_and_adopted_again(host: Host) -> None:
     agent = await host.run("agent")
     assert agent.code == 2, agent.message
     assert "`pgregent adopt`" in agent.err and host.register() == released
+    host.put(config={**json.loads(host.value("config") or b""), "ttl": 60})
     done = await host.run("adopt")
     assert done.code == 0, done.message
+    assert json.loads(host.value("config") or b"")["failover_timeout"] == 20.7
     second = host.register()
     assert second is not None and second.seq > released.seq and second.primary != first.primary
 

@@ -2,10 +2,13 @@
 and still fails over after a crash, and after a lowered timeout."""
 
 import json
+import re
 import shutil
 import time
+import urllib.request
 from collections.abc import Iterator
 from contextlib import ExitStack
+from functools import partial
 from pathlib import Path
 
 import pytest
@@ -31,6 +34,7 @@ LIKE_PATRONI_S = 28.7
 FREEZE_S = 6.0
 LOWERED_S = 3.0
 PATIENT = Pace(rate=10.0, connect_timeout=60.0, query_timeout=60.0)
+_LONGEST_STALL = re.compile(r'(?m)^pgregent_longest_stall_seconds\{.*member="(\w+)".*\} (\S+)$')
 
 
 class Adopted(ConfiguredCluster):
@@ -105,6 +109,25 @@ def ride_out_a_freeze(cluster: Adopted, entries: dict[str, str], writers: Writer
     assert not [attempt for attempt in writers.history if attempt.outcome != "ok"]
 
 
+def check_the_freeze_is_reported(cluster: Adopted) -> None:
+    """Only b1 is blamed for it. A busy machine may add short stalls of any member."""
+
+    def is_the_freeze(seconds: float) -> bool:
+        return seconds > FREEZE_S - 0.5
+
+    def blamed_by_metrics(name: str) -> list[str]:
+        with urllib.request.urlopen(f"{cluster.members[name].api_url}/metrics") as answer:
+            found = _LONGEST_STALL.findall(answer.read().decode())
+        return [member for member, seconds in found if is_the_freeze(float(seconds))]
+
+    for name in ("b2", "b3"):
+        assert until(f"{name} reports it", partial(blamed_by_metrics, name)) == ["b1"]
+    assert blamed_by_metrics("b1") in ([], ["b1"])
+    stalls = json.loads(cluster.cli("doctor", "--format", "json").out)["stalls"]["longest"]
+    long_ones = [(one["member"], one["kind"]) for one in stalls if is_the_freeze(one["seconds"])]
+    assert long_ones == [("b1", "frozen")]
+
+
 def test_a_freeze_a_crash_and_a_lower_timeout(cluster: Adopted, tmp_path: Path) -> None:
     assert cluster.wait_ready(LIKE_PATRONI_S) == "b1"
     agents = (f"--agent={member.api_url}" for member in cluster.members.values())
@@ -113,6 +136,7 @@ def test_a_freeze_a_crash_and_a_lower_timeout(cluster: Adopted, tmp_path: Path) 
         entries["gate"] = cluster.with_password(host="127.0.0.1", port=gate.port)
         with Writers(entries["gate"], others=entries, through_entry=1, pace=PATIENT) as writers:
             ride_out_a_freeze(cluster, entries, writers)
+            check_the_freeze_is_reported(cluster)
 
             began = kill_postgres(cluster, "b1")
             cluster.wait_successor("b1")
