@@ -40,7 +40,7 @@ from pgregent.report.endpoints import READ_S
 from pgregent.report.logs import event_entry
 from pgregent.report.member import Member, all_secrets, read_member
 from pgregent.report.messages import MemberPart, ReadClock, ReadMember
-from pgregent.report.place import Place
+from pgregent.report.place import Place, is_dcs_file_missing
 from pgregent.utilities.threads import start_thread
 
 T = TypeVar("T")
@@ -112,6 +112,7 @@ class _Collector:
 
     async def run(self) -> Collected:
         await asyncio.gather(self._read_dcs(), self._read_members())
+        await self._ask_for_dynamic_configuration()
         return self._found
 
     async def _attempt(self, what: str, work: Awaitable[T], limit: float) -> T | None:
@@ -121,7 +122,9 @@ class _Collector:
                 return await work
         except TimeoutError:
             why = f"no answer within {time_limit(limit):g} s"
-        except (Refused, Unavailable, OSError) as error:
+        except Unavailable as error:
+            why = error.reason
+        except (Refused, OSError) as error:
             why = str(error)
         except Exception as error:
             # A broken cluster may send anything, and the report is still wanted.
@@ -213,6 +216,18 @@ class _Collector:
         entries = [event_entry(one) for one in events if one["ts"] >= self._found.asked.since]
         return MemberPart(name=name, entries=entries, missing=["all but its last 100 events"])
 
+    async def _ask_for_dynamic_configuration(self) -> None:
+        """An older agent sends no copy, but may reach the DCS where this host does not."""
+        found = self._found
+        known = (
+            found.dynamic_configuration,
+            *(p.dynamic_configuration for p in found.parts.values()),
+        )
+        if (name := found.statuses.best_name) and all(one is None for one in known):
+            what = f"{name}: its dynamic configuration"
+            asking = self._send(name, "GET", "/config")
+            found.dynamic_configuration = await self._attempt(what, asking, ANSWER_S)
+
     async def _ask(self, name: str, asked: Request[T]) -> T:
         if not self._target.has_secret:
             raise Refused(_NO_KEY)
@@ -240,9 +255,8 @@ class _Collector:
         if (config := self._place.dcs) is None:
             self._found.missing.append("the DCS's keys: no valid configuration names the DCS")
             return
-        if config.local is not None and not config.local.path.exists():
-            # Opening the file would create it.
-            self._found.missing.append(f"the DCS's keys: {config.local.path} does not exist")
+        if is_dcs_file_missing(config):
+            self._found.missing.append("the DCS's keys: the file of local.path does not exist")
             return
         _, self._found.dcs = await asyncio.gather(
             self._attempt("the DCS's keys", self._read_keys(config), DCS_S),

@@ -80,8 +80,9 @@ class Contents:
         if shown is None:
             self._missing.append("the dynamic configuration: neither the DCS nor a member gave it")
             return None
-        self._files["dynamic.yml"] = as_yaml(map_texts(self._mask, shown))
-        return shown
+        masked = map_texts(self._mask, shown)
+        self._files["dynamic.yml"] = as_yaml(masked)
+        return masked
 
     def _add_member(self, name: str, shared: dict[str, Any] | None) -> None:
         folder = f"members/{file_name(name)}"
@@ -91,10 +92,8 @@ class Contents:
             return
         if part.configuration is not None:
             self._files[f"{folder}/agent.yml"] = as_yaml(map_texts(self._mask, part.configuration))
-        if (own := map_texts(self._mask, part.dynamic_configuration)) not in (
-            None,
-            map_texts(self._mask, shared),
-        ):
+        own = map_texts(self._mask, part.dynamic_configuration)
+        if own not in (None, shared):
             self._files[f"{folder}/dynamic.yml"] = as_yaml(own)
         for file, document in part.documents.items():
             self._add_json(f"{folder}/{file_name(file)}", document)

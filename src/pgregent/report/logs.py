@@ -79,7 +79,7 @@ EVENT_LOG = Log(
     title="the events",
     files=(Path(event_log.FILE).with_suffix(event_log.ROTATED_SUFFIX).name, event_log.FILE),
     parse=event_entry,
-    limit=500_000,
+    limit=300_000,
 )
 GUARD_LOG = Log(title="the guard's log", files=("guard.log",), parse=_guard_entry, limit=100_000)
 

@@ -2,9 +2,11 @@
 
 import os
 from collections.abc import Mapping
+from contextlib import suppress
 from dataclasses import dataclass, field
 from pathlib import Path
 
+from pgregent.api.tls import client_context
 from pgregent.client.target import Target, file_from_environment, find_target
 from pgregent.config.client import load_client
 from pgregent.config.schema import AgentConfig
@@ -20,7 +22,7 @@ class Place:
     """Where a report's parts come from."""
 
     target: Target
-    dcs: AgentConfig | None
+    dcs: AgentConfig | None = None
     """A configuration that names the DCS."""
     members: Mapping[str, Member] = field(default_factory=dict[str, Member])
     """The members whose configuration files are on this host. Their data may be elsewhere."""
@@ -41,24 +43,48 @@ def find_place(*, directory: str | None, config_file: str | None) -> Place:
 
 def _place_of_file(path: Path) -> Place:
     member = configured_member(path, os.environ)
-    # A file with only the DCS is no member's, and is not invalid for that.
-    is_member = bool(member.name and member.data_dir)
-    missing: tuple[str, ...] = ()
-    dcs = None
-    target = Target(scope=_UNKNOWN_SCOPE, origin=path, agents={}, secret=str, has_secret=False)
+    members = {member.name: member} if member.name and member.data_dir else {}
+    # A member's errors are noted with its part. A file with only the DCS has none.
+    errors = () if members else member.missing
     try:
-        dcs = load_client(path, os.environ, None).config
-        target = Target(scope=dcs.scope, origin=path, agents={}, secret=str, has_secret=False)
-        target = find_target(None, str(path))
+        config = load_client(path, os.environ, None).config
+    except Refused:
+        nowhere = Target(scope=_UNKNOWN_SCOPE, origin=path, agents={}, secret=str, has_secret=False)
+        why = "the cluster's DCS and key: the configuration is invalid; use another member's file"
+        return Place(
+            target=nowhere, members=members, secrets=member.secrets, missing=(*errors, why)
+        )
+    missing = errors if member.name or member.data_dir else ()
+    target = _target_without_dcs(path, config, is_member=member.config is not None)
+    try:
+        if not is_dcs_file_missing(config):
+            target = find_target(None, str(path))
     except (Refused, Unavailable) as error:
-        why = str(error) if dcs else "the configuration does not tell; use another member's file"
-        missing = (*(() if dcs or is_member else member.missing), f"the agents' addresses: {why}")
+        missing = (*missing, f"the DCS's list of members: {error}")
     return Place(
-        target=target,
-        dcs=dcs,
-        members={member.name: member} if is_member else {},
-        secrets=member.secrets,
-        missing=missing,
+        target=target, dcs=config, members=members, secrets=member.secrets, missing=missing
+    )
+
+
+def is_dcs_file_missing(config: AgentConfig) -> bool:
+    """True if the DCS is a file that does not exist. Opening that DCS would create it."""
+    return config.local is not None and not config.local.path.exists()
+
+
+def _target_without_dcs(path: Path, config: AgentConfig, *, is_member: bool) -> Target:
+    addresses = dict(config.pgregent.peers)
+    if is_member:
+        addresses[config.name] = config.restapi.address
+    tls = None
+    with suppress(Refused):  # `find_target` fails for the same reason, which is then noted.
+        tls = client_context(config.restapi, config.ctl)
+    return Target(
+        scope=config.scope,
+        origin=path,
+        agents={name: (address.host, address.port) for name, address in addresses.items()},
+        secret=lambda: config.secret,
+        tls=tls,
+        has_secret=is_member or bool(config.secret),
     )
 
 
@@ -66,10 +92,8 @@ def _place_of_directory(target: Target, cluster: ClusterDir) -> Place:
     members = {node.name: _node(cluster, node.name) for node in cluster.nodes}
     secrets = {secret for member in members.values() for secret in member.secrets}
     for name in ("superuser", "replication", "restapi", "app"):
-        try:
+        with suppress(Refused):
             secrets.add(cluster.secret(name))
-        except Refused:
-            continue
     configs = (member.config for member in members.values() if member.config)
     return Place(
         target=target, dcs=next(configs, None), members=members, secrets=frozenset(secrets)

@@ -52,7 +52,7 @@ _HBA_OPTIONS = re.compile(r"#|(?<!\S)(?!map=|clientcert=)[^\s=]*=")
 _OLDER_LOGINS = ("auth", "auth_data", "set_acls")
 """These keys have texts of the form `user:password`."""
 _WORD_SEPARATOR = re.compile(r"""[\s'";&|=]+""")
-_RANDOM_WORD = re.compile(r"(?![-/.$])(?=.*[A-Za-z])(?=.*\d|.*[a-z].*[A-Z]|.{20})[^%]{8,}")
+_RANDOM_WORD = re.compile(r"(?![-/.$])(?=.*[A-Za-z])(?=.{20}|.*\d|.*[a-z].*[A-Z])[^%]{8,}")
 """A word in free text that is no option, path or ordinary word, and so may be a password."""
 
 
@@ -151,8 +151,7 @@ class _Redaction:
         self._secrets.update(apparent_secrets(text))
         if key in ("pg_hba", "pg_ident"):
             return _without_options(text, is_hba=key == "pg_hba")
-        words = _WORD_SEPARATOR.split(text.strip())
-        self._suspects.update(word for word in words if _RANDOM_WORD.fullmatch(word))
+        self._suspects.update(filter(_RANDOM_WORD.fullmatch, _words(text)))
         if _COMMAND_KEY.fullmatch(name):
             program, _, arguments = text.strip().partition(" ")
             if is_secret_name(name):
@@ -184,6 +183,13 @@ class _Redaction:
 
 def _prefixes(keys: Keys) -> Iterator[Keys]:
     return (keys[:length] for length in range(1, len(keys) + 1))
+
+
+def _words(text: str) -> Iterator[str]:
+    """Yield the words of a text, and the parts of its URLs' paths, as a webhook has its token."""
+    for word in _WORD_SEPARATOR.split(text):
+        yield word
+        yield from re.split("[/?]", word.partition("://")[2])[1:]
 
 
 def _includes(kind: Any, wanted: type) -> bool:
