@@ -316,6 +316,20 @@ def test_a_file_without_a_name_or_without_a_valid_dcs(agents: Agents) -> None:
     assert archive.texts_of("n1") and archive.lacks("the DCS's keys")
 
 
+def test_a_cluster_without_any_password(agents: Agents) -> None:
+    for name in NAMES:
+        agents.write_file(name, pgregent=None)
+    agents.serve("n1", "n2")
+    assert agents.report().archive.texts_of("n2")
+
+
+def test_a_member_without_an_address_is_named(agents: Agents) -> None:
+    shutil.rmtree(agents.state_dir("n1"))
+    agents.url = lambda _: ""
+    agents.serve("n1")
+    assert agents.report().archive.lacks("n3:", "any address")
+
+
 def test_a_file_that_is_not_yaml(agents: Agents) -> None:
     agents.file("n1").write_text("name: n1\npassword: *plain\n")
     taken = agents.report()

@@ -166,6 +166,18 @@ def test_the_servers_logs_share_one_limit(tmp_path: Path, monkeypatch: pytest.Mo
     assert 800 < len(first + current + earlier) <= 1000
 
 
+def test_the_collector_cannot_name_another_users_file(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """Root must not read for PostgreSQL's user what that user cannot."""
+    for name in ("postgresql.log", "shadow"):
+        (tmp_path / name).write_text(name)
+    listed = [tmp_path / "shadow"], os.getuid() + 1
+    monkeypatch.setattr(logs, "_collectors_files", lambda *_: listed)
+    texts, (missing,) = server_logs(tmp_path)
+    assert list(texts.values()) == ["postgresql.log"] and "shadow" in missing
+
+
 def test_escapes_do_not_exceed_the_limit(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(logs, "SERVER_LOG_BYTES", 1000)
     (tmp_path / "postgresql.log").write_text("\1\1\1\1\1\1\1\1\n" * 100 + "last\n")

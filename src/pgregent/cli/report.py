@@ -140,7 +140,7 @@ def _why(found: Collected) -> str:
 
 def _history(found: Collected) -> str:
     with redirect_stdout(io.StringIO()) as printed:
-        print_history(found.scope, found.statuses, "pretty")
+        print_history(found.scope, found.statuses, "pretty", found.stalls)
     return printed.getvalue()
 
 

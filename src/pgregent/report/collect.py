@@ -8,7 +8,7 @@ import json
 import os
 import sqlite3
 import time
-from collections.abc import Awaitable, Callable, Mapping
+from collections.abc import Awaitable, Callable, Iterable, Mapping
 from dataclasses import dataclass, field, replace
 from functools import partial
 from typing import Any, TypeVar, cast
@@ -18,6 +18,7 @@ from pgregent.agent.state_file import StateFile
 from pgregent.api.client import (
     EVENTS_PATH,
     Statuses,
+    fetch_stalls,
     fetch_statuses,
     parse_events,
     request,
@@ -41,6 +42,7 @@ from pgregent.report.logs import event_entry
 from pgregent.report.member import Member, all_secrets, read_member
 from pgregent.report.messages import MemberPart, ReadClock, ReadMember
 from pgregent.report.place import Place, is_dcs_file_missing
+from pgregent.stalls.decisions.record import Summary
 from pgregent.utilities.threads import start_thread
 
 T = TypeVar("T")
@@ -73,6 +75,7 @@ class Collected:
     statuses: Statuses = field(default_factory=lambda: Statuses({}))
     parts: dict[str, MemberPart] = field(default_factory=dict[str, MemberPart])
     clocks: dict[str, ClockOffset] = field(default_factory=dict[str, ClockOffset])
+    stalls: Mapping[str, Summary] | None = None
     doctor: tuple[list[Finding], Cluster | None] | None = None
     register: dict[str, Any] | None = None
     """As the DCS has it."""
@@ -145,7 +148,12 @@ class _Collector:
         # The clocks come first, because other work would delay their answers.
         await asyncio.gather(*map(self._compare_clock, answering))
         names = {*found.names, *self._place.members}
-        await asyncio.gather(self._forecast(), self._examine(), *map(self._read_member, names))
+        await asyncio.gather(
+            self._forecast(),
+            self._read_stalls(answering),
+            self._examine(),
+            *map(self._read_member, names),
+        )
 
     async def _look_on_this_host(self, member: Member) -> None:
         """Learn the secrets and the other agents' addresses from the member's state directory."""
@@ -162,6 +170,10 @@ class _Collector:
     async def _forecast(self) -> None:
         found = self._found
         found.statuses = await with_checked_dcs(found.statuses, self._agents, self._target.tls)
+
+    async def _read_stalls(self, names: Iterable[str]) -> None:
+        asking = fetch_stalls({name: self._agents[name] for name in names}, self._target.tls)
+        self._found.stalls = await self._attempt("the stalls in history.txt", asking, ANSWER_S)
 
     async def _examine(self) -> None:
         if self._found.statuses.best is not None:
@@ -303,7 +315,6 @@ def _json_object(text: str | bytes) -> dict[str, Any] | None:
 def _read_state_dir(member: Member) -> tuple[frozenset[str], Mapping[str, str]] | None:
     """Return the member's secrets and its peers' URLs; None if it is on another host. Blocks.
     Raises OSError if this user may not read the directory."""
-    assert member.state_dir is not None
     try:
         os.listdir(member.state_dir)
     except FileNotFoundError:

@@ -10,6 +10,7 @@ from pathlib import Path
 from typing import Any, cast
 
 from pgregent import __version__
+from pgregent.adapters.postgres import incidents
 from pgregent.agent.dynamic_config import COPY_FILE
 from pgregent.agent.state_file import StateFile
 from pgregent.config.files import read_document
@@ -23,9 +24,10 @@ from pgregent.report import logs
 from pgregent.report.masking import KnownSecrets, map_texts
 from pgregent.report.messages import Entry, MemberPart, ReadMember
 from pgregent.report.settings import as_given, redact_dynamic, redact_member
+from pgregent.stalls import recorder
 
 STATE = "state.json"
-_DOCUMENTS = ("stalls.json", "incidents.json")
+_DOCUMENTS = (recorder.FILE, incidents.FILE)
 """The files of the state directory that a report has if they exist."""
 _DOCUMENT_BYTES = 100_000
 _PASSWORDS_FILE = "passwords.json"
@@ -44,8 +46,9 @@ class Member:
     missing: tuple[str, ...] = ()
 
     @property
-    def state_dir(self) -> Path | None:
-        return self.data_dir and self.data_dir.with_name(f"{self.data_dir.name}.pgregent")
+    def state_dir(self) -> Path:
+        assert self.data_dir is not None
+        return self.data_dir.with_name(f"{self.data_dir.name}.pgregent")
 
 
 def running_member(running: AgentConfig, load_config: Callable[[], Loaded]) -> Member:
@@ -100,8 +103,6 @@ def _locate(error: Finding) -> str:
 def all_secrets(member: Member) -> frozenset[str]:
     """Return the secrets in the member's configuration and in its state directory. During a change
     of passwords, the directory has the previous ones."""
-    if member.state_dir is None:
-        return member.secrets
     saved = _read_object(member.state_dir / _PASSWORDS_FILE) or {}
     dynamic = _read_object(member.state_dir / COPY_FILE) or {}
     return member.secrets | {*map(str, saved.values())} | redact_dynamic(dynamic).secrets
@@ -109,7 +110,7 @@ def all_secrets(member: Member) -> frozenset[str]:
 
 def read_member(member: Member, request: ReadMember) -> MemberPart:
     """Return the member's part, with whatever could be read."""
-    assert member.data_dir is not None and member.state_dir is not None
+    assert member.data_dir is not None
     known = KnownSecrets(all_secrets(member))
     documents, missing = _read_documents(member.name, member.state_dir)
     entries: list[Entry] = []
