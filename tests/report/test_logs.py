@@ -60,6 +60,16 @@ def test_the_copy_has_the_run_that_crashed_whatever_the_logs_format(tmp_path: Pa
     assert stat.S_IMODE((tmp_path / log_copy.FILE).stat().st_mode) == 0o600
 
 
+def test_a_closed_copy_does_not_delay_the_agents_exit(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    with copying_log(tmp_path):
+        handler = logging.getLogger().handlers[-1]
+    with monkeypatch.context() as patched:
+        patched.setattr("time.sleep", lambda _: pytest.fail("it waits"))
+        handler.flush()
+
+
 def test_a_hung_copy_does_not_hold_up_the_log(tmp_path: Path) -> None:
     """A pipe that nobody has opened stands in for the disk."""
     os.mkfifo(tmp_path / log_copy.FILE)

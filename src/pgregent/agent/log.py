@@ -110,6 +110,8 @@ class _QueuedHandler(QueueHandler):
         while (record := self._records.get()) is not _END:
             self._writer.handle(record)
             self._records.task_done()
+        # Python flushes a closed handler again when it exits, and would wait for `_END`.
+        self._records.task_done()
 
     def flush(self) -> None:
         """Wait up to one second for the queue to be written."""
