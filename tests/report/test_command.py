@@ -142,6 +142,7 @@ def test_with_everything_down_this_hosts_files_are_read(agents: Agents) -> None:
     assert archive.texts_of("n1") == ["the log of n1"] and not archive.texts_of("n2")
     assert archive.lacks("n2:", "logs", str(agents.ports["n2"])) and "n2: its" in taken.message
     assert archive.lacks("n1:", "status") and not archive.lacks("n1:", "logs")
+    assert not archive.lacks("unexpected error")
     for what in ("DCS's keys", "why, doctor", "stalls.json", "incidents.json", "log.level"):
         assert archive.lacks(what)
     assert archive.lacks("register.json", "n1") and archive.lacks("dynamic.yml", "n1")
@@ -310,6 +311,8 @@ def test_a_file_that_has_changed_since_the_start(agents: Agents) -> None:
 def test_a_file_without_a_name_or_without_a_valid_dcs(agents: Agents) -> None:
     agents.write_file("n1", name=None)
     assert agents.report().archive.lacks("invalid", "name [missing_key]")
+    agents.write_file("n1", postgresql={"data_dir": "/"})
+    assert not agents.report().archive.lacks("unexpected error")
     agents.write_file("n1", local={"path": ["plain"]})
     archive = agents.report().archive
     assert archive.lacks("n1:", "local.path") and archive.lacks("another member's file")
