@@ -4,7 +4,12 @@ import re
 
 import pytest
 
-from pgregent.config.downtime import estimate_downtime, hold_seconds, shorter_timeout_warnings
+from pgregent.config.downtime import (
+    estimate_downtime,
+    hold_seconds,
+    shorter_timeout_warnings,
+    timing_warnings,
+)
 from pgregent.config.dynamic import Dcs
 from pgregent.config.schema import Pgregent
 from pgregent.config.timers import timing_settings
@@ -65,6 +70,15 @@ def test_a_change_that_lets_shorter_faults_lose_commits_gets_a_warning(
     old: Dcs, new: Dcs, warns: bool
 ) -> None:
     assert bool(shorter_timeout_warnings(old, new)) == warns
+
+
+@pytest.mark.parametrize("timer", ["primary_silence_timeout", "ttl", "loop_wait"])
+def test_changing_an_older_timer_in_vain_gets_a_warning(timer: str) -> None:
+    older = {timer: 20 if timer == "ttl" else 11}
+    adopted = Dcs(failover_timeout=20.7)
+    assert timing_warnings(adopted, Dcs(failover_timeout=20.7, **older))
+    assert not timing_warnings(adopted, Dcs(**older))
+    assert not timing_warnings(adopted, adopted)
 
 
 def test_patronis_timers_do_not_delay_a_synchronous_failover() -> None:

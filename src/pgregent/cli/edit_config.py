@@ -136,7 +136,7 @@ def edit_config(
 
 def _report_result(target: Target, stored: StoredConfig, after: dict[str, Any]) -> list[Unapplied]:
     """Warn of what is not in effect, except for overrides that the change does not concern."""
-    from pgregent.config.downtime import longer_hold_warnings, shorter_timeout_warnings
+    from pgregent.config.downtime import timing_warnings
     from pgregent.config.load import parse_stored
 
     with suppress(Refused):  # The agent has accepted it, and may be of a newer release.
@@ -145,9 +145,7 @@ def _report_result(target: Target, stored: StoredConfig, after: dict[str, Any]) 
             for one in (stored.config, after)
         )
         added = [one for one in new.warnings if one not in old.warnings]
-        added += longer_hold_warnings(old.dcs, new.dcs)
-        added += shorter_timeout_warnings(old.dcs, new.dcs)
-        for warning in added:
+        for warning in (*added, *timing_warnings(old.dcs, new.dcs)):
             click.echo(warning, err=True)
     patch = as_patch(stored.config, after)
     section: dict[str, Any] = patch.get("postgresql") or {}

@@ -83,6 +83,15 @@ def hold_seconds(own: Pgregent, dcs: Dcs) -> float:
     return float(min(math.ceil(detection + wait + FAILOVER_TIME + TAKEOVER_S), HOLD_TIMEOUT_MAX))
 
 
+def timing_warnings(old: Dcs, new: Dcs) -> tuple[str, ...]:
+    """Return what an operator must know about this change of the dynamic configuration."""
+    return (
+        *longer_hold_warnings(old, new),
+        *shorter_timeout_warnings(old, new),
+        *outranked_timer_warnings(old, new),
+    )
+
+
 def longer_hold_warnings(old: Dcs, new: Dcs) -> tuple[str, ...]:
     """Warn if a change of the dynamic configuration lengthens failovers. A running HAProxy cannot
     follow it: the number of its retries is fixed."""
@@ -106,6 +115,19 @@ def shorter_timeout_warnings(old: Dcs, new: Dcs) -> tuple[str, ...]:
     return (
         f"warning: replication is asynchronous, and failover_timeout is {after.failover_timeout:g}"
         " s, so a stall or network fault of that length loses acknowledged commits",
+    )
+
+
+def outranked_timer_warnings(old: Dcs, new: Dcs) -> tuple[str, ...]:
+    """Warn if an older timer was changed, which no longer sets the time of a failover. Runbooks and
+    habits do that in an adopted cluster, whose operator has never set `failover_timeout`."""
+    timers = ("primary_silence_timeout", "ttl", "loop_wait")
+    changed = [name for name in timers if getattr(new, name) not in (None, getattr(old, name))]
+    if not changed or new.failover_timeout is None or new.failover_timeout != old.failover_timeout:
+        return ()
+    return (
+        f"warning: {changed[0]} does not change when a silent primary is replaced, because "
+        f"failover_timeout is set to {new.failover_timeout:g} s; change or remove that setting",
     )
 
 
