@@ -1012,11 +1012,11 @@ paths:
   /pgregent/report:
     post:
       tags: [signed]
-      summary: this member's configuration, state and logs, or its clock, for `pgregent report`
+      summary: this member's configuration, state and logs, its clock, or where a text has its secrets, for `pgregent report`
       security: [{signature: []}]
       responses:
         "200":
-          description: the member's part of the report, or its time; internal to pgregent
+          description: the member's part of the report, its time, or positions in the text; internal to pgregent
           content:
             application/json: {schema: {type: object}}
         "400": {$ref: "#/components/responses/Error"}

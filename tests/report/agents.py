@@ -25,6 +25,7 @@ from pgregent.config.load import load
 from pgregent.core.codec import encode
 from pgregent.core.state import State
 from pgregent.core.types.durable import Durable
+from pgregent.core.types.observation import Problem
 from pgregent.core.types.register import Incarnation
 from pgregent.report.endpoints import SignedReport
 from tests.report.archives import Archive, unpack
@@ -134,11 +135,13 @@ class Agents:
         instead: Iterable[web.RouteDef] | None = None,
         events: Iterable[Any] = (),
         environ: Mapping[str, str] | None = None,
+        why: str = "",
         **of_node: Any,
     ) -> None:
-        """Start these members' agents. `instead` replaces the report's route."""
+        """Start these members' agents. `instead` replaces the report's route. With `why`, they give
+        that as the reason for their state, and as a problem."""
         for name in names:
-            subject = members.node(self._state(name), **of_node)
+            subject = members.node(self._state(name, why), **of_node)
             config = load(self.file(name), environ or {}).config
             report = SignedReport(
                 cluster_key(config),
@@ -152,12 +155,16 @@ class Agents:
             ]
             self._call(self._listen(routes, self.ports[name]))
 
-    def _state(self, name: str) -> State:
+    def _state(self, name: str, why: str) -> State:
         me = Incarnation(name=name, id=f"{name}id")
         state = members.primary() if name == "n1" else members.standby(me)
         for other, peer in state.peers.items():
             assert peer.record
             peer.record = replace(peer.record, api_url=self.url(other))
+        if why:
+            problem = Problem(kind="archive_failing", text=why)
+            state.postgres = replace(state.postgres, problems=(problem,))
+            state.why = why
         return state
 
     async def _listen(self, routes: Iterable[web.RouteDef], port: int) -> None:

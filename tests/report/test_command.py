@@ -2,6 +2,7 @@
 
 import asyncio
 import json
+import logging
 import os
 import platform
 import re
@@ -22,7 +23,9 @@ from click.testing import CliRunner
 
 from pgregent import __version__
 from pgregent.adapters.peers.auth import derive_key
+from pgregent.agent.log import copying_log
 from pgregent.agent.state_file import StateFile
+from pgregent.api import client
 from pgregent.api.signed.route import Served, signed_route
 from pgregent.cli.main import main
 from pgregent.cli.report import parse_since
@@ -30,20 +33,21 @@ from pgregent.core.codec import encode
 from pgregent.core.errors import Refused
 from pgregent.messages.signing import REPORT
 from pgregent.report import archive as archives
-from pgregent.report import collect, endpoints
+from pgregent.report import collect, endpoints, place
 from pgregent.report.logs import format_time
 from pgregent.report.messages import ClockReading, MemberPart, ReadClock, ReadMember
 from pgregent.up.cluster_dir import ClusterDir, Node, Server, save_cluster
 from tests.report.agents import BEGAN, KEY, NAMES, Agents
 from tests.report.archives import unpack
-from tests.rigs.api.members import REGISTER
+from tests.rigs.api.members import N2, REGISTER, STANDBY, record
+from tests.rigs.dcs.etcd_servers import EtcdServer, to_base64
 from tests.rigs.waiting import until
 
 EVENT = {"v": 1, "ts": BEGAN + 3, "event": "primary", "member": "n2", "why": "it won", "term": 4}
 
 
-def snapshot(place: Path) -> dict[Path, bytes]:
-    return {file: file.read_bytes() for file in place.rglob("*") if file.is_file()}
+def snapshot(folder: Path) -> dict[Path, bytes]:
+    return {file: file.read_bytes() for file in folder.rglob("*") if file.is_file()}
 
 
 def test_a_healthy_cluster(agents: Agents) -> None:
@@ -433,3 +437,55 @@ def test_the_largest_logs_fit_into_one_answer(agents: Agents) -> None:
     archive = agents.report("n1", "--postgresql-log").archive
     assert "the newest" in archive.texts_of("n2")
     assert sum("size limit" in line for line in archive.section("Missing")) == 4
+
+
+def test_a_slow_agent_is_awaited(agents: Agents, monkeypatch: pytest.MonkeyPatch) -> None:
+    """Here every agent is too slow for other commands."""
+    monkeypatch.setattr(client, "time_limit", lambda _: 0.0)
+    agents.serve("n2")
+    archive = agents.report().archive
+    assert archive.texts_of("n2") and "members/n2/status.json" in archive.files
+    assert archive.lacks("n3:", "does not answer", "Connect")
+
+
+def test_the_entries_that_an_agent_could_not_write(agents: Agents) -> None:
+    """A directory in the place of the file stands in for a full disk."""
+    (file := agents.state_dir("n2") / "log.jsonl").rename(file.with_name("log.old.jsonl"))
+    file.mkdir()
+    agents.serve("n2")
+    with copying_log(agents.state_dir("n2")):
+        for number in range(300):
+            logging.getLogger("pgregent").error("no space %d", number)
+        logging.getLogger().handlers[-1].flush()
+        archive = agents.report().archive
+    assert {"the log of n2", "no space 299"} <= set(archive.texts_of("n2"))
+    assert archive.lacks("n2:", "entries were lost") and not archive.lacks("n1:", "lost")
+
+
+@pytest.mark.needs("etcd")
+def test_a_hung_disk_on_this_host_does_not_hide_etcd(
+    agents: Agents, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """A pipe stands in for the disk. Only etcd tells where n2 is."""
+    monkeypatch.setattr(place, "DISK_S", 0.02)
+    for slot in agents.state_dir("n1").glob("state.*"):
+        slot.unlink()
+    os.mkfifo(pipe := agents.state_dir("n1") / "etcd-servers.json")
+    keys = {"register": REGISTER, "members/n2": record(N2, STANDBY, api_url=agents.url("n2"))}
+    server = EtcdServer(agents.base / "etcd")
+    try:
+        server.start()
+        server.wait_ready()
+        for key, value in keys.items():
+            path = to_base64(f"/service/demo/pgregent/{key}")
+            server.ask("kv/put", {"key": path, "value": to_base64(encode(value).decode())})
+        document = agents.document("n1") | {"etcd3": {"hosts": [server.host]}}
+        del document["local"]
+        agents.file("n1").write_text(yaml.safe_dump(document))
+        agents.serve("n2")
+        archive = agents.report().archive
+    finally:
+        server.kill()
+        os.close(os.open(pipe, os.O_RDWR))
+    assert archive.texts_of("n2") and archive.lacks("learned", "disk")
+    assert not archive.lacks("register")

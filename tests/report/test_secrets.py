@@ -18,7 +18,7 @@ from pgregent.config.yaml_document import Keys, dotted
 from pgregent.report.masking import KnownSecrets
 from pgregent.report.member import configured_member
 from pgregent.report.settings import redact_dynamic, redact_member
-from tests.report.agents import Agents, merged
+from tests.report.agents import BEGAN, NAMES, Agents, merged
 
 MARK = "Marked"
 SHOWN = """
@@ -202,6 +202,21 @@ def dropped(own: Any) -> set[str]:
         ({"pgregent": {"lease": "30"}}, {"lease": "30"}, set()),
         ({"pgregent": {"peers": {"token": "plain"}}}, {"peers": {"token": HIDDEN}}, {"plain"}),
         ({"postgresql": {"pg_hba": ["plain"]}}, {"pg_hba": [HIDDEN]}, set()),
+        (
+            {"postgresql": {"pg_hba": ["host all all all ldap ldapbindpasswd plain"]}},
+            {"pg_hba": [f"host all all all ldap {HIDDEN}"]},
+            set(),
+        ),
+        (
+            {"postgresql": {"pre_promote": ["fence", "-p", "plain"]}},
+            {"pre_promote": f"fence {HIDDEN}"},
+            set(),
+        ),
+        (
+            {"postgresql": {"basebackup": [{"dbname": "password=a,plain"}, {"max-rate": "9M"}]}},
+            {"basebackup": [{"dbname": HIDDEN}, {"max-rate": "9M"}]},
+            {"a"},
+        ),
         ({"postgresql": {"pg_ident": ["a b c"]}}, {"pg_ident": ["a b c"]}, set()),
         ({"postgresql": {"pre_promote": "X=plain run"}}, {"pre_promote": HIDDEN}, set()),
         ({"postgresql": {"pre_promote": "fence2node"}}, {"pre_promote": "fence2node"}, set()),
@@ -247,6 +262,10 @@ def test_the_ordinary_words_of_a_command_stay_in_the_logs() -> None:
         "STATEMENT:  alter role me password\n$$§$$",
         'Connection matched pg_hba.conf line 3: "host all all all ldap ldapurl=§"',
         "has SCRAM-SHA-256$4096:§",
+        "authentication option not in name=value format: §",
+        'unrecognized authentication option name: "§"',
+        'could not parse RADIUS secret list "a,,§"',
+        'could not parse LDAP URL "ldap://host/?x-pw=§": Bad parameter',
     ],
 )
 def test_unknown_secrets_are_recognized_by_their_context(line: str) -> None:
@@ -274,3 +293,49 @@ def test_a_known_secret_is_found_however_it_is_escaped() -> None:
 def test_a_short_password_does_not_spoil_longer_words() -> None:
     known = KnownSecrets(["postgres", "tenletters"])
     assert known.remove("postgresql:postgres@xtenlettersx") == f"postgresql:{HIDDEN}@x{HIDDEN}x"
+
+
+@pytest.mark.parametrize("known", ["password", "secret"])
+def test_a_trivial_password_does_not_uncover_other_ones(known: str) -> None:
+    masked = KnownSecrets([known]).remove_all(f"password={MARK} and secret: {MARK}")
+    assert MARK not in masked
+
+
+def test_a_secret_that_only_another_member_knows(agents: Agents) -> None:
+    """The agents pass on each other's problems, and so quote secrets that they do not know."""
+    secret = f"{MARK} für n3"
+    text = f"it said {secret} again"
+    agents.write_file("n3", ctl={"auth": f"me:{secret}"})
+    agents.log("n2", text)
+    agents.serve(*NAMES, why=text)
+    taken = agents.report()
+    assert MARK not in taken.archive.everything + taken.message
+    for file in ("doctor.txt", "why.txt", "members/n1/status.json", "timeline.log"):
+        assert f"it said {HIDDEN} again" in taken.archive.files[file], file
+
+
+def test_another_members_secret_is_found_among_many_events(agents: Agents) -> None:
+    secret = MARK * 100
+    agents.write_file("n3", ctl={"auth": f"me:{secret}"})
+    whys = [*(f"{number} {'x' * 10_000}" for number in range(15)), secret]
+    agents.append("n2", "events.jsonl", *({"ts": BEGAN, "event": "e", "why": w} for w in whys))
+    agents.serve(*NAMES)
+    archive = agents.report().archive
+    assert MARK not in archive.everything and f"e: {HIDDEN}" in archive.texts_of("n2")
+    assert not archive.lacks("secrets")
+
+
+@pytest.mark.parametrize("member", ["n1", "n2"])
+def test_the_secrets_in_the_variables_of_backup_tools(
+    agents: Agents, monkeypatch: pytest.MonkeyPatch, member: str
+) -> None:
+    names = ("AWS_SECRET_ACCESS_KEY", "PGBACKREST_REPO1_CIPHER_PASS", "WALG_LIBSODIUM_KEY")
+    for number, name in enumerate(names):
+        monkeypatch.setenv(name, f"/{MARK}/{number}")
+        agents.log(member, f"has /{MARK}/{number}")
+    for name in ("PWD", "PGPASSFILE", "PGSSLKEY"):
+        monkeypatch.setenv(name, "/var/lib/postgresql")
+    agents.log(member, "in /var/lib/postgresql")
+    agents.serve("n2")
+    texts = agents.report().archive.texts_of(member)
+    assert texts[1:] == [*[f"has {HIDDEN}"] * 3, "in /var/lib/postgresql"]

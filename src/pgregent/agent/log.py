@@ -27,6 +27,8 @@ FLUSH_S = 1.0
 """Seconds to wait for unwritten lines when a log is closed."""
 _named: set[str] = set()
 """The loggers that have a level of their own."""
+_copies: dict[Path, "_ReadableCopy"] = {}
+"""The copy that is being written, by its state directory."""
 
 
 def configure_log(config: Log) -> None:
@@ -58,7 +60,8 @@ def copying_log(state_dir: Path) -> Generator[None]:
 
     The copy has a thread of its own: while the data's disk hangs, the log itself has to go on.
     """
-    handler = _QueuedHandler(LogCopy(state_dir), _COPY_QUEUE_SIZE)
+    _copies[state_dir] = _ReadableCopy(state_dir)
+    handler = _QueuedHandler(_copies[state_dir], _COPY_QUEUE_SIZE)
     handler.setLevel(logging.INFO)
     only_copy = logging.Logger(_HANDLER_NAME)
     only_copy.addHandler(handler)
@@ -72,6 +75,20 @@ def copying_log(state_dir: Path) -> Generator[None]:
     finally:
         logging.getLogger().removeHandler(handler)
         handler.close()
+        del _copies[state_dir]
+
+
+def unwritten_lines(state_dir: Path) -> tuple[list[str], int]:
+    """Return the lines that this process could not yet add to the copy, as on a full disk, and the
+    number of those that it has dropped before them."""
+    found = _copies.get(state_dir)
+    return found.unwritten() if found else ([], 0)
+
+
+class _ReadableCopy(LogCopy):
+    def unwritten(self) -> tuple[list[str], int]:
+        """Any thread may call this."""
+        return [line.decode().rstrip("\n") for line in self._unwritten.copy()], self._dropped
 
 
 class _QueuedHandler(QueueHandler):

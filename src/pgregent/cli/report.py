@@ -82,8 +82,8 @@ def command(
     def show_progress(text: str) -> None:
         warn(f"{time.monotonic() - began:5.1f} s  {text}")
 
-    found = asyncio.run(collect(place, asked, show_progress))
-    contents = Contents(found, command_outputs(found))
+    found = asyncio.run(collect(place, asked, command_outputs, show_progress))
+    contents = Contents(found)
     packed = archive.pack(folder, contents.files, found.taken_at)
     if contents.missing:
         warn(listed("the report lacks:", contents.missing))

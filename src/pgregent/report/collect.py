@@ -8,18 +8,18 @@ import json
 import os
 import sqlite3
 import time
-from collections.abc import Awaitable, Callable, Iterable, Mapping
+from collections.abc import Awaitable, Callable, Iterable, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from functools import partial
 from typing import Any, TypeVar, cast
 
+from pgregent.adapters import dns
 from pgregent.agent.open_dcs import keys
 from pgregent.agent.state_file import StateFile
 from pgregent.api.client import (
     EVENTS_PATH,
     Statuses,
     fetch_stalls,
-    fetch_statuses,
     parse_events,
     request,
     with_checked_dcs,
@@ -35,12 +35,14 @@ from pgregent.doctor.findings import Finding
 from pgregent.messages.json_format import read_answer
 from pgregent.messages.request import Request
 from pgregent.messages.signing import sign_request
+from pgregent.messages.status import Status
 from pgregent.ports.health import DcsFacts, DcsServer
 from pgregent.ports.time_limits import time_limit
 from pgregent.report.endpoints import READ_S
-from pgregent.report.logs import event_entry
+from pgregent.report.logs import EVENT, event_entry
+from pgregent.report.masking import map_texts
 from pgregent.report.member import Member, all_secrets, read_member
-from pgregent.report.messages import MemberPart, ReadClock, ReadMember
+from pgregent.report.messages import FindSecrets, MemberPart, ReadClock, ReadMember
 from pgregent.report.place import Place, is_dcs_file_missing
 from pgregent.stalls.decisions.record import Summary
 from pgregent.utilities.threads import start_thread
@@ -48,12 +50,19 @@ from pgregent.utilities.threads import start_thread
 T = TypeVar("T")
 
 ANSWER_S = 3.0
+STATUS_S = 4.0
 MEMBER_S = READ_S + 12.0
 """Seconds for an agent to read and send some megabytes."""
 DCS_S = 10.0
 DOCTOR_S = 55.0
 """More seconds than `doctor` waits for the statuses, the facts and the probes together."""
+_STATUS_PATH = "/pgregent/status"
 _CLOCK_READINGS = 3
+_PIECE = 600
+_BATCH = 100 * _PIECE
+"""The characters in a string and in a request. Even if escaped, both fit an agent's limits."""
+_OVERLAP = 4000
+"""The characters that two batches share, so that one has all of a secret at their border."""
 _NO_KEY = "the configuration lacks the cluster's key; use a member's file"
 
 
@@ -82,6 +91,8 @@ class Collected:
     dynamic_configuration: dict[str, Any] | None = None
     """As the DCS has it, with its secrets."""
     dcs: DcsFacts | None = None
+    outputs: Mapping[str, str] = field(default_factory=dict[str, str])
+    """What commands print, by file name."""
     secrets: set[str] = field(default_factory=set[str])
     missing: list[str] = field(default_factory=list[str])
 
@@ -92,9 +103,15 @@ class Collected:
         return sorted({*self.statuses.by_node, *self.parts, *(one["name"] for one in listed)})
 
 
-async def collect(place: Place, asked: ReadMember, progress: Callable[[str], None]) -> Collected:
-    """Return whatever can be had. `progress` gets a line whenever a step ends."""
-    return await _Collector(place, asked, progress).run()
+Render = Callable[[Collected], Mapping[str, str]]
+
+
+async def collect(
+    place: Place, asked: ReadMember, render: Render, progress: Callable[[str], None]
+) -> Collected:
+    """Return whatever can be had. `render` makes the outputs from the rest. `progress` gets a line
+    whenever a step ends."""
+    return await _Collector(place, asked, progress).run(render)
 
 
 class _Collector:
@@ -105,6 +122,10 @@ class _Collector:
         self._agents = dict(place.target.agents)
         self._local: dict[str, Member] = {}
         """The members whose state directories are on this host."""
+        self._silent: dict[str, str] = {}
+        """Why these members' agents have given no status."""
+        self._serving: set[str] = set()
+        """The members whose agents have answered any request for a report."""
         self._found = Collected(
             scope=place.target.scope,
             taken_at=time.time(),
@@ -113,9 +134,11 @@ class _Collector:
             missing=list(place.missing),
         )
 
-    async def run(self) -> Collected:
+    async def run(self, render: Render) -> Collected:
         await asyncio.gather(self._read_dcs(), self._read_members())
         await self._ask_for_dynamic_configuration()
+        self._found.outputs = render(self._found)
+        await self._learn_members_secrets()
         return self._found
 
     async def _attempt(self, what: str, work: Awaitable[T], limit: float) -> T | None:
@@ -123,25 +146,19 @@ class _Collector:
         try:
             async with asyncio.timeout(time_limit(limit)):
                 return await work
-        except TimeoutError:
-            why = f"no answer within {time_limit(limit):g} s"
-        except Unavailable as error:
-            why = error.reason
-        except (Refused, OSError) as error:
-            why = str(error)
         except Exception as error:
             # A broken cluster may send anything, and the report is still wanted.
-            why = f"unexpected error: {error!r}"
-        self._found.missing.append(f"{what}: {why}")
+            self._found.missing.append(f"{what}: {_explain_error(error, limit)}")
         return None
 
     async def _read_members(self) -> None:
         found = self._found
         await asyncio.gather(*map(self._look_on_this_host, self._place.members.values()))
-        statuses = await fetch_statuses(self._agents, self._target.tls)
+        statuses = await self._read_statuses(list(self._agents))
         if others := known_agents(statuses).keys() - self._agents.keys():
             self._agents |= {name: known_agents(statuses)[name] for name in others}
-            statuses = await fetch_statuses(self._agents, self._target.tls)
+            further = await self._read_statuses(sorted(others))
+            statuses = Statuses({**statuses.by_node, **further.by_node})
         found.statuses = statuses
         answering = [name for name, status in statuses.by_node.items() if status]
         self._progress(f"{len(answering)} of {len(self._agents)} agents answer")
@@ -154,6 +171,23 @@ class _Collector:
             self._examine(),
             *map(self._read_member, names),
         )
+
+    async def _read_statuses(self, names: Sequence[str]) -> Statuses:
+        statuses = await asyncio.gather(*map(self._read_status, names))
+        return Statuses(dict(zip(names, statuses, strict=True)))
+
+    async def _read_status(self, name: str) -> Status | None:
+        """Unlike other commands, wait for an agent on a busy host, and keep a failure's reason."""
+        await dns.resolve_first([self._agents[name][0]])
+        try:
+            async with asyncio.timeout(time_limit(STATUS_S)):
+                status = await self._send(name, "GET", _STATUS_PATH)
+            if status.get("name") != name:
+                raise Refused(f"the agent there is that of {status.get('name')}")
+        except Exception as error:
+            self._silent[name] = _explain_error(error, STATUS_S)
+            return None
+        return cast(Status, status)
 
     async def _look_on_this_host(self, member: Member) -> None:
         """Learn the secrets and the other agents' addresses from the member's state directory."""
@@ -210,7 +244,8 @@ class _Collector:
         else:
             address = "{}:{}".format(*self._agents[name]) if name in self._agents else "any address"
             lacking = "its status" if local else "its status, configuration, state and logs"
-            found.missing.append(f"{name}: {lacking}: its agent does not answer at {address}")
+            why = f" ({self._silent[name]})" if name in self._silent else ""
+            found.missing.append(f"{name}: {lacking}: its agent does not answer at {address}{why}")
         if part is None and local:
             reading = start_thread(partial(read_member, local, found.asked), "report")
             part = await self._attempt(what, reading, READ_S)
@@ -240,11 +275,29 @@ class _Collector:
             asking = self._send(name, "GET", "/config")
             found.dynamic_configuration = await self._attempt(what, asking, ANSWER_S)
 
+    async def _learn_members_secrets(self) -> None:
+        """Agents pass on each other's problems, which may have a secret that only one knows."""
+        text = _shared_text(self._found)
+
+        async def ask(name: str) -> None:
+            what = f"{name}: the search for its secrets in the statuses, the events and doctor.txt"
+            await self._attempt(what, self._find_secrets(name, text), MEMBER_S)
+
+        await asyncio.gather(*map(ask, self._serving))
+
+    async def _find_secrets(self, name: str, text: str) -> None:
+        for start in range(0, len(text), _BATCH - _OVERLAP):
+            batch = text[start : start + _BATCH]
+            pieces = [batch[at : at + _PIECE] for at in range(0, len(batch), _PIECE)]
+            answer = await self._ask(name, FindSecrets(pieces=pieces))
+            self._found.secrets.update(batch[span.start : span.end] for span in answer.spans)
+
     async def _ask(self, name: str, asked: Request[T]) -> T:
         if not self._target.has_secret:
             raise Refused(_NO_KEY)
         body, headers = sign_request(self._target.key(), asked)
         answer = await self._send(name, "POST", asked.path, body, headers)
+        self._serving.add(name)
         return read_answer(asked.answer_type(), answer)
 
     async def _send(
@@ -260,6 +313,8 @@ class _Collector:
         )
         if code == 200:
             return json.loads(answer)
+        if path == _STATUS_PATH:
+            raise Refused(f"HTTP status {code}")
         version = (self._found.statuses.by_node.get(name) or {}).get("version", "unknown")
         raise Refused(explain_refusal(code, answer.decode(errors="replace"), version))
 
@@ -291,6 +346,37 @@ class _Collector:
                 documents[key] = document
         self._found.register = documents.get(register)
         self._found.dynamic_configuration = documents.get(dynamic)
+
+
+def _shared_text(found: Collected) -> str:
+    """Return the texts in which members quote each other, each once. The agents' logs are too long
+    to send to every member; a secret that is found here is removed from them too."""
+    entries = (entry for part in found.parts.values() for entry in part.entries)
+    events = [entry.text for entry in entries if entry.kind == EVENT]
+    documents = [part.documents for part in found.parts.values()]
+    texts: list[str] = []
+
+    def keep(text: str) -> str:
+        texts.append(text)
+        return text
+
+    shared = (found.outputs, found.statuses.by_node, found.register, found.missing)
+    map_texts(keep, (*shared, documents, events))
+    return "\n".join(dict.fromkeys(texts))
+
+
+def _explain_error(error: Exception, limit: float) -> str:
+    match error:
+        case TimeoutError():
+            return f"no answer within {time_limit(limit):g} s"
+        case Unavailable():
+            return error.reason
+        case Refused() | OSError():
+            return str(error) or type(error).__name__
+        case asyncio.IncompleteReadError():
+            return "the connection was closed without an answer; check the settings for TLS"
+        case _:
+            return f"unexpected error: {error!r}"
 
 
 def explain_refusal(code: int, text: str, version: str) -> str:

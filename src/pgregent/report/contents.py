@@ -21,10 +21,9 @@ _SAME_MOMENT_S = 1.0
 
 
 class Contents:
-    """The files of a report by their names, with the summary first, and what the report lacks.
-    `outputs` has further files, with the output of commands."""
+    """The files of a report by their names, with the summary first, and what the report lacks."""
 
-    def __init__(self, found: Collected, outputs: Mapping[str, str]) -> None:
+    def __init__(self, found: Collected) -> None:
         self._found = found
         stored = found.dynamic_configuration
         dynamic = None if stored is None else redact_dynamic(stored)
@@ -32,7 +31,7 @@ class Contents:
             {*found.secrets, *(dynamic.secrets if dynamic else ())}
         ).remove_all
         self._missing = list(found.missing)
-        self._files = {name: self._mask(text) for name, text in outputs.items()}
+        self._files = {name: self._mask(text) for name, text in found.outputs.items()}
         self._files["timeline.log"] = "".join(self._timeline())
         self._add_register()
         shared = self._add_dynamic_configuration(dynamic.shown if dynamic else None)

@@ -15,7 +15,14 @@ from pgregent.core.errors import Unavailable
 from pgregent.messages.json_format import write_answer
 from pgregent.ports.keyring import Key
 from pgregent.ports.time_limits import time_limit
-from pgregent.report.messages import ClockReading, ReadClock, ReadMember
+from pgregent.report.messages import (
+    ClockReading,
+    FindSecrets,
+    ReadClock,
+    ReadMember,
+    SecretsFound,
+    Span,
+)
 from pgregent.utilities.threads import start_thread
 
 READ_S = 8.0
@@ -34,9 +41,16 @@ class SignedReport:
         self._load_config = load_config
         self._one_at_a_time = asyncio.Lock()
         self._hung: asyncio.Future[bytes] | None = None
+        self._secrets = frozenset[str]()
+        """Those that were in the member's files at any report."""
 
     def routes(self) -> list[web.RouteDef]:
-        return [signed_route(self._key, Served(ReadMember, self._respond), Served(ReadClock, _now))]
+        served = (
+            Served(ReadMember, self._respond),
+            Served(FindSecrets, self._find_secrets),
+            Served(ReadClock, _now),
+        )
+        return [signed_route(self._key, *served)]
 
     async def _respond(self, request: ReadMember) -> web.Response:
         """Read in a thread of its own. While that hangs, no further one is started."""
@@ -52,10 +66,23 @@ class SignedReport:
 
     def _read(self, running: AgentConfig, request: ReadMember) -> bytes:
         # Imported only when used: an agent has to restart fast.
-        from pgregent.report.member import read_member, running_member
+        from pgregent.report.member import all_secrets, read_member, running_member
 
-        part = read_member(running_member(running, self._load_config), request)
-        return json.dumps(write_answer(part)).encode()
+        member = running_member(running, self._load_config)
+        self._secrets |= all_secrets(member)
+        return json.dumps(write_answer(read_member(member, request))).encode()
+
+    async def _find_secrets(self, request: FindSecrets) -> SecretsFound:
+        """This reads none of the member's files, so it works while their disk hangs."""
+        return await start_thread(partial(self._search, self._running(), request), "report")
+
+    def _search(self, running: AgentConfig, request: FindSecrets) -> SecretsFound:
+        from pgregent.report.masking import KnownSecrets
+        from pgregent.report.member import secrets_in_memory
+
+        known = KnownSecrets(self._secrets | secrets_in_memory(running))
+        spans = known.locate("".join(request.pieces))
+        return SecretsFound(spans=[Span(start=start, end=end) for start, end in spans])
 
 
 async def _now(_: ReadClock) -> ClockReading:

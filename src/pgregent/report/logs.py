@@ -13,6 +13,7 @@ from pathlib import Path
 from typing import Any
 
 from pgregent.agent import event_log, log_copy
+from pgregent.agent.log import unwritten_lines
 from pgregent.report.masking import KnownSecrets
 from pgregent.report.messages import Entry
 
@@ -66,6 +67,8 @@ class Log:
     """In bytes. All limits together are below that of an agent's answer."""
     if_absent: str = ""
     """What it means if there is no file; empty if that is normal."""
+    unwritten: Callable[[Path], tuple[list[str], int]] = lambda _: ([], 0)
+    """Returns the lines that this process could not write yet, and how many it has dropped."""
 
 
 AGENT_LOG = Log(
@@ -74,6 +77,7 @@ AGENT_LOG = Log(
     parse=_agent_entry,
     limit=2_000_000,
     if_absent="no agent has kept a copy of it; those up to 0.5.0 do not",
+    unwritten=unwritten_lines,
 )
 EVENT_LOG = Log(
     title="the events",
@@ -91,6 +95,10 @@ def read_log(
     missing: list[str] = []
     texts: list[str] = []
     is_whole = True
+    # These come first, so that a line that is written meanwhile is not missed.
+    unwritten, dropped = log.unwritten(state_dir)
+    if dropped:
+        missing.append(f"{log.title}: {dropped} entries were lost: could not write {log.files[-1]}")
     for name in log.files:
         try:
             text, is_whole_file = read_end(state_dir / name, log.limit)
@@ -105,6 +113,8 @@ def read_log(
     if not texts and not missing and log.if_absent:
         missing.append(f"{log.title}: {log.if_absent}")
     lines = [line for text in texts for line in text.split("\n") if line]
+    written = set(lines)
+    lines += [line for line in unwritten if line not in written]
     found = [entry for line in lines if (entry := _parse(log, line))]
     if damaged := len(lines) - len(found):
         missing.append(f"{log.title}: {damaged} of the lines in {log.files[-1]} are not readable")

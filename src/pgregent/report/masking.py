@@ -11,6 +11,8 @@ from pgregent.report.settings import is_harmless_parameter
 
 _DISTINCT_LENGTH = 10
 """A shorter secret, such as `postgres`, is not looked for within longer words."""
+_MARKERS = frozenset({"pass", "passwd", "password", "secret", "token"})
+"""These words show where other secrets are, so they stay even if one of them is a password."""
 _QUOTATIONS = (
     # pgregent quotes an invalid configuration.
     re.compile(r"(not valid YAML: ).*"),
@@ -19,6 +21,8 @@ _QUOTATIONS = (
     re.compile(r'(command was: |_command "|\bcommand "|connection string syntax: ).*'),
     re.compile(r"""(\bpassword\s+)(?:[EU]&?)?['$].*""", re.IGNORECASE),
     re.compile(r"(Connection matched .{0,300}?line \d+: ).*"),
+    # It also quotes the parts of an invalid line of pg_hba.conf.
+    re.compile(r"(name=value format: |option name: |parse (?:LDAP URL|RADIUS secret list) ).*"),
     re.compile(r"()(?:SCRAM-SHA-256\$\d+:\S+|\bmd5[0-9a-f]{32}\b)"),
 )
 """Each matches a prefix, and then a text that may have a secret that the configuration no longer
@@ -31,16 +35,19 @@ class KnownSecrets:
 
     def __init__(self, secrets: Iterable[str]) -> None:
         forms = {form for secret in secrets for form in _spellings(secret) if form.strip()}
-        self._forms = sorted(forms, key=len, reverse=True)
+        self._forms = sorted(forms - _MARKERS, key=len, reverse=True)
 
     def remove(self, text: str) -> str:
         """Return the text without these secrets. This is fast enough for an agent."""
         for form in self._forms:
             if form in text:
-                edge = "" if len(form) >= _DISTINCT_LENGTH else "[A-Za-z0-9]"
-                whole = f"(?<!{edge}){re.escape(form)}(?!{edge})" if edge else re.escape(form)
-                text = re.sub(whole, HIDDEN, text)
+                text = re.sub(_pattern(form), HIDDEN, text)
         return text
+
+    def locate(self, text: str) -> list[tuple[int, int]]:
+        """Return the start and the end of the first occurrence of each secret in the text."""
+        matches = (re.search(_pattern(form), text) for form in self._forms if form in text)
+        return [found.span() for found in matches if found]
 
     def remove_all(self, text: str) -> str:
         """Return the text without these secrets, and without anything that may be another one."""
@@ -62,6 +69,12 @@ def map_texts(change: Callable[[str], str], value: object) -> Any:
             return [map_texts(change, one) for one in cast(Iterable[object], value)]
         case _:
             return value
+
+
+def _pattern(form: str) -> str:
+    if len(form) >= _DISTINCT_LENGTH:
+        return re.escape(form)
+    return f"(?<![A-Za-z0-9]){re.escape(form)}(?![A-Za-z0-9])"
 
 
 def _spellings(secret: str) -> set[str]:

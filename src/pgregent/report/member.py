@@ -1,6 +1,7 @@
 """Reads one member's part of a report from its host. All functions block, and change nothing."""
 
 import json
+import os
 import platform
 import socket
 from collections.abc import Callable, Mapping
@@ -23,7 +24,7 @@ from pgregent.core.errors import Refused
 from pgregent.report import logs
 from pgregent.report.masking import KnownSecrets, map_texts
 from pgregent.report.messages import Entry, MemberPart, ReadMember
-from pgregent.report.settings import as_given, redact_dynamic, redact_member
+from pgregent.report.settings import as_given, redact_dynamic, redact_member, secrets_in_variables
 from pgregent.stalls import recorder
 
 STATE = "state.json"
@@ -51,9 +52,14 @@ class Member:
         return self.data_dir.with_name(f"{self.data_dir.name}.pgregent")
 
 
+def secrets_in_memory(running: AgentConfig) -> frozenset[str]:
+    """Return the secrets that an agent with this configuration knows without reading a file."""
+    return redact_member(as_given(running)).secrets | secrets_in_variables(os.environ)
+
+
 def running_member(running: AgentConfig, load_config: Callable[[], Loaded]) -> Member:
     """Return the member of an agent that runs with this configuration."""
-    secrets = redact_member(as_given(running)).secrets
+    secrets = secrets_in_memory(running)
     why = ""
     try:
         in_file = load_config().config
@@ -88,7 +94,7 @@ def configured_member(path: Path, environ: Mapping[str, str]) -> Member:
         name=name if isinstance(name, str) else "",
         data_dir=Path(data_dir) if has_data_dir else None,
         config=parsed.config,
-        secrets=frozenset[str]().union(*found),
+        secrets=secrets_in_variables(environ).union(*found),
         missing=(f"the configuration in {path}: it is invalid: {errors}",) if errors else (),
     )
 

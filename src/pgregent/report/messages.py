@@ -61,3 +61,27 @@ class ClockReading:
 class ReadClock(Request[ClockReading]):
     path = REPORT
     action = "clock"
+
+
+@dataclass(frozen=True, kw_only=True)
+class Span:
+    """The positions of the first character of a secret, and of the one after it."""
+
+    start: int
+    end: int
+
+
+@dataclass(frozen=True, kw_only=True)
+class SecretsFound:
+    spans: Sequence[Span]
+
+
+@dataclass(frozen=True, kw_only=True)
+class FindSecrets(Request[SecretsFound]):
+    """Say where a text has secrets that this member knows. No agent sends its secrets."""
+
+    path = REPORT
+    action = "find_secrets"
+
+    pieces: Sequence[str]
+    """The text, in pieces, because the strings in a request have a limited length."""

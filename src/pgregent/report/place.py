@@ -1,19 +1,28 @@
 """Finds a report's cluster as other commands do, but goes on where they would give up."""
 
+import asyncio
 import os
 from collections.abc import Mapping
 from contextlib import suppress
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from pathlib import Path
 
+from pgregent.adapters.dcs.etcd import servers
+from pgregent.agent.open_dcs import keys
 from pgregent.api.tls import client_context
-from pgregent.client.target import Target, file_from_environment, find_target
+from pgregent.client.target import Target, file_from_environment, find_target, opened_dcs
 from pgregent.config.client import load_client
 from pgregent.config.schema import AgentConfig
+from pgregent.core.codec import api_address, decode
 from pgregent.core.errors import Refused, Unavailable
+from pgregent.core.types.record import Record
+from pgregent.ports.time_limits import time_limit
 from pgregent.report.member import Member, configured_member
 from pgregent.up.cluster_dir import ClusterDir
+from pgregent.utilities.threads import start_thread
 
+DISK_S = 2.0
+"""Seconds to wait for the file with the addresses of etcd that the member's agent has learned."""
 _UNKNOWN_SCOPE = "unknown"
 
 
@@ -57,13 +66,41 @@ def _place_of_file(path: Path) -> Place:
     missing = errors if member.name or member.data_dir else ()
     target = _target_without_dcs(path, config, is_member=member.config is not None)
     try:
-        if not is_dcs_file_missing(config):
+        if config.etcd3 is not None and asyncio.run(_hangs(config.state_dir / servers.FILE)):
+            why = f"the disk of {config.state_dir} does not answer"
+            missing = (*missing, f"the learned addresses of etcd: {why}")
+            config = _without_state_dir(config)
+            target = replace(target, agents=asyncio.run(_agents_in_dcs(config)) | {**target.agents})
+        elif not is_dcs_file_missing(config):
             target = find_target(None, str(path))
     except (Refused, Unavailable) as error:
         missing = (*missing, f"the DCS's list of members: {error}")
     return Place(
         target=target, dcs=config, members=members, secrets=member.secrets, missing=missing
     )
+
+
+async def _hangs(file: Path) -> bool:
+    def read() -> None:
+        with suppress(OSError):
+            file.read_bytes()
+
+    _, pending = await asyncio.wait([start_thread(read, "report")], timeout=time_limit(DISK_S))
+    return bool(pending)
+
+
+def _without_state_dir(config: AgentConfig) -> AgentConfig:
+    """Return a configuration with which a client of etcd reads nothing from the data's disk."""
+    elsewhere = config.postgresql.model_copy(update={"data_dir": Path("/nonexistent/data")})
+    return config.model_copy(update={"postgresql": elsewhere})
+
+
+async def _agents_in_dcs(config: AgentConfig) -> dict[str, tuple[str, int]]:
+    """Raises Refused and Unavailable."""
+    async with opened_dcs(config) as dcs:
+        values = await dcs.read(keys(config).members)
+    records = (decode(Record, value.value, f"the DCS key {key}") for key, value in values.items())
+    return {one.incarnation.name: at for one in records if (at := api_address(one.api_url))}
 
 
 def is_dcs_file_missing(config: AgentConfig) -> bool:

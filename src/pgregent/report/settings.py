@@ -41,14 +41,18 @@ _EXTENSIONS = ("pg_stat_statements", "auto_explain", "pg_prewarm", "timescaledb"
 _QUANTITY = re.compile(
     r"-?\d{1,19}(\.\d+)? ?([kMGT]?B|us|ms|s|min|h|d)?|on|off|true|false|yes|no", re.IGNORECASE
 )
+_METHODS = "create_replica_methods"
+"""This is a list of commands. Any other list has the words of one command."""
 _COMMAND_KEY = re.compile(
-    r"(\w+_)?command|on_\w+|pre_promote|before_stop|post_bootstrap|post_init|method"
-    r"|create_replica_methods"
+    rf"(\w+_)?command|on_\w+|pre_promote|before_stop|post_bootstrap|post_init|method|{_METHODS}"
 )
 _PROGRAM = re.compile(r"[\w./-]+")
 _KEY_NAME = re.compile(r"[\w.-]{1,64}")
 _HBA_RECORD = re.compile(r"\s*(local|host(no)?(ssl|gssenc)?|include\w*)\s")
-_HBA_OPTIONS = re.compile(r"#|(?<!\S)(?!map=|clientcert=)[^\s=]*=")
+_HBA_OPTIONS = re.compile(r"#|(?<!\S)((?!map=|clientcert=)[^\s=]*=|ldapbind|radiussecret)")
+_SECRET_VARIABLE = re.compile(r".*(PASS(WORD|PHRASE)?|_PWD|SECRET|TOKEN|_KEY(_ID)?)")
+_VARIABLE_LENGTH_MIN = 6
+"""A shorter value, such as `false`, is more likely an option than a secret."""
 _OLDER_LOGINS = ("auth", "auth_data", "set_acls")
 """These keys have texts of the form `user:password`."""
 _WORD_SEPARATOR = re.compile(r"""[\s'";&|=]+""")
@@ -72,6 +76,12 @@ def redact_member(given: Mapping[Any, Any]) -> Redacted:
 def redact_dynamic(given: Mapping[Any, Any]) -> Redacted:
     """Redact a dynamic configuration, which may be invalid."""
     return _Redaction(schema=Dcs).run(given)
+
+
+def secrets_in_variables(environ: Mapping[str, str]) -> frozenset[str]:
+    """Return the secrets of other programs, such as backup tools, which may print them."""
+    values = (value for name, value in environ.items() if _SECRET_VARIABLE.fullmatch(name))
+    return frozenset(value for value in values if len(value) >= _VARIABLE_LENGTH_MIN)
 
 
 def is_harmless_parameter(name: str, value: object) -> bool:
@@ -133,7 +143,11 @@ class _Redaction:
                 return HIDDEN
             return {key if _KEY_NAME.fullmatch(key) else HIDDEN: one for key, one in shown.items()}
         if isinstance(value, list):
-            return [self._redact(keys, one) for one in cast(list[object], value)]
+            listed = cast(list[object], value)
+            is_command = keys[-1] != _METHODS and _COMMAND_KEY.fullmatch(str(keys[-1]))
+            if is_command and all(isinstance(one, str | int) for one in listed):
+                return self._redact_scalar(keys, " ".join(map(str, listed)))
+            return [self._redact(keys, one) for one in listed]
         if value is None or isinstance(value, bool):
             return value
         return self._redact_scalar(keys, value)
@@ -202,7 +216,8 @@ def _is_harmless(key: str, kind: Any, name: str, text: str) -> bool:
         return is_harmless_parameter(name, text)
     if kind in (int, float, bool):
         return bool(_QUANTITY.fullmatch(text))
-    is_plain = "@" not in text and (name == key or not is_secret_name(name))
+    has_login = "@" in text or ("=" in text and is_secret_name(text))
+    is_plain = not has_login and (name == key or not is_secret_name(name))
     return is_plain and (key in _HARMLESS_KEYS or kind in (Path, HostPort))
 
 
