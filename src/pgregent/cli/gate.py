@@ -44,7 +44,7 @@ def _option(name: str, metavar: str, text: str, **more: Any) -> Callable[[Any], 
 @_option(
     "pooler-port",
     "PORT",
-    "Their port [default: 6432].",
+    "The port of the members' PgBouncers [default: 6432].",
     type=click.IntRange(1, 65535),
     default=6432,
 )
@@ -52,7 +52,8 @@ def _option(name: str, metavar: str, text: str, **more: Any) -> Callable[[Any], 
 @_option(
     "scope",
     "NAME",
-    "Ignore the agents of a cluster with any other name. Add a standby cluster's after a comma.",
+    "The cluster's name; agents of other clusters are ignored. If a standby cluster has another "
+    "name, add that after a comma.",
     default="",
 )
 @_option("site", "NAME", "Prefer this site's standbys for read-only sessions.", default="")
@@ -82,7 +83,7 @@ def command(
 
     The application connects to localhost. In a failover, the gate closes the old primary's
     sessions, and holds new ones. It needs no password, and finds new members by itself. Given
-    the agents of a standby cluster too, it follows that cluster's promotion.
+    the agents of a standby cluster too, it moves there when that cluster replaces its upstream.
 
     SIGUSR1, or a restart of the service, keeps all sessions. Outside the service, SIGTERM gives
     them 8 s.
