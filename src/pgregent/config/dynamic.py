@@ -70,7 +70,7 @@ class Failback(Section):
     """Where the primary returns to."""
 
     member: Name | None = Field(
-        default=None, description="[fail back](sites.md#fail-back) to this member"
+        default=None, description="[move the primary role back](sites.md#fail-back) to this member"
     )
     site: Site | None = Field(
         default=None, description="move the primary role back to any member in this site"
@@ -99,19 +99,21 @@ class Dcs(WithRoleKeys):
 
     failover_timeout: FailoverTimeout | None = Field(
         default=None,
-        description="seconds for which [a silent primary](timeout.md) is tolerated, in both modes; "
-        "default: 1 in synchronous mode, else ttl − loop_wait + 0.7. A crash of PostgreSQL "
-        "does not wait for it. In asynchronous mode, a failover loses commits, and "
-        "takes at least 1.3 s",
+        description="seconds for which standbys wait for [a silent primary](timeout.md) before "
+        "they replace it; default: 1 in synchronous mode, and ttl − loop_wait + 0.7 in "
+        "asynchronous mode, where a failover can lose commits and takes at least 1.3 s. A crash of "
+        "PostgreSQL causes a failover without this wait",
     )
     ttl: Annotated[float, seconds(1, 3600)] = Field(
         default=30,
-        description="seconds after which a silent member is no longer listed. A primary that was "
-        "suspended because it is cut off is also killed after this time; see "
-        "`failover_timeout` for failovers",
+        description="seconds after which a silent member is no longer listed, and the least time "
+        "after which a cut-off, suspended primary is killed. To change when a failover begins, set "
+        "`failover_timeout`",
     )
     loop_wait: Annotated[float, seconds(0.1, 3600)] = Field(
-        default=10, description="only sets the asynchronous default of `failover_timeout`"
+        default=10,
+        description="part of the formulas for `failover_timeout` and `failover_damping_period`; "
+        "agents have no such loop",
     )
     retry_timeout: Annotated[float, seconds(0.1, 3600)] = Field(
         default=10,
@@ -120,15 +122,15 @@ class Dcs(WithRoleKeys):
     )
     primary_silence_timeout: Annotated[float, seconds(1.3, 3600)] | None = Field(
         default=None,
-        description="an older form of `failover_timeout`, which takes precedence. It applies only "
-        "in asynchronous mode, and is no shorter than `pgregent.suspect_after`",
+        description="an older form of `failover_timeout`, for asynchronous mode only, and ignored "
+        "if that key is set. A value below `pgregent.suspect_after` counts as that",
     )
     failover_damping_period: Annotated[float, seconds(0, 86400)] = Field(
         default=600,
         description="limits repeated failovers on an unstable network. If silent primaries were "
-        "replaced twice within this many seconds, the next failover needs ttl − "
-        "loop_wait seconds of silence, until the network has been stable for this "
-        "period; 0: no damping",
+        "replaced twice within this many seconds, the next failover needs at least ttl − loop_wait "
+        "+ 0.7 seconds of silence, until the network has been stable for this period; 0: no "
+        "damping",
     )
     maximum_lag_on_failover: Annotated[int, integer(0, 2**62)] = Field(
         default=1048576,
@@ -160,7 +162,9 @@ class Dcs(WithRoleKeys):
         "standbys are streaming",
     )
     synchronous_cross_site: Annotated[str, choice(*(mode.value for mode in CrossSite))] = Field(
-        default="any", description="in which [sites](sites.md) the synchronous standbys are"
+        default="any",
+        description="whether commits wait for a standby in another site; [Sites](sites.md) has the "
+        "values",
     )
     sites: Annotated[tuple[str, ...], SITES] = Field(
         default=(), description="the valid values of `site`, so that a misspelt one is noticed"

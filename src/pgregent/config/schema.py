@@ -344,13 +344,14 @@ class Tags(Section):
     )
     failover_priority: Annotated[int, integer(0, 1000)] = Field(
         default=1,
-        description="0 means nofailover. The highest priority wins a switchover among the standbys "
-        "that are caught up, and a failover among those with the same end of WAL",
+        description="among standbys that are equally up to date, the one with the highest priority "
+        "becomes the primary. 0: never promote this member, unless `nofailover` is set to false",
     )
     sync_priority: Annotated[int, integer(0, 1000)] = Field(
         default=1,
-        description="0 means nosync. With `synchronous_mode: on`, this standby is synchronous only "
-        "while too few standbys with a higher priority are streaming",
+        description="with `synchronous_mode: on`, this standby is synchronous only while too few "
+        "standbys with a higher priority are streaming. 0: never synchronous, unless `nosync` is "
+        "set to false",
     )
     replicatefrom: Text | None = Field(
         default=None,
@@ -385,12 +386,14 @@ class Tags(Section):
 
     @property
     def never_primary(self) -> bool:
-        """True if this member is never promoted. The flag overrides the priority."""
+        """True if this member is never promoted: `nofailover` decides if it is set, and otherwise a
+        `failover_priority` of 0."""
         return self._excluded("nofailover", self.failover_priority)
 
     @property
     def never_synchronous(self) -> bool:
-        """True if this member is never synchronous. The flag overrides the priority."""
+        """True if this member is never synchronous: `nosync` decides if it is set, and otherwise a
+        `sync_priority` of 0."""
         return self._excluded("nosync", self.sync_priority)
 
     def _excluded(self, flag: str, priority: int) -> bool:
@@ -428,10 +431,11 @@ class Pgregent(Section):
 
     suspect_after: Annotated[float, seconds(0.2, 60), RELOADED] = Field(
         default=1.0,
-        description="seconds for which commits wait for a silent standby. The limits for a hung "
-        "PostgreSQL and a hung disk are 3 and 4 times this, but at least 3 and 4 s. Without "
-        "`failover_timeout`, a silent primary is replaced after this time too: in asynchronous "
-        "mode only if this key or `lease` is set, and `primary_silence_timeout` is not",
+        description="seconds for which commits wait for a silent standby. PostgreSQL counts as "
+        "hung after 3 times this, and a disk after 4 times, but never before 3 and 4 s. If "
+        "`failover_timeout` is not set, this is also how long a silent primary is tolerated: "
+        "always in synchronous mode, and in asynchronous mode if you set this key or `lease` but "
+        "not `primary_silence_timeout`",
     )
     lease: Annotated[float, seconds(1, 300), RELOADED] = Field(
         default=5.0,
@@ -455,9 +459,9 @@ class Pgregent(Section):
         Annotated[float, seconds(0, HOLD_TIMEOUT_MAX)] | None, RELOADED, _IN_ENTRY_POINTS
     ] = Field(
         default=None,
-        description="seconds that the entry point holds a new connection while there is no "
-        "primary; the same on all members; default: as long as a failover can take, 30 with the "
-        "default timing. After a change, restart `pgregent up` or regenerate haproxy.cfg",
+        description="seconds that a gate or HAProxy holds a new connection while there is no "
+        "primary; the same on all members; default: as long as a failover can take, which is 30 "
+        "with the default timing. After a change, restart `pgregent up` or regenerate haproxy.cfg",
     )
     script_timeout: Annotated[float, seconds(1, 3600), RELOADED] = Field(
         default=60.0,
@@ -475,7 +479,7 @@ class Pgregent(Section):
     )
     key: Annotated[Secret | None, RELOADED] = Field(
         default=None,
-        description="the secret with which agents, commands and the HAProxy watcher sign their "
+        description="the secret with which agents, commands and watchers sign their "
         "messages; the same on all members; default: the replication password",
     )
     peers: Mapping[Name, Address] = Field(

@@ -36,8 +36,8 @@ class Doctor(Section):
         "all members",
     )
     interval: Annotated[float, seconds(0.5, 120)] = Field(
-        default=120, description="seconds between the agent's checks"
+        default=120, description="seconds between the agent's runs of `doctor`'s checks"
     )
     probe_interval: Annotated[float, seconds(0.5, 7 * 86400)] = Field(
-        default=3600, description="seconds between its probes, such as a trial start"
+        default=3600, description="seconds between the agent's [probes](monitoring.md#probes)"
     )

@@ -12,13 +12,19 @@ class Warmup(Section):
     """What brings a new primary to full speed."""
 
     cache: Flag = Field(default=True, description="keep [the standbys' caches warm](warmup.md)")
-    autovacuum: Flag = Field(default=True, description="make up for autovacuum's lost statistics")
+    autovacuum: Flag = Field(
+        default=True,
+        description="after a change of primary, [make up for the statistics](warmup.md#autovacuum) "
+        "that autovacuum has lost",
+    )
     wait: Annotated[float, seconds(0, 86400)] = Field(
         default=120, description="seconds that a switchover may wait for a warm cache"
     )
     max_rate: Annotated[int, integer(1, 100_000)] = Field(
-        default=100, description="MB/s for warming a cache; a quarter of that in the background"
+        default=100,
+        description="MB/s at which a cache is warmed for a switchover; a new primary reads at half "
+        "that rate, and a standby otherwise at a quarter",
     )
     interval: Annotated[float, seconds(0.5, 86400)] = Field(
-        default=30, description="the shortest pause in seconds between rounds of this work"
+        default=30, description="the shortest pause in seconds between two rounds of the warmup"
     )
