@@ -46,7 +46,7 @@ def show_config(target: Target) -> None:
     "settings",
     multiple=True,
     metavar="KEY=VALUE",
-    help="Set a key, such as ttl=20. Repeatable.",
+    help="Set a key, such as failover_timeout=6. Repeatable.",
 )
 @click.option(
     "-p",

@@ -35,8 +35,8 @@ from pgregent.cli.options import failover_timeout_option, keep_option, wal_segme
 @click.option(
     "--pgbackrest",
     metavar="REPO_PATH",
-    help="Archive WAL and take daily backups with pgBackRest; all members mount its repository "
-    "here.",
+    help="Archive WAL, take daily backups and test them weekly, with pgBackRest; all members mount "
+    "its repository here.",
 )
 @click.option(
     "--pg-version",
