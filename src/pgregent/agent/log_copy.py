@@ -41,15 +41,15 @@ class LogCopy(logging.Handler):
         self._unwritten.append(_line(record.created, record.levelname, self.format(record)))
         with suppress(OSError):
             while self._unwritten:
-                self._append(self._unwritten[0])
+                self._write_line(self._unwritten[0])
                 self._unwritten.popleft()
             if self._dropped:
                 text = f"dropped {self._dropped} log lines: could not write {FILE}"
-                self._append(_line(record.created, "WARNING", text))
+                self._write_line(_line(record.created, "WARNING", text))
                 self._dropped = 0
         return True
 
-    def _append(self, line: bytes) -> None:
+    def _write_line(self, line: bytes) -> None:
         path = self._state_dir / FILE
         with suppress(FileNotFoundError):
             if path.lstat().st_size + len(line) > ROTATE_BYTES:

@@ -198,7 +198,7 @@ def with_settings(config: Mapping[str, Any], pairs: Iterable[str]) -> dict[str, 
             # The parameter names of extensions contain dots.
             keys[2:] = [".".join(keys[2:])]
         if not equals or not all(keys):
-            raise Refused(f"{pair!r}: expected KEY=VALUE, as in ttl=20")
+            raise Refused(f"{pair!r}: expected KEY=VALUE, as in failover_timeout=6")
         changed = _with_value(changed, keys, _parse_value(key, text))
     return changed
 
