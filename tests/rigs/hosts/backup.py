@@ -35,7 +35,7 @@ def back_up(demo: Demo) -> None:
 
     test = until("the scheduled test", lambda: listing()["tests"]["last"], timeout=600, every=5)
     assert (test["failure"], [one["type"] for one in listing()["backups"]]) == ("", ["full"])
-    print(host.sh(recipe(_PAGE, "List, take and test backups")))
+    print(host.sh(recipe(_PAGE, "List, take and test backups", "pgregent")))
 
 
 def take(demo: Demo) -> None:

@@ -11,7 +11,7 @@ from tests.rigs.hosts.replacement import AS_NEW
 
 
 def _restore(demo: Demo, target: datetime) -> None:
-    commands = recipe("backup.md", "Recover to a point in time")
+    commands = recipe("backup.md", "Recover to a point in time", "--time")
     demo.standby().sh(re.sub("'.*'", f"'{target}'", commands), "y\n")
 
 
@@ -40,7 +40,7 @@ def all_hosts_are_lost(demo: Demo, applications: Applications) -> None:
     demo.on_each(lambda host: host.sh(AS_NEW))
     demo.follow("2. Install")
     demo.wait_healthy()
-    demo.standby().sh("pgregent restore --original-is-gone --force")
+    demo.standby().sh(recipe("backup.md", "Recover from the loss of all hosts"), "y\n")
     applications.given_up = since, time.monotonic()
     assert backup.rows(demo) == rows
     assert demo.standby().sh(". /etc/pgregent/env; psql -XAtc 'SHOW work_mem'").strip() == "12MB"
