@@ -18,8 +18,12 @@ OTHER_PAGES = {
     "development.md": "its commands run the tests",
     "tutorial.md": "up/test_tutorial.py runs every block, and fails for a new one",
 }
+_MIGRATION = "migration/ takes these steps with a real Patroni, but without systemd"
 NOT_FROM_THE_TEXT = {
     ("compose.md", "docker-compose up"): "compose/ starts the same files under another name",
+    ("from-patroni.md", "adopt --check"): _MIGRATION,
+    ("from-patroni.md", "pause --wait"): _MIGRATION,
+    ("from-patroni.md", "disable --now patroni"): _MIGRATION,
     ("install.md", "make deb"): "production/packages.py runs that target's script",
     ("install.md", "scp -r"): "the tests' hosts have no SSH",
     ("operations.md", "install postgresql-"): "the tests' hosts have no sources for apt",
