@@ -18,6 +18,7 @@ from pgregent.agent.dynamic_config import DynamicConfig
 from pgregent.api import configuration
 from pgregent.config.dynamic import Dcs as Dynamic
 from pgregent.config.load import FINDINGS_MAX, parse_dynamic, parse_stored
+from pgregent.periodic.runner import Runner
 from pgregent.ports.dcs import CasConflict, CasResult, CasUnknown, Dcs
 from tests.rigs.api.members import LOOPBACK, node, primary, served
 from tests.rigs.dcs.memory_dcs import MemoryDcs
@@ -261,11 +262,12 @@ async def test_the_event_loop_validates_nothing(
     await other.load(lambda _: None)
     assert (await there.ask("PATCH", {"ttl": 40}))[0] == 200
     changes: asyncio.Queue[Dynamic] = asyncio.Queue()
-    watching = asyncio.create_task(other.watch(changes.put))
+    runner = Runner()
+    other.start(runner, changes.put, is_dcs_down=bool)
     try:
         assert (await changes.get()).ttl == 40
     finally:
-        watching.cancel()
+        await runner.end()
     assert len(threads) == 3
     assert threading.current_thread() not in threads
 
