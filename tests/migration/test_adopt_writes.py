@@ -4,6 +4,7 @@ import os
 import shutil
 from collections.abc import Awaitable, Callable
 from dataclasses import replace
+from pathlib import Path
 from typing import Any
 
 import pytest
@@ -12,7 +13,7 @@ from pgregent.adapters.postgres.wal.control_file import controldata
 from pgregent.agent.state_file import StateFile
 from pgregent.core.codec import encode
 from pgregent.migration.scope import Scope
-from pgregent.utilities.atomic_files import write_file
+from pgregent.utilities.atomic_files import make_dir, write_file
 from tests.migration.decisions.facts import RELEASED
 from tests.migration.stopped_hosts import (
     configure_postgresql,
@@ -203,6 +204,48 @@ async def test_a_data_directory_of_another_user_is_refused(primary: Host) -> Non
     await primary.assert_refused("adopt", "user 54321")
 
 
+def owners_in(directory: Path) -> set[int]:
+    return {path.lstat().st_uid for path in (directory, *directory.rglob("*"))}
+
+
+@pytest.mark.needs("root")
+async def test_root_leaves_a_state_that_an_unprivileged_agent_can_use(primary: Host) -> None:
+    """The systemd unit runs the agent as the data directory's owner."""
+    await succeed(primary, "adopt")
+    assert owners_in(primary.state_dir) == {primary.data_dir.stat().st_uid} != {0}
+
+
+@pytest.mark.needs("root")
+async def test_root_hands_over_nothing_that_a_link_points_to(primary: Host, tmp_path: Path) -> None:
+    (tmp_path / "file").touch()
+    make_dir(primary.state_dir, primary.server.owner)
+    (primary.state_dir / "folder").symlink_to(tmp_path)
+    (primary.state_dir / "file").symlink_to(tmp_path / "file")
+    await succeed(primary, "adopt")
+    assert owners_in(tmp_path) == {0}
+
+
+@pytest.mark.needs("root")
+async def test_the_state_of_an_agent_that_runs_as_root_stays_roots(primary: Host) -> None:
+    primary.state_dir.mkdir(0o711)
+    await succeed(primary, "adopt")
+    assert owners_in(primary.state_dir) == {0}
+
+
+@pytest.mark.needs("root")
+async def test_the_state_stays_roots_where_only_root_can_write(primary: Host) -> None:
+    parent = primary.data_dir.parent
+    before = parent.stat()
+    os.chown(parent, 0, -1)
+    parent.chmod(0o755)
+    try:
+        assert f"chown -R {primary.data_dir.stat().st_uid}" in await succeed(primary, "adopt")
+    finally:
+        os.chown(parent, before.st_uid, -1)
+        parent.chmod(before.st_mode)
+    assert owners_in(primary.state_dir) == {0}
+
+
 async def test_a_standalone_server(etcd: EtcdServer, servers: pg.Servers) -> None:
     host = stopped_host(etcd, servers, "a")
     host.write(bootstrap={"dcs": {"synchronous_mode": True, "synchronous_mode_strict": True}})
@@ -212,6 +255,7 @@ async def test_a_standalone_server(etcd: EtcdServer, servers: pg.Servers) -> Non
     assert register.primary == state.incarnation and member_key(host, "a") is not None
     assert json_key(host, "config")["synchronous_mode_strict"]
     assert creates_roles(host) and (host.state_dir / "patroni/pg_hba.conf").exists()
+    assert owners_in(host.state_dir) == {host.data_dir.stat().st_uid}
     before = host.revision()
     assert "nothing to be done" in await succeed(host, "adopt", "--standalone")
     assert host.revision() == before

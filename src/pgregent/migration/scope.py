@@ -23,6 +23,7 @@ from pgregent.config.schema import AgentConfig
 from pgregent.core.codec import Keys, decode, encode
 from pgregent.core.errors import Refused, Unavailable
 from pgregent.core.types.register import Register
+from pgregent.migration import state_owner
 from pgregent.ports.dcs import CasDone, Dcs
 
 
@@ -80,10 +81,14 @@ class Scope:
         )
 
     def lock(self) -> None:
-        """Create and lock the state directory, so that no agent starts here. Raises Refused."""
+        """Create and lock the state directory, so that no agent starts here. The directory's
+        owner gets the files that this command writes there. Raises Refused."""
         if not self.locked:
-            make_dir(self.state_dir)
+            if not self.state_dir.is_dir():
+                make_dir(self.state_dir)
+                state_owner.give_to_owner_of(self.data_dir, self.state_dir)
             self.locks.callback(hold_lock(self.state_dir / "agent.lock").release)
+            self.locks.callback(state_owner.hand_over_files, self.state_dir)
             self.locked = True
 
     async def replace_register(self, expected: int, register: Register) -> None:
