@@ -6,10 +6,8 @@ The hosts have Debian's programs, moved to where PostgreSQL's RPMs put them.
 
 import re
 import shlex
-import shutil
 import sys
 import time
-from importlib.metadata import distribution
 from pathlib import Path
 
 import psycopg
@@ -20,7 +18,7 @@ from deploy import lock
 from pgregent.drill.verdict import lost_or_repeated
 from pgregent.drill.writers import ENTRY, Pace
 from tests.rigs.cluster.writers import CREATE, TABLE, Writers
-from tests.rigs.hosts import privileges
+from tests.rigs.hosts import libraries, privileges
 from tests.rigs.hosts.demo import ENTRY_POINT, Demo
 from tests.rigs.hosts.hosts import NEEDS, Admin, Host, Hosts
 from tests.rigs.hosts.installed import CLIENT, MEMBERS, manual
@@ -82,16 +80,8 @@ def test_the_address_outlives_its_host(tmp_path: Path) -> None:
 
 
 def copy_libraries(environment: Path) -> None:
-    """From the tests' environment, which is much faster than pip."""
     [site] = environment.glob("lib/*/site-packages")
-    for name in re.findall(r"(?m)^(\S+)==(?!.*win32)", lock.sections()["runtime"]):
-        library = distribution(name)
-        for top in {file.parts[0] for file in library.files or ()} - {"..", "__pycache__"}:
-            source = Path(str(library.locate_file(top)))
-            if source.is_dir():
-                shutil.copytree(source, site / top, dirs_exist_ok=True)
-            elif source.exists():
-                shutil.copy2(source, site)
+    libraries.copy(re.findall(r"(?m)^(\S+)==(?!.*win32)", lock.sections()["runtime"]), site)
 
 
 def dsn(demo: Demo, port: int = 5435) -> str:

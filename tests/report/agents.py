@@ -28,9 +28,9 @@ from pgregent.core.types.durable import Durable
 from pgregent.core.types.observation import Problem
 from pgregent.core.types.register import Incarnation
 from pgregent.report.endpoints import SignedReport
-from tests.report.archives import Archive, unpack
 from tests.rigs.api import members
 from tests.rigs.ports import free_ports
+from tests.rigs.report_archives import Archive, unpack
 
 T = TypeVar("T")
 

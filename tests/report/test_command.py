@@ -38,9 +38,9 @@ from pgregent.report.logs import format_time
 from pgregent.report.messages import ClockReading, MemberPart, ReadClock, ReadMember
 from pgregent.up.cluster_dir import ClusterDir, Node, Server, save_cluster
 from tests.report.agents import BEGAN, KEY, NAMES, Agents
-from tests.report.archives import unpack
 from tests.rigs.api.members import N2, REGISTER, STANDBY, record
 from tests.rigs.dcs.etcd_servers import EtcdServer, to_base64
+from tests.rigs.report_archives import unpack
 from tests.rigs.waiting import until
 
 EVENT = {"v": 1, "ts": BEGAN + 3, "event": "primary", "member": "n2", "why": "it won", "term": 4}

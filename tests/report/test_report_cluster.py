@@ -12,10 +12,10 @@ import psycopg
 import pytest
 
 from pgregent import __version__
-from tests.report.archives import Archive, unpack
 from tests.rigs import releases
 from tests.rigs.cluster.configured import PASSWORD, ConfiguredCluster
 from tests.rigs.cluster.faults import some
+from tests.rigs.report_archives import Archive, unpack
 from tests.rigs.waiting import until
 
 pytestmark = [pytest.mark.needs("etcd"), pytest.mark.postgresql(15)]

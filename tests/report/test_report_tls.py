@@ -12,11 +12,11 @@ from typing import Any
 import pytest
 
 from pgregent.adapters.faults import frozen
-from tests.report.archives import Archive, unpack
 from tests.rigs.certificates import Authority
 from tests.rigs.cluster.configured import HOST, PASSWORD, ConfiguredCluster
 from tests.rigs.dcs.zookeeper_servers import ZookeeperServer
 from tests.rigs.ports import free_port
+from tests.rigs.report_archives import Archive, unpack
 from tests.rigs.waiting import until
 
 pytestmark = [pytest.mark.needs("zookeeper", "openssl"), pytest.mark.postgresql(15)]

@@ -95,6 +95,15 @@ table bridge isolation {{
   }}
 }}
 """
+_SILENCE = """\
+table bridge silence {{
+  chain forward {{
+    type filter hook forward priority 0;
+    ip saddr {address} drop
+    ip daddr {address} drop
+  }}
+}}
+"""
 _BLACKOUT = """\
 table bridge blackout
 delete table bridge blackout
@@ -220,6 +229,16 @@ class Net:
             yield
         finally:
             self.nft(name, "delete table ip firewall\n")
+
+    @contextmanager
+    def silenced(self, name: str) -> Generator[None]:
+        """Make the bridge drop all packets to and from a host. Its link stays up and ARP is
+        answered, as in a cloud's network, so no sender gets an error."""
+        self._on_bridge(_SILENCE.format(address=self.hosts[name].address))
+        try:
+            yield
+        finally:
+            self._on_bridge("delete table bridge silence\n")
 
     def black_out(self, seconds: float) -> None:
         """Make the bridge drop all packets from now on. The kernel ends that, so a busy machine

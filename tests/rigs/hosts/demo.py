@@ -142,12 +142,16 @@ class Demo:
         """Return a password of cluster.yml."""
         return yaml.safe_load((self.folders / "cluster.yml").read_text())["passwords"][of]
 
+    def ask(self, host: Host, route: str) -> Any:
+        """Return the JSON document with which a host's agent answers."""
+        url = f"https://{host.address}:8008{route}"
+        with urllib.request.urlopen(url, timeout=_ASK_S, context=self._tls) as answer:
+            return json.load(answer)
+
     def members(self, host: Host) -> list[dict[str, Any]]:
         """Return the members that a host's agent reports, or [] if it does not answer."""
         try:
-            url = f"https://{host.address}:8008/cluster"
-            with urllib.request.urlopen(url, timeout=_ASK_S, context=self._tls) as answer:
-                return list(json.load(answer)["members"])
+            return list(self.ask(host, "/cluster")["members"])
         except (OSError, http.client.HTTPException):
             return []
 
@@ -242,6 +246,11 @@ class Applications:
     def dsn_through(self, host: Host) -> str:
         """Return the connection string for only this host's HAProxy."""
         return make_conninfo(self.dsn, host=host.address)
+
+    def path_through(self, host: Host) -> str:
+        """Return the path of the application that tries this host's HAProxy first."""
+        path = f"{host.address} first"
+        return path if path in self._others else ENTRY
 
     @contextmanager
     def writing(self) -> Generator[None]:

@@ -8,8 +8,8 @@ import os
 import shutil
 import subprocess
 import sysconfig
-from collections.abc import Mapping
-from contextlib import ExitStack
+from collections.abc import Generator, Mapping
+from contextlib import ExitStack, contextmanager
 from pathlib import Path
 
 from tests.rigs import places, timeouts
@@ -66,7 +66,8 @@ class Host:
     """One simulated host. `on` boots it, and `off` cuts its power. Its disk survives a power
     cut."""
 
-    def __init__(self, place: net.Host, disk: Path, debian: Debian) -> None:
+    def __init__(self, network: net.Net, place: net.Host, disk: Path, debian: Debian) -> None:
+        self._network = network
         self.debian = debian
         self._usr = str(debian.root / "usr")
         self.name, self.address = place.name, place.address
@@ -124,6 +125,21 @@ class Host:
         gone = f"no control group is left of {self.name}"
         until(gone, lambda: _remove_cgroup(self._cgroup))
         net.run(*self.place.prefix, "nft", "flush", "ruleset")
+
+    @contextmanager
+    def paused(self) -> Generator[None]:
+        """Pause the host like a virtual machine: no process runs, and no packet arrives or leaves.
+
+        Unlike in a virtual machine, the kernel's timers go on, so its own TCP backs off too.
+        """
+        freeze, events = self._cgroup / "cgroup.freeze", self._cgroup / "cgroup.events"
+        freeze.write_text("1")
+        try:
+            with self._network.silenced(self.name):
+                until(f"{self.name} is frozen", lambda: "frozen 1" in events.read_text())
+                yield
+        finally:
+            freeze.write_text("0")
 
     def reboot_into(self, debian: Debian) -> None:
         """Stand in for `apt full-upgrade`: a newer release's programs cover the old ones, and those
@@ -232,7 +248,7 @@ class Hosts:
             for name, place in added.items():
                 (base / name).mkdir()
                 make_disk(base / name, name, addresses, self._debian)
-                self.by_name[name] = Host(place, base / name, self._debian)
+                self.by_name[name] = Host(network, place, base / name, self._debian)
                 stack.callback(self.by_name[name].off)
                 self.by_name[name].on()
             net.enter(network.add(CLIENT, self._client))
