@@ -406,8 +406,8 @@ class Checker:
         if term not in self.opened_logs:
             self.opened_logs[term] = (node.disk.log, len(node.disk.log))
             self.opened_at[term] = self.world.now
-            after = max(self.longest_lease, node.settings.lease) + STALE_SLACK
-            for name in self.nodes:
+            for name, other in self.nodes.items():
+                after = max(self.longest_lease, other.settings.lease) + STALE_SLACK
                 self.world.call(after, None, self._deposed, name, term, self._thaws.get(name))
 
     @staticmethod
@@ -426,8 +426,8 @@ class Checker:
         self._thawed_at[node.name] = self.world.now
 
     def _deposed(self, name: str, term: int, thaws: int | None) -> None:
-        """Check, one lease after a new primary began to serve, that this member is no primary of
-        an earlier term (S6). A suspended one must stay suspended until it is killed."""
+        """Check, one of this member's leases after a new primary began to serve, that it is no
+        primary of an earlier term (S6). A suspended one must stay suspended until it is killed."""
         node = self.nodes.get(name)
         if node is None or node.frozen or node.guard is None or thaws != self._thaws.get(name):
             return
