@@ -4,6 +4,7 @@ and still fails over after a crash, and after a lowered timeout."""
 import json
 import re
 import shutil
+import socket
 import time
 import urllib.request
 from collections.abc import Iterator
@@ -37,6 +38,11 @@ PATIENT = Pace(rate=10.0, connect_timeout=60.0, query_timeout=60.0)
 _LONGEST_STALL = re.compile(r'(?m)^pgregent_longest_stall_seconds\{.*member="(\w+)".*\} (\S+)$')
 
 
+def _listens(port: int) -> bool:
+    with socket.socket() as probe:
+        return probe.connect_ex(("127.0.0.1", port)) == 0
+
+
 class Adopted(ConfiguredCluster):
     def adopt_from_patroni(self) -> None:
         self.start_patroni("b1")
@@ -68,6 +74,7 @@ class Adopted(ConfiguredCluster):
             for command in (haproxy, [*COMMAND, "haproxy", "watch", *words]):
                 self._started.append(preloaded.start(command, clean_environment(), file, cwd=place))
         until(f"the watcher on {host} knows the primary", lambda: "primary is" in log.read_text())
+        until(f"HAProxy on {host} listens", partial(_listens, ports[0]))
         return self._conninfo(ports[0])
 
     def wait_ready(self, timeout: float) -> str:

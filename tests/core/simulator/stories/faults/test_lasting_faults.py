@@ -114,8 +114,7 @@ def test_agents_connected_only_through_the_dcs_elect_a_primary() -> None:
 
 @pytest.mark.parametrize("seed", range(1, 9))
 def test_an_ineligible_standby_does_not_block_the_election(seed: int) -> None:
-    """n2 is tagged nofailover, and in some of these ahead of n3 when n1's host is lost: n3 gets the
-    rest from n2."""
+    """n2 is tagged nofailover, and ahead of n3 when n1's host is lost: n3 gets the rest from n2."""
     story = Story(seed=seed)
     story["n2"].settings = replace(story["n2"].settings, nofailover=True)
     story["n2"].kill_agent()
@@ -123,6 +122,8 @@ def test_an_ineligible_standby_does_not_block_the_election(seed: int) -> None:
     story.well()
     story.cluster.pace = 0.01
     story.run(0.5)
+    story.block("sql", "n1", "n3")
+    story.acknowledges("n1")
     story["n1"].kill()
     story.cluster.pace = 1.0
     any_member_serves(story, "n3", within=5.0)
