@@ -215,6 +215,7 @@ def test_the_stanza_of_another_cluster_is_not_changed(cluster: WithBackups) -> N
         other.start()
         until("the cluster is created", lambda: other.status("other").get("serving"))
         assert "--original-is-gone" in other.run("backup", "run", "--type=full", code=2)
+        assert "--original-is-gone" in other.run("backup", "list")
     assert cluster.repository("repo-ls", "--recurse", "--output=json", "backup") == before
 
 

@@ -61,7 +61,13 @@ def list_backups(target: Target, form: str) -> None:
         say(f"Timeline {span.timeline} can be restored from {span.start} to {end}.")
         if span.gap:
             say(f"After that, the archive has a gap: it lacks {span.gap}.")
-    if not found.restorable:
+    if found.backups and all(backup.system_id != found.system_id for backup in found.backups):
+        say(
+            "These backups are of another cluster or major version. To replace a lost cluster "
+            "with them, run `pgregent restore --original-is-gone`. After a major upgrade, take a "
+            "new one with `pgregent backup run`."
+        )
+    elif not found.restorable:
         say("Nothing can be restored: take a backup with `pgregent backup run`.")
     elif all(backup.unusable for backup in found.backups):
         say("No backup is usable for a restore up to now: take one with `pgregent backup run`.")

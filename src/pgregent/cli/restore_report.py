@@ -36,6 +36,8 @@ def print_plan(
         if plan.last_archived_commit:
             click.echo(f"The last archived commit is from {plan.last_archived_commit}")
         later = "later commits, also those made during the restore,"
+        if original_is_gone:
+            later = "the original's unarchived commits are lost, and this cluster's own commits"
     notes = [
         f"{later} are only in the data that each member sets aside",
         "each member needs room for both its old and its new data",

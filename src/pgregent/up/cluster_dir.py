@@ -226,7 +226,8 @@ def open_cluster(path: Path) -> ClusterDir:
     except FileNotFoundError:
         what = "has no cluster.json" if path.exists() else "does not exist"
         raise Refused(
-            f"{path} {what}: select a cluster with -d, or create one with `pgregent up {path}`",
+            f"{path} {what}: select a cluster with -d or a member's file with -c, or create a "
+            f"local cluster with `pgregent up {path}`",
             "no_cluster",
         ) from None
     except (OSError, UnicodeDecodeError) as error:

@@ -96,7 +96,8 @@ def replace_data(state: State, register: Register, how: Rejoin, because: str) ->
         return
     state.operations.reinit = None
     state.rejoining.clone_failure = ""
-    state.why = cause + f"; {cause.code} from {donor.name}"
+    origin = f"a backup or {donor.name}" if state.rejoining.is_repairing else donor.name
+    state.why = cause + f"; {cause.code} from {origin}"
     state.announce("rejoin", state.why, how=how.value)
 
 

@@ -3,6 +3,7 @@ responds."""
 
 import os
 import signal
+from typing import Any
 
 import psycopg
 import pytest
@@ -11,8 +12,9 @@ from pgregent.adapters.postgres import conf_format
 from pgregent.adapters.postgres.conf.auto_conf import read_owned_settings
 from pgregent.adapters.postgres.monitor import checksums, safety_settings
 from pgregent.adapters.postgres.server import LocalServer
-from pgregent.core.types.observation import PgState
+from pgregent.core.types.observation import PgState, Problem
 from pgregent.core.types.problem_kinds import CHECKSUM_FAILURE, DURABILITY_REDUCED, MEMBER_UNFIT
+from pgregent.periodic.runner import Runner
 from tests.adapters.postgres.health.test_liveness import primary, soon
 from tests.rigs.chaos.disks import Disk
 from tests.rigs.chaos.net import run as run_program
@@ -150,3 +152,17 @@ async def test_a_failed_checksum_is_reported_until_the_count_is_reset(
     await reports(server, CHECKSUM_FAILURE, "checksums")
     await run(server, "SELECT pg_stat_reset()")
     await reports(server, CHECKSUM_FAILURE, "")
+
+
+def test_a_checksum_failure_is_checked_again_soon_after_a_restart(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    monkeypatch.setattr(checksums, "RECHECK_AFTER", 0.0)
+    unused: Any = None
+    monitor = checksums.ChecksumMonitor(unused, runner := Runner())
+    (work,) = runner.work
+    monitor.cancel()
+    assert not work.is_due()
+    monitor.problems = (Problem(kind=CHECKSUM_FAILURE, text=""),)
+    monitor.cancel()
+    assert work.is_due()

@@ -11,6 +11,7 @@ from pgregent.periodic.runner import Runner
 from pgregent.periodic.work import Plan
 
 CHECK_EVERY = 15.0
+RECHECK_AFTER = 0.5
 TIMEOUT = 2.0
 
 # The view pg_stat_database would compute all its columns for each database.
@@ -18,9 +19,7 @@ _HAS_FAILURES: LiteralString = """
 SELECT coalesce(sum(pg_stat_get_db_checksum_failures(oid)), 0) > 0
 FROM (SELECT oid FROM pg_database UNION ALL SELECT 0) databases
 """
-_PROBLEM = Problem(
-    kind=CHECKSUM_FAILURE, text="pages have failed their checksums: see `pgregent doctor`"
-)
+_PROBLEM = Problem(kind=CHECKSUM_FAILURE, text="pages have failed their checksums")
 
 
 class ChecksumMonitor:
@@ -41,8 +40,11 @@ class ChecksumMonitor:
             self.cancel()
 
     def cancel(self) -> None:
-        """Cancel the check, because the server or the agent stops."""
+        """Cancel the check, because the server or the agent stops. After a repair, the next check
+        comes soon, so that the operator is not told to repair the member again."""
         self._work.cancel()
+        if self.problems:
+            self._work.make_due(after=RECHECK_AFTER)
 
     async def _check(self) -> None:
         async with self._observer.connection() as conn:
