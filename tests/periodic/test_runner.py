@@ -155,3 +155,17 @@ async def test_the_end_waits_for_the_clean_up_of_cancelled_turns(runner: Runner)
     await runner.end()
     assert steps == ["began", "callback", "cleaned up"]
     await Runner().end()
+
+
+async def test_the_end_of_the_agent_is_no_failure_of_its_work() -> None:
+    runner = Runner()
+    began = asyncio.Event()
+
+    async def turn() -> None:
+        began.set()
+        await asyncio.Event().wait()
+
+    work = runner.repeat(Plan(name="sweeping"), turn)
+    await began.wait()
+    await runner.end()
+    assert not work.has_failed and not runner.problems

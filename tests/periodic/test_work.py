@@ -221,3 +221,39 @@ async def test_each_round_of_a_loop_has_a_result(subject: Subject) -> None:
 
     await work.run(loop)
     assert seen == [("failing", 3, 0), ("failing", 3, 1), ("waiting", 0, 0), ("running", 0, 0)]
+
+
+async def test_work_that_is_not_retried_is_not_reported_as_if_it_were(subject: Subject) -> None:
+    subject.outcome = Refused("no room")
+    for is_retried in (True, False):
+        subject.plan(is_retried=is_retried, report_after=0.0)
+        assert await subject.has_turn()
+    assert len(set(subject.reports)) == 2
+
+
+async def test_the_log_tells_work_that_is_retried_from_other_work(
+    subject: Subject, caplog: pytest.LogCaptureFixture
+) -> None:
+    caplog.set_level(logging.INFO, "pgregent")
+    subject.outcome = Refused("no room")
+    for is_retried in (True, False):
+        subject.plan(is_retried=is_retried)
+        assert await subject.has_turn()
+    assert len(set(caplog.messages)) == 2
+
+
+@pytest.mark.parametrize("had_turn", [False, True])
+async def test_a_run_during_the_pause_returns_without_a_turn(
+    subject: Subject, had_turn: bool
+) -> None:
+    work = subject.plan()
+    if had_turn:
+        work.start(subject.turn)
+        assert work.task is not None
+        subject.outcome = asyncio.Event()
+        await asyncio.sleep(0)
+        work.task.cancel()
+        await asyncio.sleep(0)
+    work.note_result(Refused("no room"))
+    await work.run(subject.turn)
+    assert subject.turns == int(had_turn)
