@@ -169,3 +169,18 @@ async def test_the_end_of_the_agent_is_no_failure_of_its_work() -> None:
     await began.wait()
     await runner.end()
     assert not work.has_failed and not runner.problems
+
+
+async def test_a_wait_that_fails_is_no_bug_and_no_busy_loop(runner: Runner) -> None:
+    turns: list[None] = []
+
+    async def turn() -> None:
+        turns.append(None)
+
+    async def wait() -> None:
+        raise Refused("no room")
+
+    work = runner.repeat(Plan(name="sweeping", backoff=NO_PAUSES), turn, wait)
+    for _ in range(50):
+        await asyncio.sleep(0)
+    assert len(turns) == 1 and work.status.error == "no room" and not runner.problems

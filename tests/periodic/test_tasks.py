@@ -82,3 +82,36 @@ async def test_a_failing_clean_up_does_not_restart_a_cancelled_task(runner: Runn
     with pytest.raises(KeyError):
         await task
     assert not runner.problems
+
+
+async def test_a_lasting_task_that_keeps_failing_is_no_busy_loop(runner: Runner) -> None:
+    starts: list[None] = []
+
+    async def work() -> None:
+        starts.append(None)
+        await fail()
+
+    task = tasks.start_lasting_task("sweeping", work)
+    for _ in range(50):
+        await asyncio.sleep(0)
+    task.cancel()
+    assert len(starts) == 1
+
+
+async def test_another_failure_prolongs_the_finding(
+    runner: Runner, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    for seconds in (0.0, 3600.0):
+        monkeypatch.setattr(runner_module, "FAILED_TASK_S", seconds)
+        tasks.report_failure("sweeping", KeyError())
+    for _ in range(5):
+        await asyncio.sleep(0)
+    assert len(runner.problems) == 1
+
+
+async def test_a_task_that_has_ended_is_not_reported_as_hanging(runner: Runner) -> None:
+    await tasks.start_task("sweeping", asyncio.sleep(0), hangs_after=0.05)
+    later = tasks.start_task("dusting", hang(), hangs_after=0.05)
+    await eventually("the other one is reported", lambda: "dusting" in findings(runner))
+    later.cancel()
+    assert len(runner.problems) == 1

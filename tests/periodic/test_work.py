@@ -226,7 +226,7 @@ async def test_each_round_of_a_loop_has_a_result(subject: Subject) -> None:
 async def test_work_that_is_not_retried_is_not_reported_as_if_it_were(subject: Subject) -> None:
     subject.outcome = Refused("no room")
     for is_retried in (True, False):
-        subject.plan(is_retried=is_retried, report_after=0.0)
+        subject.plan(is_retried=is_retried, report_after=0.0, backoff=work_module.NO_PAUSES)
         assert await subject.has_turn()
     assert len(set(subject.reports)) == 2
 
@@ -257,3 +257,15 @@ async def test_a_run_during_the_pause_returns_without_a_turn(
     work.note_result(Refused("no room"))
     await work.run(subject.turn)
     assert subject.turns == int(had_turn)
+
+
+@pytest.mark.parametrize(("is_retried", "lines"), [(True, 1), (False, 2)])
+async def test_only_a_single_tasks_failure_is_logged_again_after_its_finding_has_ended(
+    subject: Subject, caplog: pytest.LogCaptureFixture, is_retried: bool, lines: int
+) -> None:
+    caplog.set_level(logging.INFO, "pgregent")
+    work = subject.plan(is_retried=is_retried)
+    for _ in range(2):
+        work.note_result(Refused("no room"))
+        work.cancel()
+    assert len(caplog.messages) == lines
