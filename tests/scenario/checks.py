@@ -121,6 +121,9 @@ class Checks:
         def is_silent() -> bool:
             for cluster in self._system.clusters:
                 unexpected[cluster.scope] = findings.warnings(cluster) - self._deserved_warnings()
+                if self._system.by_archive and cluster is not self._system.active:
+                    # A standby cluster can copy logical slots only from a host.
+                    unexpected[cluster.scope].discard("slot_missing")
             return not any(unexpected.values())
 
         try:
