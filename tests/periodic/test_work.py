@@ -269,3 +269,30 @@ async def test_only_a_single_tasks_failure_is_logged_again_after_its_finding_has
         work.note_result(Refused("no room"))
         work.cancel()
     assert len(caplog.messages) == lines
+
+
+async def test_a_failing_clean_up_does_not_keep_a_cancelled_loop_going(subject: Subject) -> None:
+    work = subject.plan()
+    rounds: list[int] = []
+
+    async def loop() -> None:
+        for number in range(2):
+            rounds.append(number)
+            with work.attempt():
+                try:
+                    await asyncio.Event().wait()
+                finally:
+                    raise Refused("the clean-up has failed")
+
+    work.start(loop)
+    task = work.task
+    await asyncio.sleep(0)
+    work.cancel()
+    await asyncio.sleep(0)
+    assert task is not None and task.done() and rounds == [0] and not work.has_failed
+
+
+async def test_work_that_is_not_retried_has_no_pause_after_a_failure(subject: Subject) -> None:
+    subject.plan(is_retried=False)
+    subject.outcome = Refused("no room")
+    assert await subject.has_turn() and await subject.has_turn()

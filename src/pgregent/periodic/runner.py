@@ -109,7 +109,7 @@ async def _repeat(work: Work, turn: Turn, wait: Turn | None) -> None:
         except (Exception, asyncio.CancelledError) as error:
             if _is_cancelled():
                 raise
-            work.note_result(error if isinstance(error, Exception) else Bug("a turn was cancelled"))
+            work.note_result(error)
             await asyncio.sleep(work.pause_left or USUAL_PAUSES.first)
 
 

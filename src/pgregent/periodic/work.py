@@ -179,7 +179,7 @@ class Work:
             self._ended = now(), now() - began
             self.note_result(failure)
 
-    def note_result(self, error: Exception | None) -> None:
+    def note_result(self, error: BaseException | None) -> None:
         """Record a failure, or with None a success."""
         if error is None:
             if self._is_reported:
@@ -198,12 +198,12 @@ class Work:
             self._attempts.note_failure(text)
             self._log_failure(error)
 
-    def _is_excused(self, error: Exception) -> bool:
+    def _is_excused(self, error: BaseException) -> bool:
         if isinstance(error, Unavailable):
             return self.plan.is_excused()
         return isinstance(error, ReportedElsewhere)
 
-    def _log_failure(self, error: Exception) -> None:
+    def _log_failure(self, error: BaseException) -> None:
         """The same failure is logged once, and once more when it is reported."""
         level = logging.WARNING if self._is_reported else logging.INFO
         level = logging.ERROR if self._has_bug else level
