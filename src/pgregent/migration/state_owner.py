@@ -14,8 +14,9 @@ from pgregent.utilities.atomic_files import file_errors, fsync_dir
 def give_to_owner_of(data_dir: Path, state_dir: Path) -> None:
     """Give a state directory that root has just created to the data directory's owner. That grants
     nothing to a user who could replace the directory anyway. If only root could, the directory
-    stays root's, because an agent that runs as root trusts it. Raises Refused."""
-    if os.geteuid() != 0:
+    stays root's, because an agent that runs as root trusts it. So does that of a member without a
+    data directory. Raises Refused."""
+    if os.geteuid() != 0 or not os.path.exists(data_dir):
         return
     with file_errors(f"could not change the owner of {state_dir}"):
         owner, parent = data_dir.stat(), state_dir.parent.stat()
