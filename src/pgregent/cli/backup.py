@@ -61,11 +61,12 @@ def list_backups(target: Target, form: str) -> None:
         say(f"Timeline {span.timeline} can be restored from {span.start} to {end}.")
         if span.gap:
             say(f"After that, the archive has a gap: it lacks {span.gap}.")
-    if found.backups and all(backup.system_id != found.system_id for backup in found.backups):
+    systems = {backup.system_id for backup in found.backups}
+    if systems and found.system_id and found.system_id not in systems:
         say(
-            "These backups are of another cluster or major version. To replace a lost cluster "
-            "with them, run `pgregent restore --original-is-gone`. After a major upgrade, take a "
-            "new one with `pgregent backup run`."
+            "These backups are of another cluster or major version. After a major upgrade, take a "
+            "new one with `pgregent backup run`. Only if their cluster is permanently lost, and "
+            "this one is to replace it, run `pgregent restore --original-is-gone`."
         )
     elif not found.restorable:
         say("Nothing can be restored: take a backup with `pgregent backup run`.")

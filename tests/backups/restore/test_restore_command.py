@@ -247,15 +247,15 @@ async def test_failed_archiving_is_reported_before_the_cut_over_and_an_error_aft
     assert ("the cause" in capsys.readouterr().out) == is_reported
 
 
-@pytest.mark.parametrize(("is_gone", "attempts"), [(False, 2), (True, 1)])
-async def test_a_cluster_that_replaces_a_lost_one_waits_only_once_for_its_archive(
-    agents: Agents, is_gone: bool, attempts: int
+@pytest.mark.parametrize("is_gone", [False, True])
+async def test_one_failure_to_archive_does_not_prevent_the_next_attempt(
+    agents: Agents, is_gone: bool
 ) -> None:
     agents["n1"].outcomes["archive"] = ArchiveOutcome(failure="the cause", code="")
     restore = await asyncio.to_thread(command, agents, original_is_gone=is_gone)
     for _ in range(2):
         await asyncio.to_thread(restore.archive_old_wal)
-    assert len(agents.jobs("archive")) == attempts
+    assert len(agents.jobs("archive")) == 2
 
 
 @pytest.mark.parametrize(

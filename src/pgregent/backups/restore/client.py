@@ -117,7 +117,6 @@ class Restore:
     ) -> None:
         self._request = request
         self._original_is_gone = original_is_gone
-        self._cannot_archive_yet = False
         self._agents: dict[str, MemberState] = {}
         self._target = target
         self._steps = Steps()
@@ -208,21 +207,15 @@ class Restore:
         return archive_failure(outcome.failure, code=outcome.code)
 
     def archive_old_wal(self, *, checkpoint: bool = False) -> None:
-        """A cluster that is to replace a lost one usually cannot archive yet, so that is tried
-        only once."""
         statuses = poll_agents(self._target)
         primary = statuses.by_node.get(statuses.primary or "")
-        if primary is None or not primary["serving"] or self._cannot_archive_yet:
+        if primary is None or not primary["serving"]:
             return
         name = primary["name"]
         why = self.archive(name, checkpoint=checkpoint, before=True)
-        if not why or code_of(why) == "archiving_off":
-            return
-        if self._original_is_gone:
-            self._cannot_archive_yet = True
-            self._steps.show(f"the data that {name} has now is not archived, as is usual: {why}")
-        else:
-            self._steps.show(f"the archive lacks the newest WAL of {name}: {why}")
+        if why and code_of(why) != "archiving_off":
+            whose = ", which is not the lost cluster's WAL" if self._original_is_gone else ""
+            self._steps.show(f"the archive lacks the newest WAL of {name}{whose}: {why}")
 
     def prepare(self, name: str) -> PreparedData:
         for other in self._members:

@@ -14,12 +14,12 @@ from pgregent.core.types.register import Register
 
 
 def note_withheld_failover(state: State, role: Standby, register: Register) -> None:
-    """Announce once for each failure of the primary that the pause prevents a failover."""
+    """Announce once for each failure of the primary that this standby would ask for a failover."""
     if wants_probe(state, register):
         probe(state, register.primary.name)
     cause = _cause_of_failover(state, register)
     if cause and not role.withholds_failover:
-        state.announce("withheld", f"only the pause prevents a failover: {cause}")
+        state.announce("withheld", f"asking for no failover, because of the pause: {cause}")
     role.withholds_failover = bool(cause)
 
 
