@@ -6,8 +6,9 @@ from pgregent.core.primary import serving
 from pgregent.core.state import State
 from pgregent.core.types.register import SyncSet
 
-NO_BARRIER_SEED = 98
-"""The theme "crashes" last found `no_barrier` with this seed, so a search begins here."""
+NO_BARRIER_SEED = 262
+"""The theme "crashes" last found `no_barrier` with this seed, so a search begins here. Any
+change of the core can move it, and only about one seed in 150 finds the bug."""
 
 
 def no_barrier(patch: pytest.MonkeyPatch) -> None:

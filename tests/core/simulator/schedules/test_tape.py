@@ -58,7 +58,7 @@ def test_a_recorded_tape_plays_the_same(seed: int, tmp_path: Path) -> None:
 def test_the_tape_of_a_bug_fails_only_with_that_bug(monkeypatch: pytest.MonkeyPatch) -> None:
     with monkeypatch.context() as patch:
         injected_bug.no_barrier(patch)
-        seeds = (injected_bug.NO_BARRIER_SEED, *range(1, 200))
+        seeds = range(injected_bug.NO_BARRIER_SEED, injected_bug.NO_BARRIER_SEED + 1000)
         found = next(o for o in (play(s, "crashes") for s in seeds) if o.problem.startswith("S"))
         assert replay(found.tape).problem == found.problem
     assert not replay(found.tape).problem
