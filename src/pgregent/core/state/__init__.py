@@ -65,6 +65,10 @@ class State:
     heartbeats: Heartbeats = field(default_factory=Heartbeats)
     dcs: DcsView = field(default_factory=DcsView)
     peers: dict[str, Peer] = field(default_factory=dict[str, Peer])
+    """The other members, by name. This member is never among them."""
+    namesake: Peer = field(default_factory=Peer)
+    """What `peer` returns for this member's own name. The register can name it as the primary while
+    it does not act as one, as during a restore or after the loss of its data."""
     network: Network = field(default_factory=Network)
     wal: WalMarks = field(default_factory=WalMarks)
     poolers: Poolers = field(default_factory=Poolers)
@@ -267,6 +271,8 @@ class State:
     def peer(self, name: str) -> Peer:
         """What is known about the member `name`. An empty entry is created for an unknown
         member."""
+        if name == self.me.name:
+            return self.namesake
         found = self.peers.get(name)
         if found is None:
             found = self.peers[name] = Peer()

@@ -68,6 +68,15 @@ def test_a_restore_its_undo_and_a_failover(name: str, other: str, settings: dict
     assert writes <= story.cluster.primary.disk.writes()
 
 
+@pytest.mark.parametrize("nodes", [1, 3])
+def test_the_restored_member_does_not_become_its_own_peer(nodes: int) -> None:
+    """Otherwise a single member waits for a standby to test its backups, and any primary waits
+    for itself before it analyzes tables."""
+    story = Story(nodes)
+    ends_on(story, restore(story, "n1"))
+    assert state(story, "n1").peers.keys() == story.cluster.nodes.keys() - {"n1"}
+
+
 @pytest.mark.parametrize("settings", MODES)
 @pytest.mark.parametrize("other", ["", "42"])
 def test_an_unreachable_primary_is_fenced_and_cloned_on_its_return(
