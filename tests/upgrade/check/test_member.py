@@ -1,5 +1,6 @@
 """Tests one member's whole check on real servers without agents."""
 
+import tempfile
 from collections.abc import Iterator
 from dataclasses import replace
 from pathlib import Path
@@ -141,12 +142,14 @@ async def test_a_minor_update_tries_the_plugins_of_existing_slots(
 ) -> None:
     other = primary.bin_dir
     library = next(primary.bin_dir.parent.glob("lib/**/test_decoding.so"))
-    (plugin := primary.root / "plugin.so").write_bytes(library.read_bytes())
-    run(primary, "SELECT pg_create_physical_replication_slot('site')")
-    run(primary, f"SELECT pg_create_logical_replication_slot('feed', '{plugin}')")
     config = config_of(primary)
-    assert not (await checked(config, other)).blockers
-    plugin.unlink()
+    # PostgreSQL cuts a plugin's path after 63 bytes, and the tests' directories can be longer.
+    with tempfile.NamedTemporaryFile(dir="/tmp", suffix=".so") as file:
+        (plugin := Path(file.name)).write_bytes(library.read_bytes())
+        plugin.chmod(0o644)
+        run(primary, "SELECT pg_create_physical_replication_slot('site')")
+        run(primary, f"SELECT pg_create_logical_replication_slot('feed', '{plugin}')")
+        assert not (await checked(config, other)).blockers
     assert_names((await checked(config, other)).blockers, "slots feed could")
 
 
