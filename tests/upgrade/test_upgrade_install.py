@@ -32,7 +32,7 @@ async def test_the_data_directory_of_a_running_server_is_not_replaced(bin_dir: P
         directories.complete(config)
 
         with pytest.raises(Unavailable):
-            await Upgrader(server, fetch=None).install(upgrade, keep=True)
+            await Upgrader(server, fetch=None).install(upgrade, keep=True, is_optional=False)
 
         assert (config.data_dir / "global/pg_control").exists()
         assert not directories.old_dir(config).exists()
