@@ -179,6 +179,9 @@ class Bare:
 
     def _check_upgrade(self) -> Figures:
         """Time pg_upgrade's own check, and a rehearsal on a copy of the schema."""
+        # The embedded programs lack this extension. pgregent's upgrade would drop it too.
+        drop = "DROP EXTENSION IF EXISTS pg_buffercache"
+        self._run("psql", "-Xq", "-d", self._local(self._primary.port), "-c", drop)
         self._settle()
         old = self._work_dir / "old"
         new = self._work_dir / "new"
