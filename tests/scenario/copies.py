@@ -8,6 +8,7 @@ from typing import Any
 
 import psycopg
 
+from tests.rigs.cluster.clone_journal import CloneJournal
 from tests.rigs.cluster.command import COMMAND
 from tests.scenario.backups import PgBackRest
 from tests.scenario.consumers import TABLE
@@ -46,7 +47,7 @@ def _archived_rows(system: System) -> tuple[set[int], str, int]:
 def staging(system: System) -> None:
     """Restore a third cluster from the backups, check its rows, and write to it."""
     rows, _, _ = _archived_rows(system)
-    cluster = _Staging(["s1"], system.machine, system.backups, system.active.store)
+    cluster = _Staging(["s1"], system.machine, system.backups, system.active.store, CloneJournal())
     cluster.scope = f"staging-{time.time_ns()}"
     with cluster:
         cluster.start().wait_passing("/primary", timeout=WITHIN_S)
