@@ -62,10 +62,6 @@ def checked_writes(demo: Demo) -> Generator[Applications]:
 
 
 def fail_over(demo: Demo) -> None:
-    """Crash the primary's PostgreSQL, and wait for a standby to take over. The old primary's agent
-    is stopped meanwhile: on a busy machine, its server can recover sooner than a standby votes,
-    and then rightly wins the election."""
     old = demo.primary()
-    old.sh(f"kill -9 {postmaster(old)}; systemctl stop pgregent")
+    old.sh(f"kill -9 {postmaster(old)}")
     demo.wait_another_primary(old)
-    old.sh("systemctl start pgregent")
