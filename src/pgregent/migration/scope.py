@@ -12,7 +12,7 @@ from pgregent.adapters.postgres.server_config import ServerConfig
 from pgregent.agent.dynamic_config import DynamicConfig
 from pgregent.agent.open_dcs import keys
 from pgregent.agent.patroni_keys.reader import Entries
-from pgregent.agent.settings import build_server_config, load_custom_conf, make_dir
+from pgregent.agent.settings import build_server_config, load_custom_conf
 from pgregent.agent.state_file import StateFile
 from pgregent.client.target import opened_dcs
 from pgregent.config.dynamic import Dcs as Dynamic
@@ -85,8 +85,7 @@ class Scope:
         owner gets the files that this command writes there. Raises Refused."""
         if not self.locked:
             if not self.state_dir.is_dir():
-                make_dir(self.state_dir)
-                state_owner.give_to_owner_of(self.data_dir, self.state_dir)
+                state_owner.make_state_dir(self.state_dir, self.data_dir)
             self.locks.callback(hold_lock(self.state_dir / "agent.lock").release)
             self.locks.callback(state_owner.hand_over_files, self.state_dir)
             self.locked = True

@@ -5,21 +5,27 @@ The agent usually runs as the data directory's owner, and could not open root's 
 
 import os
 import stat
+from contextlib import suppress
 from pathlib import Path
 
+from pgregent.agent.settings import make_dir
 from pgregent.client.output import say
 from pgregent.utilities.atomic_files import file_errors, fsync_dir
 
 
-def give_to_owner_of(data_dir: Path, state_dir: Path) -> None:
-    """Give a state directory that root has just created to the data directory's owner. That grants
-    nothing to a user who could replace the directory anyway. If only root could, the directory
-    stays root's, because an agent that runs as root trusts it. So does that of a member without a
-    data directory. Raises Refused."""
-    if os.geteuid() != 0 or not os.path.exists(data_dir):
+def make_state_dir(state_dir: Path, data_dir: Path) -> None:
+    """Create the state directory. Root gives it to the data directory's owner, which grants nothing
+    to a user who could replace the directory anyway. If only root could, the directory stays
+    root's, because an agent that runs as root trusts it. So does that of a member without a data
+    directory. Raises Refused."""
+    owner = None
+    with file_errors(f"could not read the owner of {data_dir}"), suppress(FileNotFoundError):
+        owner = data_dir.stat()
+    make_dir(state_dir)
+    if os.geteuid() != 0 or owner is None:
         return
     with file_errors(f"could not change the owner of {state_dir}"):
-        owner, parent = data_dir.stat(), state_dir.parent.stat()
+        parent = state_dir.parent.stat()
         if parent.st_uid == 0 and not parent.st_mode & (stat.S_IWGRP | stat.S_IWOTH):
             say(
                 f"warning: only root can write to {state_dir.parent}, so {state_dir.name} belongs "
