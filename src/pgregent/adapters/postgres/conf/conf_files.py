@@ -184,8 +184,8 @@ def strip_auto_conf(config: ServerConfig, *also: str, state_dir: Path | None = N
     if stripped:
         names = ", ".join(dict.fromkeys(name for name, _ in stripped))
         log.warning(
-            "ALTER SYSTEM cannot set %s under pgregent: moved the lines from %s to %s; set "
-            "cluster-wide parameters with `pgregent edit-config --pg`",
+            "pgregent manages %s, which %s would override: moved the lines to %s; if they came "
+            "from ALTER SYSTEM, use `pgregent edit-config --pg` instead",
             names,
             conf_format.AUTO_CONF,
             backup,
