@@ -12,6 +12,7 @@ from pgregent.core.timing import (
     GUARD_TIME,
     MIN_SHORT_LEASE,
     STEP_TIMEOUT,
+    TAKEOVER_S,
     asynchronous_lease,
     give_up_fault_after,
     replaced_after,
@@ -22,8 +23,6 @@ from pgregent.core.timing import (
 )
 from pgregent.ports.postgres import DISK_PROBE_EVERY, PROBE_TIMEOUT
 
-TAKEOVER_S = 0.5
-"""A typical value, not a limit: see TAKEOVER."""
 SYNC_SET_CHANGE_S = 0.5
 """Typical time to change synchronous_standby_names: two register updates, a reload, a commit."""
 

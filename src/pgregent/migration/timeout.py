@@ -10,12 +10,12 @@ import shlex
 from collections.abc import Iterator
 from dataclasses import dataclass
 
-from pgregent.config.downtime import TAKEOVER_S, longer_hold_warnings
+from pgregent.config.downtime import longer_hold_warnings
 from pgregent.config.dynamic import Dcs as Dynamic
 from pgregent.config.schema import AgentConfig
 from pgregent.config.timers import default_silence_timeout, member_timing
 from pgregent.core.errors import Refused
-from pgregent.core.timing import replaced_after, suspect_primary_after
+from pgregent.core.timing import TAKEOVER_S, replaced_after, suspect_primary_after
 
 _EXAMPLE_S = 6
 """The timeout that the advice proposes. It rides out the live migration of a cloud's host."""

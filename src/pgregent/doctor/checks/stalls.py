@@ -4,6 +4,7 @@ from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass
 
 from pgregent.core.reports.finding_kinds import NOTE, WARNING
+from pgregent.core.timing import TAKEOVER_S
 from pgregent.doctor.facts import Cluster, Facts
 from pgregent.doctor.findings import Finding, finding, format_duration
 from pgregent.stalls.decisions.absences import has_caused_failover
@@ -14,8 +15,6 @@ from pgregent.stalls.decisions.record import BUCKETS, FROZEN, ISOLATED, Stall
 
 WARN_FOR = 3600.0
 """For so many seconds a near miss is a warning, which raises an alert. Then it is a note."""
-ELECTION_TIME = 0.3
-"""What a lost host usually costs in addition to the timeout."""
 _HOW = {FROZEN: "was frozen", ISOLATED: "was cut off"}
 
 
@@ -89,8 +88,8 @@ def check_timeout(cluster: Cluster) -> Iterator[Finding]:
     else:
         text += f"a timeout of {advised} s would have caused no failover"
     text += (
-        f"; a lost host now costs {timeout + ELECTION_TIME:.1f} s without writes, and would cost "
-        f"{advised + ELECTION_TIME:.1f} s with a timeout of {advised} s. Rare maintenance, such as "
+        f"; a lost host now costs {timeout + TAKEOVER_S:.1f} s without writes, and would cost "
+        f"{advised + TAKEOVER_S:.1f} s with a timeout of {advised} s. Rare maintenance, such as "
         "a live migration, may be missing from the record"
     )
     if basis.facts.failover_loses_commits:
