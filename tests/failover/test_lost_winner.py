@@ -21,6 +21,7 @@ def test_the_third_member_takes_over(bin_dir: Path, how: str) -> None:
         cluster.postgresql = {"pre_promote": f"sh -c 'touch {elected}; exec tail -f {elected}'"}
         cluster.start("n2").wait_healthy()
         cluster.postgresql = {}
+        until("a standby would take over", lambda: cluster.can_fail_over("n1"))
         cluster.sql("n1", "CREATE TABLE t AS SELECT generate_series(1, 1000)")
         for name in names:
             cluster.wait_sql(name, ROWS, [(1000,)])
