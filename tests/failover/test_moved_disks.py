@@ -13,6 +13,7 @@ from tests.failover.test_missing_disks import (
     add_rows,
     assert_waits,
     start_with_tablespace,
+    wait_recorded,
     wait_rows,
 )
 from tests.rigs.cluster.disks import DiskCluster
@@ -26,6 +27,7 @@ pytestmark = pytest.mark.needs("namespaces")
 def cluster(bin_dir: Path) -> Iterator[DiskCluster]:
     with DiskCluster(bin_dir) as cluster:
         start_with_tablespace(cluster)
+        wait_recorded(cluster, has_data=True)
         yield cluster
 
 
