@@ -59,6 +59,7 @@ def test_writers_record_a_crash_and_what_followed(plain: PlainCluster) -> None:
         until("writes", busy(writers, 0.0))
         fault = time.monotonic()
         server.kill()
+        until("a writer is refused", lambda: any(a.outcome == "fail" for a in writers.history))
         server.start()
         up_again = time.monotonic()
         until("writes go on", busy(writers, up_again))
@@ -68,7 +69,6 @@ def test_writers_record_a_crash_and_what_followed(plain: PlainCluster) -> None:
     measured = measure_downtime(history, ENTRY, fault, up_again)
     assert measured.gap > 0.05
     assert {a.timeline for a in acknowledged(history)} == {1}
-    assert any(a.outcome == "fail" for a in history), "nobody was refused while it was down"
     lost = lost_or_repeated(history, keys[1:])
     assert lost, "a row that is gone must be seen"
 

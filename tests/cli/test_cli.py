@@ -27,6 +27,7 @@ from pgregent.adapters.postgres.process.installation import REQUIRED
 from tests.rigs.cluster.cluster import Cluster
 from tests.rigs.cluster.command import COMMAND, OBEYING_MODES, Finished, clean_environment, run_cli
 from tests.rigs.cluster.faults import kill_postgres
+from tests.rigs.cluster.nodes import execute
 from tests.rigs.cluster.plain import as_postgres
 from tests.rigs.cluster.processes import (
     belonging_to,
@@ -108,11 +109,9 @@ def test_ready_says_what_a_user_needs(cluster: Cluster) -> None:
     version = [key for key in ready.body if key in ("v", "version", "format")]
     assert version, f"a format version is missing: {ready.body}"
     assert not cluster.foreign_lines()
-    with psycopg.connect(cluster.dsn_ro) as conn:
-        assert conn.execute("SELECT pg_is_in_recovery()").fetchone() == (True,)
-        assert conn.execute("SELECT rolsuper FROM pg_roles WHERE rolname = user").fetchone() == (
-            False,
-        )
+    query = "SELECT pg_is_in_recovery(), rolsuper FROM pg_roles WHERE rolname = user"
+    # The primary serves the readers until the gate has heard of a standby.
+    until("a standby serves readers", lambda: execute(cluster.dsn_ro, query) == [(True, False)])
 
 
 def test_a_second_up_is_refused(cluster: Cluster) -> None:

@@ -152,7 +152,7 @@ def test_the_agent_logs_what_it_undoes(cluster: Cluster) -> None:
 def test_a_change_of_the_mode_is_checked(cluster: Cluster) -> None:
     with edited(cluster, "n2", lambda file: file["pgregent"].update(suspect_after=5, lease=10)):
         found = edit(cluster, "-s", "synchronous_mode=off", "-s", "ttl=300")
-        assert has(found, "n2", "primary_silence_timeout")
+        assert has(found, "n2", "failover_timeout")
         edit(cluster, "-s", "synchronous_mode=quorum")
 
 

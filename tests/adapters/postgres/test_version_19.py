@@ -20,6 +20,10 @@ pytestmark = pytest.mark.postgresql(19)
 
 _STARTUP = b"\0\3\0\0user\0postgres\0\0"
 _LOGIN = struct.pack("!I", len(_STARTUP) + 4) + _STARTUP
+_AGENT_WAITS_ANEW = """
+    SELECT count(*) > 0 OR NOT pg_is_in_recovery() FROM pg_stat_activity
+    WHERE pid <> pg_backend_pid() AND query ~ 'AS timeline' AND query_start > '{}'
+"""
 _CONFLICT_SLOT = "SELECT count(*) FROM pg_replication_slots WHERE slot_name ~ 'conflict'"
 
 
@@ -116,6 +120,11 @@ def test_a_hanging_archive_command_does_not_block_a_promotion(bin_dir: Path) -> 
             pair.kill("n1")
             waits = "SELECT count(*) FROM pg_stat_activity WHERE wait_event = 'ProcSignalBarrier'"
             pair.wait_sql("n2", f"SELECT ({waits}) > 0 OR NOT pg_is_in_recovery()", [(True,)])
+            # The agent suspects the sessions that exist when it first sees the startup process
+            # wait. It looks between two of its own waits for the promotion.
+            for _ in range(2):
+                ((now,),) = pair.sql("n2", "SELECT now()")
+                pair.wait_sql("n2", _AGENT_WAITS_ANEW.format(now), [(True,)])
             # A login that begins now has no signal to handle, however long it takes.
             with socket.create_connection(("127.0.0.1", pair.ports["n2"])) as late:
                 late.sendall(_LOGIN)
