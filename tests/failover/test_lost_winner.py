@@ -9,6 +9,7 @@ from tests.rigs.cluster.configured import ConfiguredCluster
 from tests.rigs.waiting import until
 
 ROWS = "SELECT count(*) FROM t"
+SYNCHRONOUS = "SELECT count(*) FROM pg_stat_replication WHERE sync_state = 'quorum'"
 
 
 @pytest.mark.parametrize("how", ["kill", "stop"])
@@ -21,7 +22,9 @@ def test_the_third_member_takes_over(bin_dir: Path, how: str) -> None:
         cluster.postgresql = {"pre_promote": f"sh -c 'touch {elected}; exec tail -f {elected}'"}
         cluster.start("n2").wait_healthy()
         cluster.postgresql = {}
-        until("a standby would take over", lambda: cluster.can_fail_over("n1"))
+        # A synchronous standby is preferred to one with a higher priority.
+        cluster.wait_sql("n1", SYNCHRONOUS, [(2,)])
+        until("a failover is possible", lambda: cluster.can_fail_over("n1"))
         cluster.sql("n1", "CREATE TABLE t AS SELECT generate_series(1, 1000)")
         for name in names:
             cluster.wait_sql(name, ROWS, [(1000,)])
