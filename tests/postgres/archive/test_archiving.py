@@ -14,9 +14,10 @@ from pgregent.core.errors import Unavailable
 from pgregent.core.types.problem_kinds import ARCHIVE_GAP
 from pgregent.postgres.archive import (
     archive_status,
-    completeness,
+    archiver_progress,
     lookup,
     old_timelines,
+    passes,
     restore_command,
     saved_state,
     standby_slot,
@@ -39,7 +40,7 @@ REFUSING = "test ! -f {0}/%f && cat %p > {0}/%f"
 
 @pytest.fixture(autouse=True)
 def frequent_passes(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(completeness, "PASS_EVERY", 0.1)
+    monkeypatch.setattr(passes, "PASS_EVERY", 0.1)
 
 
 async def kill_with_backlog(trio: RealTrio, command: str, segments: int) -> tuple[Path, list[str]]:
@@ -254,7 +255,7 @@ async def test_a_standby_reports_an_unknown_upstream_archive_status(
 
     async def warns() -> bool:
         await switch_wal(n1)
-        return (await n2.observe()).problems == (completeness.UNKNOWN,)
+        return (await n2.observe()).problems == (passes.UNKNOWN,)
 
     await pg.eventually("the standby warns", warns, every=0.3)
     await n1.stop(immediate=True)
@@ -266,7 +267,7 @@ async def test_a_standby_reports_an_unknown_upstream_archive_status(
 async def test_a_gap_and_a_failing_archive_are_reported(
     trio: RealTrio, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(completeness, "WAKE_PAUSES", Backoff(first=0.2, limit=0.2))
+    monkeypatch.setattr(archiver_progress, "WAKE_PAUSES", Backoff(first=0.2, limit=0.2))
     archive, (gone, kept) = await kill_with_backlog(trio, COPY, 2)
     n2 = member(trio, "n2")
     (n2.config.data_dir / "pg_wal" / gone).unlink()
@@ -281,18 +282,18 @@ async def test_a_gap_and_a_failing_archive_are_reported(
 
         await pg.eventually(f"it reports {expected}", does)
 
-    monkeypatch.setattr(completeness, "FAILING_AFTER", 0.2)
+    monkeypatch.setattr(archiver_progress, "FAILING_AFTER", 0.2)
     (archive / "down").touch()
     await switch_wal(n2)
-    await reports(completeness.FAILING)
+    await reports(archiver_progress.FAILING)
     (archive / "down").unlink()
     await reports()
-    monkeypatch.setattr(completeness, "STALLED_AFTER", 0.5)
+    monkeypatch.setattr(archiver_progress, "STALLED_AFTER", 0.5)
     configure(n2, {"archive_command": "no-such-command %p"})
     await n2.reconfigure(n2.config)
     await switch_wal(n2)
     await switch_wal(n2)
-    await reports(completeness.STALLED)
+    await reports(archiver_progress.STALLED)
 
 
 @pytest.mark.parametrize(

@@ -17,9 +17,11 @@ from pgregent.periodic.work import Plan, Work
 from pgregent.ports.postgres import FOLLOWED, ArchiveIncomplete, Upstream
 from pgregent.postgres.archive import (
     archive_status,
+    archiver_progress,
     backlog,
     completeness,
     flush,
+    passes,
     restore_command,
     saved_state,
     spool,
@@ -47,7 +49,7 @@ COMMAND = HANGING + "; test ! -e {0}/down && cp %p {0}/%f"
 
 @pytest.fixture(autouse=True)
 def frequent_passes(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(completeness, "PASS_EVERY", 0.05)
+    monkeypatch.setattr(passes, "PASS_EVERY", 0.05)
 
 
 async def primary(trio: RealTrio, mode: str = "on") -> tuple[LocalServer, Path]:
@@ -83,12 +85,12 @@ async def current_segment(server: LocalServer) -> str:
     return str(await one(server, "SELECT pg_walfile_name(pg_current_wal_insert_lsn())"))
 
 
-async def passes(server: LocalServer, count: int = 6) -> tuple[Problem, ...]:
+async def some_passes(server: LocalServer, count: int = 6) -> tuple[Problem, ...]:
     """Leave the time for some passes, and return the problems that were seen in it."""
     found: set[Problem] = set()
     for _ in range(count):
         found.update((await server.observe()).problems)
-        await asyncio.sleep(completeness.PASS_EVERY)
+        await asyncio.sleep(passes.PASS_EVERY)
     return tuple(found)
 
 
@@ -152,7 +154,7 @@ async def test_a_server_that_does_not_archive_has_nothing_to_flush_or_to_leave(
 ) -> None:
     n1, archive = await primary(trio, "off")
     assert "archive_mode is off" in await flush.archive_all(n1.config, print, checkpoint=False)
-    assert await passes(n1) == ()
+    assert await some_passes(n1) == ()
     await without_sessions(n1)
     await exit_agent(n1, immediate=True)
     assert not n1.may_have_unarchived_wal() and not [*archive.iterdir()]
@@ -180,17 +182,17 @@ async def test_the_watermark_and_the_slot_follow_the_primarys_archiver(trio: Rea
         await switch_wal(n1)
     await trio.acknowledged("n1", 1)
     await trio.has_all_of("n2", "n1")
-    await asyncio.gather(passes(n1), passes(n2))
+    await asyncio.gather(some_passes(n1), some_passes(n2))
     await kept_from(first)
     assert await shown(n1, "SELECT slot_name FROM pg_replication_slots") == [("n2",)]
-    assert await passes(n2) == () and not notes_of(n2).guessed
+    assert await some_passes(n2) == () and not notes_of(n2).guessed
     (archive / "hangs").unlink()
     await kept_from(first + 2)
-    await passes(n2, 2)
+    await some_passes(n2, 2)
     # Neither agent logs in or writes its state again for each pass.
     file = n2.config.state_dir / saved_state.FILE
     before = await sessions(n1), await sessions(n2), file.stat().st_mtime_ns
-    await asyncio.gather(passes(n1), passes(n2))
+    await asyncio.gather(some_passes(n1), some_passes(n2))
     assert (await sessions(n1), await sessions(n2), file.stat().st_mtime_ns) == before
     assert number(await current_segment(n1)) == first + 2
     await n2.stop(immediate=True)
@@ -232,7 +234,7 @@ async def test_no_session_of_the_archive_blocks_create_database(trio: RealTrio) 
         await other.execute("DROP DATABASE postgres WITH (FORCE)")
     watermark = standby_slot.Watermark()
     try:
-        await passes(n1)
+        await some_passes(n1)
         await watermark.update(n1.config, status, trio.upstream("n1"), ArchiveState())
         await run(n1, "CREATE DATABASE postgres")
     finally:
@@ -241,7 +243,7 @@ async def test_no_session_of_the_archive_blocks_create_database(trio: RealTrio) 
 
 async def test_the_slot_gives_way_to_those_of_members_and_consumers(trio: RealTrio) -> None:
     n1, _ = await primary(trio, "off")
-    await passes(n1, 3)
+    await some_passes(n1, 3)
     last = max([number(await switch_wal(n1)) for _ in range(3)])
     async with n1.config.local_session() as conn:
 
@@ -267,7 +269,7 @@ async def test_the_slot_gives_way_to_those_of_members_and_consumers(trio: RealTr
 async def test_only_an_archiver_that_runs_is_reported_as_stalled(
     trio: RealTrio, monkeypatch: pytest.MonkeyPatch, mode: str
 ) -> None:
-    monkeypatch.setattr(completeness, "FAILING_AFTER", 0.0)
+    monkeypatch.setattr(archiver_progress, "FAILING_AFTER", 0.0)
     n1, archive = await primary(trio, mode)
     n2 = await standby(trio)
     await flush.archive_all(n1.config, print, checkpoint=False)
@@ -275,11 +277,11 @@ async def test_only_an_archiver_that_runs_is_reported_as_stalled(
     name = await switch_wal(n1)
     await trio.acknowledged("n1", 1)
     await trio.has_all_of("n2", "n1")
-    assert await passes(n1) == ()
+    assert await some_passes(n1) == ()
     if mode == "on":
-        await passes(n2)
+        await some_passes(n2)
         archive_status.mark_ready(n2.config, name)
-    monkeypatch.setattr(completeness, "STALLED_AFTER", 0.1)
+    monkeypatch.setattr(archiver_progress, "STALLED_AFTER", 0.1)
 
     async def reports(server: LocalServer, *problems: Problem) -> None:
         async def does() -> bool:
@@ -287,17 +289,17 @@ async def test_only_an_archiver_that_runs_is_reported_as_stalled(
 
         await pg.eventually(f"it reports {problems}", does)
 
-    await reports(n1, completeness.STALLED)
+    await reports(n1, archiver_progress.STALLED)
     if mode == "always":
-        await reports(n2, completeness.STALLED)
+        await reports(n2, archiver_progress.STALLED)
         assert not notes_of(n2).watermark, "it archives all WAL itself"
         assert await shown(n2, "SELECT slot_name FROM pg_replication_slots") == []
     else:
-        assert await passes(n2) == ()
+        assert await some_passes(n2) == ()
     (archive / "hangs").unlink()
     await reports(n1)
     await pg.eventually("all is archived", lambda: not archive_status.ready_files(n1.config))
-    assert await passes(n1) == ()
+    assert await some_passes(n1) == ()
 
 
 async def test_a_full_disk_does_not_keep_the_slot_from_advancing(trio: RealTrio) -> None:
@@ -329,7 +331,7 @@ async def test_a_standby_that_reads_the_archive_keeps_no_wal_for_it(trio: RealTr
     saved_state.write(n2.config.state_dir, replace(notes_of(n2), guessed=True))
     await n2.start(label("n2"), NOBODY, trio.upstream("n1"), True, trio.deadline)
     await observe_until(n2, "it has restored all", lambda: notes_of(n2).watermark == after)
-    assert await passes(n2) == () and not notes_of(n2).guessed
+    assert await some_passes(n2) == () and not notes_of(n2).guessed
     assert (ARCHIVE_SLOT,) not in await shown(n2, "SELECT slot_name FROM pg_replication_slots")
 
 
@@ -351,7 +353,7 @@ async def test_an_exit_archives_the_last_commit_with_the_newest_command(
     if not has_checked:
         monkeypatch.setattr(archive_queries, "_STATUS", "SELECT no_answer(%s)")
     n1, archive = await primary(trio)
-    await passes(n1)
+    await some_passes(n1)
     name = await current_segment(n1)
     n1.prepare_exit(lambda _: None)
     (archive / "down").touch()
@@ -365,7 +367,7 @@ async def test_an_exit_archives_the_last_commit_with_the_newest_command(
 
 async def test_an_exit_after_a_crash_names_what_is_missing(trio: RealTrio) -> None:
     n1, _ = await primary(trio)
-    await passes(n1)
+    await some_passes(n1)
     with pytest.raises(ArchiveIncomplete, match=r"^the WAL archive may lack.*current WAL segment"):
         await exit_agent(n1, immediate=True)
     control = n1.config.data_dir / "global/pg_control"
@@ -379,7 +381,7 @@ async def test_an_exit_after_a_crash_names_what_is_missing(trio: RealTrio) -> No
 async def test_an_exit_archives_nothing_of_data_that_has_been_replaced(trio: RealTrio) -> None:
     await primary(trio)
     n2 = await standby(trio)
-    await passes(n2)
+    await some_passes(n2)
     n2.prepare_exit(lambda _: None)
     await n2.stop(immediate=False)
     assert n2.may_have_unarchived_wal()
@@ -407,7 +409,7 @@ async def test_only_a_demoted_cluster_archives_its_shutdown_checkpoint(
     last = f"{1:08X}{control.checkpoint_lsn // SEGMENT_SIZE:016X}"
     assert (last in archive_status.ready_files(n1.config)) == is_queued and not stale.exists()
     if is_queued:
-        await passes(n1)
+        await some_passes(n1)
         (archive / "down").unlink()
         await exit_agent(n1)
         assert (archive / last).exists()
@@ -439,7 +441,7 @@ async def test_refused_files_of_a_standbys_backlog_do_not_block_the_others(
     command = f"echo %f >> {archive}/tried && test ! -e {archive}/%f && cat %p > {archive}/%f"
     configure(member(trio, "n2"), {"archive_command": command})
     n2 = await standby(trio)
-    await passes(n2)
+    await some_passes(n2)
     *refused, last = names = backup_files(n2, 5)
     write(archive, dict.fromkeys(refused, "another"))
     work = Work(Plan(name="archiving", backoff=backlog.PAUSES))
@@ -464,7 +466,7 @@ async def test_a_standby_archives_its_backlog_only_if_that_is_known_to_be_the_cl
 ) -> None:
     _, archive = await primary(trio)
     n2 = await standby(trio)
-    await passes(n2)
+    await some_passes(n2)
     seen, member_of_ours = await n2.observe(), trio.upstream("n1")
     diverged = replace(seen, divergence=Divergence(lsn=1, comparisons=99))
     reading = replace(n2.config, restore_command="false")
@@ -498,7 +500,7 @@ async def test_an_idle_new_primary_switches_segments_until_the_archive_has_worke
     trio: RealTrio, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """Stubs are queued only after a success, and a reset of the statistics has forgotten it."""
-    monkeypatch.setattr(completeness, "SWITCH_EVERY", 0.0)
+    monkeypatch.setattr(archiver_progress, "SWITCH_EVERY", 0.0)
     n1, archive = await primary(trio)
     n2 = await standby(trio)
     await observe_until(n2, "it has a watermark", lambda: notes_of(n2).watermark)
@@ -513,7 +515,7 @@ async def test_an_idle_new_primary_switches_segments_until_the_archive_has_worke
     (archive / "hangs").touch()
     before = number(await current_segment(n2))
     await observe_until(n2, "it switches", lambda: archive_status.ready_files(n2.config))
-    await passes(n2, 10)
+    await some_passes(n2, 10)
     assert number(await current_segment(n2)) <= before + 1, "one waiting segment is enough"
     (archive / "hangs").unlink()
     await observe_until(n2, "the stub is archived", (archive / "00000002.history").exists)
@@ -525,10 +527,10 @@ async def test_an_idle_server_is_queried_once_in_a_pass_and_never_reported(
     n1, _ = await primary(trio)
     await flush.archive_all(n1.config, print, checkpoint=False)
     await observe_until(n1, "it has a watermark", lambda: notes_of(n1).watermark)
-    await passes(n1)
-    monkeypatch.setattr(completeness, "STALLED_AFTER", 0.1)
-    assert await passes(n1) == ()
-    monkeypatch.setattr(completeness, "PASS_EVERY", 3600.0)
+    await some_passes(n1)
+    monkeypatch.setattr(archiver_progress, "STALLED_AFTER", 0.1)
+    assert await some_passes(n1) == ()
+    monkeypatch.setattr(passes, "PASS_EVERY", 3600.0)
     await asyncio.sleep(0.5)
     last: LiteralString = (
         "SELECT query_start FROM pg_stat_activity"
@@ -542,13 +544,13 @@ async def test_an_idle_server_is_queried_once_in_a_pass_and_never_reported(
 async def test_an_idle_primary_whose_archive_is_complete_switches_no_segment(
     trio: RealTrio, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(completeness, "SWITCH_EVERY", 0.0)
-    monkeypatch.setattr(completeness, "PASS_EVERY", 0.0)
+    monkeypatch.setattr(archiver_progress, "SWITCH_EVERY", 0.0)
+    monkeypatch.setattr(passes, "PASS_EVERY", 0.0)
     n1, _ = await primary(trio)
     await observe_until(n1, "it has a watermark", lambda: notes_of(n1).watermark)
     await trio.acknowledged("n1", 1)
     before = await current_segment(n1)
-    await passes(n1, 50)
+    await some_passes(n1, 50)
     assert await current_segment(n1) == before
 
 

@@ -10,7 +10,7 @@ import pytest
 
 from pgregent.core.errors import Refused
 from pgregent.core.types.problem_kinds import ARCHIVE_FAILING, ARCHIVE_GAP
-from pgregent.postgres.archive import completeness, restore_command
+from pgregent.postgres.archive import passes, restore_command
 from pgregent.postgres.conf import dry_run
 from pgregent.postgres.connections import sql
 from pgregent.postgres.datadir import preflight
@@ -126,7 +126,7 @@ async def trio(
     bin_dir: Path, size: int, monkeypatch: pytest.MonkeyPatch
 ) -> AsyncGenerator[RealTrio]:
     """Members that create a cluster with such segments, and do not use initdb's postgresql.conf."""
-    monkeypatch.setattr(completeness, "PASS_EVERY", 0.1)
+    monkeypatch.setattr(passes, "PASS_EVERY", 0.1)
     async with real_trio(bin_dir) as made:
         options = ("--no-sync", f"--wal-segsize={size // MB}")
         for server in (member(made, "n1"), member(made, "n2")):

@@ -123,41 +123,36 @@ def _is_stub(file: BinaryIO) -> bool:
 def _store(folder: str, path: str, name: _Name, source: BinaryIO) -> str:
     """Copy `source` into `folder` unless the same file is there. Return a note for the log."""
     target = os.path.join(folder, name.text)
-    temporary = ""
     note = ""
-    try:
-        for _ in range(_LINK_TRIES):
-            action = _resolve_existing(target, path, name, source)
-            if action is None:
-                temporary = temporary or _write_temporary(folder, name, source)
-                if _link(temporary, target):
-                    break
-            elif action.replace:
-                temporary = temporary or _write_temporary(folder, name, source)
-                os.replace(temporary, target)
-                break
-            elif action.done:
-                note = note or action.note
-                break
-            else:
-                note = action.note
-        else:
-            raise Refused(f"{target} keeps changing: find the other program that writes to it")
-    finally:
-        if temporary:
-            with suppress(OSError):
-                os.unlink(temporary)
+    for _ in range(_LINK_TRIES):
+        action = _resolve_existing(target, path, name, source)
+        note = note or action.note
+        if action.done or _put(folder, name, source, replace=action.replace):
+            break
+    else:
+        raise Refused(f"{target} keeps changing: find the other program that writes to it")
     # Also for an existing file: the process that created it may have been killed before its sync.
     _sync_dir(folder)
     return note
 
 
-def _link(temporary: str, target: str) -> bool:
-    """Hard-link `temporary` as `target`. Return False if that exists. Raises Refused."""
+def _put(folder: str, name: _Name, source: BinaryIO, *, replace: bool) -> bool:
+    """Copy `source` into `folder` atomically. Return False if another file has taken the name."""
+    temporary = _write_temporary(folder, name, source)
     try:
-        os.link(temporary, target)
+        (os.replace if replace else _link)(temporary, os.path.join(folder, name.text))
     except FileExistsError:
         return False
+    finally:
+        with suppress(OSError):
+            os.unlink(temporary)
+    return True
+
+
+def _link(temporary: str, target: str) -> None:
+    """Hard-link `temporary` as `target`. Raises Refused, OSError."""
+    try:
+        os.link(temporary, target)
     except OSError as error:
         if error.errno not in (errno.EPERM, errno.EOPNOTSUPP, errno.ENOSYS):
             raise
@@ -165,23 +160,22 @@ def _link(temporary: str, target: str) -> bool:
             f"cannot create {target} safely: without hard links it could replace another server's "
             "file; move the archive to a file system that supports hard links"
         ) from error
-    return True
 
 
 class _Action(NamedTuple):
-    """What to do about an existing file in the archive: nothing (`done`), `replace`, or retry."""
+    """What to do with a name in the archive: nothing (`done`), `replace` its file, or take it."""
 
     done: bool = False
     replace: bool = False
     note: str = ""
 
 
-def _resolve_existing(target: str, path: str, name: _Name, source: BinaryIO) -> _Action | None:
-    """Compare `source` with the archive's `target`; None if that does not exist. Raises Refused if
-    they differ and neither may replace the other."""
+def _resolve_existing(target: str, path: str, name: _Name, source: BinaryIO) -> _Action:
+    """Compare `source` with the archive's `target`, if that exists. Raises Refused if they differ
+    and neither may replace the other."""
     existing = _open_if_there(target)
     if existing is None:
-        return None
+        return _Action()
     with existing:
         ours = os.fstat(source.fileno()).st_size
         theirs = os.fstat(existing.fileno()).st_size
@@ -388,8 +382,7 @@ def _check_not_truncated(file: BinaryIO, path: str) -> None:
 def _data_dir(path: str) -> str | None:
     """Return the data directory whose pg_wal contains `path`. pg_rewind passes an absolute path; a
     server passes a relative one, and runs in its data directory."""
-    above = os.path.dirname(os.path.dirname(path)) or "."
-    for data_dir in (above, "."):
+    for data_dir in (os.path.dirname(os.path.dirname(path)), "."):
         if os.path.exists(os.path.join(data_dir, "global", "pg_control")):
             return data_dir
     return None

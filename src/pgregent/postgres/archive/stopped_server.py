@@ -160,8 +160,7 @@ class _Archiver:
             segment_size=control.wal_segment_size,
         )
         notes = await asyncio.to_thread(saved_state.read, config.state_dir)
-        is_ours = notes.system_id == status.system_id
-        return status, notes if is_ours else ArchiveState(system_id=status.system_id)
+        return status, notes.of_cluster(status.system_id)
 
     async def _archive_all(self, status: Status, notes: ArchiveState) -> None:
         """Go on until all is archived, the command keeps failing, or the time is over."""

@@ -54,6 +54,7 @@ async def test_the_watermark_passes_the_backlog_only_once_that_is_archived(tmp_p
     primary = NewPrimary(tmp_path)
     primary.segments(2)
     inherited = primary.inherited
+    assert not inherited.needs_success
     await primary.run_pass()
     assert primary.ready() == [primary.history, *primary.backlog] and primary.is_woken
     assert (primary.notes.watermark, primary.notes.history) == (3, 0)
@@ -224,6 +225,7 @@ async def test_a_synchronous_push_archives_what_the_asynchronous_one_cannot(tmp_
     primary = NewPrimary(tmp_path, f'{is_late} -o -n "$PGBACKREST_ARCHIVE_ASYNC" && {PUSH}')
     await primary.settle()
     assert primary.archived() >= {*primary.backlog} and primary.incidents() == []
+    assert not primary.inherited.has_pending_segments
 
 
 @pytest.mark.parametrize("passes", [0, 2])
@@ -316,3 +318,72 @@ async def test_an_archive_that_cannot_be_read_delays_the_stubs_once(
         (history_name(2) in primary.archived()) == (not pause) == (not primary.inherited.problems)
     )
     assert not primary.inherited.is_busy
+
+
+async def test_all_skipped_files_are_tried_again_after_one_success(tmp_path: Path) -> None:
+    primary = NewPrimary(tmp_path, OPAQUE)
+    primary.refuse(*primary.backlog)
+    await primary.settle(3)
+    primary.refuse()
+    await primary.run_pass()
+    assert primary.ready() == primary.backlog
+
+
+async def test_a_skipped_file_does_not_wait_for_the_rest_of_the_backlog(tmp_path: Path) -> None:
+    primary = NewPrimary(tmp_path, OPAQUE)
+    await primary.run_pass()
+    primary.status = replace(primary.status, failing_on=primary.backlog[1])
+    await primary.run_pass()
+    assert primary.backlog[1] not in primary.ready() and primary.inherited.needs_success
+
+
+async def test_a_file_is_given_up_after_its_second_refusal(tmp_path: Path) -> None:
+    refusing = "echo %f >> {0}/tried && test %f != 000000010000000000000003 && "
+    primary = NewPrimary(tmp_path, refusing + OPAQUE)
+    await primary.settle()
+    assert (primary.archive / "tried").read_text().split().count(primary.backlog[0]) == 2
+
+
+async def test_an_ancestors_history_that_the_archive_has_is_not_archived_again(
+    tmp_path: Path,
+) -> None:
+    primary = NewPrimary(tmp_path, timeline=3)
+    primary.promote(3, {1: 5, 2: 5})
+    (primary.archive / history_name(2)).write_bytes(LOST)
+    await primary.settle(3)
+    assert (primary.archive / history_name(2)).read_bytes() == LOST
+
+
+async def test_an_ancestors_history_in_another_archive_does_not_count(tmp_path: Path) -> None:
+    primary = NewPrimary(tmp_path, OPAQUE, timeline=3)
+    primary.promote(3, {1: 5, 2: 5})
+    (theirs := tmp_path / "theirs").write_bytes(LOST)
+    primary.config = replace(primary.config, restore_command=f"cp {theirs} %p")
+    await primary.settle(3)
+    assert history_name(2) in primary.archived()
+
+
+@pytest.mark.parametrize(("timeline", "is_delayed"), [(3, False), (4, True)])
+async def test_an_archive_that_cannot_be_read_delays_real_histories_only_with_a_stub(
+    tmp_path: Path, timeline: int, is_delayed: bool
+) -> None:
+    primary = NewPrimary(tmp_path, timeline=timeline)
+    primary.promote(timeline, {1: 5, 2: 5})
+    await primary.settle(1)
+    (primary.archive / primary.history).unlink()
+    await primary.run_pass()
+    assert primary.ready() == ([] if is_delayed else [history_name(2)])
+
+
+async def test_a_history_without_ancestors_has_no_backlog(tmp_path: Path) -> None:
+    primary = NewPrimary(tmp_path, timeline=3)
+    (primary.wal / primary.history).write_bytes(STUB)
+    await primary.settle(3)
+    assert primary.archived() == {history_name(2), history_name(3)} and primary.incidents() == []
+
+
+async def test_an_archiver_that_has_the_history_file_already_is_not_woken(tmp_path: Path) -> None:
+    primary = NewPrimary(tmp_path)
+    await primary.run_pass()
+    await primary.run_pass()
+    assert not primary.is_woken

@@ -9,15 +9,14 @@ import pytest
 
 from pgregent.core.errors import Refused, Unavailable
 from pgregent.ports.postgres import ArchiveIncomplete
-from pgregent.postgres.archive import archive_status, exit_wait, saved_state, stopped_server
+from pgregent.postgres.archive import archive_status, exit_wait, stopped_server
 from pgregent.postgres.archive.exit_wait import ExitWait, describe
 from pgregent.postgres.archive.old_timelines import OldTimelineArchiver
 from pgregent.postgres.archive.saved_state import ArchiveState
 from pgregent.postgres.archive.stopped_server import LastRun
-from pgregent.postgres.wal.control_file import ControlData
 from pgregent.utilities.asyncio_tasks import FileRunner
 from pgregent.utilities.timeline_history import history_name
-from tests.postgres.archive.files.wal_files import COPY, OPAQUE, SIZE, SYSTEM_ID, WalFiles
+from tests.postgres.archive.files.wal_files import COPY, OPAQUE, SYSTEM_ID, WalFiles
 from tests.rigs.waiting import eventually
 
 STANDBY = "shut down in recovery"
@@ -41,20 +40,7 @@ class Stopped(WalFiles):
 
     async def complete(self, state: str = "shut down", *, has_successor: bool = False) -> str:
         """Return what the agent says is missing."""
-        control = ControlData(
-            system_identifier=SYSTEM_ID,
-            state=state,
-            timeline=self.status.timeline,
-            checkpoint_lsn=self.status.lsn,
-            redo_lsn=self.status.lsn,
-            min_recovery_end_lsn=0,
-            min_recovery_end_timeline=0,
-            wal_segment_size=SIZE,
-            checksum_version=1,
-            standby_minimums={},
-            wal_level="replica",
-            track_commit_timestamp="off",
-        )
+        control = self.control(state)
         last_run, files = replace(self.last_run, status=self.status), FileRunner("files")
         try:
             await stopped_server.complete_archive(
@@ -63,11 +49,6 @@ class Stopped(WalFiles):
         except ArchiveIncomplete as error:
             return str(error)
         return ""
-
-    def remember(self, **notes: int) -> None:
-        saved_state.write(
-            self.config.state_dir, replace(ArchiveState(system_id=SYSTEM_ID), **notes)
-        )
 
 
 @pytest.mark.parametrize(

@@ -5,9 +5,11 @@ import subprocess
 from dataclasses import replace
 from pathlib import Path
 
-from pgregent.postgres.archive import archive_status
+from pgregent.postgres.archive import archive_status, saved_state
+from pgregent.postgres.archive.saved_state import ArchiveState
 from pgregent.postgres.queries.archive import Status
 from pgregent.postgres.saved import incidents
+from pgregent.postgres.wal.control_file import ControlData
 from pgregent.utilities.timeline_history import history_name
 from pgregent.utilities.wal_names import format_lsn, segment_name
 from tests.backups.restore.files import member_in
@@ -88,6 +90,31 @@ class WalFiles:
                 archived_recently=True,
                 failing_on="",
             )
+
+    def control(self, state: str) -> ControlData:
+        """Return what pg_controldata would show."""
+        return ControlData(
+            system_identifier=SYSTEM_ID,
+            state=state,
+            timeline=self.status.timeline,
+            checkpoint_lsn=self.status.lsn,
+            redo_lsn=self.status.lsn,
+            min_recovery_end_lsn=0,
+            min_recovery_end_timeline=0,
+            wal_segment_size=SIZE,
+            checksum_version=1,
+            standby_minimums={},
+            wal_level="replica",
+            track_commit_timestamp="off",
+        )
+
+    def remember(self, **notes: int) -> None:
+        saved_state.write(
+            self.config.state_dir, replace(ArchiveState(system_id=SYSTEM_ID), **notes)
+        )
+
+    def remembered(self) -> ArchiveState:
+        return saved_state.read(self.config.state_dir)
 
     def ready(self) -> list[str]:
         return archive_status.ready_files(self.config)
