@@ -31,7 +31,7 @@ def _positive(text: str) -> int:
 def _parser() -> argparse.ArgumentParser:
     parser = argparse.ArgumentParser(prog="python -m tests.rigs.planting", description=__doc__)
     add = parser.add_argument
-    add("package", help="a folder or file below src/pgregent, such as backups/restore")
+    add("package", nargs="+", help="folders or files below src/pgregent, such as backups/restore")
     add("--seed", type=int, help="repeat the sample of this seed (default: a new one)")
     add("--bugs", type=_positive, default=40, help="the size of the sample (default: 40)")
     add("--limit", type=_positive, default=120, help="seconds for each bug (default: 120)")
@@ -41,24 +41,30 @@ def _parser() -> argparse.ArgumentParser:
     return parser
 
 
+def _package_of(target: str) -> str:
+    package = folder_of(area_of(f"{target}/") or "")
+    return package if package and (_SOURCE / package).is_dir() else target.partition("/")[0]
+
+
 def _measurement() -> Measurement:
     parser = _parser()
     given = parser.parse_args()
-    target = given.package.removeprefix("src/").removeprefix("pgregent/").strip("/")
-    if not target or not (_SOURCE / target).exists():
-        parser.error(f'src/pgregent has no folder or file "{target}"')
-    package = folder_of(area_of(f"{target}/") or "")
-    if not package or not (_SOURCE / package).is_dir():
-        package = target.partition("/")[0]
+    targets = [
+        one.removeprefix("src/").removeprefix("pgregent/").strip("/") for one in given.package
+    ]
+    for target in targets:
+        if not target or not (_SOURCE / target).exists():
+            parser.error(f'src/pgregent has no folder or file "{target}"')
+    packages = sorted(set(map(_package_of, targets)))
     files: list[Path] = []
-    for path in given.tests or [ROOT / "tests" / package]:
+    for path in given.tests or [ROOT / "tests" / package for package in packages]:
         if not path.exists() or not path.resolve().is_relative_to(ROOT / "tests"):
             parser.error(f"there are no tests in {path}: name files or folders with --tests")
         files += sorted(path.rglob("test_*.py")) if path.is_dir() else [path]
     return Measurement(
         root=ROOT,
-        target=target,
-        package=package,
+        targets=targets,
+        packages=packages,
         test_files=list(dict.fromkeys(str(file.resolve().relative_to(ROOT)) for file in files)),
         seed=random.randrange(1_000_000) if given.seed is None else given.seed,
         count=given.bugs,
@@ -94,7 +100,8 @@ def main() -> int:
     for result in survivors:
         _print_survivor(result)
     caught = len(results) - len(survivors)
-    print(f"\n{what.target}, seed {what.seed}: the tests caught {caught} of {len(results)} bugs.")
+    targets = ", ".join(what.targets)
+    print(f"\n{targets}, seed {what.seed}: the tests caught {caught} of {len(results)} bugs.")
     return 0
 
 

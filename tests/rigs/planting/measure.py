@@ -24,10 +24,10 @@ T = TypeVar("T")
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Measurement:
     root: Path
-    target: str
-    """The folder or file below src/pgregent that gets the bugs."""
-    package: str
-    """The folder around it that gets the probes, so that several targets share one survey."""
+    targets: Sequence[str]
+    """The folders or files below src/pgregent that get the bugs."""
+    packages: Sequence[str]
+    """The folders around them that get the probes, so that measurements share one survey."""
     test_files: Sequence[str]
     seed: int
     count: int
@@ -76,7 +76,7 @@ def _workers(root: Path, count: int) -> Generator[_Workers]:
 def measure(what: Measurement, say: Callable[[str], None]) -> list[Result]:
     """Return what became of each bug, in the order of the source. Raises BrokenTests."""
     with _workers(what.root, what.jobs) as workers:
-        possible = _possible_bugs(workers.source, what.target)
+        possible = _possible_bugs(workers.source, what.targets)
         sample = random.Random(what.seed).sample(possible, min(what.count, len(possible)))
         say(f"planting {len(sample)} of {len(possible)} possible bugs, with the seed {what.seed}")
         results = {bug: Result(bug=bug) for bug in sorted(sample, key=possible.index)}
@@ -91,9 +91,9 @@ def measure(what: Measurement, say: Callable[[str], None]) -> list[Result]:
         return list(results.values())
 
 
-def _possible_bugs(source: Path, target: str) -> list[Bug]:
-    path = source / target
-    files = sorted(path.rglob("*.py")) if path.is_dir() else [path]
+def _possible_bugs(source: Path, targets: Sequence[str]) -> list[Bug]:
+    paths = (source / target for target in targets)
+    files = sorted({one for path in paths for one in (path, *path.rglob("*.py")) if one.is_file()})
     return [
         bug
         for file in files
@@ -105,7 +105,7 @@ def _survey(
     what: Measurement, workers: _Workers, say: Callable[[str], None], *, quick: bool
 ) -> list[Surveyed]:
     cache = folder_in(what.root) / "reach"
-    survey = Survey(package=what.package, quick=quick, limit=what.limit, cache=cache)
+    survey = Survey(packages=what.packages, quick=quick, limit=what.limit, cache=cache)
     batches = [what.test_files] if quick else [[file] for file in what.test_files]
     say(f"finding out which lines the {'quick' if quick else 'slow'} tests reach")
     tests: list[Surveyed] = []

@@ -51,8 +51,8 @@ class BrokenTests(Exception):
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Survey:
-    package: str
-    """The folder below src/pgregent that gets probes."""
+    packages: Sequence[str]
+    """The folders below src/pgregent that get probes."""
     quick: bool
     """Whether to run the tests of `make test`, or the others that are not `exhaustive`."""
     limit: float
@@ -63,7 +63,8 @@ class Survey:
         the time limit."""
         sources = {
             path.relative_to(place.source).as_posix(): path.read_bytes()
-            for path in sorted((place.source / self.package).rglob("*.py"))
+            for package in self.packages
+            for path in sorted((place.source / package).rglob("*.py"))
         }
         kept = {file: self._kept_at(place, file, sources) for file in files}
         found = {file: json.loads(path.read_text()) for file, path in kept.items() if path.exists()}

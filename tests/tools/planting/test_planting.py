@@ -80,8 +80,8 @@ def test_the_survivors_are_the_bugs_that_no_passing_test_notices(tmp_path: Path)
     small_project.write(tmp_path, files)
     what = Measurement(
         root=tmp_path,
-        target="gate/rules.py",
-        package="gate",
+        targets=["gate/rules.py"],
+        packages=["gate"],
         test_files=["tests/gate/test_rules.py"],
         seed=1,
         count=10,
