@@ -86,3 +86,7 @@ async def test_the_cancellation_of_the_caller_ends_the_test_and_is_no_refusal() 
     test.cancel()
     await asyncio.wait({test})
     assert test.cancelled() and copy.is_removed
+
+
+async def test_other_work_begins_at_once_on_a_member_that_has_never_run_a_test() -> None:
+    assert not await Copy().is_removed_for_other_work(RunningTest())

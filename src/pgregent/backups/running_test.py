@@ -39,7 +39,7 @@ class RunningTest:
         """End a running test, and refuse new ones until the block ends."""
         self._exclusions += 1
         try:
-            if self._test is not None and not self._test.done():
+            if self._test is not None:
                 # A second cancellation would interrupt the clean-up after the first.
                 if not self._test.cancelling():
                     self._test.cancel()

@@ -33,3 +33,11 @@ def test_a_copy_stays_above_whatever_its_original_and_that_ones_standby_cluster_
     restored = last_skipped_by_restore(of_cluster=1, in_archive=1, is_own_data=True)
     promoted = (1 + skips.AFTER_PROMOTION, 1 + skips.AFTER_PROMOTION_FROM_OWN_TIMELINE)
     assert all(their_last + 1 <= last for their_last in (restored, *promoted))
+
+
+def test_a_promoted_standby_cluster_stays_above_an_upstream_that_has_lost_its_register() -> None:
+    assert skips.AFTER_PROMOTION > skips.AFTER_LOST_REGISTER
+
+
+def test_a_search_for_history_files_gets_past_those_that_a_promotion_has_skipped() -> None:
+    assert max(skips.AFTER_PROMOTION, skips.AFTER_PROMOTION_FROM_OWN_TIMELINE) < skips.LONGEST_GAP

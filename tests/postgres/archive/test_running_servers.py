@@ -1,8 +1,10 @@
 """The archive of real servers between failovers: a flush, the slot, reports, and an exit."""
 
 import asyncio
+import shutil
 from dataclasses import replace
 from pathlib import Path
+from types import SimpleNamespace
 from typing import LiteralString
 
 import pytest
@@ -10,7 +12,7 @@ from psycopg import AsyncConnection
 from psycopg.conninfo import make_conninfo
 
 from pgregent.core.backoff import Backoff
-from pgregent.core.errors import Refused
+from pgregent.core.errors import Refused, Unavailable
 from pgregent.core.types.observation import Divergence, Problem
 from pgregent.periodic.runner import Runner
 from pgregent.periodic.work import Plan, Work
@@ -32,7 +34,8 @@ from pgregent.postgres.queries import archive as archive_queries
 from pgregent.postgres.server import LocalServer
 from pgregent.postgres.server_config import ARCHIVE_SLOT
 from pgregent.utilities.asyncio_tasks import FileRunner
-from pgregent.utilities.wal_names import segment_number
+from pgregent.utilities.atomic_files import make_dir
+from pgregent.utilities.wal_names import format_lsn, segment_number
 from tests.backups.restore.files import write
 from tests.postgres.archive.archiving_helpers import observe_until, promote, switch_wal
 from tests.postgres.storage.clone_helpers import NOBODY, configure, directory, follow, member
@@ -147,6 +150,30 @@ async def test_a_flush_waits_for_a_broken_archive_and_then_says_why(
     monkeypatch.setattr(flush, limit, 0.0)
     assert why in await flushing
     (archive / fault).unlink()
+
+
+@pytest.mark.parametrize("archived", [99, 3])
+async def test_a_flush_lasts_as_long_as_its_backlog_shrinks(
+    trio: RealTrio, monkeypatch: pytest.MonkeyPatch, archived: int
+) -> None:
+    """The archiver hangs. In its place, the test marks a file as archived every 20 s."""
+    clock = SimpleNamespace(now=0.0, monotonic=lambda: clock.now)
+    monkeypatch.setattr(flush, "time", clock)
+    n1, archive = await primary(trio)
+    (archive / "hangs").touch()
+    backup_files(n1, 10)
+    said: list[str] = []
+
+    def archive_one(text: str) -> None:
+        clock.now += 20
+        said.append(text)
+        if len(said) <= archived:
+            archive_status.mark_done(n1.config, archive_status.ready_files(n1.config)[0])
+
+    why = await flush.archive_all(n1.config, archive_one, checkpoint=False)
+    assert "files" in said[0] and "files" not in said[-1]
+    assert (why == "") if archived == 99 else ("hangs" in why and len(said) == 6)
+    (archive / "hangs").unlink()
 
 
 async def test_a_server_that_does_not_archive_has_nothing_to_flush_or_to_leave(
@@ -318,6 +345,7 @@ async def test_a_full_disk_does_not_keep_the_slot_from_advancing(trio: RealTrio)
             return (await archive_queries.status(conn)).slot_lsn == after
 
     await pg.eventually("the slot advances", has_advanced)
+    assert any(work.has_failed for work in n2._runner.work if "archive" in work.plan.name)
 
 
 async def test_a_standby_that_reads_the_archive_keeps_no_wal_for_it(trio: RealTrio) -> None:
@@ -583,3 +611,52 @@ async def test_a_backup_outside_of_the_primarys_history_is_not_completed(
     backup = write(n1.config.data_dir, {"backup_label": start})
     with pytest.raises(Refused, match="take a new backup"):
         await restore_command.complete_backup(n1.config, backup, trio.upstream("n2"))
+
+
+async def test_a_backup_gets_its_wal_from_restore_command_then_the_primary_then_the_spare_command(
+    trio: RealTrio,
+) -> None:
+    n1, archive = await primary(trio)
+    backup = directory(trio, "backup")
+    for name in ("global", "pg_wal", "pg_wal/archive_status"):
+        make_dir(backup / name, n1.config.owner)
+    shutil.copy(n1.config.data_dir / "global/pg_control", backup / "global")
+    removed, in_both, on_primary = names = [await switch_wal(n1) for _ in range(3)]
+    start = format_lsn(number(removed) * SEGMENT_SIZE + 40)
+    write(backup, {"backup_label": f"START WAL LOCATION: {start} (file {removed})\n"})
+    await pg.eventually("all is archived", lambda: not archive_status.ready_files(n1.config))
+    (n1.config.data_dir / "pg_wal" / removed).unlink()
+    await trio.acknowledged("n1", 1)
+    last = await current_segment(n1)
+
+    def command(source: str) -> str:
+        return f"echo %f >> {archive}/{source} && cp {archive}/%f %p"
+
+    config = replace(n1.config, restore_command=f"test %f = {in_both} && {command('own')}")
+    with pytest.raises(Refused, match=f"n1 has removed {removed}"):
+        await restore_command.complete_backup(config, backup, trio.upstream("n1"))
+    await restore_command.complete_backup(config, backup, trio.upstream("n1"), command("spare"))
+    assert [(archive / one).read_text().split() for one in ("own", "spare")] == [
+        [in_both],
+        [removed],
+    ]
+    for name in names:
+        assert (backup / "pg_wal" / name).read_bytes() == (archive / name).read_bytes()
+    assert {file.name for file in (backup / "pg_wal").glob("0*")} == {*names, last}
+    done = {file.stem for file in backup.glob("pg_wal/archive_status/*.done")}
+    assert done == {removed, in_both}, f"{on_primary} is not known to be archived"
+
+
+async def test_only_a_primary_completes_a_backup_and_gives_it_its_history(trio: RealTrio) -> None:
+    n1, _ = await primary(trio)
+    n2 = await standby(trio)
+    name = await current_segment(n1)
+    start = f"START WAL LOCATION: {format_lsn(number(name) * SEGMENT_SIZE)} (file {name})\n"
+    await n1.stop(immediate=True)
+    backup = write(n1.config.data_dir, {"backup_label": start})
+    with pytest.raises(Unavailable, match="not the primary"):
+        await restore_command.complete_backup(n1.config, backup, trio.upstream("n2"))
+    await promote(n2, 3)
+    await restore_command.complete_backup(n1.config, backup, trio.upstream("n2"))
+    wanted = ("00000002.history", "00000003.history", await current_segment(n2))
+    assert all((backup / "pg_wal" / name).exists() for name in wanted)

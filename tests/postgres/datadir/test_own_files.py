@@ -3,6 +3,7 @@
 import os
 import pwd
 import shutil
+from contextlib import nullcontext
 from dataclasses import replace
 from pathlib import Path
 
@@ -145,3 +146,43 @@ async def test_a_new_member_takes_the_configuration_files_of_the_primary(members
     assert with_text(restored, "old") == {"server.key"}
     assert (restored / "pg_hba.conf").read_text() == (theirs / "pg_hba.conf").read_text()
     assert not (restored / "pgregent.role.conf").exists()
+
+
+@pytest.mark.parametrize("has_primary", [True, False])
+async def test_files_with_which_postgresql_does_not_start_give_way_to_those_of_a_primary(
+    members: Members, has_primary: bool
+) -> None:
+    primary, member = await members.add("n1"), await members.add("n2")
+    await members.start_primary(primary)
+    await member.clone(upstream(primary))
+    config, source = member.config, upstream(primary) if has_primary else NO_PRIMARY
+    make_dir(restored := members.root / "restored", members.owner)
+    set_system_id(restored, config.control_data().system_identifier)
+    for text, starts in (("work_mem = '7MB'\n", True), ("work_mem = 'much'\n", False)):
+        (config.data_dir / "postgresql.auto.conf").write_text(text)
+        with nullcontext() if starts else pytest.raises(Refused, match="work_mem"):
+            await own_files.require_startable(config)
+        await own_files.replace_in_clone(config, restored, source)
+        is_kept = (restored / "postgresql.auto.conf").read_text() == text
+        assert is_kept == (starts or not has_primary)
+
+
+async def test_links_are_copied_as_links_whatever_they_point_to(
+    config: ServerConfig, tmp_path: Path
+) -> None:
+    write(config.data_dir, {"conf.d/a.conf": "own"})
+    (config.data_dir / "conf.d/dangling").symlink_to(tmp_path / "not mounted")
+    link(config.data_dir / "conf.d/loop", config.data_dir / "conf.d")
+    link(config.data_dir / "shared.d", write(tmp_path / "shared", {"b.conf": "shared"}))
+    (restored := tmp_path / "restored").mkdir()
+    await own_files.copy(config, config.data_dir, restored)
+    links = ("conf.d/dangling", "conf.d/loop", "shared.d")
+    assert all((restored / name).is_symlink() for name in links)
+
+
+async def test_a_member_without_files_leaves_those_of_the_backup(
+    config: ServerConfig, tmp_path: Path
+) -> None:
+    restored = write(tmp_path / "restored", {"pg_hba.conf": "old"})
+    await own_files.copy(config, config.data_dir, restored)
+    assert read(restored) == {"pg_hba.conf": "old"}

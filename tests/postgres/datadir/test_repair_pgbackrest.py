@@ -1,12 +1,14 @@
 """The real pgBackRest repairs a member in place, if its backup is of use."""
 
 import os
+from dataclasses import replace
 
 import pytest
 
 from pgregent.postgres.datadir.repair import directory, steps
 from pgregent.postgres.pgbackrest import delta_restore
 from pgregent.postgres.pgbackrest.replica_backup import NoUsableBackup
+from pgregent.postgres.process import tools
 from pgregent.utilities.atomic_files import make_dir
 from tests.postgres.datadir.diverging import follows
 from tests.postgres.pgbackrest.sites import BASEBACKUP, Site, with_stopped_standby
@@ -89,6 +91,29 @@ async def test_the_old_files_are_kept_only_for_a_short_fault_of_the_repository(
         unreadable.chmod(0o700)
     await n2.clone(upstream(n1))
     assert site.restored_by_pgbackrest() is is_short
+
+
+async def test_a_restore_that_stalls_counts_as_a_failed_attempt(
+    site: Site, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    n1, n2 = site.n1, site.n2
+    monkeypatch.setattr(steps, "UPDATE_RETRIES", 1)
+    await site.back_up()
+    make_dir(site.root / "stalling", site.members.owner)
+    (program := site.root / "stalling/pgbackrest").write_text(
+        '#!/bin/sh\ncase "$*" in *--delta*) exec sleep 600;; esac\nexec pgbackrest "$@"\n'
+    )
+    program.chmod(0o755)
+    method = site.restore()
+    site.use(replace(method, command=(str(program), *method.command[1:])), BASEBACKUP)
+    repair = steps.Repair(lambda *_: None)
+    await repair.begin(n2.config, upstream(n1), basebackup=False, may_be_only_copy=False)
+    monkeypatch.setattr(tools, "IDLE_TIMEOUT_S", 0.5)
+    with refused("", "does not respond"):
+        await repair.resume(n2.config, upstream(n1), basebackup=False)
+    assert (directory.path(n2.config) / "base").exists()
+    for_clone = await repair.resume(n2.config, upstream(n1), basebackup=False)
+    assert for_clone is not None and for_clone.replica_methods == (BASEBACKUP,)
 
 
 async def test_a_backup_needs_all_tablespaces_and_room_for_its_wal(

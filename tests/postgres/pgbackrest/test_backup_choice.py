@@ -118,6 +118,9 @@ async def test_the_first_repository_with_a_whole_backup_is_used(site: Site) -> N
     assert await chosen(site, "--repo", "2") == await chosen(site, f"--set={second}") == (2, second)
     with pytest.raises(NoUsableBackup):
         await chosen(site, "--set=20000101-000000F")
+    (site.root / "second").chmod(0)
+    assert await chosen(site) == (1, diff)
+    (site.root / "second").chmod(0o700)
 
     backups = site.root / "repository/backup/main"
     next(backups.glob(f"{diff}/pg_data/backup_label*")).unlink()

@@ -45,4 +45,4 @@ async def test_a_gap_in_a_remembered_directory_is_found_in_turn(tmp_path: Path) 
     assert await gap() == ""
     segment(count - 2).unlink()
     assert await gap(max_age=3600) == "", "nothing has been archived since"
-    assert [await gap() for _ in range(3)] == ["", "", segment(count - 2).name[:24]]
+    assert [await gap() for _ in range(5)] == ["", "", *[segment(count - 2).name[:24]] * 3]

@@ -4,6 +4,7 @@ import shutil
 import time
 from dataclasses import replace
 from pathlib import Path
+from typing import Any
 
 import pytest
 
@@ -11,7 +12,9 @@ from pgregent.core.errors import Refused, Unavailable
 from pgregent.ports.postgres import ReplicaMethod
 from pgregent.postgres.archive import saved_state
 from pgregent.postgres.archive.saved_state import ArchiveState
+from pgregent.postgres.datadir import backup_check
 from pgregent.postgres.pgbackrest import completeness, replica_backup, survey
+from pgregent.postgres.pgbackrest.calls import Call
 from pgregent.postgres.pgbackrest.decisions import usable
 from pgregent.postgres.pgbackrest.decisions.stanzas import ListedBackup, Stanza, StanzaRepository
 from pgregent.postgres.pgbackrest.decisions.usable import Assessment, OwnHistory
@@ -25,6 +28,7 @@ from tests.backups.restore.files import member_in, write
 from tests.postgres.pgbackrest.decisions.usable_helpers import CLUSTER, cluster, taken
 from tests.rigs.postgresql.members import SMALL, Members, run
 from tests.rigs.postgresql.segments import SEGMENT_SIZE
+from tests.rigs.refusals import refused
 
 pytestmark = [pytest.mark.slow, pytest.mark.needs("pgbackrest")]
 OURS = replace(CLUSTER, archives=("18-1",))
@@ -288,3 +292,132 @@ def test_the_chosen_backup_replaces_the_one_that_a_method_names() -> None:
     method = ReplicaMethod(name="r", command=("pgbackrest", "--set=latest", "--delta", "restore"))
     named = replica_backup.with_backup(method, taken(3)).command
     assert named == ("pgbackrest", "--repo=1", "--set=3", "--delta", "restore")
+
+
+@pytest.mark.parametrize(
+    ("options", "is_named"),
+    [
+        (["--type=none"], True),
+        (["--type=immediate"], False),
+        (["--type", "immediate"], False),
+        (["--type=time", "--target=monday"], False),
+    ],
+)
+async def test_a_method_that_ends_recovery_early_chooses_its_backup_itself(
+    repository: Repository, monkeypatch: pytest.MonkeyPatch, options: list[str], is_named: bool
+) -> None:
+    async def listing(*_: object) -> Stanza:
+        return repository.stanza
+
+    monkeypatch.setattr(replica_backup, "read_stanza", listing)
+    repository.push(1)
+    repository.back_up(taken(1))
+    method = ReplicaMethod(name="r", command=(*repository.call, *options, "restore"))
+    found = await backup_check.choose_backup(repository.config, method, NO_PRIMARY, repository.root)
+    assert ("--set=1" in found.command) if is_named else (found == method)
+
+
+async def test_a_refusal_names_the_flaws_of_the_best_and_of_the_newest_backup(
+    repository: Repository,
+) -> None:
+    repository.push(3)
+    repository.back_up(taken(1))
+    with pytest.raises(NoUsableBackup, match=r"^[^,]*1 is not usable \([^,]*gap after it\)$"):
+        await repository.chosen()
+    repository.damage(repository.back_up(taken(3)))
+    with pytest.raises(NoUsableBackup, match=r"gap after it\).* 3 \(its files are missing"):
+        await repository.chosen()
+
+
+async def test_a_backup_of_another_cluster_is_refused_as_that(repository: Repository) -> None:
+    repository.push(2)
+    former = taken(1)
+    repository.back_up(replace(former, stored=replace(former.stored, system_id="9")))
+    repository.back_up(taken(2))
+    with refused("other_cluster"):
+        await repository.chosen("--set=1")
+
+
+@pytest.mark.parametrize("own", [(), ("--checksum-page-error",)])
+async def test_a_version_that_refuses_damaged_pages_is_overruled_unless_the_method_decides(
+    repository: Repository, tmp_path: Path, own: tuple[str, ...]
+) -> None:
+    program = write(tmp_path, {"pgbackrest": "#!/bin/sh\necho '  --checksum-page-error  refuse'"})
+    (program / "pgbackrest").chmod(0o755)
+    method = ReplicaMethod(name="r", command=(f"{program}/pgbackrest", *own, "restore"))
+    found = await replica_backup.accepting_damaged_pages(repository.config, method)
+    assert found.command == (*method.command, *(() if own else ("--no-checksum-page-error",)))
+
+
+async def test_an_expired_backup_leaves_no_result_for_a_later_one_with_its_label(
+    repository: Repository, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(completeness, "_CHEAP_S", 0.0)
+    monkeypatch.setattr(completeness, "_PAUSE_FACTOR", 1e9)
+    repository.push(1)
+    repository.damage(repository.back_up(taken(1)))
+    assert await repository.newest_usable(cluster(2)) == ""
+    repository.stanza = replace(repository.stanza, listed=())
+    await repository.assess(cluster(2))
+    repository.back_up(taken(1))
+    assert await repository.newest_usable(cluster(2)) == "1"
+
+
+async def test_no_history_file_below_the_highest_foreign_one_is_read(
+    repository: Repository,
+) -> None:
+    (repository.archive / history_name(2)).mkdir()  # pgBackRest could not read it.
+    repository.push_history(3, forked_at(2))
+    found = await repository.assess(cluster(3))
+    assert not found.error and found.foreign_timeline == 3
+
+
+async def test_the_wal_of_a_former_cluster_fills_no_gap(repository: Repository) -> None:
+    repository.push(29)
+    backup, own = repository.back_up(taken(29)), cluster(31)
+    found = await survey.whole_contents(
+        repository.config, repository.stanza, repository.repository, own
+    )
+    assert usable.flaw_of(backup, own, found) == usable.GAP
+
+
+async def test_without_a_primary_the_backup_of_a_stopped_server_is_passed_over(
+    repository: Repository,
+) -> None:
+    repository.push(1)
+    repository.back_up(taken(1))
+    repository.back_up(replace(taken(2), wal=None))
+    assert await repository.chosen() == "1"
+
+
+async def test_a_choice_lists_neither_older_backups_nor_their_wal(
+    repository: Repository, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    asked, real = list[str](), Call._argv
+
+    def noting(call: Call, *arguments: str, **more: Any) -> list[str]:
+        asked.extend(arguments)
+        return real(call, *arguments, **more)
+
+    monkeypatch.setattr(Call, "_argv", noting)
+    for number in (7, 300):
+        repository.push(number)
+        repository.back_up(taken(number))
+    assert await repository.chosen() == "300"
+    old = ("backup/main/7", segment_name(1, 7, SIZE)[:16])
+    assert "backup/main/300" in " ".join(asked) and not any(one in " ".join(asked) for one in old)
+
+
+async def test_a_survey_does_not_seem_to_hang_while_it_lists_a_large_backup(
+    repository: Repository, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    allowed, real = list[float](), completeness.check_files
+
+    async def noting(*arguments: Any) -> completeness.Files:
+        allowed.append(repository.surveyor.progress_at - time.monotonic())
+        return await real(*arguments)
+
+    monkeypatch.setattr(completeness, "check_files", noting)
+    repository.back_up(taken(1))
+    await repository.assess(cluster(1))
+    assert min(allowed) > survey.TIMEOUT_S

@@ -5,7 +5,7 @@ from types import SimpleNamespace
 
 import pytest
 
-from pgregent.postgres.process import long_scripts
+from pgregent.postgres.process import long_scripts, tools
 
 HOUR = 3600
 
@@ -28,3 +28,11 @@ def test_only_the_members_own_script_is_reported_from_its_first_hour_until_it_en
         assert not long_scripts.problems(tmp_path / "another member")
         raise OSError
     assert not long_scripts.problems(tmp_path)
+
+
+@pytest.mark.parametrize(("is_script", "limit"), [(True, None), (False, tools.IDLE_TIMEOUT_S)])
+def test_a_known_program_is_killed_without_progress_but_a_script_never(
+    tmp_path: Path, is_script: bool, limit: float | None
+) -> None:
+    with long_scripts.idle_limit(tmp_path, "the command", is_script=is_script) as found:
+        assert found == limit

@@ -188,3 +188,16 @@ async def test_only_the_work_on_a_record_is_progress_within_a_segment(
             longest = max(longest, await startup.idle_for())
             await asyncio.sleep(0.02)
     assert process.returncode == 0 and (longest < (time.monotonic() - began) / 2) == is_progress
+
+
+async def test_a_recovery_is_reported_long_before_the_limit() -> None:
+    has_recovered = asyncio.Event()
+    with await titled("startup", writing(100, seconds=3600)) as startup:
+        try:
+            async with asyncio.timeout(LIMIT_S):
+                work = has_recovered.wait()
+                assert await progress.wait_while_progressing(
+                    work, os.getpid(), 3600, has_recovered.set
+                )
+        finally:
+            startup.kill()

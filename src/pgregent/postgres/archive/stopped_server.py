@@ -165,7 +165,7 @@ class _Archiver:
     async def _archive_all(self, status: Status, notes: ArchiveState) -> None:
         """Go on until all is archived, the command keeps failing, or the time is over."""
         async for poll in Poll(timeout=FAILING_S, interval=RETRY_S):
-            while not self._wait.is_overdue and await self._run_round(status, notes):
+            while await self._run_round(status, notes):
                 poll.extend()
             left = await asyncio.to_thread(archive_status.ready_files, self._config)
             if self._wait.is_overdue or not (left or self._lacks_history):

@@ -17,6 +17,7 @@ _WORKERS = re.compile(rb"postgres: (\S+: )?(checkpointer|startup|walsender)")
 """The titles of the processes that do the work."""
 CHECKPOINTER = re.compile(rb"postgres: (\S+: )?checkpointer")
 STARTUP = re.compile(rb"postgres: (?:\S+: )?startup(?: (?:recovering|waiting for) (\w+))?")
+_PROC = Path("/proc")
 _SEGMENT_NAME = 24
 _COPIED_BYTES = 64 << 20
 """Far more than a startup process logs while it waits for WAL."""
@@ -62,7 +63,7 @@ class Progress:
                     # Restoring a segment is no work on a record. It is synced under the title
                     # "waiting for", and the process's counters include those of restore_command.
                     marks.append(_disk_waits(pid) if b" recovering " in startup[0] else [])
-                    marks.append(_transferred(f"/proc/{pid}/task/{pid}/io")[1] // _COPIED_BYTES)
+                    marks.append(_transferred(f"{pid}/task/{pid}/io")[1] // _COPIED_BYTES)
                 elif self._titles.match(title):
                     marks.append(activity_counters(pid))
         return marks
@@ -71,7 +72,7 @@ class Progress:
 def activity_counters(pid: int) -> object:
     """Return counters that grow while a process reads, writes, or wakes within a long sync, but not
     while it sleeps, polls, is stopped, or waits for a hanging disk. Raises OSError."""
-    return _disk_waits(pid), _transferred(f"/proc/{pid}/io")
+    return _disk_waits(pid), _transferred(f"{pid}/io")
 
 
 def family_counters(pid: int) -> object:
@@ -84,7 +85,7 @@ def family_counters(pid: int) -> object:
 
 
 def _disk_waits(pid: int) -> list[str]:
-    status = Path(f"/proc/{pid}/status").read_text(errors="replace").splitlines()
+    status = (_PROC / f"{pid}/status").read_text(errors="replace").splitlines()
     at_disk = any(line.startswith("State:\tD") for line in status)
     return [line for line in status if at_disk and "ctxt_switches" in line]
 
@@ -92,7 +93,7 @@ def _disk_waits(pid: int) -> list[str]:
 def _transferred(io_file: str) -> tuple[int, int]:
     """Return the bytes that a process or thread has read and written."""
     try:
-        words = Path(io_file).read_text().split()
+        words = (_PROC / io_file).read_text().split()
     except PermissionError:
         return 0, 0  # In a container, root may not see this of other users' processes.
     return int(words[1]), int(words[3])

@@ -120,6 +120,7 @@ async def test_a_new_primary_hurries_and_keeps_its_backlog_until_that_is_archive
     assert (await server.run_pass()).keep_from == 3 and server.wakes
     assert server.passes.pause == BUSY_PASS_EVERY
     await server.run_pass(6)
+    assert server.wakes == 1, "the backlog is queued once"
     assert server.passes.pause == PASS_EVERY, "an archiver that hangs is not polled in a hurry"
     server.run_archiver()
     assert (await server.run_pass()).keep_from == 0 and server.archived() >= {*backlog}

@@ -1,6 +1,8 @@
 """The state files, the spool and the look-ups that decide whether a file counts as archived."""
 
+import os
 import shutil
+from dataclasses import replace
 from pathlib import Path
 
 import pytest
@@ -8,6 +10,7 @@ import pytest
 from pgregent.core.errors import Refused
 from pgregent.postgres.archive import archive_status, backlog, lookup, restore_command, spool
 from pgregent.postgres.archive.admission import Admission, load_admission, save_admission
+from pgregent.utilities.atomic_files import Owner
 from pgregent.utilities.timeline_history import STUB, history_name
 from tests.backups.restore.files import member_in, read, write
 from tests.postgres.archive.files.wal_files import OPAQUE, WalFiles
@@ -114,3 +117,36 @@ def test_a_restored_backup_gets_a_history_file_for_each_timeline(tmp_path: Path)
     lineage = restore_command.Lineage(system_id=1, timeline=3, history=history, segment_size=1)
     restore_command.write_history(files.config, files.config.data_dir, lineage)
     assert [(files.wal / history_name(n)).read_bytes() for n in (2, 3)] == [STUB, history]
+
+
+def test_an_agent_that_runs_as_root_creates_the_spool_for_postgresql(tmp_path: Path) -> None:
+    data_dir = member_in(tmp_path).data_dir
+    spool.clear(data_dir, None)
+    assert not spool.directory(data_dir).exists()
+    spool.clear(data_dir, Owner(uid=os.getuid(), gid=os.getgid()))
+    assert spool.directory(data_dir).is_dir()
+
+
+async def test_a_copy_in_the_archive_of_restore_command_does_not_spare_the_command(
+    tmp_path: Path,
+) -> None:
+    """A standby cluster reads another archive than it writes."""
+    files = WalFiles(tmp_path, OPAQUE)
+    (name,) = files.segments(1)
+    theirs = shutil.copy(files.wal / name, tmp_path)
+    config = replace(files.config, restore_command=f"cp {theirs} %p")
+    await backlog.archive_file(config, files.status.command, name, 60)
+    assert files.archived() == {name}
+
+
+async def test_a_large_segment_gets_more_time(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(lookup, "LOOKUP_TIMEOUT_S", 0.0)
+    files = WalFiles(tmp_path)
+    (name,) = files.segments(1)
+    shutil.copy(files.wal / name, files.archive)
+    config = replace(files.config, restore_command=f"sleep 0.05; cp {files.archive}/%f %p")
+    fake_data_dir(config.data_dir, 1 << 30)
+    assert await lookup.has_identical_file(config, "", name)
+    assert (await restore_command.fetch(config, config.data_dir, name, timeout=0.0)).exists()

@@ -4,6 +4,7 @@ import asyncio
 import shutil
 from dataclasses import replace
 from pathlib import Path
+from types import SimpleNamespace
 
 import pytest
 
@@ -38,10 +39,12 @@ class Stopped(WalFiles):
         self.wait = ExitWait(self.reports.append, library_archives=False)
         self.last_run = LastRun()
 
-    async def complete(self, state: str = "shut down", *, has_successor: bool = False) -> str:
+    async def complete(
+        self, state: str = "shut down", *, has_successor: bool = False, has_seen: bool = True
+    ) -> str:
         """Return what the agent says is missing."""
-        control = self.control(state)
-        last_run, files = replace(self.last_run, status=self.status), FileRunner("files")
+        control, seen = self.control(state), self.status if has_seen else None
+        last_run, files = replace(self.last_run, status=seen), FileRunner("files")
         try:
             await stopped_server.complete_archive(
                 self.config, control, files, last_run, self.wait, has_successor=has_successor
@@ -96,8 +99,10 @@ async def test_a_former_primary_archives_its_backlog_as_a_standby(tmp_path: Path
 
 @pytest.mark.parametrize("known_timeline", [None, 2])
 async def test_a_new_primary_archives_what_it_has_inherited(
-    tmp_path: Path, known_timeline: int | None
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, known_timeline: int | None
 ) -> None:
+    for pause in ("FAILING_S", "RETRY_S"):  # Nothing fails, so nothing is waited for.
+        monkeypatch.setattr(stopped_server, pause, 3600)
     server = Stopped(tmp_path)
     if known_timeline:
         server.last_run.inherited = OldTimelineArchiver(2, FileRunner("files"), lambda: None)
@@ -193,7 +198,10 @@ async def test_no_file_is_begun_when_the_time_for_a_shutdown_is_over(
     assert f"lack {second}: the time for a shutdown is over" in await completing
 
 
-async def test_without_a_command_no_file_counts_as_archived(tmp_path: Path) -> None:
+async def test_without_a_command_no_file_counts_as_archived_and_none_is_waited_for(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(stopped_server, "FAILING_S", 3600)
     server = Stopped(tmp_path)
     server.status = replace(server.status, command="")
     names = server.segments(8, ready=True)
@@ -231,3 +239,90 @@ async def test_the_wait_lasts_while_files_are_archived_and_names_the_rest(
 def test_few_files_are_named_one_by_one() -> None:
     assert describe(["2.history", "B", "A"]) == "A, B, 2.history"
     assert describe(["C", "2.history", "B", "A"]) == "3 segments from A to C, 2.history"
+
+
+async def test_a_refused_segment_does_not_keep_the_history_files_out(tmp_path: Path) -> None:
+    server = Stopped(tmp_path)
+    server.promote(3, {1: 5})
+    server.refuse(*(refused := server.segments(8, timeline=3, ready=True)))
+    assert await server.complete() and server.ready() == refused
+    assert server.archived() == {history_name(2), history_name(3)}
+
+
+async def test_a_look_up_that_fails_for_a_moment_is_repeated(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(stopped_server, "FAILING_S", 3600)
+    server = Stopped(tmp_path)
+    archive, tries = server.archive, tmp_path / "tries"
+    fetch = f"echo >> {tries} && test $(wc -l < {tries}) -gt 6 && cp {archive}/$2 $3"
+    (tool := tmp_path / "tool").write_text(f"case $1 in *push) cp $2 {archive};; *) {fetch};; esac")
+    server.status = replace(server.status, command=f"sh {tool} wal-push %p")
+    server.promote(3, {1: 5})
+    assert not await server.complete() and history_name(2) in server.archived()
+
+
+async def test_all_waits_of_an_exit_share_twenty_minutes(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    clock = SimpleNamespace(now=0.0, monotonic=lambda: clock.now)
+    monkeypatch.setattr(exit_wait, "time", clock)
+    server = Stopped(tmp_path)
+    config = replace(server.config, stop_timeout=300)
+
+    def five_minutes_pass() -> None:
+        clock.now += 300
+
+    for is_overdue in (False, False, True):
+        await server.wait.wait(asyncio.Future(), config, five_minutes_pass)
+        assert server.wait.is_overdue == is_overdue
+    assert not server.reports, "no file was waited for"
+
+
+async def test_a_round_ends_after_three_failures_but_not_after_one(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(stopped_server, "FAILING_S", 0.0)
+    server = Stopped(tmp_path)
+    *refused, _ = names = server.segments(1, 2, 3, 4, ready=True)
+    server.refuse(*refused)
+    assert await server.complete() and server.ready() == names
+    server.refuse(names[0])
+    assert await server.complete() and server.ready() == names[:1]
+
+
+def with_settings(server: Stopped, **answers: str) -> None:
+    """Give the server a program that runs these commands when it is asked for a parameter. For any
+    other it fails, as PostgreSQL 14 does for archive_library, and each version for a mistake."""
+    cases = "".join(f"{name}) {answer};; " for name, answer in answers.items())
+    program = server.config.bin_dir / "postgres"
+    program.write_text(f"#!/bin/sh\ncase $2 in {cases}*) echo FATAL; exit 1;; esac\n")
+    program.chmod(0o755)
+
+
+@pytest.mark.parametrize(
+    ("library", "is_archived"),
+    [({}, True), ({"archive_library": "true"}, True), ({"archive_library": "echo mine"}, False)],
+)
+async def test_the_command_in_the_files_archives_unless_they_name_a_library(
+    tmp_path: Path, library: dict[str, str], is_archived: bool
+) -> None:
+    server = Stopped(tmp_path, "false")
+    command = f"echo LOG: a remark; echo '{COPY.format(server.archive)}'"
+    with_settings(server, archive_command=command, **library)
+    server.segments(8, ready=True)
+    assert (not await server.complete()) == bool(server.archived()) == is_archived
+
+
+@pytest.mark.parametrize("has_seen_command", [True, False])
+async def test_files_with_a_mistake_leave_only_the_command_that_was_last_seen(
+    tmp_path: Path, has_seen_command: bool
+) -> None:
+    server = Stopped(tmp_path)
+    with_settings(server, archive_mode="echo on")
+    server.segments(8, ready=True)
+    if has_seen_command:
+        assert not await server.complete() and server.archived()
+    else:
+        with pytest.raises(Unavailable, match="archive_command"):
+            await server.complete(has_seen=False)
