@@ -155,7 +155,7 @@ class Archiving:
 
 
 def restart_delay(last: Status | None) -> float | None:
-    """Return the seconds after which the passes begin anew on a server that was just promoted,
+    """Return the seconds after which the passes begin again on a server that was just promoted,
     because a standby's pass may be waiting for its dead upstream. `last` is what a pass has last
     seen. None means that the passes go on."""
     if last is None:

@@ -15,6 +15,7 @@ from pgregent.postgres.archive.exit_wait import ExitWait, describe
 from pgregent.postgres.archive.old_timelines import OldTimelineArchiver
 from pgregent.postgres.archive.saved_state import ArchiveState
 from pgregent.postgres.archive.stopped_server import LastRun
+from pgregent.utilities import asyncio_tasks
 from pgregent.utilities.asyncio_tasks import FileRunner
 from pgregent.utilities.timeline_history import history_name
 from tests.postgres.archive.files.wal_files import COPY, OPAQUE, SYSTEM_ID, WalFiles
@@ -176,6 +177,18 @@ async def test_a_failing_command_is_repeated(
     assert not await server.complete() and name in server.archived()
 
 
+async def test_a_failure_after_a_long_backlog_is_repeated_too(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """Each file takes a minute, and the command fails twice for the last one."""
+    tries = tmp_path / "tries"
+    server = Stopped(tmp_path, f"echo >> {tries} && wc -l < {tries} | grep -qx '[14]' && {OPAQUE}")
+    clock = SimpleNamespace(monotonic=lambda: 60 * len(server.archived()))
+    monkeypatch.setattr(asyncio_tasks, "time", clock)
+    names = server.segments(7, 8, ready=True)
+    assert not await server.complete() and server.archived() == {*names}
+
+
 async def test_a_command_that_hangs_is_waited_for_once(tmp_path: Path) -> None:
     server = Stopped(tmp_path, "sleep 600")
     server.config = replace(server.config, stop_timeout=0.2)
@@ -308,7 +321,7 @@ async def test_the_command_in_the_files_archives_unless_they_name_a_library(
     tmp_path: Path, library: dict[str, str], is_archived: bool
 ) -> None:
     server = Stopped(tmp_path, "false")
-    command = f"echo LOG: a remark; echo '{COPY.format(server.archive)}'"
+    command = f"echo LOG: a warning; echo '{COPY.format(server.archive)}'"
     with_settings(server, archive_command=command, **library)
     server.segments(8, ready=True)
     assert (not await server.complete()) == bool(server.archived()) == is_archived
