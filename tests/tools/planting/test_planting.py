@@ -73,7 +73,7 @@ _TESTS = """
 
 @pytest.mark.slow
 def test_the_survivors_are_the_bugs_that_no_passing_test_notices(tmp_path: Path) -> None:
-    for part in ("src", "tests/rigs"):
+    for part in ("src", "tests/rigs", "tests/mutants"):
         shutil.copytree(ROOT / part, tmp_path / part, ignore=shutil.ignore_patterns("*.pyc.*"))
     small_project.configure(tmp_path)
     files = {"src/pgregent/gate/rules.py": _SOURCE, "tests/gate/test_rules.py": _TESTS}
