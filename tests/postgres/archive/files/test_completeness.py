@@ -15,6 +15,7 @@ from pgregent.periodic.runner import Runner
 from pgregent.ports.postgres import FOLLOWED, ArchiveIncomplete, Upstream
 from pgregent.postgres.archive import spool
 from pgregent.postgres.archive.completeness import AFTER_PROMOTION, Archiving, restart_delay
+from pgregent.postgres.archive.passes import UNKNOWN
 from pgregent.postgres.server_config import ServerConfig
 from pgregent.postgres.wal.control_file import ControlData
 from pgregent.utilities.asyncio_tasks import FileRunner
@@ -85,6 +86,18 @@ async def test_the_archive_is_checked_from_the_first_answer_until_the_server_end
     member.observer.postmaster = None
     member.observe(STANDBY, in_lineage=True)
     assert not member.checking.is_running and not member.backlog.is_running
+
+
+async def test_what_a_pass_has_found_is_reported_until_the_server_stops(member: Member) -> None:
+    member.remember(watermark=3, guessed=True)
+    member.observe(STANDBY)
+    loop = member.archiving._loop
+    assert loop is not None
+    await loop.passes.run(member.config, replace(member.status, timeline=0), None, "")
+    member.observe(STANDBY)
+    assert member.archiving.problems == (UNKNOWN,)
+    member.archiving.stop()
+    assert member.archiving.problems == ()
 
 
 @pytest.mark.parametrize("timeline", [0, 2])
