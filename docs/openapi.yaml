@@ -999,6 +999,17 @@ paths:
         "403": {$ref: "#/components/responses/Forbidden"}
         "408": {$ref: "#/components/responses/Error"}
         "409": {$ref: "#/components/responses/Error"}
+  /pgregent/prove-key:
+    post:
+      tags: [signed]
+      summary: ask for a signature with this member's own key; internal to pgregent
+      security: [{signature: []}]
+      responses:
+        "200": {description: the signature}
+        "400": {$ref: "#/components/responses/Error"}
+        "401": {$ref: "#/components/responses/Error"}
+        "403": {$ref: "#/components/responses/Forbidden"}
+        "408": {$ref: "#/components/responses/Error"}
   /pgregent/has-password:
     post:
       tags: [signed]

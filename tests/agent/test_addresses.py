@@ -13,7 +13,7 @@ from pgregent.core.codec import Keys, encode
 from pgregent.core.errors import Unavailable
 from pgregent.core.reports.dcs_majority import Ensemble
 from pgregent.ports.dcs import Versioned
-from pgregent.ports.keyring import Keyring
+from pgregent.ports.keyring import AgentKeys, Keyring
 from pgregent.postgres.connections.sql import Server
 from tests.agent.parts import file
 from tests.rigs.api.members import LOOPBACK, N1, N2, PRIMARY, STANDBY, primary, record
@@ -47,7 +47,7 @@ def test_the_hosts_of_all_members_servers_and_agents_count_as_members() -> None:
     state.durable = replace(state.durable, api_urls={"n2": "http://api2:8008/patroni", "n3": ""})
     records = {"n2": replace(record(N2, STANDBY), host="db2")}
     agent: Any = SimpleNamespace(state=state, records=lambda: records)
-    access = build_access(file(), agent, Keyring(b"key", lambda: None), ["listed"])
+    access = build_access(file(), agent, Keyring(AgentKeys.weak(b"key"), lambda: None), ["listed"])
     assert {*access.members()} >= {LOOPBACK, "db2", "api2", "listed"}
 
 

@@ -20,7 +20,7 @@ from pgregent.core.errors import Refused
 from pgregent.doctor.examine import ask_for_probes
 from pgregent.doctor.messages import RunProbes
 from pgregent.doctor.probe_results import Probes
-from pgregent.ports.keyring import Keyring
+from pgregent.ports.keyring import AgentKeys, Keyring
 from pgregent.postgres.wal.segment_files import MAX_PART
 from tests.rigs.api.members import LOOPBACK, node, primary, served, status_with
 
@@ -35,13 +35,12 @@ PROBES = signed_route(KEY, Served(RunProbes, probe))
 
 
 async def test_the_regular_checks_reach_an_agent_that_lacks_the_new_key() -> None:
-    keys = Keyring(KEY, lambda: None)
-    keys.renew(b"the new key")
+    keys = Keyring(AgentKeys.weak(KEY), lambda: None)
+    keys.renew(AgentKeys.weak(b"the new key"))
     async with served(node(primary()), [PROBES]) as port:
         agents = {"n1": (LOOPBACK, port)}
         assert await ask_for_probes(agents, keys, None) == {"n1": Probes()}
-        keys.revoke(KEY)
-        (failure,) = (await ask_for_probes(agents, keys, None))["n1"].unchecked
+        (failure,) = (await ask_for_probes(agents, keys.own, None))["n1"].unchecked
     assert "another key" in failure.why
 
 

@@ -30,7 +30,7 @@ class FutureRestart(RestartServer):
 
 
 def target(port: int = 0) -> Target:
-    return Target(scope="test", origin="test", agents={"n1": (LOOPBACK, port)}, secret=lambda: "s")
+    return Target(scope="test", origin="test", agents={"n1": (LOOPBACK, port)}, key=lambda: b"s")
 
 
 async def ask(port: int, request: Request[object]) -> object:

@@ -16,7 +16,7 @@ from pgregent.api.signed.config import SignedConfig
 from pgregent.config.load import parse_dynamic
 from pgregent.core.errors import Refused, Unavailable
 from pgregent.messages.signing import EDIT_CONFIG, HEADER, RELOAD, SHOW_CONFIG, sign
-from pgregent.ports.keyring import Keyring
+from pgregent.ports.keyring import AgentKeys, Keyring
 from tests.rigs.api.members import LOOPBACK, node, primary, served
 from tests.rigs.dcs.memory_dcs import MemoryDcs
 from tests.rigs.waiting import LIMIT_S
@@ -74,7 +74,8 @@ async def test_a_key_counts_as_soon_as_the_members_file_has_it(tmp_path: Path) -
     """Members that have the new key already make this one read its file once a second."""
     in_file, agent = [KEY], Agent(MemoryDcs(), reloads=[[]])
     stored = DynamicConfig(agent.dcs, DCS_KEY, tmp_path, parse_dynamic("{}", "f").dcs)
-    routes = SignedConfig(Keyring(KEY, lambda: in_file[-1]), stored, agent.reload).routes()
+    keyring = Keyring(AgentKeys.weak(KEY), lambda: AgentKeys.weak(in_file[-1]))
+    routes = SignedConfig(keyring, stored, agent.reload).routes()
     async with served(node(primary()), routes) as agent.port:
         assert (await agent.ask(RELOAD, {}, b"new"))[0] == 401
         in_file.append(b"new")

@@ -8,5 +8,5 @@ TARGET = Target(
     scope="demo",
     origin=Path("/a.yml"),
     agents={"n1": ("pg1", 8008), "n2": ("pg2", 8008)},
-    secret=lambda: "",
+    key=lambda: b"",
 )

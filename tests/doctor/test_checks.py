@@ -15,7 +15,8 @@ import yaml
 from aiohttp.test_utils import TestServer
 from click.testing import CliRunner
 
-from pgregent.agent.authentication import build_access, cluster_key
+from pgregent.adapters.peers.keys import derive_keys
+from pgregent.agent.authentication import build_access
 from pgregent.api.metrics import PROBLEMS
 from pgregent.api.server import application
 from pgregent.api.shared import Shared
@@ -79,7 +80,7 @@ def test_a_public_key_and_an_open_dcs() -> None:
     document = {k: v for k, v in document.items() if k not in ("local", "zookeeper")}
     config, _ = check_config(yaml.safe_dump(document | {"etcd3": {"host": "192.0.2.1:2379"}}))
     assert config is not None
-    key = Keyring(cluster_key(config), lambda: None)
+    key = Keyring(derive_keys(config.secrets), lambda: None)
     access = access_facts(config, build_access(config, cast(Any, None), key, []))
     expected = {"warning no_key n2", "warning dcs_without_authentication"}
     assert set(found(with_facts(healthy(), "n2", access=access))) >= expected

@@ -55,7 +55,7 @@ async def agent_that_does(
     work: Work, show: Callable[[str, str], None] = print
 ) -> AsyncIterator[Follower]:
     """Serve the requests about backups as member n1, with `work` as the job of ArchiveForTest."""
-    target = Target(scope="demo", origin="file", agents={}, secret=lambda: "key")
+    target = Target(scope="demo", origin="file", agents={}, key=lambda: b"key")
     member = node(primary())
     endpoints = SignedBackup(cast(Any, SimpleNamespace(archive=work)), target.key())
     async with served(member, endpoints.routes()) as port:

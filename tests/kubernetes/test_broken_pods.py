@@ -32,7 +32,7 @@ def test_only_an_outdated_pod_without_an_agent_is_evicted_at_once(
         api=SimpleNamespace(evict=lambda name, _: evicted.append(name)),
         steps=SimpleNamespace(show=lambda _: None),
     )
-    target = Target(scope="pg", origin=Path(), agents={}, secret=str)
+    target = Target(scope="pg", origin=Path(), agents={}, key=bytes)
     members = Members({"pg-0": pod}, target, {"pg-0": status}, leader="")
     assert update._replace_broken_pod(release, update.Goal(["pg-0"], "new"), members) is is_evicted
     assert evicted == ["pg-0"] * is_evicted

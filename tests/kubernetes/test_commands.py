@@ -58,7 +58,7 @@ def test_without_a_primary_an_update_names_one_pod_and_only_after_waiting() -> N
             for name, revision in revisions.items()
         }
         members = Members(
-            pods, Target(scope="pg", origin=Path(), agents={}, secret=str), {}, leader=""
+            pods, Target(scope="pg", origin=Path(), agents={}, key=bytes), {}, leader=""
         )
         with pytest.raises(Unavailable) as waiting:
             require_leader(Goal(list(pods), "new"), members, overdue)

@@ -8,6 +8,7 @@ from pathlib import Path
 import pytest
 
 from tests.releases.mixed import Mixed
+from tests.rigs.cluster.command import COMMAND, run_command
 from tests.rigs.cluster.faults import HeldSession, kill_node
 from tests.rigs.cluster.processes import command_line
 from tests.rigs.cluster.trial import Trial, Trials
@@ -53,13 +54,23 @@ def fail_over(trial: Trial[Mixed], then: Path) -> str:
     return new_primary
 
 
+def obeys_replication_password(cluster: Mixed, old: Path) -> bool:
+    """The previous release's commands sign with that password alone."""
+    command = (*COMMAND, "reload", "--force", "-d", str(cluster.dir))
+    return run_command(*command, PYTHONPATH=str(old)).code == 0
+
+
 def test_an_upgrade_and_the_way_back_are_not_noticed(trials: Trials[Mixed], old: Path) -> None:
     with trials.trial() as trial:
         cluster, order = trial.cluster, (*trial.standbys, trial.primary)
         servers = {name: cluster.node(name) for name in order}
         with HeldSession(cluster.with_password()) as session:
             for release in (TODAY, old):
+                move(trial, release, order[0])
+                until("the earlier key counts", partial(obeys_replication_password, cluster, old))
                 move(trial, release, *order)
+                if release == TODAY:
+                    until("it is revoked", lambda: not obeys_replication_password(cluster, old))
                 for name, before in servers.items():
                     now = cluster.node(name)
                     assert (now.guard, now.postmaster) == (before.guard, before.postmaster)

@@ -16,7 +16,7 @@ from aiohttp import web
 from click.testing import CliRunner
 
 from pgregent.adapters.dcs.local import LocalDcs
-from pgregent.agent.authentication import cluster_key
+from pgregent.adapters.peers.keys import derive_keys
 from pgregent.agent.state_file import StateFile
 from pgregent.api import server, status
 from pgregent.api.events import Events
@@ -144,7 +144,7 @@ class Agents:
             subject = members.node(self._state(name, why), **of_node)
             config = load(self.file(name), environ or {}).config
             report = SignedReport(
-                cluster_key(config),
+                derive_keys(config.secrets),
                 lambda config=config: config,
                 lambda name=name: load(self.file(name), environ or {}),
             )

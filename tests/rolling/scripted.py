@@ -51,7 +51,7 @@ class ScriptedCluster:
         """The primary after a's restart."""
         self.requests: list[tuple[str, RestartServer]] = []
         agents = dict.fromkeys(self.members, ("127.0.0.1", 0))
-        self.target = target.Target(scope="demo", origin="file", agents=agents, secret=str)
+        self.target = target.Target(scope="demo", origin="file", agents=agents, key=bytes)
         clock = SimpleNamespace(monotonic=lambda: self.now, sleep=self._sleep)
         for module in (attempts, follow, output):
             monkeypatch.setattr(module, "time", clock)

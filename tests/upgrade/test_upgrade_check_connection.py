@@ -43,7 +43,7 @@ def test_a_lost_response_does_not_end_the_check() -> None:
                 scope="demo",
                 origin="file",
                 agents={"a": ("127.0.0.1", agent.server_port)},
-                secret=lambda: "key",
+                key=lambda: b"key",
             )
             assert check_members(target, "/bin").version == "18.1"
         finally:

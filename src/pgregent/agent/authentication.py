@@ -4,6 +4,7 @@ from collections.abc import Callable, Iterable
 
 from pgregent.adapters.peers.auth import derive_key
 from pgregent.adapters.peers.channel import PATH as CHANNEL
+from pgregent.adapters.peers.keys import derive_keys
 from pgregent.agent.loop import Agent
 from pgregent.api.access import Access
 from pgregent.config.load import Loaded
@@ -11,29 +12,30 @@ from pgregent.config.schema import AgentConfig
 from pgregent.core.codec import api_address
 from pgregent.core.errors import Refused
 from pgregent.messages.signing import SIGNED
-from pgregent.ports.keyring import Keyring
-
-
-def cluster_key(config: AgentConfig) -> bytes:
-    return derive_key(config.secret, config.scope)
+from pgregent.ports.keyring import AgentKeys, Keyring
 
 
 def build_access(config: AgentConfig, agent: Agent, key: Keyring, hosts: list[str]) -> Access:
     without_password = derive_key("", config.scope)
 
     def unprotected() -> frozenset[str]:
-        return SIGNED | {CHANNEL} if without_password in key.accepted() else frozenset()
+        if without_password in key.accepted():
+            return SIGNED | {CHANNEL}
+        return frozenset({CHANNEL} if without_password in key.accepted_of_watchers() else ())
 
     return Access(config.restapi, lambda: _member_hosts(agent, hosts), SIGNED, unprotected)
 
 
-def read_key(load_config: Callable[[], Loaded]) -> bytes | None:
+def read_keys(load_config: Callable[[], Loaded]) -> AgentKeys | None:
     try:
         config = load_config().config
     except Refused:
         return None  # The next reload reports the error in the file.
+    keys = derive_keys(config.secrets)
+    if config.secret:
+        return keys
     # A request that has passed Access must not make this agent accept the public key.
-    return cluster_key(config) if config.secret else None
+    return None if keys.is_weak else AgentKeys(member=keys.member, watcher=b"")
 
 
 def _member_hosts(agent: Agent, known: Iterable[str]) -> list[str]:

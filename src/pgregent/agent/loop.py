@@ -142,7 +142,7 @@ class Agent:
                 died = evidence is channel.Evidence.PEER_CLOSED
                 self.post(PeerClosed(name, left or died))
                 self._poller.poll_soon()
-            case channel.SubscriberMessage(name, payload):
+            case channel.SubscriberMessage(name, payload, has_member_key):
                 with contextlib.suppress(Refused):
                     self.post(PoolerHeard(decode(PoolerReport, payload, f"a report from {name}")))
                 with contextlib.suppress(Refused):
@@ -150,7 +150,9 @@ class Agent:
                     if self.state.me.name in diversion.diverted_from:
                         self.post(ReadersDiverted())
                 with contextlib.suppress(Refused):
-                    self._on_introduction(decode(Introduction, payload, f"a message from {name}"))
+                    other = decode(Introduction, payload, f"a message from {name}")
+                    if has_member_key:
+                        self._on_introduction(other)
             case channel.PeerConnected():
                 pass
 

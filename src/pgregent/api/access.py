@@ -13,13 +13,14 @@ from pgregent.adapters import dns
 from pgregent.api import cross_origin
 from pgregent.api.responses import text_response
 from pgregent.config.sections.rest import BasicAuth, RestSecurity
+from pgregent.messages.signing import PROVE_KEY
 
 SAFE_METHODS = frozenset({"GET", "HEAD", "OPTIONS"})
 _LOOPBACK = ("127.0.0.0/8", "::1")
 _REALM = {"WWW-Authenticate": 'Basic realm="Patroni"'}
 _UNKNOWN_HOST = (
     "Access is denied: no pgregent.key or replication password is set, so the agent accepts "
-    "signed requests only from the members' hosts and from restapi.allowlist"
+    "this request only from the members' hosts and from restapi.allowlist"
 )
 
 
@@ -43,7 +44,9 @@ class Access:
             return text_response(403, cross_origin.REFUSAL, "cross_origin")
         if request.path in self.unprotected() and not await self._is_known_host(request):
             return text_response(403, _UNKNOWN_HOST, "unknown_host")
-        return None if request.method in SAFE_METHODS else await self._refuse_change(request)
+        # Like the channel, the proof of the key has to work where an allowlist omits the members.
+        only_reads = request.method in SAFE_METHODS or request.path == PROVE_KEY
+        return None if only_reads else await self._refuse_change(request)
 
     async def may_change(self, request: web.Request) -> bool:
         """True if this caller could also make a change, at a path that is not in `signed`."""

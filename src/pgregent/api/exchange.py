@@ -14,7 +14,7 @@ from pgregent.adapters import dns
 from pgregent.core.errors import Refused, Unavailable
 from pgregent.messages.json_format import Malformed, read_answer
 from pgregent.messages.request import Request
-from pgregent.messages.signing import HEADER, is_signed, sign_request
+from pgregent.messages.signing import ENCRYPTED_HEADER, HEADER, is_signed, sign_request
 from pgregent.ports.keyring import Key, accepted
 from pgregent.ports.time_limits import time_limit
 from pgregent.utilities.json_objects import parse_object
@@ -24,9 +24,14 @@ A = TypeVar("A")
 CODE_HEADER = "Pgregent-Code"
 _BYTES_MAX = 32 << 20
 """Twice the largest response, which is a part of a WAL segment."""
-_KEY_HINT = "its agent has another key; use a current configuration file of this cluster"
+_KEY_HINT = (
+    "its agent has another key; use a file with the members' pgregent.key, or if they have none, "
+    "with their superuser's and replication passwords"
+)
 _LOGIN_HINT = "set ctl.authentication.username and password to the members' restapi.authentication"
 _ACCESS_HINT = "see restapi.allowlist and restapi.verify_client"
+_accepted_at: dict[tuple[str, int], bytes] = {}
+"""The key that each agent has last accepted. An agent takes up to a second to refuse one."""
 
 
 class NoAnswer(Unavailable):
@@ -42,8 +47,8 @@ class Reply:
     headers: Mapping[str, str]
     """Their names are in lower case."""
     body: bytes
-    key: bytes = field(default=b"", repr=False)
-    """The key that has signed the request, if any."""
+    key: Key = field(default=b"", repr=False)
+    """The keys of the request's sender, if it was signed."""
 
     def header(self, name: str) -> str:
         return self.headers.get(name.lower(), "")
@@ -113,13 +118,25 @@ class Endpoint:
     async def post(self, key: Key, request: Request[object], limit: float) -> Reply:
         """Sign and send a request. While the key is being changed, the other agent may not have the
         newest one yet, so try each accepted key in turn."""
-        keys = list(accepted(key))
+        keys = sorted(accepted(key), key=lambda one: one != _accepted_at.get(self.address))
         while True:
             one = keys.pop(0)
             body, headers = sign_request(one, request)
             reply = await self.send("POST", request.path, limit, body=body, headers=headers)
-            if reply.status != 401 or not keys:
-                return replace(reply, key=one)
+            if reply.status != 401:
+                _accepted_at[self.address] = one
+                return replace(reply, key=key, body=self._plain_body(reply, one, request=body))
+            if not keys:
+                return replace(reply, key=key)
+
+    def _plain_body(self, reply: Reply, key: bytes, *, request: bytes) -> bytes:
+        if not reply.header(ENCRYPTED_HEADER):
+            return reply.body
+        from pgregent.api.encryption import decrypt  # Most commands do not need the library.
+
+        if (body := decrypt(key, reply.body, request=request)) is None:
+            raise NoAnswer(f"agent {self.name}", "its encrypted response was changed on the way")
+        return body
 
     async def send(
         self,

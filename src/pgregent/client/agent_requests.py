@@ -33,7 +33,8 @@ def _send_signed(
     if reply.status == 401 and not target.has_secret:
         raise Refused(
             f"{target.origin}: this request must be signed; add the members' `pgregent.key`, or if "
-            "they have none, their `postgresql.authentication.replication.password`",
+            "they have none, the superuser's and replication passwords in "
+            "`postgresql.authentication`",
             "no_key",
         )
     return reply.expect_success().document

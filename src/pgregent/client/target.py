@@ -10,12 +10,14 @@ from dataclasses import dataclass, field
 from pathlib import Path
 from typing import TYPE_CHECKING
 
+from pgregent.adapters.peers.keys import derive_keys
 from pgregent.api.client import FORECAST_S, TIMEOUT_S, Statuses, fetch_statuses, with_checked_dcs
 from pgregent.client.variables import CONFIG_VARIABLE, PATRONICTL_VARIABLE
 from pgregent.core.codec import api_address, decode
 from pgregent.core.errors import Refused, Unavailable
 from pgregent.core.types.record import Record
 from pgregent.ports.dcs import Dcs
+from pgregent.ports.keyring import Key
 from pgregent.ports.time_limits import time_limit
 from pgregent.up.cluster_dir import ClusterDir, open_cluster, resolve_dir
 
@@ -44,8 +46,8 @@ class Target:
     origin: Path | str
     """The directory or file that names the cluster."""
     agents: Agents
-    secret: Callable[[], str]
-    """Returns the secret from which the cluster's key is derived."""
+    key: Callable[[], Key]
+    """Returns the keys that sign requests."""
     directory: ClusterDir | None = None
     tls: ssl.SSLContext | None = None
     """The context for connections to the agents; None if they do not use TLS."""
@@ -62,12 +64,6 @@ class Target:
     def hint(self) -> str:
         """A question for the user when no agent answers."""
         return "is `pgregent up` running?" if self.directory else "are the agents running?"
-
-    def key(self) -> bytes:
-        """Return the key that signs requests."""
-        from pgregent.adapters.peers.auth import derive_key
-
-        return derive_key(self.secret(), self.scope)
 
 
 def find_target(directory: str | None, config_file: str | None, named: str | None = None) -> Target:
@@ -87,7 +83,7 @@ def find_target(directory: str | None, config_file: str | None, named: str | Non
         scope=cluster.scope,
         origin=cluster.path,
         agents=cluster.agents,
-        secret=cluster.cluster_secret,
+        key=cluster.keys,
         directory=cluster,
     )
 
@@ -138,7 +134,7 @@ def target_from(source: Source, cluster: str | None) -> Target:
         scope=config.scope,
         origin=source.path or "the environment",
         agents=agents,
-        secret=lambda: config.secret,
+        key=lambda: derive_keys(config.secrets),
         tls=tls,
         has_secret=client.is_member or bool(config.secret),
         login=_login_header(config),

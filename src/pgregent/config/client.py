@@ -26,6 +26,7 @@ _DCS_SECTIONS = (*_DCS_PORTS, "kubernetes", "local", "exhibitor", "raft")
 _SECRETS: tuple[Keys, ...] = (
     ("pgregent", "key"),
     ("postgresql", "authentication", "replication", "password"),
+    ("postgresql", "authentication", "superuser", "password"),
 )
 _USED: tuple[Keys, ...] = (
     *((section,) for section in (*_DCS_SECTIONS, "scope", "namespace", "ctl")),
@@ -45,8 +46,8 @@ postgresql:
 
 @dataclass(frozen=True, slots=True)
 class ClientConfig:
-    """Unless `is_member`, only the DCS, the scope, TLS, `ctl`, the peers and the secret of `config`
-    are meaningful."""
+    """Unless `is_member`, only the DCS, the scope, TLS, `ctl`, the peers and the secrets of
+    `config` are meaningful."""
 
     config: AgentConfig
     is_member: bool

@@ -59,6 +59,7 @@ from pgregent.config.types import (
     size,
 )
 from pgregent.config.yaml_document import NO_EFFECT
+from pgregent.ports.keyring import Secrets
 from pgregent.ports.postgres import BackupBootstrap, ReplicaMethod
 
 ANY_OTHER = "(any other)"
@@ -480,7 +481,8 @@ class Pgregent(Section):
     key: Annotated[Secret | None, RELOADED] = Field(
         default=None,
         description="the secret with which agents, commands and watchers sign their "
-        "messages; the same on all members; default: the replication password",
+        "messages; the same on all members; by default, the key comes from the "
+        "superuser's and replication passwords",
     )
     peers: Mapping[Name, Address] = Field(
         default={},
@@ -553,10 +555,19 @@ class AgentConfig(WithRoleKeys):
 
     @property
     def secret(self) -> str:
-        """The secret that the cluster's key is derived from; empty if there is none."""
-        if self.pgregent.key is not None:
-            return self.pgregent.key.get_secret_value()
-        return self.postgresql.authentication.replication.secret
+        """The secret that all members and watchers share; empty if there is none."""
+        return self.secrets.key or self.secrets.replication
+
+    @property
+    def secrets(self) -> Secrets:
+        """The secrets that the agents' keys are derived from."""
+        roles = self.postgresql.authentication
+        return Secrets(
+            scope=self.scope,
+            key=self.pgregent.key.get_secret_value() if self.pgregent.key else "",
+            replication=roles.replication.secret,
+            superuser=roles.superuser.secret,
+        )
 
     @property
     def state_dir(self) -> Path:

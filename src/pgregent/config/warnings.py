@@ -139,7 +139,7 @@ def _fast_timing(document: Document, config: AgentConfig) -> Iterator[Finding]:
 
 
 def _without_key(document: Document, config: AgentConfig) -> Iterator[Finding]:
-    if not config.secret:
+    if not (config.secret or config.postgresql.authentication.superuser.secret):
         text = (
             "no password, so the agents have no key: they trust every user of the members' hosts "
             "and of restapi.allowlist; set the same pgregent.key on all members"

@@ -3,8 +3,8 @@
 from dataclasses import dataclass, replace
 from functools import partial
 
+from pgregent.adapters.peers.keys import derive_keys
 from pgregent.adapters.tls_reload import RenewingContext
-from pgregent.agent.authentication import cluster_key
 from pgregent.agent.callbacks import Callbacks
 from pgregent.agent.log import configure_log
 from pgregent.agent.reload import Pending, Reconfigure
@@ -59,7 +59,7 @@ class RunningMember:
         )
         reset_pauses(self.node.state)
         self.node.state.scripts.pre_promote_retry = None
-        self.key.renew(cluster_key(config))
+        self.key.renew(derive_keys(config.secrets))
         self.node.synchronous_mode = dynamic.synchronous_mode
         self.node.maximum_lag = dynamic.maximum_lag_on_failover
         self.node.ttl = dynamic.ttl

@@ -16,10 +16,11 @@ from pgregent.agent.callbacks import Callbacks
 from pgregent.agent.certificates import watch_certificates
 from pgregent.agent.dcs_servers import dcs_survey
 from pgregent.agent.dynamic_config import DynamicConfig
+from pgregent.agent.key_agreement import KeyAgreement
 from pgregent.agent.loop import Agent
 from pgregent.agent.open_dcs import keep_etcd_compact, keys
 from pgregent.agent.reload import Reload
-from pgregent.agent.saved_key import KeySaver, open_keyring
+from pgregent.agent.saved_key import open_keyring
 from pgregent.agent.settings import build_settings
 from pgregent.agent.state_file import StateFile
 from pgregent.api.forward import SignedClient
@@ -85,6 +86,7 @@ class ConnectedAgent:
         self.events = event_log.EventLog(state_dir / event_log.FILE, config.name, clock.epoch)
         self.key = open_keyring(config, state_dir, start.load_config)
         self.tls = client_context(config.restapi, config.ctl)
+        self.key_agreement = KeyAgreement(self.key, state_dir, start.state, self.tls)
         self.forward = SignedClient(self.key, self.tls)
         self.backup_test = RunningTest()
         self._build_server()
@@ -200,9 +202,9 @@ class ConnectedAgent:
             "running the callbacks", partial(self.callbacks.run, self.agent.unsettled)
         )
         self.reload.start(runner, is_server_down=lambda: not state.running)
-        key_saver = KeySaver(self.key, self.start.server_config.state_dir, state, self.tls)
-        for part in (self.gates, self.archive_guard, self.backup_config, self.stalls, key_saver):
+        for part in (self.gates, self.archive_guard, self.backup_config, self.stalls):
             part.start(runner)
+        self.key_agreement.start(runner)
 
         async def prefetch() -> None:
             dns.prefetch(self.access.members())

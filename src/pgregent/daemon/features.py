@@ -13,7 +13,7 @@ from pgregent.api import cluster, configuration, stalls, status, unlogged
 from pgregent.api import server as rest
 from pgregent.api.events import Events
 from pgregent.api.restart import RestartService
-from pgregent.api.signed import drill, passwords, storage, wal
+from pgregent.api.signed import drill, key_proof, passwords, storage, wal
 from pgregent.api.signed.config import SignedConfig
 from pgregent.api.signed.operations import SignedOperations
 from pgregent.api.signed.promotion import SignedPromotion
@@ -76,6 +76,7 @@ class Features:
             server=server,
             runner=parts.runner,
             access=parts.access,
+            key_agreement=parts.key_agreement,
             backups=self._watch,
             config_at_start=config,
             dcs_health=DcsHealth(config, dcs),
@@ -118,6 +119,7 @@ class Features:
             *switchovers.routes(),
             *SignedOperations(node, key, post, self._restarts, switchovers).routes(),
             *config.routes(),
+            *key_proof.routes(key, node.state.me.name),
             *wal.routes(key, server.read_wal),
             *storage.routes(node, key, server.storage),
             *unlogged.routes(key, lambda: find_unlogged_tables(server.config)),

@@ -109,6 +109,8 @@ class Facts:
     commands: Mapping[str, str] = field(default_factory=dict[str, str])
     """Maps each setting that holds a command to a hash of its value, or to an empty string if it is
     unset. Members are compared by hashes because a command may contain a secret."""
+    old_key: str = ""
+    """Why the agent obeys another key than that of its file; empty if it does not."""
     config_is_invalid: bool = False
     config_warnings: int = 0
     short_lease_allowed: bool = True

@@ -25,6 +25,7 @@ from pgregent.doctor.checks.maintenance import UNSAFE
 from pgregent.doctor.dcs_health import DcsHealth
 from pgregent.doctor.facts import AccessFacts, CertificateFile, Facts, ServerFacts
 from pgregent.doctor.queries import server_facts
+from pgregent.messages.signing import SIGNED
 from pgregent.ports.time_limits import time_limit
 from pgregent.ports.unchecked import Unchecked
 from pgregent.postgres.monitor.disk_space import disk_space
@@ -160,7 +161,7 @@ def access_facts(config: AgentConfig, access: Access) -> AccessFacts:
         rest_authenticates=rest.authentication is not None or rest.verify_client != "none",
         rest_has_allowlist=bool(rest.allowlist or rest.allowlist_include_members),
         rest_has_tls=rest.certfile is not None,
-        key_is_public=bool(access.unprotected()),
+        key_is_public=access.unprotected() >= SIGNED,
         dcs_hosts=dcs_hosts,
         dcs_authenticates=dcs_authenticates,
         unverified=tuple(setting for setting, is_set in unverified.items() if is_set),

@@ -12,6 +12,7 @@ from dataclasses import dataclass, field, replace
 from functools import partial
 
 from pgregent.agent.dynamic_config import DynamicConfig
+from pgregent.agent.key_agreement import KeyAgreement
 from pgregent.agent.loop import Agent
 from pgregent.agent.reload import Reload
 from pgregent.agent.unapplied import find_unapplied
@@ -47,6 +48,7 @@ class ExaminedMember:
     server: LocalServer
     runner: Runner
     access: Access
+    key_agreement: KeyAgreement
     backups: BackupWatch
     config_at_start: AgentConfig
     dcs_health: DcsHealth
@@ -116,6 +118,7 @@ class ExaminedMember:
         state = self.node.state
         return replace(
             facts,
+            old_key=self.key_agreement.obstacle,
             ignored=self.settings.ignore,
             warmup=self.node.warmup,
             stalls=self.node.stalls.summary() if self.node.stalls else None,

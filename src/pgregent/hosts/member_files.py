@@ -8,7 +8,7 @@ from pgregent.config.addresses import check_distinct_addresses
 from pgregent.config.load import load_config
 from pgregent.config.schema import AgentConfig
 from pgregent.core.errors import Refused
-from pgregent.ports.keyring import Keyring
+from pgregent.ports.keyring import AgentKeys, Keyring
 
 
 def load_members(files: tuple[str, ...]) -> list[AgentConfig]:
@@ -47,11 +47,11 @@ def load_members(files: tuple[str, ...]) -> list[AgentConfig]:
 
 
 def watcher_keys(file: str, config: AgentConfig) -> Keyring:
-    """Return the key of `config`. If an agent rejects it, `file` is read for a new one."""
+    """Return the watcher's key. If an agent rejects it, `file` is read for a new one."""
 
-    def key_of_file() -> bytes | None:
+    def key_of_file() -> AgentKeys | None:
         with suppress(Refused):
-            return derive_key(load_config(Path(file)).secret, config.scope)
+            return AgentKeys.weak(derive_key(load_config(Path(file)).secret, config.scope))
         return None
 
-    return Keyring(derive_key(config.secret, config.scope), key_of_file)
+    return Keyring(AgentKeys.weak(derive_key(config.secret, config.scope)), key_of_file)

@@ -9,12 +9,14 @@ from dataclasses import dataclass
 from functools import cached_property
 from typing import TypeVar
 
+from pgregent.adapters.peers.keys import derive_keys
 from pgregent.api.client import Status
 from pgregent.client.output import Steps
 from pgregent.client.target import Target, poll_agents
 from pgregent.core.errors import Refused, Unavailable
 from pgregent.kubernetes.api_server import ApiServer, Object
 from pgregent.kubernetes.credentials import AGENT_PORT, Credentials
+from pgregent.ports.keyring import Secrets
 
 T = TypeVar("T")
 _POLL_S = 0.5
@@ -96,9 +98,12 @@ class Release:
     def _target_of(self, pods: Mapping[str, Pod]) -> Target:
         agents = {name: (pod.address, AGENT_PORT) for name, pod in pods.items() if pod.address}
         directory = self.credentials.directory
-        secret = self.credentials.secret
         return Target(
-            scope=self.name, origin=directory, agents=agents, secret=secret, tls=self._tls
+            scope=self.name,
+            origin=directory,
+            agents=agents,
+            key=lambda: derive_keys(Secrets(scope=self.name, key=self.credentials.secret())),
+            tls=self._tls,
         )
 
     def members(self) -> Members:

@@ -23,6 +23,7 @@ class ShownConfig:
 @dataclass(frozen=True, kw_only=True)
 class ShowConfig(Request[ShownConfig]):
     path = signing.SHOW_CONFIG
+    is_private = True
 
     pending_restart: bool = False
     """Wait until the member has applied the configuration, and tell what needs a restart."""

@@ -21,6 +21,8 @@ class Request(Generic[A_co]):
 
     path: ClassVar[str]
     action: ClassVar[str] = ""
+    is_private: ClassVar[bool] = False
+    """Whether the answer may have users' data or secrets, and is thus encrypted."""
 
     @classmethod
     def answer_type(cls) -> type[A_co]:

@@ -11,7 +11,7 @@ import json
 
 from pgregent.messages.json_format import write_request
 from pgregent.messages.request import Request
-from pgregent.ports.keyring import Key, accepted, matching_key
+from pgregent.ports.keyring import Key, accepted
 
 SWITCHOVER = "/pgregent/switchover"
 ACCEPT_LOSS = "/pgregent/accept-loss"
@@ -44,15 +44,22 @@ UPGRADE_FILES = "/pgregent/upgrade-files"
 BIN_DIR = "/pgregent/bin-dir"
 WARMUP = "/pgregent/warmup"
 REPORT = "/pgregent/report"
+PROVE_KEY = "/pgregent/prove-key"
 SIGNED = frozenset(
     {SWITCHOVER, ACCEPT_LOSS, REMOVE, RECREATE_REGISTER, SHOW_CONFIG, EDIT_CONFIG, RELOAD, RESTART}
     | {REINITIALIZE, SCHEDULE, WAL, DRILL, FACTS, PROBES, UNLOGGED_TABLES, HAS_PASSWORD}
     | {UPGRADE, UPGRADE_CHECK, UPGRADE_FILES, BIN_DIR, RESET_DAMPING, RESTORE, BACKUP, UNAPPLIED}
     | {ACCEPT_STORAGE, TRUST_DISKS, REGULAR_FACTS, CLAIM_ARCHIVE, WARMUP, PROMOTION, REPORT}
+    | {PROVE_KEY}
 )
 """The paths of all signed requests."""
 
 HEADER = "Pgregent-MAC"
+ENCRYPTED_HEADER = "Pgregent-Encrypted"
+"""Marks a response whose body is encrypted."""
+ASKS_FOR_ENCRYPTION = b"\t\r\t"
+"""Ends the body of a private request. It is white space, because an agent of release 0.6 refuses an
+unknown field. A header is not signed, so an eavesdropper could repeat the request without it."""
 _LABEL = b"pgregent request v1\0"
 
 
@@ -65,14 +72,21 @@ def sign(key: Key, path: str, body: bytes) -> str:
 def sign_request(key: Key, request: Request[object]) -> tuple[bytes, dict[str, str]]:
     """Return the body and the headers to POST to the request's path."""
     body = json.dumps(write_request(request)).encode()
+    if request.is_private:
+        body += ASKS_FOR_ENCRYPTION
     return body, {HEADER: sign(key, request.path, body)}
 
 
 def is_signed(key: Key, path: str, body: bytes, header: str) -> bool:
     """True if the header proves that the sender holds the key."""
+    return signing_key(key, path, body, header) is not None
+
+
+def signing_key(key: Key, path: str, body: bytes, header: str) -> bytes | None:
+    """Return the accepted key with which the header was made, if there is one."""
     given = header.encode(errors="replace")
 
     def signs(one: bytes) -> bool:
         return hmac.compare_digest(sign(one, path, body).encode(), given)
 
-    return matching_key(key, signs) is not None
+    return next(filter(signs, accepted(key)), None)

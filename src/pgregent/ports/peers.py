@@ -55,6 +55,8 @@ class SubscriberMessage:
 
     name: str
     payload: bytes
+    has_member_key: bool = False
+    """False if the subscriber has only a watcher's key, and thus must not speak for a member."""
 
 
 PeerEvent = PeerConnected | PeerMessage | PeerClosed | SubscriberMessage

@@ -45,6 +45,7 @@ class ReadMember(Request[MemberPart]):
 
     path = REPORT
     action = "read"
+    is_private = True
 
     since: float
     """The Unix time of the oldest entries to return."""

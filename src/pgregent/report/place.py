@@ -8,6 +8,7 @@ from dataclasses import dataclass, field, replace
 from pathlib import Path
 
 from pgregent.adapters.dcs.etcd import servers
+from pgregent.adapters.peers.keys import derive_keys
 from pgregent.api.tls import client_context
 from pgregent.client.target import Target, file_from_environment, find_target, read_urls_from_dcs
 from pgregent.config.client import load_client
@@ -56,7 +57,7 @@ def _place_of_file(path: Path) -> Place:
     try:
         config = load_client(path, os.environ, None).config
     except Refused:
-        nowhere = Target(scope=_UNKNOWN_SCOPE, origin=path, agents={}, secret=str, has_secret=False)
+        nowhere = Target(scope=_UNKNOWN_SCOPE, origin=path, agents={}, key=bytes, has_secret=False)
         why = "the cluster's DCS and key: the configuration is invalid; use another member's file"
         return Place(
             target=nowhere, members=members, secrets=member.secrets, missing=(*errors, why)
@@ -111,7 +112,7 @@ def _target_without_dcs(path: Path, config: AgentConfig, *, is_member: bool) -> 
         scope=config.scope,
         origin=path,
         agents={name: (address.host, address.port) for name, address in addresses.items()},
-        secret=lambda: config.secret,
+        key=lambda: derive_keys(config.secrets),
         tls=tls,
         has_secret=is_member or bool(config.secret),
     )

@@ -16,9 +16,11 @@ from dataclasses import asdict, dataclass, fields
 from pathlib import Path
 from typing import Any
 
+from pgregent.adapters.peers.keys import derive_keys
 from pgregent.config.closest_name import did_you_mean
 from pgregent.config.connection_strings import Destination, connection_string
 from pgregent.core.errors import Refused
+from pgregent.ports.keyring import AgentKeys, Secrets
 from pgregent.utilities.atomic_files import fsync_dir
 
 FORMAT = 1
@@ -153,15 +155,16 @@ class ClusterDir:
         except OSError as error:
             raise Refused(f"could not read password file {path}: {error.strerror}") from None
 
-    def cluster_secret(self) -> str:
-        """Return the secret from which the cluster's key is derived. It comes from the first
-        readable agent.yml, because the user may have changed it there."""
+    def keys(self) -> AgentKeys:
+        """Return the agents' keys. They come from the first readable agent.yml, because the user
+        may have changed its secrets."""
         from pgregent.config.load import load
 
         for node in self.nodes:
             with contextlib.suppress(Refused):
-                return load(self.agent_file(node.name), os.environ).config.secret
-        return self.secret("replication")
+                return derive_keys(load(self.agent_file(node.name), os.environ).config.secrets)
+        passwords = {role: self.secret(role) for role in ("replication", "superuser")}
+        return derive_keys(Secrets(scope=self.scope, **passwords))
 
     def dsn(
         self, read_only: bool = False, show_password: bool = False, driver: str = "libpq"

@@ -9,7 +9,7 @@ from aiohttp import web
 
 from pgregent.api.forward import SignedClient
 from pgregent.api.node import Node
-from pgregent.api.signed.route import Served, signed_route
+from pgregent.api.signed.route import Data, Served, signed_route
 from pgregent.api.status import require_same_run
 from pgregent.core.errors import Refused, Unavailable
 from pgregent.core.events import AbortUpgrade, Event, FinishUpgrade, RollBackUpgrade, StartUpgrade
@@ -17,7 +17,6 @@ from pgregent.core.reasons import not_possible
 from pgregent.core.upgrade.primary import upgrade_refusal
 from pgregent.core.upgrade.rollback import rollback_refusal
 from pgregent.jobs.table import JobTable
-from pgregent.messages import signing
 from pgregent.messages.request import Started
 from pgregent.ports.keyring import Key
 from pgregent.postgres.collations import computed, stale
@@ -165,13 +164,10 @@ class SignedUpgrade:
             await self._server.use_bin_dir(bin_dir)
         return Started()
 
-    async def _send_bundle(self, request: FetchCatalogs) -> web.Response | Started:
+    async def _send_bundle(self, request: FetchCatalogs) -> Data | Started:
         """Respond with a signed chunk, or with 202 if pg_upgrade has not ended yet."""
         chunk = await self._upgrader.read_bundle(request.id, request.offset)
-        if chunk is None:
-            return Started()
-        signature = signing.sign(self._key, request.signed_context, chunk)
-        return web.Response(body=chunk, headers={signing.HEADER: signature})
+        return Started() if chunk is None else Data(body=chunk, context=request.signed_context)
 
 
 async def fetch_bundle(

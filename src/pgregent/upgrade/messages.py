@@ -103,6 +103,7 @@ class FetchCatalogs(Request[Started]):
     pg_upgrade is running, and afterwards with the signed bytes instead of JSON."""
 
     path = signing.UPGRADE_FILES
+    is_private = True
 
     id: int
     offset: int

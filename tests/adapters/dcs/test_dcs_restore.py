@@ -83,7 +83,7 @@ class Agents:
         self.statuses = {s["name"]: s for s in statuses}
         with pytest.raises(Unavailable) as caught:
             PrimarySearch(
-                Target(scope="demo", origin="test", agents={}, secret=str), given_up, Steps()
+                Target(scope="demo", origin="test", agents={}, key=bytes), given_up, Steps()
             ).run()
         return str(caught.value)
 

@@ -13,6 +13,7 @@ import socket
 import sys
 import time
 from collections.abc import AsyncIterator, Callable
+from functools import partial
 from pathlib import Path
 
 import aiohttp
@@ -23,7 +24,7 @@ from aiohttp import WSMsgType, web
 from pgregent.adapters.peers import auth, channel
 from pgregent.adapters.peers.channel import MAX_PAYLOAD_BYTES, PATH, PeerChannel
 from pgregent.core.errors import Bug, Refused
-from pgregent.ports.keyring import Key, Keyring
+from pgregent.ports.keyring import AgentKeys, Key, Keyring
 from pgregent.ports.peers import (
     Evidence,
     PeerClosed,
@@ -777,13 +778,13 @@ async def test_ended_connections_leave_no_file_descriptor(nodes):
 
 
 def ring(key: bytes = KEY, of_file: bytes | None = None) -> Keyring:
-    return Keyring(key, lambda: of_file)
+    return Keyring(AgentKeys.weak(key), lambda: of_file and AgentKeys.weak(of_file))
 
 
 @pytest.mark.parametrize("first", ["n1", "n2"])
 async def test_a_member_with_a_new_key_is_still_understood(nodes, first: str) -> None:
     rings = {"n1": ring(), "n2": ring()}
-    rings[first].renew(OTHER_KEY)
+    rings[first].renew(AgentKeys.weak(OTHER_KEY))
     one, two = await nodes("n1", rings["n1"]), await nodes("n2", rings["n2"])
     one.know(n2=two.port)
     two.know(n1=one.port)
@@ -802,10 +803,71 @@ async def test_a_member_learns_the_key_that_its_file_has_already(nodes, learns: 
 
 def test_an_earlier_key_is_accepted_for_a_day(monkeypatch: pytest.MonkeyPatch) -> None:
     keys, at = ring(), time.monotonic()
-    keys.renew(OTHER_KEY)
+    keys.renew(AgentKeys.weak(OTHER_KEY))
+    keys.agree(keys.own)
     assert keys.accepted() == (OTHER_KEY, KEY)
     monkeypatch.setattr("pgregent.ports.keyring.time.monotonic", lambda: at + 86500)
     assert keys.accepted() == (OTHER_KEY,)
+
+
+STRONG = AgentKeys(member=OTHER_KEY, watcher=KEY)
+
+
+def upgraded(agreed: AgentKeys) -> Keyring:
+    return Keyring(STRONG, lambda: None, agreed)
+
+
+async def test_a_watchers_key_does_not_speak_for_a_member(nodes) -> None:
+    agent = await nodes("n2", upgraded(STRONG))
+    agent.know(n1=1)
+    claimant = await nodes("n1", KEY)
+    claimant.know(n2=agent.port)
+    await eventually("it is refused", lambda: "wrong key" in claimant.channel.reasons()["n2"])
+    for name, key in (("watcher", KEY), ("agent n1", OTHER_KEY)):
+        subscriber = await nodes(name, key, subscriber=True)
+        subscriber.know(n2=agent.port)
+        await eventually("it connects", partial(subscriber.connected, "n2"))
+        subscriber.channel.report(b"report", ["n2"])
+    await eventually("both report", lambda: len(agent.events) == 2)
+    assert {(e.name, e.has_member_key) for e in agent.events} == {
+        ("watcher", False),
+        ("agent n1", True),
+    }
+
+
+async def test_a_connection_is_replaced_before_its_key_is_revoked(nodes) -> None:
+    rings = {name: upgraded(AgentKeys.weak(KEY)) for name in ("n1", "n2")}
+    one, two = await nodes("n1", rings["n1"]), await nodes("n2", rings["n2"])
+    one.know(n2=two.port)
+    two.know(n1=one.port)
+
+    def key_in_use() -> bytes | None:
+        for node in (one, two):
+            node.channel.publish(str(time.monotonic()).encode())
+        return next((link.key for link in two.channel._links.values()), None)
+
+    await eventually("they connect", lambda: key_in_use() == KEY)
+    for keyring in rings.values():
+        keyring.agree(STRONG)
+    await eventually("it is replaced", lambda: key_in_use() == OTHER_KEY)
+    assert {evidence for _, evidence in two.closed()} == {Evidence.LOCAL}
+
+
+async def test_a_connection_with_a_revoked_key_ends(nodes, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr("pgregent.adapters.peers.channel.REVOKED_S", 0.0)
+    monkeypatch.setattr("pgregent.adapters.peers.channel.STALLED_S", 0.05)
+    keyring = upgraded(AgentKeys.weak(KEY))
+    claimant, agent = await nodes("n1", KEY), await nodes("n2", keyring)
+    claimant.know(n2=agent.port)
+    agent.know(n1=claimant.port)
+    await eventually("they connect", lambda: agent.connected("n1"))
+    keyring.agree(STRONG)
+
+    def is_refused() -> bool:
+        claimant.channel.publish(str(time.monotonic()).encode())
+        return "revoked" in agent.channel.reasons().get("n1", "")
+
+    await eventually("it ends", is_refused)
 
 
 async def test_a_peer_that_hangs_up_before_the_answer(caplog: pytest.LogCaptureFixture) -> None:

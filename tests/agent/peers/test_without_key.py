@@ -1,9 +1,11 @@
-"""Tests an agent that has no secret key. Without a replication password anyone can sign a request,
+"""Tests an agent that has no secret key. Without a password anyone can sign a request,
 so the agent checks the client's address."""
 
+import re
 from typing import Any, cast
 
 from pgregent.adapters.peers.channel import PATH
+from pgregent.adapters.peers.keys import derive_keys
 from pgregent.agent import authentication
 from pgregent.config.load import check_config
 from pgregent.messages.signing import SIGNED
@@ -13,14 +15,21 @@ from tests.config.load_helpers import MINIMAL
 
 def test_signatures_prove_nothing_while_the_public_key_is_accepted() -> None:
     with_password, _ = check_config(MINIMAL)
-    without, _ = check_config(MINIMAL.replace(", password: s3cret-two", ""))
+    without, _ = check_config(re.sub(r", password: s3cret-\w+", "", MINIMAL))
     assert with_password is not None and without is not None
-    key = Keyring(authentication.cluster_key(with_password), lambda: None)
+    key = Keyring(derive_keys(with_password.secrets), lambda: None)
     access = authentication.build_access(with_password, cast(Any, None), key, [])
     assert access.unprotected() == frozenset()
     for config in (without, with_password):
-        key.renew(authentication.cluster_key(config))
+        key.renew(derive_keys(config.secrets))
         assert access.unprotected() == SIGNED | {PATH}
+
+
+def test_without_a_replication_password_only_known_hosts_may_watch() -> None:
+    config, _ = check_config(MINIMAL.replace(", password: s3cret-two", ""))
+    assert config is not None
+    key = Keyring(derive_keys(config.secrets), lambda: None)
+    assert authentication.build_access(config, cast(Any, None), key, []).unprotected() == {PATH}
 
 
 def test_a_key_of_its_own_takes_the_place_of_the_password() -> None:

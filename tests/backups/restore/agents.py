@@ -205,7 +205,7 @@ class Agents:
 @asynccontextmanager
 async def running_agents(folder: Path, patch: pytest.MonkeyPatch) -> AsyncIterator[Agents]:
     addresses: dict[str, tuple[str, int]] = {}
-    made = Agents(Target(scope="demo", origin="file", agents=addresses, secret=lambda: "key"))
+    made = Agents(Target(scope="demo", origin="file", agents=addresses, key=lambda: b"key"))
     patch.setattr("pgregent.cli.target.find_target", lambda *_: made.target)
     patch.setattr(follow, "attempts", made.attempts)
     patch.setattr(table, "POLL_S", 0.01)

@@ -134,7 +134,7 @@ def _shorten(name: str, content: bytes) -> bytes:
     """Remove padding, keys, programs' output, and most entries of long lists."""
     if name.endswith((".log", ".out", ".bundle", "log.jsonl")):
         return b""
-    if name.endswith("cluster.key"):
+    if name.endswith(("cluster.key", "watcher.key")):
         return b"k" * len(content)
     if name.endswith("events.jsonl"):
         lines = content.splitlines(keepends=True)

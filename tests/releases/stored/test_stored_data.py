@@ -253,7 +253,8 @@ def check_backup_tests(file: Stored) -> None:
 
 
 def check_key(file: Stored) -> None:
-    assert saved_key._read(file.config.state_dir) == file.content
+    keys = saved_key.load_keys(file.config.state_dir)
+    assert keys is not None and keys.member == file.content
 
 
 def check_created_slots(file: Stored) -> None:

@@ -136,7 +136,7 @@ def test_a_damaged_map_is_removed(
 
 def sender(source: Path, key: bytes = KEY) -> Send:
     def send(request: FetchBlockMap) -> Reply:
-        response: Any = transfer.answer_part(key, source, request)
+        response: Any = transfer.answer_part(source, request).response(key)
         return Reply(
             name="n1", status=200, headers=response.headers, body=response.body or b"", key=KEY
         )

@@ -113,7 +113,7 @@ class Member:
         return ask().text
 
     async def send(self, api_url: str, request: FetchBlockMap) -> Reply:
-        response: Any = answer_part(self.key, self.primarys_map, request)
+        response: Any = answer_part(self.primarys_map, request).response(self.key)
         return Reply(
             name="n1",
             status=self.primarys_status,

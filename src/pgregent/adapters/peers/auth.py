@@ -7,8 +7,8 @@ afterwards            frame       MAC, payload
 
 Each MAC covers the exact bytes of the challenge and the hello, so both nonces, both names, role
 and versions are bound into it, and into the session keys. The dialer authenticates first, so a
-client without the key gets only a nonce. A cluster has one key, and whoever holds it can claim any
-name. Payloads are authenticated, not encrypted.
+client without the key gets only a nonce. Whoever holds a member's key can claim any name; a
+watcher's key only opens a subscriber's connection. Payloads are authenticated, not encrypted.
 """
 
 import hmac
@@ -83,7 +83,7 @@ def check_hello(key: bytes, challenge: bytes, frame: bytes) -> Hello:
     """Return what the dialer proved. Raises Refused; nothing is parsed before the MAC is right."""
     if len(frame) > MAX_HANDSHAKE_BYTES or not is_hello_of(key, challenge, frame):
         raise Refused(
-            "wrong key: both sides need the same scope and pgregent.key (or replication password)"
+            "wrong key: both sides need the same scope and pgregent.key, or the same passwords"
         )
     fields = _decode(frame[MAC_BYTES:])
     _check_version(fields)

@@ -6,6 +6,7 @@ agents' introductions.
 
 After a network fault, TCP retransmits only after a pause that is as long as the fault was. So the
 dialer keeps opening new connections while its own is stuck, and the first that works replaces it.
+In the same way, it replaces a connection whose key is about to be revoked.
 """
 
 import asyncio
@@ -15,7 +16,7 @@ import random
 import ssl
 import time
 from collections import defaultdict
-from collections.abc import Collection, Generator, Mapping
+from collections.abc import Callable, Collection, Generator, Mapping
 from functools import partial
 
 import aiohttp
@@ -27,7 +28,14 @@ from pgregent.adapters.peers import auth
 from pgregent.adapters.peers.auth import Role
 from pgregent.adapters.peers.websocket import CLOSE_TIMEOUT_S, MAX_FRAME_BYTES, Ended, Wire
 from pgregent.core.errors import Bug, Refused
-from pgregent.ports.keyring import Key, accepted, key_for_attempt, matching_key, reload_key
+from pgregent.ports.keyring import (
+    Key,
+    accepted,
+    accepted_of_watchers,
+    is_outdated,
+    key_for_attempt,
+    reload_key,
+)
 from pgregent.ports.peers import (
     Evidence,
     OnEvent,
@@ -57,14 +65,25 @@ UNSENT_POLL_S = 0.02
 # A subscriber may send nothing, so its kernel never learns that the agent's host lost power.
 PEER_SILENCE_S = 10.0
 SUBSCRIBER_SILENCE_S = 3.0
+REVOKED_S = 25.0
+"""A peer has about this long to replace a connection whose key is no longer accepted."""
 
 
 class _Link:
     """One authenticated connection."""
 
     def __init__(
-        self, role: Role, name: str, wire: Wire, session: tuple[auth.Direction, auth.Direction]
+        self,
+        role: Role,
+        name: str,
+        wire: Wire,
+        session: tuple[auth.Direction, auth.Direction],
+        *,
+        key: bytes,
+        is_outdated: Callable[[], bool] = bool,
     ) -> None:
+        self.key = key
+        self.is_outdated = is_outdated
         self.role = role
         self.name = name
         self.wire = wire
@@ -97,7 +116,7 @@ class _Link:
 
     def stuck_in(self) -> float:
         """Return the seconds until it counts as stuck, in either direction; at most 0 if it is."""
-        if self.wire.is_backing_off():
+        if self.wire.is_backing_off() or self.is_outdated():
             return 0.0
         is_slow = self.received_at - self.skipped_at < SLOW_STUCK_AFTER_S
         limit = SLOW_STUCK_AFTER_S if is_slow else STUCK_AFTER_S
@@ -302,6 +321,9 @@ class PeerChannel:
         """Return the new link; None if another connection makes this one unnecessary."""
         hellos = self._hellos[name]
         challenge = await wire.receive(_attempt_limit(HANDSHAKE_S))
+        present = self._links.get((Role.PEER, name))
+        if present is not None and present.is_outdated():
+            hellos.failures = 0
         failures = hellos.failures
         key = await key_for_attempt(self._key, failures)
         hello = auth.make_hello(key, auth.Hello(name=self._me, to=name, role=self._role), challenge)
@@ -326,7 +348,9 @@ class PeerChannel:
             raise
         finally:
             hellos.open -= 1
-        return _Link(Role.PEER, name, wire, auth.dialer_session(key, challenge, hello))
+        session = auth.dialer_session(key, challenge, hello)
+        outdated = partial(is_outdated, self._key, key)
+        return _Link(Role.PEER, name, wire, session, key=key, is_outdated=outdated)
 
     # Accepting
 
@@ -380,14 +404,16 @@ class PeerChannel:
         await wire.send(challenge)
         frame = await wire.receive(HANDSHAKE_S)
         holds = partial(auth.is_hello_of, challenge=challenge, frame=frame)
-        if matching_key(self._key, holds) is None:
+        if not any(map(holds, accepted_of_watchers(self._key))):
             await reload_key(self._key)
-        key = matching_key(self._key, holds) or accepted(self._key)[0]
+        key = next(filter(holds, accepted_of_watchers(self._key)), accepted(self._key)[0])
         hello = auth.check_hello(key, challenge, frame)
+        if hello.role is Role.PEER and key not in accepted(self._key):
+            raise Refused("wrong key: a member also needs the superuser's password of the others")
         self._check_claim(hello)
         await wire.send(auth.make_welcome(key, challenge, frame))
         session = auth.acceptor_session(key, challenge, frame)
-        return _Link(hello.role, hello.name, wire, session)
+        return _Link(hello.role, hello.name, wire, session, key=key)
 
     def _check_claim(self, hello: auth.Hello) -> None:
         if hello.to != self._me:
@@ -452,7 +478,8 @@ class PeerChannel:
                     return  # Its successor may have delivered newer payloads.
                 link.note_receipt()
                 if link.role is Role.SUBSCRIBER:
-                    self._on_event(SubscriberMessage(link.name, payload))
+                    is_member = link.key in accepted(self._key)
+                    self._on_event(SubscriberMessage(link.name, payload, is_member))
                 elif payload != repeated:
                     self._delivered[link.name] = payload
                     repeated = None
@@ -488,11 +515,16 @@ class PeerChannel:
             await link.over.wait()
 
     async def _end_when_stalled(self, link: _Link) -> None:
-        """End a link on which nothing comes or nothing leaves. A timeout for each frame would cost
-        as much as the frame."""
+        """End a link on which nothing comes or nothing leaves, or a peer's whose key is revoked. A
+        timeout for each frame would cost as much as the frame."""
         silence_s = self._silence_s if link.role is Role.PEER else math.inf
+        accepted_at = time.monotonic()
         while True:
             now = time.monotonic()
+            if link.role is Role.SUBSCRIBER or link.key in accepted(self._key):
+                accepted_at = now
+            elif now - accepted_at > REVOKED_S:
+                return self._end(link, Evidence.LOCAL, "the connection's key was revoked")
             to_receive = link.received_at + silence_s - now
             to_send = min(link.sending_since, now) + STALLED_S - now
             if to_receive <= 0:

@@ -2,7 +2,7 @@
 
 Only one agent of a pair dials, and the other accepts only members that it knows. If one of them
 has moved or has no saved addresses, they would not meet. So an agent also connects as a subscriber,
-which needs nothing but the cluster's key.
+which needs nothing but the members' key.
 """
 
 import ssl

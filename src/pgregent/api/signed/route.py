@@ -1,18 +1,25 @@
-"""The route of a signed request: checks its signature and its body, and reports refusals."""
+"""The route of a signed request: checks its signature and its body, and protects the answer."""
 
-from collections.abc import Awaitable, Callable
-from dataclasses import dataclass
+from collections.abc import Awaitable, Callable, Mapping
+from dataclasses import dataclass, field
 from typing import Any, Generic, TypeVar, cast, get_origin
 
 from aiohttp import web
 
 from pgregent import __version__
 from pgregent.api.body import Body, invalid_value, parse, read
+from pgregent.api.encryption import encrypt
 from pgregent.api.responses import answer_response, error_response, json_errors
 from pgregent.core.errors import Bug
 from pgregent.messages.json_format import Malformed, UnknownField, read_request
 from pgregent.messages.request import Request
-from pgregent.messages.signing import HEADER, is_signed
+from pgregent.messages.signing import (
+    ASKS_FOR_ENCRYPTION,
+    ENCRYPTED_HEADER,
+    HEADER,
+    sign,
+    signing_key,
+)
 from pgregent.ports.keyring import Key, reload_key
 
 R = TypeVar("R", bound=Request[object])
@@ -20,11 +27,24 @@ R = TypeVar("R", bound=Request[object])
 
 @dataclass(frozen=True, slots=True)
 class Served(Generic[R]):
-    """A type of request, and the function that returns its answer or a response of its own. That
-    function may raise Refused and Unavailable."""
+    """A type of request, and the function that returns its answer, `Data`, or a response of its
+    own. That function may raise Refused and Unavailable."""
 
     kind: type[R]
     answer: Callable[[R], Awaitable[object]]
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Data:
+    """An answer that is not JSON. Its signature covers the `context` and the `body`."""
+
+    body: bytes
+    context: str
+    headers: Mapping[str, str] = field(default_factory=dict[str, str])
+
+    def response(self, key: bytes) -> web.Response:
+        signature = sign(key, self.context, self.body)
+        return web.Response(body=self.body, headers={**self.headers, HEADER: signature})
 
 
 def signed_route(key: Key, *served: Served[Any], refused: int = 409) -> web.RouteDef:
@@ -35,17 +55,24 @@ def signed_route(key: Key, *served: Served[Any], refused: int = 409) -> web.Rout
     by_action: dict[str, Served[Any]] = {one.kind.action: one for one in served}
 
     async def handle(request: web.Request) -> web.Response:
-        body = await _read_signed(key, path, request)
+        data = await read(request)
+        used = await _key_of_sender(key, path, data, request.headers.get(HEADER, ""))
+        document = await parse(data, "a JSON object")
+        body = cast(Body, document) if isinstance(document, dict) else {}
         chosen = by_action.get("") or by_action.get(str(body.get("action")))
         if chosen is None:
             raise invalid_value("action", body.get("action"), f"one of {', '.join(by_action)}")
-        return await respond(chosen, body)
+        response = await respond(chosen, body, used)
+        if data.endswith(ASKS_FOR_ENCRYPTION) and isinstance(response.body, bytes):
+            response.body = encrypt(used, response.body, request=data)
+            response.headers[ENCRYPTED_HEADER] = "aes-256-gcm"
+        return response
 
     return web.post(path, json_errors(handle, refused))
 
 
-async def respond(served: Served[R], body: Body) -> web.Response:
-    """Answer a request whose sender is authorized."""
+async def respond(served: Served[R], body: Body, key: bytes = b"") -> web.Response:
+    """Answer a request whose sender is authorized. `key` is the sender's, which signs `Data`."""
     try:
         request = read_request(served.kind, body)
     except UnknownField as error:
@@ -54,6 +81,8 @@ async def respond(served: Served[R], body: Body) -> web.Response:
     except Malformed as error:
         raise web.HTTPBadRequest(reason=str(error)) from None
     answer = await served.answer(request)
+    if isinstance(answer, Data):
+        return answer.response(key)
     if isinstance(answer, web.Response):
         return answer
     expected = request.answer_type()
@@ -62,13 +91,11 @@ async def respond(served: Served[R], body: Body) -> web.Response:
     return answer_response(answer)
 
 
-async def _read_signed(key: Key, path: str, request: web.Request) -> Body:
-    data = await read(request)
-    signature = request.headers.get(HEADER, "")
-    if not is_signed(key, path, data, signature):
-        # The operator may have edited the file a moment ago, and unlike a peer asks only once.
-        await reload_key(key, wait=bool(signature))
-    if not is_signed(key, path, data, signature):
-        raise web.HTTPUnauthorized(reason="the request is not signed with the cluster's key")
-    document = await parse(data, "a JSON object")
-    return cast(Body, document) if isinstance(document, dict) else {}
+async def _key_of_sender(key: Key, path: str, data: bytes, signature: str) -> bytes:
+    if (used := signing_key(key, path, data, signature)) is not None:
+        return used
+    # The operator may have edited the file a moment ago, and unlike a peer asks only once.
+    await reload_key(key, wait=bool(signature))
+    if (used := signing_key(key, path, data, signature)) is not None:
+        return used
+    raise web.HTTPUnauthorized(reason="the request is not signed with the cluster's key")

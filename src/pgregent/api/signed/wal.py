@@ -7,10 +7,10 @@ from aiohttp import web
 from yarl import URL
 
 from pgregent.api.forward import SignedClient
-from pgregent.api.signed.route import Served, signed_route
+from pgregent.api.signed.route import Data, Served, signed_route
 from pgregent.core.errors import Unavailable
 from pgregent.messages.request import Request
-from pgregent.messages.signing import HEADER, WAL, sign
+from pgregent.messages.signing import WAL
 from pgregent.ports.keyring import Key
 
 TIMELINE = "Pgregent-Timeline"
@@ -24,6 +24,7 @@ class FetchWal(Request[bytes]):
     """Ask for the bytes from `start` to `end` of the segment with this `number`."""
 
     path = WAL
+    is_private = True
 
     number: int
     start: int
@@ -33,10 +34,10 @@ class FetchWal(Request[bytes]):
 def routes(key: Key, read: ReadWal) -> list[web.RouteDef]:
     """Return the route. It responds 409 if the WAL is not there, or PostgreSQL is running."""
 
-    async def post(request: FetchWal) -> web.Response:
+    async def post(request: FetchWal) -> Data:
         timeline, data = await read(request.number, request.start, request.end)
-        signature = sign(key, _signed_context(request, str(timeline)), data)
-        return web.Response(body=data, headers={TIMELINE: str(timeline), HEADER: signature})
+        context = _signed_context(request, str(timeline))
+        return Data(body=data, context=context, headers={TIMELINE: str(timeline)})
 
     return [signed_route(key, Served(FetchWal, post))]
 

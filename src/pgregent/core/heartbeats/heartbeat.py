@@ -161,6 +161,7 @@ def record_of(state: State) -> Record:
         awaits_clone=awaits_clone(state),
         collation_versions=postgres.collations.versions,
         release=__version__,
+        needs_weak_key=state.agent.needs_weak_key,
     )
 
 

@@ -769,6 +769,13 @@ BY_SUBJECT = {
             remedy="set pgregent.key; see docs/security.md#the-agents-key",
             private=True,
         ),
+        "old_key": Kind(
+            severity=WARNING,
+            summary="the agents still accept an earlier key",
+            remedy="give all members this release and the same passwords, and start or remove "
+            "those that are down; see docs/security.md#the-agents-key",
+            private=True,
+        ),
         "tls_unverified": Kind(
             severity=WARNING,
             summary="certificates are not verified",

@@ -24,6 +24,8 @@ class AgentRun:
     restart_since: float = float("inf")
     """When the agent began to announce its own restart to the other members; inf if it has not."""
     exiting: bool = False
+    needs_weak_key: bool = False
+    """The agent sets this for the heartbeat's field of this name. No decision depends on it."""
     settled: bool = False
     """Whether the last decision found this member in a steady state (`pace.is_settled`), in which
     the agent takes decisions less often."""

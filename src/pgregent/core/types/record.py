@@ -285,6 +285,9 @@ class Record:
     known yet. None: the sender is of release 0.6, which does not report them."""
     release: str = ""
     """The sender's version of pgregent; empty up to release 0.6."""
+    needs_weak_key: bool = False
+    """Whether the sender has only the replication password's key in common with some member; see
+    agent/key_decisions.py."""
 
     @property
     def is_unsupported(self) -> bool:

@@ -12,6 +12,8 @@ def check_access(cluster: Cluster) -> Iterator[Finding]:
     for name, facts in cluster.facts.items():
         if facts.access is not None:
             yield from _check_agent(name, facts.access)
+        if facts.old_key:
+            yield finding("old_key", name, facts.old_key)
     for name, server in cluster.servers().items():
         for line in server.hba:
             if line.method == "trust" and line.address and not is_local(line.address, line.netmask):

@@ -12,7 +12,7 @@ from pgregent.api.exchange import parse_answer
 from pgregent.api.forward import SignedClient
 from pgregent.api.node import primary_record
 from pgregent.api.responses import json_errors
-from pgregent.api.signed.route import Served, respond, signed_route
+from pgregent.api.signed.route import Data, Served, respond, signed_route
 from pgregent.core.errors import Unavailable
 from pgregent.core.events import Switchover
 from pgregent.core.operations.handover import candidate, possible_candidates
@@ -66,10 +66,10 @@ class CacheEndpoints:
                         return
                     await asyncio.sleep(_POLL_S)
 
-    async def _send_map(self, request: FetchBlockMap) -> web.Response:
+    async def _send_map(self, request: FetchBlockMap) -> Data:
         path = self.warmer.map_path
         async with self._reading:  # Threads must not pile up on a disk that hangs.
-            return await start_thread(lambda: answer_part(self.client.key, path, request), "warmup")
+            return await start_thread(lambda: answer_part(path, request), "warmup")
 
     async def _warm_up(self, request: WarmUp) -> WarmupProgress:
         """Hurry the warm-up. The primary renews its map, and passes this on to the candidates."""

@@ -5,13 +5,10 @@ from collections.abc import Callable
 from dataclasses import replace
 from pathlib import Path
 
-from aiohttp import web
-
 from pgregent.api.exchange import Reply
+from pgregent.api.signed.route import Data
 from pgregent.core.errors import Unavailable
-from pgregent.messages.signing import HEADER, sign
 from pgregent.messages.warmup import FetchBlockMap
-from pgregent.ports.keyring import Key
 from pgregent.utilities.atomic_files import file_errors
 from pgregent.warmup.cache import block_map
 from pgregent.warmup.pace import Pace
@@ -22,15 +19,15 @@ _PART_COST = 10
 """A part counts this many times against the rate, because WAL shares the network."""
 
 
-def answer_part(key: Key, path: Path, request: FetchBlockMap) -> web.Response:
-    """Return a signed part of the map. Blocks. Raises Refused."""
+def answer_part(path: Path, request: FetchBlockMap) -> Data:
+    """Return a part of the map. Blocks. Raises Refused."""
     with file_errors(f"could not read {path}"), block_map.reading(path) as file:
         status = os.fstat(file.fileno())
         version = status.st_mtime_ns if status.st_size else request.known
         is_wanted = version != request.known and 0 <= request.offset < status.st_size
         part = os.pread(file.fileno(), _PART_BYTES, request.offset) if is_wanted else b""
-    signature = sign(key, _signed_context(request, str(version)), part)
-    return web.Response(body=part, headers={_VERSION: str(version), HEADER: signature})
+    context = _signed_context(request, str(version))
+    return Data(body=part, context=context, headers={_VERSION: str(version)})
 
 
 def fetch_map(path: Path, send: Callable[[FetchBlockMap], Reply], pace: Pace) -> int | None:
