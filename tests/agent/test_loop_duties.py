@@ -250,14 +250,15 @@ async def test_only_without_the_dcs_do_silent_members_exchange_addresses(member:
     state.peers["n3"].heard_at = NOW - HEARD_WITHIN - 1
     moved = ("127.0.0.9", 8008)
 
-    async def introduce(url: str) -> None:
+    async def introduce(url: str, *, has_member_key: bool = True) -> None:
         payload = encode(Introduction(member="n3", api_url=url))
-        await member.hear(channel.SubscriberMessage("n3", payload))
+        await member.hear(channel.SubscriberMessage("n3", payload, has_member_key))
 
     await introduce("http://127.0.0.9:8008/patroni")
     assert await member.connections() == (ADDRESSES, {})
     state.dcs.reads = False
     await introduce("")
+    await introduce("http://127.0.0.9:8008/patroni", has_member_key=False)
     assert await member.connections() == (ADDRESSES, {"n3": ADDRESSES["n3"]})
     await introduce("http://127.0.0.9:8008/patroni")
     assert await member.connections() == ({**ADDRESSES, "n3": moved}, {"n3": moved})

@@ -28,9 +28,9 @@ async def read(*_: int) -> tuple[int, bytes]:
 async def tapped(
     seen: list[bytes], *, request: Change = bytes, response: Change = bytes
 ) -> AsyncIterator[str]:
-    """Yield the URL of a relay to an agent, which notes each response."""
+    """Yield the URL of a proxy for an agent, which notes each response."""
 
-    async def relay(client: asyncio.StreamReader, to_client: asyncio.StreamWriter) -> None:
+    async def pass_on(client: asyncio.StreamReader, to_client: asyncio.StreamWriter) -> None:
         agent, to_agent = await asyncio.open_connection(LOOPBACK, port)
         to_agent.write(request(await client.readuntil(ASKS_FOR_ENCRYPTION)))
         seen.append(await agent.read())
@@ -40,7 +40,7 @@ async def tapped(
 
     async with (
         served(node(primary()), wal.routes(KEY, read)) as port,
-        await asyncio.start_server(relay, LOOPBACK) as server,
+        await asyncio.start_server(pass_on, LOOPBACK) as server,
     ):
         yield f"http://{LOOPBACK}:{server.sockets[0].getsockname()[1]}/patroni"
 

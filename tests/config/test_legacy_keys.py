@@ -86,7 +86,8 @@ def test_only_the_replication_password_is_needed() -> None:
     config, warnings = read(MINIMAL.replace(superuser, ""))
     assert config.postgresql.authentication.superuser.username == "postgres"
     assert [w.partition(":")[0] for w in warnings] == [f"{ROLES}.superuser.username"]
-    _, (warning,) = read(MINIMAL.replace(two, ""))
+    assert read(MINIMAL.replace(two, ""))[1] == []
+    _, (warning,) = read(MINIMAL.replace(one, "").replace(two, ""))
     assert warning.startswith(f"{ROLES}.replication: ") and "pgregent.key" in warning
     login = {"PATRONI_RESTAPI_USERNAME": "admin", "PATRONI_RESTAPI_PASSWORD": "s3cret"}
     config, found = check_config(MINIMAL.replace(two, ""), login)

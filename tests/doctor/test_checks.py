@@ -76,7 +76,7 @@ def test_no_module_of_checks_and_no_kind_is_forgotten() -> None:
 
 
 def test_a_public_key_and_an_open_dcs() -> None:
-    document = yaml.safe_load(MINIMAL.replace(", password: s3cret-two", ""))
+    document = yaml.safe_load(re.sub(r", password: s3cret-\w+", "", MINIMAL))
     document = {k: v for k, v in document.items() if k not in ("local", "zookeeper")}
     config, _ = check_config(yaml.safe_dump(document | {"etcd3": {"host": "192.0.2.1:2379"}}))
     assert config is not None

@@ -64,6 +64,7 @@ class KeyAgreement:
         standings = dict(zip(members, answers, strict=True))
         self._refused = (own, time.monotonic()) if Standing.DIFFERENT in answers else None
         self._state.agent.needs_weak_key = needs_weak_key(own, self._keyring.agreed, standings)
+        self._keyring.proved_by = frozenset(n for n in members if standings[n] is Standing.PROVED)
         self._agree(standings, own)
         self.obstacle = why_unsettled(own, self._keyring.agreed, standings)
 
@@ -75,7 +76,7 @@ class KeyAgreement:
 
     def _is_weak_key_needed(self) -> bool:
         records = filter(None, self._members().values())
-        asked = any(record.needs_weak_key or not record.release for record in records)
+        asked = any(record.needs_weak_key or _is_of_old_release(record) for record in records)
         return asked or self._state.agent.needs_weak_key
 
     def _members(self) -> dict[str, Record | None]:
@@ -87,10 +88,15 @@ class KeyAgreement:
         return {name: records.get(name) for name in names - {state.me.name}}
 
 
+def _is_of_old_release(record: Record) -> bool:
+    """The records that `pgregent adopt` stores name no release either, but they have no pid."""
+    return not record.release and record.agent_pid != 0
+
+
 async def _standing(client: SignedClient, own: AgentKeys, record: Record | None) -> Standing:
-    if record is None or not record.agent_pid:
+    if record is None:
         return Standing.SILENT
-    if not record.release:
+    if _is_of_old_release(record):
         return Standing.OLD_RELEASE
     try:
         is_same = await proves_key(client, record.api_url, record.incarnation.name, own.member)

@@ -64,6 +64,8 @@ class Keyring:
     ) -> None:
         self.own = own
         self.agreed = agreed
+        self.proved_by = frozenset[str]()
+        """The members that have this member's own keys, while others do not."""
         self._inherited = agreed
         self._until: dict[AgentKeys, float] = {}
         self._of_file = of_file
@@ -75,7 +77,10 @@ class Keyring:
         so those stay until all have agreed on the new ones."""
         if own != self.own:
             self._until[self.own] = math.inf
+            self.proved_by = frozenset()
             self.own = own
+            if self.is_settled:
+                self.agree(own)  # The change was undone.
 
     def agree(self, agreed: AgentKeys) -> None:
         """Note the keys that all members have. If they are this member's own, the others begin to
@@ -128,6 +133,9 @@ class Keyring:
                 return  # Another reading began after this call.
             found = await asyncio.to_thread(self._of_file)
             self._learned_at = time.monotonic()
+            if found is not None and found.is_weak and not self.own.is_weak:
+                # The file may be incomplete for a moment, so only a reload weakens the key.
+                found = AgentKeys(member=b"", watcher=found.watcher)
             if found is not None and found not in self._held():
                 self._until[found] = self._learned_at + EARLIER_S
 
@@ -149,9 +157,11 @@ def accepted_of_watchers(key: Key) -> tuple[bytes, ...]:
     return key.accepted_of_watchers() if isinstance(key, Keyring) else accepted(key)
 
 
-def is_outdated(key: Key, used: bytes) -> bool:
-    """Whether all members have a newer key than the `used` one, which they will thus revoke."""
-    return isinstance(key, Keyring) and used != key.own.member and key.is_settled
+def better_key(key: Key, used: bytes, peer: str) -> bytes | None:
+    """This member's own key, if the peer has it too, and may thus revoke the `used` one."""
+    if not isinstance(key, Keyring) or used == key.own.member:
+        return None
+    return key.own.member if key.is_settled or peer in key.proved_by else None
 
 
 async def reload_key(key: Key, *, wait: bool = False) -> None:

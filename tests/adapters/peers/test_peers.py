@@ -835,7 +835,10 @@ async def test_a_watchers_key_does_not_speak_for_a_member(nodes) -> None:
     }
 
 
-async def test_a_connection_is_replaced_before_its_key_is_revoked(nodes) -> None:
+@pytest.mark.parametrize("has_dialer_agreed", [True, False])
+async def test_a_connection_is_replaced_before_its_key_is_revoked(
+    nodes, has_dialer_agreed: bool
+) -> None:
     rings = {name: upgraded(AgentKeys.weak(KEY)) for name in ("n1", "n2")}
     one, two = await nodes("n1", rings["n1"]), await nodes("n2", rings["n2"])
     one.know(n2=two.port)
@@ -847,8 +850,11 @@ async def test_a_connection_is_replaced_before_its_key_is_revoked(nodes) -> None
         return next((link.key for link in two.channel._links.values()), None)
 
     await eventually("they connect", lambda: key_in_use() == KEY)
-    for keyring in rings.values():
-        keyring.agree(STRONG)
+    rings["n2"].agree(STRONG)
+    if has_dialer_agreed:
+        rings["n1"].agree(STRONG)
+    else:
+        rings["n1"].proved_by = frozenset({"n2"})
     await eventually("it is replaced", lambda: key_in_use() == OTHER_KEY)
     assert {evidence for _, evidence in two.closed()} == {Evidence.LOCAL}
 

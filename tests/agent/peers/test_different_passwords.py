@@ -9,7 +9,6 @@ import yaml
 from tests.rigs.cluster.command import run_cli
 from tests.rigs.cluster.configured import ConfiguredCluster
 from tests.rigs.cluster.faults import kill_postgres
-from tests.rigs.cluster.trial import Trials
 from tests.rigs.waiting import until
 
 
@@ -48,9 +47,10 @@ def test_members_with_different_passwords_stay_together_with_a_finding(bin_dir: 
         cluster.start("n3")
         cluster.wait_healthy()
         until("the finding", lambda: "old_key" in kinds())
-        with Trials(cluster).trial() as trial:
-            trial.wait_writes(kill_postgres(cluster, trial.primary))
-        cluster.wait_healthy()
+        switchover = cluster.cli_of("n3", "switchover", "--candidate", "n3", "--force")
+        assert switchover.code == 0 and cluster.wait_healthy() == "n3", switchover.message
+        kill_postgres(cluster, first := cluster.primary())
+        until("a failover", lambda: cluster.wait_healthy() != first)
 
         cluster.stray = ""
         cluster.write_file("n3")

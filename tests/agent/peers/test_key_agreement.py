@@ -115,7 +115,7 @@ async def test_the_replication_password_counts_until_all_members_have_proved_the
     keyring = await member.start(WEAK)
     assert member.obeys(WEAK) and member.obeys(OWN) and load_keys(member.state_dir) == WEAK
     assert ("n4" if obstacle == "is unlisted" else "n3") in member.agreement.obstacle
-    assert "n2" not in member.agreement.obstacle
+    assert "n2" not in member.agreement.obstacle and "n2" in keyring.proved_by
 
     member.others["n3"].renew(OWN)
     state.durable, state.peers["n3"].record = durable, record
@@ -141,6 +141,26 @@ async def test_a_member_that_needs_the_replication_password_gets_it_back(
     member.state.peers["n3"].record = None
     await member.start()
     assert member.obeys(WEAK), "it is remembered while neither the member nor the DCS answers"
+
+
+async def test_a_member_that_awaits_its_adoption_needs_no_weak_key(member: Member) -> None:
+    member.hears("n3", release="", agent_pid=0, api_url="")
+    await member.start()
+    assert not member.obeys(WEAK) and not member.agreement.obstacle
+
+
+async def test_a_change_that_is_undone_leaves_no_power_behind(member: Member) -> None:
+    keyring = await member.start(OWN)
+    keyring.renew(WEAK)
+    keyring.renew(OWN)
+    assert not member.obeys(WEAK)
+
+
+async def test_only_a_reload_weakens_the_key() -> None:
+    keyring = Keyring(OWN, lambda: keys(superuser="", replication="new"), OWN)
+    await keyring.reload()
+    assert keyring.accepted() == (OWN.member,)
+    assert derive_key("new", "demo") in keyring.accepted_of_watchers()
 
 
 async def test_a_member_of_0_6_does_not_weaken_a_key_of_its_own(member: Member) -> None:

@@ -32,7 +32,7 @@ from pgregent.ports.keyring import (
     Key,
     accepted,
     accepted_of_watchers,
-    is_outdated,
+    better_key,
     key_for_attempt,
     reload_key,
 )
@@ -80,10 +80,10 @@ class _Link:
         session: tuple[auth.Direction, auth.Direction],
         *,
         key: bytes,
-        is_outdated: Callable[[], bool] = bool,
+        find_better_key: Callable[[], bytes | None] = lambda: None,
     ) -> None:
         self.key = key
-        self.is_outdated = is_outdated
+        self.find_better_key = find_better_key
         self.role = role
         self.name = name
         self.wire = wire
@@ -116,7 +116,7 @@ class _Link:
 
     def stuck_in(self) -> float:
         """Return the seconds until it counts as stuck, in either direction; at most 0 if it is."""
-        if self.wire.is_backing_off() or self.is_outdated():
+        if self.wire.is_backing_off() or self.find_better_key():
             return 0.0
         is_slow = self.received_at - self.skipped_at < SLOW_STUCK_AFTER_S
         limit = SLOW_STUCK_AFTER_S if is_slow else STUCK_AFTER_S
@@ -322,10 +322,8 @@ class PeerChannel:
         hellos = self._hellos[name]
         challenge = await wire.receive(_attempt_limit(HANDSHAKE_S))
         present = self._links.get((Role.PEER, name))
-        if present is not None and present.is_outdated():
-            hellos.failures = 0
         failures = hellos.failures
-        key = await key_for_attempt(self._key, failures)
+        key = (present and present.find_better_key()) or await key_for_attempt(self._key, failures)
         hello = auth.make_hello(key, auth.Hello(name=self._me, to=name, role=self._role), challenge)
         # A hello from before this attempt has had two round trips for its welcome. Later ones have
         # not, and overtaking them could go on forever.
@@ -349,8 +347,8 @@ class PeerChannel:
         finally:
             hellos.open -= 1
         session = auth.dialer_session(key, challenge, hello)
-        outdated = partial(is_outdated, self._key, key)
-        return _Link(Role.PEER, name, wire, session, key=key, is_outdated=outdated)
+        better = partial(better_key, self._key, key, name)
+        return _Link(Role.PEER, name, wire, session, key=key, find_better_key=better)
 
     # Accepting
 
