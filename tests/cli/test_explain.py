@@ -72,8 +72,8 @@ def test_each_setting_says_where_it_comes_from(file: Path, monkeypatch: pytest.M
         "postgresql.conf.wal_keep_size": "144MB  # agent.yml:14",
         "postgresql.conf.max_connections": "100  # pgregent's default",
         "postgresql.conf.logging_collector": "on  # agent.yml:17",
-        "pg_hba.conf.1": "local all all trust  # initdb, as in Patroni",
-        "pg_hba.conf.8": "host replication repl 10.20.0.0/24 scram-sha-256  # agent.yml:9",
+        "pg_hba.conf.4": "local all all scram-sha-256  # for a new cluster",
+        "pg_hba.conf.2": "host replication repl 10.20.0.0/24 scram-sha-256  # agent.yml:9",
     }
     assert {key: found.get(key) for key in expected} == expected
     assert "postgresql.conf.wurk_mem" not in found

@@ -80,7 +80,6 @@ def test_their_warnings(name: str) -> None:
     assert keys == [
         ["25", "bootstrap.dcs.postgresql.parameters.wal_keep_segments"],
         ["31", "bootstrap.dcs.postgresql.parameters.archive_command"],
-        ["32", "bootstrap.pg_hba"],
         ["33", "bootstrap.pg_hba.0"],
         ["34", "bootstrap.pg_hba.1"],
         ["50", "postgresql.parameters.unix_socket_directories"],
@@ -89,6 +88,5 @@ def test_their_warnings(name: str) -> None:
     assert "history file" in warnings[1]
     assert "interrupted cp" in warnings[1]
     assert "pgregent wal-archive push" in warnings[1]
-    assert "bootstrap.pg_hba: " in warnings[2] and "bootstrap.initdb" in warnings[2]
-    assert "scram-sha-256" in warnings[3]
-    assert "<data_dir>.pgregent/socket" in warnings[5]
+    assert "scram-sha-256" in warnings[2]
+    assert "<data_dir>.pgregent/socket" in warnings[4]

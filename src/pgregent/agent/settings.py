@@ -10,7 +10,7 @@ from pgregent.agent.reload import START_TIMEOUT_MIN
 from pgregent.config import schema
 from pgregent.config.default_mode import with_default_mode
 from pgregent.config.dynamic import Dcs
-from pgregent.config.initdb_hba import initdb_hba
+from pgregent.config.initdb_auth import auth_methods
 from pgregent.config.schema import AgentConfig
 from pgregent.config.sections.slots import ignored_names, physical_slots
 from pgregent.config.timers import member_timing
@@ -79,7 +79,7 @@ def build_server_config(
         pg_hba=config.server_hba(dynamic),
         pg_ident=config.server_ident(dynamic),
         pg_hosts=config.server_hosts(dynamic),
-        initdb_hba=initdb_hba(config.bootstrap.initdb) if config.uses_initdb_hba else (),
+        initdb_auth=auth_methods(config.bootstrap.initdb),
         bootstrap_hba=config.bootstrap.pg_hba,
         config_dir=postgresql.config_dir,
         custom_conf=custom,

@@ -316,8 +316,8 @@ class Bootstrap(Section):
     )
     pg_hba: Lines = Field(
         default=(),
-        description="lines added to a new cluster's pg_hba.conf, unless `postgresql.pg_hba` is set "
-        "here or under `dcs`; without any `pg_hba`, all roles may connect with scram-sha-256",
+        description="lines for a new cluster's pg_hba.conf, unless `postgresql.pg_hba` is set "
+        "here or under `dcs`; see [Who may log in](#who-may-log-in)",
     )
 
     @property
@@ -586,15 +586,6 @@ class AgentConfig(WithRoleKeys):
     def dcs_path(self) -> str:
         """The path of the cluster's keys in the DCS."""
         return f"{self.namespace}/{self.scope}"
-
-    @property
-    def uses_initdb_hba(self) -> bool:
-        """Whether a new cluster's pg_hba.conf begins with the lines that initdb writes."""
-        if self.postgresql.pg_hba or self.bootstrap.dcs.postgresql.pg_hba:
-            return False
-        methods = any(option.startswith("--auth") for option in self.bootstrap.initdb)
-        without_password = self.postgresql.authentication.superuser.password is None
-        return bool(self.bootstrap.pg_hba) or methods or without_password
 
     def server_parameters(self, dcs: Dcs) -> Mapping[str, str]:
         """Return this member's PostgreSQL parameters under the dynamic configuration `dcs`."""

@@ -57,7 +57,7 @@ def _initdb_hba(document: Document, config: AgentConfig) -> Iterator[Finding]:
     """Yield warnings about initdb's authentication options and `bootstrap.pg_hba`."""
     options = config.bootstrap.initdb
     methods = [n for n, option in enumerate(options) if option.startswith("--auth")]
-    if not config.uses_initdb_hba:
+    if config.postgresql.pg_hba or config.bootstrap.dcs.postgresql.pg_hba:
         if methods:
             text = f"{NO_EFFECT}: `pg_hba` is set and determines authentication"
             yield document.finding(("bootstrap", "initdb", methods[0]), text)
@@ -66,11 +66,12 @@ def _initdb_hba(document: Document, config: AgentConfig) -> Iterator[Finding]:
             yield document.finding(("bootstrap", "pg_hba"), text)
         return
     yield from hba_warnings(document, _BOOTSTRAP)
-    if config.bootstrap.pg_hba and not methods:
+    has_password = config.postgresql.authentication.superuser.password is not None
+    if config.bootstrap.pg_hba and not methods and not has_password:
         text = (
-            "as with Patroni, initdb's lines come first in a new cluster, and they let every user "
-            "of this host connect without a password; to require one, add `- auth: scram-sha-256` "
-            "to bootstrap.initdb"
+            "the superuser has no password, so a new cluster lets every user of this host connect "
+            "without one, whatever these lines say; set its password under "
+            "postgresql.authentication"
         )
         yield document.finding(("bootstrap", "pg_hba"), text)
 

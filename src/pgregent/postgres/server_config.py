@@ -62,14 +62,6 @@ DEFAULT_PARAMETERS: Mapping[str, Value] = {
     "log_line_prefix": "%m [%p] %q%u@%d ",
 }
 
-REMOTE_HBA = (
-    "host replication all 0.0.0.0/0 scram-sha-256",
-    "host replication all ::/0 scram-sha-256",
-    "host all all 0.0.0.0/0 scram-sha-256",
-    "host all all ::/0 scram-sha-256",
-)
-DEFAULT_HBA = ("local all all scram-sha-256", *REMOTE_HBA)
-
 ARCHIVE_SLOT = "pgregent_archive"
 """The physical slot that retains WAL until it is archived."""
 COPY_PREFIX = "pgregent_for_"
@@ -123,8 +115,8 @@ class ServerConfig:
     pg_ident: tuple[str, ...] = ()
     pg_hosts: tuple[str, ...] = ()
     """The configured lines; conf/hosts_file.py says whether they apply."""
-    initdb_hba: tuple[str, ...] = ()
-    """initdb's lines, if a new cluster's pg_hba.conf starts with them."""
+    initdb_auth: Mapping[str, str] = field(default_factory=dict[str, str])
+    """The methods that `bootstrap.initdb` states for the connection types `local` and `host`."""
     bootstrap_hba: tuple[str, ...] = ()
     config_dir: Path | None = None
     custom_conf: bytes | None = None
@@ -291,13 +283,6 @@ class ServerConfig:
     @property
     def is_remote_superuser(self) -> bool:
         return self.remote_role == self.superuser
-
-    @property
-    def initial_hba(self) -> tuple[str, ...]:
-        """The lines of pg_hba.conf in a cluster that initdb creates."""
-        if self.pg_hba or not self.initdb_hba:
-            return self.pg_hba or DEFAULT_HBA
-        return (*self.initdb_hba, *(self.bootstrap_hba or REMOTE_HBA))
 
     @property
     def major(self) -> int:

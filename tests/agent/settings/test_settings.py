@@ -80,7 +80,7 @@ def test_standbys_that_are_counted_have_slots(count: int, uses_slots: bool) -> N
     ("own", "shared", "expected"),
     [
         ({}, {}, {"use_slots": True, "is_synchronous": False, "upstream_cluster": None}),
-        ({}, {}, {"watchdog": None, "post_bootstrap": (), "initdb_hba": (), "user": None}),
+        ({}, {}, {"watchdog": None, "post_bootstrap": (), "initdb_auth": {}, "user": None}),
         ({}, {"synchronous_mode": "quorum"}, {"is_synchronous": True}),
         ({}, {"primary_start_timeout": 0}, {"start_timeout": 5}),
         ({}, {"primary_start_timeout": 60}, {"start_timeout": 60}),
@@ -132,7 +132,7 @@ def test_the_server_gets_the_operators_file_and_initdbs_lines(tmp_path: Path) ->
     (custom := tmp_path / "custom.conf").write_text("work_mem = 7MB\n")
     own = {"postgresql": {"custom_conf": str(custom)}, "bootstrap": {"initdb": [{"auth": "md5"}]}}
     config = server_config(own, {})
-    assert b"7MB" in (config.custom_conf or b"") and "md5" in config.initdb_hba[0]
+    assert b"7MB" in (config.custom_conf or b"") and config.initdb_auth["local"] == "md5"
 
 
 def test_root_runs_the_server_as_its_user(monkeypatch: pytest.MonkeyPatch) -> None:

@@ -90,13 +90,13 @@ TABLE = """
     postgresql.parameters.archive_mode postgresql.parameters.unix_socket_directories
 105 accepted: PATRONI_approle_PASSWORD shared.parameters.wal_keep_segments bootstrap.pg_hba etcd
     postgresql.parameters.unix_socket_directories
-108 accepted: bootstrap.method bootstrap.pg_hba postgresql.remove_data_directory_on_rewind_failure
+108 accepted: bootstrap.method postgresql.remove_data_directory_on_rewind_failure
     postgresql.remove_data_directory_on_diverged_timelines watchdog.safety_margin
 111 accepted: bootstrap.pg_hba postgresql.parameters.unix_socket_directories
 async-absent accepted
 env-hosts-beside-host accepted: etcd3.host
 etcd-section accepted: etcd
-hba-bootstrap-lockout accepted: bootstrap.pg_hba
+hba-bootstrap-lockout accepted
 initdb-auth accepted: bootstrap.initdb
 listen-ipv6-list accepted
 listen-no-port accepted
@@ -105,7 +105,7 @@ method-initdb accepted: bootstrap.method
 removed-parameter accepted
 replica-methods-basebackup accepted
 superuser-peer accepted
-unix-socket-check accepted: bootstrap.pg_hba
+unix-socket-check accepted
 users-remark accepted: bootstrap.users
 """
 """For each file: whether it is accepted, and the keys with a warning or an error. `shared` stands

@@ -19,7 +19,7 @@ from pgregent.postgres.datadir.preflight import check_files
 from pgregent.postgres.formats import conf_format
 from pgregent.postgres.process import tools
 from pgregent.postgres.server import LocalServer
-from pgregent.postgres.server_config import DEFAULT_HBA, ServerConfig
+from pgregent.postgres.server_config import ServerConfig
 from pgregent.utilities.atomic_files import write_file
 from tests.config.load_helpers import MINIMAL
 from tests.rigs.postgresql import pg
@@ -32,6 +32,12 @@ from tests.rigs.waiting import LIMIT_S
 pytestmark = pytest.mark.postgresql(18)
 
 MINE = "# mine\r\nhost all,replication all 127.0.0.1/32 scram-sha-256"
+TRUST = {"local": "trust", "host": "trust"}
+TRUSTING = [
+    f"{kind} {database} all{address} trust"
+    for database in ("all", "replication")
+    for kind, address in (("local", ""), ("host", " 127.0.0.1/32"), ("host", " ::1/128"))
+]
 ADDED = "host all all 10.0.0.0/8 cert"
 BACKUP = BackupBootstrap(ReplicaMethod(name="mine", command=("true",)), {}, keep_existing=False)
 
@@ -132,8 +138,8 @@ def test_a_symlink_is_restored_and_a_clone_gets_its_content(config: ServerConfig
 @pytest.mark.parametrize(
     ("written", "expected"),
     [
-        (['local all "boss" md5', "host replication all all md5"], DEFAULT_HBA),
-        (['local all "/^(?!(boss)$)" reject', "local all all md5"], DEFAULT_HBA),
+        (['local all "boss" md5', "host replication all all md5"], access_files.LEGACY_HBA),
+        (['local all "/^(?!(boss)$)" reject', "local all all md5"], access_files.LEGACY_HBA),
         (["local all all md5", ADDED], ("local all all md5", ADDED)),
     ],
 )
@@ -148,16 +154,16 @@ def test_files_of_earlier_releases(
 @pytest.mark.parametrize(
     ("restored", "expected"),
     [
-        (None, ["local all all trust", ADDED]),
+        (None, [*TRUSTING, ADDED]),
         ("host all all samehost md5", ["host all all samehost md5", ADDED]),
-        ("local all all peer", ["local all all trust", ADDED]),
+        ("local all all peer", [*TRUSTING, ADDED]),
     ],
     ids=["initdb", "a backup", "a backup that keeps the agent out"],
 )
 def test_the_first_file_of_a_new_cluster(
     config: ServerConfig, restored: str | None, expected: list[str]
 ) -> None:
-    config = replace(config, initdb_hba=("local all all trust",), bootstrap_hba=(ADDED,))
+    config = replace(config, initdb_auth=TRUST, bootstrap_hba=(ADDED,))
     hba_of(config).write_text(restored or "# initdb's\n")
     access_files.write_first_hba(
         replace(config, restoration=BACKUP if restored else None), config.data_dir
@@ -166,9 +172,10 @@ def test_the_first_file_of_a_new_cluster(
 
 
 def test_a_lost_file_does_not_bring_trust_back(config: ServerConfig) -> None:
-    config = replace(config, initdb_hba=("local all all trust",), bootstrap_hba=(ADDED,))
+    config = replace(config, initdb_auth=TRUST, bootstrap_hba=(ADDED,))
     access_files.write_hba(config, open_to_clients=True)
-    assert hba_of(config).read_text().splitlines() == ["local all all scram-sha-256", ADDED]
+    text = hba_of(config).read_text()
+    assert ADDED in text and "trust" not in text
 
 
 async def test_the_logging_collector_writes_where_it_can(

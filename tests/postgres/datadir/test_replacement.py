@@ -9,7 +9,7 @@ from pathlib import Path
 import pytest
 
 from pgregent.ports.postgres import ReplicaMethod, Upstream
-from pgregent.postgres.conf import tls_files
+from pgregent.postgres.conf import first_hba, tls_files
 from pgregent.postgres.datadir import clone, replacement, restore_without_primary, swap
 from pgregent.postgres.datadir.repair import directory
 from pgregent.postgres.datadir.replacement import Replacement
@@ -197,4 +197,4 @@ async def test_a_directory_that_a_new_cluster_replaces_is_reported(members: Memb
     [aside] = config.data_dir.parent.glob("data.aside-*")
     await pg.eventually("it is reported", lambda: reported == {aside: len("mine")})
     rules = (config.data_dir / "pg_hba.conf").read_text()
-    assert all(rule in rules for rule in config.initial_hba)
+    assert all(rule in rules for rule in first_hba.lines(config))

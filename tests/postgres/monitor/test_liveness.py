@@ -14,6 +14,7 @@ from pgregent.core.errors import Unavailable
 from pgregent.core.fitness import responsiveness
 from pgregent.core.types.observation import PgState
 from pgregent.ports.postgres import Answer
+from pgregent.postgres.conf import first_hba
 from pgregent.postgres.connections import sql
 from pgregent.postgres.monitor import observer
 from pgregent.postgres.monitor.probe import probe
@@ -113,7 +114,7 @@ async def test_reload_fixes_pg_hba_that_locks_the_agent_out(members: Members) ->
     before = server.config
     await server.reconfigure(replace(before, pg_hba=NOT_THE_AGENT))
     await stays_alive(server, "pg_hba.conf")
-    await server.reconfigure(replace(before, pg_hba=before.initial_hba))
+    await server.reconfigure(replace(before, pg_hba=first_hba.lines(before)))
     assert (await server.observe()).login_error == ""
 
 

@@ -7,7 +7,7 @@ from typing import Any
 
 from pgregent.postgres.connections import sql
 from pgregent.postgres.process.installation import service_owner
-from pgregent.postgres.server_config import DEFAULT_HBA, ServerConfig
+from pgregent.postgres.server_config import ServerConfig
 from pgregent.upgrade.check.report import Report
 from pgregent.upgrade.steps import facts
 from tests.rigs.cluster.plain import SUPERUSER, PlainServer, own
@@ -35,7 +35,7 @@ def config(**changed: Any) -> ServerConfig:
         replication=login,
         owner=None,
         user=None,
-        pg_hba=DEFAULT_HBA,
+        pg_hba=("host all all all scram-sha-256", "host replication all all scram-sha-256"),
     )
     return replace(usual, **changed)
 

@@ -15,13 +15,12 @@ from pgregent.agent.settings import (
     load_custom_conf,
     watchdog_error,
 )
-from pgregent.config.initdb_hba import initdb_hba
 from pgregent.config.load import ParsedConfig, read
 from pgregent.config.schema import AgentConfig
 from pgregent.config.warnings import INVALID_HBA
 from pgregent.config.yaml_document import NO_EFFECT, Document, Finding, Keys
 from pgregent.core.errors import Refused
-from pgregent.postgres.conf import hosts_file, logging_collector
+from pgregent.postgres.conf import first_hba, hosts_file, logging_collector
 from pgregent.postgres.datadir import preflight
 from pgregent.postgres.process import upgraded_bin_dir
 from pgregent.postgres.process.installation import postgres_version
@@ -59,8 +58,10 @@ def check_file(file: str | None, environ: Mapping[str, str]) -> CheckResult:
     unknown = dict[str, str]()
     major = 0
     if config is not None:
+        leading = 0
         try:
             server, on_its_host, test_start = _server_to_test(config)
+            leading = len(first_hba.leading(server))
             messages = asyncio.run(preflight.collect_errors(server, on_member_host=on_its_host))
             unknown = asyncio.run(preflight.unknown_parameters(server))
             with suppress(Refused):  # The file may be for another host.
@@ -76,8 +77,7 @@ def check_file(file: str | None, environ: Mapping[str, str]) -> CheckResult:
                 warnings.append(_locate(parsed.document, why, 0))
         except Refused as refused:
             messages = str(refused).splitlines()
-        initdb_lines = len(initdb_hba(())) if config.uses_initdb_hba else 0
-        errors += (_locate(parsed.document, text, initdb_lines) for text in messages)
+        errors += (_locate(parsed.document, text, leading) for text in messages)
     if errors or test_start != WOULD_START:
         # PostgreSQL has not accepted these lines, and may have reported them itself.
         reported = {(error.file, error.line) for error in errors}
@@ -131,13 +131,13 @@ def _unknown_parameter_warning(document: Document, name: str, why: str) -> Findi
     return document.finding(keys, f"{NO_EFFECT}: {why}")
 
 
-def _locate(document: Document, text: str, initdb_lines: int) -> Finding:
-    """Attach to an error message the line of the key that it names. `initdb_lines` is the number of
+def _locate(document: Document, text: str, leading: int) -> Finding:
+    """Attach to an error message the line of the key that it names. `leading` is the number of
     pg_hba.conf lines that precede those from the file."""
     if named := _PARAMETER.search(text):
         places = _parameter_keys(document, named[1] or named[2])
     elif entry := _ENTRY.search(text):
-        n = int(entry[1]) - 1 - (initdb_lines if entry[2] == "pg_hba" else 0)
+        n = int(entry[1]) - 1 - (leading if entry[2] == "pg_hba" else 0)
         places = ((*section, entry[2], n) for section in _SECTIONS)
         places = (keys for keys in places if keys in document.lines)
     elif text.startswith("pg_hba"):

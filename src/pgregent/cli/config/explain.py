@@ -14,7 +14,7 @@ from pgregent.config.schema import ANY_OTHER, AgentConfig
 from pgregent.config.sections.base import spellings
 from pgregent.config.yaml_document import NO_EFFECT, Document, Keys, dotted
 from pgregent.ports.postgres import BackupBootstrap, ReplicaMethod
-from pgregent.postgres.conf import hosts_file
+from pgregent.postgres.conf import first_hba, hosts_file
 from pgregent.postgres.server_config import DEFAULT_PARAMETERS, FIXED_PARAMETERS, cluster_defaults
 from pgregent.utilities.parameter_names import CLUSTER_WIDE
 
@@ -135,25 +135,27 @@ def _parameter_key(document: Document, section: Keys, name: str) -> Keys:
 def _auth_records(parsed: ParsedConfig, config: AgentConfig, major: int) -> Iterator[Setting]:
     """Yield the lines of pg_hba.conf, pg_ident.conf and pg_hosts.conf of a new cluster."""
     server = build_server_config(config, initial_dynamic_config(config), Path("/"), None)
-    yield from _numbered(parsed, "pg_hba", server.initial_hba, len(server.initdb_hba))
-    yield from _numbered(parsed, "pg_ident", server.pg_ident, 0)
+    leading = len(first_hba.leading(server))
+    own = range(leading, leading + len(server.pg_hba or server.bootstrap_hba))
+    yield from _numbered(parsed, "pg_hba", first_hba.lines(server), own)
+    yield from _numbered(parsed, "pg_ident", server.pg_ident, range(len(server.pg_ident)))
     hosts = hosts_file.lines(server, major) if major else server.pg_hosts
-    yield from _numbered(parsed, "pg_hosts", hosts, 0)
+    yield from _numbered(parsed, "pg_hosts", hosts, range(len(hosts)))
 
 
 def _numbered(
-    parsed: ParsedConfig, name: str, records: Sequence[str], initdb_lines: int
+    parsed: ParsedConfig, name: str, records: Sequence[str], own: range
 ) -> Iterator[Setting]:
-    """Number the records. The first `initdb_lines` come from initdb, the rest from the file."""
+    """Number the records. `own` has the positions of those that the file lists."""
     sections: tuple[Keys, ...] = (("postgresql",), (*_DCS, "postgresql"), ("bootstrap",))
     lists = ((*section, name) for section in sections)
     given = next((keys for keys in lists if parsed.document.at(keys)), (name,))
     for n, record in enumerate(records):
         source = _source(parsed, given, _PGREGENT_DEFAULT)
-        if n < initdb_lines:
-            source = "initdb, as in Patroni"
+        if n not in own:
+            source = "for a new cluster"
         elif parsed.document.has(given):
-            place = parsed.document.finding((*given, n - initdb_lines), "")
+            place = parsed.document.finding((*given, n - own.start), "")
             source = place.variable or f"{source.rpartition(':')[0]}:{place.line}"
         yield (f"{name}.conf", n + 1), record, source
 

@@ -12,13 +12,14 @@ import os
 import re
 import stat
 from collections.abc import Sequence
+from dataclasses import replace
 from pathlib import Path
 
 from pgregent.adapters.dns import is_address
-from pgregent.postgres.conf import hba, hosts_file, manual_edits
+from pgregent.postgres.conf import first_hba, hba, hosts_file, manual_edits
 from pgregent.postgres.formats import conf_format
 from pgregent.postgres.formats.conf_format import HBA_CONF, HEADER, HOSTS_CONF, IDENT_CONF
-from pgregent.postgres.server_config import DEFAULT_HBA, ServerConfig
+from pgregent.postgres.server_config import ServerConfig
 from pgregent.utilities.atomic_files import (
     Owner,
     file_errors,
@@ -38,6 +39,8 @@ _BLOCK = re.compile(
     rf"^{re.escape(_BEGIN)}(?:{re.escape(_LINK)}([^\n]*)\n)?.*?^{re.escape(_END)}",
     re.DOTALL | re.MULTILINE,
 )
+LEGACY_HBA = tuple(f"{line} scram-sha-256" for line in ("local all all", *first_hba.OTHER_HOSTS))
+"""What 0.1.0 wrote when it opened a server to clients."""
 
 
 def write_hba(config: ServerConfig, *, open_to_clients: bool) -> None:
@@ -110,7 +113,7 @@ def _without_block(config: ServerConfig, text: str) -> str:
     """Return the text without the closing block and without pgregent's header and checksum."""
     own = manual_edits.CHECKSUM.sub("", _BLOCK.sub("", text))
     if own.startswith(HEADER) and hba.is_legacy_closed_file(own.splitlines(), _roles(config)):
-        return _text(config.bootstrap_hba or DEFAULT_HBA)  # What 0.1.0 would have written.
+        return _text(config.bootstrap_hba or LEGACY_HBA)
     return own.removeprefix(HEADER)
 
 
@@ -129,11 +132,9 @@ def _default_hba(config: ServerConfig) -> str:
     if (found := _read_copy(config, HBA_CONF)) is not None:
         return _without_block(config, found)
     log.warning("%s is missing: creating it as for a new cluster", config.conf_dir / HBA_CONF)
-    if config.superuser.password and config.initdb_hba:
-        # The operator may have removed initdb's `trust` long ago.
-        with_password = [re.sub(" trust$", " scram-sha-256", line) for line in config.initdb_hba]
-        return _text((*with_password, *config.initial_hba[len(with_password) :]))
-    return _text(config.initial_hba)
+    # The operator may have removed initdb's `trust` long ago.
+    methods = {kind: method for kind, method in config.initdb_auth.items() if method != "trust"}
+    return _text(first_hba.lines(replace(config, initdb_auth=methods)))
 
 
 def write_ident(config: ServerConfig) -> None:
@@ -182,7 +183,7 @@ def write_first_hba(config: ServerConfig, fresh: Path, *, restored: bool = False
         return
     with file_errors("could not read or write", name_file=True):
         if not restored or not file.exists():
-            _write(config, file, _text(config.initial_hba), fresh)
+            _write(config, file, _text(first_hba.lines(config)), fresh)
         elif _accepts_agent(config, _without_block(config, _read(file))):
             _append(config, file)
         else:
@@ -190,7 +191,7 @@ def write_first_hba(config: ServerConfig, fresh: Path, *, restored: bool = False
             log.warning(
                 "the backup's %s would reject the agent: renamed it to %s", HBA_CONF, backup.name
             )
-            _write(config, file, _text(config.initial_hba), fresh)
+            _write(config, file, _text(first_hba.lines(config)), fresh)
 
 
 def append_bootstrap_hba(config: ServerConfig) -> None:

@@ -25,7 +25,14 @@ from typing import TypeVar
 
 from pgregent.core.errors import Refused, Unavailable
 from pgregent.ports.time_limits import time_limit
-from pgregent.postgres.conf import conf_files, hosts_file, trial_files, trial_paths, wal_sizes
+from pgregent.postgres.conf import (
+    conf_files,
+    first_hba,
+    hosts_file,
+    trial_files,
+    trial_paths,
+    wal_sizes,
+)
 from pgregent.postgres.conf.auto_conf import strip_auto_conf
 from pgregent.postgres.formats import conf_format, layout
 from pgregent.postgres.process import installation, tools
@@ -186,7 +193,7 @@ def _configure(folder: Path, config: ServerConfig) -> ServerConfig:
     trial = _with_hosts_file(trial, config)
     conf_files.write_static(trial, segment_size=wal_sizes.segment_size(config))
     if not (folder / conf_format.HBA_CONF).exists():
-        lines = conf_format.records_conf(config.initial_hba)
+        lines = conf_format.records_conf(first_hba.lines(config))
         write_file(folder / conf_format.HBA_CONF, lines, config.owner, durably=False)
     role = conf_format.role_conf(conf_format.Role())
     write_file(folder / conf_format.ROLE_CONF, role, config.owner, durably=False)

@@ -107,8 +107,9 @@ class Match(Enum):
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Login:
-    """A connection attempt. `database` is "replication" for standbys and pg_basebackup. `address`
-    is the client's; "" means a Unix socket, None another host whose address is not known."""
+    """A connection attempt. `database` is "replication" for standbys and pg_basebackup, and "all"
+    for any database. `address` is the client's; "" means a Unix socket, None another host whose
+    address is not known."""
 
     user: str
     database: str
@@ -132,6 +133,20 @@ def may_log_in(lines: Iterable[str], login: Login) -> bool:
         if found is Match.YES:
             return False
     return False
+
+
+def possible_methods(lines: Iterable[str], login: Login) -> set[str]:
+    """Return the methods of the records that may decide about this login. An empty text stands for
+    an included file or an invalid record."""
+    methods: set[str] = set()
+    for fields in filter(None, map(parse_record, _join_continuations(lines))):
+        method = _method(fields)
+        found = _match(fields, login) if method else Match.MAYBE
+        if found is not Match.NO:
+            methods.add(method)
+        if found is Match.YES:
+            break
+    return methods
 
 
 def _method(fields: Record) -> str:
@@ -166,6 +181,8 @@ def _match_database(tokens: Field, login: Login) -> Match:
     if login.database == "replication":
         certain = any(token.is_keyword("replication") for token in tokens)
         return Match.YES if certain else _maybe(any(token.name_after("@") for token in tokens))
+    if login.database == "all" and not any(token.is_keyword("all") for token in tokens):
+        return _maybe(not all(token.is_keyword("replication") for token in tokens))
     for token in tokens:
         same_user = token.is_keyword("sameuser") and login.user == login.database
         is_name = token.text == login.database and not token.is_keyword("replication")

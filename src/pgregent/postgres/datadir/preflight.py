@@ -12,7 +12,7 @@ from pathlib import Path
 
 from pgregent.adapters.dns import is_address
 from pgregent.core.errors import Refused, Unavailable
-from pgregent.postgres.conf import dry_run, hba
+from pgregent.postgres.conf import dry_run, first_hba, hba
 from pgregent.postgres.conf.unreadable_values import unreadable_values
 from pgregent.postgres.formats import conf_format
 from pgregent.postgres.process import installation
@@ -255,7 +255,7 @@ def check_own_login(config: ServerConfig) -> None:
         return
     _check_replication_password(config)
     user = config.superuser.user
-    lines = config.initial_hba
+    lines = first_hba.lines(config)
     has_secret = bool(config.superuser.password)
     if config.use_unix_socket:
         if not hba.may_log_in(
@@ -294,10 +294,10 @@ def _has_operator_hba(config: ServerConfig) -> bool:
 
 
 def _check_replication_password(config: ServerConfig) -> None:
-    # initdb's lines trust the server's own host, which helps no standby.
+    # Lines for the server's own host help no standby.
     own_host = {"127.0.0.1/32", "::1/128"}
     role = config.replication
-    lines = [line for line in config.initial_hba if own_host.isdisjoint(line.split())]
+    lines = [line for line in first_hba.lines(config) if own_host.isdisjoint(line.split())]
     login = hba.Login(user=role.user, database="replication", address=None)
     if role.password or hba.may_log_in(lines, replace(login, has_password=False)):
         return
@@ -312,7 +312,7 @@ def check_members_login(config: ServerConfig) -> None:
     """Raise Refused for a pg_hba that certainly locks the other members out of a primary."""
     if _has_operator_hba(config):
         return
-    lines = config.initial_hba
+    lines = first_hba.lines(config)
     needed = (
         (config.replication.user, "replication", "standbys could not stream"),
         (config.rewind_role.user, "postgres", "pg_rewind could not repair a member"),
