@@ -5,8 +5,9 @@ unqualified names, so that owner could have a function of theirs run as `auth_us
 """
 
 import logging
+import re
 import time
-from contextlib import closing
+from contextlib import closing, suppress
 from pathlib import Path
 
 from pgregent.entry.pgbouncer_console import Console
@@ -22,24 +23,39 @@ _SHADOW_QUERY = (
 """For a PgBouncer whose default reads that view: its `auth_user` may be allowed no more."""
 _MARK = " /* set by the watcher */"
 _CHECK_EVERY_S = 2.0
+_QUERY_LINE = re.compile(rb"^[ \t]*auth_query[ \t]*=", re.MULTILINE)
 
 log = logging.getLogger("pgregent")
 
 
 class DefaultLookup:
     """Replaces the default query of the PgBouncer at `socket`, which each restart and each RELOAD
-    brings back. The checks end once PgBouncer's file has a query, since it may log each of them."""
+    brings back. PgBouncer may log each check, so it is not asked while its file has a query."""
 
     def __init__(self, socket: Path) -> None:
         self._socket = socket
         self._due = 0.0
+        self._file: Path | None = None
+        """PgBouncer's file, if its query was not the default at the last check."""
 
     async def replace(self) -> None:
         """Qualify the default query, if a check is due. Raises OSError."""
         if time.monotonic() < self._due:
             return
+        if not self._has_query_in_file():
+            await self._check()
+        self._due = time.monotonic() + _CHECK_EVERY_S
+
+    def _has_query_in_file(self) -> bool:
+        with suppress(OSError):
+            if self._file is not None and _QUERY_LINE.search(self._file.read_bytes()):
+                return True
+        return False
+
+    async def _check(self) -> None:
         with closing(await Console.open(self._socket)) as console:
-            (row,) = (one for one in await console.run("SHOW CONFIG") if one["key"] == "auth_query")
+            settings = {one["key"]: one for one in await console.run("SHOW CONFIG")}
+            row = settings["auth_query"]
             is_default = row["value"] == row["default"]
             if is_default:
                 query = _SHADOW_QUERY if "pg_shadow" in row["default"] else QUERY
@@ -50,4 +66,4 @@ class DefaultLookup:
                     query,
                 )
         is_from_file = not is_default and not row["value"].endswith(_MARK)
-        self._due = float("inf") if is_from_file else time.monotonic() + _CHECK_EVERY_S
+        self._file = Path(settings["conffile"]["value"]) if is_from_file else None

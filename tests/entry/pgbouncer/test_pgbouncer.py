@@ -20,6 +20,7 @@ from pgregent.core.routing.routes import Routes
 from pgregent.core.types.observation import PgState
 from pgregent.core.types.record import PauseRequest, PoolerReport, Record
 from pgregent.core.types.register import Incarnation, Register
+from pgregent.entry import pgbouncer_lookup
 from pgregent.gate.proxy.server import Gate
 from pgregent.ports.peers import PeerEvent, SubscriberMessage
 from pgregent.postgres.conf.saved_passwords import _update_auth_file
@@ -307,3 +308,22 @@ async def test_a_lookup_ignores_the_search_path_of_the_database(
         )
         assert await asyncio.to_thread(logs_in)
         pooler.console("RELOAD")
+
+
+async def test_a_query_that_is_removed_later_is_replaced(
+    rig: Rig, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    pooler = rig.pooler
+    monkeypatch.setattr(pgbouncer_lookup, "_CHECK_EVERY_S", 0.0)
+    pooler.watcher.terminate()
+    await asyncio.to_thread(pooler.watcher.wait, LIMIT_S)
+    lookup = pgbouncer_lookup.DefaultLookup(pooler.base / f".s.PGSQL.{pooler.port}")
+    await lookup.replace()
+
+    file = pooler.base / "pgbouncer.ini"
+    file.write_text(re.sub(r"(?m)^auth_query.*", "", file.read_text()))
+    await lookup.replace()
+    pooler.console("RELOAD")
+    assert "OPERATOR" not in str(pooler.console("SHOW CONFIG"))
+    await lookup.replace()
+    assert "OPERATOR" in str(pooler.console("SHOW CONFIG"))
