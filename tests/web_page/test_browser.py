@@ -109,6 +109,33 @@ def test_resources_are_shown_only_while_they_are_current(cluster: Cluster, page:
     expect(own.locator("td")).to_have_text(["unknown"] * 4)
 
 
+def test_operator_logs_in_to_edit_a_masked_list(cluster: Cluster, page: Page) -> None:
+    expect.set_options(timeout=LIMIT_MS)
+    line = "host all nobody 192.0.2.0/24 reject # for the shop"
+    assert cluster.cli("edit-config", "--add-hba", line, "--force").code == 0
+    url = cluster.members[cluster.wait_healthy()].api_url
+    page.goto(f"{url}/ui")
+    page.get_by_role("button", name="Change the configuration").click()
+    editor = page.get_by_role("dialog", name="Change the configuration")
+    text = editor.get_by_label("Configuration as JSON")
+    expect(text).to_have_value(re.compile(r"\(hidden\)"))
+    text.fill(json.dumps({**json.loads(text.input_value()), "maximum_lag_on_failover": 3 << 20}))
+
+    editor.get_by_role("button", name="Show hidden values").click()
+    login = page.get_by_role("dialog", name="Show the hidden values")
+    login.get_by_role("button", name="Show").click()
+    login.get_by_label("User").fill("admin")
+    login.get_by_label("Password").fill((cluster.dir / "secrets" / "restapi").read_text().strip())
+    login.get_by_role("button", name="Show").click()
+    expect(text).to_have_value(re.compile("for the shop"))
+    text.fill(text.input_value().replace("192.0.2.0", "198.51.100.0"))
+    editor.get_by_role("button", name="Change").click()
+    expect(editor).to_be_hidden()
+    stored = page.request.get(f"{url}/config").json()
+    assert "198.51.100.0" in stored["postgresql"]["pg_hba"][0]
+    assert stored["maximum_lag_on_failover"] == 3 << 20
+
+
 def test_operator_logs_in_and_changes_the_cluster(cluster: Cluster, page: Page) -> None:
     expect.set_options(timeout=LIMIT_MS)
     old = cluster.wait_healthy()

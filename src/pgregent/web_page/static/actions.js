@@ -3,6 +3,8 @@
 import { button, send } from "./dialog.js";
 import { make } from "./dom.js";
 
+const HIDDEN = "(hidden)";
+
 export function forMember(member, primary, settled) {
   const { name } = member;
   if (member.silent) return null;
@@ -89,17 +91,30 @@ function configure() {
     changes.replaceChildren(...found.map((line) => make("li", {}, line)));
   };
   text.addEventListener("input", preview);
-  send("GET", "/config").then((answer) => {
-    if (answer.code !== 200) return changes.replaceChildren(make("li", { class: "refusal" }, answer.text));
-    before = JSON.parse(answer.text);
-    text.value = JSON.stringify(before, null, 2);
+  const reveal = button("Show hidden values", "reveal", () => ({
+    title: "Show the hidden values?",
+    explanation: ["Values that may be secrets are shown only to those who may change the configuration. A list cannot be stored while it has a hidden value, so edit it afterwards."],
+    label: "Show",
+    request: () => ["GET", "/config"],
+    needsLogin: (answer) => answer.includes(HIDDEN),
+    done: load,
+  }));
+  reveal.hidden = true;
+  function load(answer) {
+    before = JSON.parse(answer);
+    text.value = JSON.stringify(patched(before, patch), null, 2);
     text.disabled = false;
+    reveal.hidden = !answer.includes(HIDDEN);
     preview();
+  }
+  send("GET", "/config").then((answer) => {
+    if (answer.code === 200) load(answer.text);
+    else changes.replaceChildren(make("li", { class: "refusal" }, answer.text));
   });
   return {
     title: "Change the configuration of all members",
     explanation: ["The new values are validated before they are stored. Parameters that need a restart take effect at the next restart."],
-    field: make("div", {}, text, changes),
+    field: make("div", {}, text, reveal, changes),
     label: "Change",
     request: () => ["PATCH", "/config", patch],
   };
@@ -116,6 +131,17 @@ function difference(before, after) {
     found[key] = isMap(old) && isMap(next) ? difference(old, next) : (next ?? null);
   }
   return found;
+}
+
+// The result of a patch, without its changes that still have a hidden value.
+function patched(before, patch) {
+  const after = { ...before };
+  for (const [key, value] of Object.entries(patch)) {
+    if (value === null) delete after[key];
+    else if (isMap(value)) after[key] = patched(isMap(before[key]) ? before[key] : {}, value);
+    else if (!JSON.stringify(value).includes(HIDDEN)) after[key] = value;
+  }
+  return after;
 }
 
 function* describeChanges(before, patch, path = []) {

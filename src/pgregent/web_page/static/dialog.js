@@ -5,6 +5,7 @@ import { make } from "./dom.js";
 // Kept only in this page's memory: a browser that stored the login would send it for other sites'
 // pages.
 let login = null;
+let opened = 0;
 
 export function button(text, key, action) {
   const made = make("button", { type: "button", "data-key": key }, text);
@@ -24,8 +25,10 @@ export async function send(method, path, body) {
 }
 
 // `explanation`: sentences about what will happen. `request()`: method, path and body. `field`: an
-// element for the operator's input.
-function open({ title, explanation, label, request, field }) {
+// element for the operator's input. `needsLogin(text)`: whether a successful answer is one for readers
+// without credentials. `done(text)` gets the final answer.
+function open({ title, explanation, label, request, field, needsLogin, done }) {
+  const id = `dialog-title-${++opened}`;
   const user = make("input", { autocomplete: "username", required: "" });
   const password = make("input", { type: "password", autocomplete: "current-password", required: "" });
   const loginFields = make(
@@ -39,9 +42,9 @@ function open({ title, explanation, label, request, field }) {
   const answer = make("p", { role: "alert", class: "refusal" });
   const cancel = make("button", { type: "button" }, "Cancel");
   const go = make("button", { class: "go" }, label);
-  const heading = make("h2", { id: "dialog-title" }, title);
+  const heading = make("h2", { id }, title);
   const form = make("form", {}, heading, ...explanation.map((text) => make("p", {}, text)), field, loginFields, answer, make("p", { class: "choice" }, cancel, go));
-  const dialog = make("dialog", { "aria-labelledby": "dialog-title" }, form);
+  const dialog = make("dialog", { "aria-labelledby": id }, form);
 
   const showLogin = () => {
     answer.textContent = login ? "Wrong user or password." : "";
@@ -56,9 +59,12 @@ function open({ title, explanation, label, request, field }) {
     answer.textContent = "";
     const { code, text } = await send(...request());
     go.disabled = false;
-    if (code === 401) showLogin();
-    else if (code >= 200 && code < 300) dialog.close();
-    else answer.textContent = reason(text);
+    const succeeded = code >= 200 && code < 300;
+    if (code === 401 || (succeeded && needsLogin?.(text))) showLogin();
+    else if (succeeded) {
+      dialog.close();
+      done?.(text);
+    } else answer.textContent = reason(text);
   });
   cancel.addEventListener("click", () => dialog.close());
   dialog.addEventListener("close", () => dialog.remove());
