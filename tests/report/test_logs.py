@@ -12,10 +12,10 @@ import pytest
 
 from pgregent.agent import log_copy
 from pgregent.agent.log import configure_log, copying_log
+from pgregent.config.masking import KnownSecrets
 from pgregent.config.sections.log import Log
 from pgregent.core.errors import Refused
 from pgregent.report import logs
-from pgregent.report.masking import KnownSecrets
 from tests.rigs.waiting import until
 
 log = logging.getLogger("pgregent")

@@ -11,12 +11,12 @@ from pydantic import SecretStr
 
 from pgregent.config.dynamic import Dcs
 from pgregent.config.environment import _settings
+from pgregent.config.masking import KnownSecrets
 from pgregent.config.redact import HIDDEN
 from pgregent.config.schema import AgentConfig
 from pgregent.config.sections.base import all_keys, plain_type, section_in
 from pgregent.config.shown_values import redact_dynamic, redact_member
 from pgregent.config.yaml_document import Keys, dotted
-from pgregent.report.masking import KnownSecrets
 from pgregent.report.member import configured_member
 from tests.report.agents import BEGAN, NAMES, Agents, merged
 

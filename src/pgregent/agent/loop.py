@@ -81,8 +81,10 @@ class Agent:
         introducer: Introductions,
         on_heartbeat: Callable[[Record], None],
         stalls: StallRecorder,
+        without_secrets: Callable[[Event], Event] = lambda event: event,
     ) -> None:
         self.state = state
+        self._without_secrets = without_secrets
         self._store = store
         self._server = server
         self.dcs = DcsLink(state, dcs, keys, clock, self.post, check_unused=check_unused)
@@ -117,8 +119,8 @@ class Agent:
         """Set if the archive may have to be completed after `run`."""
 
     def post(self, event: Event) -> None:
-        """Queue an event for the core."""
-        self._inbox.put(event)
+        """Queue an event for the core, without secrets, because anyone may read its state."""
+        self._inbox.put(self._without_secrets(event))
 
     def records(self) -> Mapping[str, Record]:
         """Return the peers' latest records."""

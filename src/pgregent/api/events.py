@@ -48,6 +48,7 @@ class Events:
         return sorted([*self._own(), *others], key=lambda event: event["ts"], reverse=True)
 
     def _own(self) -> list[Event]:
-        return [
-            cast(Event, event) for event in self._newest() if event.get("event") != _PRIVATE_EVENT
-        ]
+        """Mask the events again, because not all of them come from this agent's core."""
+        shown = (event for event in self._newest() if event.get("event") != _PRIVATE_EVENT)
+        mask = self._node.texts.mask
+        return [cast(Event, {**event, "why": mask(str(event.get("why", "")))}) for event in shown]

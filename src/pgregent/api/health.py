@@ -78,7 +78,7 @@ def _parse_lag(parameters: Mapping[str, str]) -> int | None:
 def _has_tags(node: Node, parameters: Mapping[str, str]) -> bool:
     own = {
         f"tag_{key}": value if isinstance(value, str) else str(value).lower()
-        for key, value in node.visible_tags.items()
+        for key, value in node.set_tags.items()
         if value is not None
     }
     return all(own.get(key) == value for key, value in parameters.items() if key.startswith("tag_"))

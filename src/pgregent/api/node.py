@@ -5,6 +5,7 @@ from dataclasses import dataclass, field
 
 from pgregent.api.dcs_survey import DcsSurvey
 from pgregent.api.schedule import ScheduledRestart, ScheduledSwitchover
+from pgregent.config.public_texts import PublicTexts, public_tags
 from pgregent.core.effects import Clone, Initdb, Start, Stop
 from pgregent.core.fencing.lease import lease_end
 from pgregent.core.heartbeats.heartbeat import record_of, serving
@@ -34,7 +35,7 @@ class Node:
 
     The other fields change while the agent runs. `synchronous_mode` is Patroni's off, on or quorum,
     and `maximum_lag` its maximum_lag_on_failover in bytes. `pending_restart` maps each parameter
-    that needs a restart of PostgreSQL to its current and its new value.
+    that needs a restart of PostgreSQL to its current and its new value, with secrets masked.
     """
 
     state: State
@@ -42,6 +43,7 @@ class Node:
     clock: Callable[[], float]
     server_version: Callable[[], int | None] = lambda: None
     slots: Callable[[], KeptSlots] = KeptSlots
+    texts: PublicTexts = field(default_factory=PublicTexts)
     upgrade_step: Callable[[], str] = str
     """Returns what the running step of a major upgrade has last done."""
     synchronous_mode: str = "off"
@@ -223,9 +225,14 @@ class Node:
         return 0 if never else int(state.epoch - (state.now - state.dcs.read_at))
 
     @property
-    def visible_tags(self) -> dict[str, object]:
-        """The member's tags without those that are false, as Patroni shows them."""
+    def set_tags(self) -> dict[str, object]:
+        """The member's tags without those that are false, as in Patroni."""
         return {key: value for key, value in self.tags.items() if value is not False}
+
+    @property
+    def visible_tags(self) -> dict[str, object]:
+        """`set_tags` without secrets."""
+        return public_tags(self.set_tags)
 
     @property
     def primary_lsn(self) -> int | None:

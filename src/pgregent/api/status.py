@@ -193,7 +193,7 @@ def _upgrade(node: Node) -> UpgradeStatus | None:
         "major": upgrade.major,
         "members": [member.name for member in upgrade.members],
         "why": upgrade.why or ("the primary has failed, or the DCS lost data" if cancelled else ""),
-        "step": node.upgrade_step(),
+        "step": node.texts.mask(node.upgrade_step()),
         "failure": own.failure if isinstance(own.failed, RemoveOldVersion) else "",
         "old_removed": own.removed == upgrade.id,
         "kept": upgrade.kept,

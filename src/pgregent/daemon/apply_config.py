@@ -13,6 +13,8 @@ from pgregent.api.access import Access
 from pgregent.api.node import Node
 from pgregent.config.downtime import hold_seconds
 from pgregent.config.dynamic import Dcs
+from pgregent.config.parse_thread import run_in_parse_thread
+from pgregent.config.public_texts import public_changes, secrets_of
 from pgregent.config.schema import AgentConfig, RestApi
 from pgregent.config.sections.base import needs_restart
 from pgregent.core.retries import reset_pauses
@@ -73,6 +75,7 @@ class RunningMember:
 
     async def prepare(self, config: AgentConfig, dynamic: Dcs, *, files: bool) -> Reconfigure:
         server = self.server
+        self.node.texts.learn(await run_in_parse_thread(secrets_of, config, dynamic))
         custom = load_custom_conf(config) if files else server.config.custom_conf
         changed = await drop_unknown_parameters(
             build_server_config(config, dynamic, server.config.bin_dir, custom)
@@ -86,6 +89,7 @@ class RunningMember:
         return partial(self.callbacks.reload, config.postgresql.callbacks, reconfigure)
 
     async def pending_restart(self) -> Pending:
-        self.node.pending_restart = await self.server.pending_restart()
+        pending = await self.server.pending_restart()
+        self.node.pending_restart = public_changes(pending)
         self.node.pending_since = self.node.state.process.started_at
-        return self.node.pending_restart
+        return pending

@@ -36,6 +36,7 @@ from pgregent.backups.running_test import RunningTest
 from pgregent.backups.saved_config import BackupConfig
 from pgregent.config.dynamic import Dcs
 from pgregent.config.load import Loaded
+from pgregent.config.public_texts import PublicTexts, secrets_of, with_masked_sentences
 from pgregent.config.schema import AgentConfig
 from pgregent.core.events import ReadersDiverted, Restart, RestartAgent
 from pgregent.core.fitness.collations import has_other_libraries
@@ -83,6 +84,8 @@ class ConnectedAgent:
         self.start = start
         self.stalls = stalls
         self.runner = Runner()
+        self._texts = PublicTexts()
+        self._texts.learn(secrets_of(config, start.dynamic_config.current))
         self.events = event_log.EventLog(state_dir / event_log.FILE, config.name, clock.epoch)
         self.key = open_keyring(config, state_dir, start.load_config)
         self.tls = client_context(config.restapi, config.ctl)
@@ -142,6 +145,7 @@ class ConnectedAgent:
             introducer=self.introducer,
             on_heartbeat=lambda record: self.gates.on_heartbeat(record),
             stalls=self.stalls,
+            without_secrets=partial(with_masked_sentences, mask=self._texts.mask),
         )
         self.agent.set_configured_peers(
             {n: (a.host, a.port) for n, a in config.pgregent.peers.items() if n != config.name}
@@ -152,6 +156,7 @@ class ConnectedAgent:
             clock=clock.now,
             server_version=self.server.version,
             slots=lambda: self.server.slots.kept,
+            texts=self._texts,
             upgrade_step=lambda: self.upgrader.step,
             dcs_survey=dcs_survey(config, start.dcs),
             gates=lambda: self.gates.gates,

@@ -21,6 +21,7 @@ from pgregent.api.node import Node
 from pgregent.api.shared import Shared
 from pgregent.backups.watch import BackupWatch
 from pgregent.config.load import Loaded
+from pgregent.config.public_texts import with_masked_sentences
 from pgregent.config.schema import AgentConfig
 from pgregent.config.sections.doctor import Doctor
 from pgregent.core.types.backup_status import BackupStatus
@@ -76,7 +77,8 @@ class ExaminedMember:
         return self._with_backups(replace(facts, work=self.runner.statuses), backups)
 
     async def regular_facts(self) -> Facts:
-        """Return the facts with the last probes. The backup repository is read only seldom."""
+        """Return the facts with the last probes. The backup repository is read only seldom.
+        Anyone may read the findings from these facts, so they have no secrets."""
         facts, backups = await asyncio.gather(self._gathering.get(), self._recent_backups())
         unchecked = list(facts.unchecked)
         settings = self.settings
@@ -85,7 +87,7 @@ class ExaminedMember:
         if time.monotonic() - self._probed_at > pause + OVERDUE_S:
             unchecked.append(Unchecked(what="starts and logins", why="the probes are overdue"))
         facts = replace(facts, probes=self.latest_probes, unchecked=tuple(unchecked))
-        return self._with_backups(facts, backups)
+        return with_masked_sentences(self._with_backups(facts, backups), self.node.texts.mask)
 
     def _with_backups(self, facts: Facts, backups: BackupStatus) -> Facts:
         is_scheduled = bool(self.reload.config.pgregent.backup.test)

@@ -24,6 +24,7 @@ from pgregent.api.client import (
 )
 from pgregent.api.exchange import Endpoint, Reply, parse_answer
 from pgregent.client.target import known_agents, opened_dcs
+from pgregent.config.masking import map_texts
 from pgregent.config.schema import AgentConfig
 from pgregent.core.codec import api_address
 from pgregent.core.errors import Refused, Unavailable
@@ -37,7 +38,6 @@ from pgregent.ports.health import DcsFacts, DcsServer
 from pgregent.ports.time_limits import time_limit
 from pgregent.report.endpoints import READ_S
 from pgregent.report.logs import EVENT, event_entry
-from pgregent.report.masking import map_texts
 from pgregent.report.member import Member, all_secrets, read_member
 from pgregent.report.messages import FindSecrets, MemberPart, ReadClock, ReadMember
 from pgregent.report.place import Place, is_dcs_file_missing

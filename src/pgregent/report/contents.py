@@ -6,12 +6,12 @@ from collections.abc import Iterator, Mapping, Sequence
 from typing import Any
 
 from pgregent.client.output import as_yaml
+from pgregent.config.masking import KnownSecrets, map_texts
 from pgregent.config.redact import HIDDEN
 from pgregent.config.shown_values import is_harmless_parameter, redact_dynamic, redact_member
 from pgregent.messages.status import Status
 from pgregent.report.collect import Collected
 from pgregent.report.logs import EVENT, format_time
-from pgregent.report.masking import KnownSecrets, map_texts
 from pgregent.report.member import STATE
 from pgregent.report.messages import Entry, MemberPart
 from pgregent.report.summary import summary

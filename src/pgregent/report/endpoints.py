@@ -10,6 +10,7 @@ from aiohttp import web
 
 from pgregent.api.signed.route import Served, signed_route
 from pgregent.config.load import Loaded
+from pgregent.config.masking import KnownSecrets
 from pgregent.config.schema import AgentConfig
 from pgregent.core.errors import Unavailable
 from pgregent.messages.json_format import write_answer
@@ -77,7 +78,6 @@ class SignedReport:
         return await start_thread(partial(self._search, self._running(), request), "report")
 
     def _search(self, running: AgentConfig, request: FindSecrets) -> SecretsFound:
-        from pgregent.report.masking import KnownSecrets
         from pgregent.report.member import secrets_in_memory
 
         known = KnownSecrets(self._secrets | secrets_in_memory(running))

@@ -14,7 +14,7 @@ from typing import Any
 
 from pgregent.agent import event_log, log_copy
 from pgregent.agent.log import unwritten_lines
-from pgregent.report.masking import KnownSecrets
+from pgregent.config.masking import KnownSecrets
 from pgregent.report.messages import Entry
 
 EVENT = "event"

@@ -15,6 +15,7 @@ from pgregent.agent.dynamic_config import COPY_FILE
 from pgregent.agent.state_file import StateFile
 from pgregent.config.files import read_document
 from pgregent.config.load import Loaded, read
+from pgregent.config.masking import KnownSecrets, map_texts
 from pgregent.config.schema import AgentConfig
 from pgregent.config.sections.base import all_keys
 from pgregent.config.shown_values import (
@@ -28,7 +29,6 @@ from pgregent.core.codec import plain
 from pgregent.core.errors import Refused
 from pgregent.postgres.saved import incidents
 from pgregent.report import logs
-from pgregent.report.masking import KnownSecrets, map_texts
 from pgregent.report.messages import Entry, MemberPart, ReadMember
 from pgregent.stalls import recorder
 from pgregent.utilities.json_objects import parse_object

@@ -1,4 +1,4 @@
-"""Removes secrets from the texts of a report: logs, errors and the agents' explanations."""
+"""Removes secrets from free text: logs, errors and the agents' explanations."""
 
 import json
 import re
