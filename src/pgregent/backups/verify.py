@@ -6,12 +6,15 @@ Functions block, and raise Refused, Unavailable.
 import os
 import time
 from dataclasses import replace
+from functools import partial
 
 from pgregent.backups.messages import BackupTest
 from pgregent.backups.restore import local_copy
 from pgregent.backups.restore.request import RestoreRequest
 from pgregent.backups.restore.workspace import directory_of_test
 from pgregent.core.errors import Refused
+from pgregent.postgres.connections import sql
+from pgregent.postgres.connections.text_loaders import REPLACEMENT
 from pgregent.postgres.datadir.recovery import Progress
 from pgregent.postgres.pgbackrest.decisions.usable import is_in_history
 from pgregent.postgres.pgbackrest.stanza import read_own_stanza
@@ -25,11 +28,15 @@ from pgregent.postgres.system.postmaster import postmaster_of
 from pgregent.utilities.wal_names import format_lsn
 
 _LOWEST_PRIORITY = 19
-_SESSION = (
-    "-c default_transaction_read_only=off -c statement_timeout=0 -c idle_session_timeout=0 "
-    "-c session_replication_role=replica -c role=none"
-)
+_SESSION = f"{sql.libpq_options()} -c session_replication_role=replica"
 """Lets pg_amcheck install its extension, whatever settings and event triggers a database has."""
+# A login needs the bytes of the name, which may be invalid in this session's encoding.
+_DATABASES = r"""
+SELECT oid, decode(replace(datname, '\', '\\'), 'escape') AS name FROM pg_database
+WHERE datallowconn AND datconnlimit <> -2
+"""
+_RENAME = "UPDATE pg_database SET datname = %s WHERE oid = %s"
+_ANSWER_S = 60.0
 
 
 async def remove_copy(config: ServerConfig) -> None:
@@ -76,7 +83,7 @@ async def _verify(
             )
         await local_copy.start(config, copy)
         seconds = round(time.monotonic() - began, 1)
-        await _run_amcheck(config, copy, progress)
+        await check_copy(config, copy, progress)
     finally:
         progress("removing the copy")
         await remove_copy(config)
@@ -90,6 +97,32 @@ async def _verify(
         last_commit=last,
         restore_seconds=seconds,
     )
+
+
+async def check_copy(config: ServerConfig, copy: local_copy.LocalCopy, progress: Progress) -> None:
+    """Check the tables and indexes of a running copy, which must be disposable."""
+    await _drop_amcheck(copy, progress)
+    await _run_amcheck(config, copy, progress)
+
+
+async def _drop_amcheck(copy: local_copy.LocalCopy, progress: Progress) -> None:
+    """Have pg_amcheck install its extension into pg_catalog. In the schema where a database has it,
+    a user may have added a function of the same name, which pg_amcheck would call instead."""
+    server = sql.Server(str(copy.socket_dir), copy.port)
+    login = sql.Credentials(user=copy.user, password="")
+    local = {"synchronous_commit": "off"}
+    session = partial(sql.session, server, login, timeout=_ANSWER_S, settings=local, superuser=True)
+    async with session() as conn:
+        rows = await sql.fetch(conn, _DATABASES, timeout=_ANSWER_S)
+        names = {row["oid"]: row["name"].decode(errors="replace") for row in rows}
+        for oid in [oid for oid, name in names.items() if REPLACEMENT in name]:
+            names[oid] = f"database {oid}"  # A name that is not in UTF-8 cannot be sent.
+            await sql.fetch(conn, _RENAME, (names[oid], oid), timeout=_ANSWER_S)
+    for count, name in enumerate(names.values()):
+        if count % 20 == 0:
+            progress(f"preparing each database for pg_amcheck: {count} of {len(names)}")
+        async with session(dbname=name) as conn:
+            await sql.fetch(conn, "DROP EXTENSION IF EXISTS amcheck CASCADE", timeout=_ANSWER_S)
 
 
 async def _run_amcheck(

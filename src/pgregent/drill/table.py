@@ -1,4 +1,7 @@
-"""The table that a drill writes to. It has its own schema, to stay apart from user data."""
+"""The table that a drill writes to. It has its own schema, to stay apart from user data.
+
+The clients may log in as a superuser, and through a pooler; see utilities/superuser_sessions.py.
+"""
 
 import time
 from collections.abc import Sequence
@@ -22,6 +25,30 @@ _ANSWER_S = 10.0
 _RETRY_S = 30.0
 _PAUSE_S = 0.2
 
+_SYSTEM_ID = "SELECT system_identifier FROM pg_catalog.pg_control_system()"
+_LEFTOVER = """
+SELECT pg_catalog.obj_description(oid, 'pg_namespace'), (
+    SELECT pg_catalog.count(*) FROM pg_catalog.pg_stat_activity
+    WHERE pid OPERATOR(pg_catalog.<>) pg_catalog.pg_backend_pid()
+      AND application_name OPERATOR(pg_catalog.=) $1)
+FROM pg_catalog.pg_namespace WHERE nspname OPERATOR(pg_catalog.=) $2
+"""
+# The table's owner could add a trigger, which would return to the superuser's role.
+_CREATE = f"""
+DO $$ BEGIN
+    IF current_user OPERATOR(pg_catalog.<>) session_user AND (
+        SELECT rolsuper FROM pg_catalog.pg_roles WHERE rolname OPERATOR(pg_catalog.=) session_user)
+    THEN
+        RAISE 'a setting of the database or the role makes the superuser act as %, who could abuse '
+              'its sessions: set PGUSER to that role, or PGDATABASE to another database',
+              current_user;
+    END IF;
+    CREATE SCHEMA {SCHEMA};
+    COMMENT ON SCHEMA {SCHEMA} IS '{MARK}';
+    {create_table(TABLE)};
+END $$
+"""
+
 Rows = list[tuple[str | None, ...]]
 
 
@@ -33,7 +60,7 @@ class Table:
 
     def check(self, system_id: str) -> None:
         """Raise Refused if the server belongs to a cluster with another system identifier."""
-        ((found,),) = self._run("SELECT system_identifier::text FROM pg_control_system()")
+        ((found,),) = self._run(_SYSTEM_ID)
         if found != system_id:
             raise Refused(
                 "the entry point leads to a different cluster than the one in the drill: check "
@@ -44,12 +71,7 @@ class Table:
     def create(self) -> None:
         """Create the table, replacing a leftover one. Raises Refused if the schema was not created
         by a drill, or another drill is writing to it."""
-        found = self._run(
-            "SELECT coalesce(obj_description(oid, 'pg_namespace'), ''), (SELECT count(*)"
-            " FROM pg_stat_activity WHERE pid <> pg_backend_pid() AND application_name = $1)"
-            " FROM pg_namespace WHERE nspname = $2",
-            (APPLICATION, SCHEMA),
-        )
+        found = self._run(_LEFTOVER, (APPLICATION, SCHEMA))
         if found and found[0][0] != MARK:
             raise Refused(
                 f"schema {SCHEMA} exists and was not created by a drill: rename it, because a "
@@ -63,10 +85,7 @@ class Table:
             )
         if found:
             self.remove()
-        self._run(
-            f"DO $$ BEGIN CREATE SCHEMA {SCHEMA}; COMMENT ON SCHEMA {SCHEMA} IS '{MARK}';"
-            f" {create_table(TABLE)}; END $$"
-        )
+        self._run(_CREATE)
 
     def keys(self) -> list[int]:
         return [int(key or 0) for (key,) in self._run_with_retries(f"SELECT key FROM {TABLE}")]

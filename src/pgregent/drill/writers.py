@@ -36,7 +36,8 @@ class Client:
 def create_table(table: str) -> str:
     """Return the statement that creates the clients' table. The key has no unique index: a
     duplicate row must be detected, not rejected."""
-    return f"CREATE TABLE IF NOT EXISTS {table} (key bigint NOT NULL, path text NOT NULL)"
+    columns = "key bigint NOT NULL, path pg_catalog.text NOT NULL"
+    return f"CREATE TABLE IF NOT EXISTS {table} ({columns})"
 
 
 @dataclass(slots=True)
@@ -109,7 +110,8 @@ class Writers:
         self._began = time.monotonic()
         insert = (
             f"INSERT INTO {table} VALUES ($1, $2)"
-            " RETURNING left(pg_walfile_name(pg_current_wal_insert_lsn()), 8)"
+            " RETURNING pg_catalog.left("
+            "pg_catalog.pg_walfile_name(pg_catalog.pg_current_wal_insert_lsn()), 8)"
         )
         self._writers = [_Writer(client, insert, self._stop) for client in clients]
         self._threads = [threading.Thread(target=w.run, daemon=True) for w in self._writers]

@@ -16,6 +16,7 @@ from pgregent.core.errors import Refused
 from pgregent.kubernetes.chart_values import ChartValues
 from pgregent.kubernetes.release import Members, Release
 from pgregent.kubernetes.secret_store import AGENTS_CA, SecretStore
+from pgregent.utilities.superuser_sessions import SET_STATEMENTS
 
 _COMMENT = "Created by the Helm chart of pgregent"
 _ITERATIONS = 4096
@@ -66,7 +67,7 @@ def create(release: Release, store: SecretStore, values: ChartValues, members: M
     def run(script: str) -> str:
         variables = (f"--set=name={name}", f"--set=comment={_COMMENT}", "--set=ON_ERROR_STOP=1")
         argv = ("psql", "-XAtq", *variables, "postgres", "postgres")
-        typed = f"SET search_path = pg_catalog;\n{script}\n\\quit\n"
+        typed = f"{SET_STATEMENTS}\n{script}\n\\quit\n"
         return release.api.output(primary, argv, typed=typed).decode()
 
     answers = {"t": True, "f": False, "": None}

@@ -16,10 +16,11 @@ from pgregent.messages.configuration import ReloadFile
 from pgregent.postgres.pgbackrest import calls as pgbackrest
 from pgregent.postgres.pgbackrest.output import parse_info
 from pgregent.postgres.pgbackrest.stanza import readable_stanza
+from pgregent.utilities.superuser_sessions import SET_STATEMENTS
 
 _SCHEDULE = "/etc/pgregent/schedule.yml"
-_FACTS = """
-SET search_path = pg_catalog;
+_FACTS = f"""
+{SET_STATEMENTS}
 SELECT system_identifier, NOT EXISTS (
     SELECT FROM pg_class WHERE oid >= 16384 UNION ALL SELECT FROM pg_database WHERE oid >= 16384
 ) FROM pg_control_system()

@@ -26,6 +26,7 @@ from pgregent.adapters import dns
 from pgregent.core.errors import Bug, Refused, Unavailable
 from pgregent.ports.time_limits import time_limit
 from pgregent.postgres.connections.text_loaders import register_loaders
+from pgregent.utilities import superuser_sessions
 from pgregent.utilities.postgresql_versions import Since
 
 APPLICATION_NAME = "pgregent"
@@ -36,7 +37,7 @@ FALLBACK_DATABASE = "template1"
 """The default database, and the fallback if the first does not accept connections."""
 
 _PROGRAM_OPTIONS: Mapping[str, str] = {
-    "role": "none",
+    **superuser_sessions.SETTINGS,
     "default_transaction_isolation": "read committed",
     "default_transaction_read_only": "off",
     "default_transaction_deferrable": "off",
@@ -49,8 +50,6 @@ _PROGRAM_OPTIONS: Mapping[str, str] = {
 """Settings that the sessions of PostgreSQL's programs, such as pg_rewind, need too."""
 _OPTIONS: Mapping[str, str] = {
     **_PROGRAM_OPTIONS,
-    # The agent is a superuser: with another search_path it could call a function that a user made.
-    "search_path": "pg_catalog",
     # Only a warning shows that a commit's wait for synchronous standbys was cancelled.
     "client_min_messages": "warning",
     "synchronous_commit": "on",
@@ -357,9 +356,18 @@ async def fetch(
         cursor = await conn.execute(query, arguments or None)
         return await cursor.fetchall() if cursor.pgresult and cursor.pgresult.nfields else []
 
+    return await _run(conn, work(), timeout)
+
+
+async def count_rows(conn: Connection, statement: sql.Composed, *, timeout: float) -> int:
+    """Run a statement, and return how many rows it has processed. Raises Refused, Unavailable."""
+    return (await _run(conn, conn.execute(statement), timeout)).rowcount
+
+
+async def _run(conn: Connection, work: Coroutine[Any, Any, T], timeout: float) -> T:
     timeout = time_limit(timeout)
     try:
-        return await with_timeout(work(), timeout, conn)
+        return await with_timeout(work, timeout, conn)
     except TimeoutError:
         raise Unavailable("postgres", f"query timed out after {timeout:g} s") from None
     except _PERMANENT_ERRORS as error:

@@ -20,6 +20,7 @@ from pgregent.postgres.formats import conf_format
 from pgregent.postgres.process import long_scripts, tools
 from pgregent.postgres.server_config import ServerConfig
 from pgregent.postgres.wal import segments, timelines
+from pgregent.utilities import superuser_sessions
 from pgregent.utilities.atomic_files import file_errors, remove_file, write_file
 from pgregent.utilities.timeline_history import STUB, history_name, is_stub
 from pgregent.utilities.wal_names import format_lsn, segment_name, segment_number, without_timeline
@@ -34,6 +35,7 @@ _FETCHED = "pgregent.fetched"
 _MISSED = "pgregent.missed"
 """Likewise for those that the archive did not have."""
 _SINGLE_USER = {
+    "search_path": superuser_sessions.SETTINGS["search_path"],
     "archive_cleanup_command": "",
     "archive_mode": "on",  # Keeps the new timeline's WAL for the archiver.
     "hot_standby": "off",

@@ -18,6 +18,8 @@ NAMES_MAX = 10
 _SESSIONS = 4
 _READ_MAX = 20
 """How many tables of a database are read. For the others, the size of the file decides."""
+_READ_BYTES_MAX = 4 << 20
+"""A larger table is taken to have rows, because a table can only be read whole."""
 
 _DATABASES: LiteralString = """
 SELECT oid::int8, convert_to(datname, getdatabaseencoding()) AS name FROM pg_database
@@ -29,10 +31,11 @@ WHERE oid = %s::int8::oid AND datconnlimit <> -2
 """
 # Unlike pg_relation_size(), these functions do not lock the table.
 _WITH_PAGES: LiteralString = """
-SELECT nspname, relname, format('%%I.%%I.%%I', current_database(), nspname, relname) AS name
-FROM pg_class c JOIN pg_namespace n ON n.oid = relnamespace
-WHERE CASE WHEN relpersistence = 'u' AND relkind = 'r'
-           THEN (pg_stat_file(pg_relation_filepath(c.oid), true)).size > 0 END
+SELECT nspname, relname, format('%%I.%%I.%%I', current_database(), nspname, relname) AS name, size
+FROM pg_class c JOIN pg_namespace n ON n.oid = relnamespace, LATERAL (
+    SELECT CASE WHEN relpersistence = 'u' AND relkind = 'r'
+                THEN (pg_stat_file(pg_relation_filepath(c.oid), true)).size END AS size) file
+WHERE size > 0
 LIMIT %s
 """
 _LIMITS: LiteralString = """
@@ -104,9 +107,8 @@ async def _search(config: ServerConfig, database: str, names: list[str]) -> None
         for number, table in enumerate(tables):
             if len(names) > NAMES_MAX:
                 break
-            if number >= _READ_MAX or await _may_have_rows(
-                conn, table["nspname"], table["relname"]
-            ):
+            is_read = number < _READ_MAX and table["size"] <= _READ_BYTES_MAX
+            if not is_read or await _may_have_rows(conn, table["nspname"], table["relname"]):
                 names.append(table["name"])
 
 
@@ -117,8 +119,9 @@ async def _limit_statements(conn: sql.Connection, seconds: float) -> None:
 
 async def _may_have_rows(conn: sql.Connection, schema: str, table: str) -> bool:
     """False if all rows are deleted. A table that is locked or slow to read may have some."""
-    query = SQL("SELECT 1 FROM ONLY {} LIMIT 1").format(Identifier(schema, table))
+    # A SELECT could run the owner's code; see utilities/superuser_sessions.py.
+    statement = SQL("COPY {} TO '/dev/null'").format(Identifier(schema, table))
     try:
-        return bool(await sql.fetch(conn, query, timeout=TIMEOUT_S))
+        return await sql.count_rows(conn, statement, timeout=TIMEOUT_S) > 0
     except (Refused, Unavailable):
         return True

@@ -15,6 +15,7 @@ from pgregent.postgres.conf.passfile import prepare_tools_login
 from pgregent.postgres.process import tools
 from pgregent.postgres.process.environment import server_environment
 from pgregent.postgres.server_config import ServerConfig
+from pgregent.utilities.superuser_sessions import SET_STATEMENTS
 from pgregent.utilities.wal_names import parse_lsn
 
 TIMEOUT = 15.0
@@ -23,10 +24,10 @@ CONNECT_TIMEOUT = 3.0
 
 _MARK = "positions"
 _SCRIPT = rf"""
-SET search_path = pg_catalog;
+{SET_STATEMENTS}
 SELECT subconninfo AS publisher, subslotname AS slot FROM pg_subscription WHERE oid = :oid \gset
 \connect -reuse-previous=off :publisher
-SET search_path = pg_catalog;
+{SET_STATEMENTS}
 SELECT '{_MARK}',
        CASE WHEN pg_is_in_recovery() THEN pg_last_wal_replay_lsn() ELSE pg_current_wal_lsn() END,
        coalesce(confirmed_flush_lsn, '0/0')

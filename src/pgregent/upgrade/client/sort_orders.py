@@ -9,11 +9,13 @@ from pgregent.upgrade.check.report import ChangedCollation, Report
 ACCEPT = "--accept-collation-change"
 _LISTED = 20
 _REBUILD_RECORDED = (
-    "SELECT format('REINDEX INDEX %s', oid::regclass) FROM pg_class WHERE relkind = 'i' AND "
-    "relfilenode::text IN (SELECT (regexp_matches(obj_description(100, 'pg_collation'), "
-    "'/([0-9]+)/', 'g'))[1]) \\gexec"
+    "SELECT pg_catalog.format('REINDEX INDEX %s', oid::pg_catalog.regclass) "
+    "FROM pg_catalog.pg_class WHERE relkind OPERATOR(pg_catalog.=) 'i' "
+    "AND relfilenode::pg_catalog.text OPERATOR(pg_catalog.=) ANY "
+    "(SELECT (pg_catalog.regexp_matches("
+    "pg_catalog.obj_description(100, 'pg_collation'), '/([0-9]+)/', 'g'))[1]) \\gexec"
 )
-"""Reads the record of postgres/collations/stale.py."""
+"""Reads the record of postgres/collations/stale.py. A superuser runs it in users' databases."""
 
 
 def merged(reports: Mapping[str, Report]) -> list[ChangedCollation]:
