@@ -34,7 +34,7 @@ def test_the_example_files_pass() -> None:
     assert f"{REPORT / 'postgres1.yml'}: member postgresql1 of my_cluster\n" in done.stdout
     assert "ZooKeeper zoo:2181, keys under /service/my_cluster" in done.stdout
     assert done.stdout.count("typical write downtime") == 2
-    assert done.stdout.count("  warning: ") == 12
+    assert done.stdout.count("  warning: ") == 10
     assert "rep-pass" not in done.output
 
 

@@ -142,6 +142,12 @@ async def test_a_drill_creates_no_table_for_the_owner(server: LocalServer) -> No
 async def test_an_upgrades_script_calls_only_postgresqls_functions(
     bin_dir: Path, server: LocalServer
 ) -> None:
+    async with server.config.local_session(DATABASE) as conn:
+        await conn.execute("CREATE TABLE public.users (id int PRIMARY KEY)")
+        query = "SELECT concat_ws('/', oid, relfilenode, 0) FROM pg_class WHERE relname = %s"
+        entry = await sql.value(conn, query, "users_pkey")
+        await conn.execute(f"""COMMENT ON COLLATION "default" IS '{entry}'""".encode())
+        assert (await stale.stale_indexes(conn, 5.0)).count == 1
     conninfo = make_conninfo(host="127.0.0.1", port=server.config.port, dbname=DATABASE)
     await asyncio.to_thread(
         subprocess.run,
@@ -150,3 +156,5 @@ async def test_an_upgrades_script_calls_only_postgresqls_functions(
         env={"PGUSER": pg.SUPERUSER, "PGPASSWORD": pg.PASSWORD},
         check=True,
     )
+    async with server.config.local_session(DATABASE) as conn:
+        assert (await stale.stale_indexes(conn, 5.0)).count == 0
