@@ -1,11 +1,17 @@
 """Tests the masking of the texts that readers without credentials get."""
 
-from pgregent.config.public_texts import PublicTexts, public_changes, with_masked_sentences
+from pgregent.config.public_texts import (
+    PublicTexts,
+    public_changes,
+    secrets_of,
+    with_masked_sentences,
+)
 from pgregent.config.redact import HIDDEN
 from pgregent.core.effects import AdmitClients
 from pgregent.core.events import Failed
 from pgregent.core.reasons import Reason, code_of
 from pgregent.core.types.observation import PgState, Postgres, Problem
+from tests.agent.parts import dynamic, file
 
 
 def knowing(*secrets: str) -> PublicTexts:
@@ -33,7 +39,10 @@ def test_the_secrets_of_an_earlier_configuration_stay_masked() -> None:
 
 
 def test_a_password_that_is_an_ordinary_word_is_not_given_away() -> None:
-    mask = knowing("postgres").mask
+    passwords = {"superuser": "postgres", "replication": "qzxkvbnm"}
+    roles = {role: {"username": role, "password": one} for role, one in passwords.items()}
+    mask = knowing(*secrets_of(file(postgresql={"authentication": roles}), dynamic())).mask
+    assert mask("the script said qzxkvbnm") == f"the script said {HIDDEN}"
     assert mask("user postgres has password=postgres") == f"user postgres has password={HIDDEN}"
 
 

@@ -22,6 +22,7 @@ from pgregent.config.schema import AgentConfig
 from pgregent.config.shown_values import (
     as_given,
     is_harmless_parameter,
+    passwords_in,
     redact_dynamic,
     redact_member,
     secrets_in_variables,
@@ -32,7 +33,12 @@ T = TypeVar("T")
 Mask = Callable[[str], str]
 
 _ORDINARY_WORD = re.compile(r"[a-z]{1,9}")
-"""To mask a password such as `postgres` in every sentence would give it away."""
+"""Such a word in a command or a variable is hardly a secret, and sentences need it."""
+_GUESSED_PASSWORDS = frozenset(
+    {"admin", "patroni", "pgregent", "postgres", "primary", "replica", "replicator", "standby"}
+)
+"""To mask one of these in every sentence would give it away."""
+_SHORTEST_PASSWORD = 5
 _SENTENCE_FIELD = re.compile(r"text|why|reason|obstacle|blocked|(\w+_)?(error|failure)")
 _SKIPPED_FIELDS = frozenset({"effect", "record", "register", "members"})
 """The core compares these with its own copies, and their texts have been masked before."""
@@ -48,7 +54,7 @@ class PublicTexts:
         self._mask: Mask = KnownSecrets(()).remove_all
 
     def learn(self, secrets: Iterable[str]) -> None:
-        self._secrets |= {one for one in secrets if not _ORDINARY_WORD.fullmatch(one)}
+        self._secrets |= set(secrets)
         self._mask = lru_cache(_REMEMBERED_TEXTS)(KnownSecrets(self._secrets).remove_all)
 
     def mask(self, text: str) -> str:
@@ -58,7 +64,10 @@ class PublicTexts:
 def secrets_of(config: AgentConfig, dynamic: Dcs) -> frozenset[str]:
     """Return the secrets of these configurations and of this process's environment."""
     own = redact_member(as_given(config)).secrets
-    return own | redact_dynamic(as_given(dynamic)).secrets | secrets_in_variables(os.environ)
+    possible = own | redact_dynamic(as_given(dynamic)).secrets | secrets_in_variables(os.environ)
+    passwords = {one for one in passwords_in(config) if len(one) >= _SHORTEST_PASSWORD}
+    distinct = {one for one in possible if not _ORDINARY_WORD.fullmatch(one)}
+    return frozenset(distinct | passwords) - _GUESSED_PASSWORDS
 
 
 def with_masked_sentences(value: T, mask: Mask) -> T:

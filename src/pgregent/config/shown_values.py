@@ -228,3 +228,15 @@ def _without_options(line: str, *, is_hba: bool) -> str:
         return HIDDEN
     found = _HBA_OPTIONS.search(line)
     return line[: found.start()] + HIDDEN if found else line
+
+
+def passwords_in(section: BaseModel) -> Iterator[str]:
+    """Yield the values of the keys that hold nothing but a secret."""
+    for name in type(section).model_fields:
+        match getattr(section, name):
+            case SecretStr() as secret:
+                yield secret.get_secret_value()
+            case BaseModel() as inner:
+                yield from passwords_in(inner)
+            case _:
+                pass

@@ -12,6 +12,7 @@ from pgregent.config.load import ParsedConfig
 from pgregent.config.redact import HIDDEN, is_secret_name, mask_secrets
 from pgregent.config.schema import ANY_OTHER, AgentConfig
 from pgregent.config.sections.base import spellings
+from pgregent.config.shown_values import passwords_in
 from pgregent.config.yaml_document import NO_EFFECT, Document, Keys, dotted
 from pgregent.ports.postgres import BackupBootstrap, ReplicaMethod
 from pgregent.postgres.conf import first_hba, hosts_file
@@ -30,7 +31,7 @@ def explain(
     parsed: ParsedConfig, config: AgentConfig, unknown: Collection[str], major: int
 ) -> Iterator[str]:
     """Yield lines `key: value  # source`, without the parameters in `unknown`."""
-    secrets = tuple(_secrets(config))
+    secrets = tuple(passwords_in(config))
     bootstrap = config.bootstrap.model_copy(update={"dcs": with_default_mode(config)})
     settings = (
         *_settings(parsed, config.model_copy(update={"bootstrap": bootstrap}), ()),
@@ -66,17 +67,6 @@ _FREE_TEXT_KEYS = frozenset(
 """Keys that hold free text, which may contain a password."""
 
 Setting = tuple[Keys, object, str]
-
-
-def _secrets(section: BaseModel) -> Iterator[str]:
-    for name in type(section).model_fields:
-        match getattr(section, name):
-            case SecretStr() as secret:
-                yield secret.get_secret_value()
-            case BaseModel() as inner:
-                yield from _secrets(inner)
-            case _:
-                pass
 
 
 def _settings(parsed: ParsedConfig, section: BaseModel, parent: Keys) -> Iterator[Setting]:
