@@ -1,11 +1,12 @@
 """Tests how a client learns etcd's other servers, and which addresses it must not use."""
 
 import asyncio
+import gc
 import re
 import socket
 import ssl
 from collections.abc import AsyncGenerator, Iterator, Sequence
-from contextlib import asynccontextmanager
+from contextlib import asynccontextmanager, suppress
 from pathlib import Path
 
 import pytest
@@ -26,7 +27,7 @@ from tests.rigs.certificates import Authority
 from tests.rigs.dcs import etcd_servers
 from tests.rigs.dcs.etcd_servers import EtcdServer, ensemble, put
 from tests.rigs.ports import free_port
-from tests.rigs.waiting import eventually
+from tests.rigs.waiting import eventually, until
 
 pytestmark = pytest.mark.needs("etcd")
 
@@ -139,6 +140,31 @@ async def test_addresses_that_do_not_work_are_neither_used_nor_reported(
             assert await reported(servers) == {given.url: True}
             survey = await health.survey(servers, SharedToken())
             assert survey == Ensemble((Server("127.0.0.1", True),), 3)
+
+
+async def test_no_session_stays_open_while_a_server_is_down(
+    caplog: pytest.LogCaptureFixture,
+) -> None:
+    """A member that was added, but has not started, makes the client learn its given addresses."""
+    async with ensemble() as (members, _):
+        options = configured(hosts=[one.host for one in members])
+        added = {"peerURLs": [f"http://127.0.0.1:{free_port()}"]}
+
+        def add_member() -> bool:
+            """etcd refuses that until its members have been connected for some seconds."""
+            with suppress(OSError):
+                return "member" in members[0].ask("cluster/member/add", added)
+            return False
+
+        await asyncio.to_thread(until, "a member is added", add_member)
+        servers = await learned_once(options)
+        assert {address.url for address in servers.learned.addresses} == set(options.urls)
+        assert all((await reported(servers)).values())
+        members[2].kill()
+        await health.survey(servers, SharedToken())
+        assert not (await reported(servers))[members[2].url]
+    gc.collect()
+    assert [record.message for record in caplog.records if record.name == "asyncio"] == []
 
 
 async def test_an_address_that_all_advertise_counts_as_one_server() -> None:

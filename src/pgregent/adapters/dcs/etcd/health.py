@@ -65,7 +65,8 @@ async def _ask_all(
     """Ask every address that the client would use, and leave out second ones of a server."""
     given = servers.options.urls
     learned = [address.url for address in servers.learned.addresses]
-    links = {url: servers.link_to(url, token) for url in (*given, *learned)}
+    # A learned address may also be given, and every link that is made has to be closed.
+    links = {url: servers.link_to(url, token) for url in dict.fromkeys((*given, *learned))}
     facts = await asyncio.gather(*(examine("etcd3", link, ask) for link in links.values()))
     answers = {
         url: _Answer(url, link.identity.member if link.identity else "", one)
