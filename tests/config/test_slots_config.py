@@ -1,5 +1,6 @@
 """Tests how the configuration keys `slots` and `ignore_slots` are read and stored."""
 
+import json
 from typing import Any
 
 import pytest
@@ -31,6 +32,21 @@ def test_an_empty_value_is_a_physical_slot() -> None:
     assert physical_slots(dcs.slots) == {"a", "b", "c"}
 
 
+@pytest.mark.parametrize(
+    ("upstream", "expected"), [({}, "on_primary"), ({"host": "other-site"}, "on_standby")]
+)
+def test_cluster_type_limits_a_physical_slot(upstream: dict[str, str], expected: str) -> None:
+    slots = {
+        "on_primary": {"type": "physical", "cluster_type": "primary"},
+        "on_standby": {"cluster_type": "standby"},
+        "on_both": None,
+        "cdc": {"database": "shop", "plugin": "pgoutput", "cluster_type": "standby"},
+    }
+    dcs = parse_dynamic(json.dumps({"slots": slots, "standby_cluster": upstream}), "the DCS").dcs
+    assert set(dcs.applicable_slots) == {expected, "on_both", "cdc"}
+    assert parse_dynamic(document(dcs), "the DCS").dcs == dcs
+
+
 def test_null_makes_a_slot_in_a_new_section_and_removes_it_from_an_existing_one() -> None:
     patch = {"slots": {"a": None}}
     assert merge_patch({}, patch) == patch
@@ -59,6 +75,10 @@ def test_which_physical_slots_are_ignored(ignored: list[dict[str, str]], names: 
         ('{"slots": {"a": {"type": "logical"}}}', "a: found .*, expected slots, as in"),
         ('{"slots": {"a": {"type": "physical", "plugin": "p"}}}', "a: found .*, expected slots"),
         ('{"slots": {"a": {"database": "d", "plugin": ""}}}', "a: found .*, expected slots"),
+        (
+            '{"slots": {"a": {"cluster_type": "replica"}}}',
+            "expected cluster_type primary or standby",
+        ),
         ('{"slots": {"a": 5}}', "a: found 5, expected slots, as in"),
         ('{"ignore_slots": {"name": "a"}}', "expected a list of slots' properties"),
         ('{"ignore_slots": [{"nam": "a"}]}', "properties are name, type, database, plugin"),

@@ -43,6 +43,20 @@ def _count(site: ConfiguredCluster, name: str, rows: int) -> None:
     site.wait_sql(name, "SELECT count(*) FROM rows", [(rows,)])
 
 
+def test_a_slot_exists_only_in_its_cluster_type(
+    sites: tuple[ConfiguredCluster, ConfiguredCluster],
+) -> None:
+    first, second = sites
+    typed = "SELECT slot_name FROM pg_replication_slots WHERE slot_name LIKE 'on%'"
+    slots = {f"on_{kind}": {"cluster_type": kind} for kind in ("primary", "standby")}
+    for site, kind in ((first, "primary"), (second, "standby")):
+        assert site.patch(site.names[0], "/config", {"slots": slots}) == 200
+        for name in site.names:
+            site.wait_sql(name, typed, [(f"on_{kind}",)])
+    assert first.patch("a1", "/config", {"slots": {"on_primary": slots["on_standby"]}}) == 200
+    first.wait_sql("a1", typed, [])
+
+
 def test_the_standby_cluster_follows_through_failovers(
     sites: tuple[ConfiguredCluster, ConfiguredCluster],
 ) -> None:

@@ -86,10 +86,10 @@ def build_server_config(
         custom_conf_path=config.postgresql.custom_conf,
         # Without a slot, a standby that reconnects counts twice until its old walsender exits.
         use_slots=dynamic.postgresql.use_slots or dynamic.synchronous_node_count > 1,
-        physical_slots=physical_slots(dynamic.slots),
+        physical_slots=physical_slots(dynamic.applicable_slots),
         logical_slots={
             name: LogicalSlotConfig(database=slot["database"], plugin=slot["plugin"])
-            for name, slot in dynamic.slots.items()
+            for name, slot in dynamic.applicable_slots.items()
             if slot["type"] == "logical"
         },
         ignored_slots=ignored_names(dynamic.ignore_slots),

@@ -70,7 +70,7 @@ def _warn_of_kept_slot(target: Target, name: str, status: Status) -> None:
     register = status["register"]
     slot = member_slot_name(name, is_plain=register is None or register.get("plain_slots", False))
     kept = {
-        "slots": physical_slots(dynamic.slots),
+        "slots": physical_slots(dynamic.applicable_slots),
         "ignore_slots": ignored_names(dynamic.ignore_slots),
     }
     for key in (key for key, names in kept.items() if names & {slot, ANY}):

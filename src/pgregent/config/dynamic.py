@@ -220,8 +220,10 @@ class Dcs(WithRoleKeys):
         default={},
         validation_alias=AliasChoices(*SLOTS_KEYS),
         description="permanent replication slots, kept on all members: `NAME: {type: physical}` "
-        "(or just `NAME:`) or `NAME: {type: logical, database: …, plugin: …}`. Logical slots "
-        "survive a failover even if they are not listed; a standby cluster copies only listed ones",
+        "(or just `NAME:`) or `NAME: {type: logical, database: …, plugin: …}`. With "
+        "`cluster_type: primary` or `standby`, a physical slot is kept only while the cluster is "
+        "of that kind. Logical slots survive a failover even if they are not listed; a standby "
+        "cluster copies only listed ones",
     )
     ignore_slots: Ignored = Field(
         default=(),
@@ -237,6 +239,17 @@ class Dcs(WithRoleKeys):
         "stays down; set by `pgregent pause` and `pgregent resume`",
     )
     postgresql: DcsPostgresql = DcsPostgresql()
+
+    @property
+    def applicable_slots(self) -> Mapping[str, Mapping[str, str]]:
+        """The entries of `slots` whose `cluster_type` does not exclude this cluster. As in
+        Patroni, that key has no effect on a logical slot."""
+        kind = "standby" if self.standby_cluster.is_configured else "primary"
+        return {
+            name: slot
+            for name, slot in self.slots.items()
+            if slot["type"] == "logical" or slot.get("cluster_type", kind) == kind
+        }
 
     @property
     def slot_ttl(self) -> float:

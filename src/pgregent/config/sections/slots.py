@@ -38,6 +38,12 @@ def _slot(name: str, about: Mapping[Any, Any]) -> Mapping[str, str]:
     logical = {"database", "plugin"} <= about.keys()
     given = {"type": "logical" if logical else "physical", **about}
     known = {"type", "database", "plugin"} if given["type"] == "logical" else {"type"}
+    if "cluster_type" in given:
+        if given["cluster_type"] not in ("primary", "standby"):
+            raise ValueError(
+                f"{name}: found {dict(about)}, expected cluster_type primary or standby"
+            )
+        known.add("cluster_type")
     texts = all(isinstance(v, str) and v for v in given.values())
     if given["type"] not in ("physical", "logical") or given.keys() != known or not texts:
         raise ValueError(f"{name}: found {dict(about)}, expected {_SLOTS}")
