@@ -339,7 +339,7 @@ MUTANTS: tuple[Mutant, ...] = (
     ),
     Mutant(
         name="vote with a manually promoted timeline",
-        file="core/standby/when_to_clone.py",
+        file="core/primary/in_place_restore.py",
         old="""\
     elif postgres.state is PgState.STOPPED and postgres.was_primary:
         timeline = 0 if state.is_as_upgraded else postgres.disk_timeline

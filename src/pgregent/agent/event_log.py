@@ -10,6 +10,7 @@ from typing import cast
 
 from pgregent.agent.downtime import DowntimeTimer
 from pgregent.core.effects import Announce
+from pgregent.core.reports.outdated_state import warning_of_outdated_state
 from pgregent.core.state import State
 from pgregent.messages.events import Event, LoggedEvent, SetAsideEvent
 from pgregent.postgres.datadir import diverged_wal
@@ -37,9 +38,15 @@ class EventLog:
         self._epoch = epoch
         self._recent = deque(_tail(path), MAX_RECENT)
         self._downtime = DowntimeTimer()
+        self._warning = ""
 
     def observe(self, state: State) -> None:
-        """Time the phases of write downtime. An error in this must not end the agent."""
+        """Warn of an outdated state directory, and time the phases of write downtime. An error in
+        the timing must not end the agent."""
+        warning = warning_of_outdated_state(state, str(self._path.parent))
+        if warning and warning != self._warning:
+            log.warning("%s: %s", self._member, warning)
+        self._warning = warning
         try:
             self._downtime.observe(state)
         except Exception:

@@ -93,7 +93,7 @@ def restore(target: Target, member: str | None, accept_loss: bool) -> None:
     Every member keeps a copy of the register, the DCS key that names the primary. The agents
     restore it automatically if that cannot lose a commit. Otherwise they report what they are
     waiting for, and this command shows what could be lost and who would become the primary. It
-    changes nothing without --accept-loss.
+    changes nothing without --accept-loss, or while a member seems to have a restored backup.
 
     With --accept-loss, the command restores the register, and waits until a primary accepts writes.
     If neither the old primary nor an election can provide one, it promotes the eligible member with
@@ -112,6 +112,7 @@ def restore(target: Target, member: str | None, accept_loss: bool) -> None:
             f"nothing to restore: {chosen} has detected no data loss in the DCS",
             "nothing_to_restore",
         )
+    _refuse_to_undo_restore(statuses)
     cluster = Succession.of(statuses, status)
     unreachable = _unreachable_members(status, statuses)
     _print_possible_loss(chosen, status, cluster, unreachable)
@@ -129,6 +130,15 @@ def restore(target: Target, member: str | None, accept_loss: bool) -> None:
     click.echo(
         f"Successfully restored after {steps.seconds:.1f} s: {restored.primary.name} is {role}"
     )
+
+
+def _refuse_to_undo_restore(statuses: Statuses) -> None:
+    """Raise Refused if a member has a restored backup, which the old register would discard."""
+    for status in filter(None, statuses.by_node.values()):
+        verdict = status["verdict"]
+        if verdict["code"] == "restored_data":
+            why = f"nothing was changed: {verdict['reason']}; {verdict['remedy']}"
+            raise Refused(why, verdict["code"])
 
 
 def _unreachable_members(status: Status, statuses: Statuses) -> list[str]:

@@ -15,12 +15,14 @@ from pgregent.agent.settings import (
     load_custom_conf,
     watchdog_error,
 )
+from pgregent.agent.state_file import StateFile
 from pgregent.config.initdb_hba import initdb_hba
 from pgregent.config.load import ParsedConfig, read
 from pgregent.config.schema import AgentConfig
 from pgregent.config.warnings import INVALID_HBA
 from pgregent.config.yaml_document import NO_EFFECT, Document, Finding, Keys
 from pgregent.core.errors import Refused
+from pgregent.core.reports.outdated_state import how_to_start_anew
 from pgregent.postgres.conf import hosts_file, logging_collector
 from pgregent.postgres.datadir import preflight
 from pgregent.postgres.process import upgraded_bin_dir
@@ -48,9 +50,12 @@ class CheckResult:
     test_start: str  # Whether PostgreSQL was test-started with the settings, or why not.
 
 
-def check_file(file: str | None, environ: Mapping[str, str]) -> CheckResult:
+def check_file(
+    file: str | None, environ: Mapping[str, str], *, is_being_deployed: bool = False
+) -> CheckResult:
     """Check the file as an agent does at startup, and continue after errors. None stands for the
-    environment. Raises Refused if the file cannot be read."""
+    environment. While a member without data `is_being_deployed`, its config_dir may still be
+    missing. Raises Refused if the file cannot be read."""
     parsed = read(None if file is None else Path(file), environ)
     errors = list(parsed.document.errors)
     warnings = list(parsed.warnings)
@@ -61,6 +66,12 @@ def check_file(file: str | None, environ: Mapping[str, str]) -> CheckResult:
     if config is not None:
         try:
             server, on_its_host, test_start = _server_to_test(config)
+            if on_its_host and not os.path.exists(server.data_dir / "PG_VERSION"):
+                warnings += _state_warnings(parsed.document, server)
+                if is_being_deployed and not os.path.exists(server.config_dir or "/"):
+                    why = "no such directory; create it before the agent starts"
+                    warnings.append(parsed.document.finding(("postgresql", "config_dir"), why))
+                    server = replace(server, config_dir=None)
             messages = asyncio.run(preflight.collect_errors(server, on_member_host=on_its_host))
             unknown = asyncio.run(preflight.unknown_parameters(server))
             with suppress(Refused):  # The file may be for another host.
@@ -110,6 +121,18 @@ def _server_to_test(config: AgentConfig) -> tuple[ServerConfig, bool, str]:
         return build_server_config(config, dcs, bin_dir, None), False, test_start
     server = build_server_config(config, dcs, bin_dir, load_custom_conf(config))
     return server, True, WOULD_START
+
+
+def _state_warnings(document: Document, server: ServerConfig) -> Iterator[Finding]:
+    """Warn if a member without data still belongs to a cluster, and so will not create one."""
+    with suppress(Refused, OSError):  # The agent reports a state that it cannot read.
+        register = StateFile(server.state_dir).load(server.name).register
+        if register is not None and register.term:
+            text = (
+                f"it is empty, but {server.state_dir} belongs to a cluster, so the agent will wait "
+                f"for that cluster's data; {how_to_start_anew(str(server.state_dir))}"
+            )
+            yield document.finding(("postgresql", "data_dir"), text)
 
 
 def _hba_warnings(document: Document, server: ServerConfig) -> Iterator[Finding]:

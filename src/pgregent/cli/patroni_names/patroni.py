@@ -67,7 +67,7 @@ def _validate(file: str | None, ignore_listen_port: bool, show: bool) -> None:
     from pgregent.client.output import as_yaml
     from pgregent.config.load import format_errors
 
-    result = check_file(file, os.environ)
+    result = check_file(file, os.environ, is_being_deployed=True)
     where = result.parsed.where
     config = result.parsed.config
     for warning in result.warnings:

@@ -18,7 +18,7 @@ from pgregent.core.heartbeats.audience import accepts_slow_beats, slow_heartbeat
 from pgregent.core.heartbeats.problems import problems, release_problems
 from pgregent.core.pace import is_settled
 from pgregent.core.primary.admission import admits_clients
-from pgregent.core.primary.in_place_restore import is_restored
+from pgregent.core.primary.in_place_restore import has_restored_data, is_restored
 from pgregent.core.relaxed_pace import beat_interval, delay_after, has_long_timeouts, may_relax
 from pgregent.core.replication.stale_walsenders import lacks_stream
 from pgregent.core.resting import allows_rest
@@ -160,6 +160,7 @@ def record_of(state: State) -> Record:
         lacks_stream=lacks_stream(state),
         awaits_clone=awaits_clone(state),
         collation_versions=postgres.collations.versions,
+        has_restored_data=has_restored_data(state),
         release=__version__,
     )
 

@@ -31,6 +31,30 @@ def is_restored(state: State, register: Register) -> bool:
     return other and durable.promoted == register.term and durable.stage is Stage.NONE
 
 
+def manual_timeline(state: State, register: Register) -> int:
+    """The timeline to which this member's data was promoted without its agent; else 0."""
+    postgres = state.postgres
+    timeline = 0
+    if postgres.state is PgState.PRIMARY and postgres.position is not None:
+        timeline = postgres.position.timeline
+    elif postgres.state is PgState.STOPPED and postgres.was_primary:
+        timeline = 0 if state.is_as_upgraded else postgres.disk_timeline
+    own = {state.durable.promoting, state.durable.promoted}
+    own |= {t.term for t in register.terms if t.primary == state.me}
+    return 0 if timeline in own else timeline
+
+
+def has_restored_data(state: State) -> bool:
+    """Whether this member, in whichever role, shows both signs of a restore: the DCS has lost the
+    register, and somebody else has promoted the data. Only reports depend on this."""
+    register = state.register
+    if register is None or not register.term or not state.dcs.lost:
+        return False
+    if state.is_primary:
+        return is_restored(state, register)
+    return bool(manual_timeline(state, register))
+
+
 def why_not_served(state: State, register: Register) -> Reason:
     """Explain why the restored backup is not started, and what the operator can do."""
     return Reason(

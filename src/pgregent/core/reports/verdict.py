@@ -10,6 +10,11 @@ from enum import StrEnum
 from pgregent.core.failover.pre_vote import NO_CANDIDATE, pre_vote
 from pgregent.core.quorum import missing_voters, wal_ends
 from pgregent.core.reasons import Reason, code_of
+from pgregent.core.reports.outdated_state import (
+    how_to_keep_restore,
+    how_to_start_anew,
+    why_restore_waits,
+)
 from pgregent.core.reports.tolerance import silence_timeout
 from pgregent.core.requests import why_dcs_unavailable
 from pgregent.core.state import State
@@ -195,6 +200,9 @@ def _general_obstacle(state: State, register: Register, heard: Records) -> Reaso
 def _with_obstacle(state: State, register: Register, heard: Records, outage: Verdict) -> Verdict:
     """The verdict `outage`, completed with the reason why no standby takes over, and the remedy."""
     name = outage.primary
+    if restored := min((n for n, record in heard.items() if record.has_restored_data), default=""):
+        remedy = how_to_keep_restore(restored)
+        return replace(outage, reason=why_restore_waits(restored), remedy=remedy)
     if name not in heard and not register.electing and _answers_probes(state, name):
         reason = Reason("primary_unknown", f"PostgreSQL on {name} still responds")
         remedy = f"start the agent of {name}, or repair the network to it"
@@ -226,8 +234,16 @@ def _with_obstacle(state: State, register: Register, heard: Records, outage: Ver
             )
         needed = tuple(n for n in names if n not in replaced)
         remedies.append(_how_to_get_votes(register, needed, heard))
+    if _may_have_been_removed(state, heard):
+        remedies.append(how_to_start_anew())
     remedy = "; ".join(filter(None, remedies))
     return replace(outage, reason=reason, needed=needed, remedy=remedy)
+
+
+def _may_have_been_removed(state: State, heard: Records) -> bool:
+    """Whether no member that is heard has data, and the DCS has or had lost the keys."""
+    has_lost_keys = state.dcs.lost or state.durable.dcs_restore_seq > 0
+    return has_lost_keys and all(_is_empty(r) and not r.lacks_storage for r in heard.values())
 
 
 def _is_empty(record: Record) -> bool:

@@ -14,6 +14,7 @@ from dataclasses import replace
 from pgregent.core.backoff import next_attempt_at
 from pgregent.core.effects import Start, Stop
 from pgregent.core.failover.voting import is_silent
+from pgregent.core.primary.in_place_restore import manual_timeline
 from pgregent.core.replication.cascading import avoid_stuck_cascade
 from pgregent.core.replication.upstream import primary_serves, why_upstream_unavailable
 from pgregent.core.requests import request
@@ -146,16 +147,9 @@ def _rejoin_method(state: State, lsn: int) -> tuple[Rejoin, str]:
 def reclone_if_promoted_manually(state: State, register: Register) -> None:
     """Mark this member to be cloned if somebody promoted it manually. It must not vote until then:
     its new timeline may have the same number as a real primary's, but different WAL."""
-    postgres = state.postgres
     durable = state.durable
-    timeline = 0
-    if postgres.state is PgState.PRIMARY and postgres.position is not None:
-        timeline = postgres.position.timeline
-    elif postgres.state is PgState.STOPPED and postgres.was_primary:
-        timeline = 0 if state.is_as_upgraded else postgres.disk_timeline
-    own = {durable.promoting, durable.promoted}
-    own |= {t.term for t in register.terms if t.primary == state.me}
-    if timeline and timeline not in own and durable.stage is Stage.NONE:
+    timeline = manual_timeline(state, register)
+    if timeline and durable.stage is Stage.NONE:
         why = f"this member was promoted manually to timeline {timeline}, and will be recloned"
         state.announce("refused", why)
         state.durable = replace(durable, stage=Stage.CLONE)

@@ -283,6 +283,9 @@ class Record:
     collation_versions: tuple[str, ...] | None = None
     """The versions of the libraries by which the sender's server sorts text; empty if they are not
     known yet. None: the sender is of release 0.6, which does not report them."""
+    has_restored_data: bool = False
+    """Whether the sender seems to have a backup that was restored without pgregent; see
+    core/reports/outdated_state.py."""
     release: str = ""
     """The sender's version of pgregent; empty up to release 0.6."""
 
