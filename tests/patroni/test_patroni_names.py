@@ -54,6 +54,7 @@ def member_file(name: str, place: Path, ports: list[int], etcd: str) -> dict[str
                 "superuser": {"username": "postgres", "password": "super-pw"},
                 "replication": {"username": "replicator", "password": "replication-pw"},
             },
+            "remove_data_directory_on_rewind_failure": False,
             "parameters": {"work_mem": "8mb", "pg_stat_statements": {"max": 1000}},
         },
     }
@@ -244,6 +245,24 @@ def test_validate_config(tmp_path: Path) -> None:
     assert (done.code, "scope: missing" in done.err) == (1, True)
 
 
+def test_a_deployment_may_create_config_dir_after_the_validation(
+    tmp_path: Path, bin_dir: Path
+) -> None:
+    place = make_directory("pgregent-names-")
+    own(place)
+    file = tmp_path / "patroni.yml"
+    member = member_file("n1", place, free_ports(2), f"{HOST}:2379")
+    member["postgresql"] |= {"bin_dir": str(bin_dir), "config_dir": str(place / "etc")}
+    file.write_text(yaml.safe_dump(member))
+    done = finished(patroni.command, "--validate-config", str(file))
+    assert (done.code, "postgresql.config_dir" in done.err) == (0, True), done.message
+    assert finished(pgregent, "config", "check", str(file)).code == 2
+    (place / "data").mkdir()
+    (place / "data" / "PG_VERSION").write_text("15\n")
+    done = finished(patroni.command, "--validate-config", str(file))
+    assert (done.code, "postgresql.config_dir" in done.err) == (1, True), done.message
+
+
 @pytest.mark.parametrize(
     ("url", "expected"),
     [
@@ -297,6 +316,18 @@ def test_the_agent_drops_parameters_with_a_warning(cluster: Cluster) -> None:
     log = (cluster.base / "n1.log").read_text()
     assert "work_mem: no effect" in log
     assert "pg_stat_statements: ignored" in log
+
+
+@on_etcd
+def test_a_harmless_key_is_no_warning(cluster: Cluster) -> None:
+    def levels(key: str) -> set[str]:
+        lines = (cluster.base / "n1.log").read_text().splitlines()
+        return {line.split()[2] for line in lines if f"{key}: no effect" in line}
+
+    assert cluster.ours("reload", "demo", "n1", "--force").code == 0
+    until("n1 has reloaded", lambda: "reloaded the" in (cluster.base / "n1.log").read_text())
+    assert levels("remove_data_directory_on_rewind_failure") == {"INFO"}
+    assert levels("work_mem") == {"WARNING"}
 
 
 @on_etcd
@@ -362,6 +393,7 @@ def test_changes_without_the_clusters_secret(cluster: Cluster) -> None:
     assert (done.code, "[time_in_past]" in done.err) == (1, True), done.message
     succeed("pause", "demo", "--wait")
     assert " Maintenance mode: on" in succeed("list", "demo")
+    assert cluster.theirs("pause", "demo").err.strip() in cluster.ours("pause", "demo").err
     succeed("resume", "demo", "--wait")
     succeed("reload", "demo", "--force")
     succeed("restart", "demo", standby, "--force")
@@ -373,6 +405,13 @@ def test_changes_without_the_clusters_secret(cluster: Cluster) -> None:
     assert (done.code, "[unauthorized]" in done.err) == (1, True)
     succeed("switchover", "demo", "--force")
     assert cluster.healthy() == (standby, leader)
+
+    def timelines(history: Finished) -> list[tuple[int, str]]:
+        return [(row["TL"], row["New Leader"]) for row in json.loads(history.out)]
+
+    until("the history is published", lambda: standby in cluster.stored()["history"])
+    history = ("history", "demo", "-f", "json")
+    assert timelines(cluster.ours(*history)) == timelines(cluster.theirs(*history)) != []
 
 
 @on_etcd
@@ -392,6 +431,7 @@ def test_remove_deletes_only_keys_and_the_agents_restore_them(cluster: Cluster) 
     assert cluster.healthy() == (leader, standby)
 
     cluster.stop_agents()
+    assert cluster.assert_same("list", "demo", "-f", "json") == "[]\n"
     done = cluster.ours("remove", "demo", typed="demo\nYes I am aware\n")
     assert done.code == 0, done.message
     assert (cluster.stored(), cluster.stored("demo2")) == ({}, {"config": "{}"})

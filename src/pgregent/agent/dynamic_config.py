@@ -15,6 +15,7 @@ from functools import partial
 from pathlib import Path
 from typing import Any, cast
 
+from pgregent.agent.log import log_config_warnings
 from pgregent.config.bounded_json import parse_json
 from pgregent.config.dynamic import Dcs as Dynamic
 from pgregent.config.dynamic import document
@@ -211,7 +212,7 @@ class DynamicConfig:
             )
         if json.loads(text) != self.document:
             for warning in loaded.warnings:
-                on_warning(warning)
+                (log.info if warning in loaded.harmless else on_warning)(warning)
         self.current = loaded.dcs
         await self._save_copy(text)
         return loaded.dcs
@@ -244,8 +245,7 @@ class DynamicConfig:
         except (Refused, Unavailable) as error:
             log.error("could not apply the changed dynamic configuration: %s", error)
             raise ReportedElsewhere(error) from error
-        for warning in loaded.warnings:
-            log.warning("%s", warning)
+        log_config_warnings(loaded.warnings, loaded.harmless)
         self.current = loaded.dcs
         await self._save_copy(text)
 

@@ -8,7 +8,7 @@ import queue
 import sys
 import threading
 import time
-from collections.abc import Generator
+from collections.abc import Collection, Generator, Iterable
 from logging.handlers import QueueHandler, RotatingFileHandler
 from pathlib import Path
 from typing import Any
@@ -200,3 +200,10 @@ def _without_traceback(record: logging.LogRecord) -> bool:
         record.msg = f"{record.getMessage()}: {record.exc_info[1]!r}"
         record.args = record.exc_info = record.exc_text = None
     return True
+
+
+def log_config_warnings(warnings: Iterable[str], harmless: Collection[str]) -> None:
+    """Log a configuration's warnings; the harmless ones only at the level INFO."""
+    for warning in warnings:
+        level = logging.INFO if warning in harmless else logging.WARNING
+        logging.getLogger("pgregent").log(level, "%s", warning)

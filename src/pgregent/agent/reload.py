@@ -7,6 +7,7 @@ import logging
 from collections.abc import Awaitable, Callable, Mapping
 from typing import Any, Protocol
 
+from pgregent.agent.log import log_config_warnings
 from pgregent.config.dynamic import Dcs
 from pgregent.config.load import Loaded, parse_stored
 from pgregent.config.schema import AgentConfig
@@ -108,8 +109,7 @@ class Reload:
             log.error("%s: %s", what, error)
             raise
         warnings = (*changes, *await self._pending_parameters(), *loaded.warnings)
-        for warning in warnings:
-            log.warning("%s", warning)
+        log_config_warnings(warnings, loaded.harmless)
         log.info("reloaded the configuration")
         return warnings
 

@@ -30,10 +30,11 @@ _CAME_BACK = {
 @target_options
 @cluster_argument
 @format_option(*FORMATS)
-def command(target: Target, form: str) -> None:
+def command(target: Target, form: str, *, only_changes: bool = False) -> None:
     """Show past failovers and switchovers, with their reasons.
 
-    TL is the timeline that ended, and LSN (in bytes) is where. Both are 0 for the first primary.
+    TL is the timeline that ended, and LSN (in bytes) is where. Both are 0 for the first primary,
+    whose row `patronictl` omits.
 
     If a primary was replaced for its silence and has come back, a line below the table says how
     long it was gone.
@@ -41,14 +42,21 @@ def command(target: Target, form: str) -> None:
     statuses = poll_agents_or_fail(target)
     answering = {name: at for name, at in target.agents.items() if statuses.by_node.get(name)}
     stalls = asyncio.run(fetch_stalls(answering, target.tls)) if _has_silence(statuses) else None
-    print_history(target.scope, statuses, form, stalls)
+    print_history(target.scope, statuses, form, stalls, only_changes=only_changes)
 
 
 def print_history(
-    scope: str, statuses: Statuses, form: str, stalls: Mapping[str, Summary] | None = None
+    scope: str,
+    statuses: Statuses,
+    form: str,
+    stalls: Mapping[str, Summary] | None = None,
+    *,
+    only_changes: bool = False,
 ) -> None:
-    """Print the changes of primary. `stalls` has the agents' records, by their names."""
-    rows = [_row(entry) for entry in (statuses.best or {}).get("history") or ()]
+    """Print the changes of primary. `stalls` has the agents' records, by their names. With
+    `only_changes`, the first primary has no row."""
+    entries = (statuses.best or {}).get("history") or ()
+    rows = [_row(entry) for entry in entries if entry.get("ended_timeline") or not only_changes]
     register = statuses.decode_register() if stalls else None
     came_back = returns(register.terms, stalls) if register and stalls else {}
     if form == "pretty":

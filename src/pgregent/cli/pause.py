@@ -55,7 +55,8 @@ def set_paused(target: Target, paused: bool, wait: bool) -> None:
 
     stored = read_stored(target)
     if bool(stored.config.get("pause")) == paused:
-        raise Refused(f"{target.scope} is {'already' if paused else 'not'} paused", "no_change")
+        # These are Patroni's words, for which playbooks search.
+        raise Refused(f"Cluster is {'already' if paused else 'not'} paused", "no_change")
     config = {k: v for k, v in stored.config.items() if k != "pause"}
     if paused:
         config["pause"] = True

@@ -8,12 +8,12 @@ from pydantic import BaseModel
 
 from pgregent.config import role_keys
 from pgregent.config.misspelt_keys import suggest_key
-from pgregent.config.patroni_keys import IGNORED_KEYS, UNSUPPORTED_KEYS
+from pgregent.config.patroni_keys import HARMLESS_KEYS, IGNORED_KEYS, UNSUPPORTED_KEYS
 from pgregent.config.schema import DCS_SECTIONS, AgentConfig
 from pgregent.config.sections.base import all_keys, unknown_keys
 from pgregent.config.sections.rest import TIMEOUT
 from pgregent.config.types import LINES
-from pgregent.config.yaml_document import Document, Keys, dotted
+from pgregent.config.yaml_document import HARMLESS, Document, Keys, dotted
 
 _MISPLACED_MODE = (
     'move this key to "bootstrap.dcs.synchronous_mode"; an existing cluster may replicate '
@@ -71,7 +71,8 @@ def remove_ignored_keys(
             continue
         known = suggest_key(path)
         if dotted(path) in IGNORED_KEYS:
-            document.ignore(keys, IGNORED_KEYS[dotted(path)])
+            code = HARMLESS if dotted(path) in HARMLESS_KEYS else ""
+            document.ignore(keys, IGNORED_KEYS[dotted(path)], code)
         elif known is None or not _is_missing(document, known, section):
             hint = _hint(path, known, document.at(keys))
             document.ignore(keys, f"unknown key{hint}")

@@ -23,6 +23,7 @@ from pgregent.config.sections.base import all_keys, unknown_keys
 from pgregent.config.sections.replica_methods import remove_replica_methods
 from pgregent.config.warnings import dynamic_warnings, file_warnings
 from pgregent.config.yaml_document import (
+    HARMLESS,
     NO_EFFECT,
     Document,
     Finding,
@@ -42,19 +43,21 @@ similar key is slow."""
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Loaded:
     """A valid configuration, its warnings (one line each), and the environment variables that were
-    used."""
+    used. `harmless` are those of the warnings that need no action."""
 
     config: AgentConfig
     warnings: tuple[str, ...]
     variables: tuple[str, ...]
+    harmless: frozenset[str] = frozenset()
 
 
 @dataclass(frozen=True, slots=True)
 class LoadedDynamic:
-    """A valid dynamic configuration and its warnings."""
+    """A valid dynamic configuration and its warnings. `harmless` are those that need no action."""
 
     dcs: Dcs
     warnings: tuple[str, ...]
+    harmless: frozenset[str] = frozenset()
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -121,8 +124,13 @@ def load(path: Path | None, environ: Mapping[str, str]) -> Loaded:
     return Loaded(
         config=found.config,
         warnings=tuple(w.format(found.where) for w in found.warnings),
+        harmless=_harmless(found.warnings, found.where),
         variables=variables,
     )
+
+
+def _harmless(warnings: Sequence[Finding], where: str) -> frozenset[str]:
+    return frozenset(w.format(where) for w in warnings if w.code == HARMLESS)
 
 
 def load_config(path: Path) -> AgentConfig:
@@ -162,7 +170,7 @@ def _validate_dynamic(
     warnings = [w.format(where) for w in found[:FINDINGS_MAX]]
     if more := len(found) - len(warnings):
         warnings.append(f"{where}: {more} more warnings")
-    return LoadedDynamic(dcs, tuple(warnings))
+    return LoadedDynamic(dcs, tuple(warnings), _harmless(found[:FINDINGS_MAX], where))
 
 
 def parse_patroni_dynamic(text: str, where: str) -> LoadedDynamic:

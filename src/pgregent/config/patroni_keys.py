@@ -47,3 +47,5 @@ IGNORED_KEYS: Mapping[str, str] = {
     },
 }
 """Patroni's keys that have no effect in pgregent, each with what applies instead."""
+HARMLESS_KEYS = frozenset(key for key, instead in IGNORED_KEYS.items() if instead == _CLONED)
+"""Those of them that the operator may leave as they are."""

@@ -12,7 +12,7 @@ from pgregent.config.parameters import parameter_warnings
 from pgregent.config.schema import AgentConfig
 from pgregent.config.sections.base import all_keys
 from pgregent.config.timers import default_silence_timeout, member_timing
-from pgregent.config.yaml_document import NO_EFFECT, Document, Finding, Keys, is_secret
+from pgregent.config.yaml_document import HARMLESS, NO_EFFECT, Document, Finding, Keys, is_secret
 from pgregent.core.timing import RECONNECT_TIME, replaced_after
 from pgregent.core.types.settings import site_key
 from pgregent.utilities.parameter_names import RECOVERY_CONF
@@ -50,7 +50,9 @@ def dynamic_warnings(document: Document) -> tuple[Finding, ...]:
 def _without_effect(document: Document, model: type[BaseModel]) -> Iterator[Finding]:
     for keys, info in all_keys(model).items():
         if (info.description or "").startswith(NO_EFFECT) and document.at(keys) is not None:
-            yield document.finding(keys, info.description or "")
+            # Services may depend on the labels and Endpoints that Patroni writes in Kubernetes.
+            code = "" if keys[0] == "kubernetes" else HARMLESS
+            yield document.finding(keys, info.description or "", code)
 
 
 def _initdb_hba(document: Document, config: AgentConfig) -> Iterator[Finding]:
@@ -96,7 +98,7 @@ def _log(document: Document) -> Iterator[Finding]:
     for name in document.at((*log, "loggers")) or ():
         if str(name).startswith("patroni"):
             text = f"{NO_EFFECT}: there is no such logger; pgregent's logger is `pgregent`"
-            yield document.finding((*log, "loggers", name), text)
+            yield document.finding((*log, "loggers", name), text, HARMLESS)
 
 
 def _site(document: Document, config: AgentConfig) -> Iterator[Finding]:

@@ -10,6 +10,8 @@ import yaml
 
 NO_EFFECT = "no effect"
 """The description of a key that is accepted but ignored begins with these words."""
+HARMLESS = "harmless"
+"""The code of a warning about an ignored key that the operator may leave as it is."""
 
 _DEPTH_MAX = 30
 _VALUES_MAX = 100_000
@@ -25,7 +27,7 @@ class Finding:
 
     `line` counts from 1; 0 means no particular line. `variable` is the environment variable that
     the value came from, "" for the file. `file` is set if the configuration has several files.
-    `code` is an error's kind, as in core.errors.Refused.
+    `code` is an error's kind, as in core.errors.Refused, or HARMLESS.
     """
 
     line: int
@@ -87,9 +89,9 @@ class Document:
     def error(self, keys: Keys, text: str, code: str) -> None:
         self.errors.append(self.finding(keys, text, code))
 
-    def ignore(self, keys: Keys, why: str) -> None:
+    def ignore(self, keys: Keys, why: str, code: str = "") -> None:
         """Remove a key that has no effect, with a warning."""
-        self.warn(keys, f"{NO_EFFECT}: {why}")
+        self.warnings.append(self.finding(keys, f"{NO_EFFECT}: {why}", code))
         self.pop(keys)
 
     def pop(self, keys: Keys) -> Any:

@@ -11,7 +11,7 @@ import uvloop
 
 from pgregent.adapters.clock import BoottimeClock
 from pgregent.agent.dynamic_config import DynamicConfig
-from pgregent.agent.log import configure_log, copying_log
+from pgregent.agent.log import configure_log, copying_log, log_config_warnings
 from pgregent.agent.open_dcs import keys, open_dcs
 from pgregent.agent.publish_address import address_publisher
 from pgregent.agent.settings import (
@@ -58,8 +58,7 @@ def run_agent(loaded: Loaded, load_config: Callable[[], Loaded]) -> int:
 def _lock_and_run(loaded: Loaded, load_config: Callable[[], Loaded]) -> int:
     config = loaded.config
     configure_log(config.log)
-    for warning in loaded.warnings:
-        log.warning("%s", warning)
+    log_config_warnings(loaded.warnings, loaded.harmless)
     _check_mount_point(config.postgresql.data_dir)
     if watchdog_problem := watchdog_error(config):
         log.error("%s", watchdog_problem)

@@ -212,7 +212,8 @@ def _read_files(
     facts = Facts()
     unchecked = list[Unchecked]()
     try:
-        facts = replace(facts, config_warnings=len(load_config().warnings))
+        loaded = load_config()
+        facts = replace(facts, config_warnings=len(set(loaded.warnings) - loaded.harmless))
     except Refused:
         facts = replace(facts, config_is_invalid=True)
     try:

@@ -1,5 +1,7 @@
 """`patronictl list`: exactly Patroni's columns and roles, because scripts search this output."""
 
+import asyncio
+import os
 import time
 from typing import Any, cast
 
@@ -11,7 +13,10 @@ from pgregent.cli.list import format_scheduled_restart, format_scheduled_switcho
 from pgregent.cli.options import FORMATS, format_option, watch_options
 from pgregent.cli.patroni_names.output import print_documents, print_separated, print_table
 from pgregent.client.rest import call_rest
-from pgregent.client.target import Source, Target, poll_agents, target_from
+from pgregent.client.target import Source, Target, opened_dcs, poll_agents, target_from
+from pgregent.config.client import load_client
+from pgregent.config.schema import AgentConfig
+from pgregent.core.errors import Unavailable
 from pgregent.messages.patroni import ClusterDocument, ClusterMember
 
 _RIGHT = ("TL", "Receive LSN", "Replay LSN", "Lag")
@@ -34,7 +39,7 @@ def command(
     form: str,
     every: float | None,
 ) -> None:
-    """List the members. Exit code 1 if the DCS has members, but no agent answers."""
+    """List the members. Exit code 1 if no agent answers, unless the DCS shows that none runs."""
     while True:
         if timestamp:
             click.echo(time.strftime("%Y-%m-%d %H:%M:%S"))
@@ -45,11 +50,28 @@ def command(
             print_members(target, statuses, form, extended)
             if target.agents and statuses.best is None:
                 click.echo(f"{target.scope}: {target.no_answer_message}", err=True)
-                failed = True
+                failed = failed or _may_agents_run(source, cluster)
         if every is None:
             raise SystemExit(int(failed))
         time.sleep(every)
         click.clear()
+
+
+def _may_agents_run(source: Source, cluster: str | None) -> bool:
+    """False if the DCS has none of Patroni's member keys, which end with their agents."""
+    config = load_client(source.path, os.environ, cluster, source.dcs_url).config
+    if config.local is not None or config.kubernetes is not None:
+        return True  # These have no such keys.
+    try:
+        return asyncio.run(_has_member_keys(config))
+    except Unavailable:
+        return True
+
+
+async def _has_member_keys(config: AgentConfig) -> bool:
+    async with opened_dcs(config) as dcs:
+        prefix = f"{config.namespace}/{config.scope}/members"
+        return any(key.startswith(f"{prefix}/") for key in await dcs.read(prefix))
 
 
 def print_members(target: Target, statuses: Statuses, form: str, extended: bool = False) -> None:

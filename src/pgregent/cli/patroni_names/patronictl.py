@@ -50,6 +50,10 @@ def _default_to_leader(options: Options) -> None:
         options["role"] = options["role"] or "leader"
 
 
+def _omit_first_primary(options: Options) -> None:
+    options["only_changes"] = True
+
+
 def _ask(options: Options, name: str, question: str, default: str = "") -> None:
     if not options[name] and not options["force"]:
         options[name] = click.prompt(question, default=default) or options[name]
@@ -72,6 +76,7 @@ def _ask_for_restart(options: Options) -> None:
 
 _COMPLETE: Mapping[str, Callable[[Options], None]] = {
     "dsn": _default_to_leader,
+    "history": _omit_first_primary,
     "switchover": _ask_for_switchover,
     "restart": _ask_for_restart,
 }

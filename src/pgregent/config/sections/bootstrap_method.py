@@ -6,7 +6,7 @@ from typing import Any, cast
 
 from pgregent.config.sections.replica_methods import command_arguments
 from pgregent.config.types import parameter_text
-from pgregent.config.yaml_document import NO_EFFECT, Document, Keys, display_value
+from pgregent.config.yaml_document import HARMLESS, NO_EFFECT, Document, Keys, display_value
 from pgregent.ports.postgres import BackupBootstrap, ReplicaMethod
 from pgregent.utilities.parameter_names import RECOVERY_TARGETS
 
@@ -33,7 +33,8 @@ def inline_section(document: Document) -> None:
         return
     section: Keys = ("bootstrap", str(name))
     if name == "initdb" or document.at((*section, "command")) is None:
-        document.ignore(_KEY, "without a `command`, initdb creates the cluster")
+        code = HARMLESS if name == "initdb" else ""
+        document.ignore(_KEY, "without a `command`, initdb creates the cluster", code)
     else:
         document.put(_KEY, _restoration(document, section), like=_KEY)
         document.pop(section)
