@@ -19,6 +19,7 @@ _CREATECLUSTER = Path("/etc/postgresql-common/createcluster.conf")
 _SERVICES = {
     "etcd-server": "etcd",
     "haproxy": "haproxy",
+    "postgresql-15-repmgr": "repmgrd",
     "prometheus": "prometheus",
     "vip-manager": "vip-manager",
 }

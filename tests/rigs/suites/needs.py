@@ -106,11 +106,27 @@ NEEDS: Mapping[str, Need] = {
     ),
     "newest": _UNSTABLE,
     "openssl": Need({"openssl": "openssl"}),
+    "pg_auto_failover": Need(
+        {
+            "pg_autoctl": "pg-auto-failover-cli",
+            "/usr/lib/postgresql/15/lib/pgautofailover.so": "postgresql-15-auto-failover",
+            "runuser": "util-linux",
+        },
+        root=True,
+    ),
     "pgbackrest": Need({"pgbackrest": "pgbackrest"}),
     "pgbouncer": Need({"pgbouncer": "pgbouncer"}),
     "postgresql-15": Need({str(servers.bin_dir_of(servers.DEBIAN) / "postgres"): "postgresql-15"}),
     "prerelease": _UNSTABLE,
     "prometheus": Need({"prometheus": "prometheus", "promtool": "prometheus"}),
+    "repmgr": Need(
+        {
+            "repmgr": "postgresql-15-repmgr",
+            "repmgrd": "postgresql-15-repmgr",
+            "runuser": "util-linux",
+        },
+        root=True,
+    ),
     "root": Need({"mount": "mount", "umount": "mount"}, root=True),
     "seaweedfs": Need({"weed": ""}, problem=_micromamba_problem),
     "systemd": Need(
