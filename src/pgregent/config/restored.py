@@ -5,7 +5,7 @@ from typing import Any, cast
 
 from pgregent.config.role_keys import ROLE_KEYS
 from pgregent.utilities.booleans import is_off
-from pgregent.utilities.parameter_names import belongs_to_host
+from pgregent.utilities.parameter_names import is_address_or_tls
 
 _OWN = ("pause", "standby_cluster")
 _OWN_POSTGRESQL = ("pg_hba", "pg_ident", "pg_hosts", *ROLE_KEYS)
@@ -25,7 +25,7 @@ def with_backup(present: Mapping[str, Any], backup: Mapping[str, Any]) -> dict[s
     taken = {
         name: value
         for name, value in _section(theirs, "parameters").items()
-        if not belongs_to_host(name) and not (name in _ARCHIVING and name in own)
+        if not is_address_or_tls(name) and not (name in _ARCHIVING and name in own)
     }
     if parameters.keys() & {"archive_command", "archive_library"}:
         taken = _without(taken, "archive_command", "archive_library")  # Only one may be set.
