@@ -1,10 +1,10 @@
-"""`pgregent adopt` and `release`: migrate a host from Patroni, and back."""
+"""`pgregent adopt` and `release`: migrate a host from Patroni or a plain server, and back."""
 
 import asyncio
 
 import click
 
-from pgregent.cli.options import failover_timeout_option
+from pgregent.cli.options import accept_change_option, failover_timeout_option
 from pgregent.core.errors import Refused
 
 
@@ -19,31 +19,41 @@ from pgregent.core.errors import Refused
     help="Make a standalone server (no Patroni) the first member of a new cluster. FILE is the "
     "configuration file for its agent.",
 )
+@accept_change_option
 @failover_timeout_option("as long as under Patroni; with --standalone, as in a new cluster")
-def adopt(file: str, check: bool, standalone: bool, failover_timeout: float | None) -> None:
-    """Migrate this host's PostgreSQL from Patroni. FILE is Patroni's configuration file.
+def adopt(
+    file: str,
+    check: bool,
+    standalone: bool,
+    accepted: tuple[str, ...],
+    failover_timeout: float | None,
+) -> None:
+    """Migrate this host's PostgreSQL from Patroni, or make a cluster of a plain server.
 
-    Pause Patroni (`patronictl pause`) and stop it on all hosts. Run this command on the primary's
-    host, and start the agent there (`pgregent agent FILE`). Then repeat on each standby's host.
-    Data, roles and slots are kept. Each agent restarts its PostgreSQL once, which ends its
-    sessions.
+    From Patroni, FILE is Patroni's configuration file. Pause Patroni (`patronictl pause`) and stop
+    it on all hosts. Run this command on the primary's host, and start the agent there (`pgregent
+    agent FILE`). Then repeat on each standby's host. Data, roles and slots are kept. Each agent
+    restarts its PostgreSQL once, which ends its sessions.
 
     The cluster tolerates a silent primary for as long as it did under Patroni: the first host's
     adoption writes failover_timeout into the dynamic configuration, unless a timeout is set there.
 
+    With --standalone, the server's settings and access rules become the cluster's. Without files of
+    your own, use `pgregent init --existing-server` instead.
+
     If commits could be lost, the command fails and changes nothing. If it is interrupted, run it
-    again. To return to Patroni, use `pgregent release`.
+    again. To go back, use `pgregent release`.
     """
-    if check and standalone:
-        raise Refused("--check cannot be used with --standalone: it is for Patroni clusters only")
-    if check:
+    if accepted and not standalone:
+        raise Refused("--accept-change applies only with --standalone: leave it out")
+    if standalone:
+        from pgregent.migration.standalone import adopt_standalone
+
+        asyncio.run(adopt_standalone(file, failover_timeout, accepted, only_check=check))
+    elif check:
         from pgregent.migration.check import show_changes
 
         asyncio.run(show_changes(file, failover_timeout))
-    elif standalone:
-        from pgregent.migration.standalone import adopt_standalone
-
-        asyncio.run(adopt_standalone(file, failover_timeout))
     else:
         from pgregent.migration.adopt import adopt_host
 
@@ -52,17 +62,28 @@ def adopt(file: str, check: bool, standalone: bool, failover_timeout: float | No
 
 @click.command("release")
 @click.argument("file", metavar="FILE")
-def release(file: str) -> None:
-    """Return this host's PostgreSQL to Patroni. FILE is the agent's configuration file.
+@click.option(
+    "--standalone",
+    is_flag=True,
+    help="Make the primary a plain server with the cluster's settings and access rules. This is "
+    "the default after `init --existing-server`.",
+)
+def release(file: str, standalone: bool) -> None:
+    """Return this host's PostgreSQL to Patroni, or make it a plain server.
 
-    Stop all agents with SIGTERM, standbys first. Run this command on the primary's host, then on
-    each standby's host. Then start Patroni, primary first. The cluster is down until then. Data,
-    roles and the dynamic configuration are kept.
+    FILE is the agent's configuration file. Stop all agents with SIGTERM, standbys first. Run this
+    command on the primary's host, then on each standby's host. Then start Patroni, primary first,
+    or the plain server. The cluster is down until then. Data, roles and the dynamic configuration
+    are kept.
 
     The agent's state directory is renamed, and an agent that is started by accident exits with code
     2. If the command is interrupted, run it again. To undo it, use `pgregent adopt`.
     """
     from pgregent.migration.release import release_host
-    from pgregent.migration.scope import load_patroni_config
+    from pgregent.migration.scope import check_patroni_dcs, load_member_config
 
-    asyncio.run(release_host(load_patroni_config(file)))
+    config = load_member_config(file)
+    as_plain = standalone or config.bootstrap.existing_server is not None
+    if not as_plain:
+        check_patroni_dcs(config)
+    asyncio.run(release_host(config, as_plain=as_plain))

@@ -18,6 +18,12 @@ from pgregent.cli.options import failover_timeout_option, keep_option, wal_segme
     show_default=True,
     help="Directory for the folders, the passwords and the CA.",
 )
+@click.option(
+    "--existing-server",
+    metavar="NAME",
+    help="Make the cluster of the PostgreSQL server that runs on this host, with its data, "
+    "settings and access rules.",
+)
 @click.option("--scope", metavar="NAME", help="The cluster's name [default: main].")
 @click.option("--dcs", type=click.Choice(["etcd", "zookeeper"]), help="The DCS [default: etcd].")
 @click.option("--witness", metavar="NAME", help="This host runs only a DCS server.")
@@ -83,6 +89,9 @@ def command(
     Each runs PostgreSQL with its agent, and HAProxy; the first three also run the DCS. Passwords
     and certificates are generated, and all connections use TLS. No host is contacted.
 
+    If one host runs your PostgreSQL server already, name it with --existing-server. Otherwise the
+    cluster starts empty.
+
     For several sites, such as availability zones, give every host one, also the witness:
     db1=192.0.2.11@a. The DCS servers are then spread over the sites, and commits wait for a standby
     in another site while there is one.
@@ -123,7 +132,10 @@ def command(
         click.echo(advice)
     if before is None:
         click.echo(f"Keep {directory} safe: it has the passwords and the CA's key.")
-        click.echo("Then give each application's host a gate: see `pgregent gate --help`.")
+        if host := cluster.existing_server:
+            click.echo(f"The server on {host} runs as before until the last host is installed.")
+        else:
+            click.echo("Then give each application's host a gate: see `pgregent gate --help`.")
     warnings += cluster_checks.check_folders(directory, cluster)
     for warning in (*warnings, *sites.warnings(cluster)):
         click.echo(f"warning: {warning}", err=True)

@@ -4,19 +4,26 @@ from pathlib import Path
 
 import click
 
-from pgregent.cli.options import confirm, force_option, keep_option
+from pgregent.cli.options import accept_change_option, confirm, force_option, keep_option
 from pgregent.core.errors import Refused, Unavailable
 
 
 @click.command("install")
 @click.argument("folder")
 @click.option("--check", is_flag=True, help="Only show what would change.")
+@accept_change_option
 @keep_option
 @force_option
-def command(folder: str, check: bool, keep: tuple[str, ...], force: bool) -> None:
+def command(
+    folder: str, check: bool, accepted: tuple[str, ...], keep: tuple[str, ...], force: bool
+) -> None:
     """Install this host's folder from `pgregent init`, and start its services.
 
     Run it as root. It lists the changes, and asks first. The files go to /etc/pgregent.
+
+    After `init --existing-server`, install the hosts in any order. On that server's host, the
+    command also shows what the conversion keeps and changes. The last host's installation checks
+    all hosts, and has the server restarted once, as the cluster's primary.
 
     Run it again with a newer folder, on one host at a time. It keeps your changes to the installed
     files, and reloads the services whose files have changed. It never restarts a member's
@@ -24,18 +31,26 @@ def command(folder: str, check: bool, keep: tuple[str, ...], force: bool) -> Non
     settings that are not in effect.
     """
     from pgregent.hosts.steps import check_result, plan
+    from pgregent.migration.conversion import installation
 
-    host, steps = plan(Path(folder), [Path(file) for file in keep], check_reload)
+    found = plan(Path(folder), [Path(file) for file in keep], check_reload, accepted)
+    host = found.host
+    steps = found.steps
     shown = [f"  {step.text}" for step in steps if step.text]
     title = f"{host.name} ({host.address}) of the cluster {host.scope}"
     click.echo("\n".join([f"{title}:", *shown]) if shown else f"{title}: nothing to change")
+    if found.pending is not None:
+        installation.show_plan(found.pending)
     if check:
         return
-    if shown:
+    if shown or found.pending is not None:
         confirm("Make these changes?", force)
         for step in steps:
             step.run()
     click.echo(f"All services of {host.name} run. {check_result(host)}")
+    if found.pending is not None:
+        installation.finish(found.pending)
+        return
     click.echo(f"{host.name} is installed. When all hosts are, `pgregent list` shows the cluster.")
 
 

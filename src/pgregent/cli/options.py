@@ -21,6 +21,14 @@ dir_option = click.option(
 )
 
 force_option = click.option("--force", is_flag=True, help="Do not ask for confirmation.")
+accept_change_option = click.option(
+    "--accept-change",
+    "accepted",
+    metavar="NAME",
+    multiple=True,
+    help="Convert an existing server although this changes for its clients. The command names each "
+    "such change, and stops. Repeatable.",
+)
 keep_option = click.option(
     "--keep",
     metavar="FILE",

@@ -55,7 +55,8 @@ def _expected(fields: list[str]) -> str:
     method, *options = rest or [""]
     if method not in _METHODS and not method.startswith("@"):
         return f"an authentication method{did_you_mean(method, _METHODS)}"
-    return "" if all("=" in one for one in options) else "only NAME=VALUE after the method"
+    are_valid = all("=" in one or one.startswith("@") for one in options)
+    return "" if are_valid else "only NAME=VALUE after the method"
 
 
 def _take_address(fields: list[str]) -> bool:

@@ -288,10 +288,23 @@ def _restoration(value: object) -> BackupBootstrap:
     return value
 
 
+class ExistingServer(Section):
+    """The [running server](existing-server.md) of which `pgregent install` makes the cluster."""
+
+    host: Name = Field(
+        description="the member that has this server; until it is converted, the agents wait, and "
+        "create no cluster"
+    )
+    accept_changes: Lines = Field(
+        default=(), description="the names that were given to `pgregent install --accept-change`"
+    )
+
+
 class Bootstrap(Section):
     """How a new cluster is created. Has no effect on an existing cluster."""
 
     dcs: Dcs = Dcs()
+    existing_server: ExistingServer | None = None
     initdb: Annotated[tuple[str, ...], INITDB] = Field(
         default=(),
         description="initdb options, added to UTF8, C.UTF-8 and data checksums; `auth`, "

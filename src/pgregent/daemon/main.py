@@ -60,6 +60,10 @@ def _lock_and_run(loaded: Loaded, load_config: Callable[[], Loaded]) -> int:
     configure_log(config.log)
     for warning in loaded.warnings:
         log.warning("%s", warning)
+    if config.bootstrap.existing_server is not None:
+        from pgregent.migration.conversion.waiting import wait_for_cluster
+
+        config = wait_for_cluster(config, lambda: load_config().config)
     _check_mount_point(config.postgresql.data_dir)
     if watchdog_problem := watchdog_error(config):
         log.error("%s", watchdog_problem)

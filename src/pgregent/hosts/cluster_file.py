@@ -157,6 +157,9 @@ class Cluster(BaseModel):
     """The site of every host, or of none."""
     local_reads: bool = False
     dynamic_pg_hba: bool = False
+    existing_server: HostName | None = None
+    own_roles: bool = False
+    """The agents leave the roles postgres and replicator, and all access rules, to the operator."""
     pgbackrest: Options = {}
     backup_schedule: BackupSchedule = BackupSchedule()
     agent: dict[str, Any] = {}
@@ -165,6 +168,15 @@ class Cluster(BaseModel):
     def members(self) -> dict[str, str]:
         """The addresses of the hosts that run PostgreSQL."""
         return {name: address for name, address in self.hosts.items() if name != self.witness}
+
+    @property
+    def superuser(self) -> str:
+        """The agents' superuser."""
+        return "pgregent" if self.own_roles else "postgres"
+
+    @property
+    def replicator(self) -> str:
+        return "pgregent_replicator" if self.own_roles else "replicator"
 
     @property
     def hosts_by_site(self) -> dict[str, list[str]]:
@@ -211,6 +223,7 @@ class Request:
     local_reads: bool = False
     wal_segment_size: int | None = None
     failover_timeout: float | None = None
+    existing_server: str | None = None
 
 
 def read(directory: Path) -> Cluster | None:
@@ -230,7 +243,7 @@ def apply(request: Request, before: Cluster | None, file: Path) -> Cluster:
     """Return the cluster that results from the request. Raises Refused."""
     given, sites = _parse_hosts(request.hosts, before.hosts if before else {})
     values = _new(request, given, sites) if before is None else before.model_dump()
-    for key in ("scope", "dcs", "witness", "layout", "wal_segment_size"):
+    for key in ("scope", "dcs", "witness", "layout", "wal_segment_size", "existing_server"):
         value = getattr(request, key)
         option = key.replace("_", "-")
         if value not in (None, values[key]):
@@ -254,6 +267,8 @@ def apply(request: Request, before: Cluster | None, file: Path) -> Cluster:
             )
         if values["hosts"].pop(name, None) is None:
             raise Refused(f"--remove: {name} is not one of the hosts in {file}", "unknown_member")
+        if name == values["existing_server"]:
+            values["existing_server"] = None
     values["host_sites"] = _with_sites(values["hosts"], values["host_sites"], sites, file)
     values["local_reads"] |= request.local_reads
     if request.local_reads and not values["host_sites"]:
@@ -363,6 +378,8 @@ def _new(request: Request, hosts: dict[str, str], sites: Mapping[str, str]) -> d
         "host_sites": {},
         "local_reads": False,
         "dynamic_pg_hba": True,
+        "existing_server": request.existing_server,
+        "own_roles": request.existing_server is not None,
         "pgbouncer": False,
         "aliases": [],
         "layout": request.layout or "debian",
@@ -405,6 +422,11 @@ def _validate(document: Document, where: str) -> Cluster:
             shared is None
             or (shared not in addresses and (":" in shared) == any(":" in a for a in addresses)),
             "an address in the hosts' subnet that none of them has",
+        ),
+        (
+            "existing_server",
+            cluster.existing_server in (None, *cluster.members),
+            "one of the hosts that run PostgreSQL",
         ),
         ("witness", cluster.witness in (None, *servers), "one of the hosts that run the DCS"),
         (

@@ -70,8 +70,8 @@ def _clusters() -> Iterator[Unused]:
         if not _is_empty(Path(data_dir)):
             raise Refused(
                 f"your PostgreSQL cluster {version}/{name} in {data_dir} uses port {port}: give it "
-                f'another port, or run `systemctl mask --now {unit}`. To move its data, see "Load '
-                'a whole cluster" in docs/backup.md'
+                f"another port, or run `systemctl mask --now {unit}`. To make the cluster of it, "
+                "begin again with `pgregent init --existing-server`: see docs/existing-server.md"
             )
         yield Unused(unit=unit, port=POSTGRESQL_PORT, what="Debian's empty PostgreSQL cluster")
 

@@ -131,6 +131,16 @@ def agent_status(server: Server, folder: Path) -> Status:
     return cast(Status, _poll(server, folder, "/pgregent/status"))
 
 
+def is_primary(server: Server, folder: Path) -> bool:
+    """Return whether the agent's PostgreSQL serves clients as the primary."""
+    client = http.client.HTTPConnection(server.address, server.port)
+    with contextlib.suppress(OSError, http.client.HTTPException), connect(server, folder) as link:
+        client.sock = link
+        client.request("GET", "/primary")
+        return client.getresponse().status == http.HTTPStatus.OK
+    return False
+
+
 def dcs_role(server: Server, folder: Path) -> str:
     """Return ZooKeeper's mode, or "member" for etcd; empty unless the server has a majority."""
     if server.service == ETCD:

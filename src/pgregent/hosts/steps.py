@@ -4,13 +4,17 @@ import re
 import shutil
 import tempfile
 from collections.abc import Callable, Collection, Iterator, Mapping
+from dataclasses import dataclass, replace
 from functools import partial
 from pathlib import Path
+from typing import Any
 
 from pgregent.config.load import load_config
+from pgregent.config.schema import AgentConfig
 from pgregent.core.errors import Refused
 from pgregent.hosts import (
     etcd_join,
+    existing_server,
     keepalived,
     other_hosts,
     ownership,
@@ -20,6 +24,7 @@ from pgregent.hosts import (
     trust,
 )
 from pgregent.hosts.debian_defaults import unused_services
+from pgregent.hosts.existing_server import Pending
 from pgregent.hosts.layouts import LAYOUTS
 from pgregent.hosts.merge import Update, plan_update, read_text
 from pgregent.hosts.services import (
@@ -44,27 +49,49 @@ from pgregent.utilities.atomic_files import file_errors
 from pgregent.utilities.tcp_ports import bind_error
 
 _BASES = Path("/var/lib/pgregent/installed")
+_AGENT = "agent.yml"
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Plan:
+    host: Manifest
+    steps: list[Step]
+    pending: Pending | None
+    """The conversion of an existing server, if that is still to come."""
 
 
 def plan(
-    folder: Path, keep: Collection[Path], check_reload: Callable[[Path, str], None]
-) -> tuple[Manifest, list[Step]]:
+    folder: Path,
+    keep: Collection[Path],
+    check_reload: Callable[[Path, str], None],
+    accepted: Collection[str] = (),
+) -> Plan:
     """Return whose folder it is, and the steps that install it. `check_reload` is called with the
-    file and the name of an agent that was reloaded. Changes nothing. Raises Refused."""
+    file and the name of an agent that was reloaded. `accepted` names the changes that an existing
+    server may undergo. Changes nothing. Raises Refused."""
     host = Manifest.parse(_read(folder, MANIFEST), folder / MANIFEST)
     services = [SERVICES[name] for name in host.services]
     _check_host(host, folder)
     _check_programs(host, services)
     files = host.files()
     updates = {file: _plan_file(host, folder, file, keep) for file in files}
+    pending = None
+    preparation: list[Step] = []
+    if "agent" in host.services:
+        updates[_AGENT], pending, preparation = _plan_member(host, folder, keep, accepted)
+    if accepted and not (pending and pending.server):
+        raise Refused(
+            "--accept-change applies only on the host of an existing server that is still to be "
+            "converted: leave it out"
+        )
     if updates[HOST_PEM].verb or updates[CA].verb:
         trust.check_trust(host, folder)
     stopped = [service for service in services if not systemd.is_running(service.unit)]
     if SERVICES["zookeeper"] in stopped:
         other_hosts.check_one_ensemble(other_hosts.find_servers(host, folder), folder)
-    steps = [*_free_ports(host, stopped), Step("", partial(_make_directories, host))]
-    if "agent" in host.services:
-        steps += _prepare_data_dir(updates["agent.yml"], folder)
+    kept_port = pending.server.port if pending and pending.server else 0
+    steps = [*_free_ports(host, stopped, kept_port), Step("", partial(_make_directories, host))]
+    steps += preparation
     if host.pgbackrest:
         _check_backups(host, updates[PGBACKREST])
     before_start, after_start = _join_etcd(updates, folder)
@@ -88,12 +115,12 @@ def plan(
     affected = [s.unit for s in services if s not in stopped and _actions(s, touched)]
     if affected:
         steps.append(Step("", partial(systemd.check_running, affected)))
-    if SERVICES["agent"].unit in affected:
-        steps.append(Step("", partial(check_reload, ETC / "agent.yml", host.name)))
+    if SERVICES["agent"].unit in affected and pending is None:
+        steps.append(Step("", partial(check_reload, ETC / _AGENT, host.name)))
     # Last, so that a repeated command also repeats a reload that has failed.
     steps += [Step("", update.record) for update in changed.values()]
     steps += [Step("", (_BASES / file).unlink) for file in gone]
-    return host, steps
+    return Plan(host=host, steps=steps, pending=pending)
 
 
 def check_result(host: Manifest) -> str:
@@ -166,12 +193,20 @@ def _check_programs(host: Manifest, services: Collection[Service]) -> None:
             raise Refused(f"the unit {service.unit}.service is masked: unmask it")
 
 
-def _plan_file(host: Manifest, folder: Path, file: str, keep: Collection[Path]) -> Update:
+def _plan_file(
+    host: Manifest,
+    folder: Path,
+    file: str,
+    keep: Collection[Path],
+    keys: Mapping[str, Any] | None = None,
+) -> Update:
     path = _place(file)
     base = _BASES / file
     ownership.require_protected(folder / file)
     ownership.require_protected(path, but_itself=True)
     text = _read(folder, file)
+    if file == _AGENT:
+        text = existing_server.with_keys(text, keys or existing_server.recorded_keys())
     if file == KEEPALIVED:
         text = keepalived.complete(text, host.address, host.virtual_ip or "")
     if file == PGBACKREST:
@@ -201,8 +236,9 @@ def _write_system_files(services: Collection[Service], keep: Collection[Path]) -
     yield from (Step("", update.record) for update in changed)
 
 
-def _free_ports(host: Manifest, stopped: Collection[Service]) -> Iterator[Step]:
-    ports = {port: service.unit for service in stopped for port in service.ports}
+def _free_ports(host: Manifest, stopped: Collection[Service], kept_port: int) -> Iterator[Step]:
+    """`kept_port` is that of the existing server, which goes on running."""
+    ports = {port: one.unit for one in stopped for port in one.ports if port != kept_port}
     for unused in list(unused_services(ports)):
         ports.pop(unused.port, None)
         text = f"stop and mask {unused.unit}: {unused.what} uses port {unused.port}"
@@ -231,18 +267,42 @@ def _make_directories(host: Manifest) -> None:
                 directory.chmod(mode)
 
 
-def _prepare_data_dir(agent: Update, folder: Path) -> Iterator[Step]:
-    """Check the agent's new file and PostgreSQL, and yield a step to create the data's folder."""
+def _plan_member(
+    host: Manifest, folder: Path, keep: Collection[Path], accepted: Collection[str]
+) -> tuple[Update, Pending | None, list[Step]]:
+    """Return the update of agent.yml, a pending conversion, and the steps for the data's folder."""
+    agent = _plan_file(host, folder, _AGENT, keep)
+    config = _load_agent(agent, folder)
+    postgresql = config.postgresql
+    _check_version(postgresql.bin_dir, postgresql.data_dir)
+    steps = list(_prepare_data_dir(agent, postgresql.data_dir))
+    if not (awaited := existing_server.awaited_host(config)):
+        return agent, None, steps
+    pending = Pending(host=awaited, agent=agent.text, folder=folder)
+    if awaited != host.name or existing_server.has_begun(config):
+        return agent, pending, steps
+    server = existing_server.find_server(awaited)
+    _check_version(postgresql.bin_dir, server.data_dir)
+    settings = existing_server.read_settings(server)
+    keys = existing_server.kept_keys(config, settings, server, accepted)
+    agent = _plan_file(host, folder, _AGENT, keep, keys)
+    steps += existing_server.steps(server, postgresql.data_dir, keys)
+    return agent, replace(pending, agent=agent.text, server=server), steps
+
+
+def _load_agent(agent: Update, folder: Path) -> AgentConfig:
     with tempfile.NamedTemporaryFile("w", encoding="utf-8") as file:
         file.write(agent.text)
         file.flush()
         try:
-            postgresql = load_config(Path(file.name)).postgresql
+            return load_config(Path(file.name))
         except Refused as refused:
             source = folder / agent.path.name if agent.text == agent.generated else agent.path
             raise Refused(str(refused).replace(file.name, str(source))) from None
-    _check_version(postgresql.bin_dir, postgresql.data_dir)
-    parent = postgresql.data_dir.parent
+
+
+def _prepare_data_dir(agent: Update, data_dir: Path) -> Iterator[Step]:
+    parent = data_dir.parent
     if not parent.parent.is_dir():
         raise Refused(
             f"{parent.parent} does not exist: mount the disk for postgresql.data_dir. Hosts with "
@@ -250,7 +310,7 @@ def _prepare_data_dir(agent: Update, folder: Path) -> Iterator[Step]:
         )
     if parent.exists():
         return
-    if agent.text != agent.generated and ownership.is_exposed("agent.yml", agent.path):
+    if agent.text != agent.generated and ownership.is_exposed(_AGENT, agent.path):
         raise Refused(f"{parent} does not exist: check data_dir in {agent.path}, and create it")
     yield Step(f"create {parent}", partial(ownership.create_for_postgres, parent))
 

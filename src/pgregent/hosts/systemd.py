@@ -9,6 +9,7 @@ from pathlib import Path
 from pgregent.core.errors import Refused, Unavailable
 
 _SETTLE_S = 2.0
+_RUNTIME = Path("/run/systemd/system")
 
 
 def _systemctl(*arguments: str) -> subprocess.CompletedProcess[str]:
@@ -21,11 +22,16 @@ def _systemctl(*arguments: str) -> subprocess.CompletedProcess[str]:
     )
 
 
+def has_control() -> bool:
+    """Return whether this process can change services."""
+    return os.geteuid() == 0 and _RUNTIME.is_dir()
+
+
 def require_control(container_page: str) -> None:
     """Raise Refused unless this process can install services."""
     if os.geteuid() != 0:
         raise Refused("only root can install a host: use sudo")
-    if not Path("/run/systemd/system").is_dir():
+    if not _RUNTIME.is_dir():
         raise Refused(f"systemd is not running on this host; for containers, see {container_page}")
 
 

@@ -2,6 +2,7 @@
 
 import json
 import shlex
+from collections.abc import Iterable
 
 from pgregent.config.downtime import hold_seconds
 from pgregent.config.dynamic import DYNAMIC_HBA
@@ -37,6 +38,7 @@ from pgregent.postgres.conf import wal_sizes
 _SOCKETS = "/var/run/postgresql"
 _CA = ETC / CA
 _PEM = ETC / HOST_PEM
+_USERLIST = "; The agent adds the line of {}, and keeps it up to date.\n"
 
 
 def host_files(cluster: Cluster, name: str, ca: str, pem: str) -> dict[str, str]:
@@ -69,8 +71,8 @@ def host_files(cluster: Cluster, name: str, ca: str, pem: str) -> dict[str, str]
         "zoo.cfg": _zookeeper(cluster, name),
         "haproxy.cfg": _haproxy(cluster, hold),
         KEEPALIVED: keepalived.render(cluster, name),
-        "pgbouncer.ini": _pgbouncer(hold),
-        "userlist.txt": "; The agent adds the line of postgres, and keeps it up to date.\n",
+        "pgbouncer.ini": _pgbouncer(hold, cluster.superuser),
+        "userlist.txt": _USERLIST.format(cluster.superuser),
         **{f"{MEMBERS}/{member}.yml": _member(cluster, member) for member in members},
     }
     if name in cluster.dcs_hosts:
@@ -108,23 +110,34 @@ def _site_line(cluster: Cluster, name: str) -> str:
 
 
 def _hba(cluster: Cluster) -> str:
-    def from_members(*logins: str) -> str:
+    def lines(addresses: Iterable[str], *logins: str) -> str:
         return "".join(
             f"    - hostssl {who} {one}/{128 if ':' in one else 32} scram-sha-256\n"
-            for one in cluster.members.values()
+            for one in addresses
             for who in logins
         )
 
+    members = cluster.members.values()
+    replication = f"replication {cluster.replicator}"
+    tools = (
+        "    # For backup tools, which run as postgres and connect through the Unix socket.\n"
+        "    - local all postgres peer\n"
+    )
     clients = "    # The members. Clients of HAProxy arrive from these addresses, too.\n"
     if not cluster.dynamic_pg_hba:
-        return clients + from_members("all all", "replication replicator")
-    return (
-        "    # The agents' roles come first, so that no other line can lock them out.\n"
-        + from_members("all postgres,replicator", "replication replicator")
-        + "    # The lines of `pgregent edit-config --add-hba` go here.\n"
-        + f"    - {_quoted(DYNAMIC_HBA)}\n{clients}"
-        + from_members("all all")
+        return tools + clients + lines(members, "all all", replication)
+    clients += lines(members, "all all")
+    first = "    # The agents' roles come first, so that no other line can lock them out.\n"
+    first += lines(members, f"all {cluster.superuser},{cluster.replicator}", replication)
+    dynamic = (
+        "    # The lines of `pgregent edit-config --add-hba` go here.\n"
+        f"    - {_quoted(DYNAMIC_HBA)}\n"
     )
+    if not cluster.own_roles:
+        return tools + first + dynamic + clients
+    # An existing server may listen on all addresses. Its own rules decide about all other roles.
+    first += lines(("127.0.0.1", "::1"), f"all {cluster.superuser}", replication)
+    return first + dynamic + tools + (clients if cluster.pgbouncer else "")
 
 
 def _agent(cluster: Cluster, name: str) -> str:
@@ -173,12 +186,12 @@ postgresql:
   data_dir: {LAYOUTS[cluster.layout].data_dir}
   authentication:
     superuser:
-      username: postgres
+      username: {cluster.superuser}
       password: {_quoted(passwords.superuser)}
       sslmode: verify-full
       sslrootcert: {_CA}
     replication:
-      username: replicator
+      username: {cluster.replicator}
       password: {_quoted(passwords.replication)}
       sslmode: verify-full
       sslrootcert: {_CA}
@@ -188,8 +201,6 @@ postgresql:
     ssl_key_file: {_PEM}
     unix_socket_directories: {_SOCKETS}
   pg_hba:
-    # For backup tools, which run as postgres and connect through the Unix socket.
-    - local all postgres peer
 {_hba(cluster)}
 pgregent:
   key: {_quoted(passwords.key)}
@@ -210,6 +221,10 @@ def _with_shared_keys(agent: str, cluster: Cluster) -> str:
         agent = overlay(agent, {"bootstrap": {"dcs": {"postgresql": {"parameters": parameters}}}})
     if (timeout := cluster.failover_timeout) is not None:
         agent = overlay(agent, {"bootstrap": {"dcs": {"failover_timeout": timeout}}})
+    if cluster.existing_server is not None:
+        agent = overlay(
+            agent, {"bootstrap": {"existing_server": {"host": cluster.existing_server}}}
+        )
     if cluster.pgbackrest:
         schedule = cluster.backup_schedule.model_dump(exclude_none=True)
         agent = overlay(agent, pgbackrest.agent_keys(cluster.scope, schedule, cluster.agent))
@@ -241,8 +256,8 @@ postgresql:
   listen: {_quoted(HostPort(cluster.hosts[name], POSTGRESQL_PORT))}
   data_dir: {LAYOUTS[cluster.layout].data_dir}
   authentication:
-    superuser: {{username: postgres}}
-    replication: {{username: replicator}}
+    superuser: {{username: {cluster.superuser}}}
+    replication: {{username: {cluster.replicator}}}
 pgregent:
   key: {_quoted(cluster.passwords.key)}
 """
@@ -317,7 +332,7 @@ def _haproxy(cluster: Cluster, hold: float) -> str:
     return haproxy.render(nodes, entry, haproxy.Tls(ca_file=str(_CA)))
 
 
-def _pgbouncer(hold: float) -> str:
+def _pgbouncer(hold: float, superuser: str) -> str:
     pooler = pgbouncer.Pooler(
         listen="*",
         port=POOLER_PORT,
@@ -326,7 +341,7 @@ def _pgbouncer(hold: float) -> str:
         entry_port=READ_WRITE_PORT,
         hold_timeout=hold,
         auth_file=f"{ETC}/userlist.txt",
-        auth_user="postgres",
+        auth_user=superuser,
     )
     return f"""\
 {pgbouncer.render(pooler)}
@@ -342,7 +357,9 @@ def _shell(cluster: Cluster, name: str) -> str:
     variables: dict[str, str] = {}
     if name in cluster.members:
         variables |= {"PGHOST": "127.0.0.1", "PGPORT": str(READ_WRITE_PORT)}
-        variables |= {"PGUSER": "postgres", "PGPASSWORD": cluster.passwords.superuser}
+        variables |= {"PGUSER": cluster.superuser, "PGPASSWORD": cluster.passwords.superuser}
+        if cluster.own_roles:
+            variables["PGDATABASE"] = "postgres"
         variables |= {"PGSSLMODE": "verify-full", "PGSSLROOTCERT": str(_CA)}
     if cluster.dcs == "etcd":
         endpoints = ",".join(f"https://{at}" for at in _dcs_servers(cluster, 2379).values())

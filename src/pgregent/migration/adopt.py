@@ -36,7 +36,7 @@ async def adopt_host(file: str, failover_timeout: float | None) -> None:
         if isinstance(plan, NothingToDo):
             say(f"nothing to be done: {plan.why}")
             return
-        back_up_files(scope, found.server)
+        _back_up_files(scope, found.server)
         scope.store.save(plan.durable)
         if isinstance(plan, TakeOver):
             if not plan.register.is_standby_cluster:
@@ -57,14 +57,9 @@ async def adopt_host(file: str, failover_timeout: float | None) -> None:
             say(line)
 
 
-def back_up_files(scope: Scope, server: ServerConfig) -> None:
+def _back_up_files(scope: Scope, server: ServerConfig) -> None:
     """Lock the state directory, and back up the files that the agent overwrites. Raises Refused."""
-    if not scope.locked:
-        scope.lock()
-        if scope.store.exists():
-            raise Refused("another `adopt` or an agent ran concurrently; run this command again")
-    if found := tablespaces.mount_point_problem(server.data_dir):
-        say(f"warning: {found}")
+    lock_state_dir(scope, server)
     kept = patroni_files.back_up(server)
     say(f"PostgreSQL's configuration files are backed up in {kept}")
     for name, value in read_owned_settings(server.data_dir, CLUSTER_WIDE):
@@ -72,6 +67,16 @@ def back_up_files(scope: Scope, server: ServerConfig) -> None:
             f"ALTER SYSTEM has set {name} = {value}, which has no effect: the dynamic "
             f"configuration sets {name} for all members"
         )
+
+
+def lock_state_dir(scope: Scope, server: ServerConfig) -> None:
+    """Raises Refused."""
+    if not scope.locked:
+        scope.lock()
+        if scope.store.exists():
+            raise Refused("another `adopt` or an agent ran concurrently; run this command again")
+    if found := tablespaces.mount_point_problem(server.data_dir):
+        say(f"warning: {found}")
 
 
 async def remove_stale_keys(scope: Scope, stopped: frozenset[str]) -> None:

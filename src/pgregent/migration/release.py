@@ -1,4 +1,4 @@
-"""`pgregent release`: returns a host to Patroni, with its data."""
+"""`pgregent release`: returns a host to Patroni or makes it a plain server, with its data."""
 
 import json
 import time
@@ -10,6 +10,7 @@ from pgregent.config.schema import AgentConfig
 from pgregent.core.errors import Refused
 from pgregent.core.types.durable import Stage
 from pgregent.migration import patroni_files
+from pgregent.migration.conversion import way_back
 from pgregent.migration.decisions.release import Release, Stopped, release
 from pgregent.migration.patroni_state import read_patroni_state
 from pgregent.migration.scope import Scope, open_scope
@@ -20,12 +21,12 @@ from pgregent.postgres.wal.control_file import ControlData, controldata
 from pgregent.utilities.atomic_files import exists, fsync_dir
 
 
-async def release_host(config: AgentConfig) -> None:
-    """Return this host to Patroni. Raises Refused, Unavailable."""
+async def release_host(config: AgentConfig, *, as_plain: bool = False) -> None:
+    """Return this host to Patroni, or make it a plain server. Raises Refused, Unavailable."""
 
     async with open_scope(config) as scope:
         if scope.register and scope.register.is_released_to_patroni and not scope.locked:
-            say("nothing to be done: this host was already released to Patroni")
+            say("nothing to be done: this host was already released")
             return
         if is_guard_running(scope.state_dir):
             raise Refused(
@@ -47,13 +48,14 @@ async def release_host(config: AgentConfig) -> None:
             scope.register,
             live=running_agents(scope.entries, scope.base),
             patroni=read_patroni_state(scope.entries, scope.base),
+            as_plain=as_plain,
         )
         dynamic = await scope.dynamic.load(say)
         server = scope.server(dynamic)
         if plan is not None:
             await _release_register(scope, plan, control)
-        _restore_files(scope, server)
-        if dynamic.pause:
+        _restore_files(scope, server, as_plain)
+        if dynamic.pause and not as_plain:
             say("the cluster is paused: Patroni starts nothing until `patronictl resume`")
 
 
@@ -85,25 +87,36 @@ async def _release_register(scope: Scope, plan: Release, control: ControlData | 
     await scope.replace_register(plan.expected, plan.register)
 
 
-def _restore_files(scope: Scope, server: ServerConfig) -> None:
-    """Restore Patroni's files. Rename the state directory last, so that an interrupted command can
-    be run again."""
+def _restore_files(scope: Scope, server: ServerConfig, as_plain: bool) -> None:
+    """Replace the agent's files. Rename the state directory last, so that an interrupted command
+    can be run again."""
 
     name = scope.config.name
     stage = scope.store.load(scope.config.name).stage
     has_data = exists(scope.data_dir / "PG_VERSION")
+    outcome = (
+        f"{name} is released, and has no server to start"
+        if as_plain
+        else f"{name} is released to Patroni; release the other hosts, then start Patroni, on the "
+        "last primary's host first"
+    )
     if has_data and stage is not Stage.NONE:
         aside = _set_aside(scope.data_dir, "aside")
         say(f"{name} was being rebuilt ({stage.value}): its incomplete data is in {aside}")
+    elif has_data and way_back.undo_conversion(server):
+        outcome = f"{name} is released, and its server has its own files again; start it if stopped"
+    elif has_data and as_plain:
+        if command := way_back.write_plain_files(server):
+            outcome = (
+                f"{name} is a plain server with the cluster's settings and access rules, which "
+                f"are in {server.conf_dir.resolve()}. Start it with:\n  {command}"
+            )
     elif has_data:
         patroni_files.restore(server, scope.config.postgresql.custom_conf)
     if scope.locked:
         aside = _set_aside(scope.state_dir, "released")
         say(f"pgregent's state directory was renamed to {aside}")
-    say(
-        f"{name} is released to Patroni; release the other hosts, then start Patroni, on the last "
-        "primary's host first"
-    )
+    say(outcome)
 
 
 def _set_aside(path: Path, suffix: str) -> Path:

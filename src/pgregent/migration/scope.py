@@ -132,6 +132,12 @@ async def open_scope(config: AgentConfig) -> AsyncGenerator[Scope]:
 def load_patroni_config(file: str) -> AgentConfig:
     """Load a member's configuration, whose DCS Patroni must support. Raises Refused."""
     config = load_member_config(file)
+    check_patroni_dcs(config)
+    return config
+
+
+def check_patroni_dcs(config: AgentConfig) -> None:
+    """Raise Refused unless Patroni supports the member's DCS."""
     if config.local is not None:
         raise Refused(
             "local: Patroni does not support this DCS; expected `zookeeper`, `etcd3` or `consul`"
@@ -141,7 +147,6 @@ def load_patroni_config(file: str) -> AgentConfig:
             "kubernetes: a cluster cannot be adopted from or released to Patroni on this DCS; "
             "create a standby cluster in another scope, and promote it"
         )
-    return config
 
 
 def load_member_config(file: str) -> AgentConfig:

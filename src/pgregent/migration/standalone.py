@@ -1,86 +1,193 @@
-"""`pgregent adopt --standalone`: makes a standalone server the first member of a cluster."""
+"""Makes a plain server the first member of a cluster, for `pgregent adopt --standalone` and for
+`pgregent install`.
+
+Until the register is written, only new files appear, and the server runs as before. The steps after
+it can be repeated.
+"""
 
 import time
-from dataclasses import replace
+from collections.abc import Awaitable, Callable, Collection, Sequence
+from dataclasses import dataclass, replace
+from pathlib import Path
 
-from pgregent.agent.dynamic_config import merge_patch
-from pgregent.client.output import say
+from pgregent.client.output import listed, say
 from pgregent.config.role_keys import refuse_role_keys
+from pgregent.config.schema import AgentConfig
 from pgregent.core.errors import Refused, Unavailable
-from pgregent.migration import inspection, subscriptions, timeout
-from pgregent.migration.adopt import back_up_files, create_member_keys
-from pgregent.migration.decisions.adoption import DataDir, NothingToDo, first_member
+from pgregent.hosts import systemd
+from pgregent.hosts.services import ETC
+from pgregent.migration import patroni_files, timeout
+from pgregent.migration.adopt import create_member_keys, lock_state_dir
+from pgregent.migration.conversion import own_files
+from pgregent.migration.conversion.catalog import find_login
+from pgregent.migration.conversion.needs import Needs
+from pgregent.migration.conversion.plan import (
+    Plan,
+    plan_conversion,
+    with_base,
+    with_separate_secrets,
+)
+from pgregent.migration.decisions.adoption import NothingToDo, TakeOver, first_member, resumed
 from pgregent.migration.patroni_state import read_patroni_state
-from pgregent.migration.plan import check_server, dynamic_config_changes
-from pgregent.migration.scope import load_member_config, open_scope
+from pgregent.migration.plan import check_server
+from pgregent.migration.scope import Scope, load_member_config, open_scope
+from pgregent.postgres.control import unmanaged
 from pgregent.postgres.datadir import roles
-from pgregent.postgres.formats.conf_format import POSTGRESQL_CONF
-from pgregent.postgres.server_config import ServerConfig, cluster_wide_parameters
-from pgregent.postgres.wal.control_file import controldata
+from pgregent.postgres.datadir.preflight import check_start
+from pgregent.postgres.queries import roles as role_queries
+from pgregent.postgres.server_config import ServerConfig
+from pgregent.postgres.system.plain_server import running_server
+from pgregent.utilities.atomic_files import file_mode, write_file
+from pgregent.utilities.root_safety import acting_as
 
 
-async def adopt_standalone(file: str, failover_timeout: float | None) -> None:
+@dataclass(frozen=True, slots=True, kw_only=True)
+class _Checked:
+    """A conversion with which the member's agent and its server would start."""
+
+    plan: Plan
+    take_over: TakeOver
+    server: ServerConfig
+    timeout: timeout.TimeoutChoice
+
+
+async def adopt_standalone(
+    file: str, failover_timeout: float | None, accepted: Collection[str], *, only_check: bool
+) -> None:
     """Make this host's server the first member. Raises Refused, Unavailable."""
     config = load_member_config(file)
     async with open_scope(config) as scope:
-        stored = scope.dynamic.document
-        document = merge_patch(stored, dynamic_config_changes(stored))
-        dynamic = await scope.dynamic.validate(document)
-        server = check_server(scope, dynamic)
-        _check_conf_file(server)
-        document = merge_patch(_current_cluster_wide_config(server), document)
-        data = await _inspect_data_dir(server)
-        own = scope.store.load(config.name)
-        patroni = read_patroni_state(scope.entries, scope.base)
-        strict = dynamic.synchronous_mode_strict
-        plan = first_member(own, data, patroni, scope.register, now=time.time(), strict=strict)
-        if isinstance(plan, NothingToDo):
+        if (begun := _begun(scope)) is not None:
             if failover_timeout is not None:
                 in_force = await scope.dynamic.preview({})
                 timeout.for_managed_cluster(in_force.dcs, failover_timeout, file)
-            say(f"nothing to be done: {plan.why}")
+            if isinstance(begun, NothingToDo):
+                say(f"nothing to be done: {begun.why}")
+            elif only_check:
+                say("the adoption was interrupted: run it again without --check")
+            else:
+                await _complete(scope, begun, Path(file))
+                _say_next_steps(config)
             return
-        chosen = timeout.for_standalone_server(dynamic, failover_timeout)
-        refuse_role_keys(config, dynamic)
-        raised = await subscriptions.describe_changes(server)
-        back_up_files(scope, server)
-        roles.request_creation(server.data_dir, server.owner)
-        scope.store.save(plan.durable)
-        await scope.dynamic.replace({**document, **chosen.changes})
-        if scope.register != plan.register:
-            await scope.replace_register(plan.expected, plan.register)
-        await create_member_keys(scope, own.incarnation, ())
-        # Saved last: once the register is on disk, a repeated command has nothing to do.
-        scope.store.save(replace(plan.durable, register=plan.register))
+        checked = await _check(scope, failover_timeout, (*accepted, *accepted_in(config)))
+        say(checked.plan.describe())
+        refuse_obstacles(checked.plan.obstacles)
+        if only_check:
+            say(f"{config.name} can become the first member; nothing was changed")
+        else:
+            await _convert(scope, checked, Path(file))
+            _say_next_steps(config)
+    for line in timeout.describe(checked.timeout, config, file, written=not only_check):
+        say(line)
+
+
+def _say_next_steps(config: AgentConfig) -> None:
     say(f"{config.name} is the first member of the cluster {config.scope}")
     say("now start this host's agent, which restarts PostgreSQL, and then the others")
-    for line in raised:
-        say(line)
-    for line in timeout.describe(chosen, config, file):
-        say(line)
+    say(
+        "then give each application's host a gate, which follows a failover: `pgregent gate --help`"
+    )
 
 
-async def _inspect_data_dir(server: ServerConfig) -> DataDir:
+async def convert_for_install(
+    config: AgentConfig, ask_hosts: Callable[[Needs], Awaitable[list[str]]]
+) -> None:
+    """Convert the server, unless `ask_hosts` finds that another host lacks something. Raises
+    Refused, Unavailable."""
+    file = ETC / "agent.yml"
+    async with open_scope(config) as scope:
+        begun = _begun(scope)
+        if isinstance(begun, TakeOver):
+            await _complete(scope, begun, file)
+        elif begun is None:
+            checked = await _check(scope, None, accepted_in(config))
+            refuse_obstacles((*checked.plan.obstacles, *await ask_hosts(checked.plan.needs)))
+            await _convert(scope, checked, file)
+
+
+def accepted_in(config: AgentConfig) -> tuple[str, ...]:
+    """Return the changes that the member's file accepts."""
+    existing = config.bootstrap.existing_server
+    return existing.accept_changes if existing else ()
+
+
+def refuse_obstacles(obstacles: Sequence[str]) -> None:
+    if obstacles:
+        raise Refused(listed("the server runs as before, because:", obstacles), "would_change")
+
+
+def way_back(file: Path) -> str:
+    command = f"pgregent release --standalone {file}"
+    return f"To return to the plain server, stop all agents, and run `{command}` on its host"
+
+
+def _begun(scope: Scope) -> TakeOver | NothingToDo | None:
+    """Return what is left to do, if the register names this server already."""
+    server = check_server(scope, scope.config.bootstrap.dcs)
+    system_id = str(server.control_data().system_identifier)
+    return resumed(scope.store.load(scope.config.name), system_id, scope.register)
+
+
+async def _check(
+    scope: Scope, failover_timeout: float | None, accepted: Collection[str]
+) -> _Checked:
+    config = scope.config
+    refuse_role_keys(config, config.bootstrap.dcs)
+    plan = await plan_conversion(config, scope.bin_dir, accepted)
+    dynamic = await scope.dynamic.validate(plan.document)
+    take_over = first_member(
+        scope.store.load(config.name),
+        plan.data,
+        read_patroni_state(scope.entries, scope.base),
+        scope.register,
+        now=time.time(),
+        strict=dynamic.synchronous_mode_strict,
+    )
+    server = scope.server(dynamic)
+    await check_start(with_base(server, plan))
+    chosen = timeout.for_standalone_server(dynamic, failover_timeout)
+    return _Checked(plan=plan, take_over=take_over, server=server, timeout=chosen)
+
+
+async def _convert(scope: Scope, checked: _Checked, file: Path) -> None:
+    server = checked.server
+    take_over = checked.take_over
+    lock_state_dir(scope, server)
+    patroni_files.back_up(server)
+    if checked.plan.handover is not None:
+        own_files.save(checked.plan.handover, server)
+    document, secrets = with_separate_secrets(checked.plan)
+    for name, text in secrets.items():
+        write_file(server.data_dir / name, text, server.owner, mode=file_mode(server.data_dir))
+    scope.store.save(take_over.durable)
+    await scope.dynamic.replace({**document, **checked.timeout.changes})
+    await scope.replace_register(take_over.expected, take_over.register)
+    await _complete(scope, take_over, file)
+
+
+async def _complete(scope: Scope, take_over: TakeOver, file: Path) -> None:
+    """Do what follows the register."""
+    server = scope.server(scope.config.bootstrap.dcs)
     try:
-        return (await inspection.inspect(server)).data
-    except Unavailable as error:
-        raise Refused(
-            f"{error}; the agent must log in as postgresql.authentication.superuser: correct that "
-            "setting, or create the role with that password on the server"
-        ) from error
+        await _create_superuser(server)
+        roles.request_creation(server.data_dir, server.owner)
+        if (handover := own_files.load(scope.state_dir)) is not None:
+            own_files.set_aside(handover, server)
+            if handover.debian_unit and systemd.has_control():
+                # When its server ends, the unit would also stop the one that the agent starts.
+                systemd.change(handover.debian_unit, "mask")
+        await create_member_keys(scope, take_over.durable.incarnation, ())
+        # Saved last: once the register is on disk, a repeated command has nothing to do.
+        scope.store.save(replace(take_over.durable, register=take_over.register))
+    except (Refused, Unavailable) as error:
+        advice = f"The cluster exists, so repeat the command to finish. {way_back(file)}"
+        raise Unavailable("conversion", f"{error}. {advice}", "unfinished") from error
 
 
-def _check_conf_file(server: ServerConfig) -> None:
-    """Raise Refused if the server's postgresql.conf is elsewhere, and would be ignored."""
-    if server.custom_conf is None and not server.conf_file.exists():
-        raise Refused(
-            f"found no {POSTGRESQL_CONF} in {server.conf_dir}; set postgresql.config_dir to the "
-            "directory that has it, for example /etc/postgresql/15/main"
-        )
-
-
-def _current_cluster_wide_config(server: ServerConfig) -> dict[str, object]:
-    """Return a dynamic configuration with the server's current values of the cluster-wide
-    parameters, for which its own files will have no effect."""
-    control = controldata(server.bin_dir, server.data_dir)
-    return {"postgresql": {"parameters": cluster_wide_parameters(control)}}
+async def _create_superuser(server: ServerConfig) -> None:
+    """Let the agent log in. It creates its other roles itself."""
+    if (running := running_server(server.data_dir)) is None:
+        return
+    with acting_as(server.owner):
+        async with unmanaged.session(await find_login(server, running)) as conn:
+            await role_queries.ensure_superuser(conn, server.superuser)

@@ -3,6 +3,8 @@
 import os
 import pwd
 import stat
+from collections.abc import Generator
+from contextlib import contextmanager
 from pathlib import Path
 from typing import TypedDict
 
@@ -26,6 +28,26 @@ def run_as(program: Path, owner: Owner | None = None) -> RunAs:
         postgres = pwd.getpwnam("postgres")
         owner = Owner(uid=postgres.pw_uid, gid=postgres.pw_gid)
     return {} if owner is None else {"user": owner.uid, "group": owner.gid, "extra_groups": []}
+
+
+@contextmanager
+def acting_as(owner: Owner | None) -> Generator[None]:
+    """Let root open files and sockets as `owner` within the block, which must start no program.
+    This applies to all threads."""
+    if owner is None or os.geteuid() != 0:
+        yield
+        return
+    groups = os.getgroups()
+    group = os.getegid()
+    os.setgroups(os.getgrouplist(pwd.getpwuid(owner.uid).pw_name, owner.gid))
+    os.setegid(owner.gid)
+    os.seteuid(owner.uid)
+    try:
+        yield
+    finally:
+        os.seteuid(0)
+        os.setegid(group)
+        os.setgroups(groups)
 
 
 def changeable_part(path: Path) -> Path | None:

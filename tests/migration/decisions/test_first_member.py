@@ -8,11 +8,13 @@ from pgregent.core.errors import Refused
 from pgregent.core.types.durable import Durable
 from pgregent.core.types.register import Register, SyncSet
 from pgregent.migration.decisions.adoption import (
+    RELEASED_AS_PLAIN,
     DataDir,
     NothingToDo,
     PatroniState,
     TakeOver,
     first_member,
+    resumed,
 )
 from tests.migration.decisions.facts import (
     ADOPTED,
@@ -37,9 +39,27 @@ def test_the_server_becomes_the_primary_on_its_own_timeline() -> None:
 
 
 def test_a_second_run_completes_the_first_or_does_nothing() -> None:
-    resumed = first_member(NEW_A, PRIMARY, NO_KEYS, ADOPTED, now=NOW + 1)
-    assert resumed == TakeOver(NEW_A, ADOPTED.seq, ADOPTED)
-    assert isinstance(first_member(MEMBER_A, PRIMARY, NO_KEYS, ADOPTED, now=NOW), NothingToDo)
+    assert resumed(NEW_A, PRIMARY.system_id, ADOPTED) == TakeOver(NEW_A, ADOPTED.seq, ADOPTED)
+    assert isinstance(resumed(MEMBER_A, PRIMARY.system_id, ADOPTED), NothingToDo)
+
+
+def test_no_other_register_is_resumed() -> None:
+    assert resumed(NEW_A, PRIMARY.system_id, None) is None
+    assert resumed(NEW_A, PRIMARY.system_id, replace(ADOPTED, released=True)) is None
+    assert resumed(NEW_B, PRIMARY.system_id, ADOPTED) is None
+    assert resumed(NEW_A, "8", ADOPTED) is None
+
+
+def test_a_server_that_was_released_as_a_plain_one_can_be_adopted_again() -> None:
+    released = replace(RELEASED, why=f"{RELEASED_AS_PLAIN} on a")
+    plan = first_member(NEW_A, PRIMARY, KEYS, released, now=NOW)
+    assert plan.expected == released.seq < plan.register.seq
+    for data, keys in (
+        (replace(PRIMARY, system_id="8"), KEYS),
+        (PRIMARY, PatroniState(running=("b",))),
+    ):
+        with pytest.raises(Refused, match="Patroni"):
+            first_member(NEW_A, data, keys, released, now=NOW)
 
 
 @pytest.mark.parametrize(

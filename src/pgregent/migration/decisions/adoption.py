@@ -15,6 +15,8 @@ from pgregent.core.types.durable import Durable, Stage
 from pgregent.core.types.register import Incarnation, Register, SyncSet, Term
 from pgregent.core.wal.timelines import MAX_TERMS, is_takeover_complete
 
+RELEASED_AS_PLAIN = "the cluster was released as a plain server"
+"""Begins the `why` of such a register."""
 _SHOW_PRIMARY = (
     "start Patroni on all hosts, resume it, and turn on synchronous_mode (`patronictl "
     "edit-config`); when `patronictl list` shows the Leader and its Sync Standby, if it has a "
@@ -216,6 +218,17 @@ def _resume_adoption(own: Durable, register: Register) -> TakeOver | NothingToDo
     return NothingToDo(f"{me.name} is already the primary of this pgregent cluster")
 
 
+def resumed(
+    own: Durable, system_id: str, register: Register | None
+) -> TakeOver | NothingToDo | None:
+    """Decide what is left of a standalone server's adoption; None if that has written no register.
+    Raises Refused if the member's state is lost."""
+    if register is None or register.released:
+        return None
+    is_own = (register.primary.name, register.system_id) == (own.incarnation.name, system_id)
+    return _resume_adoption(own, register) if is_own else None
+
+
 def first_member(
     own: Durable,
     data: DataDir,
@@ -224,18 +237,17 @@ def first_member(
     *,
     now: float,
     strict: bool = False,
-) -> TakeOver | NothingToDo:
+) -> TakeOver:
     """Decide how a standalone PostgreSQL server becomes the primary of a new cluster. Raises
     Refused if it cannot. The arguments are those of `adopt`."""
     name = own.incarnation.name
     if register is not None and not register.released:
-        if (register.primary.name, register.system_id) == (name, data.system_id):
-            return _resume_adoption(own, register)
         raise Refused(
             "this scope already has a pgregent cluster, with the primary "
             f"{register.primary.name}: choose another scope"
         )
-    if register is not None or patroni != PatroniState():
+    is_used = register is not None or patroni != PatroniState()
+    if patroni.running or (is_used and not _was_released_as_plain(register, data)):
         raise Refused(
             "this scope has the keys of a Patroni cluster: to adopt that cluster, run `pgregent "
             "adopt` without --standalone; for a new cluster choose another scope"
@@ -253,7 +265,13 @@ def first_member(
         )
     _check_end(data)
     why = f"{name} was adopted as a standalone server"
-    return _take_over(own, data, patroni, None, now=now, strict=strict, why=why)
+    return _take_over(own, data, patroni, register, now=now, strict=strict, why=why)
+
+
+def _was_released_as_plain(register: Register | None, data: DataDir) -> bool:
+    if register is None or register.system_id != data.system_id:
+        return False
+    return register.why.startswith(RELEASED_AS_PLAIN)
 
 
 def _has_foreign_timeline(data: DataDir, register: Register) -> bool:

@@ -13,7 +13,7 @@ from pgregent.core.cluster.adopted import is_untouched
 from pgregent.core.errors import Refused
 from pgregent.core.types.durable import Durable
 from pgregent.core.types.register import NOBODY, Register
-from pgregent.migration.decisions.adoption import PatroniState, why_superseded
+from pgregent.migration.decisions.adoption import RELEASED_AS_PLAIN, PatroniState, why_superseded
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -43,10 +43,11 @@ def release(
     *,
     live: tuple[str, ...],
     patroni: PatroniState,
+    as_plain: bool = False,
 ) -> Release | None:
     """Decide what to write to the DCS before this member is given back to Patroni; None if the
-    cluster is already released. `live` lists the members whose agents run. Raises Refused if the
-    release is unsafe."""
+    cluster is already released. `live` lists the members whose agents run. `as_plain`: the server
+    goes on without any manager. Raises Refused if the release is unsafe."""
     if live:
         raise Refused(
             f"agents of this cluster still run: {', '.join(live)}; stop all of them first, and if "
@@ -72,7 +73,7 @@ def release(
     elif not late and not known.is_standby_cluster and own.incarnation != known.primary:
         raise Refused(f"release the primary, {known.primary.name}, first", "primary_first")
     expected = register.seq if register is not None else 0
-    return Release(expected, _released(own.incarnation.name, known), is_last_primary)
+    return Release(expected, _released(own.incarnation.name, known, as_plain), is_last_primary)
 
 
 def _check_last_primary(
@@ -102,7 +103,8 @@ def _check_last_primary(
         )
 
 
-def _released(name: str, register: Register) -> Register:
+def _released(name: str, register: Register, as_plain: bool) -> Register:
+    what = RELEASED_AS_PLAIN if as_plain else "the cluster was released to Patroni"
     return Register(
         seq=register.seq + 1,
         round=register.round,
@@ -112,6 +114,6 @@ def _released(name: str, register: Register) -> Register:
         electing=False,
         system_id=register.system_id,
         terms=(),
-        why=f"the cluster was released to Patroni on {name}",
+        why=f"{what} on {name}",
         released=True,
     )

@@ -146,7 +146,7 @@ def write_ident(config: ServerConfig) -> None:
         if not file.exists():
             _write(config, file, _read_copy(config, IDENT_CONF) or "")
         current = _read(file)
-        _leave_to_operator(file)
+        leave_to_operator(file)
         _copy_for_clones(config, file, current, linked=file.is_symlink())
 
 
@@ -157,7 +157,7 @@ def write_hosts(config: ServerConfig) -> None:
         _write_records(config, file, lines)
     elif os.access(file, os.R_OK):
         with file_errors(f"could not read or write {file}"):
-            _leave_to_operator(file)
+            leave_to_operator(file)
 
 
 def _write_records(config: ServerConfig, file: Path, lines: Sequence[str]) -> None:
@@ -165,7 +165,7 @@ def _write_records(config: ServerConfig, file: Path, lines: Sequence[str]) -> No
     _write(config, file, manual_edits.with_checksum(conf_format.records_conf(lines)))
 
 
-def _leave_to_operator(file: Path) -> None:
+def leave_to_operator(file: Path) -> None:
     """Keep the records of a file that an agent wrote, without the marks of that."""
     if (current := _read(file)).startswith(HEADER):
         _replace(file, manual_edits.CHECKSUM.sub("", current.removeprefix(HEADER)))

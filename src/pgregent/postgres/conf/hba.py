@@ -17,6 +17,7 @@ _ALL_BUT = "/^(?!("
 """The beginning of a pattern that matches all names except those that follow."""
 _TOKEN = re.compile(r'(?:"(?:[^"]|"")*(?:"|$)|[^\s,"#])+,?')
 _PLAIN = re.compile(r"[^\s,\"#]+")
+_PLAIN_START = re.compile(r"\w+=|[+@]")
 
 
 @dataclass(frozen=True, slots=True)
@@ -34,9 +35,13 @@ class Token:
         return self.text[1:] if self.text.startswith(sign) and not self.quoted else ""
 
     def __str__(self) -> str:
-        if self.quoted or not _PLAIN.fullmatch(self.text):
+        if self.quoted:
             return quote(self.text)
-        return self.text
+        if _PLAIN.fullmatch(self.text):
+            return self.text
+        # A quote at the beginning would turn a group into a name.
+        start = found[0] if (found := _PLAIN_START.match(self.text)) else ""
+        return start + quote(self.text.removeprefix(start))
 
 
 Field = tuple[Token, ...]
@@ -77,11 +82,11 @@ def _unquoted(text: str) -> str:
     return re.sub(r'"((?:[^"]|"")*)("|$)', lambda found: found[1].replace('""', '"'), text)
 
 
-def _format_record(fields: Record) -> str:
+def format_record(fields: Record) -> str:
     return " ".join(",".join(map(str, field)) for field in fields)
 
 
-def _join_continuations(lines: Iterable[str]) -> Iterator[str]:
+def join_continuations(lines: Iterable[str]) -> Iterator[str]:
     """Yield each record as one line: a trailing backslash continues it on the next line."""
     before = ""
     for line in lines:
@@ -119,7 +124,7 @@ class Login:
 def may_log_in(lines: Iterable[str], login: Login) -> bool:
     """False if PostgreSQL is certain to reject this login, even with the right password."""
     refusing = {"reject"} if login.has_password else {"reject", *PASSWORD_METHODS}
-    for line in _join_continuations(lines):
+    for line in join_continuations(lines):
         fields = parse_record(line)
         if fields and fields[0][0].text.startswith("include"):
             return True
@@ -135,11 +140,15 @@ def may_log_in(lines: Iterable[str], login: Login) -> bool:
 
 
 def _method(fields: Record) -> str:
-    """Return the authentication method: the word after the address and the optional mask."""
-    at = 3 if fields and fields[0][0].text == "local" else 4
-    if at == 4 and len(fields) > 5 and is_address(fields[4][0].text):
-        at = 5
+    at = method_index(fields)
     return fields[at][0].text if len(fields) > at else ""
+
+
+def method_index(fields: Record) -> int:
+    """Return the place of the authentication method: after the address and the optional mask."""
+    if fields and fields[0][0].text == "local":
+        return 3
+    return 5 if len(fields) > 5 and is_address(fields[4][0].text) else 4
 
 
 def _match(fields: Record, login: Login) -> Match:
@@ -212,9 +221,9 @@ def closing_records(
         ours = "|".join(re.sub(r"(\W)", r"\\\1", role, flags=re.ASCII) for role in roles)
         others = quote(f"{_ALL_BUT}{ours})$)")
         return [f"local all {others} reject", f"host all {others} all reject"]
-    records = [_expand_files(parse_record(line), folder) for line in _join_continuations(lines)]
+    records = [_expand_files(parse_record(line), folder) for line in join_continuations(lines)]
     narrowed = (_restrict_to_roles(given, roles, records) for given in records)
-    admitting = (_format_record(fields) for fields in narrowed if fields)
+    admitting = (format_record(fields) for fields in narrowed if fields)
     return [*admitting, "local all all reject", "host all all all reject"]
 
 

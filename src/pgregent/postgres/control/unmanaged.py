@@ -29,10 +29,10 @@ log = logging.getLogger("pgregent")
 
 
 def session(
-    config: ServerConfig, timeout: float = 5.0
+    config: ServerConfig, timeout: float = 5.0, database: str = ""
 ) -> contextlib.AbstractAsyncContextManager[sql.Connection]:
     """Connect the way the agent will. Raises Unavailable."""
-    return sql.session(_address(config), config.superuser, timeout=timeout)
+    return sql.session(_address(config), config.superuser, timeout=timeout, dbname=database)
 
 
 def _address(config: ServerConfig) -> sql.Server:

@@ -34,6 +34,24 @@ async def ensure_role(
     await _run_unlogged(conn, statement)
 
 
+async def ensure_superuser(conn: Connection, credentials: Credentials) -> None:
+    """Create the role as a superuser, or make it one with this password. Leave a role alone that
+    is right already. The commit waits for no standby. Raises Refused, Unavailable."""
+    user = credentials.user
+    query = "SELECT rolsuper AND rolcanlogin FROM pg_roles WHERE rolname = %s"
+    is_superuser = await value(conn, query, user, timeout=_TIMEOUT)
+    password = credentials.password
+    if is_superuser and (
+        not password or is_stored_as(await stored_password(conn, user), user, password)
+    ):
+        return
+    await fetch(conn, "SET synchronous_commit = local", timeout=_TIMEOUT)
+    await ensure_role(conn, credentials)
+    await fetch(
+        conn, sql.SQL("ALTER ROLE {} SUPERUSER").format(sql.Identifier(user)), timeout=_TIMEOUT
+    )
+
+
 async def set_password(conn: Connection, user: str, password: str) -> None:
     """Like `ensure_role`, but change nothing else."""
     statement = sql.SQL("ALTER ROLE {} PASSWORD {}")

@@ -68,9 +68,17 @@ def _of_debian_clusters(config: ServerConfig) -> Iterator[Remark]:
     names = {str(config.data_dir.absolute()), str(config.data_dir.resolve())}
     for file in sorted(DEBIAN_CLUSTERS.glob(f"{config.major}/*/postgresql.conf")):
         with contextlib.suppress(OSError):
-            is_ours = file.resolve() == config.conf_file.resolve()
-            if is_ours or any(name in file.read_text(errors="replace") for name in names):
-                yield Note(
-                    f"`apt purge postgresql-{config.major}` WOULD DELETE the upgraded data, "
-                    f"because {file} names it: move {file.parent} elsewhere before you do that"
+            if file.resolve() == config.conf_file.resolve():
+                remedy = (
+                    f"before you do that, copy {file.parent} to a place outside {DEBIAN_CLUSTERS}, "
+                    "set postgresql.config_dir to the copy, restart the service pgregent, and only "
+                    "then remove the original"
                 )
+            elif any(name in file.read_text(errors="replace") for name in names):
+                remedy = f"rename that file to {file.name}.unused before you do that"
+            else:
+                continue
+            yield Note(
+                f"`apt purge postgresql-{config.major}` WOULD DELETE the upgraded data, because "
+                f"{file} names it: {remedy}"
+            )

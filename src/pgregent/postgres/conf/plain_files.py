@@ -1,0 +1,213 @@
+"""Reads the settings and access rules of a server that pgregent does not manage, as PostgreSQL
+does. The result names no included file, so it means the same on another host.
+
+`read_setup` gets the files from its caller, and so also suits a server on another host.
+"""
+
+import os
+import posixpath
+import re
+from collections.abc import Iterator, Mapping, Sequence
+from dataclasses import dataclass, field
+from pathlib import Path
+from typing import Protocol
+
+from pgregent.core.errors import Refused
+from pgregent.postgres.conf import hba
+from pgregent.postgres.formats.conf_format import AUTO_CONF, HBA_CONF, IDENT_CONF, POSTGRESQL_CONF
+from pgregent.utilities.atomic_files import file_errors
+
+_INCLUDES = ("include", "include_if_exists", "include_dir")
+_SETTING = re.compile(
+    r"\s*(?P<name>[A-Za-z_][\w$.]*)\s*=?\s*"
+    r"(?:'(?P<quoted>(?:[^'\\]|\\.|'')*)'|(?P<plain>[^\s'#=]+))\s*(?:#.*)?"
+)
+_ESCAPE = re.compile(r"''|\\([0-7]{1,3}|.)")
+_CONTROL = {"b": "\b", "f": "\f", "n": "\n", "r": "\r", "t": "\t"}
+_SHORT_OPTIONS = {
+    "-B": "shared_buffers",
+    "-N": "max_connections",
+    "-S": "work_mem",
+    "-h": "listen_addresses",
+    "-k": "unix_socket_directories",
+    "-p": "port",
+}
+_SWITCHES = {
+    "-F": ("fsync", "off"),
+    "-e": ("datestyle", "euro"),
+    "-i": ("listen_addresses", "*"),
+    "-l": ("ssl", "on"),
+}
+
+
+class Files(Protocol):
+    """The files of a server's host. Both methods raise Refused, and Unavailable."""
+
+    async def read(self, path: str) -> str | None:
+        """Return the file's text; None if it does not exist."""
+        ...
+
+    async def names(self, directory: str) -> Sequence[str]:
+        """Return the names of the files in the directory."""
+        ...
+
+
+class LocalFiles:
+    """The files of this host."""
+
+    async def read(self, path: str) -> str | None:
+        return _read_file(Path(path))
+
+    async def names(self, directory: str) -> Sequence[str]:
+        with file_errors(f"could not list {directory}"), os.scandir(directory) as entries:
+            return [entry.name for entry in entries if not entry.is_dir()]
+
+
+def _read_file(path: Path) -> str | None:
+    with file_errors(f"could not read {path}"):
+        try:
+            return path.read_text("utf-8", "surrogateescape")
+        except FileNotFoundError:
+            return None
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Setup:
+    """What a server's files and its command line say."""
+
+    settings: Mapping[str, str] = field(default_factory=dict[str, str])
+    """The value that counts for each parameter that is set, by its name in lower case."""
+    hba: tuple[str, ...] = ()
+    ident: tuple[str, ...] = ()
+    """The records, one on each line and without comments."""
+    files: tuple[str, ...] = ()
+    """The paths of all files that were read."""
+
+
+async def read_setup(
+    files: Files, *, data_dir: str, config_file: str, options: Mapping[str, str]
+) -> Setup:
+    """Read a server's files. `options` are the settings on its command line. Raises Refused."""
+    reader = _Reader(files)
+    settings = await reader.settings(config_file)
+    settings |= await reader.settings(posixpath.join(data_dir, AUTO_CONF), is_optional=True)
+    settings |= options
+    folder = posixpath.dirname(config_file)
+    rules = await reader.records(settings.get("hba_file", posixpath.join(folder, HBA_CONF)))
+    ident_file = settings.get("ident_file", posixpath.join(folder, IDENT_CONF))
+    maps = await reader.records(ident_file, is_optional=True)
+    return Setup(settings=settings, hba=tuple(rules), ident=tuple(maps), files=tuple(reader.paths))
+
+
+def command_line_settings(opts: str) -> dict[str, str]:
+    """Return the settings in the text of postmaster.opts. Its `-D` gives `config_file`."""
+    words = iter(re.findall(r' "(.*?)"(?= "|$)', opts.strip()))
+    found: dict[str, str] = {}
+    for word in words:
+        option = word[:2]
+        if word in _SWITCHES:
+            found.update([_SWITCHES[word]])
+        elif option in ("-c", "--"):
+            name, _, value = (word[2:] or next(words, "")).partition("=")
+            found[name.replace("-", "_").lower()] = value
+        elif option in _SHORT_OPTIONS:
+            found[_SHORT_OPTIONS[option]] = word[2:] or next(words, "")
+        elif option == "-D" and (folder := word[2:] or next(words, "")).startswith("/"):
+            found.setdefault("config_file", posixpath.join(folder, POSTGRESQL_CONF))
+    return found
+
+
+class _Reader:
+    def __init__(self, files: Files) -> None:
+        self._files = files
+        self.paths: list[str] = []
+
+    async def settings(
+        self, path: str, depth: int = 0, *, is_optional: bool = False
+    ) -> dict[str, str]:
+        found: dict[str, str] = {}
+        for name, value in _parse_settings(await self._lines(path, depth, is_optional), path):
+            if name not in _INCLUDES:
+                found[name] = value
+                continue
+            for file in await self._included(name, value, path):
+                found |= await self.settings(file, depth + 1, is_optional=name != "include")
+        return found
+
+    async def records(self, path: str, depth: int = 0, *, is_optional: bool = False) -> list[str]:
+        found: list[str] = []
+        for fields in await self._fields(path, depth, is_optional):
+            word = fields[0][0].text
+            if len(fields) == 2 and word in _INCLUDES:
+                for file in await self._included(word, fields[1][0].text, path):
+                    found += await self.records(file, depth + 1, is_optional=word != "include")
+                continue
+            expanded = tuple([await self._expand(one, path, depth) for one in fields])
+            if all(expanded):  # A record with an empty list of names applies to nobody.
+                found.append(_checked_text(hba.format_record(expanded), path))
+        return found
+
+    async def _expand(self, tokens: hba.Field, path: str, depth: int) -> hba.Field:
+        """Replace each `@file` with the names in that file."""
+        found: list[hba.Token] = []
+        for token in tokens:
+            if not (name := token.name_after("@")):
+                found.append(token)
+                continue
+            file = _beside(path, name)
+            for fields in await self._fields(file, depth + 1, is_optional=False):
+                for one in fields:
+                    found += await self._expand(one, file, depth + 1)
+        return tuple(found)
+
+    async def _fields(self, path: str, depth: int, is_optional: bool) -> list[hba.Record]:
+        lines = hba.join_continuations(await self._lines(path, depth, is_optional))
+        return [fields for fields in map(hba.parse_record, lines) if fields]
+
+    async def _included(self, directive: str, name: str, path: str) -> list[str]:
+        place = _beside(path, name)
+        if directive != "include_dir":
+            return [place]
+        names = sorted(await self._files.names(place))
+        return [f"{place}/{one}" for one in names if one.endswith(".conf") and one[0] != "."]
+
+    async def _lines(self, path: str, depth: int, is_optional: bool) -> list[str]:
+        if depth > hba.INCLUDE_DEPTH_MAX:
+            raise Refused(f"{path} includes itself, or is nested too deeply: correct the file")
+        text = await self._files.read(path)
+        if text is None and not is_optional:
+            raise Refused(
+                f"{path} does not exist, but the server's configuration needs it: create the file, "
+                "or remove the line that names it",
+                "missing_file",
+            )
+        if text is not None:
+            self.paths.append(path)
+        return re.split(r"\r?\n", text or "")
+
+
+def _beside(path: str, name: str) -> str:
+    return posixpath.normpath(posixpath.join(posixpath.dirname(path), name))
+
+
+def _checked_text(record: str, path: str) -> str:
+    if re.search("[\udc80-\udcff]", record):
+        raise Refused(f"{path} has a record that is not UTF-8 text: save the file as UTF-8")
+    return record
+
+
+def _parse_settings(lines: Sequence[str], path: str) -> Iterator[tuple[str, str]]:
+    for number, line in enumerate(lines, 1):
+        if not line.partition("#")[0].strip():
+            continue
+        found = _SETTING.fullmatch(line)
+        if found is None:
+            raise Refused(f"{path}, line {number}: expected NAME = VALUE: correct the line")
+        value = found["plain"] or _ESCAPE.sub(_unescape, found["quoted"])
+        yield found["name"].lower(), value
+
+
+def _unescape(found: re.Match[str]) -> str:
+    if (text := found[1]) is None:
+        return "'"
+    return chr(int(text, 8)) if text[0] in "01234567" else _CONTROL.get(text, text)
