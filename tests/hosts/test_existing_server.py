@@ -1,6 +1,7 @@
 """Runs the commands of docs/existing-server.md as written, on hosts with systemd, while an
 application writes to a tuned Debian server."""
 
+import re
 from pathlib import Path
 
 import pytest
@@ -21,7 +22,7 @@ from tests.rigs.hosts import packages
 from tests.rigs.hosts.debian import DEBIAN_12
 from tests.rigs.hosts.demo import Demo, retry, type_lines
 from tests.rigs.hosts.hosts import NEEDS, Host
-from tests.rigs.hosts.page import recipe
+from tests.rigs.hosts.page import Block, output_differences, recipe
 
 LIBRARY = "/usr/lib/postgresql/15/lib/pg_stat_statements.so"
 UNIT = "postgresql@15-main"
@@ -36,6 +37,12 @@ def refusal(host: Host, command: str) -> str:
     return host.sh(f"{command} || code=$?; test ${{code:-0}} = 2", "y\n")
 
 
+def check_output(host: Host, block: Block) -> str:
+    said = host.sh(block.text)
+    assert not output_differences(block.shown, said), said
+    return said
+
+
 def switch_over(demo: Demo, host: Host) -> None:
     host.sh(f"pgregent switchover --candidate {host.name} --force")
     demo.wait_healthy()
@@ -48,7 +55,6 @@ def test_a_tuned_server_becomes_a_cluster_and_a_plain_server_again(
 ) -> None:
     with tuned_server(built, tmp_path, app1=21) as demo:
         db1, db2, db3 = demo.hosts.values()
-        app = demo.known["app1"]
         before = started_at(db1), roles(db1)
         demo.admin.sh(recipe("existing-server.md", "1. Prepare"))
         demo.copy_folders()
@@ -70,9 +76,9 @@ def test_a_tuned_server_becomes_a_cluster_and_a_plain_server_again(
         with load(db1):
             assert started_at(db1) == before[0]
             said = type_lines(db1, install, "y")
-            print(said)
             restarted = started_at(db1)
-            demo.run("3. Install the server's host", "pgregent list")
+            shown = demo.block("3. Install the server's host", "pgregent list")
+            retry("both stream", lambda: check_output(db1, shown))
         assert before[0] != restarted == started_at(db1) and roles(db1) == before[1]
         assert db1.sh("readlink /var/lib/postgresql/pgregent/main") == f"{DATA}\n"
         assert db1.sh(f"systemctl show -P ActiveState {UNIT}") == "inactive\n"
@@ -82,33 +88,49 @@ def test_a_tuned_server_becomes_a_cluster_and_a_plain_server_again(
         assert "/conversion/" not in keys
         for host in demo.hosts.values():
             check_clients(host)
+        check_the_successor(demo, said)
+        check_debians_programs(demo)
+        check_the_way_back(demo)
 
-        gate = recipe("existing-server.md", "4. Move the applications to a gate")
-        assert gate.splitlines()[-1] in said
-        app.receive(demo.folders / "ca.crt")
-        type_lines(app, gate, "y")
-        switch_over(demo, db2)
-        psql = "PGPASSWORD=shop psql -h localhost -U shop shop -qAtX -v ON_ERROR_STOP=1"
-        query = "SELECT inet_server_addr(), date '03/04/2027'"
-        assert retry("the gate serves", lambda: app.sh(psql, query)) == "192.0.2.12|2027-04-03\n"
-        print(db2.sh("pgregent doctor || true"))
 
-        db1.off()
-        db1.on()
-        db1.wait_booted()
-        demo.wait_healthy()
-        assert db1.sh(f"systemctl show -P ActiveState {UNIT}") == "inactive\n"
-        purge_postgresql(db1)
-        switch_over(demo, db1)
+def check_the_successor(demo: Demo, last_lines: str) -> None:
+    app = demo.known["app1"]
+    db2 = demo.hosts["db2"]
+    gate = recipe("existing-server.md", "4. Move the applications to a gate")
+    assert gate.splitlines()[-1] in last_lines
+    app.receive(demo.folders / "ca.crt")
+    type_lines(app, gate, "y")
+    switch_over(demo, db2)
+    psql = "PGPASSWORD=shop psql -h localhost -U shop shop -qAtX -v ON_ERROR_STOP=1"
+    query = "SELECT inet_server_addr(), date '03/04/2027'"
+    assert retry("the gate serves", lambda: app.sh(psql, query)) == "192.0.2.12|2027-04-03\n"
+    assert re.findall(r"(?m)^warning: .*\[(\w+)\]", db2.sh("pgregent doctor || true")) == [
+        "no_backup"
+    ]
 
-        for host in (db3, db2, db1):
-            host.sh(recipe("existing-server.md", "Back to a plain server", "disable"))
-        release = recipe("existing-server.md", "Back to a plain server", "release")
-        assert release.splitlines()[-1] in db1.sh(release)
-        check_clients(db1)
-        sql(db1, "CREATE TABLE alone ()")
-        assert db1.sh("pg_lsclusters -h").split()[:4] == ["15", "main", "5432", "online"]
-        assert sql(db1, "SHOW config_file") == f"{CONF}/postgresql.conf"
+
+def check_debians_programs(demo: Demo) -> None:
+    db1 = demo.hosts["db1"]
+    db1.off()
+    db1.on()
+    db1.wait_booted()
+    demo.wait_healthy()
+    assert db1.sh(f"systemctl show -P ActiveState {UNIT}") == "inactive\n"
+    purge_postgresql(db1)
+    switch_over(demo, db1)
+
+
+def check_the_way_back(demo: Demo) -> None:
+    db1, db2, db3 = demo.hosts.values()
+    for host in (db3, db2, db1):
+        host.sh(recipe("existing-server.md", "Back to a plain server", "disable"))
+    release = recipe("existing-server.md", "Back to a plain server", "release")
+    assert release.splitlines()[-1] in db1.sh(release)
+    check_clients(db1)
+    sql(db1, "CREATE TABLE alone ()")
+    assert sql(db1, "SELECT slot_name FROM pg_replication_slots") == ""
+    assert db1.sh("pg_lsclusters -h").split()[:4] == ["15", "main", "5432", "online"]
+    assert sql(db1, "SHOW config_file") == f"{CONF}/postgresql.conf"
 
 
 @pytest.mark.needs(*NEEDS, "pgbackrest")

@@ -25,7 +25,7 @@ from pgregent.hosts.services import ETC, POSTGRESQL_PORT, SERVICES
 from pgregent.hosts.step import Step
 from pgregent.hosts.yaml_overlay import overlay
 from pgregent.postgres.conf import plain_files
-from pgregent.postgres.formats.conf_format import BASE_CONF, POSTGRESQL_CONF, ROLE_CONF
+from pgregent.postgres.formats.conf_format import BASE_CONF, ROLE_CONF
 from pgregent.postgres.system.plain_server import RunningServer, running_servers
 from pgregent.utilities.atomic_files import file_errors, write_file
 from pgregent.utilities.parameter_names import SOCKETS
@@ -33,7 +33,7 @@ from pgregent.utilities.root_safety import acting_as
 from pgregent.utilities.tcp_ports import accepts
 
 RECORD = Path("/var/lib/pgregent/installed/existing-server.json")
-_UNITS = Path("/etc/systemd/system")
+UNITS = Path("/etc/systemd/system")
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -56,6 +56,10 @@ class Pending:
     def config(self) -> AgentConfig:
         """The same with the folder's certificates, which work before the installation."""
         return _parse(self._with_data_dir.replace(f"{ETC}/", f"{self.folder.absolute()}/"))
+
+    @property
+    def log_file(self) -> Path:
+        return _parse(self.agent).postgresql.log_file
 
     @property
     def _with_data_dir(self) -> str:
@@ -143,15 +147,9 @@ def _split(text: str) -> list[str]:
 
 def read_settings(server: RunningServer) -> Mapping[str, str]:
     """Raises Refused."""
-    options = plain_files.command_line_settings(server.opts)
-    reading = plain_files.read_setup(
-        plain_files.LocalFiles(),
-        data_dir=str(server.data_dir),
-        config_file=options.get("config_file", str(server.data_dir / POSTGRESQL_CONF)),
-        options=options,
-    )
+    start = plain_files.parse_start(server.opts, str(server.data_dir))
     with asyncio.Runner() as runner, acting_as(ownership.owner_of("postgres")):
-        return runner.run(reading).settings
+        return runner.run(plain_files.read_setup(plain_files.LocalFiles(), start)).settings
 
 
 def recorded_keys() -> dict[str, Any]:
@@ -196,7 +194,7 @@ def drop_ins(server: RunningServer) -> dict[Path, str]:
     parts = (data, data / "pg_wal", *sorted(data.glob("pg_tblspc/*")))
     places = dict.fromkeys(str(one.resolve()) for one in parts if one == data or one.is_symlink())
     mounts = " ".join(json.dumps(place.replace("%", "%%"), ensure_ascii=False) for place in places)
-    agent = _UNITS / f"{SERVICES['agent'].unit}.service.d/existing-server.conf"
+    agent = UNITS / f"{SERVICES['agent'].unit}.service.d/existing-server.conf"
     files = {agent: f"[Unit]\nRequiresMountsFor={mounts}\n"}
     if server.unit:
         text = f"[Unit]\nConditionPathExists=!{str(data / ROLE_CONF).replace('%', '%%')}\n"
@@ -204,7 +202,7 @@ def drop_ins(server: RunningServer) -> dict[Path, str]:
             # Debian's command fails once the cluster is no longer Debian's.
             stop = "-/usr/bin/pg_ctlcluster --skip-systemctl-redirect -m fast %i stop"
             text += f"\n[Service]\nExecStop=\nExecStop={stop}\n"
-        files[_UNITS / f"{server.unit}.service.d/pgregent.conf"] = text
+        files[UNITS / f"{server.unit}.service.d/pgregent.conf"] = text
     return files
 
 

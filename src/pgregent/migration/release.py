@@ -106,7 +106,7 @@ def _restore_files(scope: Scope, server: ServerConfig, as_plain: bool) -> None:
     elif has_data and way_back.undo_conversion(server):
         outcome = f"{name} is released, and its server has its own files again; start it if stopped"
     elif has_data and as_plain:
-        if command := way_back.write_plain_files(server):
+        if command := way_back.write_plain_files(server, _members(scope)):
             outcome = (
                 f"{name} is a plain server with the cluster's settings and access rules, which "
                 f"are in {server.conf_dir.resolve()}. Start it with:\n  {command}"
@@ -117,6 +117,12 @@ def _restore_files(scope: Scope, server: ServerConfig, as_plain: bool) -> None:
         aside = _set_aside(scope.state_dir, "released")
         say(f"pgregent's state directory was renamed to {aside}")
     say(outcome)
+
+
+def _members(scope: Scope) -> set[str]:
+    folder = scope.keys.member("")
+    named = {key.removeprefix(folder) for key in scope.entries if key.startswith(folder)}
+    return named | scope.config.pgregent.peers.keys()
 
 
 def _set_aside(path: Path, suffix: str) -> Path:

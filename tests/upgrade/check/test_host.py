@@ -1,6 +1,7 @@
 """What a host's programs, disks and Debian clusters mean for a major upgrade."""
 
 import shutil
+from dataclasses import replace
 from pathlib import Path
 from types import SimpleNamespace
 
@@ -66,3 +67,16 @@ def test_each_debian_cluster_whose_purge_would_delete_the_data_is_named(place: P
     for name in ("data", "link"):
         found = host.remarks(config(data_dir=place / name), place / "bin", 18, cluster(), ())
         expect(found, notes=["15/linked", "15/naming"])
+
+
+def test_a_debian_directory_that_the_member_uses_is_copied_and_not_moved(place: Path) -> None:
+    folder = place / "etc/15/main"
+    folder.mkdir(parents=True)
+    (folder / "postgresql.conf").write_text(f"data_directory = '{place}/data'")
+    member = config(data_dir=place / "data")
+    for changed, remedy in (
+        (member, "rename that file"),
+        (replace(member, config_dir=folder), "change config_dir to the copy"),
+        (replace(member, custom_conf_path=folder / "postgresql.conf"), "change custom_conf"),
+    ):
+        expect(host.remarks(changed, place / "bin", 18, cluster(), ()), notes=[remedy])

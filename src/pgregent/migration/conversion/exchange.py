@@ -25,7 +25,7 @@ from pgregent.ports.time_limits import time_limit
 POLL_S = 0.5
 REQUEST = "request"
 QUESTION = "question"
-_ANSWER_S = 30.0
+ANSWER_S = 30.0
 T = TypeVar("T")
 
 
@@ -107,7 +107,7 @@ class Exchange:
         await self.put(QUESTION, question)
         silent = [name for name in self._config.pgregent.peers if name != self._config.name]
         problems: list[str] = []
-        deadline = time.monotonic() + time_limit(_ANSWER_S)
+        deadline = time.monotonic() + time_limit(ANSWER_S)
         while silent and time.monotonic() < deadline:
             await asyncio.sleep(POLL_S)
             await self.read()

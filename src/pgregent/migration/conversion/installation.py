@@ -1,9 +1,9 @@
 """What `pgregent install` does about the existing server, before and after its own steps."""
 
 import asyncio
+import logging
 import time
 from collections.abc import Iterator
-from contextlib import suppress
 
 from pgregent.client.output import listed, say
 from pgregent.client.target import opened_dcs
@@ -15,6 +15,7 @@ from pgregent.hosts.services import ETC, READ_WRITE_PORT, REST_PORT
 from pgregent.migration import standalone
 from pgregent.migration.conversion import exchange
 from pgregent.migration.conversion.exchange import Answer, Exchange, Request
+from pgregent.migration.conversion.needs import Needs
 from pgregent.migration.conversion.plan import plan_conversion
 from pgregent.ports.time_limits import time_limit
 from pgregent.postgres.process import upgraded_bin_dir
@@ -42,16 +43,26 @@ async def _show_conversion(pending: Pending, *, can_ask: bool) -> None:
     config = pending.config
     postgresql = config.postgresql
     bin_dir = upgraded_bin_dir.find(postgresql.bin_dir, postgresql.data_dir)
-    plan = await plan_conversion(pending.as_installed, bin_dir, standalone.accepted_in(config))
+    accepted = standalone.accepted_in(config)
+    plan = await plan_conversion(pending.as_installed, bin_dir, accepted, pending.log_file)
     say(f"The server in {postgresql.data_dir} becomes the primary, and its data stays there.")
     say(plan.describe())
-    lacks: list[str] = []
-    if can_ask:
+    lacks = await _ask_hosts(config, plan.needs) if can_ask else None
+    if lacks is None:
+        say("That cannot be checked yet, but will be before the restart.")
+    standalone.refuse_obstacles((*plan.obstacles, *(lacks or ())))
+
+
+async def _ask_hosts(config: AgentConfig, needs: Needs) -> list[str] | None:
+    """Return what the other hosts lack; None if the DCS has no majority without this host."""
+    logging.disable(logging.WARNING)  # This host's own DCS server does not run yet.
+    try:
         async with opened_dcs(config) as dcs:
-            # With only two members, the DCS may have no majority yet.
-            with suppress(Unavailable):
-                lacks = await Exchange(dcs, config).ask_hosts(plan.needs)
-    standalone.refuse_obstacles((*plan.obstacles, *lacks))
+            return await Exchange(dcs, config).ask_hosts(needs)
+    except Unavailable:
+        return None
+    finally:
+        logging.disable(logging.NOTSET)
 
 
 def _missing_hosts(config: AgentConfig) -> list[str]:

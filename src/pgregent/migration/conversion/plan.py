@@ -25,7 +25,7 @@ from pgregent.migration.conversion.settings import SLOT_LIMIT, Carried, carry_se
 from pgregent.migration.decisions.adoption import DataDir
 from pgregent.postgres.conf import plain_files
 from pgregent.postgres.conf.auto_conf import parse_settings
-from pgregent.postgres.conf.plain_files import Setup
+from pgregent.postgres.conf.plain_files import Setup, Start
 from pgregent.postgres.formats import conf_format
 from pgregent.postgres.server_config import ServerConfig, cluster_defaults, cluster_wide_parameters
 from pgregent.postgres.system.plain_server import RunningServer, running_server
@@ -73,9 +73,12 @@ class _Found:
     subscriptions: tuple[str, ...] = ()
 
 
-async def plan_conversion(config: AgentConfig, bin_dir: Path, accepted: Collection[str]) -> Plan:
+async def plan_conversion(
+    config: AgentConfig, bin_dir: Path, accepted: Collection[str], log_file: Path | None = None
+) -> Plan:
     """Plan the conversion of the server in the member's data directory. `accepted` names the
-    changes that the operator accepts. Raises Refused, Unavailable."""
+    changes that the operator accepts. `log_file` is for a member that will reach the directory
+    through a link. Raises Refused, Unavailable."""
     server = build_server_config(config, config.bootstrap.dcs, bin_dir, load_custom_conf(config))
     found = await _inspect(server)
     in_control = {n: str(v) for n, v in cluster_wide_parameters(server.control_data()).items()}
@@ -102,7 +105,7 @@ async def plan_conversion(config: AgentConfig, bin_dir: Path, accepted: Collecti
             *_of_logins(config, server, setup, found.catalog, rules),
             *(_of_files(handover, server, carried) if handover else ()),
             *carried.changes,
-            *_of_the_restart(server, found),
+            *_of_the_restart(server, found, log_file or server.log_file),
         )
         obstacles = (
             *_obstacles(server, setup, found, handover, rules),
@@ -143,11 +146,16 @@ async def _read_setup(
 ) -> tuple[Path | None, Setup]:
     """Return the server's postgresql.conf, and what its files say. The options of a stopped server
     do not count: pg_upgrade may have started it last."""
-    options = plain_files.command_line_settings(running.opts) if running else {}
-    file = Path(options.get("config_file", server.conf_file))
-    with file_errors(f"could not read {file}"):
-        if not file.exists():
-            file = own_files.debian_config_file(server.data_dir) or file
+    data_dir = str(server.data_dir)
+    with file_errors("could not read", name_file=True):
+        if running is not None:
+            start = plain_files.parse_start(running.opts, data_dir)
+        else:
+            debian = (
+                None if server.conf_file.exists() else own_files.debian_config_file(server.data_dir)
+            )
+            start = Start(data_dir=data_dir, directory=str((debian or server.conf_file).parent))
+        file = Path(start.config_file)
         if not file.exists() and server.custom_conf is None:
             raise Refused(
                 f"found no {file.name} in {file.parent}; start the server, or set "
@@ -155,12 +163,7 @@ async def _read_setup(
             )
         if not file.exists() or conf_format.is_written_by_agent(file):
             return None, Setup()
-    return file, await plain_files.read_setup(
-        plain_files.LocalFiles(),
-        data_dir=str(server.data_dir),
-        config_file=str(file),
-        options=options,
-    )
+    return file, await plain_files.read_setup(plain_files.LocalFiles(), start)
 
 
 def _shared_rules(config: AgentConfig, setup: Setup) -> dict[str, tuple[str, ...]]:
@@ -295,7 +298,7 @@ def _of_files(handover: Handover, server: ServerConfig, carried: Carried) -> Ite
             yield Change(f"{name} is lost, unless you add it to postgresql.custom_conf", name)
 
 
-def _of_the_restart(server: ServerConfig, found: _Found) -> Iterator[Change]:
+def _of_the_restart(server: ServerConfig, found: _Found, log_file: Path) -> Iterator[Change]:
     for name in found.catalog.pending_restart:
         yield Change(f"the restart applies a change of {name} that is waiting for one", name)
     if names := ", ".join(found.catalog.unvisited):
@@ -303,7 +306,7 @@ def _of_the_restart(server: ServerConfig, found: _Found) -> Iterator[Change]:
     yield from map(Change, found.subscriptions)
     if server.is_synchronous:
         yield Change("each commit waits for a standby, once there is one")
-    yield Change(f"PostgreSQL's log moves to {server.log_file}, unless logging_collector is on")
+    yield Change(f"PostgreSQL's log moves to {log_file}, unless logging_collector is on")
     yield Change("PostgreSQL restarts once, which ends all sessions")
 
 

@@ -43,7 +43,7 @@ def _must_wait(config: AgentConfig) -> bool:
 
 async def _wait(config: AgentConfig, reload: Callable[[], AgentConfig]) -> None:
     async with opened_dcs(config, config.name) as dcs:
-        waiter = _Waiter(Exchange(dcs, config), config, reload)
+        waiter = Waiter(Exchange(dcs, config), config, reload)
         said = ""
         while True:
             try:
@@ -59,7 +59,7 @@ async def _wait(config: AgentConfig, reload: Callable[[], AgentConfig]) -> None:
             await asyncio.sleep(exchange.POLL_S)
 
 
-class _Waiter:
+class Waiter:
     def __init__(
         self, keys: Exchange, config: AgentConfig, reload: Callable[[], AgentConfig]
     ) -> None:

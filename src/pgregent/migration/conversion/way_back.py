@@ -2,7 +2,7 @@
 rules. Functions raise Refused."""
 
 import shlex
-from collections.abc import Mapping
+from collections.abc import Collection, Mapping
 from pathlib import Path
 
 from pgregent.hosts import systemd
@@ -13,7 +13,8 @@ from pgregent.postgres.conf import access_files
 from pgregent.postgres.datadir import dynamic_copy
 from pgregent.postgres.formats import conf_format
 from pgregent.postgres.formats.conf_format import HBA_CONF, IDENT_CONF, Value
-from pgregent.postgres.server_config import ServerConfig
+from pgregent.postgres.saved import slot_files
+from pgregent.postgres.server_config import ARCHIVE_SLOT, COPY_PREFIX, ServerConfig
 from pgregent.postgres.system.postmaster import PID_FILE_COPY
 from pgregent.postgres.wal.timelines import remove_trailing_stubs
 from pgregent.utilities.atomic_files import file_errors, file_mode, remove_file, write_file
@@ -37,14 +38,16 @@ def _has_run(server: ServerConfig) -> bool:
     return patroni_files.is_managed(server) or (server.state_dir / PID_FILE_COPY).exists()
 
 
-def write_plain_files(server: ServerConfig) -> str:
-    """Replace the agent's files, and return the command that starts the server. That is empty for
-    a standby, which has no upstream any more."""
+def write_plain_files(server: ServerConfig, members: Collection[str]) -> str:
+    """Replace the agent's files, and drop the slots of the agent and the `members`, which would
+    keep WAL for ever. Return the command that starts the server. That is empty for a standby, which
+    has no upstream any more."""
     handover = own_files.load(server.state_dir)
     is_standby = (server.data_dir / "standby.signal").exists()
     if patroni_files.is_managed(server):
         access_files.write_hba(server, open_to_clients=True)
         with acting_as(server.owner), file_errors("could not change", name_file=True):
+            _drop_slots(server, members)
             _write_files(server)
     if is_standby:
         return ""
@@ -54,6 +57,14 @@ def write_plain_files(server: ServerConfig) -> str:
     _return_to_debian(handover, server)
     _unmask(handover)
     return f"systemctl start {handover.debian_unit}"
+
+
+def _drop_slots(server: ServerConfig, members: Collection[str]) -> None:
+    ours = {ARCHIVE_SLOT, *map(server.slot_of, members)} - server.physical_slots
+    _, physical = slot_files.slots_at_start(server.data_dir)
+    for name in physical:
+        if name in ours or name.startswith(COPY_PREFIX):
+            slot_files.remove(server, name)
 
 
 def _write_files(server: ServerConfig) -> None:

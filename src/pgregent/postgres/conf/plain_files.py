@@ -84,23 +84,37 @@ class Setup:
     """The paths of all files that were read."""
 
 
-async def read_setup(
-    files: Files, *, data_dir: str, config_file: str, options: Mapping[str, str]
-) -> Setup:
-    """Read a server's files. `options` are the settings on its command line. Raises Refused."""
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Start:
+    """How a server is started."""
+
+    data_dir: str
+    directory: str
+    """The argument of -D: the default place of the configuration files."""
+    options: Mapping[str, str] = field(default_factory=dict[str, str])
+    """The settings on the command line."""
+
+    @property
+    def config_file(self) -> str:
+        return self.options.get("config_file", posixpath.join(self.directory, POSTGRESQL_CONF))
+
+
+async def read_setup(files: Files, start: Start) -> Setup:
+    """Raises Refused."""
     reader = _Reader(files)
-    settings = await reader.settings(config_file)
-    settings |= await reader.settings(posixpath.join(data_dir, AUTO_CONF), is_optional=True)
-    settings |= options
-    folder = posixpath.dirname(config_file)
+    settings = await reader.settings(start.config_file)
+    settings |= await reader.settings(posixpath.join(start.data_dir, AUTO_CONF), is_optional=True)
+    settings |= start.options
+    folder = start.directory
     rules = await reader.records(settings.get("hba_file", posixpath.join(folder, HBA_CONF)))
     ident_file = settings.get("ident_file", posixpath.join(folder, IDENT_CONF))
     maps = await reader.records(ident_file, is_optional=True)
     return Setup(settings=settings, hba=tuple(rules), ident=tuple(maps), files=tuple(reader.paths))
 
 
-def command_line_settings(opts: str) -> dict[str, str]:
-    """Return the settings in the text of postmaster.opts. Its `-D` gives `config_file`."""
+def parse_start(opts: str, data_dir: str) -> Start:
+    """Parse the text of postmaster.opts."""
+    directory = data_dir
     words = iter(re.findall(r' "(.*?)"(?= "|$)', opts.strip()))
     found: dict[str, str] = {}
     for word in words:
@@ -113,8 +127,8 @@ def command_line_settings(opts: str) -> dict[str, str]:
         elif option in _SHORT_OPTIONS:
             found[_SHORT_OPTIONS[option]] = word[2:] or next(words, "")
         elif option == "-D" and (folder := word[2:] or next(words, "")).startswith("/"):
-            found.setdefault("config_file", posixpath.join(folder, POSTGRESQL_CONF))
-    return found
+            directory = folder
+    return Start(data_dir=data_dir, directory=directory, options=found)
 
 
 class _Reader:

@@ -68,17 +68,22 @@ def _of_debian_clusters(config: ServerConfig) -> Iterator[Remark]:
     names = {str(config.data_dir.absolute()), str(config.data_dir.resolve())}
     for file in sorted(DEBIAN_CLUSTERS.glob(f"{config.major}/*/postgresql.conf")):
         with contextlib.suppress(OSError):
-            if file.resolve() == config.conf_file.resolve():
-                remedy = (
-                    f"before you do that, copy {file.parent} to a place outside {DEBIAN_CLUSTERS}, "
-                    "set postgresql.config_dir to the copy, restart the service pgregent, and only "
-                    "then remove the original"
+            is_ours = file.resolve() == config.conf_file.resolve()
+            if is_ours or any(name in file.read_text(errors="replace") for name in names):
+                yield Note(
+                    f"`apt purge postgresql-{config.major}` WOULD DELETE the upgraded data, "
+                    f"because {file} names it: before you do that, {_remedy(config, file)}"
                 )
-            elif any(name in file.read_text(errors="replace") for name in names):
-                remedy = f"rename that file to {file.name}.unused before you do that"
-            else:
-                continue
-            yield Note(
-                f"`apt purge postgresql-{config.major}` WOULD DELETE the upgraded data, because "
-                f"{file} names it: {remedy}"
-            )
+
+
+def _remedy(config: ServerConfig, file: Path) -> str:
+    """Say how to hide a Debian cluster from its package, without harm to a member that uses it."""
+    folder = file.parent.resolve()
+    used = {"config_dir": config.config_dir, "custom_conf": config.custom_conf_path}
+    keys = [key for key, path in used.items() if path and path.resolve().is_relative_to(folder)]
+    if not keys:
+        return f"rename that file to {file.name}.unused"
+    return (
+        f"copy {file.parent} to a place outside {DEBIAN_CLUSTERS}, change {' and '.join(keys)} to "
+        "the copy, restart the service pgregent, and only then remove the original"
+    )

@@ -1,0 +1,56 @@
+"""What another host needs for a copy of the server, and that each lack is found."""
+
+import shutil
+from dataclasses import replace
+from pathlib import Path
+
+from pgregent.migration.conversion.needs import Needs, Space, find_lacks, needs_of
+from pgregent.postgres.process.installation import postgres_version
+
+
+def test_settings_add_to_the_needs_of_the_databases() -> None:
+    found = Needs(major=15, libraries=("$libdir/postgis",), locales=("C", "de_DE.UTF-8"))
+    settings = {
+        "shared_preload_libraries": 'pg_cron, "postgis"',
+        "lc_time": "fr_FR.UTF-8",
+        "ssl_ca_file": "/ca.crt",
+        "ssl_crl_file": "in-data-dir.crl",
+        "log_directory": "/logs",
+        "krb_server_keyfile": "FILE:/keytab",
+    }
+    needs = needs_of(found, settings)
+    assert needs.libraries == ("pg_cron", "postgis") and needs.files == ("/keytab",)
+    assert needs.locales == ("de_DE.UTF-8", "fr_FR.UTF-8")
+    in_use = settings | {"ssl": "on", "logging_collector": "on"}
+    assert needs_of(found, in_use).files == ("/ca.crt", "/keytab", "/logs")
+
+
+def test_each_lack_is_named(bin_dir: Path, tmp_path: Path) -> None:
+    (tmp_path / "own.so").touch()
+    has = Needs(
+        major=postgres_version(bin_dir).major,
+        libraries=("plpgsql", "own", str(tmp_path / "own.so")),
+        library_path=f"$libdir:{tmp_path}",
+        locales=("C.UTF-8",),
+        files=(str(tmp_path),),
+        spaces=(Space(directory="", size=1),),
+    )
+
+    def lacks(needs: Needs, programs: Path | None = bin_dir) -> list[str]:
+        return find_lacks(needs, bin_dir=programs, data_dir=tmp_path / "data")
+
+    assert lacks(has) == []
+    most = shutil.disk_usage(tmp_path).free * 2 // 3
+    on_one_disk = (Space(directory="", size=most), Space(directory=str(tmp_path), size=most))
+    for needs, named in (
+        (replace(has, major=9), "pg_version"),
+        (replace(has, libraries=("pg_absent",)), "pg_absent"),
+        (replace(has, locales=("xx_XX.UTF-8",)), "xx_XX"),
+        (replace(has, files=("/absent.crt",)), "/absent.crt"),
+        (replace(has, spaces=(Space(directory="/absent", size=1),)), "/absent"),
+        (replace(has, spaces=on_one_disk), "add space"),
+    ):
+        [lack] = lacks(needs)
+        assert named in lack
+    assert "9 is not installed" in lacks(replace(has, major=9), None)[0]
+    assert str(tmp_path) in lacks(has, tmp_path)[0]

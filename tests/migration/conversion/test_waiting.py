@@ -1,0 +1,128 @@
+"""The agents of `init --existing-server` create no cluster, and convert only on request."""
+
+from collections.abc import AsyncIterator, Awaitable, Callable
+from dataclasses import dataclass, field
+from pathlib import Path
+
+import pytest
+
+from pgregent.agent.open_dcs import keys
+from pgregent.client.target import opened_dcs
+from pgregent.config.load import check_config
+from pgregent.config.schema import AgentConfig
+from pgregent.core.codec import encode
+from pgregent.core.errors import Refused
+from pgregent.migration import standalone
+from pgregent.migration.conversion import exchange
+from pgregent.migration.conversion.exchange import Answer, Exchange, Question, Request
+from pgregent.migration.conversion.needs import Needs
+from pgregent.migration.conversion.waiting import Waiter
+from pgregent.ports.dcs import Dcs
+from tests.migration.decisions.facts import ADOPTED, RELEASED
+
+FILE = """
+scope: demo
+name: {name}
+restapi: {{listen: "127.0.0.1:8008"}}
+local: {{path: {folder}/dcs.sqlite}}
+bootstrap: {{existing_server: {{host: a}}}}
+postgresql:
+  listen: "127.0.0.1:5432"
+  data_dir: {folder}/{name}
+  authentication: {{superuser: {{username: s}}, replication: {{username: r}}}}
+pgregent: {{peers: {{a: "127.0.0.1:1", b: "127.0.0.1:2"}}}}
+"""
+
+
+def member(folder: Path, name: str) -> AgentConfig:
+    config, findings = check_config(FILE.format(name=name, folder=folder))
+    assert config is not None, findings
+    return config
+
+
+@dataclass
+class Hosts:
+    """`a` has the server. Its conversion is recorded, and fails if there is a `problem`."""
+
+    dcs: Dcs
+    keys: Exchange
+    a: Waiter
+    b: Waiter
+    config: AgentConfig
+    conversions: list[str] = field(default_factory=list[str])
+    problem: str = ""
+
+    async def convert(self, config: AgentConfig, _: Callable[..., Awaitable[object]]) -> None:
+        self.conversions.append(config.name)
+        if self.problem:
+            raise Refused(self.problem)
+
+
+@pytest.fixture
+async def hosts(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> AsyncIterator[Hosts]:
+    (tmp_path / "a").mkdir()
+    (tmp_path / "a/PG_VERSION").touch()
+    a, b = member(tmp_path, "a"), member(tmp_path, "b")
+    async with opened_dcs(a) as dcs:
+        waiters = [Waiter(Exchange(dcs, one), one, lambda one=one: one) for one in (a, b)]
+        made = Hosts(dcs, Exchange(dcs, a), waiters[0], waiters[1], a)
+        monkeypatch.setattr(standalone, "convert_for_install", made.convert)
+        yield made
+
+
+async def test_only_the_request_of_a_running_install_counts(hosts: Hosts) -> None:
+    await hosts.keys.put(exchange.REQUEST, Request(id="ended"))
+    assert not await hosts.a.take_turn() and not await hosts.a.take_turn()
+    assert not hosts.conversions
+    await hosts.keys.put(exchange.REQUEST, Request(id="running"))
+    assert not await hosts.b.take_turn()
+    assert await hosts.a.take_turn() and hosts.conversions == ["a"]
+    assert not await hosts.dcs.read(hosts.config.dcs_path)
+
+
+async def test_a_refused_request_gets_its_result_and_is_not_tried_again(hosts: Hosts) -> None:
+    hosts.problem = "b lacks a locale"
+    for _ in range(4):
+        assert not await hosts.a.take_turn()
+        await hosts.keys.put(exchange.REQUEST, Request(id="one"))
+    await hosts.keys.read()
+    assert hosts.keys.get(exchange.result_of("one"), Answer) == Answer(
+        id="one", problems=(hosts.problem,)
+    )
+    assert hosts.conversions == ["a"]
+
+
+async def test_the_others_wait_until_the_conversion_is_complete(hosts: Hosts) -> None:
+    place = keys(hosts.config)
+    for register in (RELEASED, ADOPTED):
+        assert not await hosts.b.take_turn()
+        await hosts.dcs.put(place.register, encode(register))
+    assert not await hosts.b.take_turn()
+    await hosts.dcs.put(place.member("a"), b"{}")
+    assert await hosts.b.take_turn()
+    assert await hosts.a.take_turn() and not hosts.conversions, "the register is not this host's"
+
+
+async def test_a_host_answers_each_question_anew(hosts: Hosts, tmp_path: Path) -> None:
+    needs = Needs(major=9, files=(str(tmp_path / "ca.crt"),))
+    counts: list[int] = []
+    for number in "12":
+        await hosts.keys.put(exchange.QUESTION, Question(id=number, needs=needs))
+        await hosts.b.take_turn()
+        await hosts.keys.read()
+        answer = hosts.keys.get(exchange.answer_of("b"), Answer)
+        assert answer is not None and answer.id == number
+        counts.append(len(answer.problems))
+        (tmp_path / "ca.crt").touch()
+    assert counts == [2, 1]
+
+
+async def test_an_old_answer_does_not_count(hosts: Hosts, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(exchange, "ANSWER_S", 0.01)
+    monkeypatch.setattr(exchange, "POLL_S", 0.01)
+    await hosts.keys.put(exchange.answer_of("b"), Answer(id="old"))
+    [problem] = await hosts.keys.ask_hosts(Needs(major=15))
+    assert problem.startswith("b: ")
+    monkeypatch.setattr(exchange, "ANSWER_S", 60.0)
+    monkeypatch.setattr(exchange, "new_id", lambda: "old")
+    assert await hosts.keys.ask_hosts(Needs(major=15)) == []
