@@ -32,13 +32,13 @@ SETTINGS = {
 _TUNING = f"""
 cd {CONF}
 openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -subj /CN=db1 \\
-    -keyout /etc/ssl/old.key -out /etc/ssl/old.crt 2> /dev/null
-chown postgres /etc/ssl/old.key
+    -keyout /etc/ssl/db.key -out /etc/ssl/db.crt 2> /dev/null
+chown postgres /etc/ssl/db.key
 cat > conf.d/tuning.conf <<END
 listen_addresses = '*'
 ssl = on
-ssl_cert_file = '/etc/ssl/old.crt'
-ssl_key_file = '/etc/ssl/old.key'
+ssl_cert_file = '/etc/ssl/db.crt'
+ssl_key_file = '/etc/ssl/db.key'
 DateStyle = 'ISO, DMY'
 max_connections = 300
 shared_buffers = 32MB

@@ -4,6 +4,7 @@ application writes to a tuned Debian server."""
 import re
 from pathlib import Path
 
+import psycopg
 import pytest
 
 from tests.hosts.existing_server_helpers import (
@@ -11,6 +12,7 @@ from tests.hosts.existing_server_helpers import (
     DATA,
     SECRETS,
     check_clients,
+    dsn,
     load,
     purge_postgresql,
     roles,
@@ -135,15 +137,25 @@ def check_the_way_back(demo: Demo) -> None:
 
 @pytest.mark.needs(*NEEDS, "pgbackrest")
 @pytest.mark.timeout(1500)
-def test_the_servers_host_can_be_installed_first(built: packages.Packages, tmp_path: Path) -> None:
+def test_the_servers_host_is_installed_first_and_keeps_its_certificate(
+    built: packages.Packages, tmp_path: Path
+) -> None:
     with tuned_server(built, tmp_path) as demo:
         db1, db2, db3 = demo.hosts.values()
         before = started_at(db1)
         demo.admin.sh(recipe("existing-server.md", "1. Prepare").strip() + " --pgbackrest /backup")
+        demo.admin.sh(
+            "cat >> pgregent-hosts/cluster.yml", recipe("existing-server.md", "Certificates")
+        )
+        demo.admin.sh("pgregent init")
         demo.copy_folders()
-        db1.sh("chown postgres: /backup")
+        db1.sh("cp /etc/ssl/db.crt /etc/ssl/db-ca.crt; cp -p /etc/ssl/db* /backup")
+        for host in (db2, db3):
+            host.sh("cp -p /backup/db* /etc/ssl")
+        db1.sh("rm /backup/db*; chown postgres: /backup")
         db3.sh(f"mv {LIBRARY} /root")
-        type_lines(db1, recipe("existing-server.md", "3. Install the server's host", "apt"), "y")
+        commands = recipe("existing-server.md", "3. Install the server's host", "apt")
+        type_lines(db1, commands.replace("--accept-change certificate", ""), "y")
         *setup, install = recipe("existing-server.md", "2. Install the new hosts").splitlines()
         type_lines(db2, "\n".join((*setup, install)), "y")
         type_lines(db3, "\n".join(setup), "y")
@@ -156,6 +168,8 @@ def test_the_servers_host_can_be_installed_first(built: packages.Packages, tmp_p
             assert "pgregent gate --install" in type_lines(db3, install, "y")
             demo.wait_healthy()
         check_clients(db3)
+        (root := tmp_path / "root.crt").write_text(db1.sh("cat /etc/ssl/db.crt"))
+        psycopg.connect(dsn(db3), sslmode="verify-ca", sslrootcert=str(root)).close()
         retry("the first backup", lambda: db1.sh("pgregent backup list | grep full"))
 
         switch_over(demo, db2)

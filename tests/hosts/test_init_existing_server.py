@@ -94,10 +94,8 @@ def test_the_roles_stay_when_the_server_is_no_longer_awaited(out: Path) -> None:
 def test_the_server_is_awaited_until_a_cluster_exists(agent: str, tmp_path: Path) -> None:
     with socket.socket() as other:
         other.bind(("127.0.0.1", 0))
-        peers = {f"db{n}": f"127.0.0.{n}:{other.getsockname()[1]}" for n in (1, 2, 3)}
-        keys = {"pgregent": {"peers": peers}, "postgresql": {"data_dir": str(tmp_path / "main")}}
-        config, findings = check_config(overlay(agent, keys))
-        assert config is not None, findings
+        local = re.sub(r"192\.0\.2\.1(\d):8008", rf"127.0.0.\1:{other.getsockname()[1]}", agent)
+        config = parsed(overlay(local, {"postgresql": {"data_dir": str(tmp_path / "main")}}))
         assert existing_server.awaited_host(config) == "db1"
         store = StateFile(config.state_dir)
         config.state_dir.mkdir()

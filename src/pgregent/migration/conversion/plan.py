@@ -317,6 +317,8 @@ def _obstacles(
     handover: Handover | None,
     rules: Mapping[str, tuple[str, ...]],
 ) -> Iterator[str]:
+    if found.data.is_standby:
+        yield "the server is a standby: convert its primary, or promote it with `pg_ctl promote`"
     for file in dict.fromkeys(setup.files):
         if os.stat(file).st_mtime > found.catalog.loaded_at:
             yield (
