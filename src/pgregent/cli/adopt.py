@@ -47,7 +47,7 @@ def adopt(
     if accepted and not standalone:
         raise Refused("--accept-change applies only with --standalone: leave it out")
     if standalone:
-        from pgregent.migration.standalone import adopt_standalone
+        from pgregent.migration.conversion.standalone import adopt_standalone
 
         asyncio.run(adopt_standalone(file, failover_timeout, accepted, only_check=check))
     elif check:

@@ -178,6 +178,10 @@ def test_another_archive_command_does_not_turn_archiving_off() -> None:
 
 
 def test_only_a_change_that_needs_consent_and_has_none_stops() -> None:
-    changes = [Change("one"), Change("two", "port"), Change("three", "datestyle")]
+    changes = [
+        Change(text="one"),
+        Change(text="two", name="port"),
+        Change(text="three", name="datestyle"),
+    ]
     [line] = unaccepted(changes, ["DateStyle"])
     assert line.startswith("two") and line.endswith("--accept-change port")

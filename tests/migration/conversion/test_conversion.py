@@ -199,7 +199,7 @@ def test_a_failure_after_the_register_can_be_finished_or_undone(
 
     before = files(debian)
     with monkeypatch.context() as patch:
-        patch.setattr("pgregent.migration.standalone.create_member_keys", fail)
+        patch.setattr("pgregent.migration.conversion.standalone.create_member_keys", fail)
         assert "pgregent release --standalone" in run(debian, "adopt", code=1)
     run(debian, then)
     if then == "release":

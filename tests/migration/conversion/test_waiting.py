@@ -12,8 +12,7 @@ from pgregent.config.load import check_config
 from pgregent.config.schema import AgentConfig
 from pgregent.core.codec import encode
 from pgregent.core.errors import Refused
-from pgregent.migration import standalone
-from pgregent.migration.conversion import exchange
+from pgregent.migration.conversion import exchange, standalone
 from pgregent.migration.conversion.exchange import Answer, Exchange, Question, Request
 from pgregent.migration.conversion.needs import Needs
 from pgregent.migration.conversion.waiting import Waiter

@@ -55,7 +55,7 @@ class Rule:
             return address
 
     def covers(self, other: "Rule") -> bool:
-        """Whether this rule applies to every login that `other` applies to."""
+        """Whether this line applies to every login that `other` applies to."""
         kinds = (other.kind,) if other.kind == "local" else (other.kind, "host")
         databases, users = ({*self.head[at]} for at in (1, 2))
         return (
@@ -114,13 +114,15 @@ def changed_rules(
         if now is not None and _admits_alike(was, now):
             continue
         if _is_unused(rule, listen):
-            yield Change(f"the rule `{rule}`, which only this host could use, no longer applies")
+            yield Change(
+                text=f"the line `{rule}`, which only this host could use, no longer applies"
+            )
             continue
         if now is not None:
-            text = f"the member's rule `{now}` takes the place of the server's `{rule}`"
+            text = f"the member's line `{now}` takes the place of the server's `{rule}`"
         else:
-            text = f"postgresql.pg_hba in the member's file lacks the server's rule `{rule}`"
-        yield Change(text, "pg_hba")
+            text = f"postgresql.pg_hba in the member's file lacks the server's line `{rule}`"
+        yield Change(text=text, name="pg_hba")
 
 
 def _admits_alike(was: Rule, now: Rule) -> bool:
@@ -152,11 +154,11 @@ def lost_maps(before: Sequence[str], after: Sequence[str]) -> Iterator[Change]:
     for line in before:
         if hba.parse_record(line) not in kept:
             text = f"postgresql.pg_ident in the member's file lacks the server's line `{line}`"
-            yield Change(text, "pg_ident")
+            yield Change(text=text, name="pg_ident")
 
 
 def opened_by_proxies(lines: Sequence[str], proxies: Collection[str]) -> Iterator[Change]:
-    """Yield the rules that ask for no password from the addresses of `proxies`, on whose hosts
+    """Yield the lines that ask for no password from the addresses of `proxies`, on whose hosts
     HAProxy forwards anybody's connections."""
     networks = [ipaddress.ip_network(address) for address in proxies if is_address(address)]
     for rule in _rules(lines) if networks else ():
@@ -165,10 +167,10 @@ def opened_by_proxies(lines: Sequence[str], proxies: Collection[str]) -> Iterato
         is_near = clients in ("samehost", "samenet") or any(_contains(clients, n) for n in networks)
         if rule.method == "trust" and is_near and not is_open:
             text = (
-                f"the rule `{rule}` will admit everyone who reaches HAProxy on a member, unless "
+                f"the line `{rule}` will admit everyone who reaches HAProxy on a member, unless "
                 "you restrict it or the firewall"
             )
-            yield Change(text, "pg_hba")
+            yield Change(text=text, name="pg_hba")
 
 
 def changed_address(
@@ -176,29 +178,29 @@ def changed_address(
 ) -> Iterator[Change]:
     """Yield the changes of the server's address. `clients` are the addresses of its sessions."""
     if before.port != after.port:
-        yield Change(f"the port changes from {before.port} to {after.port}", "port")
+        yield Change(text=f"the port changes from {before.port} to {after.port}", name="port")
     if before.host.replace(" ", "") == after.host:
         return
     text = f"listen_addresses changes from '{before.host}' to '{after.host}'"
     addresses = (ipaddress.ip_address(client) for client in clients)
     if any(one.is_loopback and not _has_loopback(after, one.version) for one in addresses):
-        yield Change(f"{text}, but sessions use the loopback address", "listen_addresses")
+        yield Change(text=f"{text}, but sessions use the loopback address", name="listen_addresses")
     else:
-        yield Change(text)
+        yield Change(text=text)
 
 
 def changed_certificate(before: str, after: str) -> Iterator[Change]:
     """Compare the server's certificate with the member's. Each is empty without TLS."""
     if before and not after:
-        yield Change("the server no longer offers TLS", "certificate")
+        yield Change(text="the server no longer offers TLS", name="certificate")
     elif after and not before:
-        yield Change("the server begins to offer TLS")
+        yield Change(text="the server begins to offer TLS")
     elif before != after:
         text = (
             "the server gets another TLS certificate, so a client with sslmode=verify-ca or "
             "verify-full must first trust the cluster's ca.crt"
         )
-        yield Change(text, "certificate")
+        yield Change(text=text, name="certificate")
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -214,7 +216,7 @@ class Role:
 def changed_roles(wanted: Mapping[str, Credentials], found: Mapping[str, Role]) -> Iterator[Change]:
     """Compare the agent's roles, by their keys in postgresql.authentication, with the server's."""
     for user in dict.fromkeys(role.user for role in wanted.values() if role.user not in found):
-        yield Change(f"the role {user} is created")
+        yield Change(text=f"the role {user} is created")
     for key, login in wanted.items():
         if (role := found.get(login.user)) is None:
             continue
@@ -229,4 +231,4 @@ def changed_roles(wanted: Mapping[str, Credentials], found: Mapping[str, Role]) 
             f"the role {login.user} exists, and gets {what}, unless you correct "
             f"postgresql.authentication.{key} or name a new role there"
         )
-        yield Change(text, "roles")
+        yield Change(text=text, name="roles")

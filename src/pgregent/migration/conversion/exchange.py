@@ -62,7 +62,7 @@ class Exchange:
     def __init__(self, dcs: Dcs, config: AgentConfig) -> None:
         self._dcs = dcs
         self._config = config
-        self._folder = f"{config.dcs_path}/conversion/"
+        self._folder = f"{config.dcs_path}/pgregent/conversion/"
         self._entries: Mapping[str, Versioned] = {}
 
     async def read(self) -> None:

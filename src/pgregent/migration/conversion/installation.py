@@ -12,8 +12,7 @@ from pgregent.core.errors import Refused, Unavailable
 from pgregent.hosts import other_hosts
 from pgregent.hosts.existing_server import Pending
 from pgregent.hosts.services import ETC, READ_WRITE_PORT, REST_PORT
-from pgregent.migration import standalone
-from pgregent.migration.conversion import exchange
+from pgregent.migration.conversion import exchange, standalone
 from pgregent.migration.conversion.exchange import Answer, Exchange, Request
 from pgregent.migration.conversion.needs import Needs
 from pgregent.migration.conversion.plan import plan_conversion
@@ -100,6 +99,7 @@ async def _request(config: AgentConfig, host: str) -> None:
             try:
                 await keys.read()
                 if keys.has_cluster:
+                    await keys.clear()  # This request may have come after the agent's clean-up.
                     return
                 if result := keys.get(exchange.result_of(request.id), Answer):
                     advice = "then repeat `pgregent install` on any host, or with a new option on"
@@ -122,10 +122,15 @@ def _wait_until_it_serves(config: AgentConfig, host: str) -> None:
     say(f"All checks have passed. The agent on {host} restarts PostgreSQL.")
     address = config.pgregent.peers[host].host
     agent = other_hosts.Server(service=other_hosts.AGENT, address=address, port=REST_PORT)
-    turns = attempts(time_limit(_RESULT_S), every=exchange.POLL_S)
-    if not any(other_hosts.is_primary(agent, ETC) for _ in turns):
-        why = "its PostgreSQL does not serve yet: see `journalctl -u pgregent` there"
-        raise Unavailable(f"agent {host}", f"{why}. {standalone.way_back(ETC / 'agent.yml')}")
+    reported = time.monotonic()
+    for _ in attempts(time_limit(_RESULT_S), every=exchange.POLL_S):
+        if other_hosts.is_primary(agent, ETC):
+            return
+        if time.monotonic() > reported + _REPORT_EVERY_S:
+            say(f"still waiting for PostgreSQL; `journalctl -u pgregent` on {host} shows why")
+            reported = time.monotonic()
+    why = "its PostgreSQL does not serve yet: see `journalctl -u pgregent` there"
+    raise Unavailable(f"agent {host}", f"{why}. {standalone.way_back(ETC / 'agent.yml')}")
 
 
 def _last_lines(config: AgentConfig, host: str) -> Iterator[str]:

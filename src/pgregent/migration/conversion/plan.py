@@ -254,7 +254,9 @@ def _of_logins(
         members = [address.host for address in config.pgregent.peers.values()]
         yield from access.opened_by_proxies(setup.hba, members)
     if catalog.roles is None:
-        yield Change(f"the role {server.replication.user} gets the password in the member's file")
+        yield Change(
+            text=f"the role {server.replication.user} gets the password in the member's file"
+        )
         return
     wanted = {"superuser": server.superuser, "replication": server.replication}
     if config.postgresql.authentication.rewind is not None:
@@ -278,36 +280,40 @@ def _certificate(settings: Mapping[str, str], data_dir: Path) -> str:
 def _of_files(handover: Handover, server: ServerConfig, carried: Carried) -> Iterator[Change]:
     file = Path(handover.config_file)
     if not handover.stays_in_use:
-        yield Change(f"{file} gets the suffix {own_files.SUFFIX}, and no longer counts")
+        yield Change(text=f"{file} gets the suffix {own_files.SUFFIX}, and no longer counts")
     if handover.debian_unit:
-        yield Change(f"Debian's unit {handover.debian_unit} no longer starts the server")
+        yield Change(text=f"Debian's unit {handover.debian_unit} no longer starts the server")
     if handover.debian_unit and handover.stays_in_use:
         yield Change(
-            f"`apt purge postgresql-{server.major}` would still delete the data, because the "
+            text=f"`apt purge postgresql-{server.major}` would still delete the data: the "
             f"member's file names {file.parent}: leave config_dir and custom_conf out to end that"
         )
     if handover.debian_unit and own_files.has_variables(file):
         yield Change(
-            f"the variables in {file.with_name('environment')} no longer reach the server, unless "
-            "you set them for the service pgregent on every member",
-            "environment",
+            text=f"the variables in {file.with_name('environment')} no longer reach the server, "
+            "unless you set them for the service pgregent on every member",
+            name="environment",
         )
     if server.custom_conf is not None and not handover.stays_in_use:
         custom = parse_settings(server.custom_conf.decode(errors="replace"))
         for name in sorted(carried.in_file.keys() - custom.keys()):
-            yield Change(f"{name} is lost, unless you add it to postgresql.custom_conf", name)
+            yield Change(
+                text=f"{name} is lost, unless you add it to postgresql.custom_conf", name=name
+            )
 
 
 def _of_the_restart(server: ServerConfig, found: _Found, log_file: Path) -> Iterator[Change]:
     for name in found.catalog.pending_restart:
-        yield Change(f"the restart applies a change of {name} that is waiting for one", name)
+        yield Change(
+            text=f"the restart applies a change of {name} that is waiting for one", name=name
+        )
     if names := ", ".join(found.catalog.unvisited):
-        yield Change(f"no login to the databases {names}: check their libraries and locales")
-    yield from map(Change, found.subscriptions)
+        yield Change(text=f"no login to the databases {names}: check their libraries and locales")
+    yield from (Change(text=line) for line in found.subscriptions)
     if server.is_synchronous:
-        yield Change("each commit waits for a standby, once there is one")
-    yield Change(f"PostgreSQL's log moves to {log_file}, unless logging_collector is on")
-    yield Change("PostgreSQL restarts once, which ends all sessions")
+        yield Change(text="each commit waits for a standby, once there is one")
+    yield Change(text=f"PostgreSQL's log moves to {log_file}, unless logging_collector is on")
+    yield Change(text="PostgreSQL restarts once, which ends all sessions")
 
 
 def _obstacles(

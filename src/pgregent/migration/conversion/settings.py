@@ -75,7 +75,10 @@ def carry_settings(
     in_file = {n: v for n, v in kept.items() if _stays_in_file(n, v)}
     changes = (
         *filter(None, replaced.values()),
-        *(Change(f"{n} rises from {server.get(n, defaults[n])} to {v}") for n, v in raised.items()),
+        *(
+            Change(text=f"{n} rises from {server.get(n, defaults[n])} to {v}")
+            for n, v in raised.items()
+        ),
         *_added({**shared, **own}, own, kept | raised),
         *_of_the_agent(server, {**wanted, **own}),
     )
@@ -108,16 +111,16 @@ def _replaced(
     for name, is_unsafe in (("fsync", is_off), ("synchronous_commit", is_weak)):
         if is_unsafe(value := server.get(name, "on")):
             text = f"{name} changes from {value} to on, so commits take longer but are never lost"
-            yield name, Change(text, name)
+            yield name, Change(text=text, name=name)
     if server.get("wal_level", "").lower() == "minimal":
-        yield "wal_level", Change("wal_level rises from minimal, which allows no standby")
+        yield "wal_level", Change(text="wal_level rises from minimal, which allows no standby")
     if any(given.get(name) for name in _ARCHIVERS):
         yield from dict.fromkeys({*_ARCHIVERS, *given.keys() & {"archive_mode"}}).items()
         archives = not is_off(server.get("archive_mode", "off"))
         for name in _ARCHIVERS:
             if archives and server.get(name, "") not in ("", given.get(name)):
                 text = f"the cluster's archiving replaces the server's {name}, and so its backups"
-                yield name, Change(text, name)
+                yield name, Change(text=text, name=name)
 
 
 def _raised(
@@ -155,15 +158,17 @@ def _added(
     for name, value in sorted(given.items()):
         if name not in kept or (name in own and as_shown(kept[name]) != as_shown(value)):
             shown = "the value" if may_be_secret(name, value) else f"{value}, the value"
-            yield Change(f"{name} becomes {shown} in the member's file")
+            yield Change(text=f"{name} becomes {shown} in the member's file")
 
 
 def _of_the_agent(server: Mapping[str, str], wanted: Mapping[str, str]) -> Iterator[Change]:
     for name in ("synchronous_standby_names", "synchronized_standby_slots"):
         if server.get(name):
-            yield Change(f"the agent replaces {name}, so nothing waits for those standbys", name)
+            yield Change(
+                text=f"the agent replaces {name}, so nothing waits for those standbys", name=name
+            )
     if server.get("restore_command"):
-        yield Change("restore_command is not used: set it under postgresql.recovery_conf")
-    yield Change("the agent restarts PostgreSQL after a crash, and sets cluster_name")
+        yield Change(text="restore_command is not used: set it under postgresql.recovery_conf")
+    yield Change(text="the agent restarts PostgreSQL after a crash, and sets cluster_name")
     if unset := [name for name in sorted(DEFAULT_PARAMETERS) if name not in wanted]:
-        yield Change(f"pgregent's defaults apply to {', '.join(unset)}")
+        yield Change(text=f"pgregent's defaults apply to {', '.join(unset)}")

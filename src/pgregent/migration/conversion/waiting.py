@@ -14,8 +14,7 @@ from pgregent.agent.state_file import StateFile
 from pgregent.client.target import opened_dcs
 from pgregent.config.schema import AgentConfig
 from pgregent.core.errors import Refused, Unavailable
-from pgregent.migration import standalone
-from pgregent.migration.conversion import exchange
+from pgregent.migration.conversion import exchange, standalone
 from pgregent.migration.conversion.exchange import Answer, Exchange, Question, Request
 from pgregent.migration.conversion.needs import find_lacks
 
