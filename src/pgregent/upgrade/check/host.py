@@ -72,5 +72,18 @@ def _of_debian_clusters(config: ServerConfig) -> Iterator[Remark]:
             if is_ours or any(name in file.read_text(errors="replace") for name in names):
                 yield Note(
                     f"`apt purge postgresql-{config.major}` WOULD DELETE the upgraded data, "
-                    f"because {file} names it: move {file.parent} elsewhere before you do that"
+                    f"because {file} names it: before you do that, {_remedy(config, file)}"
                 )
+
+
+def _remedy(config: ServerConfig, file: Path) -> str:
+    """Say how to hide a Debian cluster from its package, without harm to a member that uses it."""
+    folder = file.parent.resolve()
+    used = {"config_dir": config.config_dir, "custom_conf": config.custom_conf_path}
+    keys = [key for key, path in used.items() if path and path.resolve().is_relative_to(folder)]
+    if not keys:
+        return f"rename that file to {file.name}.unused"
+    return (
+        f"copy {file.parent} to a place outside {DEBIAN_CLUSTERS}, change {' and '.join(keys)} to "
+        "the copy, restart the service pgregent, and only then remove the original"
+    )
