@@ -649,6 +649,20 @@ paths:
                   failure: {type: string, description: why the search is incomplete; empty if it is complete}
         "401": {$ref: "#/components/responses/Unauthorized"}
         "403": {$ref: "#/components/responses/Forbidden"}
+  /setup:
+    post:
+      tags: [actions]
+      summary: describe this member's parameters and access rules, without secrets; changes nothing
+      security: [{basic: []}, {}]
+      responses:
+        "200":
+          description: the description, which commands compare between members; internal to pgregent
+          content:
+            application/json: {schema: {type: object}}
+        "401": {$ref: "#/components/responses/Unauthorized"}
+        "403": {$ref: "#/components/responses/Forbidden"}
+        "409": {$ref: "#/components/responses/Error"}
+        "503": {$ref: "#/components/responses/Error"}
   /pgregent/restart:
     post:
       tags: [signed]
@@ -973,6 +987,45 @@ paths:
         "401": {$ref: "#/components/responses/Error"}
         "403": {$ref: "#/components/responses/Forbidden"}
         "408": {$ref: "#/components/responses/Error"}
+  /pgregent/setup:
+    post:
+      tags: [signed]
+      summary: as `POST /setup`
+      security: [{signature: []}]
+      responses:
+        "200":
+          description: as for `POST /setup`
+          content:
+            application/json: {schema: {type: object}}
+        "400": {$ref: "#/components/responses/Error"}
+        "401": {$ref: "#/components/responses/Error"}
+        "403": {$ref: "#/components/responses/Forbidden"}
+        "408": {$ref: "#/components/responses/Error"}
+        "409": {$ref: "#/components/responses/Error"}
+        "503": {$ref: "#/components/responses/Error"}
+  /pgregent/original-settings:
+    post:
+      tags: [signed]
+      summary: read the named parameters and access rules with their secrets, for `pgregent equalize`; changes nothing
+      security: [{signature: []}]
+      requestBody:
+        content:
+          application/json:
+            schema:
+              type: object
+              properties:
+                names: {type: array, items: {type: string}, description: "parameters in lower case, pg_hba or pg_ident"}
+      responses:
+        "200":
+          description: the values; internal to pgregent
+          content:
+            application/json: {schema: {type: object}}
+        "400": {$ref: "#/components/responses/Error"}
+        "401": {$ref: "#/components/responses/Error"}
+        "403": {$ref: "#/components/responses/Forbidden"}
+        "408": {$ref: "#/components/responses/Error"}
+        "409": {$ref: "#/components/responses/Error"}
+        "503": {$ref: "#/components/responses/Error"}
   /pgregent/unlogged-tables:
     post:
       tags: [signed]

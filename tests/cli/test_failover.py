@@ -11,7 +11,7 @@ import pytest
 from click.testing import CliRunner, Result
 
 from pgregent.cli.main import main
-from pgregent.messages.signing import UNLOGGED_TABLES
+from pgregent.messages.signing import SETUP, UNLOGGED_TABLES
 from tests.rigs.api.members import status_with
 from tests.rigs.cli.refusals import assert_names
 
@@ -72,7 +72,7 @@ class Handler(BaseHTTPRequestHandler):
         self._answer(200, statuses.pop(0) if len(statuses) > 1 else statuses[0])
 
     def do_POST(self) -> None:
-        self.server.requests += self.path != UNLOGGED_TABLES
+        self.server.requests += self.path not in (SETUP, UNLOGGED_TABLES)
         self._answer(*self.server.answer)
 
     def _answer(self, code: int, document: Any) -> None:

@@ -148,7 +148,7 @@ def test_settings_and_access_and_what_the_page_may_tell(cluster: Cluster) -> Non
             ("drill_enabled", name, ""),
             ("pending_restart", name, "shared_buffers"),
             ("config_warnings", name, ""),
-            ("setting_differs", name, "archive_timeout is '77', but '0' on"),
+            ("setting_differs", name, "archive_timeout is '77s'"),
             ("command_differs", name, f"restore_command is set on {name}, but not on"),
         )
         url = cluster.members[name].api_url

@@ -1,12 +1,14 @@
 """Tests a rolling upgrade from the previous release to the current one, and the way back, on a real
 cluster under load."""
 
+import json
 from collections.abc import Iterator
 from functools import partial
 from pathlib import Path
 
 import pytest
 
+from tests.doctor.conditions import run
 from tests.releases.mixed import Mixed
 from tests.rigs.cluster.faults import HeldSession, kill_node
 from tests.rigs.cluster.processes import command_line
@@ -68,6 +70,27 @@ def test_an_upgrade_and_the_way_back_are_not_noticed(trials: Trials[Mixed], old:
             assert session.intact()
         assert cluster.primary() == trial.primary
         assert not trial.not_acknowledged()
+
+
+def test_settings_are_compared_beside_the_previous_release(
+    trials: Trials[Mixed], old: Path
+) -> None:
+    def findings() -> set[tuple[str, str]]:
+        found = json.loads(cluster.cli("doctor", "-f", "json").out)["findings"]
+        concerned = ("_differs", "not_checked", "internal_error")
+        return {(one["kind"], one["member"]) for one in found if one["kind"].endswith(concerned)}
+
+    with trials.trial() as trial:
+        cluster, name = trial.cluster, trial.standbys[0]
+        move(trial, old, trial.primary)
+        move(trial, TODAY, name)
+        assert findings() == set()
+        run(cluster, name, "ALTER SYSTEM SET TimeZone = 'Asia/Tokyo'", "SELECT pg_reload_conf()")
+        until("the difference is found", lambda: findings() == {("setting_differs", name)})
+        done = cluster.cli("equalize", "--force")
+        assert (done.code, "0.6" in done.err) == (1, True), done.message
+        run(cluster, name, "ALTER SYSTEM RESET TimeZone", "SELECT pg_reload_conf()")
+        move(trial, old, name)
 
 
 def test_failovers_on_the_way_there_and_back(trials: Trials[Mixed], old: Path) -> None:

@@ -67,6 +67,10 @@ COMMANDS = {
     "resume": ("pause:resume", "End maintenance mode."),
     "show-config": ("edit_config:show_config", "Print the dynamic configuration as YAML."),
     "edit-config": ("edit_config:edit_config", "Change the dynamic configuration of all members."),
+    "equalize": (
+        "equalize",
+        "Give the standbys the primary's parameters and access rules.",
+    ),
     "reload": ("reload", "Reload the agents' configuration files."),
     "config": ("config.command", "Check configuration files."),
     "haproxy": ("haproxy", "Use HAProxy as the entry point."),

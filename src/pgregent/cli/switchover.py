@@ -15,6 +15,7 @@ from pgregent.client.output import Steps
 from pgregent.client.switchover import is_asynchronous_election, switch_over, wait_for_election
 from pgregent.client.target import Target, poll_agents_or_fail
 from pgregent.client.unlogged import warn_of_unlogged_tables
+from pgregent.comparison.client import warn_of_differences
 from pgregent.core.errors import Refused, Unavailable
 
 
@@ -51,7 +52,8 @@ def switchover(
     First the candidate reads what the primary has in memory, for at most `warmup.wait` seconds.
     Writes continue meanwhile, and Ctrl-C leaves the primary as it is.
 
-    Unlogged tables are empty afterwards. The command first names those that have rows.
+    Unlogged tables are empty afterwards. The command first names those that have rows, and the
+    settings and access rules that would change for clients.
 
     Poolers are paused first, so that their clients only wait. If a long transaction prevents that,
     the switchover is cancelled, unless you use --terminate.
@@ -81,6 +83,7 @@ def switchover(
     to = candidate or (f"site {site}" if site else "the best standby")
     when = "" if at is None else f" at {at.isoformat()}"
     warn_of_unlogged_tables(target, statuses)
+    warn_of_differences(target, statuses, candidate, site)
     confirm(f"{target.scope}: switch over from {primary} to {to}{when}?", force)
     if at is None:
         switch_over(
@@ -146,5 +149,6 @@ def failover(target: Target, candidate: str | None, *, accept_loss: bool, force:
             f"--candidate {candidate}: this member is already the primary", "already_primary"
         )
     warn_of_unlogged_tables(target, statuses)
+    warn_of_differences(target, statuses, candidate)
     confirm(f"{target.scope}: fail over from {primary} to {candidate}?", force)
     switch_over(target, status, candidate, "failed over", skip_warmup=True)

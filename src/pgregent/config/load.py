@@ -47,6 +47,8 @@ class Loaded:
     config: AgentConfig
     warnings: tuple[str, ...]
     variables: tuple[str, ...]
+    path: Path | None = None
+    """The file or directory, if the configuration is not only in the environment."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -122,6 +124,7 @@ def load(path: Path | None, environ: Mapping[str, str]) -> Loaded:
         config=found.config,
         warnings=tuple(w.format(found.where) for w in found.warnings),
         variables=variables,
+        path=path and path.absolute(),
     )
 
 

@@ -36,8 +36,14 @@ _HARMLESS_PARAMETER = re.compile(
     r"|ssl_(cert|key|ca|crl)_file|ssl_m(in|ax)_protocol_version|(hba|ident)_file|cluster_name"
     r"|log_(destination|directory|filename|line_prefix|statement|timezone|min_messages)|timezone"
     r"|lc_[a-z]+|password_encryption|default_transaction_isolation|recovery_target_timeline"
+    r"|(date|interval)style|search_path|client_(encoding|min_messages)|timezone_abbreviations"
+    r"|default_(text_search_config|table_access_method|tablespace|toast_compression)|bytea_output"
+    r"|temp_tablespaces|xml(binary|option)|backslash_quote|session_replication_role|io_method"
+    r"|constraint_exclusion|plan_cache_mode|compute_query_id|track_functions|ssl_ciphers"
+    r"|log_(error_verbosity|min_error_statement)|cron\.(database_name|timezone)"
+    r"|pg_stat_statements\.track|pgaudit\.log"
 )
-_EXTENSIONS = ("pg_stat_statements", "auto_explain", "pg_prewarm", "timescaledb", "pgaudit")
+_EXTENSIONS = ("pg_stat_statements", "auto_explain", "pg_prewarm", "timescaledb", "pgaudit", "cron")
 """Any other parameter with a dot may be an application's, whose numbers could be secret too."""
 _QUANTITY = re.compile(
     r"-?\d{1,19}(\.\d+)? ?([kMGT]?B|us|ms|s|min|h|d)?|on|off|true|false|yes|no", re.IGNORECASE
@@ -165,7 +171,7 @@ class _Redaction:
             return value if isinstance(value, int | float) else text
         self._secrets.update(apparent_secrets(text))
         if key in ("pg_hba", "pg_ident"):
-            return _without_options(text, is_hba=key == "pg_hba")
+            return without_options(text, is_hba=key == "pg_hba")
         self._suspects.update(filter(_RANDOM_WORD.fullmatch, _words(text)))
         if _COMMAND_KEY.fullmatch(name):
             program, _, arguments = text.strip().partition(" ")
@@ -222,7 +228,7 @@ def _is_harmless(key: str, kind: Any, name: str, text: str) -> bool:
     return is_plain and (key in _HARMLESS_KEYS or kind in (Path, HostPort))
 
 
-def _without_options(line: str, *, is_hba: bool) -> str:
+def without_options(line: str, *, is_hba: bool) -> str:
     """Return a line of pg_hba.conf or pg_ident.conf up to its options or its comment."""
     if is_hba and not _HBA_RECORD.match(line):
         return HIDDEN

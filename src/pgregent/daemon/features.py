@@ -24,6 +24,8 @@ from pgregent.backups.restore.endpoints import SignedRestore
 from pgregent.backups.schedule import BackupScheduler
 from pgregent.backups.service import BackupService
 from pgregent.backups.watch import BackupWatch
+from pgregent.comparison import endpoints as comparison
+from pgregent.comparison.member import DescribedMember
 from pgregent.daemon.connected_agent import ConnectedAgent
 from pgregent.doctor import endpoints as doctor
 from pgregent.doctor.dcs_health import DcsHealth
@@ -70,6 +72,9 @@ class Features:
         self._backup_jobs = SignedBackup(backups, parts.key)
         self._site = Site(node, Events(node, parts.events.recent, parts.tls), parts.forward)
         self._promotion = SignedPromotion(node, parts.key, server, post)
+        self._described = DescribedMember(
+            server=server, reload=parts.reload, key=parts.key, load_config=parts.start.load_config
+        )
         self._examined = ExaminedMember(
             agent=parts.agent,
             node=node,
@@ -82,6 +87,7 @@ class Features:
             reload=parts.reload,
             dynamic_config=parts.dynamic_config,
             load_config=parts.start.load_config,
+            described=self._described,
         )
 
     def routes(self) -> list[web.RouteDef]:
@@ -131,6 +137,7 @@ class Features:
             *cache.routes(),
             *self._site.routes(),
             *doctor_report.routes(node, key, parts.tls),
+            *comparison.routes(key, self._described),
             *doctor.routes(key, self._examined),
             *SignedReport(key, lambda: reload.config, parts.start.load_config).routes(),
             *drill.routes(node, key, processes),

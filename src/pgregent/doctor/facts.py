@@ -7,6 +7,7 @@ from collections.abc import Iterator, Mapping
 from dataclasses import dataclass, field
 from typing import Any
 
+from pgregent.comparison.decisions.setup import Setup
 from pgregent.core.fitness.wraparound import OldestId
 from pgregent.core.types.backup_status import BackupStatus
 from pgregent.core.types.gate_status import GateStatus
@@ -101,6 +102,7 @@ class Facts:
 
     access: AccessFacts | None = None
     server: ServerFacts | None = None
+    setup: Setup | None = None
     dcs: DcsFacts | None = None
     disks: tuple[Disk, ...] = ()
     certificates: tuple[CertificateFile, ...] = ()

@@ -14,13 +14,14 @@ from pgregent.adapters.certificates import expiry_times
 from pgregent.adapters.dcs.network import host_of
 from pgregent.agent.certificates import SERVER_FILES, certificate_files, is_ca_setting
 from pgregent.api.access import Access
+from pgregent.comparison.decisions.setup import Setup
 from pgregent.config.load import Loaded
 from pgregent.config.parameters import parameter_warnings
 from pgregent.config.schema import AgentConfig
 from pgregent.core.errors import Refused, Unavailable
 from pgregent.core.state import State
 from pgregent.core.timing import leader_replaced_after, replaced_after
-from pgregent.doctor.checks.differences import COMPARED
+from pgregent.doctor.checks.differences import COMPARED_BY_0_6
 from pgregent.doctor.checks.maintenance import UNSAFE
 from pgregent.doctor.dcs_health import DcsHealth
 from pgregent.doctor.facts import AccessFacts, CertificateFile, Facts, ServerFacts
@@ -31,6 +32,7 @@ from pgregent.postgres.monitor.disk_space import disk_space
 from pgregent.postgres.process.installation import postgres_version
 from pgregent.postgres.server_config import ServerConfig
 from pgregent.utilities.atomic_files import Owner
+from pgregent.utilities.parameter_names import ARCHIVER
 from pgregent.utilities.threads import start_thread
 
 SERVER_S = 3.0
@@ -46,11 +48,9 @@ _PARAMETERS = (
     "ssl",
     *SERVER_FILES,
     *UNSAFE,
-    *COMPARED,
+    *COMPARED_BY_0_6,
 )
 _WARNED_OF = ("archive_command", "password_encryption")
-_ARCHIVER = ("archive_command", "archive_library")
-"""Only warnings and digests of these leave the agent: a command may contain a password."""
 
 T = TypeVar("T")
 
@@ -63,9 +63,15 @@ async def gather_facts(
     load_config: Callable[[], Loaded],
     *,
     dcs_health: DcsHealth,
+    describe: Callable[[], Awaitable[Setup]] | None = None,
 ) -> Facts:
     """Return the facts within DCS_S. `config` is the one that the agent started with."""
     unchecked: list[Unchecked] = []
+
+    async def read_setup(running: ServerFacts | None) -> Setup | None:
+        if running is None or describe is None:
+            return None
+        return await attempt("parameters and access rules", describe(), FILES_S, unchecked)
 
     async def on_this_host() -> Facts:
         what = "PostgreSQL's settings, certificates, slots and archive"
@@ -75,11 +81,12 @@ async def gather_facts(
             answer = await attempt(what, _ask_server(server), SERVER_S, unchecked)
             running, archiver = answer or (None, archiver)
         reading = in_own_thread(lambda: _read_files(config, server, running, load_config), _THREAD)
-        files = await attempt(
-            "disks, certificates and installed programs", reading, FILES_S, unchecked
+        files, setup = await asyncio.gather(
+            attempt("disks, certificates and installed programs", reading, FILES_S, unchecked),
+            read_setup(running),
         )
         commands = _command_digests(server, state, archiver)
-        return replace(files or Facts(), server=running, commands=commands)
+        return replace(files or Facts(), server=running, setup=setup, commands=commands)
 
     facts, dcs = await asyncio.gather(
         on_this_host(), attempt("the DCS's servers", dcs_health.ask(), DCS_S, unchecked)
@@ -118,11 +125,12 @@ async def attempt(
 
 
 async def _ask_server(config: ServerConfig) -> tuple[ServerFacts, dict[str, str]]:
-    """Return the facts, and the archiver's settings if archiving is on."""
-    facts = await server_facts(config, (*_PARAMETERS, *_WARNED_OF, *_ARCHIVER))
+    """Return the facts, and the archiver's settings if archiving is on. Only warnings and digests
+    of those leave the agent: a command may contain a password."""
+    facts = await server_facts(config, (*_PARAMETERS, *_WARNED_OF, *ARCHIVER))
     settings = dict(facts.settings)
     warnings = parameter_warnings({key: settings[key] for key in _WARNED_OF}, local=False)
-    archiver = {key: settings.pop(key, "") for key in _ARCHIVER}
+    archiver = {key: settings.pop(key, "") for key in ARCHIVER}
     facts = replace(facts, settings=settings, warnings=dict(warnings))
     return facts, {} if settings["archive_mode"] == "off" else archiver
 

@@ -19,6 +19,7 @@ from pgregent.api.access import Access
 from pgregent.api.node import Node
 from pgregent.api.shared import Shared
 from pgregent.backups.watch import BackupWatch
+from pgregent.comparison.member import DescribedMember
 from pgregent.config.load import Loaded
 from pgregent.config.schema import AgentConfig
 from pgregent.config.sections.doctor import Doctor
@@ -53,6 +54,7 @@ class ExaminedMember:
     reload: Reload
     dynamic_config: DynamicConfig
     load_config: Callable[[], Loaded]
+    described: DescribedMember
     latest_probes: Probes | None = None
     """The results of the last regular probes."""
     _probed_at: float = field(default_factory=time.monotonic)
@@ -112,6 +114,7 @@ class ExaminedMember:
             self.access,
             self.load_config,
             dcs_health=self.dcs_health,
+            describe=self.described.describe,
         )
         state = self.node.state
         return replace(

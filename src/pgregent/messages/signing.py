@@ -36,6 +36,8 @@ RESET_DAMPING = "/pgregent/reset-damping"
 FACTS = "/pgregent/facts"
 REGULAR_FACTS = "/pgregent/regular-facts"
 UNLOGGED_TABLES = "/pgregent/unlogged-tables"
+SETUP = "/pgregent/setup"
+ORIGINALS = "/pgregent/original-settings"
 PROBES = "/pgregent/probes"
 HAS_PASSWORD = "/pgregent/has-password"
 UPGRADE = "/pgregent/upgrade"
@@ -49,6 +51,7 @@ SIGNED = frozenset(
     | {REINITIALIZE, SCHEDULE, WAL, DRILL, FACTS, PROBES, UNLOGGED_TABLES, HAS_PASSWORD}
     | {UPGRADE, UPGRADE_CHECK, UPGRADE_FILES, BIN_DIR, RESET_DAMPING, RESTORE, BACKUP, UNAPPLIED}
     | {ACCEPT_STORAGE, TRUST_DISKS, REGULAR_FACTS, CLAIM_ARCHIVE, WARMUP, PROMOTION, REPORT}
+    | {SETUP, ORIGINALS}
 )
 """The paths of all signed requests."""
 

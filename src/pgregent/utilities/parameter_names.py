@@ -70,6 +70,8 @@ NOT_ALTERED = (
 """ALTER SYSTEM must not override these. The agent checks the configured values of those that are
 not MANAGED: a socket in the data directory breaks pg_rewind, and the others can lose commits."""
 
+ARCHIVER = ("archive_command", "archive_library")
+"""These archive the WAL. They may contain a password, and a member's paths."""
 RECOVERY_CONF = ("restore_command", "archive_cleanup_command", "recovery_min_apply_delay")
 """The keys of `recovery_conf` that are used. The agent sets the rest, as Patroni does."""
 

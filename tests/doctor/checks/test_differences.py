@@ -4,7 +4,10 @@ from dataclasses import replace
 
 import pytest
 
+from pgregent.comparison.decisions.setup import Rule, Rules, Setup
 from pgregent.doctor.facts import Cluster
+from pgregent.doctor.public import public_findings
+from pgregent.doctor.report import run_checks
 from tests.doctor.checks.clusters import (
     found,
     healthy,
@@ -33,7 +36,7 @@ def test_the_standbys_are_compared_with_the_primary() -> None:
     ]
 
 
-def test_a_parameter_that_depends_on_the_hosts_size_may_differ() -> None:
+def test_beside_an_agent_of_0_6_tuning_is_not_compared() -> None:
     assert found(differing_in("shared_buffers")) == []
 
 
@@ -86,3 +89,41 @@ def test_commands_are_compared_while_a_server_is_down(name: str) -> None:
 def test_nothing_is_compared_without_the_leaders_facts() -> None:
     cluster = differing_in("max_connections")
     assert found(replace(cluster, facts={n: cluster.facts[n] for n in ("n2", "n3")})) == []
+
+
+def with_setups(of_n2: Setup) -> Cluster:
+    usual = Setup(values={"datestyle": "ISO, MDY", "work_mem": "4MB"})
+    own = replace(of_n2, values={**usual.values, **of_n2.values})
+    return with_facts(with_facts(healthy(), "n1 n3", setup=usual), "n2", setup=own)
+
+
+def test_what_clients_notice_is_a_warning_and_tuning_is_a_note() -> None:
+    values = {"datestyle": "ISO, DMY", "work_mem": "8MB"}
+    own = Setup(
+        values=values,
+        sources=dict.fromkeys(values, "/etc/own.conf"),
+        hba=Rules(records=(Rule(text="host all all 192.0.2.0/24 trust"),)),
+    )
+    cluster = with_setups(own)
+    assert found(cluster) == [
+        "note tuning_differs n2",
+        "warning access_differs n2",
+        "warning setting_differs n2",
+    ]
+    assert "192.0.2" not in repr(public_findings(run_checks(cluster), cluster))
+    assert found(never_promoted(cluster, "n2")) == []
+
+
+def test_a_pending_restart_explains_a_difference_however_the_name_is_spelled() -> None:
+    cluster = with_setups(Setup(values={"datestyle": "ISO, DMY"}))
+    cluster = with_status(cluster, "n2", pending_restart={"DateStyle": ["a", "b"]})
+    assert found(cluster) == ["warning pending_restart n2"]
+
+
+def test_a_record_for_another_members_agent_may_differ() -> None:
+    def admitting(host: str) -> Cluster:
+        rule = Rule(text=f"host replication all {host} md5", agent_host=host)
+        return with_setups(Setup(hba=Rules(records=(rule,))))
+
+    assert found(admitting(healthy().members[0]["host"])) == []
+    assert found(admitting("backup.example")) == ["warning access_differs n2"]

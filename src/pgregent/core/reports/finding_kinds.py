@@ -570,7 +570,18 @@ BY_SUBJECT = {
         "setting_differs": Kind(
             severity=WARNING,
             summary="a parameter differs between the members",
-            remedy="set it with `pgregent edit-config --pg`, and remove it from the members' files",
+            remedy="run the command that `pgregent doctor` prints for it",
+        ),
+        "access_differs": Kind(
+            severity=WARNING,
+            summary="pg_hba or pg_ident differs between the members",
+            remedy="run the command that `pgregent doctor` prints for it",
+            quotes_errors=True,
+        ),
+        "tuning_differs": Kind(
+            severity=NOTE,
+            summary="the members are tuned differently",
+            remedy="unless that is intended, run the command that `pgregent doctor` prints for it",
         ),
         "pending_restart": Kind(
             severity=WARNING,

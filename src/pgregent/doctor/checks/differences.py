@@ -1,13 +1,14 @@
 """Finds settings that differ between members, so that a failover would affect clients or
 backups."""
 
-from collections.abc import Iterator, Mapping
+from collections.abc import Collection, Iterator, Mapping
 
+from pgregent.comparison.decisions.wording import Comparison
 from pgregent.doctor.facts import Cluster
 from pgregent.doctor.findings import Finding, finding
 from pgregent.utilities.parameter_names import CLUSTER_WIDE
 
-COMPARED = (
+COMPARED_BY_0_6 = (
     *sorted(CLUSTER_WIDE),
     "shared_preload_libraries",
     "max_slot_wal_keep_size",
@@ -16,22 +17,20 @@ COMPARED = (
     "TimeZone",
     "default_text_search_config",
 )
-"""The PostgreSQL parameters that should be equal on all members, whatever the size of their
-hosts."""
+"""The only parameters that agents of release 0.6 report and compare."""
 OF_STANDBYS = ("restore_command", "create_replica_methods")
 """Settings that standbys use, so they are compared even on a member that is never promoted."""
 
 
 def check_differences(cluster: Cluster) -> Iterator[Finding]:
-    """Report the settings in which a member differs from the primary or standby leader. Only
-    settings that both report are compared, since agents of older releases report fewer."""
+    """Report the settings in which a member differs from the primary or standby leader."""
     leader = cluster.leader or ""
     if leader not in cluster.facts:
         return
     for name in sorted(cluster.facts.keys() - {leader}):
         yield from _compare_commands(cluster, name, leader)
         if not cluster.is_never_promoted(name):
-            yield from _compare_parameters(cluster, name, leader)
+            yield from _compare_servers(cluster, name, leader)
 
 
 def _compare_commands(cluster: Cluster, name: str, leader: str) -> Iterator[Finding]:
@@ -46,18 +45,42 @@ def _compare_commands(cluster: Cluster, name: str, leader: str) -> Iterator[Find
             yield finding("command_differs", name, text)
 
 
-def _compare_parameters(cluster: Cluster, name: str, leader: str) -> Iterator[Finding]:
+def _compare_servers(cluster: Cluster, name: str, leader: str) -> Iterator[Finding]:
+    statuses = (status for member, status in cluster.answers() if member in (name, leader))
+    pending = {str(key).lower() for one in statuses for key in one.get("pending_restart") or ()}
+    own = cluster.facts[name].setup
+    theirs = cluster.facts[leader].setup
+    if own is None or theirs is None:
+        yield from _compare_with_0_6(cluster, name, leader, pending)
+        return
+    hosts = {member["host"] for member in cluster.members}
+    comparison = Comparison(primary=leader, theirs=theirs, member=name, own=own, hosts=hosts)
+    differences = [one for one in comparison.differences() if one.name not in pending]
+    for one in differences:
+        if not one.is_tuning:
+            kind = "access_differs" if one.is_access else "setting_differs"
+            yield finding(kind, name, comparison.describe(one), remedy=comparison.remedy(one))
+    if tuning := [one for one in differences if one.is_tuning]:
+        text = "; ".join(map(comparison.describe, tuning))
+        remedy = f"unless that is intended, {comparison.remedy(*tuning)}"
+        yield finding("tuning_differs", name, text, remedy=remedy)
+
+
+def _compare_with_0_6(
+    cluster: Cluster, name: str, leader: str, pending: Collection[str]
+) -> Iterator[Finding]:
     servers = cluster.servers()
     if name not in servers or leader not in servers:
         return
     own = servers[name].settings
     theirs = servers[leader].settings
-    statuses = (status for member, status in cluster.answers() if member in (name, leader))
-    pending = {str(key) for status in statuses for key in status.get("pending_restart") or ()}
     for key in _differing(own, theirs):
-        if key in COMPARED and key not in pending:
+        if key in COMPARED_BY_0_6 and key not in pending:
             text = f"{key} is {own[key]!r}, but {theirs[key]!r} on {leader}"
-            yield finding("setting_differs", name, text)
+            remedy = (
+                "set it with `pgregent edit-config --pg`, and remove it from the members' files"
+            )
+            yield finding("setting_differs", name, text, remedy=remedy)
 
 
 def _differing(own: Mapping[str, str], theirs: Mapping[str, str]) -> list[str]:

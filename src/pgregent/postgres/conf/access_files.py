@@ -114,6 +114,13 @@ def _without_block(config: ServerConfig, text: str) -> str:
     return own.removeprefix(HEADER)
 
 
+def read_lines(config: ServerConfig, name: str) -> list[str]:
+    """Return the lines of pg_hba.conf or pg_ident.conf, without those that close the server to
+    clients. A missing file has none. Raises OSError."""
+    file = config.conf_dir / name
+    return _without_block(config, _read(file)).splitlines() if file.exists() else []
+
+
 def _link_target(file: Path, text: str) -> str:
     """Return the target of the symbolic link that the file is, or was before it was closed; empty
     if there is none on this host. The target is never written: it may be shared or read-only."""
@@ -183,7 +190,7 @@ def write_first_hba(config: ServerConfig, fresh: Path, *, restored: bool = False
     with file_errors("could not read or write", name_file=True):
         if not restored or not file.exists():
             _write(config, file, _text(config.initial_hba), fresh)
-        elif _accepts_agent(config, _without_block(config, _read(file))):
+        elif accepts_agent(config, _without_block(config, _read(file))):
             _append(config, file)
         else:
             backup = file.rename(file.with_suffix(".base.conf"))
@@ -204,7 +211,8 @@ def append_bootstrap_hba(config: ServerConfig) -> None:
             _append(config, file)
 
 
-def _accepts_agent(config: ServerConfig, text: str) -> bool:
+def accepts_agent(config: ServerConfig, text: str) -> bool:
+    """False if a pg_hba.conf with this text is certain to reject the member's own agent."""
     host = "127.0.0.1" if config.tcp_host == "localhost" else config.tcp_host
     address = "" if config.use_unix_socket else host if is_address(host) else None
     superuser = config.superuser

@@ -13,10 +13,12 @@ from pgregent.utilities.postgresql_versions import Since
 INCLUDE_DEPTH_MAX = 10
 PASSWORD_METHODS = ("scram-sha-256", "md5", "password")
 
+_INCLUDES = ("include", "include_if_exists", "include_dir")
 _ALL_BUT = "/^(?!("
 """The beginning of a pattern that matches all names except those that follow."""
 _TOKEN = re.compile(r'(?:"(?:[^"]|"")*(?:"|$)|[^\s,"#])+,?')
 _PLAIN = re.compile(r"[^\s,\"#]+")
+_PLAIN_START = re.compile(r"\w+=|[+@]")
 
 
 @dataclass(frozen=True, slots=True)
@@ -34,9 +36,13 @@ class Token:
         return self.text[1:] if self.text.startswith(sign) and not self.quoted else ""
 
     def __str__(self) -> str:
-        if self.quoted or not _PLAIN.fullmatch(self.text):
+        if self.quoted:
             return quote(self.text)
-        return self.text
+        if _PLAIN.fullmatch(self.text):
+            return self.text
+        # A quote at the beginning would turn a group into a name.
+        start = found[0] if (found := _PLAIN_START.match(self.text)) else ""
+        return start + quote(self.text.removeprefix(start))
 
 
 Field = tuple[Token, ...]
@@ -77,11 +83,11 @@ def _unquoted(text: str) -> str:
     return re.sub(r'"((?:[^"]|"")*)("|$)', lambda found: found[1].replace('""', '"'), text)
 
 
-def _format_record(fields: Record) -> str:
+def format_record(fields: Record) -> str:
     return " ".join(",".join(map(str, field)) for field in fields)
 
 
-def _join_continuations(lines: Iterable[str]) -> Iterator[str]:
+def join_continuations(lines: Iterable[str]) -> Iterator[str]:
     """Yield each record as one line: a trailing backslash continues it on the next line."""
     before = ""
     for line in lines:
@@ -92,6 +98,49 @@ def _join_continuations(lines: Iterable[str]) -> Iterator[str]:
         before = ""
     if before:
         yield before
+
+
+def expand_lines(
+    lines: Iterable[str], folder: Path, depth: int = INCLUDE_DEPTH_MAX
+) -> Iterator[str]:
+    """Yield the records of pg_hba.conf or pg_ident.conf, each as a line that names no other file.
+    `folder` contains the file that has these lines. Raises OSError."""
+    for line in join_continuations(lines):
+        fields = parse_record(line)
+        if len(fields) == 2 and fields[0][0].text in _INCLUDES and depth:
+            for file in _included_files(fields[0][0].text, folder / fields[1][0].text):
+                included = file.read_text("utf-8", "surrogateescape").splitlines()
+                yield from expand_lines(included, file.parent, depth - 1)
+        elif any(token.name_after("@") for field in fields for token in field):
+            expanded = tuple(tuple(_names(field, folder, depth)) for field in fields)
+            if all(expanded):
+                yield format_record(expanded)
+        elif fields:
+            yield line.strip()
+
+
+def _included_files(directive: str, path: Path) -> list[Path]:
+    if directive == "include_dir":
+        files = (one for one in path.iterdir() if one.suffix == ".conf" and one.is_file())
+        return sorted(one for one in files if not one.name.startswith("."))
+    return [path] if directive == "include" or path.exists() else []
+
+
+def outcome(fields: Record) -> str:
+    """Return a record's authentication method with its options."""
+    return format_record(fields[method_index(fields) :])
+
+
+def single_host(fields: Record) -> str:
+    """Return the name or the address of the one host that a record applies to; otherwise ""."""
+    if len(fields) < 5 or fields[0][0].text == "local":
+        return ""
+    address = "/".join(field[0].text for field in fields[3 : method_index(fields)])
+    try:
+        network = ipaddress.ip_network(address, strict=False)
+    except ValueError:
+        return "" if fields[3][0].is_keyword("all", "samehost", "samenet") else address
+    return str(network.network_address) if network.num_addresses == 1 else ""
 
 
 # --- login checks ------------------------------------------------------------------------------
@@ -119,7 +168,7 @@ class Login:
 def may_log_in(lines: Iterable[str], login: Login) -> bool:
     """False if PostgreSQL is certain to reject this login, even with the right password."""
     refusing = {"reject"} if login.has_password else {"reject", *PASSWORD_METHODS}
-    for line in _join_continuations(lines):
+    for line in join_continuations(lines):
         fields = parse_record(line)
         if fields and fields[0][0].text.startswith("include"):
             return True
@@ -135,11 +184,15 @@ def may_log_in(lines: Iterable[str], login: Login) -> bool:
 
 
 def _method(fields: Record) -> str:
-    """Return the authentication method: the word after the address and the optional mask."""
-    at = 3 if fields and fields[0][0].text == "local" else 4
-    if at == 4 and len(fields) > 5 and is_address(fields[4][0].text):
-        at = 5
+    at = method_index(fields)
     return fields[at][0].text if len(fields) > at else ""
+
+
+def method_index(fields: Record) -> int:
+    """Return the place of the authentication method: after the address and the optional mask."""
+    if fields and fields[0][0].text == "local":
+        return 3
+    return 5 if len(fields) > 5 and is_address(fields[4][0].text) else 4
 
 
 def _match(fields: Record, login: Login) -> Match:
@@ -212,9 +265,9 @@ def closing_records(
         ours = "|".join(re.sub(r"(\W)", r"\\\1", role, flags=re.ASCII) for role in roles)
         others = quote(f"{_ALL_BUT}{ours})$)")
         return [f"local all {others} reject", f"host all {others} all reject"]
-    records = [_expand_files(parse_record(line), folder) for line in _join_continuations(lines)]
+    records = [_expand_files(parse_record(line), folder) for line in join_continuations(lines)]
     narrowed = (_restrict_to_roles(given, roles, records) for given in records)
-    admitting = (_format_record(fields) for fields in narrowed if fields)
+    admitting = (format_record(fields) for fields in narrowed if fields)
     return [*admitting, "local all all reject", "host all all all reject"]
 
 

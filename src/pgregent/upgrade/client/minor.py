@@ -8,6 +8,7 @@ from pgregent.client.output import say
 from pgregent.client.switchover import switch_over
 from pgregent.client.target import Target, poll_agents_or_fail
 from pgregent.client.unlogged import warn_of_unlogged_tables
+from pgregent.comparison.client import warn_of_differences
 from pgregent.core.errors import Refused, Unavailable
 from pgregent.messages.status import Status
 from pgregent.rolling.procedure import Change, roll
@@ -20,7 +21,7 @@ _START_S = 600.0
 
 
 def warn_of_switchover(target: Target, bin_dir: str, plan: Plan) -> None:
-    """Say which rows the update will lose, if it switches over."""
+    """Say which rows the update will lose, and which settings will change, if it switches over."""
     statuses = poll_agents_or_fail(target)
     if statuses.primary in plan.members and statuses.judged["candidates"]:
         advice = (
@@ -29,6 +30,7 @@ def warn_of_switchover(target: Target, bin_dir: str, plan: Plan) -> None:
             "files, and restart their agents with SIGUSR1."
         )
         warn_of_unlogged_tables(target, statuses, advice)
+        warn_of_differences(target, statuses)
 
 
 def run(target: Target, bin_dir: str, plan: Plan, terminate: bool) -> None:

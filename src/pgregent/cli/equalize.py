@@ -1,0 +1,37 @@
+"""`pgregent equalize`: give the standbys the primary's settings."""
+
+import click
+
+from pgregent.cli.options import confirm, force_option
+from pgregent.cli.target import target_options
+from pgregent.client.output import listed
+from pgregent.client.target import Target
+
+
+@click.command("equalize")
+@target_options
+@click.argument("settings", nargs=-1, metavar="[SETTING]...")
+@force_option
+def command(target: Target, settings: tuple[str, ...], force: bool) -> None:
+    """Give the standbys the primary's parameters and access rules.
+
+    SETTING is a PostgreSQL parameter, pg_hba or pg_ident. Without any, the command takes all that
+    differ, except tuning. It shows its plan and asks first, and never changes the primary's values.
+
+    A value goes into the dynamic configuration, unless it may be a secret. For such a value, for
+    access rules, and for a value that a standby overrides in its file or by ALTER SYSTEM, run the
+    command on that standby's host, with its own file as -c. It then changes that member's files,
+    keeps copies of them, and reloads them.
+
+    Exit code 1 if a difference remains; the command prints the next step for each.
+    """
+    from pgregent.comparison.equalize import carry_out, make_plan, report_rest
+
+    names = [name.lower() for name in settings]
+    plan = make_plan(target, names)
+    if plan.steps:
+        click.echo(listed("Plan:", plan.steps))
+        confirm("Apply these changes?", force)
+        carry_out(target, plan)
+    if not report_rest(target, names):
+        raise SystemExit(1)

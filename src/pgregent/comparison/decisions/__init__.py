@@ -1,0 +1,1 @@
+"""The pure functions that compare two servers, and word the result."""

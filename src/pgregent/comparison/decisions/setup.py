@@ -1,0 +1,61 @@
+"""What a server gives its clients, without secrets. This is JSON that other releases read."""
+
+from collections.abc import Collection, Mapping
+from dataclasses import dataclass, field
+
+HBA = "pg_hba"
+IDENT = "pg_ident"
+
+DYNAMIC = "the dynamic configuration"
+MEMBER_FILE = "the member's file"
+ALTER_SYSTEM = "ALTER SYSTEM"
+"""The sources of a value. Any other source is the path of a file that PostgreSQL includes."""
+OVERRIDES = (MEMBER_FILE, ALTER_SYSTEM)
+"""The sources that take precedence over the dynamic configuration."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Rule:
+    """A record of pg_hba.conf or pg_ident.conf."""
+
+    text: str
+    """The part that may be shown."""
+    digest: str = ""
+    """Stands for the whole record; empty if `text` is complete."""
+    outcome: str = ""
+    """Equal for records with the same method and options, whose order therefore does not matter."""
+    agent_host: str = ""
+    """The record's address, if that is a single host and only the agents' roles match."""
+
+    def is_for_agent_on(self, hosts: Collection[str]) -> bool:
+        return bool(self.agent_host) and self.agent_host in hosts
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Rules:
+    """The records of a file, with those of its included files."""
+
+    records: tuple[Rule, ...] = ()
+    dynamic_at: int | None = None
+    """The position at which `edit-config --add-hba` adds a record; None if it would not."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Setup:
+    """A server's access rules, and its parameters except those that belong to its host. Names are
+    in lower case, and each value has one spelling."""
+
+    values: Mapping[str, str] = field(default_factory=dict[str, str])
+    digests: Mapping[str, str] = field(default_factory=dict[str, str])
+    """Stands for each value that may be a secret, and is therefore not in `values`."""
+    sources: Mapping[str, str] = field(default_factory=dict[str, str])
+    """Where each parameter is set; it is left out if it has its default."""
+    hba: Rules = Rules()
+    ident: Rules = Rules()
+    key_id: str = ""
+    """Digests are made with a key, and can be compared only if this is equal."""
+    file: str = ""
+    """The path of the member's file; empty if it has none."""
+
+    def rules(self, name: str) -> Rules:
+        return {HBA: self.hba, IDENT: self.ident}[name]

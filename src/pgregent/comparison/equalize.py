@@ -1,0 +1,218 @@
+"""Makes the primary's values the cluster's.
+
+A value that cannot be a secret goes into the dynamic configuration. A possible secret, the access
+rules, and a value that a standby overrides need that standby's files, which only a command on its
+host changes. Functions raise Refused and Unavailable.
+"""
+
+from collections.abc import Collection, Iterator, Sequence
+from dataclasses import dataclass, field
+from pathlib import Path
+from typing import Any
+
+from pgregent.agent.dynamic_config import merge_patch
+from pgregent.api.client import Statuses
+from pgregent.client.agent_requests import ask_agent
+from pgregent.client.dynamic_config import (
+    StoredConfig,
+    find_unapplied,
+    format_unapplied,
+    read_stored,
+    store_config,
+)
+from pgregent.client.output import say, warn
+from pgregent.client.target import Target, poll_agents_or_fail
+from pgregent.comparison.client import compare_members, leader_of, pending_restart, successors
+from pgregent.comparison.decisions.differences import Difference
+from pgregent.comparison.decisions.setup import ALTER_SYSTEM, HBA, IDENT, MEMBER_FILE, OVERRIDES
+from pgregent.comparison.decisions.wording import Comparison
+from pgregent.comparison.messages import Originals, ReadOriginals
+from pgregent.comparison.own_files import OwnFiles
+from pgregent.config.closest_name import did_you_mean
+from pgregent.config.dynamic import DYNAMIC_HBA
+from pgregent.config.shown_values import is_harmless_parameter
+from pgregent.config.types import parameter_text
+from pgregent.core.errors import Refused, Unavailable
+from pgregent.core.types.unapplied import NOT_APPLIED
+from pgregent.messages.configuration import ReloadFile
+from pgregent.postgres.conf.in_effect import is_same
+from pgregent.postgres.conf.manual_edits import how_to_keep
+
+_AGENT_S = 30.0
+"""Seconds to wait for an agent, which validates the parameters with PostgreSQL."""
+
+
+@dataclass(slots=True, kw_only=True)
+class Plan:
+    """What the command will change. `steps` says that without secrets."""
+
+    stored: StoredConfig
+    steps: list[str] = field(default_factory=list[str])
+    parameters: dict[str, str] = field(default_factory=dict[str, str])
+    """The new values of the dynamic configuration."""
+    own_files: OwnFiles | None = None
+
+    @property
+    def shared(self) -> dict[str, Any]:
+        """The parameters in the stored configuration, with their keys as they are spelled."""
+        section: dict[str, Any] = self.stored.config.get("postgresql") or {}
+        return section.get("parameters") or {}
+
+    def is_stored(self, name: str, value: str) -> bool:
+        given = (one for key, one in self.shared.items() if key.lower() == name and one is not None)
+        return any(is_same(parameter_text(one), value) for one in given)
+
+
+def _chosen(comparison: Comparison, names: Collection[str]) -> list[Difference]:
+    found = comparison.differences()
+    return [one for one in found if (one.name in names if names else not one.is_tuning)]
+
+
+def _leader(target: Target, statuses: Statuses) -> str:
+    if (leader := leader_of(statuses)) is None:
+        why = statuses.judged.get("why")
+        raise Unavailable(f"cluster {target.scope}", f"there is no primary: {why}")
+    return leader
+
+
+def make_plan(target: Target, names: Collection[str]) -> Plan:
+    """Plan for these settings; without any, for all that clients would notice. Changes nothing."""
+    statuses = poll_agents_or_fail(target)
+    leader = _leader(target, statuses)
+    comparisons = compare_members(target, statuses, leader, successors(statuses)).comparisons
+    _require_known(names, comparisons)
+    pending = pending_restart(statuses, leader)
+    differences = [
+        (one, found)
+        for one in comparisons
+        for found in _chosen(one, names)
+        if found.name not in pending | pending_restart(statuses, one.member)
+    ]
+    plan = Plan(stored=read_stored(target))
+    if not differences:
+        return plan
+    differing = sorted({found.name for _, found in differences})
+    theirs = ask_agent(target, leader, ReadOriginals(names=differing))
+    local = _find_local(target, comparisons)
+    for comparison, found in differences:
+        files = local if local and local.server.name == comparison.member else None
+        if not found.is_access:
+            plan.steps += _plan_parameter(plan, comparison, found.name, theirs, files)
+        elif files:
+            own = ask_agent(target, comparison.member, ReadOriginals(names=[found.name]))
+            plan.steps.append(_plan_access(comparison, found.name, theirs, own, files))
+    plan.own_files = local if local and local.is_concerned else None
+    return plan
+
+
+def _require_known(names: Collection[str], comparisons: Sequence[Comparison]) -> None:
+    setups = [setup for one in comparisons for setup in (one.theirs, one.own)]
+    known = {HBA, IDENT}.union(*({*one.values, *one.digests} for one in setups))
+    for name in names if setups else ():
+        if name not in known:
+            raise Refused(
+                f"{name!r} is unknown, or belongs to a host{did_you_mean(name, known)}; `pgregent "
+                "doctor` names the settings that differ"
+            )
+
+
+def _find_local(target: Target, comparisons: Sequence[Comparison]) -> OwnFiles | None:
+    """Return the files of the standby whose own file selects the cluster. A copy does not count,
+    since it may be on another member's host."""
+    origin = Path(target.origin)
+    paths = {one.member: Path(one.own.file).resolve() for one in comparisons if one.own.file}
+    if origin.resolve() not in paths.values():
+        return None
+    files = OwnFiles.of(origin)
+    return files if paths.get(files.server.name) == origin.resolve() else None
+
+
+def _plan_parameter(
+    plan: Plan, comparison: Comparison, name: str, theirs: Originals, files: OwnFiles | None
+) -> Iterator[str]:
+    source = comparison.own.sources.get(name)
+    value = theirs.values.get(name)
+    is_default_enough = name not in theirs.setup.sources and source in OVERRIDES
+    if value is not None and (is_default_enough or plan.is_stored(name, value)):
+        value = None
+    if value is not None and (not value or is_harmless_parameter(name, value)):
+        if name not in plan.parameters:
+            yield f"set {name} to {value!r} in the dynamic configuration"
+        plan.parameters[name] = value
+        value = None
+    if files is None:
+        return
+    if source == ALTER_SYSTEM:
+        yield f"remove {name} from {files.reset_altered(name)}"
+    if value is not None:
+        file = files.set_parameter(name, value, is_secret=True)
+        yield f"set {name} in {file} to the value of {comparison.primary}, which may be a secret"
+    elif source == MEMBER_FILE or (source == ALTER_SYSTEM and files.has_parameter(name)):
+        yield f"remove {name} from {files.set_parameter(name, None)}"
+
+
+def _plan_access(
+    comparison: Comparison, name: str, theirs: Originals, own: Originals, files: OwnFiles
+) -> str:
+    """The member keeps its records for other members' agents, which the primary may not need."""
+    wanted = theirs.files[name]
+    if wanted.is_edited:
+        raise Refused(
+            f"{name}.conf of {comparison.primary} has manual changes, which its agent will "
+            f"overwrite; {how_to_keep(Path(f'{name}.conf'))}; to drop them, run `pgregent reload`"
+        )
+    their_rules = theirs.setup.rules(name).records
+    kept = [
+        line
+        for rule, line in zip(own.setup.rules(name).records, own.files[name].records, strict=True)
+        if rule.is_for_agent_on(comparison.hosts) and rule not in their_rules
+    ]
+    is_secret = any(rule.digest for rule in their_rules)
+    if wanted.own_lines is None and own.files[name].own_lines is None:
+        file = files.replace_records(name, [*kept, *wanted.records], is_secret=is_secret)
+        return f"replace {file} with the records of {comparison.primary}"
+    lines = wanted.records if wanted.own_lines is None else wanted.own_lines
+    if kept:
+        lines = [*kept, *(lines or [DYNAMIC_HBA])]
+    file = files.set_lines(name, lines, is_secret=is_secret)
+    if not lines:
+        return f"remove postgresql.{name} from {file}"
+    return f"set postgresql.{name} in {file} to the lines of {comparison.primary}"
+
+
+def carry_out(target: Target, plan: Plan) -> None:
+    """Store the values first, so that a member never falls back to a third one in between."""
+    if plan.parameters:
+        spellings = {key.lower(): key for key in plan.shared}
+        changes = {spellings.get(name, name): value for name, value in plan.parameters.items()}
+        config = merge_patch(plan.stored.config, {"postgresql": {"parameters": changes}})
+        store_config(target, plan.stored, config, _AGENT_S)
+        say("Configuration changed")
+    if files := plan.own_files:
+        for copy in files.write():
+            say(f"Saved the earlier file as {copy}")
+        try:
+            ask_agent(target, files.server.name, ReloadFile(), _AGENT_S)
+        except Refused as refused:
+            files.undo()
+            raise Refused(f"{refused}; its files are as before") from None
+    for one, members in find_unapplied(target, plan.stored.answering, dynamic=True).items():
+        if one.kind in (NOT_APPLIED, "not_checked"):
+            warn(format_unapplied(one, members))
+
+
+def report_rest(target: Target, names: Collection[str]) -> bool:
+    """Print what still differs, with its remedy. Return True if all successors equal the leader."""
+    statuses = poll_agents_or_fail(target)
+    leader = _leader(target, statuses)
+    silent = [name for name, status in statuses.by_node.items() if status is None]
+    compared = compare_members(target, statuses, leader, [*successors(statuses), *silent])
+    rest = [f"{name}: could not compare it: {why}" for name, why in compared.failures.items()]
+    for one in compared.comparisons:
+        pending = pending_restart(statuses, leader, one.member)
+        rest += (f"{one.member}: {one.advise(found, pending)}" for found in _chosen(one, names))
+    for line in rest:
+        warn(f"warning: {line}")
+    if not rest:
+        say(f"Every successor has the {', '.join(names) or 'settings'} of {leader}")
+    return not rest

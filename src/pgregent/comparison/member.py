@@ -1,0 +1,152 @@
+"""Describes the agent's own server. Its methods raise Refused and Unavailable."""
+
+import hmac
+from collections.abc import Callable, Collection, Mapping, Sequence
+from contextlib import suppress
+from dataclasses import dataclass
+from pathlib import Path
+
+from pgregent.agent.reload import Reload
+from pgregent.comparison.decisions import setup
+from pgregent.comparison.decisions.setup import HBA, IDENT, Rule, Rules, Setup
+from pgregent.comparison.messages import AccessFile, Originals
+from pgregent.comparison.parameters import Parameter, read_parameters
+from pgregent.config.dynamic import DYNAMIC_HBA
+from pgregent.config.load import Loaded
+from pgregent.config.shown_values import is_harmless_parameter, without_options
+from pgregent.core.errors import Refused
+from pgregent.ports.keyring import Key, accepted
+from pgregent.postgres.conf import access_files, hba, manual_edits
+from pgregent.postgres.formats.conf_format import AUTO_CONF
+from pgregent.postgres.server import LocalServer
+from pgregent.postgres.server_config import ServerConfig
+from pgregent.utilities.atomic_files import file_errors
+from pgregent.utilities.parameter_names import CLUSTER_WIDE
+from pgregent.utilities.threads import start_thread
+
+_LABEL = b"pgregent setting v1\0"
+
+
+@dataclass(slots=True, kw_only=True)
+class DescribedMember:
+    server: LocalServer
+    reload: Reload
+    key: Key
+    load_config: Callable[[], Loaded]
+    _file: str | None = None
+
+    async def describe(self) -> Setup:
+        return (await self.read_originals(())).setup
+
+    async def read_originals(self, names: Collection[str]) -> Originals:
+        config = self.server.config
+        async with config.local_session() as conn:
+            parameters = await read_parameters(conn)
+        # The server has just read its files from the same disk, so this thread is unlikely to hang.
+        return await start_thread(lambda: self._with_files(config, parameters, names), "setup")
+
+    def _with_files(
+        self, config: ServerConfig, parameters: Mapping[str, Parameter], names: Collection[str]
+    ) -> Originals:
+        own = self.reload.config.postgresql
+        with file_errors("could not read", name_file=True):
+            files = {
+                HBA: _read_file(config, HBA, own.pg_hba if config.pg_hba else None),
+                IDENT: _read_file(config, IDENT, own.pg_ident if config.pg_ident else None),
+            }
+            dynamic_at = _dynamic_position(config, own.pg_hba)
+        values = {name: one.value for name, one in parameters.items()}
+        shown = {
+            n: text for n, text in values.items() if not text or is_harmless_parameter(n, text)
+        }
+        sources = {name: self._source(name, one.file) for name, one in parameters.items()}
+        described = Setup(
+            values=shown,
+            digests={n: self._digest(f"{n}={values[n]}") for n in values.keys() - shown.keys()},
+            sources={name: source for name, source in sources.items() if source},
+            hba=Rules(
+                records=tuple(self._hba_rule(config, line) for line in files[HBA].records),
+                dynamic_at=dynamic_at,
+            ),
+            ident=Rules(records=tuple(map(self._ident_rule, files[IDENT].records))),
+            key_id=self._digest(""),
+            file=self._member_file(),
+        )
+        return Originals(
+            setup=described,
+            values={name: parameters[name].spelling for name in names if name in parameters},
+            files={name: files[name] for name in names if name in files},
+        )
+
+    def _digest(self, text: str) -> str:
+        """Without the cluster's key, a reader cannot use this to try out passwords."""
+        message = _LABEL + text.encode("utf-8", "surrogateescape")
+        return "#" + hmac.digest(accepted(self.key)[0], message, "sha256").hex()[:12]
+
+    def _source(self, name: str, file: str) -> str:
+        if file.endswith(f"/{AUTO_CONF}"):
+            return setup.ALTER_SYSTEM
+        if not file or Path(file).resolve() != self.server.config.conf_file.resolve():
+            return file
+        if name in self.reload.config.postgresql.parameters and name not in CLUSTER_WIDE:
+            return setup.MEMBER_FILE
+        return setup.DYNAMIC if name in self.reload.dynamic.postgresql.parameters else ""
+
+    def _hba_rule(self, config: ServerConfig, line: str) -> Rule:
+        fields = hba.parse_record(line)
+        whole = hba.format_record(fields)
+        text = without_options(whole, is_hba=True)
+        return Rule(
+            text=text,
+            digest="" if text == whole else self._digest(whole),
+            outcome=self._digest(hba.outcome(fields)),
+            agent_host=hba.single_host(fields) if _is_for_agents(config, fields) else "",
+        )
+
+    def _ident_rule(self, line: str) -> Rule:
+        whole = hba.format_record(hba.parse_record(line))
+        text = without_options(whole, is_hba=False)
+        return Rule(text=text, digest="" if text == whole else self._digest(whole))
+
+    def _member_file(self) -> str:
+        if self._file is None:
+            with suppress(Refused):  # `doctor` reports an invalid file.
+                self._file = str(self.load_config().path or "")
+        return self._file or ""
+
+
+def _read_file(config: ServerConfig, name: str, own: Sequence[str] | None) -> AccessFile:
+    """`own` is the list in the member's file, if the agent writes this file. Raises OSError."""
+    file = config.conf_dir / f"{name}.conf"
+    lines = access_files.read_lines(config, file.name)
+    return AccessFile(
+        records=tuple(hba.expand_lines(lines, file.parent)),
+        own_lines=None if own is None else _expand_own(own, file.parent),
+        is_edited=own is not None and manual_edits.is_edited(file),
+    )
+
+
+def _expand_own(lines: Sequence[str], folder: Path) -> list[str]:
+    if DYNAMIC_HBA not in lines:
+        return list(hba.expand_lines(lines, folder))
+    at = lines.index(DYNAMIC_HBA)
+    before = hba.expand_lines(lines[:at], folder)
+    return [*before, DYNAMIC_HBA, *hba.expand_lines(lines[at:], folder)]
+
+
+def _dynamic_position(config: ServerConfig, own: Sequence[str]) -> int | None:
+    if not own:
+        return 0 if config.pg_hba else None
+    lines = access_files.read_lines(config, f"{HBA}.conf")
+    if DYNAMIC_HBA not in own or DYNAMIC_HBA not in lines:
+        return None
+    return len(list(hba.expand_lines(lines[: lines.index(DYNAMIC_HBA)], config.conf_dir)))
+
+
+def _is_for_agents(config: ServerConfig, fields: hba.Record) -> bool:
+    """Whether a record matches only physical replication, or the agents' roles."""
+    if len(fields) < 3:
+        return False
+    roles = {role.user for role in config.roles}
+    is_replication = all(token.is_keyword("replication") for token in fields[1])
+    return is_replication or all(token.text in roles for token in fields[2])
