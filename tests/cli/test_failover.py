@@ -72,7 +72,10 @@ class Handler(BaseHTTPRequestHandler):
         self._answer(200, statuses.pop(0) if len(statuses) > 1 else statuses[0])
 
     def do_POST(self) -> None:
-        self.server.requests += self.path not in (SETUP, UNLOGGED_TABLES)
+        if self.path == SETUP:
+            self._answer(404, {})
+            return
+        self.server.requests += self.path != UNLOGGED_TABLES
         self._answer(*self.server.answer)
 
     def _answer(self, code: int, document: Any) -> None:

@@ -110,7 +110,8 @@ def test_what_clients_notice_is_a_warning_and_tuning_is_a_note() -> None:
         "warning access_differs n2",
         "warning setting_differs n2",
     ]
-    assert "192.0.2" not in repr(public_findings(run_checks(cluster), cluster))
+    public = repr(public_findings(run_checks(cluster), cluster))
+    assert not any(word in public for word in ("192.0.2", "DMY"))
     assert found(never_promoted(cluster, "n2")) == []
 
 

@@ -571,6 +571,7 @@ BY_SUBJECT = {
             severity=WARNING,
             summary="a parameter differs between the members",
             remedy="run the command that `pgregent doctor` prints for it",
+            quotes_errors=True,
         ),
         "access_differs": Kind(
             severity=WARNING,
