@@ -14,12 +14,14 @@ import pytest
 EVENTS = "planting-events"
 REACHED = "planting-reached"
 """Both are files in the root of the checkout's copy."""
+_EVENTS_FILE = os.path.abspath(EVENTS)
+"""A test that fails may have changed the working directory."""
 _failed: set[str] = set()
 _setup_s: dict[str, float] = {}
 
 
 def _tell(**event: object) -> None:
-    with open(EVENTS, "a") as file:
+    with open(_EVENTS_FILE, "a") as file:
         file.write(json.dumps(event) + "\n")
 
 
