@@ -62,6 +62,11 @@ def test_a_second_run_keeps_every_choice(tmp_path: Path) -> None:
     assert init(first, hosts=HOSTS, aliases=("*.example",), **choices) == first
 
 
+def test_the_file_has_no_key_of_an_unused_feature() -> None:
+    """An earlier release would refuse a key that it does not know."""
+    assert not yaml.safe_load(init().text()).keys() & {"host_sites", "local_reads", "pgbackrest"}
+
+
 def test_a_file_of_an_earlier_release_gets_no_new_feature(tmp_path: Path) -> None:
     document = yaml.safe_load(init().text())
     del document["dynamic_pg_hba"]

@@ -106,7 +106,7 @@ def test_an_edit_of_a_folder_is_reported_if_it_hides_a_shared_key(host: Host) ->
     host.init()
     edit(host.out / "db1/agent.yml", "  authentication:\n    sup", "  nap: [\n    sup")
     edit(host.out / "db2/agent.yml", str(host.data_dir), "/mine/main")
-    edit(host.out / "db3/agent.yml", "  pg_hba:", "  use_unix_socket: true\n  pg_hba:")
+    edit(host.out / "db3/agent.yml", "  pg_hba:", "  pg_ctl_timeout: 9\n  pg_hba:")
     lines = host.pgregent("init").splitlines()
     first, second = (line for line in lines if line.startswith("warning"))
     assert ("db1/agent.yml" in first, "not valid YAML" in first) == (True, True)
