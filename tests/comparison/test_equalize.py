@@ -6,13 +6,15 @@ import re
 import shlex
 import urllib.request
 from collections.abc import Callable, Iterator
+from dataclasses import replace
 from pathlib import Path
 from typing import Any
 
 import pytest
 import yaml
 
-from pgregent.client.target import find_target
+from pgregent.client.target import find_target, poll_agents_or_fail
+from pgregent.comparison.client import warn_of_differences
 from pgregent.core import codec
 from pgregent.doctor.examine import examine
 from pgregent.doctor.findings import Finding
@@ -193,6 +195,33 @@ def test_equal_values_in_other_spellings_are_no_difference(cluster: Cluster) -> 
         expect(cluster, ("setting_differs", second, "lock_timeout"))
         assert {one.member for one in examined(cluster)[0] if one.kind in KINDS} == {second}
     wait_equal(cluster)
+
+
+def test_a_command_without_the_key_warns_too(
+    cluster: Cluster, capsys: pytest.CaptureFixture[str]
+) -> None:
+    name = cluster.standbys()[0]
+    member = find_target(None, str(file_of(cluster, name)))
+    target = replace(member, has_secret=False, secret=lambda: "")
+    with altered(cluster, name, lock_timeout="1s"):
+        expect(cluster, ("setting_differs", name, "lock_timeout"))
+        warn_of_differences(target, poll_agents_or_fail(target))
+    assert "lock_timeout is '1s'" in capsys.readouterr().err
+    wait_equal(cluster)
+
+
+def test_files_that_the_agent_rejects_are_put_back(cluster: Cluster) -> None:
+    """Somebody has edited the file without a reload, in a way that would lock out its agent."""
+    name = cluster.standbys()[0]
+    edit(cluster, name, lambda own: own["parameters"].update(lock_timeout="1s"))
+    (finding,) = expect(cluster, ("setting_differs", name, "lock_timeout"))
+    file = file_of(cluster, name)
+    valid = file.read_text()
+    broken = valid.replace("  pg_hba:\n", "  pg_hba:\n  - host all all all reject\n")
+    file.write_text(broken)
+    assert (follow(cluster, finding).code, file.read_text()) == (2, broken)
+    file.write_text(valid)
+    follow_all(cluster, finding)
 
 
 def test_an_unknown_name_changes_nothing(cluster: Cluster) -> None:

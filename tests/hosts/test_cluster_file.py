@@ -115,6 +115,7 @@ def test_a_bad_command_line(given: dict[str, Any], why: str) -> None:
         ({"witness": "db3"}, "has none"),
         ({"wal_segment_size": 4}, "--wal-segment-size"),
         ({"hosts": ("db1=192.0.2.99",)}, "address has changed"),
+        ({"hosts": ("db1=192.0.2.99@a",)}, "address has changed"),
         ({"hosts": ("db1@b",)}, "site has changed"),
         ({"hosts": ("db1",)}, "expected NAME=ADDRESS, "),
         ({"hosts": ("db5=192.0.2.15",)}, "no site for db5"),

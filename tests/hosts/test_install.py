@@ -128,7 +128,7 @@ def test_only_the_services_of_changed_files_reload(installed: Host) -> None:
 def test_a_failed_reload_is_repeated(installed: Host) -> None:
     change_agents(installed)
     installed.failing.add("reload")
-    assert "journalctl -u pgregent" in installed.install(code=1)
+    assert "Job failed. See `journalctl -u pgregent`" in installed.install(code=1)
     installed.failing.clear()
     installed.install()
     assert "reload pgregent" in installed.changes

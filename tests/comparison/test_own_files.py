@@ -1,0 +1,63 @@
+"""`pgregent equalize` changes a member's files only where that is safe."""
+
+from pathlib import Path
+
+import pytest
+
+from pgregent.comparison.own_files import OwnFiles
+from pgregent.core.errors import Refused
+
+MEMBER = """\
+scope: demo
+name: n2
+local: {{path: {place}/dcs.sqlite}}
+restapi: {{listen: "127.0.0.1:8008"}}
+postgresql:
+  listen: 127.0.0.1:5432
+  data_dir: {place}/data
+  authentication:
+    superuser: {{username: postgres, password: one}}
+    replication: {{username: replicator, password: two}}
+"""
+TUNING = "postgresql:\n  parameters:\n    DateStyle: ISO\n    jit: off\n"
+ADMITTING = "host all all 127.0.0.1/32 md5"
+
+
+@pytest.fixture
+def files(tmp_path: Path) -> OwnFiles:
+    """The member's configuration is a directory, and its operator manages pg_hba.conf."""
+    for folder in ("conf", "data", "data.pgregent"):
+        (tmp_path / folder).mkdir()
+    (tmp_path / "conf/1.yml").write_text(TUNING)
+    (tmp_path / "conf/2.yml").write_text(MEMBER.format(place=tmp_path))
+    (tmp_path / "data/pg_hba.conf").write_text("# Mine.\n")
+    return OwnFiles.of(tmp_path / "conf")
+
+
+def test_a_key_is_removed_in_the_file_that_has_it(files: OwnFiles) -> None:
+    file = files.set_parameter("datestyle", None)
+    assert file.read_text() == TUNING
+    (copy,) = files.write()
+    assert (copy.read_text(), file.read_text()) == (
+        TUNING,
+        TUNING.replace("    DateStyle: ISO\n", ""),
+    )
+
+
+def test_a_change_made_meanwhile_is_not_overwritten(files: OwnFiles) -> None:
+    file = files.set_parameter("datestyle", None)
+    file.write_text(f"{TUNING}# Newer.\n")
+    with pytest.raises(Refused, match="in the meantime"):
+        files.write()
+    assert file.read_text() == f"{TUNING}# Newer.\n"
+
+
+def test_no_records_lock_out_the_agent_or_replace_a_link(files: OwnFiles) -> None:
+    with pytest.raises(Refused, match="lock out"):
+        files.replace_records("pg_hba", ["host all all 192.0.2.1/32 md5"], is_secret=False)
+    file = files.replace_records("pg_hba", [ADMITTING], is_secret=False)
+    (copy,) = files.write()
+    assert (file.read_text(), copy.read_text()) == (f"{ADMITTING}\n", "# Mine.\n")
+    file.symlink_to(file.rename(file.with_name("shared.conf")))
+    with pytest.raises(Refused, match="is a link"):
+        files.replace_records("pg_hba", [ADMITTING], is_secret=False)
