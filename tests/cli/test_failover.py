@@ -11,7 +11,7 @@ import pytest
 from click.testing import CliRunner, Result
 
 from pgregent.cli.main import main
-from pgregent.messages.signing import UNLOGGED_TABLES
+from pgregent.messages.signing import SETUP, UNLOGGED_TABLES
 from tests.rigs.api.members import status_with
 from tests.rigs.cli.refusals import assert_names
 
@@ -72,6 +72,9 @@ class Handler(BaseHTTPRequestHandler):
         self._answer(200, statuses.pop(0) if len(statuses) > 1 else statuses[0])
 
     def do_POST(self) -> None:
+        if self.path == SETUP:
+            self._answer(404, {})
+            return
         self.server.requests += self.path != UNLOGGED_TABLES
         self._answer(*self.server.answer)
 

@@ -49,6 +49,8 @@ class Loaded:
     warnings: tuple[str, ...]
     variables: tuple[str, ...]
     harmless: frozenset[str] = frozenset()
+    path: Path | None = None
+    """The file or directory, if the configuration is not only in the environment."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -126,6 +128,7 @@ def load(path: Path | None, environ: Mapping[str, str]) -> Loaded:
         warnings=tuple(w.format(found.where) for w in found.warnings),
         harmless=_harmless(found.warnings, found.where),
         variables=variables,
+        path=path and path.absolute(),
     )
 
 

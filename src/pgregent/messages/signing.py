@@ -36,6 +36,8 @@ RESET_DAMPING = "/pgregent/reset-damping"
 FACTS = "/pgregent/facts"
 REGULAR_FACTS = "/pgregent/regular-facts"
 UNLOGGED_TABLES = "/pgregent/unlogged-tables"
+SETUP = "/pgregent/setup"
+ORIGINALS = "/pgregent/original-settings"
 PROBES = "/pgregent/probes"
 HAS_PASSWORD = "/pgregent/has-password"
 UPGRADE = "/pgregent/upgrade"
@@ -51,6 +53,7 @@ SIGNED = frozenset(
     | {UPGRADE, UPGRADE_CHECK, UPGRADE_FILES, BIN_DIR, RESET_DAMPING, RESTORE, BACKUP, UNAPPLIED}
     | {ACCEPT_STORAGE, TRUST_DISKS, REGULAR_FACTS, CLAIM_ARCHIVE, WARMUP, PROMOTION, REPORT}
     | {PROVE_KEY}
+    | {SETUP, ORIGINALS}
 )
 """The paths of all signed requests."""
 
