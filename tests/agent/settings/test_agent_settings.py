@@ -60,7 +60,7 @@ async def test_namespace_connect_addresses_and_log_level(agents: Agents) -> None
 async def test_a_patroni_file_creates_the_same_cluster_as_patroni(
     agents: Agents,
 ) -> None:
-    """Local users connect as initdb's pg_hba.conf allows, at PostgreSQL's default socket."""
+    """The exception is that a local user needs a password."""
     port, file = free_port(), agents.root / "dcs.sqlite"
     agent = agents.start(
         "n1",
@@ -81,7 +81,10 @@ async def test_a_patroni_file_creates_the_same_cluster_as_patroni(
         return (await agent.get("/primary"))[0] == 200
 
     await pg.eventually("it serves", serves)
-    conn = await psycopg.AsyncConnection.connect(f"port={port} user=postgres dbname=postgres")
+    address = f"host=127.0.0.1 port={port} user=postgres dbname=postgres"
+    with pytest.raises(psycopg.OperationalError, match="no password"):
+        await psycopg.AsyncConnection.connect(address)
+    conn = await psycopg.AsyncConnection.connect(address, password="one")
     (row,) = await (await conn.execute("SHOW max_slot_wal_keep_size")).fetchall()
     await conn.close()
     assert row == ("-1",)
@@ -91,10 +94,8 @@ async def test_a_patroni_file_creates_the_same_cluster_as_patroni(
     _, config = await agent.get("/config")
     assert "pg_hba" not in config["postgresql"]
     lines = (agents.root / "n1" / "data" / "pg_hba.conf").read_text().splitlines()
-    assert (lines[0], lines[-1][:37]) == (
-        "local all all trust",
-        "host replication replicator 10.0.0.0/",
-    )
+    assert "host replication replicator 10.0.0.0/8 scram-sha-256" in lines
+    assert not [line for line in lines if line.endswith("trust")]
 
 
 async def test_a_changed_listen_applies_at_the_next_server_start(agents: Agents) -> None:
