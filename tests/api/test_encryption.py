@@ -8,6 +8,7 @@ import pytest
 
 from pgregent.api.forward import SignedClient
 from pgregent.api.signed import wal
+from pgregent.comparison.messages import ReadOriginals
 from pgregent.core.errors import Unavailable
 from pgregent.messages.configuration import ShowConfig
 from pgregent.messages.signing import ASKS_FOR_ENCRYPTION
@@ -72,4 +73,4 @@ async def test_a_changed_answer_is_not_used() -> None:
 
 
 def test_catalogs_logs_and_the_configuration_are_private_too() -> None:
-    assert all(kind.is_private for kind in (FetchCatalogs, ReadMember, ShowConfig))
+    assert all(kind.is_private for kind in (FetchCatalogs, ReadMember, ReadOriginals, ShowConfig))

@@ -42,5 +42,6 @@ class Originals:
 @dataclass(frozen=True, kw_only=True)
 class ReadOriginals(Request[Originals]):
     path = signing.ORIGINALS
+    is_private = True
 
     names: Sequence[str] = ()

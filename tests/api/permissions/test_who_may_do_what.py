@@ -49,13 +49,14 @@ ROUTES = {
     "change": """
         PATCH:/config PUT:/config POST:/switchover DELETE:/switchover POST:/failover POST:/reload
         POST:/restart DELETE:/restart POST:/reinitialize POST:/warmup POST:/unlogged-tables
-        POST:/unapplied-settings POST:/ui/restart POST:/ui/reinitialize
+        POST:/unapplied-settings POST:/ui/restart POST:/ui/reinitialize POST:/setup
     """,
     "sign": """
         restart drill reset-damping promotion accept-storage trust-disks claim-archive schedule
         reinitialize switchover show-config unapplied-settings edit-config reload facts
         unlogged-tables warmup prove-key has-password report regular-facts probes backup restore
-        upgrade-check upgrade upgrade-files bin-dir accept-loss remove restore-dcs wal
+        upgrade-check upgrade upgrade-files bin-dir accept-loss remove restore-dcs wal setup
+        original-settings
     """,
 }
 """The routes that each column of the table stands for. The channel has tests of its own below."""

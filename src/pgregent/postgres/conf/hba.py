@@ -188,7 +188,7 @@ def possible_methods(lines: Iterable[str], login: Login) -> set[str]:
     """Return the methods of the records that may decide about this login. An empty text stands for
     an included file or an invalid record."""
     methods: set[str] = set()
-    for fields in filter(None, map(parse_record, _join_continuations(lines))):
+    for fields in filter(None, map(parse_record, join_continuations(lines))):
         method = _method(fields)
         found = _match(fields, login) if method else Match.MAYBE
         if found is not Match.NO:
