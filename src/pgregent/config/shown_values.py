@@ -56,7 +56,7 @@ _COMMAND_KEY = re.compile(
 _PROGRAM = re.compile(r"[\w./-]+")
 _KEY_NAME = re.compile(r"[\w.-]{1,64}")
 _HBA_RECORD = re.compile(r"\s*(local|host(no)?(ssl|gssenc)?|include\w*)\s")
-_HBA_OPTIONS = re.compile(r"#|(?<!\S)((?!map=|clientcert=)[^\s=]*=|ldapbind|radiussecret)")
+_HBA_OPTIONS = re.compile(r"#|(?<![^\s,])((?!map=|clientcert=)[^\s,=]*=|ldapbind|radiussecret)")
 _SECRET_VARIABLE = re.compile(r".*(PASS(WORD|PHRASE)?|_PWD|SECRET|TOKEN|_KEY(_ID)?)")
 _VARIABLE_LENGTH_MIN = 6
 """A shorter value, such as `false`, is more likely an option than a secret."""
