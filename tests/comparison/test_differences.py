@@ -128,3 +128,16 @@ def test_a_record_with_a_hidden_part_stays_out_of_the_dynamic_configuration() ->
         records=(Rule(text="host all all all ldap (hidden)", digest="#1"),), dynamic_at=0
     )
     assert "equalize" in remedy(Setup(hba=secret), admitting(dynamic_at=0))
+
+
+def test_thousands_of_records_are_compared_without_trying_all_pairs() -> None:
+    """An agent compares in its event loop. With all pairs, this test would take minutes."""
+    lines = [f"host db{number} all all md5" for number in range(30_000)]
+    assert names(admitting(*lines, REJECT), admitting(*reversed(lines), REJECT)) == []
+    (found,) = compare(admitting(*lines, REJECT), admitting(*lines[1:], REJECT, lines[0]))
+    assert [rule.text for rule in found.swapped] == [lines[0], REJECT]
+
+
+def test_a_remedy_does_not_list_hundreds_of_records() -> None:
+    lines = [f"host db{number} all all md5" for number in range(200)]
+    assert "equalize" in remedy(admitting(*lines, dynamic_at=0), admitting(dynamic_at=0))

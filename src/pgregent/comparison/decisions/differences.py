@@ -2,7 +2,7 @@
 
 from collections.abc import Collection, Iterable, Iterator, Sequence
 from dataclasses import dataclass, replace
-from itertools import combinations
+from itertools import groupby, pairwise
 
 from pgregent.comparison.decisions.setup import HBA, IDENT, Rule, Rules, Setup
 from pgregent.utilities.parameter_names import is_tuning
@@ -88,9 +88,13 @@ def _first_swap(theirs: Sequence[Rule], own: Sequence[Rule]) -> tuple[Rule, ...]
     if theirs == own:
         return ()
     position = {rule: at for at, rule in enumerate(own)}
-    for first, second in combinations(theirs, 2):
-        is_same_way_in = first.text.startswith("local") == second.text.startswith("local")
-        order_matters = is_same_way_in and first.outcome != second.outcome
-        if order_matters and position[first] > position[second]:
-            return first, second
+    for is_local in (True, False):
+        same_way_in = (rule for rule in theirs if rule.text.startswith("local") == is_local)
+        # Only among neighbors with one outcome may the order differ.
+        runs = (list(run) for _, run in groupby(same_way_in, lambda rule: rule.outcome))
+        for earlier, later in pairwise(runs):
+            first = max(earlier, key=position.__getitem__)
+            second = min(later, key=position.__getitem__)
+            if position[first] > position[second]:
+                return first, second
     return ()

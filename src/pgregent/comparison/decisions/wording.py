@@ -8,6 +8,8 @@ from pgregent.comparison.decisions.differences import Difference, compare, compa
 from pgregent.comparison.decisions.setup import DYNAMIC, HBA, OVERRIDES, Rule, Rules, Setup
 
 _LISTED = 3
+_ADDED_MAX = 10
+"""How many records a remedy may spell out."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -90,8 +92,9 @@ class Comparison:
             records = (*rules.records[:at], *missing, *rules.records[at:])
             return compare_rules(HBA, self.theirs.hba.records, records, self.hosts) is None
 
-        is_public = not any(rule.digest for rule in missing)
-        return is_public and all(map(is_right_with_them, (self.own.hba, self.theirs.hba)))
+        if len(missing) > _ADDED_MAX or any(rule.digest for rule in missing):
+            return False
+        return all(map(is_right_with_them, (self.own.hba, self.theirs.hba)))
 
 
 def _value(setup: Setup, name: str) -> str:
