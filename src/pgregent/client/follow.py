@@ -10,6 +10,7 @@ from pgregent.client.output import Steps, warn
 from pgregent.client.target import Target, poll_agents
 from pgregent.core.errors import Unavailable
 from pgregent.core.reasons import Reason, code_of
+from pgregent.messages.status import may_take_over
 from pgregent.ports.time_limits import time_limit
 from pgregent.utilities.attempts import attempts
 
@@ -29,9 +30,7 @@ def leads_or_may_lead(status: Status) -> bool:
     """True if a change of the primary or standby leader can depend on this member's work."""
     if status["name"] in (status["primary"], status["standby_leader"]):
         return True
-    tags = status["tags"]
-    is_barred = tags.get("nofailover") or int(tags.get("failover_priority", 1)) <= 0
-    return not (is_barred or status["work"]["rewinding"])
+    return may_take_over(status) and not status["work"]["rewinding"]
 
 
 class IdleClock:

@@ -14,6 +14,7 @@ from pgregent.comparison.decisions.setup import Setup
 from pgregent.comparison.decisions.wording import Comparison
 from pgregent.comparison.messages import UNSIGNED_SETUP, ShowSetup
 from pgregent.core.errors import Refused, Unavailable
+from pgregent.messages.status import may_take_over
 
 _LOOK_UP_S = 3.0
 
@@ -31,13 +32,13 @@ def leader_of(statuses: Statuses) -> str | None:
 
 
 def successors(statuses: Statuses, site: str = "") -> list[str]:
-    """Return the standbys whose agents answer, and that have no tag nofailover."""
+    """Return the standbys whose agents answer, and whose tags allow a promotion."""
     sites = {one["name"]: one["site"] for one in statuses.judged.get("members") or ()}
     return [
         name
         for name, status in sorted(statuses.by_node.items())
         if status and name != leader_of(statuses) and site in ("", sites.get(name))
-        if not (status.get("tags") or {}).get("nofailover")
+        if may_take_over(status)
     ]
 
 

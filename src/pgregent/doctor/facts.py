@@ -5,7 +5,6 @@
 
 from collections.abc import Iterator, Mapping
 from dataclasses import dataclass, field
-from typing import Any
 
 from pgregent.comparison.decisions.setup import Setup
 from pgregent.core.fitness.wraparound import OldestId
@@ -14,7 +13,7 @@ from pgregent.core.types.gate_status import GateStatus
 from pgregent.core.types.register import Register
 from pgregent.core.types.warmup_status import WarmupStatus
 from pgregent.doctor.probe_results import Probes
-from pgregent.messages.status import MemberStatus, ProblemStatus, Status
+from pgregent.messages.status import MemberStatus, ProblemStatus, Status, may_take_over
 from pgregent.periodic.status import WorkStatus
 from pgregent.ports.health import DcsFacts, Disk
 from pgregent.ports.unchecked import Unchecked
@@ -169,9 +168,9 @@ class Cluster:
         return ((name, one) for name, one in self.statuses.items() if one is not None)
 
     def is_never_promoted(self, name: str) -> bool:
-        """Whether this member has the tag nofailover."""
-        own = self.statuses.get(name) or dict[str, Any]()
-        return bool((own.get("tags") or dict[str, bool]()).get("nofailover"))
+        """Whether this member is known to have tags that rule out its promotion."""
+        own = self.statuses.get(name)
+        return own is not None and not may_take_over(own)
 
     def ignored_kinds(self) -> set[str]:
         """Return the kinds of findings that all members that sent their facts ignore."""

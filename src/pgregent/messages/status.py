@@ -211,3 +211,9 @@ class Status(VerdictFields):
     work: WorkStatus
     warmup: WarmupFields
     processes: ProcessIds
+
+
+def may_take_over(status: Status) -> bool:
+    """Whether the member's tags allow its promotion."""
+    tags = status.get("tags") or {}
+    return not tags.get("nofailover") and int(tags.get("failover_priority", 1)) > 0

@@ -3,7 +3,7 @@
 from dataclasses import dataclass
 
 from pgregent.core.reasons import Reason
-from pgregent.messages.status import MemberStatus, Status
+from pgregent.messages.status import MemberStatus, Status, may_take_over
 from pgregent.utilities.wal_names import parse_lsn
 
 NOT_STREAMING = "not_streaming"
@@ -69,7 +69,7 @@ def why_not_back(name: str, status: Status | None, duty: Duty, *, is_relied_on: 
         return "" if is_open else Reason("not_serving", f"{name} does not serve: {own['why']}")
     if status["tags"].get("nostream"):
         return ""
-    is_needed = is_relied_on and (_may_take_over(status) or duty.sync_set_size > 0)
+    is_needed = is_relied_on and (may_take_over(status) or duty.sync_set_size > 0)
     if own["state"] != "streaming":
         if is_needed or (duty.has_streamed and not _replays_own_wal(status, duty)):
             return Reason(NOT_STREAMING, f"{name} does not stream: {own['why']}")
@@ -114,11 +114,6 @@ def _own(status: Status) -> MemberStatus | None:
 
 def _leads(status: Status) -> bool:
     return status["name"] in (status["primary"], status["standby_leader"])
-
-
-def _may_take_over(status: Status) -> bool:
-    tags = status["tags"]
-    return not tags.get("nofailover") and int(tags.get("failover_priority", 1)) > 0
 
 
 def _replays_own_wal(status: Status, duty: Duty) -> bool:
