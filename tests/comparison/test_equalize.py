@@ -262,6 +262,43 @@ def test_access_rules_in_the_members_files(cluster: Cluster) -> None:
     assert (kept[1], kept[4], others) == (["replication"], "md5", rules(cluster, primary))
 
 
+def test_a_file_of_options_that_a_dynamic_line_names(cluster: Cluster) -> None:
+    """A converted server has such files. No line in the member's file can stand in for one."""
+    odd = cluster.standbys()[0]
+
+    def write_options(name: str, password: str) -> None:
+        (cluster.members[name].data_dir / "options").write_text(
+            f"ldapserver=127.0.0.1 ldapbasedn=a ldapbindpasswd={password}\n"
+        )
+
+    for name in cluster.members:
+        write_options(name, "older" if name == odd else SECRET)
+    configure(cluster, "--add-hba", "host all clerk 192.0.2.8/32 ldap @options")
+    (finding,) = expect(cluster, ("access_differs", odd, "192.0.2.8"))
+    before = file_of(cluster, odd).read_text()
+    done = follow(cluster, finding)
+    assert SECRET not in repr(finding) + done.message
+    assert (done.code, file_of(cluster, odd).read_text()) == (2, before)
+    write_options(odd, SECRET)
+    wait_equal(cluster)
+
+
+def test_a_standby_that_is_never_promoted_may_differ(cluster: Cluster) -> None:
+    first, second = cluster.standbys()
+    file = file_of(cluster, first)
+    before = file.read_text()
+    file.write_text(yaml.safe_dump(yaml.safe_load(before) | {"tags": {"failover_priority": 0}}))
+    assert cluster.cli("reload", "--force", first).code == 0
+    with altered(cluster, first, lock_timeout="1s"), altered(cluster, second, lock_timeout="2s"):
+        expect(cluster, ("setting_differs", second, "lock_timeout"))
+        assert {one.member for one in examined(cluster)[0] if one.kind in KINDS} == {second}
+        warned = pgregent(cluster, "switchover", typed="n\n").err
+        assert ("'1s'" in warned, "'2s'" in warned) == (False, True)
+    file.write_text(before)
+    assert cluster.cli("reload", "--force", first).code == 0
+    wait_equal(cluster)
+
+
 def test_a_file_that_the_operator_manages(cluster: Cluster) -> None:
     primary, standbys = cluster.primary(), cluster.standbys()
     (cluster.members[primary].data_dir / "pg_ident.conf").write_text("staff root postgres\n")

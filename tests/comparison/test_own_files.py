@@ -4,6 +4,7 @@ from pathlib import Path
 
 import pytest
 
+from pgregent.comparison.edited_records import REMOVED
 from pgregent.comparison.own_files import OwnFiles
 from pgregent.core.errors import Refused
 
@@ -57,7 +58,31 @@ def test_no_records_lock_out_the_agent_or_replace_a_link(files: OwnFiles) -> Non
         files.replace_records("pg_hba", ["host all all 192.0.2.1/32 md5"], is_secret=False)
     file = files.replace_records("pg_hba", [ADMITTING], is_secret=False)
     (copy,) = files.write()
-    assert (file.read_text(), copy.read_text()) == (f"{ADMITTING}\n", "# Mine.\n")
+    assert (file.read_text(), copy.read_text()) == (f"{ADMITTING}\n# Mine.\n", "# Mine.\n")
     file.symlink_to(file.rename(file.with_name("shared.conf")))
     with pytest.raises(Refused, match="is a link"):
         files.replace_records("pg_hba", [ADMITTING], is_secret=False)
+
+
+def test_the_operators_comments_and_includes_stay(files: OwnFiles) -> None:
+    file = files.server.conf_dir / "pg_hba.conf"
+    file.with_name("staff").write_text("anna\nben\n")
+    file.with_name("shops.conf").write_text("host a all all md5\nhost b all all md5\n")
+    first = "# The agent.\nhost  all  all \\\n  127.0.0.1/32  md5  # Ticket 7.\n"
+    surplus = "host all old all trust\n"
+    last = "\n# The staff.\nhost all @staff all md5\ninclude shops.conf\n"
+    file.write_text(first + surplus + last)
+    new = "host all new all md5"
+    included = ["host all anna,ben all md5", "host a all all md5", "host b all all md5"]
+    files.replace_records("pg_hba", [ADMITTING, new, *included], is_secret=False)
+    files.write()
+    assert file.read_text() == f"{first}{REMOVED}{surplus}{new}\n{last}"
+
+
+def test_an_include_with_a_surplus_record_is_replaced(files: OwnFiles) -> None:
+    file = files.server.conf_dir / "pg_hba.conf"
+    file.with_name("more.conf").write_text(f"{ADMITTING}\nhost all old all trust\n")
+    file.write_text("include more.conf\n")
+    files.replace_records("pg_hba", [ADMITTING], is_secret=False)
+    files.write()
+    assert file.read_text() == f"{REMOVED}include more.conf\n{ADMITTING}\n"

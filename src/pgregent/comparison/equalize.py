@@ -26,6 +26,7 @@ from pgregent.comparison.client import compare_members, leader_of, pending_resta
 from pgregent.comparison.decisions.differences import Difference
 from pgregent.comparison.decisions.setup import ALTER_SYSTEM, HBA, IDENT, MEMBER_FILE, OVERRIDES
 from pgregent.comparison.decisions.wording import Comparison
+from pgregent.comparison.lockout import require_members_admitted
 from pgregent.comparison.messages import Originals, ReadOriginals
 from pgregent.comparison.own_files import OwnFiles
 from pgregent.config.closest_name import did_you_mean
@@ -100,7 +101,8 @@ def make_plan(target: Target, names: Collection[str]) -> Plan:
             plan.steps += _plan_parameter(plan, comparison, found.name, theirs, files)
         elif files:
             own = ask_agent(target, comparison.member, ReadOriginals(names=[found.name]))
-            plan.steps.append(_plan_access(comparison, found.name, theirs, own, files))
+            step = _plan_access(comparison, found.name, theirs, own, files)
+            plan.steps.append(f"{step}; its {comparison.describe(found)}")
     plan.own_files = local if local and local.is_concerned else None
     return plan
 
@@ -156,6 +158,7 @@ def _plan_access(
 ) -> str:
     """The member keeps its records for other members' agents, which the primary may not need."""
     wanted = theirs.files[name]
+    present = own.files[name]
     if wanted.is_edited:
         raise Refused(
             f"{name}.conf of {comparison.primary} has manual changes, which its agent will "
@@ -164,16 +167,26 @@ def _plan_access(
     their_rules = theirs.setup.rules(name).records
     kept = [
         line
-        for rule, line in zip(own.setup.rules(name).records, own.files[name].records, strict=True)
+        for rule, line in zip(own.setup.rules(name).records, present.records, strict=True)
         if rule.is_for_agent_on(comparison.hosts) and rule not in their_rules
     ]
+    records = [*kept, *wanted.records]
+    if name == HBA:
+        server = files.server
+        roles = {"replication": server.replication.user, "postgres": server.rewind_role.user}
+        require_members_admitted(present.records, records, hosts=comparison.hosts, roles=roles)
     is_secret = any(rule.digest for rule in their_rules)
-    if wanted.own_lines is None and own.files[name].own_lines is None:
-        file = files.replace_records(name, [*kept, *wanted.records], is_secret=is_secret)
-        return f"replace {file} with the records of {comparison.primary}"
+    if wanted.own_lines is None and present.own_lines is None:
+        file = files.replace_records(name, records, is_secret=is_secret)
+        return f"give {file} the records of {comparison.primary}"
     lines = wanted.records if wanted.own_lines is None else wanted.own_lines
     if kept:
         lines = [*kept, *(lines or [DYNAMIC_HBA])]
+    if present.own_lines is not None and [*present.own_lines] == [*lines] and not present.is_edited:
+        raise Refused(
+            f"{name} differs in a file that a line of the dynamic configuration names: copy that "
+            f"file from {comparison.primary} to {comparison.member}, and run `pgregent reload`"
+        )
     file = files.set_lines(name, lines, is_secret=is_secret)
     if not lines:
         return f"remove postgresql.{name} from {file}"

@@ -8,6 +8,7 @@ from dataclasses import dataclass, field
 from pathlib import Path
 
 from pgregent.agent.settings import build_server_config
+from pgregent.comparison.edited_records import with_records
 from pgregent.config.files import read_document
 from pgregent.config.load import load
 from pgregent.config.yaml_edit import with_key
@@ -53,20 +54,22 @@ class OwnFiles:
         return self._set(("postgresql", name), list(lines) or None, is_secret=is_secret)
 
     def replace_records(self, name: str, lines: Sequence[str], *, is_secret: bool) -> Path:
-        """Replace the pg_hba.conf or pg_ident.conf that the operator manages, and return it."""
+        """Give these records to the operator's pg_hba.conf or pg_ident.conf, and return it."""
         file = self.server.conf_dir / f"{name}.conf"
-        text = "".join(f"{line}\n" for line in lines)
         if file.is_symlink():
             raise Refused(
                 f"{file} is a link, so it may be shared: copy the primary's file yourself"
             )
-        if file.name == HBA_CONF and not access_files.accepts_agent(self.server, text):
+        if file.name == HBA_CONF and not access_files.accepts_agent(self.server, "\n".join(lines)):
             raise Refused(
                 f"the primary's {file.name} would lock out the agent of {self.server.name}: add a "
                 "line for that agent there"
             )
         self._text(file, is_secret=is_secret)
-        self._after[file] = text
+        with file_errors("could not read", name_file=True):
+            present = access_files.read_lines(self.server, file.name)
+            edited = with_records(present, lines, file.parent)
+        self._after[file] = "".join(f"{line}\n" for line in edited)
         return file
 
     def reset_altered(self, name: str) -> Path:

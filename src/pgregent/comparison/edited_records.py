@@ -1,0 +1,53 @@
+"""Gives an operator's pg_hba.conf or pg_ident.conf other records, and keeps the rest of it."""
+
+from collections.abc import Iterable, Iterator, Sequence
+from difflib import SequenceMatcher
+from pathlib import Path
+
+from pgregent.postgres.conf import hba
+
+REMOVED = "# Removed by `pgregent equalize`: "
+
+
+def with_records(lines: Sequence[str], wanted: Sequence[str], folder: Path) -> list[str]:
+    """Return the lines of a file in `folder`, changed to have the `wanted` records. An entry stays
+    if all its records do, also one that names other files. Any other becomes a comment. Raises
+    OSError."""
+    entries = [(entry, list(hba.expand_lines(entry, folder))) for entry in _entries(lines)]
+    places = iter(_places([record for _, records in entries for record in records], wanted))
+    result: list[str] = []
+    comments: list[str] = []
+    written = 0
+    for entry, records in entries:
+        found = [next(places) for _ in records]
+        if not found:
+            comments += entry
+        elif found[0] >= 0 and found == list(range(found[0], found[0] + len(found))):
+            result += [*wanted[written : found[0]], *comments, *entry]
+            comments = []
+            written = found[-1] + 1
+        else:
+            result += [*comments, *(REMOVED + line.removesuffix("\\") for line in entry)]
+            comments = []
+    return [*result, *wanted[written:], *comments]
+
+
+def _entries(lines: Iterable[str]) -> Iterator[list[str]]:
+    """Yield each line together with those that continue it."""
+    entry: list[str] = []
+    for line in lines:
+        entry.append(line)
+        if not line.endswith("\\"):
+            yield entry
+            entry = []
+    if entry:
+        yield [*entry, ""]
+
+
+def _places(present: Sequence[str], wanted: Sequence[str]) -> list[int]:
+    """Return the position of each present record among the wanted ones, or -1 if it has to go."""
+    before, after = ([*map(hba.parse_record, lines)] for lines in (present, wanted))
+    places = [-1] * len(present)
+    for at, place, size in SequenceMatcher(None, before, after, False).get_matching_blocks():
+        places[at : at + size] = range(place, place + size)
+    return places
