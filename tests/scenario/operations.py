@@ -23,6 +23,7 @@ from tests.scenario import cluster_stop, copies, findings, forgotten_rows, repai
 from tests.scenario.backups import PgBackRest
 from tests.scenario.consumers import TABLE, Consumers
 from tests.scenario.contents import stored_keys
+from tests.scenario.equalized import differ_and_equalize
 from tests.scenario.gated import LocalGate
 from tests.scenario.lost_marker import lose_marker_and_trust
 from tests.scenario.missing_disk import reboot_without_disk
@@ -442,6 +443,14 @@ class Operations:
                 restart.result()
             system.wait_replayed(*system.running())
 
+    def equalize(self) -> None:
+        self._start_absent()
+        if self._system.kept:
+            say("    a member that is kept on the old version cannot be compared")
+            return
+        standby = self._random.choice(self._candidates(self._system.active))
+        differ_and_equalize(self._system, standby, hours=self._random.randrange(12, 24))
+
     def load(self) -> None:
         """Run a bulk load, followed at once by a switchover or a kill."""
         self._system.execute(
@@ -774,6 +783,7 @@ OPERATIONS: dict[str, tuple[Callable[[Operations], None], int]] = {
     "rewind-twice": (Operations.rewind_twice, 0),
     "mode": (Operations.mode, 1),
     "parameters": (Operations.parameters, 1),
+    "equalize": (Operations.equalize, 1),
     "load": (Operations.load, 2),
     "down": (Operations.down, 2),
     "pause": (Operations.pause, 2),
@@ -827,6 +837,6 @@ BEFORE_FINISH = ("reinit", "rewind", "switchover", "kill")
 """These come in a random order between each upgrade that is not cancelled and its `finish`."""
 PLANNED = frozenset(
     {"switchover", "stop", "restart", "mode", "parameters", "minor", "upgrade", "upgrade-keep"}
-    | {"cross-site", "site-switchover", "failback", "warmup", "timeout", *USING_BACKUPS}
+    | {"cross-site", "site-switchover", "failback", "warmup", "timeout", "equalize", *USING_BACKUPS}
 )
 """The operations that may fail no transaction behind the pooler."""
