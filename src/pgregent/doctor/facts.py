@@ -168,7 +168,7 @@ class Cluster:
         return ((name, one) for name, one in self.statuses.items() if one is not None)
 
     def is_never_promoted(self, name: str) -> bool:
-        """Whether this member is known to have tags that rule out its promotion."""
+        """Whether this member is known to have tags that forbid its promotion."""
         own = self.statuses.get(name)
         return own is not None and not may_take_over(own)
 
