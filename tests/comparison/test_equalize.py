@@ -202,7 +202,7 @@ def test_a_command_without_the_key_warns_too(
 ) -> None:
     name = cluster.standbys()[0]
     member = find_target(None, str(file_of(cluster, name)))
-    target = replace(member, has_secret=False, secret=lambda: "")
+    target = replace(member, has_secret=False, key=lambda: b"unknown")
     with altered(cluster, name, lock_timeout="1s"):
         expect(cluster, ("setting_differs", name, "lock_timeout"))
         warn_of_differences(target, poll_agents_or_fail(target))
