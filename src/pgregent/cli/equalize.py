@@ -21,7 +21,8 @@ def command(target: Target, settings: tuple[str, ...], force: bool) -> None:
     A value goes into the dynamic configuration, unless it may be a secret. For such a value, for
     access rules, and for a value that a standby overrides in its file or by ALTER SYSTEM, run the
     command on that standby's host, with its own file as -c. It then changes that member's files,
-    keeps copies of them, and reloads them.
+    keeps copies of them, and reloads them. In a pg_hba.conf that you manage, a surplus line becomes
+    a comment. The command stops if the primary's records would keep another member out.
 
     Exit code 1 if a difference remains; the command prints the next step for each.
     """
