@@ -77,7 +77,7 @@ class Keyring:
         so those stay until all have agreed on the new ones."""
         if own != self.own:
             self._until[self.own] = math.inf
-            self.proved_by = frozenset()
+            self.proved_by = frozenset[str]()
             self.own = own
             if self.is_settled:
                 self.agree(own)  # The change was undone.
