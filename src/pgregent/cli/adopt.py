@@ -28,7 +28,7 @@ def adopt(
     accepted: tuple[str, ...],
     failover_timeout: float | None,
 ) -> None:
-    """Migrate this host's PostgreSQL from Patroni, or make a cluster of a plain server.
+    """Migrate this host's PostgreSQL from Patroni or a plain server.
 
     From Patroni, FILE is Patroni's configuration file. Pause Patroni (`patronictl pause`) and stop
     it on all hosts. Run this command on the primary's host, and start the agent there (`pgregent
@@ -69,7 +69,7 @@ def adopt(
     "the default after `init --existing-server`.",
 )
 def release(file: str, standalone: bool) -> None:
-    """Return this host's PostgreSQL to Patroni, or make it a plain server.
+    """Return this host's PostgreSQL to Patroni or a plain server.
 
     FILE is the agent's configuration file. Stop all agents with SIGTERM, standbys first. Run this
     command on the primary's host, then on each standby's host. Then start Patroni, primary first,

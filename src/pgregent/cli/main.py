@@ -73,8 +73,8 @@ COMMANDS = {
     "pgbouncer": ("pgbouncer", "Use PgBouncer, so that planned changes fail no transaction."),
     "kubernetes": ("kubernetes", "The programs that the Helm chart runs."),
     "dcs": ("dcs", "Repair the cluster's state in the DCS."),
-    "adopt": ("adopt:adopt", "Migrate this host's PostgreSQL from Patroni."),
-    "release": ("adopt:release", "Return this host's PostgreSQL to Patroni."),
+    "adopt": ("adopt:adopt", "Migrate this host's PostgreSQL from Patroni or a plain server."),
+    "release": ("adopt:release", "Return this host's PostgreSQL to Patroni or a plain server."),
     "wal-archive": ("wal_archive", "Archive WAL in a directory, and restore it from there."),
     "gate": ("gate", "Run a gate (proxy) on an application's host."),
 }
