@@ -158,6 +158,15 @@ def test_the_member_has_the_servers_sockets(agent: str, before: str | None, afte
     assert config.postgresql.parameters["unix_socket_directories"] == after
 
 
+def test_a_member_with_ipv6_is_covered_by_its_own_wildcard(out: Path) -> None:
+    run("init", "--existing-server", "db1", *(f"db{n}=2001:db8::{n}" for n in (1, 2, 3)))
+    agent = (out / "db1/agent.yml").read_text()
+    hosts = [
+        kept(agent, {"listen_addresses": one}).postgresql.listen.host for one in ("::", "0.0.0.0")
+    ]
+    assert hosts == ["::", "2001:db8::1,0.0.0.0"]
+
+
 def test_consent_is_remembered_and_goes_with_the_key(agent: str, out: Path) -> None:
     keys = existing_server.kept_keys(kept(agent, {}, "port"), {}, SERVER, ["certificate"])
     existing = parsed(existing_server.with_keys(agent, keys)).bootstrap.existing_server

@@ -168,10 +168,22 @@ def test_a_stopped_debian_server_is_found_and_its_variables_need_consent(
     debian: PlainServer,
 ) -> None:
     debian.pg_ctl("stop")
+    (other := debian.conf_dir.with_name("another")).mkdir()
+    (other / "postgresql.conf").write_text("data_directory = '/elsewhere'")
     debian.write("environment", "# comment\nKRB5_CONFIG = '/etc/mine'\n")
     assert "--accept-change environment" in run(debian, "adopt", code=2)
     run(debian, "adopt", "--accept-change", "environment")
     assert "DMY" in dcs_text(debian)
+
+
+@pytest.mark.needs("root")
+def test_files_that_could_not_be_taken_over_stop_it(debian: PlainServer) -> None:
+    debian.write_member_file(postgresql={"config_dir": str(debian.conf_dir)})
+    assert "has secrets" in run(debian, "adopt", code=2)
+    debian.write_member_file()
+    os.chown(debian.conf_dir, 0, 0)
+    debian.conf_dir.chmod(0o755)
+    assert "cannot rename" in run(debian, "adopt", code=2)
 
 
 def test_a_failure_before_the_register_leaves_the_server_as_it_was(
@@ -201,6 +213,7 @@ def test_a_failure_after_the_register_can_be_finished_or_undone(
     with monkeypatch.context() as patch:
         patch.setattr("pgregent.migration.conversion.standalone.create_member_keys", fail)
         assert "pgregent release --standalone" in run(debian, "adopt", code=1)
+    assert "interrupted" in run(debian, "adopt", "--check")
     run(debian, then)
     if then == "release":
         assert before.items() <= files(debian).items()
