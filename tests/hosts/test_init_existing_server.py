@@ -47,6 +47,8 @@ def test_every_member_waits_for_the_server_and_uses_new_roles(out: Path) -> None
     for name in ("db1", "db2", "db3"):
         config = parsed((out / name / "agent.yml").read_text())
         assert config.bootstrap.existing_server and config.bootstrap.existing_server.host == "db1"
+        listen, address = config.postgresql.listen.host, config.postgresql.address.host
+        assert listen.split(",") == [address, "localhost"]
         roles = config.postgresql.authentication
         assert (roles.superuser.username, roles.replication.username) == (
             "pgregent",

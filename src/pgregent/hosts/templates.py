@@ -140,6 +140,15 @@ def _hba(cluster: Cluster) -> str:
     return first + dynamic + tools + (clients if cluster.pgbouncer else "")
 
 
+def _listen(cluster: Cluster, address: str) -> str:
+    own = _quoted(HostPort(address, POSTGRESQL_PORT))
+    if not cluster.own_roles:
+        return f"  listen: {own}"
+    # An existing server has local clients, and so may each member that takes its place.
+    both = _quoted(HostPort(f"{address},localhost", POSTGRESQL_PORT))
+    return f"  listen: {both}\n  connect_address: {own}"
+
+
 def _agent(cluster: Cluster, name: str) -> str:
     address = cluster.hosts[name]
     passwords = cluster.passwords
@@ -182,7 +191,7 @@ bootstrap:
         max_slot_wal_keep_size: 10GB
 
 postgresql:
-  listen: {_quoted(HostPort(address, POSTGRESQL_PORT))}
+{_listen(cluster, address)}
   data_dir: {LAYOUTS[cluster.layout].data_dir}
   authentication:
     superuser:

@@ -18,11 +18,29 @@ def test_settings_add_to_the_needs_of_the_databases() -> None:
         "log_directory": "/logs",
         "krb_server_keyfile": "FILE:/keytab",
     }
-    needs = needs_of(found, settings)
+    needs = needs_of(found, settings, Path("/data"))
     assert needs.libraries == ("pg_cron", "postgis") and needs.files == ("/keytab",)
     assert needs.locales == ("de_DE.UTF-8", "fr_FR.UTF-8")
     in_use = settings | {"ssl": "on", "logging_collector": "on"}
-    assert needs_of(found, in_use).files == ("/ca.crt", "/keytab", "/logs")
+    assert needs_of(found, in_use, Path("/data")).files == ("/ca.crt", "/keytab", "/logs")
+
+
+def test_the_archive_commands_programs_and_directories_are_needed(tmp_path: Path) -> None:
+    for name in ("archive", "data", "keys"):
+        (tmp_path / name).mkdir()
+    script = tmp_path / "archive.sh"
+    script.touch(0o755)
+
+    def files(command: str, mode: str = "on") -> set[str]:
+        settings = {"archive_mode": mode, "archive_command": command.replace("~", str(tmp_path))}
+        found = needs_of(Needs(major=15), settings, tmp_path / "data").files
+        return {Path(file).name for file in found}
+
+    assert files("cp %p ~/archive/%f") == files("cp %p '~/archive/wal-%f.gz'") == {"cp", "archive"}
+    assert files("~/archive.sh --keys=~/keys --token /a-secret %p") == {"archive.sh", "keys"}
+    assert files("cp ~/data/%p backup:~/archive/%f") == {"cp"}
+    assert files("mkdir -p ~/archive && cp %p ~/archive/%f") == {"mkdir", "cp"}
+    assert files("cp %p ~/archive/%f", mode="off") == set()
 
 
 def test_each_lack_is_named(bin_dir: Path, tmp_path: Path) -> None:

@@ -1,6 +1,7 @@
 """What a host needs for a copy of the server, and what this host lacks of that."""
 
 import os
+import re
 import shutil
 import subprocess
 import sys
@@ -10,8 +11,9 @@ from pathlib import Path
 
 from pgregent.core.errors import Refused
 from pgregent.doctor.probes.libraries import split_list
+from pgregent.doctor.probes.programs import programs_in
 from pgregent.postgres.process import installation
-from pgregent.utilities.booleans import is_on
+from pgregent.utilities.booleans import is_off, is_on
 from pgregent.utilities.parameter_names import SOCKETS
 
 _LOCALES = ("lc_messages", "lc_monetary", "lc_numeric", "lc_time")
@@ -22,6 +24,8 @@ _TLS_FILES = (
 )
 _SET_LOCALE = "import locale, sys; locale.setlocale(locale.LC_ALL, sys.argv[1])"
 _LIBDIR = "$libdir"
+_ABSOLUTE_PATH = re.compile(r"""(?<![^\s"'=>])/[^\s"';&|%]*%?""")
+"""A path in a shell command, up to and with its first placeholder's percent sign."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -54,8 +58,8 @@ class Needs:
         return ", ".join(parts)
 
 
-def needs_of(catalog: Needs, settings: Mapping[str, str]) -> Needs:
-    """Add to the needs of the databases those of the cluster's `settings`."""
+def needs_of(catalog: Needs, settings: Mapping[str, str], data_dir: Path) -> Needs:
+    """Add to the needs of the databases those of the cluster's `settings`, on the server's host."""
     loaded = (name for key in _LIBRARIES for name in split_list(settings.get(key, "")))
     libraries = {name.removeprefix(f"{_LIBDIR}/") for name in (*catalog.libraries, *loaded)}
     locales = {*catalog.locales, *(settings.get(name, "") for name in _LOCALES)}
@@ -66,6 +70,8 @@ def needs_of(catalog: Needs, settings: Mapping[str, str]) -> Needs:
         named.append("log_directory")
     files = {settings.get(name, "").removeprefix("FILE:") for name in named}
     files.update(split_list(settings.get(SOCKETS, "")))
+    if not is_off(settings.get("archive_mode", "off")):
+        files.update(_of_archiving(settings.get("archive_command", ""), data_dir))
     return Needs(
         major=catalog.major,
         libraries=tuple(sorted(libraries)),
@@ -74,6 +80,19 @@ def needs_of(catalog: Needs, settings: Mapping[str, str]) -> Needs:
         files=tuple(sorted(file for file in files if file.startswith("/"))),
         spaces=catalog.spaces,
     )
+
+
+def _of_archiving(command: str, data_dir: Path) -> Iterator[str]:
+    """Yield the programs and directories of this host that the command evidently uses. Only what
+    exists here is named, because the command's other words may be secret."""
+    programs = list(programs_in(command))
+    yield from filter(None, map(shutil.which, programs))
+    if "mkdir" in programs:
+        return
+    for found in _ABSOLUTE_PATH.findall(command):
+        path = Path(found).parent if found.endswith("%") else Path(found)
+        if os.path.isdir(path) and not path.resolve().is_relative_to(data_dir.resolve()):
+            yield str(path)
 
 
 def find_lacks(needs: Needs, *, bin_dir: Path | None, data_dir: Path) -> list[str]:
@@ -88,7 +107,7 @@ def find_lacks(needs: Needs, *, bin_dir: Path | None, data_dir: Path) -> list[st
         if not _has_locale(name)
     )
     lacks += (
-        f"{file}, which the server's settings name, is missing or closed to postgres: copy it"
+        f"{file}, which the server's settings name, is missing or closed to postgres: provide it"
         for file in needs.files
         if not os.access(file, os.R_OK)
     )

@@ -116,7 +116,9 @@ async def plan_conversion(
         login=found.login,
         document=_document(config, carried, rules, found.catalog.physical_slots),
         handover=handover,
-        needs=needs_of(found.catalog.needs, {**of_all, "ssl": after.get("ssl", "off")}),
+        needs=needs_of(
+            found.catalog.needs, {**of_all, "ssl": after.get("ssl", "off")}, server.data_dir
+        ),
         kept=tuple(_kept(setup, carried, rules, found.catalog)),
         changes=changes,
         obstacles=obstacles,

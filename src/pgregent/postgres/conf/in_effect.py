@@ -100,7 +100,10 @@ def _compare_parameters(config: ServerConfig, rows: Mapping[str, Any]) -> Iterat
             continue
         elif file.name == AUTO_CONF:
             source = "ALTER SYSTEM"
-            remedy = f"run `ALTER SYSTEM RESET {name}` on this member, then {_RELOAD}"
+            remedy = (
+                f"run `ALTER SYSTEM RESET {name}` on this member, then {_RELOAD}; if the primary "
+                f"has this value and is to keep it, first run `pgregent equalize {name}`"
+            )
         elif row["setting"] == LOGICAL_PARAMETERS.get(name):
             kind = LOCAL
             source = "the agent"
