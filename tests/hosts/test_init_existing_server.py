@@ -47,6 +47,8 @@ def test_every_member_waits_for_the_server_and_uses_new_roles(out: Path) -> None
     for name in ("db1", "db2", "db3"):
         config = parsed((out / name / "agent.yml").read_text())
         assert config.bootstrap.existing_server and config.bootstrap.existing_server.host == "db1"
+        listen, address = config.postgresql.listen.host, config.postgresql.address.host
+        assert listen.split(",") == [address, "localhost"]
         roles = config.postgresql.authentication
         assert (roles.superuser.username, roles.replication.username) == (
             "pgregent",
@@ -156,6 +158,15 @@ def test_the_member_listens_wherever_the_server_did(
 def test_the_member_has_the_servers_sockets(agent: str, before: str | None, after: str) -> None:
     config = kept(agent, {} if before is None else {"unix_socket_directories": before})
     assert config.postgresql.parameters["unix_socket_directories"] == after
+
+
+def test_a_member_with_ipv6_is_covered_by_its_own_wildcard(out: Path) -> None:
+    run("init", "--existing-server", "db1", *(f"db{n}=2001:db8::{n}" for n in (1, 2, 3)))
+    agent = (out / "db1/agent.yml").read_text()
+    hosts = [
+        kept(agent, {"listen_addresses": one}).postgresql.listen.host for one in ("::", "0.0.0.0")
+    ]
+    assert hosts == ["::", "2001:db8::1,0.0.0.0"]
 
 
 def test_consent_is_remembered_and_goes_with_the_key(agent: str, out: Path) -> None:
