@@ -14,9 +14,11 @@ from pgregent.agent.state_file import StateFile
 from pgregent.config.dynamic import DYNAMIC_HBA
 from pgregent.config.load import check_config
 from pgregent.config.schema import AgentConfig
+from pgregent.core.errors import Refused
 from pgregent.hosts import existing_server, ownership, systemd
 from pgregent.hosts.existing_server import Pending
 from pgregent.hosts.yaml_overlay import overlay
+from pgregent.postgres.conf.auto_conf import parse_settings
 from pgregent.postgres.system.plain_server import RunningServer
 from tests.hosts.init_helpers import FOURTH, HOSTS, contents, edit, out, run
 from tests.migration.decisions.facts import ADOPTED
@@ -196,6 +198,7 @@ def server(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> RunningServer:
     (tmp_path / "pg/pg_tblspc/1").symlink_to(tmp_path / "100%")
     monkeypatch.setattr(existing_server, "RECORD", tmp_path / "record.json")
     monkeypatch.setattr(existing_server, "UNITS", tmp_path / "units")
+    monkeypatch.setattr(existing_server, "CLUSTER_DEFAULTS", tmp_path / "units/createcluster.conf")
     monkeypatch.setattr(ownership, "owner_of", lambda _: None)
     monkeypatch.setattr(systemd, "reload_units", (tmp_path / "reloaded").touch)
     return replace(SERVER, data_dir=tmp_path / "pg")
@@ -219,6 +222,16 @@ def test_only_debians_unit_gets_debians_command(server: RunningServer) -> None:
     assert len(existing_server.drop_ins(replace(server, unit=""))) == 1
     texts = existing_server.drop_ins(replace(server, unit="postgresql-15")).values()
     assert len(texts) == 2 and "ExecStop" not in "".join(texts)
+
+
+def test_a_directorys_name_cannot_add_a_directive(server: RunningServer, tmp_path: Path) -> None:
+    with pytest.raises(Refused, match="rename"):
+        existing_server.drop_ins(replace(server, data_dir=tmp_path / "a\nExecStartPre=x"))
+
+
+def test_debians_package_makes_no_cluster_of_the_data_again(server: RunningServer) -> None:
+    text = existing_server.drop_ins(server)[existing_server.CLUSTER_DEFAULTS]
+    assert parse_settings(text) == {"create_main_cluster": "false"}
 
 
 def test_other_data_and_a_damaged_record_stay(server: RunningServer, tmp_path: Path) -> None:

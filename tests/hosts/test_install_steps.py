@@ -89,6 +89,7 @@ def host(tmp_path: Path, servers: pg.Servers, monkeypatch: pytest.MonkeyPatch) -
     monkeypatch.setattr(steps, "bind_error", lambda _, port=0: port in made.used_ports)
     monkeypatch.setattr(existing_server, "RECORD", tmp_path / "bases/existing-server.json")
     monkeypatch.setattr(existing_server, "UNITS", tmp_path / "units")
+    monkeypatch.setattr(existing_server, "CLUSTER_DEFAULTS", tmp_path / "units/createcluster.conf")
     monkeypatch.setattr(existing_server, "running_servers", lambda _: [])
     monkeypatch.setattr(debian_defaults, "_output", lambda *_: made.clusters)
     monkeypatch.setattr(system_files, "_PACKAGE_UNIT", tmp_path)

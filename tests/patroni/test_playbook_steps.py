@@ -81,8 +81,6 @@ def test_the_advice_after_a_restore_keeps_it(cluster: ConfiguredCluster, last_pr
     done = cluster.cli("dcs", "restore", "--accept-loss")
     assert (done.code, "[restored_data]" in done.err) == (2, True), done.message
 
-    saved = cluster.base / "dynamic.yml"
-    saved.write_text(cluster.cli("show-config").out)
     cluster.stop("n1")
     for path in (
         state_dir(cluster, "n1"),
@@ -93,13 +91,11 @@ def test_the_advice_after_a_restore_keeps_it(cluster: ConfiguredCluster, last_pr
     done = cluster.on_host("n1", "adopt", "--standalone")
     assert done.code == 0, done.message
     cluster.start("n1").wait_passing("/primary", "n1")
-    done = cluster.cli("edit-config", "--replace", str(saved), "--force")
-    assert done.code == 0, done.message
+    assert cluster.get("n1", "/config")[1]["synchronous_mode_strict"]
     cluster.start("n2").wait_passing("/sync", "n2")
     tables = "SELECT tablename FROM pg_tables WHERE schemaname = 'public'"
     for name in cluster.names:
         cluster.wait_sql(name, tables, [("kept",)])
-    assert cluster.get("n1", "/config")[1]["synchronous_mode_strict"]
 
 
 def test_the_advice_after_a_removal_leads_to_a_new_cluster(cluster: ConfiguredCluster) -> None:

@@ -34,6 +34,7 @@ from pgregent.utilities.tcp_ports import accepts
 
 RECORD = Path("/var/lib/pgregent/installed/existing-server.json")
 UNITS = Path("/etc/systemd/system")
+CLUSTER_DEFAULTS = Path("/etc/postgresql-common/createcluster.d/pgregent.conf")
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -188,11 +189,13 @@ def steps(server: RunningServer, data_dir: Path, keys: Mapping[str, Any]) -> Ite
 
 
 def drop_ins(server: RunningServer) -> dict[Path, str]:
-    """Return the files that let the agent wait for the server's disks, and that stop the server's
-    own unit from starting it for as long as the agent's files are there."""
+    """Return the files that let the agent wait for the server's disks, and that stop Debian and
+    the server's own unit from starting it for as long as the agent's files are there."""
     data = server.data_dir
     parts = (data, data / "pg_wal", *sorted(data.glob("pg_tblspc/*")))
     places = dict.fromkeys(str(one.resolve()) for one in parts if one == data or one.is_symlink())
+    if odd := [place for place in places if not place.isprintable()]:
+        raise Refused(f"{odd[0]!r} cannot be named in a unit file: rename that directory")
     mounts = " ".join(json.dumps(place.replace("%", "%%"), ensure_ascii=False) for place in places)
     agent = UNITS / f"{SERVICES['agent'].unit}.service.d/existing-server.conf"
     files = {agent: f"[Unit]\nRequiresMountsFor={mounts}\n"}
@@ -202,6 +205,8 @@ def drop_ins(server: RunningServer) -> dict[Path, str]:
             # Debian's command fails once the cluster is no longer Debian's.
             stop = "-/usr/bin/pg_ctlcluster --skip-systemctl-redirect -m fast %i stop"
             text += f"\n[Service]\nExecStop=\nExecStop={stop}\n"
+            # Otherwise a new installation of the package makes the data a cluster of Debian again.
+            files[CLUSTER_DEFAULTS] = "create_main_cluster = false\n"
         files[UNITS / f"{server.unit}.service.d/pgregent.conf"] = text
     return files
 

@@ -11,7 +11,7 @@ from pgregent.core.errors import Refused
 from pgregent.core.types.durable import Stage
 from pgregent.migration import patroni_files
 from pgregent.migration.conversion import way_back
-from pgregent.migration.decisions.release import Release, Stopped, release
+from pgregent.migration.decisions.release import Release, Stopped, is_released_on, release
 from pgregent.migration.patroni_state import read_patroni_state
 from pgregent.migration.scope import Scope, open_scope
 from pgregent.postgres.process.guard_client import is_guard_running
@@ -54,7 +54,8 @@ async def release_host(config: AgentConfig, *, as_plain: bool = False) -> None:
         server = scope.server(dynamic)
         if plan is not None:
             await _release_register(scope, plan, control)
-        _restore_files(scope, server, as_plain)
+        is_primary = is_released_on(plan.register if plan else scope.register, config.name)
+        _restore_files(scope, server, as_plain=as_plain, is_primary=is_primary)
         if dynamic.pause and not as_plain:
             say("the cluster is paused: Patroni starts nothing until `patronictl resume`")
 
@@ -87,7 +88,7 @@ async def _release_register(scope: Scope, plan: Release, control: ControlData | 
     await scope.replace_register(plan.expected, plan.register)
 
 
-def _restore_files(scope: Scope, server: ServerConfig, as_plain: bool) -> None:
+def _restore_files(scope: Scope, server: ServerConfig, *, as_plain: bool, is_primary: bool) -> None:
     """Replace the agent's files. Rename the state directory last, so that an interrupted command
     can be run again."""
 
@@ -106,7 +107,7 @@ def _restore_files(scope: Scope, server: ServerConfig, as_plain: bool) -> None:
     elif has_data and way_back.undo_conversion(server):
         outcome = f"{name} is released, and its server has its own files again; start it if stopped"
     elif has_data and as_plain:
-        if command := way_back.write_plain_files(server, _members(scope)):
+        if command := way_back.write_plain_files(server, _members(scope), is_primary=is_primary):
             outcome = (
                 f"{name} is a plain server with the cluster's settings and access rules, which "
                 f"are in {server.conf_dir.resolve()}. Start it with:\n  {command}"

@@ -108,8 +108,8 @@ def test_a_lost_map_needs_consent() -> None:
         ("host all all samenet trust", True),
         ("host all all 10.0.0.0/24 md5", False),
         ("host all all 10.9.0.0/24 trust", False),
-        ("host all all 0.0.0.0/0 trust", False),
-        ("host all all all trust", False),
+        ("host all all 0.0.0.0/0 trust", True),
+        ("host all all all trust", True),
         ("local all all trust", False),
     ],
 )
@@ -123,6 +123,8 @@ def test_haproxy_must_not_widen_a_trust_rule_unasked(rule: str, is_opened: bool)
         (MEMBER, ["127.0.0.1"], []),
         (HostPort("10.0.0.1", 5433), [], ["port"]),
         (EVERYWHERE, ["10.0.0.7"], [""]),
+        (HostPort("10.0.0.1, 10.9.0.1", 5432), [], ["listen_addresses"]),
+        (HostPort("10.0.0.1, 127.0.0.1", 5432), [], [""]),
         (EVERYWHERE, ["10.0.0.7", "127.0.0.1"], ["listen_addresses"]),
     ],
 )

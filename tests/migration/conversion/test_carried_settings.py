@@ -43,7 +43,9 @@ def test_the_servers_settings_become_the_clusters() -> None:
     [
         ("app.jwt", "hush"),
         ("app.pin", "1234"),
-        ("cron.database_name", "hush"),
+        ("archive_command", "sshpass -p correcthorse scp %p backup:%f"),
+        ("archive_command", "cp %p /a/%f && KEY=correcthorse upload %p"),
+        ("cron.host", "hush"),
         ("ssl_passphrase_command", "echo hush"),
         ("archive_command", "curl -T %p https://me:hush@example.com/"),
         ("search_path", "j\udcf6rg"),
@@ -61,6 +63,24 @@ def test_secrets_and_a_hosts_files_stay_out_of_the_dcs(name: str, value: str) ->
 def test_a_command_without_a_secret_is_shared() -> None:
     server = {"archive_mode": "on", "archive_command": "cp %p /archive/%f"}
     assert carry(server).dynamic == {**server, **UNLIMITED}
+
+
+@pytest.mark.parametrize(
+    ("name", "before", "after", "is_noticed"),
+    [
+        ("statement_timeout", None, "5s", True),
+        ("datestyle", "ISO, DMY", "ISO, MDY", True),
+        ("unix_socket_directories", "/a, /b", "/a", True),
+        ("unix_socket_directories", "/a", "/b, /a", False),
+        ("shared_buffers", "1GB", "2GB", False),
+        ("ssl_cert_file", "/a", "/b", False),
+    ],
+)
+def test_the_members_file_changes_nothing_for_clients_unasked(
+    name: str, before: str | None, after: str, is_noticed: bool
+) -> None:
+    carried = carry({name: before} if before else {}, own={name: after})
+    assert to_accept(carried) == [name] * is_noticed
 
 
 def test_what_the_agent_sets_is_left_behind() -> None:

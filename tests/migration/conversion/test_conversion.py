@@ -1,5 +1,6 @@
 """`adopt --standalone` and `release --standalone` with running plain servers."""
 
+import asyncio
 import json
 import os
 import sqlite3
@@ -15,7 +16,8 @@ from pgregent.cli.main import main
 from pgregent.core.errors import Refused
 from pgregent.hosts import systemd
 from pgregent.migration.conversion import own_files
-from pgregent.migration.scope import Scope
+from pgregent.migration.decisions.release import _released
+from pgregent.migration.scope import Scope, load_member_config, open_scope
 from pgregent.utilities.atomic_files import make_dir
 from tests.rigs.postgresql import pg
 from tests.rigs.postgresql.plain_server import RULES, PlainServer, plain_servers
@@ -118,6 +120,23 @@ def test_clients_get_the_same_from_the_cluster_and_after_its_release(
     assert before[server.conf_dir / "postgresql.conf"] in files(server).values()
 
 
+def test_a_former_primary_is_not_released_as_a_second_one(debian: PlainServer) -> None:
+    """Another member has taken over, and was released first."""
+    run(debian, "adopt")
+    with debian.agent():
+        pass
+
+    async def release_elsewhere() -> None:
+        async with open_scope(load_member_config(str(debian.file))) as scope:
+            assert scope.register is not None
+            await scope.replace_register(scope.register.seq, _released("b", scope.register, True))
+
+    asyncio.run(release_elsewhere())
+    assert "no server to start" in run(debian, "release")
+    assert (debian.data_dir / "standby.signal").exists()
+    assert not (debian.conf_dir / "postgresql.conf").exists()
+
+
 def test_a_change_that_clients_notice_stops_until_it_is_accepted(server: PlainServer) -> None:
     server.append("postgresql.conf", "synchronous_commit = off\nshared_buffers = 17MB\n")
     later = server.sql("SELECT extract(epoch FROM now())::float8")
@@ -171,8 +190,9 @@ def test_a_stopped_debian_server_is_found_and_its_variables_need_consent(
     (other := debian.conf_dir.with_name("another")).mkdir()
     (other / "postgresql.conf").write_text("data_directory = '/elsewhere'")
     debian.write("environment", "# comment\nKRB5_CONFIG = '/etc/mine'\n")
-    assert "--accept-change environment" in run(debian, "adopt", code=2)
-    run(debian, "adopt", "--accept-change", "environment")
+    said = run(debian, "adopt", code=2)
+    assert "--accept-change environment" in said and "--accept-change roles" in said
+    run(debian, "adopt", "--accept-change", "environment", "--accept-change", "roles")
     assert "DMY" in dcs_text(debian)
 
 

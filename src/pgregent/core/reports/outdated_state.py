@@ -26,10 +26,10 @@ def why_restore_waits(name: str) -> Reason:
 def how_to_keep_restore(name: str, state_dir: str = STATE_DIR) -> str:
     return (
         "starting another member with its old data can undo the restore. To keep it, follow "
-        "docs/troubleshooting.md#restore-a-backup-in-place: save the dynamic configuration, stop "
-        f"all agents, move {state_dir} away on every host and the data directory on the others, "
-        f"and run `pgregent adopt --standalone` on {name} (`pgregent restore` needs none of this). "
-        f"To give it up, stop the agent of {name}, and move its data directory away"
+        "docs/troubleshooting.md#restore-a-backup-in-place: stop all agents, delete the keys "
+        f"except `config`, move {state_dir} away on every host and the data directory on the "
+        f"others, and run `pgregent adopt --standalone` on {name} (`pgregent restore` needs none "
+        f"of this). To give it up, stop the agent of {name}, and move its data directory away"
     )
 
 

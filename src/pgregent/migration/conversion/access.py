@@ -163,9 +163,8 @@ def opened_by_proxies(lines: Sequence[str], proxies: Collection[str]) -> Iterato
     networks = [ipaddress.ip_network(address) for address in proxies if is_address(address)]
     for rule in _rules(lines) if networks else ():
         clients = rule.clients
-        is_open = clients == "all" or (not isinstance(clients, str) and not clients.prefixlen)
         is_near = clients in ("samehost", "samenet") or any(_contains(clients, n) for n in networks)
-        if rule.method == "trust" and is_near and not is_open:
+        if rule.method == "trust" and is_near:
             text = (
                 f"the line `{rule}` will admit everyone who reaches HAProxy on a member, unless "
                 "you restrict it or the firewall"
@@ -186,7 +185,18 @@ def changed_address(
     if any(one.is_loopback and not _has_loopback(after, one.version) for one in addresses):
         yield Change(text=f"{text}, but sessions use the loopback address", name="listen_addresses")
     else:
-        yield Change(text=text)
+        yield Change(text=text, name="listen_addresses" if _loses_address(before, after) else "")
+
+
+def _loses_address(before: HostPort, after: HostPort) -> bool:
+    """Whether the server was told to listen on a network address that the member lacks."""
+    kept = {host.strip() for host in after.host.split(",")}
+    hosts = (host.strip() for host in before.host.split(","))
+    lost = (ipaddress.ip_address(host) for host in hosts if is_address(host) and host not in kept)
+    return any(
+        not (one.is_loopback or one.is_unspecified) and kept.isdisjoint(_WILDCARDS[one.version])
+        for one in lost
+    )
 
 
 def changed_certificate(before: str, after: str) -> Iterator[Change]:

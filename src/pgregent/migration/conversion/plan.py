@@ -104,7 +104,8 @@ async def plan_conversion(
             *_of_connections(config, setup, found, after),
             *_of_logins(config, server, setup, found.catalog, rules),
             *(_of_files(handover, server, carried) if handover else ()),
-            *carried.changes,
+            # A former member has had the settings of these files already.
+            *(one if handover else replace(one, name="") for one in carried.changes),
             *_of_the_restart(server, found, log_file or server.log_file),
         )
         obstacles = (
@@ -257,7 +258,9 @@ def _of_logins(
         yield from access.opened_by_proxies(setup.hba, members)
     if catalog.roles is None:
         yield Change(
-            text=f"the role {server.replication.user} gets the password in the member's file"
+            text=f"the role {server.replication.user}, if the stopped server has it, gets the "
+            "password in the member's file",
+            name="roles" if setup.files else "",
         )
         return
     wanted = {"superuser": server.superuser, "replication": server.replication}
@@ -289,6 +292,11 @@ def _of_files(handover: Handover, server: ServerConfig, carried: Carried) -> Ite
         yield Change(
             text=f"`apt purge postgresql-{server.major}` would still delete the data: the "
             f"member's file names {file.parent}: leave config_dir and custom_conf out to end that"
+        )
+    if handover.stays_in_use and carried.in_file:
+        yield Change(
+            text=f"a member whose config_dir has a {file.name} uses that in place of "
+            f"{conf_format.BASE_CONF}: add those settings there"
         )
     if handover.debian_unit and own_files.has_variables(file):
         yield Change(

@@ -4,11 +4,15 @@ A setting goes into the dynamic configuration, unless it may be a secret or name
 Those go into postgresql.base.conf in the data directory, which every clone copies.
 """
 
+import os
+import re
 from collections.abc import Iterator, Mapping
 from dataclasses import dataclass
 
 from pgregent.config.redact import is_secret_name
 from pgregent.config.shown_values import is_harmless_parameter, redact_dynamic
+from pgregent.doctor.probes.libraries import split_list
+from pgregent.doctor.probes.programs import programs_in
 from pgregent.migration.conversion.changes import Change
 from pgregent.postgres.server_config import DEFAULT_PARAMETERS, FIXED_PARAMETERS
 from pgregent.utilities.booleans import as_shown, is_off
@@ -17,9 +21,11 @@ from pgregent.utilities.parameter_names import (
     CLUSTER_WIDE,
     MANAGED,
     RECOVERY_CONF,
+    SOCKETS,
     STANDBY_MINIMUMS,
     belongs_to_host,
     is_address_or_tls,
+    is_tuning,
 )
 
 SLOT_LIMIT = "max_slot_wal_keep_size"
@@ -32,6 +38,10 @@ _DROPPED = (
 )
 """The agent sets these, or they belong to the server's former service or standbys."""
 _ARCHIVERS = ("archive_command", "archive_library")
+_KNOWN_PROGRAMS = frozenset(
+    {"barman-wal-archive", "cp", "gzip", "mkdir", "mv", "pgbackrest", "pgregent", "test", "true"}
+)
+"""These take no secret, or only in an option with a telling name. Any other program may."""
 _REPLICATION_TIMEOUTS = {"wal_receiver_timeout": "60s", "wal_sender_timeout": "60s"}
 """PostgreSQL's defaults, which are longer than pgregent's."""
 
@@ -92,12 +102,22 @@ def carry_settings(
 def may_be_secret(name: str, value: str) -> bool:
     """Whether a setting must stay out of the DCS and of messages. Of PostgreSQL's own parameters,
     only a command can have a secret; the text of any other parameter can be one."""
+    if not value.isprintable():
+        return True
     if is_harmless_parameter(name, value):
         return False
-    if "." in name or is_secret_name(name) or not value.isprintable():
+    if "." in name or is_secret_name(name):
         return True
     document = {"postgresql": {"parameters": {name: value}}}
-    return name.endswith("_command") and bool(redact_dynamic(document).secrets)
+    if not name.endswith("_command") or not value:
+        return False
+    return bool(redact_dynamic(document).secrets) or not _runs_only_known_programs(value)
+
+
+def _runs_only_known_programs(command: str) -> bool:
+    programs = [os.path.basename(program) for program in programs_in(command)]
+    is_whole = len(programs) == len(re.split(r"[;&|]+", command))
+    return is_whole and _KNOWN_PROGRAMS.issuperset(programs)
 
 
 def _stays_in_file(name: str, value: str) -> bool:
@@ -158,7 +178,18 @@ def _added(
     for name, value in sorted(given.items()):
         if name not in kept or (name in own and as_shown(kept[name]) != as_shown(value)):
             shown = "the value" if may_be_secret(name, value) else f"{value}, the value"
-            yield Change(text=f"{name} becomes {shown} in the member's file")
+            text = f"{name} becomes {shown} in the member's file"
+            is_noticed = _do_clients_notice(name, kept.get(name, ""), value)
+            yield Change(text=text, name=name if is_noticed else "")
+
+
+def _do_clients_notice(name: str, before: str, after: str) -> bool:
+    """Certificates, archiving and the cluster-wide parameters have rules of their own."""
+    if name == SOCKETS:
+        old, new = ({*map(os.path.realpath, split_list(one))} for one in (before, after))
+        return not old <= new
+    has_own_rule = is_address_or_tls(name) or name.startswith("archive_") or name in CLUSTER_WIDE
+    return not (has_own_rule or belongs_to_host(name) or is_tuning(name))
 
 
 def _of_the_agent(server: Mapping[str, str], wanted: Mapping[str, str]) -> Iterator[Change]:

@@ -11,6 +11,7 @@ from dataclasses import dataclass, replace
 from pathlib import Path
 
 from pgregent.client.output import listed, say
+from pgregent.config.load import parse_stored
 from pgregent.config.role_keys import refuse_role_keys
 from pgregent.config.schema import AgentConfig
 from pgregent.core.errors import Refused, Unavailable
@@ -134,6 +135,14 @@ async def _check(
     config = scope.config
     refuse_role_keys(config, config.bootstrap.dcs)
     plan = await plan_conversion(config, scope.bin_dir, accepted)
+    if plan.handover is None and (stored := scope.entries.get(f"{scope.base}/config")):
+        # A former member's settings and access rules are there, and not in its files.
+        shared = parse_stored(
+            stored.value.decode(errors="replace"), f"the DCS key {scope.base}/config"
+        ).dcs
+        bootstrap = config.bootstrap.model_copy(update={"dcs": shared})
+        restored = config.model_copy(update={"bootstrap": bootstrap})
+        plan = await plan_conversion(restored, scope.bin_dir, accepted)
     dynamic = await scope.dynamic.validate(plan.document)
     take_over = first_member(
         scope.store.load(config.name),

@@ -38,12 +38,16 @@ def _has_run(server: ServerConfig) -> bool:
     return patroni_files.is_managed(server) or (server.state_dir / PID_FILE_COPY).exists()
 
 
-def write_plain_files(server: ServerConfig, members: Collection[str]) -> str:
+def write_plain_files(server: ServerConfig, members: Collection[str], *, is_primary: bool) -> str:
     """Replace the agent's files, and drop the slots of the agent and the `members`, which would
     keep WAL for ever. Return the command that starts the server. That is empty for a standby, which
-    has no upstream any more."""
+    has no upstream any more. A former primary becomes one, so that it cannot accept writes too."""
     handover = own_files.load(server.state_dir)
-    is_standby = (server.data_dir / "standby.signal").exists()
+    signal = server.data_dir / "standby.signal"
+    if not is_primary:
+        with acting_as(server.owner):
+            write_file(signal, "", mode=file_mode(server.data_dir))
+    is_standby = signal.exists()
     if patroni_files.is_managed(server):
         access_files.write_hba(server, open_to_clients=True)
         with acting_as(server.owner), file_errors("could not change", name_file=True):

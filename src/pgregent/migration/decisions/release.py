@@ -103,6 +103,11 @@ def _check_last_primary(
         )
 
 
+def is_released_on(register: Register | None, name: str) -> bool:
+    """Whether this member has released the register. Any other one may lack commits."""
+    return register is not None and register.released and register.why.endswith(f" on {name}")
+
+
 def _released(name: str, register: Register, as_plain: bool) -> Register:
     what = RELEASED_AS_PLAIN if as_plain else "the cluster was released to Patroni"
     return Register(
