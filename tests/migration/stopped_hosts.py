@@ -17,6 +17,9 @@ from tests.migration.adopt_one_host_helpers import Host
 from tests.rigs.dcs.etcd_servers import EtcdServer
 from tests.rigs.postgresql import pg
 
+STANDALONE = ("--standalone", "--accept-change", "roles")
+"""The roles of a stopped server cannot be checked."""
+
 
 def stopped_host(etcd: EtcdServer, servers: pg.Servers, name: str) -> Host:
     server = pg.Pg(name, servers.bin_dir, servers.root / name, servers.owner)

@@ -16,7 +16,7 @@ from tests.migration.adopt_writes_helpers import (
     primary,
     standby,
 )
-from tests.migration.stopped_hosts import json_key, stopped_host, succeed
+from tests.migration.stopped_hosts import STANDALONE, json_key, stopped_host, succeed
 from tests.rigs.dcs.etcd_servers import EtcdServer
 from tests.rigs.postgresql import pg
 
@@ -108,7 +108,7 @@ async def test_a_standalone_server_gets_a_timeout_only_on_request(
     etcd: EtcdServer, servers: pg.Servers, options: tuple[str, ...], expected: float | None
 ) -> None:
     host = stopped_host(etcd, servers, "a")
-    await succeed(host, "adopt", "--standalone", *options)
+    await succeed(host, "adopt", *STANDALONE, *options)
     await succeed(host, "adopt", "--standalone", *options)
     assert (await host.run("adopt", "--standalone", OPTION, "5")).code == 2
     assert timeout(host) == expected

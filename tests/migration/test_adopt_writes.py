@@ -23,6 +23,7 @@ from tests.migration.adopt_writes_helpers import (
 )
 from tests.migration.decisions.facts import RELEASED
 from tests.migration.stopped_hosts import (
+    STANDALONE,
     configure_postgresql,
     json_key,
     member_key,
@@ -131,7 +132,7 @@ async def test_a_standby_cluster(primary: Host, standby: Host, servers: pg.Serve
     assert standby.register() == register
 
 
-@pytest.mark.parametrize("options", [(), ("--standalone",)])
+@pytest.mark.parametrize("options", [(), STANDALONE])
 async def test_a_run_that_was_interrupted_after_it_wrote_the_register_is_completed(
     primary: Host, monkeypatch: pytest.MonkeyPatch, options: tuple[str, ...]
 ) -> None:
@@ -229,7 +230,7 @@ async def test_the_state_stays_roots_where_only_root_can_write(primary: Host) ->
 async def test_a_standalone_server(etcd: EtcdServer, servers: pg.Servers) -> None:
     host = stopped_host(etcd, servers, "a")
     host.write(bootstrap={"dcs": {"synchronous_mode": True, "synchronous_mode_strict": True}})
-    await succeed(host, "adopt", "--standalone")
+    await succeed(host, "adopt", *STANDALONE)
     register, state = host.register(), saved_state(host)
     assert register is not None and register == state.register and register.sync_set.strict
     assert register.primary == state.incarnation and member_key(host, "a") is not None

@@ -77,7 +77,7 @@ async def test_unsuitable_servers_are_refused(agents: Agents, alone: pg.Pg) -> N
         assert why in done.err
         assert before == {path: path.stat().st_mtime_ns for path in alone.data_dir.glob("*.*")}
 
-    await refused("correct that setting, or create the role with that password")
+    await refused("could not log in")
     alone.stop(signal.SIGKILL)
     await refused("PostgreSQL is neither running nor shut down cleanly")
     (alone.data_dir / "postgresql.conf").rename(alone.data_dir.parent / "postgresql.conf")

@@ -184,11 +184,12 @@ def _added(
 
 
 def _do_clients_notice(name: str, before: str, after: str) -> bool:
-    """Certificates, archiving and the cluster-wide parameters have rules of their own."""
+    """Certificates, archiving, durability and the agent's parameters have rules of their own."""
     if name == SOCKETS:
         old, new = ({*map(os.path.realpath, split_list(one))} for one in (before, after))
         return not old <= new
-    has_own_rule = is_address_or_tls(name) or name.startswith("archive_") or name in CLUSTER_WIDE
+    has_own_rule = is_address_or_tls(name) or name.startswith("archive_")
+    has_own_rule |= name in {"fsync", "synchronous_commit", *CLUSTER_WIDE, *_DROPPED}
     return not (has_own_rule or belongs_to_host(name) or is_tuning(name))
 
 
