@@ -136,6 +136,7 @@ IN_CI = (
     "monitoring/test_dashboard.py::test_a_healthy_cluster_raises_no_alert",
     "packaging/test_wheel.py::test_every_module_finds_what_it_imports",
     "migration/test_adopt_asynchronous.py",
+    "migration/conversion/test_conversion.py::test_clients_get_the_same_from_the_cluster",
     "scenario/test_scenario.py::test_backup_and_consumers_survive_a_switchover",
     "adapters/peers/test_reconnect.py::test_a_probe_waits_for_a_distant_member",
     "adapters/peers/test_peers.py",
