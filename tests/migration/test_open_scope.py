@@ -10,7 +10,7 @@ import yaml
 from pgregent.config.lockfile import hold_lock, lock_holder
 from pgregent.config.schema import AgentConfig
 from pgregent.core.errors import Refused, Unavailable
-from pgregent.migration.adopt import back_up_files, remove_stale_keys
+from pgregent.migration.adopt import lock_state_dir, remove_stale_keys
 from pgregent.migration.scope import load_member_config, load_patroni_config, open_scope
 from tests.migration.decisions.facts import ADOPTED, IN_USE, NEW_A, RELEASED
 from tests.rigs.cluster.servers import bin_dir_of
@@ -88,7 +88,7 @@ async def test_the_state_that_another_adopt_has_saved_is_kept(config: AgentConfi
             async with open_scope(config) as fast:
                 fast.lock()
                 fast.store.save(NEW_A)
-            back_up_files(slow, slow.server(config.bootstrap.dcs))
+            lock_state_dir(slow, slow.server(config.bootstrap.dcs))
 
 
 async def test_a_refusal_keeps_its_code_and_names_the_data_directory(config: AgentConfig) -> None:
