@@ -28,7 +28,7 @@ __all__ = ["etcd", "host", "servers"]
 
 async def test_two_at_once_on_one_host(host: Host, monkeypatch: pytest.MonkeyPatch) -> None:
     """The second command does not overwrite the state of the one that wrote the register."""
-    keep = adopt.back_up_files
+    keep = adopt.lock_state_dir
 
     def after_another(*arguments: Any) -> None:
         done = run_cli("adopt", str(host.file))
