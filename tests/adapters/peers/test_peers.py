@@ -543,7 +543,7 @@ async def test_a_subscriber_reports_only_to_the_agents_that_it_names(nodes):
     for node in (one, two):
         watcher.channel.report(node.name.encode(), {node.name})
         await eventually("the report arrives", lambda node=node: node.events)
-        assert node.events == [SubscriberMessage("pooler", node.name.encode())]
+        assert node.events == [SubscriberMessage("pooler", node.name.encode(), True)]
 
 
 class Proxy:
