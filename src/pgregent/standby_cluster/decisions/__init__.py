@@ -1,0 +1,1 @@
+"""Pure decisions about a standby cluster and its upstream."""
