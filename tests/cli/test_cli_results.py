@@ -34,7 +34,7 @@ def test_blocked_commits_and_a_missing_upstream(bin_dir: Path, monkeypatch: pyte
         assert done.exit_code == 2 and "[unknown_member]" in done.stderr, done.output
 
         monkeypatch.setattr("pgregent.client.follow._COMMITS_S", 0.5)
-        monkeypatch.setattr("pgregent.cli.standby_cluster._STREAMS_S", 0.2)
+        monkeypatch.setattr("pgregent.standby_cluster.promotion._STREAMS_S", 0.2)
         run("edit-config", "--set", "synchronous_mode_strict=true", "--force")
         until("commits are blocked", lambda: '"commits_blocked"' in run("why", "-f", "json").stdout)
         done = run("restart", "--force")

@@ -1,0 +1,104 @@
+"""Promotes a standby cluster and demotes a cluster, through their agents.
+
+The dynamic configuration asks for either, and `core/cluster/standby_cluster.py` carries it out.
+"""
+
+import time
+from collections.abc import Mapping
+from typing import Any, Literal
+
+from pgregent.api.client import Statuses
+from pgregent.client.agent_requests import ask_agent
+from pgregent.client.dynamic_config import read_stored, store_config
+from pgregent.client.follow import polls, remaining_problem, require_commits
+from pgregent.client.members import find_member
+from pgregent.client.output import say, warn
+from pgregent.client.target import Target
+from pgregent.core.errors import Unavailable
+from pgregent.messages.operations import PromotionKind, SetPromotionKind
+from pgregent.ports.time_limits import time_limit
+
+KEY = "standby_cluster"
+_WAIT_S = 60.0
+_STREAMS_S = 5.0
+_RECORD_S = 15.0
+_ASK_UPSTREAM_S = 15.0
+
+
+def promote(target: Target) -> None:
+    """Request the promotion, and wait until the primary commits. Call `record_kind` first. Raises
+    Refused, Unavailable."""
+    store_section(target, {})
+    wait_for_role(target, "primary")
+    require_commits(target, "it is promoted")
+
+
+def demote(target: Target, section: Mapping[str, Any]) -> None:
+    """Store the `standby_cluster` section, and wait until the primary has restarted as the standby
+    leader. Raises Refused, Unavailable."""
+    store_section(target, section)
+    wait_for_role(target, "standby_leader")
+
+
+def warn_unless_streaming(target: Target) -> None:
+    """Warn if the standby leader does not begin to stream. That is no error, because the upstream
+    cluster is often promoted only afterwards."""
+    if why := remaining_problem(target, _STREAMS_S, _why_not_streaming):
+        warn(f"warning: {why}; check the upstream's address, pg_hba.conf and replication password")
+
+
+def _kind_in(statuses: Statuses) -> str:
+    register = statuses.judged.get("register")
+    return register.get("promotion", {}).get("kind", "") if register else ""
+
+
+def record_kind(target: Target, kind: str) -> PromotionKind:
+    """Ask the leader until the register has the kind. Raises Refused, Unavailable."""
+    answer = None
+    for statuses in polls(target, time_limit(_RECORD_S)):
+        register = statuses.judged.get("register")
+        if register is None:
+            continue
+        if answer and _kind_in(statuses) == answer.kind:
+            return answer
+        request = SetPromotionKind(term=register["term"], kind=answer.kind if answer else kind)
+        again = ask_agent(target, register["primary"]["name"], request, _ASK_UPSTREAM_S)
+        answer = answer or again
+    raise Unavailable("dcs", "the kind of the promotion was not stored; see `pgregent why`")
+
+
+def _why_not_streaming(statuses: Statuses) -> str:
+    name = statuses.standby_leader or "the standby leader"
+    leader = find_member(statuses.best, name)
+    why = f"{name} does not stream from the upstream cluster yet: {leader.get('why', 'unknown')}"
+    return "" if leader.get("state") == "streaming" else why
+
+
+def store_section(target: Target, section: Mapping[str, Any]) -> None:
+    """Replace the `standby_cluster` section. An empty one requests the promotion."""
+    stored = read_stored(target)
+    store_config(target, stored, {**stored.config, KEY: dict(section)})
+
+
+def wait_for_role(target: Target, role: Literal["primary", "standby_leader"]) -> None:
+    """Wait until a member has the role, and print its name. Raises Unavailable."""
+    last_message = ""
+    began = time.monotonic()
+    for statuses in polls(target, time_limit(_WAIT_S)):
+        best = statuses.judged
+        name = best.get(role)
+        why = str(best.get("why") or "")
+        runs = find_member(best, name or "").get("state") in ("running", "streaming")
+        if name and runs and (best.get("serving") or role != "primary"):
+            register = best.get("register") or {}
+            say(register.get("why", ""))
+            say(f"{name} is the {role.replace('_', ' ')} of {target.scope}")
+            return
+        if why != last_message:
+            last_message = why
+            say(why)
+    raise Unavailable(
+        "members",
+        f"still in progress after {time.monotonic() - began:.0f} s: {last_message}; "
+        "see `pgregent why`",
+    )
