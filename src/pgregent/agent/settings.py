@@ -54,8 +54,8 @@ def build_server_config(
     postgresql = config.postgresql
     auth = postgresql.authentication
     owner = installation.service_owner()
-    superuser = _credentials(auth.superuser)
-    replication = _credentials(auth.replication)
+    superuser = credentials(auth.superuser)
+    replication = credentials(auth.replication)
     rewinder = superuser if superuser.has_secret else replication
     standby_cluster = dynamic.standby_cluster
     return ServerConfig(
@@ -68,7 +68,7 @@ def build_server_config(
         port=postgresql.listen.port,
         superuser=superuser,
         replication=replication,
-        rewind=_credentials(auth.rewind) if auth.rewind is not None else rewinder,
+        rewind=credentials(auth.rewind) if auth.rewind is not None else rewinder,
         owner=owner,
         user=pwd.getpwuid(owner.uid).pw_name if owner is not None else None,
         parameters=config.server_parameters(dynamic),
@@ -131,7 +131,7 @@ def watchdog_error(config: AgentConfig) -> str:
     )
 
 
-def _credentials(role: schema.Credentials) -> Credentials:
+def credentials(role: schema.Credentials) -> Credentials:
     return Credentials(user=role.username, password=role.secret, options=role.connection)
 
 

@@ -24,6 +24,22 @@ from pgregent.cli.options import failover_timeout_option, keep_option, wal_segme
     help="Make the cluster of the PostgreSQL server that runs on this host, with its data, "
     "settings and access rules.",
 )
+@click.option(
+    "--standby-of",
+    metavar="DIR",
+    help="Make a second site: a standby cluster of the cluster in this directory of `init`.",
+)
+@click.option(
+    "--standby-of-server",
+    metavar="ADDRESS[:PORT]",
+    help="Make a standby cluster of this plain PostgreSQL server, with its settings and access "
+    "rules.",
+)
+@click.option(
+    "--server-ca",
+    metavar="FILE",
+    help="The CA of that server's certificate, or the certificate itself if it is self-signed.",
+)
 @click.option("--scope", metavar="NAME", help="The cluster's name [default: main].")
 @click.option("--dcs", type=click.Choice(["etcd", "zookeeper"]), help="The DCS [default: etcd].")
 @click.option("--witness", metavar="NAME", help="This host runs only a DCS server.")
@@ -90,7 +106,8 @@ def command(
     and certificates are generated, and all connections use TLS. No host is contacted.
 
     If one host runs your PostgreSQL server already, name it with --existing-server. Otherwise the
-    cluster starts empty.
+    cluster starts empty, or as a copy of the upstream that --standby-of or --standby-of-server
+    names; see docs/second-site.md.
 
     For several sites, such as availability zones, give every host one, also the witness:
     db1=192.0.2.11@a. The DCS servers are then spread over the sites, and commits wait for a standby
@@ -100,16 +117,18 @@ def command(
     DIR/cluster.yml. It keeps the passwords, the CA, the DCS servers, and your changes in the
     folders.
     """
-    from pgregent.hosts import cluster_checks, cluster_file, folders, sites
+    from pgregent.hosts import cluster_checks, cluster_file, folders, second_site, sites
 
     directory = Path(output)
     request = cluster_file.Request(**given)
     before = cluster_file.read(directory)
-    cluster = cluster_file.apply(request, before, directory / cluster_file.NAME)
+    derived = second_site.derive(request, before, directory)
+    cluster = cluster_file.apply(request, before, directory / cluster_file.NAME, derived)
+    server_ca = second_site.read_server_ca(Path(request.server_ca)) if request.server_ca else ""
     warnings = cluster_checks.check_input(directory, cluster) if before else []
     kept = [Path(file) for file in keep]
     changes, advice = folders.write(
-        directory, cluster, before, kept, renew=renew, new_ca=new_ca, ca_step=ca_step or 0
+        directory, cluster, before, kept, renew=renew, new_ca=new_ca, ca_step=ca_step or 0, server_ca=server_ca
     )
     for name, address in cluster.hosts.items():
         services = ", ".join(cluster.services(name))
@@ -134,8 +153,12 @@ def command(
         click.echo(f"Keep {directory} safe: it has the passwords and the CA's key.")
         if host := cluster.existing_server:
             click.echo(f"The server on {host} runs as before until the last host is installed.")
-        else:
+        elif cluster.standby_of is None:
             click.echo("Then give each application's host a gate: see `pgregent gate --help`.")
+    if any(changes.values()):
+        for line in second_site.next_steps(directory, cluster, before):
+            click.echo(line)
+    warnings += second_site.warnings(directory, cluster)
     warnings += cluster_checks.check_folders(directory, cluster)
     for warning in (*warnings, *sites.warnings(cluster)):
         click.echo(f"warning: {warning}", err=True)

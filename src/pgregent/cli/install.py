@@ -1,5 +1,6 @@
 """`pgregent install`: install a folder of `init` on this host."""
 
+from functools import partial
 from pathlib import Path
 
 import click
@@ -25,6 +26,9 @@ def command(
     command also shows what the conversion keeps and changes. The last host's installation checks
     all hosts, and has the server restarted once, as the cluster's primary.
 
+    On a second site, the command also has the upstream admit the members and keep WAL for them. A
+    new standby cluster gets the upstream's present settings and access rules.
+
     Run it again with a newer folder, on one host at a time. It keeps your changes to the installed
     files, and reloads the services whose files have changed. It never restarts a member's
     PostgreSQL or HAProxy. It fails if the agent rejects its new file, and warns of PostgreSQL's
@@ -32,11 +36,13 @@ def command(
     """
     from pgregent.hosts.steps import check_result, plan
     from pgregent.migration.conversion import installation
+    from pgregent.migration.second_site.link import plan_link
 
-    found = plan(Path(folder), [Path(file) for file in keep], check_reload, accepted)
+    plan_host = partial(plan, Path(folder), [Path(file) for file in keep], check_reload, accepted)
+    found = plan_host()
     host = found.host
-    steps = found.steps
-    shown = [f"  {step.text}" for step in steps if step.text]
+    link = plan_link(found, Path(folder), accepted)
+    shown = [f"  {step.text}" for step in (*link.steps, *found.steps) if step.text]
     title = f"{host.name} ({host.address}) of the cluster {host.scope}"
     click.echo("\n".join([f"{title}:", *shown]) if shown else f"{title}: nothing to change")
     if found.pending is not None:
@@ -45,13 +51,17 @@ def command(
         return
     if shown or found.pending is not None:
         confirm("Make these changes?", force)
-        for step in steps:
+        for step in link.steps:
+            step.run()
+        for step in plan_host(link.copy()).steps if link.copy else found.steps:
             step.run()
     click.echo(f"All services of {host.name} run. {check_result(host)}")
     if found.pending is not None:
         installation.finish(found.pending)
         return
     click.echo(f"{host.name} is installed. When all hosts are, `pgregent list` shows the cluster.")
+    if link.advice:
+        click.echo(link.advice)
 
 
 def check_reload(file: Path, name: str) -> None:

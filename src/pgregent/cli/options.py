@@ -26,8 +26,8 @@ accept_change_option = click.option(
     "accepted",
     metavar="NAME",
     multiple=True,
-    help="Convert an existing server although this changes for its clients. The command names each "
-    "such change, and stops. Repeatable.",
+    help="Convert or follow an existing server although this changes for its clients. The command "
+    "names each such change, and stops. Repeatable.",
 )
 keep_option = click.option(
     "--keep",

@@ -11,6 +11,7 @@ So hosts that are one step apart accept each other. Cross-signing would save a s
 
 import json
 import secrets
+from collections.abc import Iterable
 from dataclasses import asdict, dataclass
 from pathlib import Path
 from typing import Self
@@ -20,7 +21,7 @@ from pydantic import TypeAdapter, ValidationError
 from pgregent.core.errors import Refused
 from pgregent.hosts import certificates
 from pgregent.hosts.certificates import Ca
-from pgregent.hosts.merge import read_text
+from pgregent.hosts.merge import BASES, read_text
 from pgregent.hosts.services import CA
 from pgregent.utilities.atomic_files import remove_file, write_file
 
@@ -34,6 +35,13 @@ _NEXT = {
     "When all hosts are installed, run `pgregent init --ca-step 3`.",
     3: "Step 3 of 3: the hosts trust only the new CA. Give {ca} to all applications, so that they "
     "stop trusting the old one.",
+}
+_NEXT_OF_DCS = {
+    1: "Step 1 of 3: the hosts trust both CAs of this site's DCS. When all hosts are installed, "
+    "repeat this command with `--ca-step 2` in place of `--new-ca`.",
+    2: "Step 2 of 3: the DCS's new CA issues the certificates. When all hosts are installed, "
+    "repeat this command with `--ca-step 3`.",
+    3: "Step 3 of 3: this site's DCS trusts only the new CA. Install all hosts.",
 }
 _EXPIRED = (
     "The old CA has expired, so the new one replaces it in one step. Install all hosts without "
@@ -66,15 +74,26 @@ class Authority:
     """`files` is what ca.crt and ca.key will contain. A host keeps a certificate that the CAs in
     `issuer` verify. `advice` says what the operator has to do next."""
 
+    directory: Path
     files: Ca
     issuer: Ca
     change: Change | None = None
     advice: str = ""
 
     @classmethod
-    def plan(cls, directory: Path, name: str, in_use: str, *, begin: bool, step: int) -> Self:
+    def plan(
+        cls,
+        directory: Path,
+        name: str,
+        in_use: str,
+        *,
+        begin: bool,
+        step: int,
+        is_of_dcs: bool = False,
+    ) -> Self:
         """Plan the CA's files, and change nothing. `in_use` is the ca.crt of the last folders, and
-        `step` is 0 to stay at the present one. Raises Refused."""
+        `step` is 0 to stay at the present one. No application knows a CA that `is_of_dcs`. Raises
+        Refused."""
         if begin and step:
             raise Refused("--new-ca is step 1: install its folders before you use --ca-step")
         present = _read_files(directory)
@@ -109,14 +128,17 @@ class Authority:
                 )
             change = Change(old=change.old, new=change.new, step=step)
         elif change is None or change.step == 3:
-            return cls(files=present, issuer=present)
+            return cls(directory=directory, files=present, issuer=present)
+        if is_of_dcs:
+            advice = _NEXT_OF_DCS[change.step]
         advice = (advice or _NEXT[change.step]).format(ca=directory / CA)
-        return cls(files=change.files, issuer=change.issuer, change=change, advice=advice)
+        return cls(directory=directory, files=change.files, issuer=change.issuer, change=change, advice=advice)
 
-    def write(self, directory: Path) -> None:
+    def write(self) -> None:
         """Write the CA's files if a change is under way. Raises Refused."""
         if self.change is None:
             return
+        directory = self.directory
         write_file(directory / _CHANGE, json.dumps(asdict(self.change)))
         write_file(directory / CA, self.files.certificates)
         if self.files.key:
@@ -129,6 +151,12 @@ def create(directory: Path, ca: Ca) -> None:
     """Write a new cluster's CA. Raises Refused."""
     write_file(directory / CA_KEY, ca.key)
     write_file(directory / CA, ca.certificates)
+
+
+def last_generated(directory: Path, hosts: Iterable[str], file: str = CA) -> str:
+    """Return the CAs in the last generated folders; empty if there are none."""
+    generated = (read_text(directory / BASES / name / file) for name in hosts)
+    return next(filter(None, generated), "")
 
 
 def _read_files(directory: Path) -> Ca:

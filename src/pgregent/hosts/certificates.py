@@ -19,7 +19,7 @@ HOST_DAYS = 5 * 365
 _EXTENSIONS = """
 basicConstraints = CA:FALSE
 keyUsage = digitalSignature
-extendedKeyUsage = serverAuth,clientAuth
+extendedKeyUsage = {}
 """
 
 
@@ -42,7 +42,7 @@ def _output(*arguments: str, stdin: str, **files: str) -> str:
     return ""
 
 
-def _is_valid(certificate: str, roots: str) -> bool:
+def is_valid(certificate: str, roots: str) -> bool:
     return bool(_output("verify", "-CAfile", "roots", stdin=certificate, roots=roots))
 
 
@@ -50,6 +50,11 @@ def new_ca(name: str) -> Ca:
     """Create a CA with its key. Raises Refused."""
     key, certificate = openssl.new_ca(name, CA_DAYS)
     return Ca(certificates=certificate, key=key)
+
+
+def only_certificates(text: str) -> str:
+    """Return the text's certificates, without a key that it may also have."""
+    return "".join(f"{one}\n" for one in _split(text))
 
 
 def have_common(one: str, other: str) -> bool:
@@ -82,17 +87,26 @@ def find_issuer(ca: Ca, key_file: Path) -> str:
     )
 
 
-def issue(ca: Ca, key_file: Path, host: str, names: Iterable[str], previous: str) -> str:
-    """Return a host's key and certificate, for servers and clients, in one text: so they are
-    replaced together. That is `previous` if it is valid, by this CA and for the same names. Raises
-    Refused."""
+def issue(
+    ca: Ca,
+    key_file: Path,
+    host: str,
+    names: Iterable[str],
+    previous: str,
+    *,
+    is_server_only: bool = False,
+) -> str:
+    """Return a host's key and certificate in one text: so they are replaced together. That is
+    `previous` if it is valid, by this CA and for the same names. A DCS that trusts the CA admits
+    the certificate as a client's, unless it `is_server_only`. Raises Refused."""
     alternatives = ",".join(f"{'IP' if is_address(name) else 'DNS'}:{name}" for name in names)
     header = f"# {alternatives}\n"
-    if previous.startswith(header) and _is_valid(previous, ca.certificates):
+    if previous.startswith(header) and is_valid(previous, ca.certificates):
         return previous
     issuer = find_issuer(ca, key_file)
     # ::1 is not in the header, so that the certificates of earlier releases are kept.
-    extensions = f"subjectAltName = {alternatives},IP:::1{_EXTENSIONS}"
+    usage = "serverAuth" if is_server_only else "serverAuth,clientAuth"
+    extensions = f"subjectAltName = {alternatives},IP:::1{_EXTENSIONS.format(usage)}"
     try:
         # No common name: with authentication, etcd's gateway rejects a client that has one.
         key, request = openssl.new_key(f"/O=pgregent/OU={host}")
@@ -106,7 +120,7 @@ def issue(ca: Ca, key_file: Path, host: str, names: Iterable[str], previous: str
 
 def issuers(ca: Path, certificate: Path) -> set[str]:
     """Return the fingerprints of the CAs in `ca` that can each verify the certificate alone."""
-    able = (one for one in _split(ca.read_text()) if _is_valid(certificate.read_text(), one))
+    able = (one for one in _split(ca.read_text()) if is_valid(certificate.read_text(), one))
     return {fingerprint for one in able for fingerprint in fingerprints(one.encode())}
 
 

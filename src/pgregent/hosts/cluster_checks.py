@@ -10,8 +10,7 @@ from pgregent.config.warnings import INVALID_HBA, hba_warnings, number_warnings
 from pgregent.config.yaml_document import Document, dotted, parse_yaml
 from pgregent.hosts import cluster_file, pgbackrest
 from pgregent.hosts.cluster_file import Cluster
-from pgregent.hosts.folders import BASES
-from pgregent.hosts.merge import read_text
+from pgregent.hosts.merge import BASES, read_text
 from pgregent.hosts.services import PGBACKREST
 from pgregent.hosts.templates import host_files
 from pgregent.postgres.conf import wal_sizes
@@ -24,7 +23,7 @@ def check_input(directory: Path, cluster: Cluster) -> list[str]:
     """Return the warnings about cluster.yml, before anything is written. Raises Refused."""
     file = directory / cluster_file.NAME
     document = read_document(file)
-    text = host_files(cluster, next(iter(cluster.members)), "", "")["agent.yml"]
+    text = host_files(cluster, next(iter(cluster.members)), {})["agent.yml"]
     _check_agent(document, text)
     _check_segment_size(document, cluster, text, directory)
     _check_pgbackrest(document, cluster, directory)

@@ -6,7 +6,7 @@ import secrets
 from collections.abc import Collection, Mapping
 from dataclasses import dataclass, replace
 from pathlib import Path
-from typing import Annotated, Any, Literal, cast
+from typing import Annotated, Any, Literal, cast, get_args
 
 import yaml
 from pydantic import AfterValidator, BaseModel, ConfigDict, Field, PlainValidator, ValidationError
@@ -134,6 +134,25 @@ class Passwords(BaseModel):
     key: Password
 
 
+class Upstream(BaseModel):
+    """What a second site follows: the cluster of another directory, or else a plain server."""
+
+    model_config = ConfigDict(frozen=True, extra="forbid")
+
+    directory: str | None = None
+    """The first site's directory, relative to this one. `init` takes `hosts` from there."""
+    hosts: dict[HostName, Annotated[str, AfterValidator(_address)]] = Field(min_length=1)
+    port: Annotated[int, Field(ge=1, le=65535)] = 5432
+    slot: Annotated[str, Field(pattern="^[a-z0-9_]{1,63}$")]
+    """The physical slot through which either site streams from the other."""
+    shares_archive: bool = False
+    failover_timeout: FailoverTimeout | None = None
+
+    @property
+    def is_plain_server(self) -> bool:
+        return self.directory is None
+
+
 class Cluster(BaseModel):
     """`id` keeps a folder from being installed over another cluster of the same name."""
 
@@ -160,6 +179,7 @@ class Cluster(BaseModel):
     existing_server: HostName | None = None
     own_roles: bool = False
     """The agents leave the roles postgres and replicator, and all access rules, to the operator."""
+    standby_of: Upstream | None = None
     pgbackrest: Options = {}
     backup_schedule: BackupSchedule = BackupSchedule()
     agent: dict[str, Any] = {}
@@ -168,6 +188,11 @@ class Cluster(BaseModel):
     def members(self) -> dict[str, str]:
         """The addresses of the hosts that run PostgreSQL."""
         return {name: address for name, address in self.hosts.items() if name != self.witness}
+
+    @property
+    def has_dcs_ca(self) -> bool:
+        """Whether the DCS has a CA of its own, because the servers' CA is the first site's."""
+        return self.standby_of is not None and not self.standby_of.is_plain_server
 
     @property
     def superuser(self) -> str:
@@ -224,6 +249,9 @@ class Request:
     wal_segment_size: int | None = None
     failover_timeout: float | None = None
     existing_server: str | None = None
+    standby_of: str | None = None
+    standby_of_server: str | None = None
+    server_ca: str | None = None
 
 
 def read(directory: Path) -> Cluster | None:
@@ -239,10 +267,14 @@ def read(directory: Path) -> Cluster | None:
     return None
 
 
-def apply(request: Request, before: Cluster | None, file: Path) -> Cluster:
-    """Return the cluster that results from the request. Raises Refused."""
+def apply(
+    request: Request, before: Cluster | None, file: Path, derived: Mapping[str, Any] | None = None
+) -> Cluster:
+    """Return the cluster that results from the request. `derived` has the keys that a second site
+    gets from its upstream. Raises Refused."""
     given, sites = _parse_hosts(request.hosts, before.hosts if before else {})
     values = _new(request, given, sites) if before is None else before.model_dump()
+    values |= derived or {}
     for key in ("scope", "dcs", "witness", "layout", "wal_segment_size", "existing_server"):
         value = getattr(request, key)
         option = key.replace("_", "-")
@@ -392,6 +424,7 @@ def _describe(error: Any) -> str:
     if error["type"] == "extra_forbidden":
         *section, key = error["loc"]
         model: Any = Cluster.model_fields[section[0]].annotation if section else Cluster
+        model = next(iter(get_args(model)), model)
         return f"unknown key{did_you_mean(str(key), model.model_fields)}"
     if error["type"] == "string_type":
         return "expected text: put it in quotes"
@@ -414,9 +447,20 @@ def _validate(document: Document, where: str) -> Cluster:
     shared = cluster.virtual_ip
     sites = cluster.host_sites
     unmatched = ", ".join(sorted(sites.keys() ^ cluster.hosts.keys()))
+    upstream = cluster.standby_of.hosts if cluster.standby_of else {}
     checks = (
         ("hosts", len(set(addresses)) == len(addresses), "a different address for each host"),
         ("hosts", len({":" in a for a in addresses}) == 1, "only IPv4 or only IPv6 addresses"),
+        (
+            "hosts",
+            cluster.hosts.keys().isdisjoint(upstream) and {*addresses}.isdisjoint(upstream.values()),
+            "other names and addresses than those of the upstream's hosts",
+        ),
+        (
+            "existing_server",
+            not (upstream and cluster.existing_server),
+            "none in a standby cluster, which copies its upstream's data",
+        ),
         (
             "virtual_ip",
             shared is None

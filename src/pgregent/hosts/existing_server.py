@@ -56,7 +56,7 @@ class Pending:
     @property
     def config(self) -> AgentConfig:
         """The same with the folder's certificates, which work before the installation."""
-        return _parse(self._with_data_dir.replace(f"{ETC}/", f"{self.folder.absolute()}/"))
+        return before_installation(self._with_data_dir, self.folder)
 
     @property
     def log_file(self) -> Path:
@@ -66,6 +66,11 @@ class Pending:
     def _with_data_dir(self) -> str:
         keys = {"postgresql": {"data_dir": str(self.server.data_dir)}} if self.server else {}
         return overlay(self.agent, keys)
+
+
+def before_installation(agent: str, folder: Path) -> AgentConfig:
+    """Parse the text of agent.yml, with the folder's files in place of the installed ones."""
+    return _parse(agent.replace(f"{ETC}/", f"{folder.absolute()}/"))
 
 
 def _parse(agent: str) -> AgentConfig:

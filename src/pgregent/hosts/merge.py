@@ -11,6 +11,9 @@ from pathlib import Path
 from pgregent.core.errors import Refused
 from pgregent.utilities.atomic_files import Owner, file_errors, write_file
 
+BASES = ".generated"
+"""Where the directory of `init` keeps those copies."""
+
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Update:

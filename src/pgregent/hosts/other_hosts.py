@@ -18,7 +18,7 @@ import yaml
 from pgregent.adapters.tls_reload import new_context
 from pgregent.core.errors import Refused, Unavailable
 from pgregent.hosts.merge import read_text
-from pgregent.hosts.services import CA, HOST_PEM, MEMBERS, SERVICES, Manifest
+from pgregent.hosts.services import CA, HOST_PEM, MEMBERS, REST_PORT, SERVICES, Manifest, dcs_files
 from pgregent.messages.status import Status
 from pgregent.utilities.attempts import attempts
 from pgregent.utilities.tcp_ports import accepts
@@ -67,6 +67,13 @@ def find_servers(host: Manifest, folder: Path) -> list[Server]:
     return sorted(found)
 
 
+def find_upstream_agents(host: Manifest) -> list[Server]:
+    """Return the first site's agents, if this is a host of a second site."""
+    upstream = host.standby_of
+    addresses = upstream.hosts.values() if upstream and not upstream.is_plain_server else ()
+    return [Server(service=AGENT, address=one, port=REST_PORT) for one in addresses]
+
+
 def _server(service: str, text: object) -> Server:
     address, _, port = str(text).rpartition(":")
     return Server(service=service, address=address.strip("[]"), port=int(port))
@@ -88,8 +95,9 @@ def connect(server: Server, folder: Path) -> Generator[ssl.SSLSocket]:
     tls = new_context()
     # With TLS 1.3, a server rejects a client's certificate only after the handshake.
     tls.maximum_version = ssl.TLSVersion.TLSv1_2
-    tls.load_verify_locations(folder / CA)
-    tls.load_cert_chain(folder / HOST_PEM, password="")
+    ca, pem = (folder / CA, folder / HOST_PEM) if server.service == AGENT else dcs_files(folder)
+    tls.load_verify_locations(ca)
+    tls.load_cert_chain(pem, password="")
     with (
         socket.create_connection((server.address, server.port), TIMEOUT_S) as plain,
         tls.wrap_socket(plain, server_hostname=server.address) as link,

@@ -38,10 +38,14 @@ def agent_keys(
         "bootstrap": {"dcs": {"postgresql": {"parameters": archive}}},
         "postgresql": {
             **(method if _names_method(own_keys) else {}),
-            "recovery_conf": {"restore_command": f'{program} archive-get %f "%p"'},
+            "recovery_conf": {"restore_command": restore_command(stanza)},
         },
         **({"pgregent": {"backup": dict(schedule)}} if schedule else {}),
     }
+
+
+def restore_command(stanza: str) -> str:
+    return f'pgbackrest --stanza={shlex.quote(stanza)} archive-get %f "%p"'
 
 
 def _names_method(keys: Mapping[str, Any]) -> bool:

@@ -9,13 +9,18 @@ from typing import Self
 from pydantic import TypeAdapter, ValidationError
 
 from pgregent.core.errors import Refused
-from pgregent.hosts.cluster_file import HostName
+from pgregent.hosts.cluster_file import HostName, Upstream
 from pgregent.hosts.layouts import LayoutName
 
 ETC = Path("/etc/pgregent")
 MANIFEST = "host.json"
 CA = "ca.crt"
 HOST_PEM = "host.pem"
+DCS_CA = "dcs-ca.crt"
+DCS_PEM = "dcs.pem"
+"""A second site uses these two for its DCS, and CA and HOST_PEM for everything else."""
+SERVER_CA = "server-ca.crt"
+"""The CAs of PostgreSQL, in a cluster that follows a plain server: its own, and that server's."""
 SHELL = "env"
 PGBACKREST = "pgbackrest.conf"
 KEEPALIVED = "keepalived.conf"
@@ -31,6 +36,13 @@ READ_WRITE_PORT = 5435
 READ_ONLY_PORT = 5436
 RELOAD = "reload"
 RESTART = "restart"
+
+
+def dcs_files(folder: Path) -> tuple[Path, Path]:
+    """Return the CA and the certificate with which a host's folder reaches the DCS."""
+    if (folder / DCS_PEM).exists():
+        return folder / DCS_CA, folder / DCS_PEM
+    return folder / CA, folder / HOST_PEM
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -54,7 +66,7 @@ SERVICES = {
         unit="pgregent-etcd",
         user="etcd",
         files=("etcd.env", "etcd.pem"),
-        after_change=dict.fromkeys(("etcd.env", CA), RESTART),
+        after_change=dict.fromkeys(("etcd.env", CA, DCS_CA), RESTART),
         ports=(ETCD_PORT, 2380),
         programs={"/usr/bin/etcd": "etcd-server"},
     ),
@@ -62,7 +74,7 @@ SERVICES = {
         unit="pgregent-zookeeper",
         user="zookeeper",
         files=("zoo.cfg", "myid", "zookeeper.pem"),
-        after_change=dict.fromkeys(("zoo.cfg", "myid", "zookeeper.pem", CA), RESTART),
+        after_change=dict.fromkeys(("zoo.cfg", "myid", "zookeeper.pem", CA, DCS_CA), RESTART),
         ports=(2181, 2888, 3888),
         programs={"/usr/share/zookeeper/bin/zkServer.sh": "zookeeper"},
     ),
@@ -70,7 +82,7 @@ SERVICES = {
         unit="pgregent",
         user="postgres",
         files=("agent.yml",),
-        after_change=dict.fromkeys(("agent.yml", HOST_PEM), RELOAD),
+        after_change=dict.fromkeys(("agent.yml", HOST_PEM, DCS_PEM), RELOAD),
         ports=(POSTGRESQL_PORT, REST_PORT),
     ),
     "haproxy": Service(
@@ -122,6 +134,7 @@ class Manifest:
     pgbackrest: bool = False
     virtual_ip: str | None = None
     local_reads: bool = False
+    standby_of: Upstream | None = None
 
     @classmethod
     def parse(cls, text: str, file: Path) -> Self:
@@ -141,12 +154,19 @@ class Manifest:
         if not self.local_reads:
             # The file of an earlier release stays the same.
             del values["local_reads"]
+        del values["standby_of"]
+        if self.standby_of is not None:
+            values["standby_of"] = self.standby_of.model_dump(exclude_defaults=True)
         return json.dumps(values, indent=2) + "\n"
 
     def files(self) -> dict[str, str | None]:
         """Return the folder's files, each with the user who may read it; None for everybody."""
         found: dict[str, str | None] = {MANIFEST: None, CA: None}
-        found |= dict.fromkeys((HOST_PEM, SHELL), "postgres" if self.members else "root")
+        reader = "postgres" if self.members else "root"
+        found |= dict.fromkeys((HOST_PEM, SHELL), reader)
+        if (upstream := self.standby_of) is not None:
+            is_plain = upstream.is_plain_server
+            found |= {SERVER_CA: None} if is_plain else {DCS_CA: None, DCS_PEM: reader}
         if self.pgbackrest:
             found[PGBACKREST] = "postgres"
         if self.local_reads:

@@ -22,6 +22,7 @@ from pgregent.hosts import (
     system_files,
     systemd,
     trust,
+    upstream_keys,
 )
 from pgregent.hosts.debian_defaults import unused_services
 from pgregent.hosts.existing_server import Pending
@@ -29,6 +30,8 @@ from pgregent.hosts.layouts import LAYOUTS
 from pgregent.hosts.merge import Update, plan_update, read_text
 from pgregent.hosts.services import (
     CA,
+    DCS_CA,
+    DCS_PEM,
     ETC,
     ETCD_PORT,
     HOST_PEM,
@@ -56,6 +59,8 @@ _AGENT = "agent.yml"
 class Plan:
     host: Manifest
     steps: list[Step]
+    member: AgentConfig | None
+    """What the agent's file will say; None on a witness."""
     pending: Pending | None
     """The conversion of an existing server, if that is still to come."""
 
@@ -65,26 +70,29 @@ def plan(
     keep: Collection[Path],
     check_reload: Callable[[Path, str], None],
     accepted: Collection[str] = (),
+    copied: Mapping[str, Any] | None = None,
 ) -> Plan:
     """Return whose folder it is, and the steps that install it. `check_reload` is called with the
     file and the name of an agent that was reloaded. `accepted` names the changes that an existing
-    server may undergo. Changes nothing. Raises Refused."""
+    server may undergo. `copied` has the keys of agent.yml that a second site has just read from its
+    upstream. Changes nothing. Raises Refused."""
     host = Manifest.parse(_read(folder, MANIFEST), folder / MANIFEST)
     services = [SERVICES[name] for name in host.services]
     _check_host(host, folder)
     _check_programs(host, services)
     files = host.files()
     updates = {file: _plan_file(host, folder, file, keep) for file in files}
-    pending = None
+    pending = member = None
     preparation: list[Step] = []
     if "agent" in host.services:
-        updates[_AGENT], pending, preparation = _plan_member(host, folder, keep, accepted)
-    if accepted and not (pending and pending.server):
+        updates[_AGENT], pending, preparation = _plan_member(host, folder, keep, accepted, copied)
+        member = _load_agent(updates[_AGENT], folder)
+    if accepted and not (pending and pending.server) and host.standby_of is None:
         raise Refused(
             "--accept-change applies only on the host of an existing server that is still to be "
-            "converted: leave it out"
+            "converted, and on a second site: leave it out"
         )
-    if updates[HOST_PEM].verb or updates[CA].verb:
+    if any(updates[file].verb for file in files.keys() & {CA, HOST_PEM, DCS_CA, DCS_PEM}):
         trust.check_trust(host, folder)
     stopped = [service for service in services if not systemd.is_running(service.unit)]
     if SERVICES["zookeeper"] in stopped:
@@ -120,7 +128,7 @@ def plan(
     # Last, so that a repeated command also repeats a reload that has failed.
     steps += [Step("", update.record) for update in changed.values()]
     steps += [Step("", (_BASES / file).unlink) for file in gone]
-    return Plan(host=host, steps=steps, pending=pending)
+    return Plan(host=host, steps=steps, member=member, pending=pending)
 
 
 def check_result(host: Manifest) -> str:
@@ -199,6 +207,7 @@ def _plan_file(
     file: str,
     keep: Collection[Path],
     keys: Mapping[str, Any] | None = None,
+    copied: Mapping[str, Any] | None = None,
 ) -> Update:
     path = _place(file)
     base = _BASES / file
@@ -207,6 +216,7 @@ def _plan_file(
     text = _read(folder, file)
     if file == _AGENT:
         text = existing_server.with_keys(text, keys or existing_server.recorded_keys())
+        text = upstream_keys.with_keys(text, host, copied)
     if file == KEEPALIVED:
         text = keepalived.complete(text, host.address, host.virtual_ip or "")
     if file == PGBACKREST:
@@ -268,14 +278,16 @@ def _make_directories(host: Manifest) -> None:
 
 
 def _plan_member(
-    host: Manifest, folder: Path, keep: Collection[Path], accepted: Collection[str]
+    host: Manifest, folder: Path, keep: Collection[Path], accepted: Collection[str], copied: Mapping[str, Any] | None
 ) -> tuple[Update, Pending | None, list[Step]]:
     """Return the update of agent.yml, a pending conversion, and the steps for the data's folder."""
-    agent = _plan_file(host, folder, _AGENT, keep)
+    agent = _plan_file(host, folder, _AGENT, keep, copied=copied)
     config = _load_agent(agent, folder)
     postgresql = config.postgresql
     _check_version(postgresql.bin_dir, postgresql.data_dir)
     steps = list(_prepare_data_dir(agent, postgresql.data_dir))
+    if copied is not None:
+        steps.append(Step("", partial(upstream_keys.record, copied)))
     if not (awaited := existing_server.awaited_host(config)):
         return agent, None, steps
     pending = Pending(host=awaited, agent=agent.text, folder=folder)
@@ -335,6 +347,14 @@ def _check_backups(host: Manifest, file: Update) -> None:
         raise Refused(
             f"{repository} is not a directory that postgres can write to: mount pgBackRest's "
             "repository there, the same on all members"
+        )
+    is_shared = host.standby_of is not None and host.standby_of.shares_archive
+    stanza = repository / "archive" / host.scope
+    if is_shared and not file.path.exists() and ownership.as_postgres("test", "-d", stanza).returncode:
+        raise Refused(
+            f"{stanza} does not exist, so {repository} is not the first site's repository: mount "
+            "that one. For a repository of this site's own, run `pgregent init --standby-of` again, "
+            "with a new directory and `--pgbackrest` with another path"
         )
 
 

@@ -2,7 +2,9 @@
 
 import json
 import shlex
-from collections.abc import Iterable
+from pathlib import Path
+from typing import Any
+from collections.abc import Iterable, Mapping
 
 from pgregent.config.downtime import hold_seconds
 from pgregent.config.dynamic import DYNAMIC_HBA
@@ -12,11 +14,13 @@ from pgregent.config.types import HostPort
 from pgregent.config.yaml_document import Finding
 from pgregent.core.errors import Refused
 from pgregent.entry import haproxy, pgbouncer
-from pgregent.hosts import cluster_file, keepalived, pgbackrest, sites
-from pgregent.hosts.cluster_file import Cluster
+from pgregent.hosts import cluster_file, hba_lines, keepalived, pgbackrest, sites
+from pgregent.hosts.cluster_file import Cluster, Upstream
 from pgregent.hosts.layouts import LAYOUTS
 from pgregent.hosts.services import (
     CA,
+    DCS_CA,
+    DCS_PEM,
     ETC,
     HOST_PEM,
     KEEPALIVED,
@@ -28,6 +32,7 @@ from pgregent.hosts.services import (
     READ_ONLY_PORT,
     READ_WRITE_PORT,
     REST_PORT,
+    SERVER_CA,
     SHELL,
     WATCH_ENV,
     Manifest,
@@ -35,15 +40,16 @@ from pgregent.hosts.services import (
 from pgregent.hosts.yaml_overlay import overlay
 from pgregent.postgres.conf import wal_sizes
 
+SLOT_LIMIT = "10GB"
 _SOCKETS = "/var/run/postgresql"
 _CA = ETC / CA
 _PEM = ETC / HOST_PEM
 _USERLIST = "; The agent adds the line of {}, and keeps it up to date.\n"
 
 
-def host_files(cluster: Cluster, name: str, ca: str, pem: str) -> dict[str, str]:
-    """Return the files of a host's folder. `ca` and `pem` are the texts of its certificates.
-    Raises Refused."""
+def host_files(cluster: Cluster, name: str, tls: Mapping[str, str]) -> dict[str, str]:
+    """Return the files of a host's folder. `tls` has the texts of its certificates' files. Raises
+    Refused."""
     members = [*cluster.members] if name in cluster.members else []
     manifest = Manifest(
         scope=cluster.scope,
@@ -56,14 +62,18 @@ def host_files(cluster: Cluster, name: str, ca: str, pem: str) -> dict[str, str]
         pgbackrest=bool(members and cluster.pgbackrest),
         virtual_ip=cluster.virtual_ip,
         local_reads=bool(members) and cluster.local_reads,
+        standby_of=cluster.standby_of,
     )
     agent = _with_shared_keys(_agent(cluster, name), cluster)
     config = _checked(agent)
-    hold = hold_seconds(config.pgregent, config.bootstrap.dcs)
+    dcs = config.bootstrap.dcs
+    if cluster.standby_of and dcs.failover_timeout is None:
+        dcs = dcs.model_copy(update={"failover_timeout": cluster.standby_of.failover_timeout})
+    hold = hold_seconds(config.pgregent, dcs)
     texts = {
         MANIFEST: manifest.text(),
-        CA: ca,
-        **dict.fromkeys((HOST_PEM, "etcd.pem", "zookeeper.pem"), pem),
+        **{file: tls.get(file, "") for file in (CA, HOST_PEM, DCS_CA, DCS_PEM, SERVER_CA)},
+        **dict.fromkeys(("etcd.pem", "zookeeper.pem"), tls.get(_dcs_pem(cluster).name, "")),
         SHELL: _shell(cluster, name),
         "agent.yml": agent,
         PGBACKREST: pgbackrest.render(cluster.pgbackrest, config),
@@ -87,6 +97,14 @@ def _quoted(value: str | list[str] | HostPort) -> str:
     return json.dumps(value, ensure_ascii=False, default=str)
 
 
+def _dcs_ca(cluster: Cluster) -> Path:
+    return ETC / DCS_CA if cluster.has_dcs_ca else _CA
+
+
+def _dcs_pem(cluster: Cluster) -> Path:
+    return ETC / DCS_PEM if cluster.has_dcs_ca else _PEM
+
+
 def _dcs_servers(cluster: Cluster, port: int) -> dict[str, str]:
     return {name: str(HostPort(cluster.hosts[name], port)) for name in cluster.dcs_hosts}
 
@@ -100,9 +118,9 @@ def _dcs_section(cluster: Cluster) -> str:
 {section}:
   hosts: {_quoted([*_dcs_servers(cluster, port).values()])}
   {tls}
-  cacert: {_CA}
-  cert: {_PEM}
-  key: {_PEM}"""
+  cacert: {_dcs_ca(cluster)}
+  cert: {_dcs_pem(cluster)}
+  key: {_dcs_pem(cluster)}"""
 
 
 def _site_line(cluster: Cluster, name: str) -> str:
@@ -111,13 +129,11 @@ def _site_line(cluster: Cluster, name: str) -> str:
 
 def _hba(cluster: Cluster) -> str:
     def lines(addresses: Iterable[str], *logins: str) -> str:
-        return "".join(
-            f"    - hostssl {who} {one}/{128 if ':' in one else 32} scram-sha-256\n"
-            for one in addresses
-            for who in logins
-        )
+        return "".join(f"    - {line}\n" for line in hba_lines.admit(addresses, *logins))
 
-    members = cluster.members.values()
+    members = [*cluster.members.values()]
+    if cluster.standby_of and not cluster.standby_of.is_plain_server:
+        members += cluster.standby_of.hosts.values()
     replication = f"replication {cluster.replicator}"
     tools = (
         "    # For backup tools, which run as postgres and connect through the Unix socket.\n"
@@ -128,7 +144,7 @@ def _hba(cluster: Cluster) -> str:
         return tools + clients + lines(members, "all all", replication)
     clients += lines(members, "all all")
     first = "    # The agents' roles come first, so that no other line can lock them out.\n"
-    first += lines(members, f"all {cluster.superuser},{cluster.replicator}", replication)
+    first += lines(members, *hba_lines.of_agents(cluster.superuser, cluster.replicator))
     dynamic = (
         "    # The lines of `pgregent edit-config --add-hba` go here.\n"
         f"    - {_quoted(DYNAMIC_HBA)}\n"
@@ -149,6 +165,42 @@ def _listen(cluster: Cluster, address: str) -> str:
     return f"  listen: {both}\n  connect_address: {own}"
 
 
+def _keys(values: Mapping[str, Any], indent: str) -> str:
+    return "".join(f"{indent}{key}: {_quoted(value)}\n" for key, value in values.items())
+
+
+def _dynamic(cluster: Cluster) -> str:
+    """Return the lines of bootstrap.dcs. For a second site, `install` adds the upstream's."""
+    upstream = cluster.standby_of
+    own = _keys(sites.dynamic_keys(cluster), "    ")
+    if upstream is not None:
+        own += "    standby_cluster:\n" + _keys(_standby_cluster(cluster, upstream), "      ")
+    if upstream is not None and not upstream.is_plain_server:
+        return own
+    return f"""\
+    synchronous_mode: quorum
+    synchronous_node_count: 1
+{own}\
+    postgresql:
+      parameters:
+        max_connections: 200
+        wal_keep_size: 1GB
+        # WAL kept for an unreachable member. A member that needs more is recloned.
+        max_slot_wal_keep_size: {SLOT_LIMIT}
+"""
+
+
+def _standby_cluster(cluster: Cluster, upstream: Upstream) -> dict[str, Any]:
+    section: dict[str, Any] = {
+        "host": ",".join(upstream.hosts.values()),
+        "port": upstream.port,
+        "primary_slot_name": upstream.slot,
+    }
+    if upstream.shares_archive:
+        section["restore_command"] = pgbackrest.restore_command(cluster.scope)
+    return section
+
+
 def _agent(cluster: Cluster, name: str) -> str:
     address = cluster.hosts[name]
     passwords = cluster.passwords
@@ -159,8 +211,10 @@ def _agent(cluster: Cluster, name: str) -> str:
     auth_file = f"  pgbouncer_auth_file: {ETC}/userlist.txt\n" if cluster.pgbouncer else ""
     size = cluster.wal_segment_size
     initdb = "" if size == cluster_file.DEFAULT_SEGMENT_MB else f"  initdb: [wal-segsize: {size}]\n"
-    dynamic = sites.dynamic_keys(cluster).items()
-    site_keys = "".join(f"    {key}: {_quoted(value)}\n" for key, value in dynamic)
+    verification = f"      sslmode: verify-full\n      sslrootcert: {_CA}"
+    if cluster.standby_of and cluster.standby_of.is_plain_server:
+        # The server's certificate need not name its address.
+        verification = f"      sslmode: verify-ca\n      sslrootcert: {ETC / SERVER_CA}"
     return f"""\
 # Generated by `pgregent init`, which keeps your changes. See docs/configuration.md.
 scope: {_quoted(cluster.scope)}
@@ -180,16 +234,7 @@ restapi:
 bootstrap:
 {initdb}  pg_buffercache: true
   dcs:
-    synchronous_mode: quorum
-    synchronous_node_count: 1
-{site_keys}\
-    postgresql:
-      parameters:
-        max_connections: 200
-        wal_keep_size: 1GB
-        # WAL kept for an unreachable member. A member that needs more is recloned.
-        max_slot_wal_keep_size: 10GB
-
+{_dynamic(cluster)}
 postgresql:
 {_listen(cluster, address)}
   data_dir: {LAYOUTS[cluster.layout].data_dir}
@@ -197,13 +242,11 @@ postgresql:
     superuser:
       username: {cluster.superuser}
       password: {_quoted(passwords.superuser)}
-      sslmode: verify-full
-      sslrootcert: {_CA}
+{verification}
     replication:
       username: {cluster.replicator}
       password: {_quoted(passwords.replication)}
-      sslmode: verify-full
-      sslrootcert: {_CA}
+{verification}
   parameters:
     ssl: "on"
     ssl_cert_file: {_PEM}
@@ -236,7 +279,10 @@ def _with_shared_keys(agent: str, cluster: Cluster) -> str:
         )
     if cluster.pgbackrest:
         schedule = cluster.backup_schedule.model_dump(exclude_none=True)
-        agent = overlay(agent, pgbackrest.agent_keys(cluster.scope, schedule, cluster.agent))
+        keys = pgbackrest.agent_keys(cluster.scope, schedule, cluster.agent)
+        if cluster.standby_of and cluster.standby_of.shares_archive:
+            del keys["bootstrap"]  # The first site's present parameters apply.
+        agent = overlay(agent, keys)
     return overlay(agent, cluster.agent)
 
 
@@ -277,7 +323,7 @@ def _etcd(cluster: Cluster, name: str) -> str:
     servers = ",".join(f"{one}=https://{at}" for one, at in _dcs_servers(cluster, 2380).items())
     tls = "".join(
         f"{prefix}_CERT_FILE={ETC}/etcd.pem\n{prefix}_KEY_FILE={ETC}/etcd.pem\n"
-        f"{prefix}_TRUSTED_CA_FILE={_CA}\n{prefix}_CLIENT_CERT_AUTH=true\n"
+        f"{prefix}_TRUSTED_CA_FILE={_dcs_ca(cluster)}\n{prefix}_CLIENT_CERT_AUTH=true\n"
         for prefix in ("ETCD", "ETCD_PEER")
     )
     return f"""\
@@ -299,7 +345,7 @@ ETCD_AUTO_COMPACTION_RETENTION=1h
 def _zookeeper(cluster: Cluster, name: str) -> str:
     tls = "".join(
         f"{prefix}.keyStore.type=PEM\n{prefix}.keyStore.location={ETC}/zookeeper.pem\n"
-        f"{prefix}.trustStore.type=PEM\n{prefix}.trustStore.location={_CA}\n"
+        f"{prefix}.trustStore.type=PEM\n{prefix}.trustStore.location={_dcs_ca(cluster)}\n"
         f"{prefix}.clientAuth=need\n"
         for prefix in ("ssl", "ssl.quorum")
     )
@@ -372,7 +418,7 @@ def _shell(cluster: Cluster, name: str) -> str:
         variables |= {"PGSSLMODE": "verify-full", "PGSSLROOTCERT": str(_CA)}
     if cluster.dcs == "etcd":
         endpoints = ",".join(f"https://{at}" for at in _dcs_servers(cluster, 2379).values())
-        variables |= {"ETCDCTL_ENDPOINTS": endpoints, "ETCDCTL_CACERT": str(_CA)}
-        variables |= {"ETCDCTL_CERT": str(_PEM), "ETCDCTL_KEY": str(_PEM)}
+        variables |= {"ETCDCTL_ENDPOINTS": endpoints, "ETCDCTL_CACERT": str(_dcs_ca(cluster))}
+        variables |= dict.fromkeys(("ETCDCTL_CERT", "ETCDCTL_KEY"), str(_dcs_pem(cluster)))
     lines = "".join(f"export {key}={shlex.quote(value)}\n" for key, value in variables.items())
     return f"# For psql and etcdctl: . {ETC / SHELL}\n{lines}"

@@ -6,7 +6,7 @@ from pathlib import Path
 from pgregent.core.errors import Refused
 from pgregent.hosts import certificates, other_hosts
 from pgregent.hosts.other_hosts import AGENT, Server
-from pgregent.hosts.services import CA, ETC, HOST_PEM, Manifest
+from pgregent.hosts.services import CA, ETC, HOST_PEM, Manifest, dcs_files
 
 _EXPIRED = 10
 """OpenSSL's X509_V_ERR_CERT_HAS_EXPIRED."""
@@ -15,7 +15,8 @@ _EXPIRED = 10
 def check_trust(host: Manifest, folder: Path) -> None:
     """Raise Refused if the folder would cut this host off from a running server. One that does not
     accept the installed files either, as when a certificate has expired, is no reason to refuse."""
-    certificates.verify(folder / CA, folder / HOST_PEM)
+    for ca, pem in dict.fromkeys(((folder / CA, folder / HOST_PEM), dcs_files(folder))):
+        certificates.verify(ca, pem)
     issuers = certificates.issuers(folder / CA, folder / HOST_PEM)
     is_installed = (ETC / CA).exists() and (ETC / HOST_PEM).exists()
 
@@ -30,6 +31,7 @@ def check_trust(host: Manifest, folder: Path) -> None:
         return f"{server} {why}" if is_lost else ""
 
     others = [one for one in other_hosts.find_servers(host, folder) if one.address != host.address]
+    others += other_hosts.find_upstream_agents(host)
     if problems := [*filter(None, other_hosts.ask(others, problem).values())]:
         raise Refused(
             f"{folder} would cut {host.name} off: {problems[0]}. A CA changes in three steps, and "

@@ -43,7 +43,7 @@ def installed_files() -> dict[str, str]:
         pgbackrest="/backup",
         virtual_ip=None,
     )
-    return host_files(cluster_file.apply(request, None, Path()), "db1", "", "")
+    return host_files(cluster_file.apply(request, None, Path()), "db1", {})
 
 
 def wrap_program(root: Path, config: str) -> Path:

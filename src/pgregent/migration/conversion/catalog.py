@@ -2,7 +2,8 @@
 
 import os
 import pwd
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping
+from contextlib import AbstractAsyncContextManager
 from dataclasses import dataclass, field, replace
 from typing import LiteralString
 
@@ -16,6 +17,8 @@ from pgregent.postgres.control import unmanaged
 from pgregent.postgres.server_config import ServerConfig
 from pgregent.postgres.system.plain_server import RunningServer
 
+Connect = Callable[[str], AbstractAsyncContextManager[sql.Connection]]
+"""Opens a superuser's session in this database; "" is the default one."""
 _TIMEOUT_S = 10.0
 _SIZES_S = 300.0
 _SERVER: LiteralString = """
@@ -93,9 +96,10 @@ async def find_login(server: ServerConfig, running: RunningServer) -> ServerConf
     )
 
 
-async def read_catalog(login: ServerConfig, role_names: list[str]) -> Catalog:
+async def read_catalog(connect: Connect, role_names: list[str]) -> Catalog:
     """Raises Refused, Unavailable."""
-    async with unmanaged.session(login) as conn:
+    async with connect("") as conn:
+        major = sql.major_of(conn)
         (row,) = await sql.fetch(conn, _SERVER, timeout=_TIMEOUT_S)
         environment = await sql.fetch(conn, _ENVIRONMENT, timeout=_TIMEOUT_S)
         roles = await sql.fetch(conn, _ROLES, (role_names,), timeout=_TIMEOUT_S)
@@ -107,14 +111,14 @@ async def read_catalog(login: ServerConfig, role_names: list[str]) -> Catalog:
     # A session in a template would hold up CREATE DATABASE.
     for name in (one["name"] for one in databases if not one["datistemplate"]):
         try:
-            async with unmanaged.session(login, database=name) as conn:
+            async with connect(name) as conn:
                 libraries |= await _names(conn, FUNCTION_LIBRARIES)
                 locales |= await _names(conn, _COLLATIONS)
         except Unavailable:
             unvisited.append(name)
     return Catalog(
         needs=Needs(
-            major=login.major,
+            major=major,
             libraries=tuple(libraries),
             locales=tuple(locales),
             spaces=tuple(Space(**one) for one in spaces),

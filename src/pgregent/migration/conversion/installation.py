@@ -11,6 +11,7 @@ from pgregent.config.schema import AgentConfig
 from pgregent.core.errors import Refused, Unavailable
 from pgregent.hosts import other_hosts
 from pgregent.hosts.existing_server import Pending
+from pgregent.hosts.second_site import gate_command
 from pgregent.hosts.services import ETC, READ_WRITE_PORT, REST_PORT
 from pgregent.migration.conversion import exchange, standalone
 from pgregent.migration.conversion.exchange import Answer, Exchange, Request
@@ -134,13 +135,12 @@ def _wait_until_it_serves(config: AgentConfig, host: str) -> None:
 
 
 def _last_lines(config: AgentConfig, host: str) -> Iterator[str]:
-    agents = " ".join(f"--agent {at.host}" for at in config.pgregent.peers.values())
     yield f"{host} is the primary. The others copy its data now; see `pgregent list`."
     yield listed(
         f"Applications that connect to {host} do not follow a failover. On each one's host:",
         (
             "install pgregent's package, and copy pgregent-hosts/ca.crt there",
-            f"pgregent gate --install --cacert ca.crt --scope {config.scope} {agents}",
+            gate_command(config.scope, (at.host for at in config.pgregent.peers.values())),
             "connect to localhost, with the same role and password",
         ),
     )

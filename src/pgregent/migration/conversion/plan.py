@@ -26,6 +26,7 @@ from pgregent.migration.decisions.adoption import DataDir
 from pgregent.postgres.conf import plain_files
 from pgregent.postgres.conf.auto_conf import parse_settings
 from pgregent.postgres.conf.plain_files import Setup, Start
+from pgregent.postgres.control import unmanaged
 from pgregent.postgres.formats import conf_format
 from pgregent.postgres.server_config import ServerConfig, cluster_defaults, cluster_wide_parameters
 from pgregent.postgres.system.plain_server import RunningServer, running_server
@@ -137,7 +138,10 @@ async def _inspect(server: ServerConfig) -> _Found:
         login = await find_login(server, running)
         return _Found(
             data=(await inspection.inspect(login)).data,
-            catalog=await read_catalog(login, [role.user for role in server.roles]),
+            catalog=await read_catalog(
+                lambda name: unmanaged.session(login, database=name),
+                [role.user for role in server.roles],
+            ),
             running=running,
             login=login,
             subscriptions=await subscriptions.describe_changes(login),
@@ -187,19 +191,14 @@ def _document(
     physical_slots: Collection[str],
 ) -> dict[str, Any]:
     found = json.loads(document(config.bootstrap.dcs))
-    parameters = {n: int(v) if _is_integer(v) else v for n, v in carried.dynamic.items()}
     found["postgresql"] = {
         **found.get("postgresql", {}),
-        "parameters": parameters,
+        "parameters": carried.as_stored,
         **{key: list(lines) for key, lines in rules.items()},
     }
     # An agent drops an inactive physical slot that is not listed.
     slots = {name: {"type": "physical"} for name in physical_slots}
     return merge_patch(found, {"slots": slots}) if slots else found
-
-
-def _is_integer(text: str) -> bool:
-    return re.fullmatch("0|-?[1-9][0-9]{0,14}", text) is not None
 
 
 def _handover(

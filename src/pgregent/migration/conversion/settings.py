@@ -29,6 +29,7 @@ from pgregent.utilities.parameter_names import (
 )
 
 SLOT_LIMIT = "max_slot_wal_keep_size"
+_INTEGER = re.compile("0|-?[1-9][0-9]{0,14}")
 _LIMITS = STANDBY_MINIMUMS | {"max_replication_slots"}
 _SHARED_WITH_MEMBERS = ("max_replication_slots", "max_wal_senders")
 _DROPPED = (
@@ -61,6 +62,11 @@ class Carried:
     """All parameters of the dynamic configuration."""
     in_file: Mapping[str, str]
     changes: tuple[Change, ...]
+
+    @property
+    def as_stored(self) -> dict[str, str | int]:
+        """The dynamic parameters as an operator would write them: integers without quotes."""
+        return {n: int(v) if _INTEGER.fullmatch(v) else v for n, v in self.dynamic.items()}
 
 
 def carry_settings(

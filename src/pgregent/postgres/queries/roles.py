@@ -4,6 +4,7 @@ import base64
 import hashlib
 import hmac
 import re
+import secrets
 import unicodedata
 from typing import LiteralString
 
@@ -12,6 +13,7 @@ from psycopg import sql
 from pgregent.postgres.connections.sql import Connection, Credentials, fetch, value
 
 _TIMEOUT = 5.0
+_ITERATIONS = 4096
 
 
 async def ensure_role(
@@ -78,6 +80,17 @@ def is_stored_as(stored: str, user: str, password: str) -> bool:
         if hmac.digest(salted, b"Server Key", "sha256") == server_key:
             return True
     return False
+
+
+def offline_verifier(password: str) -> str:
+    """Return a SCRAM verifier without asking a server, for a statement that somebody else runs."""
+    salt = secrets.token_bytes(16)
+    text = unicodedata.normalize("NFKC", password).encode()
+    salted = hashlib.pbkdf2_hmac("sha256", text, salt, _ITERATIONS)
+    stored_key = hashlib.sha256(hmac.digest(salted, b"Client Key", "sha256")).digest()
+    parts = (salt, stored_key, hmac.digest(salted, b"Server Key", "sha256"))
+    encoded = (base64.b64encode(part).decode() for part in parts)
+    return "SCRAM-SHA-256${}:{}${}:{}".format(_ITERATIONS, *encoded)
 
 
 def _new_verifier(conn: Connection, user: str, password: str) -> str:

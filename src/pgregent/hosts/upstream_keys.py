@@ -1,0 +1,29 @@
+"""The keys of agent.yml that `install` has copied from a second site's upstream. They are recorded,
+so that a later folder gets the same ones, and nothing is copied twice."""
+
+import json
+from collections.abc import Mapping
+from pathlib import Path
+from typing import Any
+
+from pgregent.core.errors import Refused
+from pgregent.hosts.merge import read_text
+from pgregent.hosts.services import Manifest
+from pgregent.hosts.yaml_overlay import overlay
+from pgregent.utilities.atomic_files import write_file
+
+RECORD = Path("/var/lib/pgregent/installed/upstream.json")
+
+
+def with_keys(agent: str, host: Manifest, copied: Mapping[str, Any] | None) -> str:
+    """Add the `copied` keys to the text of agent.yml, or else the recorded ones. A cluster that has
+    left its upstream keeps only the member's own settings. Raises Refused."""
+    try:
+        keys = json.loads(read_text(RECORD) or "{}") if copied is None else copied
+    except ValueError:
+        raise Refused(f"{RECORD} is damaged: restore it, or remove it", "damaged_file") from None
+    return overlay(agent, {k: v for k, v in keys.items() if host.standby_of or k != "bootstrap"})
+
+
+def record(copied: Mapping[str, Any]) -> None:
+    write_file(RECORD, json.dumps(copied))
