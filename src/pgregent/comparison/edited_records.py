@@ -5,15 +5,16 @@ from difflib import SequenceMatcher
 from pathlib import Path
 
 from pgregent.postgres.conf import hba
+from pgregent.postgres.conf.plain_files import expand_lines
 
 REMOVED = "# Removed by `pgregent equalize`: "
 
 
-def with_records(lines: Sequence[str], wanted: Sequence[str], folder: Path) -> list[str]:
-    """Return the lines of a file in `folder`, changed to have the `wanted` records. An entry stays
+def with_records(lines: Sequence[str], wanted: Sequence[str], file: Path) -> list[str]:
+    """Return the lines of this file, changed to have the `wanted` records. An entry stays
     if all its records do, also one that names other files. Any other becomes a comment. Raises
-    OSError."""
-    entries = [(entry, list(hba.expand_lines(entry, folder))) for entry in _entries(lines)]
+    Refused."""
+    entries = [(entry, expand_lines(entry, file)) for entry in _entries(lines)]
     places = iter(_places([record for _, records in entries for record in records], wanted))
     result: list[str] = []
     comments: list[str] = []

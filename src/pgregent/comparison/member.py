@@ -17,6 +17,7 @@ from pgregent.config.shown_values import is_harmless_parameter, without_options
 from pgregent.core.errors import Refused
 from pgregent.ports.keyring import Key, accepted
 from pgregent.postgres.conf import access_files, hba, manual_edits
+from pgregent.postgres.conf.plain_files import expand_lines
 from pgregent.postgres.formats.conf_format import AUTO_CONF
 from pgregent.postgres.server import LocalServer
 from pgregent.postgres.server_config import ServerConfig
@@ -120,18 +121,18 @@ def _read_file(config: ServerConfig, name: str, own: Sequence[str] | None) -> Ac
     file = config.conf_dir / f"{name}.conf"
     lines = access_files.read_lines(config, file.name)
     return AccessFile(
-        records=tuple(hba.expand_lines(lines, file.parent)),
-        own_lines=None if own is None else _expand_own(own, file.parent),
+        records=tuple(expand_lines(lines, file)),
+        own_lines=None if own is None else _expand_own(own, file),
         is_edited=own is not None and manual_edits.is_edited(file),
     )
 
 
-def _expand_own(lines: Sequence[str], folder: Path) -> list[str]:
+def _expand_own(lines: Sequence[str], file: Path) -> list[str]:
     if DYNAMIC_HBA not in lines:
-        return list(hba.expand_lines(lines, folder))
+        return expand_lines(lines, file)
     at = lines.index(DYNAMIC_HBA)
-    before = hba.expand_lines(lines[:at], folder)
-    return [*before, DYNAMIC_HBA, *hba.expand_lines(lines[at:], folder)]
+    before = expand_lines(lines[:at], file)
+    return [*before, DYNAMIC_HBA, *expand_lines(lines[at:], file)]
 
 
 def _dynamic_position(config: ServerConfig, own: Sequence[str]) -> int | None:
@@ -140,7 +141,7 @@ def _dynamic_position(config: ServerConfig, own: Sequence[str]) -> int | None:
     lines = access_files.read_lines(config, f"{HBA}.conf")
     if DYNAMIC_HBA not in own or DYNAMIC_HBA not in lines:
         return None
-    return len(list(hba.expand_lines(lines[: lines.index(DYNAMIC_HBA)], config.conf_dir)))
+    return len(expand_lines(lines[: lines.index(DYNAMIC_HBA)], config.conf_dir / f"{HBA}.conf"))
 
 
 def _is_for_agents(config: ServerConfig, fields: hba.Record) -> bool:

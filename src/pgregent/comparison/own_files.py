@@ -68,7 +68,7 @@ class OwnFiles:
         self._text(file, is_secret=is_secret)
         with file_errors("could not read", name_file=True):
             present = access_files.read_lines(self.server, file.name)
-            edited = with_records(present, lines, file.parent)
+            edited = with_records(present, lines, file)
         self._after[file] = "".join(f"{line}\n" for line in edited)
         return file
 

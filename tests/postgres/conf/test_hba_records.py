@@ -4,7 +4,9 @@ from pathlib import Path
 
 import pytest
 
-from pgregent.postgres.conf.hba import expand_lines, outcome, parse_record, single_host
+from pgregent.core.errors import Refused
+from pgregent.postgres.conf.hba import outcome, parse_record, single_host
+from pgregent.postgres.conf.plain_files import expand_lines
 
 
 def test_included_files_and_lists_of_names_are_spelled_out(tmp_path: Path) -> None:
@@ -19,7 +21,7 @@ def test_included_files_and_lists_of_names_are_spelled_out(tmp_path: Path) -> No
     for name, text in files.items():
         (tmp_path / name).write_text(text)
     lines = ["# First.", "include_dir hba.d", "include_if_exists absent", 'local "@x" all peer']
-    assert [line.split()[1:3] for line in expand_lines(lines, tmp_path)] == [
+    assert [line.split()[1:3] for line in expand_lines(lines, tmp_path / "pg_hba.conf")] == [
         ["first", "anna,ben"],
         ["more", "all"],
         ["second", "all"],
@@ -27,11 +29,11 @@ def test_included_files_and_lists_of_names_are_spelled_out(tmp_path: Path) -> No
     ]
 
 
-def test_a_missing_file_is_an_error_and_a_circle_ends(tmp_path: Path) -> None:
-    with pytest.raises(FileNotFoundError):
-        list(expand_lines(["include absent"], tmp_path))
-    (tmp_path / "self").write_text("include self\n")
-    assert list(expand_lines(["include self"], tmp_path)) == ["include self"]
+@pytest.mark.parametrize("name", ["absent", "circle"])
+def test_a_missing_file_or_a_circle_is_an_error(tmp_path: Path, name: str) -> None:
+    (tmp_path / "circle").write_text("include circle\n")
+    with pytest.raises(Refused, match=f"/{name} "):
+        expand_lines([f"include {name}"], tmp_path / "pg_hba.conf")
 
 
 @pytest.mark.parametrize(

@@ -109,9 +109,13 @@ def _roles(config: ServerConfig) -> tuple[str, str]:
     return config.superuser.user, config.rewind_role.user
 
 
+def without_closing_block(text: str) -> str:
+    return _BLOCK.sub("", text)
+
+
 def _without_block(config: ServerConfig, text: str) -> str:
     """Return the text without the closing block and without pgregent's header and checksum."""
-    own = manual_edits.CHECKSUM.sub("", _BLOCK.sub("", text))
+    own = manual_edits.CHECKSUM.sub("", without_closing_block(text))
     if own.startswith(HEADER) and hba.is_legacy_closed_file(own.splitlines(), _roles(config)):
         return _text(config.bootstrap_hba or LEGACY_HBA)
     return own.removeprefix(HEADER)

@@ -13,7 +13,6 @@ from pgregent.utilities.postgresql_versions import Since
 INCLUDE_DEPTH_MAX = 10
 PASSWORD_METHODS = ("scram-sha-256", "md5", "password")
 
-_INCLUDES = ("include", "include_if_exists", "include_dir")
 _ALL_BUT = "/^(?!("
 """The beginning of a pattern that matches all names except those that follow."""
 _TOKEN = re.compile(r'(?:"(?:[^"]|"")*(?:"|$)|[^\s,"#])+,?')
@@ -98,32 +97,6 @@ def join_continuations(lines: Iterable[str]) -> Iterator[str]:
         before = ""
     if before:
         yield before
-
-
-def expand_lines(
-    lines: Iterable[str], folder: Path, depth: int = INCLUDE_DEPTH_MAX
-) -> Iterator[str]:
-    """Yield the records of pg_hba.conf or pg_ident.conf, each as a line that names no other file.
-    `folder` contains the file that has these lines. Raises OSError."""
-    for line in join_continuations(lines):
-        fields = parse_record(line)
-        if len(fields) == 2 and fields[0][0].text in _INCLUDES and depth:
-            for file in _included_files(fields[0][0].text, folder / fields[1][0].text):
-                included = file.read_text("utf-8", "surrogateescape").splitlines()
-                yield from expand_lines(included, file.parent, depth - 1)
-        elif any(token.name_after("@") for field in fields for token in field):
-            expanded = tuple(tuple(_names(field, folder, depth)) for field in fields)
-            if all(expanded):
-                yield format_record(expanded)
-        elif fields:
-            yield line.strip()
-
-
-def _included_files(directive: str, path: Path) -> list[Path]:
-    if directive == "include_dir":
-        files = (one for one in path.iterdir() if one.suffix == ".conf" and one.is_file())
-        return sorted(one for one in files if not one.name.startswith("."))
-    return [path] if directive == "include" or path.exists() else []
 
 
 def outcome(fields: Record) -> str:

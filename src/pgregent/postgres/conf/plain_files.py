@@ -4,10 +4,11 @@ does. The result names no included file, so it means the same on another host.
 `read_setup` gets the files from its caller, and so also suits a server on another host.
 """
 
+import asyncio
 import os
 import posixpath
 import re
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Protocol
@@ -106,10 +107,28 @@ async def read_setup(files: Files, start: Start) -> Setup:
     settings |= await reader.settings(posixpath.join(start.data_dir, AUTO_CONF), is_optional=True)
     settings |= start.options
     folder = start.directory
-    rules = await reader.records(settings.get("hba_file", posixpath.join(folder, HBA_CONF)))
+    hba_file = settings.get("hba_file", posixpath.join(folder, HBA_CONF))
+    rules = await reader.records(hba_file)
     ident_file = settings.get("ident_file", posixpath.join(folder, IDENT_CONF))
     maps = await reader.records(ident_file, is_optional=True)
-    return Setup(settings=settings, hba=tuple(rules), ident=tuple(maps), files=tuple(reader.paths))
+    return Setup(
+        settings=settings,
+        hba=_plain_records(rules, hba_file),
+        ident=_plain_records(maps, ident_file),
+        files=tuple(reader.paths),
+    )
+
+
+async def read_records(files: Files, path: str, *, is_optional: bool = False) -> list[str]:
+    """Return the records of pg_hba.conf or pg_ident.conf, each as a line that names no other file.
+    Raises Refused."""
+    return await _Reader(files).records(path, is_optional=is_optional)
+
+
+def expand_lines(lines: Iterable[str], file: Path) -> list[str]:
+    """Like `read_records`, for these lines of a file on this host. Blocks, and so does not work in
+    an event loop. Raises Refused."""
+    return asyncio.run(_Reader(LocalFiles()).records_in(lines, str(file), 0))
 
 
 def parse_start(opts: str, data_dir: str) -> Start:
@@ -149,16 +168,24 @@ class _Reader:
         return found
 
     async def records(self, path: str, depth: int = 0, *, is_optional: bool = False) -> list[str]:
+        return await self.records_in(await self._lines(path, depth, is_optional), path, depth)
+
+    async def records_in(self, lines: Iterable[str], path: str, depth: int) -> list[str]:
+        """A line that names no file keeps its spelling and its comment."""
         found: list[str] = []
-        for fields in await self._fields(path, depth, is_optional):
+        for line in hba.join_continuations(lines):
+            if not (fields := hba.parse_record(line)):
+                continue
             word = fields[0][0].text
             if len(fields) == 2 and word in _INCLUDES:
                 for file in await self._included(word, fields[1][0].text, path):
                     found += await self.records(file, depth + 1, is_optional=word != "include")
                 continue
             expanded = tuple([await self._expand(one, path, depth) for one in fields])
-            if all(expanded):  # A record with an empty list of names applies to nobody.
-                found.append(_checked_text(hba.format_record(expanded), path))
+            if expanded == fields:
+                found.append(line.strip())
+            elif all(expanded):  # A record with an empty list of names applies to nobody.
+                found.append(hba.format_record(expanded))
         return found
 
     async def _expand(self, tokens: hba.Field, path: str, depth: int) -> hba.Field:
@@ -169,14 +196,11 @@ class _Reader:
                 found.append(token)
                 continue
             file = _beside(path, name)
-            for fields in await self._fields(file, depth + 1, is_optional=False):
-                for one in fields:
+            lines = await self._lines(file, depth + 1, is_optional=False)
+            for line in hba.join_continuations(lines):
+                for one in hba.parse_record(line):
                     found += await self._expand(one, file, depth + 1)
         return tuple(found)
-
-    async def _fields(self, path: str, depth: int, is_optional: bool) -> list[hba.Record]:
-        lines = hba.join_continuations(await self._lines(path, depth, is_optional))
-        return [fields for fields in map(hba.parse_record, lines) if fields]
 
     async def _included(self, directive: str, name: str, path: str) -> list[str]:
         place = _beside(path, name)
@@ -204,10 +228,14 @@ def _beside(path: str, name: str) -> str:
     return posixpath.normpath(posixpath.join(posixpath.dirname(path), name))
 
 
-def _checked_text(record: str, path: str) -> str:
-    if re.search("[\udc80-\udcff]", record):
-        raise Refused(f"{path} has a record that is not UTF-8 text: save the file as UTF-8")
-    return record
+def _plain_records(lines: Iterable[str], path: str) -> tuple[str, ...]:
+    records = tuple(hba.format_record(hba.parse_record(line)) for line in lines)
+    if any(re.search("[\udc80-\udcff]", record) for record in records):
+        raise Refused(
+            f"{path}, or a file that it names, has a record that is not UTF-8 text: save the file "
+            "as UTF-8"
+        )
+    return records
 
 
 def _parse_settings(lines: Sequence[str], path: str) -> Iterator[tuple[str, str]]:
