@@ -1015,9 +1015,26 @@ paths:
               type: object
               properties:
                 names: {type: array, items: {type: string}, description: "parameters in lower case, pg_hba or pg_ident"}
+                of_upstream: {type: boolean, description: "read the upstream of this standby cluster instead"}
       responses:
         "200":
           description: the values; internal to pgregent
+          content:
+            application/json: {schema: {type: object}}
+        "400": {$ref: "#/components/responses/Error"}
+        "401": {$ref: "#/components/responses/Error"}
+        "403": {$ref: "#/components/responses/Forbidden"}
+        "408": {$ref: "#/components/responses/Error"}
+        "409": {$ref: "#/components/responses/Error"}
+        "503": {$ref: "#/components/responses/Error"}
+  /pgregent/upstream-readiness:
+    post:
+      tags: [signed]
+      summary: describe this member of a standby cluster and, on its leader, the upstream and the lag; changes nothing
+      security: [{signature: []}]
+      responses:
+        "200":
+          description: the settings, access rules and logical slots, without secrets; internal to pgregent
           content:
             application/json: {schema: {type: object}}
         "400": {$ref: "#/components/responses/Error"}

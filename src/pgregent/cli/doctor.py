@@ -69,7 +69,9 @@ def command(target: Target, form: str, ignore: tuple[str, ...], work: bool) -> N
 
     Checks redundancy, lag, the archive, backups, slots, disks, certificates, the DCS, versions,
     pending restarts, settings, access, databases and poolers, and tries whether each member could
-    start again and log in to the others. Gives a remedy for each finding. Changes nothing.
+    start again and log in to the others. In a standby cluster, says whether it could serve as the
+    primary now, and how many seconds of commits it would lack. Gives a remedy for each finding.
+    Changes nothing.
 
     The exit code is that of a monitoring plugin: 0 OK, 1 warning, 2 critical, 3 unknown (a check
     could not run, or the command's input is invalid).
@@ -110,6 +112,8 @@ def finding_lines(report: Report, tolerance: str | None) -> Iterator[str]:
     yield f"{report.status.upper()}: {report.scope}: {summary or 'no findings'}"
     if tolerance:
         yield tolerance
+    if report.standby_cluster:
+        yield report.standby_cluster.text
     if report.stalls:
         yield report.stalls.text
     yield report.backups.text

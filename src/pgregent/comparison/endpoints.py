@@ -5,7 +5,7 @@ from aiohttp import web
 from pgregent.api.responses import answer_response, json_errors
 from pgregent.api.signed.route import Served, signed_route
 from pgregent.comparison.member import DescribedMember
-from pgregent.comparison.messages import UNSIGNED_SETUP, ReadOriginals, ShowSetup
+from pgregent.comparison.messages import UNSIGNED_SETUP, Originals, ReadOriginals, ShowSetup
 from pgregent.ports.keyring import Key
 
 
@@ -13,8 +13,13 @@ def routes(key: Key, member: DescribedMember) -> list[web.RouteDef]:
     async def show(_: object) -> web.Response:
         return answer_response(await member.describe())
 
+    async def read(asked: ReadOriginals) -> Originals:
+        if asked.of_upstream:
+            return await member.read_upstream(asked.names)
+        return await member.read_originals(asked.names)
+
     return [
         signed_route(key, Served(ShowSetup, show)),
-        signed_route(key, Served(ReadOriginals, lambda asked: member.read_originals(asked.names))),
+        signed_route(key, Served(ReadOriginals, read)),
         web.post(UNSIGNED_SETUP, json_errors(show)),
     ]

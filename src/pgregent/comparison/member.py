@@ -1,11 +1,13 @@
-"""Describes the agent's own server. Its methods raise Refused and Unavailable."""
+"""Describes the agent's own server, or its standby cluster's upstream. Methods raise Refused and
+Unavailable."""
 
 import hmac
 from collections.abc import Callable, Collection, Mapping, Sequence
 from contextlib import suppress
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from pathlib import Path
 
+from pgregent.adapters import dns
 from pgregent.agent.reload import Reload
 from pgregent.comparison.decisions import setup
 from pgregent.comparison.decisions.setup import HBA, IDENT, Rule, Rules, Setup
@@ -16,11 +18,13 @@ from pgregent.config.load import Loaded
 from pgregent.config.shown_values import is_harmless_parameter, without_options
 from pgregent.core.errors import Refused
 from pgregent.ports.keyring import Key, accepted
-from pgregent.postgres.conf import access_files, hba, manual_edits
-from pgregent.postgres.conf.plain_files import expand_lines
+from pgregent.postgres.conf import access_files, hba, manual_edits, remote_files
+from pgregent.postgres.conf.plain_files import expand_lines, read_records
+from pgregent.postgres.connections import sql
 from pgregent.postgres.formats.conf_format import AUTO_CONF
 from pgregent.postgres.server import LocalServer
 from pgregent.postgres.server_config import ServerConfig
+from pgregent.postgres.standby import upstream_host
 from pgregent.utilities.atomic_files import file_errors
 from pgregent.utilities.parameter_names import CLUSTER_WIDE
 from pgregent.utilities.threads import start_thread
@@ -46,37 +50,81 @@ class DescribedMember:
         # The server has just read its files from the same disk, so this thread is unlikely to hang.
         return await start_thread(lambda: self._with_files(config, parameters, names), "setup")
 
+    async def read_upstream(self, names: Collection[str]) -> Originals:
+        async with upstream_host.upstream_session(self.server.config) as conn:
+            return await self.describe_upstream(conn, names)
+
+    async def describe_upstream(
+        self, conn: sql.Connection, names: Collection[str] = ()
+    ) -> Originals:
+        """`conn` is a superuser's session there."""
+        parameters = await read_parameters(conn)
+        places = await remote_files.locations(conn)
+        remote = remote_files.RemoteFiles(conn)
+        records = {
+            HBA: await read_records(remote, places["hba_file"]),
+            IDENT: await read_records(remote, places["ident_file"], is_optional=True),
+        }
+        files = {
+            name: AccessFile(records=lines, own_lines=None, is_edited=False)
+            for name, lines in records.items()
+        }
+        found = self._originals(parameters, files, names)
+        sources = {name: one.file for name, one in parameters.items() if one.file}
+        hosts = await _upstream_hosts(self.server.config)
+        return replace(found, setup=replace(found.setup, sources=sources, hosts=hosts))
+
     def _with_files(
         self, config: ServerConfig, parameters: Mapping[str, Parameter], names: Collection[str]
     ) -> Originals:
         own = self.reload.config.postgresql
+        shared = self.reload.dynamic.postgresql
         with file_errors("could not read", name_file=True):
             files = {
                 HBA: _read_file(config, HBA, own.pg_hba if config.pg_hba else None),
                 IDENT: _read_file(config, IDENT, own.pg_ident if config.pg_ident else None),
             }
-            dynamic_at = _dynamic_position(config, own.pg_hba)
+            hba_at = _dynamic_position(config, own.pg_hba)
+        ident_at = 0 if config.pg_ident and not own.pg_ident else None
+
+        def located(rules: Rules, at: int | None, lines: Sequence[str]) -> Rules:
+            count = 0 if at is None else len(expand_lines(lines, config.conf_file))
+            return replace(rules, dynamic_at=at, dynamic_count=count)
+
+        found = self._originals(parameters, files, names)
+        sources = {name: self._source(name, one.file) for name, one in parameters.items()}
+        described = replace(
+            found.setup,
+            sources={name: source for name, source in sources.items() if source},
+            hba=located(found.setup.hba, hba_at, shared.pg_hba),
+            ident=located(found.setup.ident, ident_at, shared.pg_ident),
+            file=self._member_file(),
+        )
+        return replace(found, setup=described)
+
+    def _originals(
+        self,
+        parameters: Mapping[str, Parameter],
+        files: Mapping[str, AccessFile],
+        names: Collection[str],
+    ) -> Originals:
+        config = self.server.config
         values = {name: one.value for name, one in parameters.items()}
         shown = {
             n: text for n, text in values.items() if not text or is_harmless_parameter(n, text)
         }
-        sources = {name: self._source(name, one.file) for name, one in parameters.items()}
         described = Setup(
             values=shown,
             digests={n: self._digest(f"{n}={values[n]}") for n in values.keys() - shown.keys()},
-            sources={name: source for name, source in sources.items() if source},
-            hba=Rules(
-                records=tuple(self._hba_rule(config, line) for line in files[HBA].records),
-                dynamic_at=dynamic_at,
-            ),
+            hba=Rules(records=tuple(self._hba_rule(config, line) for line in files[HBA].records)),
             ident=Rules(records=tuple(map(self._ident_rule, files[IDENT].records))),
             key_id=self._digest(""),
-            file=self._member_file(),
         )
         return Originals(
             setup=described,
             values={name: parameters[name].spelling for name in names if name in parameters},
             files={name: files[name] for name in names if name in files},
+            roles={"replication": config.replication.user, "postgres": config.rewind_role.user},
         )
 
     def _digest(self, text: str) -> str:
@@ -97,11 +145,15 @@ class DescribedMember:
         fields = hba.parse_record(line)
         whole = hba.format_record(fields)
         text = without_options(whole, is_hba=True)
+        is_for_agents = _is_for_agents(config, fields)
+        is_open = fields[1:3] == ((hba.Token("all"),),) * 2
         return Rule(
             text=text,
             digest="" if text == whole else self._digest(whole),
             outcome=self._digest(hba.outcome(fields)),
-            agent_host=hba.single_host(fields) if _is_for_agents(config, fields) else "",
+            agent_host=hba.single_host(fields) if is_for_agents else "",
+            is_for_agents=is_for_agents,
+            open_host=hba.single_host(fields) if is_open else "",
         )
 
     def _ident_rule(self, line: str) -> Rule:
@@ -114,6 +166,17 @@ class DescribedMember:
             with suppress(Refused):  # `doctor` reports an invalid file.
                 self._file = str(self.load_config().path or "")
         return self._file or ""
+
+
+async def _upstream_hosts(config: ServerConfig) -> tuple[str, ...]:
+    """Return the names in standby_cluster.host, and their addresses."""
+    cluster = config.upstream_cluster
+    listed = upstream_host.each_host(cluster.host, cluster.port) if cluster else []
+    hosts = {host for host, _ in listed}
+    for host in list(hosts):
+        with suppress(OSError):
+            hosts.update(await dns.addresses(host))
+    return tuple(sorted(hosts))
 
 
 def _read_file(config: ServerConfig, name: str, own: Sequence[str] | None) -> AccessFile:

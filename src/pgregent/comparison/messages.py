@@ -1,7 +1,7 @@
 """The requests with which commands compare members, and make them equal."""
 
 from collections.abc import Mapping, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 
 from pgregent.comparison.decisions.setup import Setup
 from pgregent.messages import signing
@@ -37,6 +37,8 @@ class Originals:
     setup: Setup
     values: Mapping[str, str]
     files: Mapping[str, AccessFile]
+    roles: Mapping[str, str] = field(default_factory=dict[str, str])
+    """The role with which the agents log in to each database of another member."""
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -45,3 +47,5 @@ class ReadOriginals(Request[Originals]):
     is_private = True
 
     names: Sequence[str] = ()
+    of_upstream: bool = False
+    """Read the upstream of this member's standby cluster instead."""

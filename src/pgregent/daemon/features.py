@@ -36,6 +36,8 @@ from pgregent.messages.status import ProcessIds
 from pgregent.postgres.queries.unlogged import find_unlogged_tables
 from pgregent.postgres.server import LocalServer
 from pgregent.report.endpoints import SignedReport
+from pgregent.standby_cluster import readiness_request
+from pgregent.standby_cluster.readiness_facts import UpstreamReader
 from pgregent.upgrade.endpoints import SignedUpgrade
 from pgregent.warmup.autovacuum.service import AutovacuumKeeper
 from pgregent.warmup.cache.endpoints import CacheEndpoints
@@ -75,6 +77,7 @@ class Features:
         self._described = DescribedMember(
             server=server, reload=parts.reload, key=parts.key, load_config=parts.start.load_config
         )
+        self._upstream = UpstreamReader(self._described)
         self._examined = ExaminedMember(
             agent=parts.agent,
             node=node,
@@ -89,6 +92,7 @@ class Features:
             dynamic_config=parts.dynamic_config,
             load_config=parts.start.load_config,
             described=self._described,
+            upstream=self._upstream,
         )
 
     def routes(self) -> list[web.RouteDef]:
@@ -140,6 +144,7 @@ class Features:
             *self._site.routes(),
             *doctor_report.routes(node, key, parts.tls),
             *comparison.routes(key, self._described),
+            *readiness_request.routes(key, node, self._upstream),
             *doctor.routes(key, self._examined),
             *SignedReport(key, lambda: reload.config, parts.start.load_config).routes(),
             *drill.routes(node, key, processes),

@@ -18,6 +18,7 @@ from pgregent.periodic.status import WorkStatus
 from pgregent.ports.health import DcsFacts, Disk
 from pgregent.ports.unchecked import Unchecked
 from pgregent.stalls.decisions.record import Summary
+from pgregent.standby_cluster.decisions.readiness import UpstreamFacts
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -102,6 +103,10 @@ class Facts:
     access: AccessFacts | None = None
     server: ServerFacts | None = None
     setup: Setup | None = None
+    upstream: UpstreamFacts | None = None
+    """Only the leader of a standby cluster reads its upstream."""
+    logical_slots: tuple[str, ...] = ()
+    """The logical slots that the member would have as the primary."""
     dcs: DcsFacts | None = None
     disks: tuple[Disk, ...] = ()
     certificates: tuple[CertificateFile, ...] = ()

@@ -32,6 +32,7 @@ from pgregent.ports.unchecked import Unchecked
 from pgregent.postgres.monitor.disk_space import disk_space
 from pgregent.postgres.process.installation import postgres_version
 from pgregent.postgres.server_config import ServerConfig
+from pgregent.standby_cluster.decisions.readiness import UpstreamFacts
 from pgregent.utilities.atomic_files import Owner
 from pgregent.utilities.parameter_names import ARCHIVER
 from pgregent.utilities.threads import start_thread
@@ -39,7 +40,9 @@ from pgregent.utilities.threads import start_thread
 SERVER_S = 3.0
 FILES_S = 2.0
 DCS_S = 5.0
-"""Time limits. The files are read after the server has answered, and the DCS is asked meanwhile."""
+UPSTREAM_S = 4.5
+"""Time limits. The files are read after the server has answered, and the DCS and a standby cluster's
+upstream are asked meanwhile."""
 _THREAD = "doctor"
 _PARAMETERS = (
     "archive_mode",
@@ -65,6 +68,7 @@ async def gather_facts(
     *,
     dcs_health: DcsHealth,
     describe: Callable[[], Awaitable[Setup]] | None = None,
+    read_upstream: Callable[[float], Awaitable[UpstreamFacts]] | None = None,
 ) -> Facts:
     """Return the facts within DCS_S. `config` is the one that the agent started with."""
     unchecked: list[Unchecked] = []
@@ -89,13 +93,22 @@ async def gather_facts(
         commands = _command_digests(server, state, archiver)
         return replace(files or Facts(), server=running, setup=setup, commands=commands)
 
-    facts, dcs = await asyncio.gather(
-        on_this_host(), attempt("the DCS's servers", dcs_health.ask(), DCS_S, unchecked)
+    async def of_upstream() -> UpstreamFacts | None:
+        if read_upstream is None or not state.is_standby_leader:
+            return None
+        return await attempt("the upstream", read_upstream(UPSTREAM_S), DCS_S, unchecked)
+
+    facts, dcs, upstream = await asyncio.gather(
+        on_this_host(),
+        attempt("the DCS's servers", dcs_health.ask(), DCS_S, unchecked),
+        of_upstream(),
     )
     settings = state.settings
     return replace(
         facts,
         dcs=dcs,
+        upstream=upstream,
+        logical_slots=state.postgres.logical_slots,
         access=access_facts(config, access),
         failover_timeout=round(leader_replaced_after(settings), 1),
         failover_loses_commits=not (settings.synchronous or settings.is_standby_cluster),

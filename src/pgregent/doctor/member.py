@@ -33,6 +33,7 @@ from pgregent.doctor.probes.rotation import Rotation
 from pgregent.periodic.runner import Runner
 from pgregent.ports.unchecked import Unchecked
 from pgregent.postgres.server import LocalServer
+from pgregent.standby_cluster.readiness_facts import UpstreamReader
 
 OVERDUE_S = 600.0
 """Seconds by which the probes may be late."""
@@ -58,6 +59,7 @@ class ExaminedMember:
     dynamic_config: DynamicConfig
     load_config: Callable[[], Loaded]
     described: DescribedMember
+    upstream: UpstreamReader
     latest_probes: Probes | None = None
     """The results of the last regular probes."""
     _probed_at: float = field(default_factory=time.monotonic)
@@ -119,6 +121,7 @@ class ExaminedMember:
             self.load_config,
             dcs_health=self.dcs_health,
             describe=self.described.describe,
+            read_upstream=self.upstream.read,
         )
         state = self.node.state
         return replace(

@@ -1,6 +1,6 @@
 """Runs all checks of `pgregent doctor`, and builds the report from their findings."""
 
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Iterable, Sequence
 from dataclasses import dataclass
 
 from pgregent.core.reports.finding_kinds import INTERNAL_ERROR, NOTE, OK, SEVERITIES
@@ -19,16 +19,19 @@ from pgregent.doctor.checks import (
     sites,
     stalls,
     storage,
+    upstream,
     warmup,
 )
 from pgregent.doctor.checks.backups import BackupSummary, summarize
 from pgregent.doctor.checks.stalls import StallReport, report_stalls
+from pgregent.doctor.checks.upstream import StandbyClusterSummary
 from pgregent.doctor.facts import Cluster
 from pgregent.doctor.findings import Finding, finding, worst_first
 
 SUBJECTS = (
     redundancy,
     sites,
+    upstream,
     agents,
     storage,
     backups,
@@ -66,6 +69,7 @@ class Report:
     backups: BackupSummary
     gates: tuple[GateStatus, ...] = ()
     stalls: StallReport | None = None
+    standby_cluster: StandbyClusterSummary | None = None
 
 
 def run_checks(cluster: Cluster) -> list[Finding]:
@@ -83,7 +87,7 @@ def run_checks(cluster: Cluster) -> list[Finding]:
 
 
 def build_report(
-    scope: str, findings: Iterable[Finding], cluster: Cluster | None, ignored: Iterable[str] = ()
+    scope: str, findings: Sequence[Finding], cluster: Cluster | None, ignored: Iterable[str] = ()
 ) -> Report:
     """Return the report on the cluster `scope`, without the findings of the `ignored` kinds, and of
     those that the members' configuration ignores."""
@@ -98,4 +102,5 @@ def build_report(
         backups=summarize(cluster),
         gates=gates.list_gates(cluster),
         stalls=report_stalls(cluster),
+        standby_cluster=upstream.summarize(cluster, findings),
     )

@@ -38,6 +38,7 @@ REGULAR_FACTS = "/pgregent/regular-facts"
 UNLOGGED_TABLES = "/pgregent/unlogged-tables"
 SETUP = "/pgregent/setup"
 ORIGINALS = "/pgregent/original-settings"
+READINESS = "/pgregent/upstream-readiness"
 PROBES = "/pgregent/probes"
 HAS_PASSWORD = "/pgregent/has-password"
 UPGRADE = "/pgregent/upgrade"
@@ -53,7 +54,7 @@ SIGNED = frozenset(
     | {UPGRADE, UPGRADE_CHECK, UPGRADE_FILES, BIN_DIR, RESET_DAMPING, RESTORE, BACKUP, UNAPPLIED}
     | {ACCEPT_STORAGE, TRUST_DISKS, REGULAR_FACTS, CLAIM_ARCHIVE, WARMUP, PROMOTION, REPORT}
     | {PROVE_KEY}
-    | {SETUP, ORIGINALS}
+    | {SETUP, ORIGINALS, READINESS}
 )
 """The paths of all signed requests."""
 

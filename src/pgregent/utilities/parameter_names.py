@@ -14,7 +14,9 @@ STANDBY_MINIMUMS = frozenset(
     | {"max_wal_senders", "max_worker_processes"}
 )
 """A hot standby needs values that are at least as high as its primary's."""
-CLUSTER_WIDE = STANDBY_MINIMUMS | {"max_replication_slots", "track_commit_timestamp", "wal_level"}
+LIMITS = STANDBY_MINIMUMS | {"max_replication_slots"}
+"""A higher value serves all clients that a lower one does."""
+CLUSTER_WIDE = LIMITS | {"track_commit_timestamp", "wal_level"}
 """Any member may become the primary, so only the dynamic configuration sets these."""
 
 # --- a host's own ------------------------------------------------------------------------------
@@ -88,6 +90,12 @@ _OF_HOST = (
     | {"external_pid_file", "log_directory", "stats_temp_directory"}
     | {"bonjour", "bonjour_name", "event_source", "syslog_ident"}
 )
+OF_SITE = frozenset(
+    {"archive_mode", "archive_timeout", "fsync", "full_page_writes", "sync_replication_slots"}
+    | {"idle_replication_slot_timeout", "max_slot_wal_keep_size"}
+)
+"""These concern a cluster's own archive, disks and slots, and not its clients. So a standby cluster
+does not need its upstream's values."""
 _TUNING_GROUPS = {
     "memory": r"""
         \w+_buffers | \w*work_mem | hash_mem_multiplier | huge_pages | huge_page_size

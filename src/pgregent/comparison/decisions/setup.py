@@ -1,6 +1,6 @@
 """What a server gives its clients, without secrets. This is JSON that other releases read."""
 
-from collections.abc import Collection, Mapping
+from collections.abc import Collection, Iterable, Mapping
 from dataclasses import dataclass, field
 
 HBA = "pg_hba"
@@ -26,6 +26,10 @@ class Rule:
     """Equal for records with the same method and options, whose order therefore does not matter."""
     agent_host: str = ""
     """The record's address, if that is a single host and only the agents' roles match."""
+    is_for_agents: bool = False
+    """Whether only physical replication or the agents' roles match."""
+    open_host: str = ""
+    """The record's address, if that is a single host and all databases and roles match."""
 
     def is_for_agent_on(self, hosts: Collection[str]) -> bool:
         return bool(self.agent_host) and self.agent_host in hosts
@@ -37,7 +41,19 @@ class Rules:
 
     records: tuple[Rule, ...] = ()
     dynamic_at: int | None = None
-    """The position at which `edit-config --add-hba` adds a record; None if it would not."""
+    """Where the records of the dynamic configuration begin; None if it has no effect."""
+    dynamic_count: int = 0
+
+    @property
+    def dynamic(self) -> slice:
+        """The positions of the dynamic configuration's records."""
+        at = self.dynamic_at or 0
+        return slice(at, at + self.dynamic_count)
+
+    def adding(self, first: Iterable[Rule]) -> tuple[Rule, ...]:
+        """Return the records once those of the dynamic configuration begin with these."""
+        at = self.dynamic.start
+        return (*self.records[:at], *first, *self.records[at:])
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -56,6 +72,12 @@ class Setup:
     """Digests are made with a key, and can be compared only if this is equal."""
     file: str = ""
     """The path of the member's file; empty if it has none."""
+    hosts: tuple[str, ...] = ()
+    """The names and addresses of an upstream's hosts; empty for a member."""
+
+    @property
+    def access(self) -> dict[str, Rules]:
+        return {HBA: self.hba, IDENT: self.ident}
 
     def rules(self, name: str) -> Rules:
-        return {HBA: self.hba, IDENT: self.ident}[name]
+        return self.access[name]

@@ -5,7 +5,7 @@ from collections.abc import Collection, Iterator, Sequence
 from dataclasses import dataclass
 
 from pgregent.comparison.decisions.differences import Difference, compare, compare_rules
-from pgregent.comparison.decisions.setup import DYNAMIC, HBA, OVERRIDES, Rule, Rules, Setup
+from pgregent.comparison.decisions.setup import DYNAMIC, HBA, OVERRIDES, Rule, Setup
 
 _LISTED = 3
 _ADDED_MAX = 10
@@ -41,16 +41,22 @@ class Comparison:
         if difference.missing:
             yield f"lacks {_listed(difference.missing)} of {self.primary}"
         if difference.extra:
-            yield f"has {_listed(difference.extra)}, which {self.primary} lacks"
+            yield self.describe_extra(difference.extra)
         if difference.swapped:
             first, second = difference.swapped
             yield f"has {first.text!r} after {second.text!r}, unlike {self.primary}"
 
+    def describe_extra(self, rules: Sequence[Rule]) -> str:
+        return f"has {_listed(rules)}, which {self.primary} lacks"
+
     def advise(self, difference: Difference, pending: Collection[str]) -> str:
-        """Return the description and the remedy. The `pending` parameters await a restart."""
+        """Return the description and the next step."""
+        return f"{self.describe(difference)}; {self.next_step(difference, pending)}"
+
+    def next_step(self, difference: Difference, pending: Collection[str]) -> str:
+        """Return the remedy, unless this is one of the `pending` parameters that await a restart."""
         is_pending = difference.name in pending
-        remedy = _run("restart", "--pending") if is_pending else self.remedy(difference)
-        return f"{self.describe(difference)}; {remedy}"
+        return _run("restart", "--pending") if is_pending else self.remedy(difference)
 
     def remedy(self, *differences: Difference) -> str:
         """Return the command that gives the member the primary's values."""
@@ -62,10 +68,14 @@ class Comparison:
             if file := self._file_with_surplus(one):
                 return f"on {self.member}, remove {one.name} from {file}, and {_run('reload')}"
         if not any(map(self._needs_own_files, differences)):
-            return _run("equalize", *names)
+            return _run(*self._equalize, *names)
         if not self.own.file:
             return f"change {', '.join(names)} where it is set for {self.member}, which has no file"
-        return f"on {self.member}, {_run('equalize', '-c', self.own.file, *names)}"
+        return f"on {self.member}, {_run(*self._equalize, '-c', self.own.file, *names)}"
+
+    @property
+    def _equalize(self) -> tuple[str, ...]:
+        return ("equalize",)
 
     def _needs_own_files(self, difference: Difference) -> bool:
         """Whether the dynamic configuration cannot remove the difference: the member overrides it,
@@ -83,18 +93,19 @@ class Comparison:
         return source if is_unset and source not in (DYNAMIC, *OVERRIDES) else ""
 
     def _is_enough_to_add(self, missing: Sequence[Rule]) -> bool:
-        """Whether both members treat logins as the primary does now, once the dynamic configuration
-        has these records. One with a hidden part must not get there."""
-
-        def is_right_with_them(rules: Rules) -> bool:
-            if (at := rules.dynamic_at) is None:
-                return False
-            records = (*rules.records[:at], *missing, *rules.records[at:])
-            return compare_rules(HBA, self.theirs.hba.records, records, self.hosts) is None
-
+        """A record with a hidden part must not get into the dynamic configuration."""
         if len(missing) > _ADDED_MAX or any(rule.digest for rule in missing):
             return False
-        return all(map(is_right_with_them, (self.own.hba, self.theirs.hba)))
+        return self._is_right_with(missing)
+
+    def _is_right_with(self, missing: Sequence[Rule]) -> bool:
+        """Whether both members treat logins as the primary does now, once the dynamic configuration
+        has these records."""
+        return all(
+            rules.dynamic_at is not None
+            and not compare_rules(HBA, self.theirs.hba.records, rules.adding(missing), self.hosts)
+            for rules in (self.own.hba, self.theirs.hba)
+        )
 
 
 def _value(setup: Setup, name: str) -> str:

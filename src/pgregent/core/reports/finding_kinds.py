@@ -618,6 +618,52 @@ BY_SUBJECT = {
             remedy="unless this is a staging cluster, remove pgregent.drill",
         ),
     },
+    "a standby cluster's upstream": {
+        "upstream_access_missing": Kind(
+            severity=WARNING,
+            summary="a standby cluster would reject logins that its upstream admits",
+            remedy="run the command that `pgregent doctor` prints for it",
+            quotes_errors=True,
+        ),
+        "upstream_setting_differs": Kind(
+            severity=WARNING,
+            summary="a standby cluster lacks a setting of its upstream",
+            remedy="run the command that `pgregent doctor` prints for it",
+            quotes_errors=True,
+        ),
+        "upstream_slot_not_copied": Kind(
+            severity=WARNING,
+            summary="a promotion would lose a logical slot of the upstream",
+            remedy="run the command that `pgregent doctor` prints for it",
+            quotes_errors=True,
+            explained_by=("SlotMissing",),
+        ),
+        "upstream_slot_unsafe": Kind(
+            severity=WARNING,
+            summary="the upstream's slot for a standby cluster is missing, lost or without a limit",
+            remedy="run the command that `pgregent doctor` prints for it",
+        ),
+        "upstream_lag": Kind(
+            severity=WARNING,
+            summary="a standby cluster may lack many commits of its upstream",
+            remedy="run `pgregent why`, and check the way to the upstream and to its archive",
+            detail="over 5 min beyond the apply delay; over 1 h with only an archive",
+        ),
+        "upstream_not_checked": Kind(
+            severity=WARNING,
+            summary="a standby cluster cannot read its upstream",
+            remedy="check that the upstream runs, and that its pg_hba admits the superuser from "
+            "this cluster's hosts",
+            detail="a note with only an archive",
+            quotes_errors=True,
+        ),
+        "upstream_differs": Kind(
+            severity=NOTE,
+            summary="a standby cluster has other tuning than its upstream, or more access rules",
+            remedy="unless that is intended, follow the remedy that `pgregent doctor` prints",
+            quotes_errors=True,
+        ),
+    },
     "settings in effect †": {
         "setting_not_applied": Kind(
             severity=WARNING,

@@ -19,17 +19,16 @@ from pgregent.utilities.booleans import as_shown, is_off
 from pgregent.utilities.commit_levels import is_weak
 from pgregent.utilities.parameter_names import (
     CLUSTER_WIDE,
+    LIMITS,
     MANAGED,
     RECOVERY_CONF,
     SOCKETS,
-    STANDBY_MINIMUMS,
     belongs_to_host,
     is_address_or_tls,
     is_tuning,
 )
 
 SLOT_LIMIT = "max_slot_wal_keep_size"
-_LIMITS = STANDBY_MINIMUMS | {"max_replication_slots"}
 _SHARED_WITH_MEMBERS = ("max_replication_slots", "max_wal_senders")
 _DROPPED = (
     MANAGED
@@ -150,7 +149,7 @@ def _raised(
     usage: Usage,
 ) -> Iterator[tuple[str, str]]:
     """Yield the cluster-wide parameters of which the cluster needs more than the server has."""
-    for name in sorted(_LIMITS):
+    for name in sorted(LIMITS):
         wanted = _number(shared.get(name))
         if name in _SHARED_WITH_MEMBERS:
             wanted = max(wanted, _number(defaults[name]) + usage.consumers)
@@ -167,7 +166,7 @@ def _number(value: object) -> int:
 def _without_lower_limits(
     shared: Mapping[str, str], defaults: Mapping[str, object]
 ) -> dict[str, str]:
-    lower = {n for n in _LIMITS & shared.keys() if _number(shared[n]) < _number(defaults[n])}
+    lower = {n for n in LIMITS & shared.keys() if _number(shared[n]) < _number(defaults[n])}
     return {name: value for name, value in shared.items() if name not in lower}
 
 

@@ -5,8 +5,8 @@ import contextlib
 from collections.abc import AsyncGenerator
 from dataclasses import replace
 
-from pgregent.core.errors import Unavailable
-from pgregent.ports.postgres import Upstream
+from pgregent.core.errors import Refused, Unavailable
+from pgregent.ports.postgres import FOLLOWED, Upstream
 from pgregent.postgres.connections import sql
 from pgregent.postgres.queries import status as status_queries
 from pgregent.postgres.server_config import ServerConfig
@@ -17,6 +17,15 @@ async def session(config: ServerConfig, source: Upstream) -> AsyncGenerator[sql.
     """Open a session on the host that `choose` picks. Raises Unavailable."""
     async with config.remote_session(await choose(config, source)) as conn:
         yield conn
+
+
+def upstream_session(
+    config: ServerConfig,
+) -> contextlib.AbstractAsyncContextManager[sql.Connection]:
+    """Open a session on a standby cluster's upstream. Raises Refused, Unavailable."""
+    if (cluster := config.upstream_cluster) is None or not cluster.host:
+        raise Refused("standby_cluster.host is unset, so there is no upstream to ask")
+    return session(config, Upstream(name=FOLLOWED, host=cluster.host, port=cluster.port))
 
 
 def each_host(hosts: str, ports: str) -> list[tuple[str, str]]:
