@@ -128,7 +128,14 @@ def command(
     warnings = cluster_checks.check_input(directory, cluster) if before else []
     kept = [Path(file) for file in keep]
     changes, advice = folders.write(
-        directory, cluster, before, kept, renew=renew, new_ca=new_ca, ca_step=ca_step or 0, server_ca=server_ca
+        directory,
+        cluster,
+        before,
+        kept,
+        renew=renew,
+        new_ca=new_ca,
+        ca_step=ca_step or 0,
+        server_ca=server_ca,
     )
     for name, address in cluster.hosts.items():
         services = ", ".join(cluster.services(name))

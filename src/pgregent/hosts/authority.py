@@ -132,7 +132,13 @@ class Authority:
         if is_of_dcs:
             advice = _NEXT_OF_DCS[change.step]
         advice = (advice or _NEXT[change.step]).format(ca=directory / CA)
-        return cls(directory=directory, files=change.files, issuer=change.issuer, change=change, advice=advice)
+        return cls(
+            directory=directory,
+            files=change.files,
+            issuer=change.issuer,
+            change=change,
+            advice=advice,
+        )
 
     def write(self) -> None:
         """Write the CA's files if a change is under way. Raises Refused."""

@@ -453,7 +453,8 @@ def _validate(document: Document, where: str) -> Cluster:
         ("hosts", len({":" in a for a in addresses}) == 1, "only IPv4 or only IPv6 addresses"),
         (
             "hosts",
-            cluster.hosts.keys().isdisjoint(upstream) and {*addresses}.isdisjoint(upstream.values()),
+            cluster.hosts.keys().isdisjoint(upstream)
+            and {*addresses}.isdisjoint(upstream.values()),
             "other names and addresses than those of the upstream's hosts",
         ),
         (

@@ -53,7 +53,11 @@ def write(
         trusted[SERVER_CA] = trusted[CA] + server_ca
     updates = {
         name: _plan(
-            directory, cluster, name, trusted | _issue(directory, cluster, name, issuers, renew), keep
+            directory,
+            cluster,
+            name,
+            trusted | _issue(directory, cluster, name, issuers, renew),
+            keep,
         )
         for name in cluster.hosts
     }

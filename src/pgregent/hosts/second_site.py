@@ -158,7 +158,9 @@ def _is_host_of(argument: str, cluster: Cluster) -> bool:
 
 def _read_first(path: Path, remedy: str) -> Cluster:
     if read_text(path / cluster_file.NAME) is None or (first := cluster_file.read(path)) is None:
-        raise Refused(f"{path} has no {cluster_file.NAME} of the first site; {remedy}", "missing_file")
+        raise Refused(
+            f"{path} has no {cluster_file.NAME} of the first site; {remedy}", "missing_file"
+        )
     return first
 
 
@@ -272,7 +274,10 @@ def next_steps(directory: Path, cluster: Cluster, before: Cluster | None) -> Ite
 
 def warnings(directory: Path, cluster: Cluster) -> Iterator[str]:
     """Warn if the sites' passwords differ, as they do in the middle of a change."""
-    for path, other in (*filter(None, [_first_site(directory, cluster)]), *_second_sites(directory)):
+    for path, other in (
+        *filter(None, [_first_site(directory, cluster)]),
+        *_second_sites(directory),
+    ):
         if other.passwords != cluster.passwords:
             yield (
                 f"{path / cluster_file.NAME} has other passwords, but both sites need the same: "

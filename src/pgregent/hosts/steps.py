@@ -278,7 +278,11 @@ def _make_directories(host: Manifest) -> None:
 
 
 def _plan_member(
-    host: Manifest, folder: Path, keep: Collection[Path], accepted: Collection[str], copied: Mapping[str, Any] | None
+    host: Manifest,
+    folder: Path,
+    keep: Collection[Path],
+    accepted: Collection[str],
+    copied: Mapping[str, Any] | None,
 ) -> tuple[Update, Pending | None, list[Step]]:
     """Return the update of agent.yml, a pending conversion, and the steps for the data's folder."""
     agent = _plan_file(host, folder, _AGENT, keep, copied=copied)
@@ -350,7 +354,11 @@ def _check_backups(host: Manifest, file: Update) -> None:
         )
     is_shared = host.standby_of is not None and host.standby_of.shares_archive
     stanza = repository / "archive" / host.scope
-    if is_shared and not file.path.exists() and ownership.as_postgres("test", "-d", stanza).returncode:
+    if (
+        is_shared
+        and not file.path.exists()
+        and ownership.as_postgres("test", "-d", stanza).returncode
+    ):
         raise Refused(
             f"{stanza} does not exist, so {repository} is not the first site's repository: mount "
             "that one. For a repository of this site's own, run `pgregent init --standby-of` again, "

@@ -2,9 +2,9 @@
 
 import json
 import shlex
+from collections.abc import Iterable, Mapping
 from pathlib import Path
 from typing import Any
-from collections.abc import Iterable, Mapping
 
 from pgregent.config.downtime import hold_seconds
 from pgregent.config.dynamic import DYNAMIC_HBA

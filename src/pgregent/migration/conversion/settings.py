@@ -19,10 +19,10 @@ from pgregent.utilities.booleans import as_shown, is_off
 from pgregent.utilities.commit_levels import is_weak
 from pgregent.utilities.parameter_names import (
     CLUSTER_WIDE,
+    LIMITS,
     MANAGED,
     RECOVERY_CONF,
     SOCKETS,
-    STANDBY_MINIMUMS,
     belongs_to_host,
     is_address_or_tls,
     is_tuning,
@@ -30,7 +30,6 @@ from pgregent.utilities.parameter_names import (
 
 SLOT_LIMIT = "max_slot_wal_keep_size"
 _INTEGER = re.compile("0|-?[1-9][0-9]{0,14}")
-_LIMITS = STANDBY_MINIMUMS | {"max_replication_slots"}
 _SHARED_WITH_MEMBERS = ("max_replication_slots", "max_wal_senders")
 _DROPPED = (
     MANAGED
@@ -156,7 +155,7 @@ def _raised(
     usage: Usage,
 ) -> Iterator[tuple[str, str]]:
     """Yield the cluster-wide parameters of which the cluster needs more than the server has."""
-    for name in sorted(_LIMITS):
+    for name in sorted(LIMITS):
         wanted = _number(shared.get(name))
         if name in _SHARED_WITH_MEMBERS:
             wanted = max(wanted, _number(defaults[name]) + usage.consumers)
@@ -173,7 +172,7 @@ def _number(value: object) -> int:
 def _without_lower_limits(
     shared: Mapping[str, str], defaults: Mapping[str, object]
 ) -> dict[str, str]:
-    lower = {n for n in _LIMITS & shared.keys() if _number(shared[n]) < _number(defaults[n])}
+    lower = {n for n in LIMITS & shared.keys() if _number(shared[n]) < _number(defaults[n])}
     return {name: value for name, value in shared.items() if name not in lower}
 
 

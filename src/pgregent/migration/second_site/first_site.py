@@ -30,7 +30,7 @@ from pgregent.migration.conversion.settings import SLOT_LIMIT
 from pgregent.migration.second_site import documents, upstream
 from pgregent.migration.second_site.documents import Document
 from pgregent.migration.second_site.upstream import Facts, Site
-from pgregent.postgres.server_config import ARCHIVE_SLOT, COPY_PREFIX, slot_name
+from pgregent.postgres.server_config import ARCHIVE_SLOT, COPY_PREFIX, member_slot_name
 
 _EDIT_S = 30.0
 
@@ -114,7 +114,8 @@ class FirstSite:
 
     def _check(self) -> None:
         site = self._site
-        own = {self._slot, ARCHIVE_SLOT, *map(slot_name, site.upstream.hosts)}
+        members = (member_slot_name(name, is_plain=True) for name in site.upstream.hosts)
+        own = {self._slot, ARCHIVE_SLOT, *members}
         names = (slot["name"] for slot in self._facts.slots)
         others = [name for name in names if name not in own and not name.startswith(COPY_PREFIX)]
         changes = upstream.new_limit(self._facts, others) if site.is_new else ()
