@@ -206,6 +206,7 @@ def _plan_file(
     folder: Path,
     file: str,
     keep: Collection[Path],
+    *,
     keys: Mapping[str, Any] | None = None,
     copied: Mapping[str, Any] | None = None,
 ) -> Update:
@@ -301,7 +302,7 @@ def _plan_member(
     _check_version(postgresql.bin_dir, server.data_dir)
     settings = existing_server.read_settings(server)
     keys = existing_server.kept_keys(config, settings, server, accepted)
-    agent = _plan_file(host, folder, _AGENT, keep, keys)
+    agent = _plan_file(host, folder, _AGENT, keep, keys=keys)
     steps += existing_server.steps(server, postgresql.data_dir, keys)
     return agent, replace(pending, agent=agent.text, server=server), steps
 
@@ -361,8 +362,8 @@ def _check_backups(host: Manifest, file: Update) -> None:
     ):
         raise Refused(
             f"{stanza} does not exist, so {repository} is not the first site's repository: mount "
-            "that one. For a repository of this site's own, run `pgregent init --standby-of` again, "
-            "with a new directory and `--pgbackrest` with another path"
+            "that one. For a repository of this site's own, run `pgregent init --standby-of` "
+            "again, with a new directory and `--pgbackrest` with another path"
         )
 
 

@@ -17,6 +17,8 @@ from tests.rigs.waiting import LIMIT_S
 
 JARS = Path("/usr/share/java")
 JAR = JARS / "zookeeper.jar"
+CLASS_PATH = f"{JAR}:{JARS}/netty-codec.jar:{JARS}/netty-resolver.jar"
+"""The jar names only some of what TLS needs."""
 MAIN = "org.apache.zookeeper.server.quorum.QuorumPeerMain"
 JAVA_OPTIONS = (
     "-Xmx128m",
@@ -46,9 +48,7 @@ class ZookeeperServer(ServerProcess):
             **config,
         }
         (folder / "zoo.cfg").write_text("".join(f"{k}={v}\n" for k, v in lines.items()))
-        # The jar names only some of what TLS needs.
-        class_path = f"{JAR}:{JARS}/netty-codec.jar:{JARS}/netty-resolver.jar"
-        super().__init__(folder, ["java", *JAVA_OPTIONS, *java, "-cp", class_path, MAIN, "zoo.cfg"])
+        super().__init__(folder, ["java", *JAVA_OPTIONS, *java, "-cp", CLASS_PATH, MAIN, "zoo.cfg"])
 
     def start(self) -> None:
         data = self.folder / "data"

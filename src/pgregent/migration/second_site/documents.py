@@ -7,8 +7,11 @@ from pgregent.agent.dynamic_config import merge_patch
 from pgregent.config.sections.slots import SLOTS_KEYS
 
 Document = Mapping[str, Any]
-_OF_ONE_SITE = ("failback", "pause", "sites", "standby_cluster", "synchronous_cross_site")
-"""These keys name a cluster's members, sites or upstream, or describe its present state."""
+_OF_ONE_SITE = (
+    *("cluster_switch", "pause", "standby_cluster"),
+    *("failback", "sites", "synchronous_cross_site"),
+)
+"""These keys describe a cluster's present state, or name its members and sites."""
 
 
 def _mark(slot: str) -> str:
@@ -31,10 +34,10 @@ def admitting(config: Document, slot: str, lines: Sequence[str]) -> Document:
 
 
 def with_slot(config: Document, slot: str) -> Document:
-    """Add the slot. Only a site that accepts writes keeps it, because the other has no consumer."""
+    """Add the slot. On the standby cluster it has no consumer, and follows the upstream's."""
     key = next((key for key in SLOTS_KEYS if key in config), "slots")
     slots: Document = config.get(key) or {}
-    return {**config, key: {slot: {"type": "physical", "cluster_type": "primary"}, **slots}}
+    return {**config, key: {slot: {"type": "physical"}, **slots}}
 
 
 def following(config: Document, addresses: Collection[str]) -> Document:

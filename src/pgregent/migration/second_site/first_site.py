@@ -129,8 +129,8 @@ class FirstSite:
             edit(self._target, lambda config: merge_patch(config, limit))
             if not asyncio.run(upstream.has_limit(self._site)):
                 raise Refused(
-                    f"ALTER SYSTEM or a member's file sets {SLOT_LIMIT} to -1 on the first site, so "
-                    "its disk could fill while this site is down: set a limit there"
+                    f"ALTER SYSTEM or a member's file sets {SLOT_LIMIT} to -1 on the first site, "
+                    "so its disk could fill while this site is down: set a limit there"
                 )
         edit(self._target, partial(documents.with_slot, slot=self._slot))
 
