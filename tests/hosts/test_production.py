@@ -26,7 +26,6 @@ def test_every_code_block_has_a_marker() -> None:
         "it builds the package",
         "it copies files",
         "it needs an additional member",
-        "it needs a second cluster",
     ]
 
 

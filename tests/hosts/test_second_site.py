@@ -20,7 +20,7 @@ from tests.rigs.hosts.installed import CLIENT, MEMBERS, manual
 from tests.rigs.hosts.page import recipe
 
 PAGE = "second-site.md"
-SET_UP = "1. Set up"
+SET_UP = "Set up"
 PLAIN = "Move from a plain server"
 NEW_HOSTS = {"db4": 14, "db5": 15, "db6": 16}
 _DATA = """

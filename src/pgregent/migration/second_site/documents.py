@@ -8,7 +8,7 @@ from pgregent.config.sections.slots import SLOTS_KEYS
 
 Document = Mapping[str, Any]
 _OF_ONE_SITE = (
-    *("cluster_switch", "pause", "standby_cluster"),
+    *("cluster_switch", "former_standby_cluster", "pause", "standby_cluster"),
     *("failback", "sites", "synchronous_cross_site"),
 )
 """These keys describe a cluster's present state, or name its members and sites."""
