@@ -32,7 +32,7 @@ SETTINGS = {
 _TUNING = f"""
 cd {CONF}
 openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -subj /CN=db1 \\
-    -keyout /etc/ssl/db.key -out /etc/ssl/db.crt 2> /dev/null
+    -days 3650 -keyout /etc/ssl/db.key -out /etc/ssl/db.crt 2> /dev/null
 chown postgres /etc/ssl/db.key
 cat > conf.d/tuning.conf <<END
 listen_addresses = '*'

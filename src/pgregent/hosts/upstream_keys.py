@@ -6,6 +6,7 @@ from collections.abc import Mapping
 from pathlib import Path
 from typing import Any
 
+from pgregent.config.dynamic import DYNAMIC_HBA
 from pgregent.core.errors import Refused
 from pgregent.hosts.merge import read_text
 from pgregent.hosts.services import Manifest
@@ -13,16 +14,23 @@ from pgregent.hosts.yaml_overlay import overlay
 from pgregent.utilities.atomic_files import write_file
 
 RECORD = Path("/var/lib/pgregent/installed/upstream.json")
+RULES = "pg_hba"
+"""The key for lines of the member's own pg_hba."""
 
 
 def with_keys(agent: str, host: Manifest, copied: Mapping[str, Any] | None) -> str:
     """Add the `copied` keys to the text of agent.yml, or else the recorded ones. A cluster that has
     left its upstream keeps only the member's own settings. Raises Refused."""
     try:
-        keys = json.loads(read_text(RECORD) or "{}") if copied is None else copied
+        keys = json.loads(read_text(RECORD) or "{}") if copied is None else {**copied}
     except ValueError:
         raise Refused(f"{RECORD} is damaged: restore it, or remove it", "damaged_file") from None
-    return overlay(agent, {k: v for k, v in keys.items() if host.standby_of or k != "bootstrap"})
+    if host.standby_of is None:
+        keys.pop("bootstrap", None)
+    # The server's rules must come before the generated ones for clients, as dynamic lines do.
+    marker = f"    - {json.dumps(DYNAMIC_HBA)}\n"
+    rules = (f"    - {json.dumps(line, ensure_ascii=False)}\n" for line in keys.pop(RULES, ()))
+    return overlay(agent.replace(marker, marker + "".join(rules)), keys)
 
 
 def record(copied: Mapping[str, Any]) -> None:

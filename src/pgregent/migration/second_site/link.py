@@ -45,13 +45,15 @@ def plan_link(host: Plan, folder: Path, accepted: Collection[str]) -> Link:
     upstream = host.host.standby_of
     if upstream is None or host.member is None:
         return Link()
-    config = before_installation(read_text(folder / "agent.yml") or "", folder)
+    agent = read_text(folder / "agent.yml") or ""
+    config = before_installation(agent, folder)
     peers = {name: (at.host, at.port) for name, at in config.pgregent.peers.items()}
     own = first_site.target_of(config, peers)
     has_data = (host.member.postgresql.data_dir / "PG_VERSION").exists()
     site = Site(
         upstream=upstream,
         config=config,
+        parameters=before_installation(agent, ETC).postgresql.parameters,
         member=host.member,
         accepted=accepted,
         is_new=not (has_data or poll_agents(own).judged.get("register")),

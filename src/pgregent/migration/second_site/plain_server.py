@@ -15,6 +15,7 @@ from psycopg.sql import SQL
 
 from pgregent.client.output import listed, say
 from pgregent.core.errors import Refused, Unavailable
+from pgregent.hosts import upstream_keys
 from pgregent.hosts.second_site import HBA_FILE, ROLES_FILE
 from pgregent.hosts.step import Step
 from pgregent.hosts.templates import SLOT_LIMIT as DEFAULT_LIMIT
@@ -79,7 +80,7 @@ class PlainServer:
         carried = carry_settings(
             {**facts.catalog.from_environment, **facts.setup.settings, **limit},
             shared=site.config.bootstrap.dcs.postgresql.parameters,
-            own=site.config.postgresql.parameters,
+            own=site.parameters,
             defaults=cluster_defaults(facts.catalog.needs.major),
             usage=facts.catalog.usage,
         )
@@ -147,13 +148,15 @@ class PlainServer:
         facts = self._plan.facts
         carried = self._plan.carried
         shared: dict[str, Any] = {"parameters": carried.as_stored}
-        own: dict[str, Any] = {"parameters": dict(carried.in_file)} if carried.in_file else {}
-        has_secrets = access.separate_secrets(facts.setup.hba)[1]
-        (own if has_secrets else shared)["pg_hba"] = list(facts.setup.hba)
+        own: dict[str, Any] = {"postgresql": {"parameters": dict(carried.in_file)}}
+        if access.separate_secrets(facts.setup.hba)[1]:
+            own[upstream_keys.RULES] = list(facts.setup.hba)
+        else:
+            shared["pg_hba"] = list(facts.setup.hba)
         if facts.setup.ident:
             shared["pg_ident"] = list(facts.setup.ident)
         physical = (name for name in facts.catalog.physical_slots if name != self._slot)
         slots = {name: {"type": "physical"} for name in physical}
         slots |= documents.logical_slots(facts.slots, self._site.config.bootstrap.dcs.ignore_slots)
         dcs = {"postgresql": shared, **({"slots": slots} if slots else {})}
-        return {"bootstrap": {"dcs": dcs}, **({"postgresql": own} if own else {})}
+        return {"bootstrap": {"dcs": dcs}, **own}

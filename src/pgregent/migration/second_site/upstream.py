@@ -36,8 +36,10 @@ class Site:
     upstream: Upstream
     config: AgentConfig
     """The folder's agent.yml, with the folder's certificates."""
+    parameters: Mapping[str, str]
+    """The member's own parameters in that file, as they will be installed."""
     member: AgentConfig
-    """The same with the changes that the operator has made on this host."""
+    """The installed agent.yml, with the changes that the operator has made on this host."""
     accepted: Collection[str]
     is_new: bool
     """The standby cluster does not exist yet."""
@@ -104,7 +106,7 @@ def lacks(site: Site, facts: Facts, settings: Mapping[str, str]) -> list[str]:
     if site.is_installed:
         return []
     postgresql = site.member.postgresql
-    shared = {name: value for name, value in settings.items() if name not in postgresql.parameters}
+    shared = {name: value for name, value in settings.items() if name not in site.parameters}
     data_dir = postgresql.data_dir
     return find_lacks(
         needs_of(facts.catalog.needs, {**shared, "ssl": "on"}, data_dir),
