@@ -11,8 +11,13 @@ from pgregent.client.target import Target
 @click.command("equalize")
 @target_options
 @click.argument("settings", nargs=-1, metavar="[SETTING]...")
+@click.option(
+    "--upstream",
+    is_flag=True,
+    help="In a standby cluster, give all members what they lack of the upstream's settings.",
+)
 @force_option
-def command(target: Target, settings: tuple[str, ...], force: bool) -> None:
+def command(target: Target, settings: tuple[str, ...], upstream: bool, force: bool) -> None:
     """Give the standbys the primary's parameters and access rules.
 
     SETTING is a PostgreSQL parameter, pg_hba or pg_ident. Without any, the command takes all that
@@ -24,15 +29,18 @@ def command(target: Target, settings: tuple[str, ...], force: bool) -> None:
     keeps copies of them, and reloads them. In a pg_hba.conf that you manage, a surplus line becomes
     a comment. The command stops if the primary's records would keep another member out.
 
+    With --upstream, the members keep their own access rules too, and the upstream's go into the
+    dynamic configuration where that is enough. The upstream is only read.
+
     Exit code 1 if a difference remains; the command prints the next step for each.
     """
     from pgregent.comparison.equalize import carry_out, make_plan, report_rest
 
     names = [name.lower() for name in settings]
-    plan = make_plan(target, names)
+    plan = make_plan(target, names, of_upstream=upstream)
     if plan.steps:
         click.echo(listed("Plan:", plan.steps))
         confirm("Apply these changes?", force)
         carry_out(target, plan)
-    if not report_rest(target, names):
+    if not report_rest(target, names, of_upstream=upstream):
         raise SystemExit(1)

@@ -11,12 +11,15 @@ from pgregent.client.output import listed, warn
 from pgregent.client.rest import call_rest
 from pgregent.client.target import Target
 from pgregent.comparison.decisions.setup import Setup
+from pgregent.comparison.decisions.with_upstream import UpstreamComparison
 from pgregent.comparison.decisions.wording import Comparison
-from pgregent.comparison.messages import UNSIGNED_SETUP, ShowSetup
+from pgregent.comparison.messages import UNSIGNED_SETUP, ReadOriginals, ShowSetup
 from pgregent.core.errors import Refused, Unavailable
 from pgregent.messages.status import may_take_over
 
 _LOOK_UP_S = 3.0
+UPSTREAM_S = 20.0
+"""Seconds to wait for an agent that reads its standby cluster's upstream."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -76,6 +79,22 @@ def compare_members(
         if isinstance(own, Setup)
     ]
     return Compared(comparisons, {name: why for name, why in by_name if isinstance(why, str)})
+
+
+def compare_with_upstream(
+    target: Target, statuses: Statuses, leader: str, members: Iterable[str]
+) -> Compared:
+    """Compare a standby cluster's leader and these members with the upstream. Raises Refused and
+    Unavailable if the leader cannot read the upstream."""
+    if not statuses.judged.get("standby_leader"):
+        raise Refused(f"cluster {target.scope} is no standby cluster, so it has no upstream")
+    theirs = ask_agent(target, leader, ReadOriginals(of_upstream=True), UPSTREAM_S).setup
+    within = compare_members(target, statuses, leader, [leader, *members])
+    comparisons: list[Comparison] = [
+        UpstreamComparison(theirs=theirs, member=one.member, own=one.own, hosts=one.hosts)
+        for one in within.comparisons
+    ]
+    return Compared(comparisons, within.failures)
 
 
 def _ask_for_setup(target: Target, name: str) -> Setup:

@@ -1,4 +1,4 @@
-"""Makes the primary's values the cluster's.
+"""Makes the primary's values the cluster's, or an upstream's values its standby cluster's.
 
 A value that cannot be a secret goes into the dynamic configuration. A possible secret, the access
 rules, and a value that a standby overrides need that standby's files, which only a command on its
@@ -6,7 +6,7 @@ host changes. Functions raise Refused and Unavailable.
 """
 
 from collections.abc import Collection, Iterator, Sequence
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from pathlib import Path
 from typing import Any
 
@@ -22,9 +22,18 @@ from pgregent.client.dynamic_config import (
 )
 from pgregent.client.output import say, warn
 from pgregent.client.target import Target, poll_agents_or_fail
-from pgregent.comparison.client import compare_members, leader_of, pending_restart, successors
+from pgregent.comparison import upstream_access
+from pgregent.comparison.client import (
+    UPSTREAM_S,
+    compare_members,
+    compare_with_upstream,
+    leader_of,
+    pending_restart,
+    successors,
+)
 from pgregent.comparison.decisions.differences import Difference
 from pgregent.comparison.decisions.setup import ALTER_SYSTEM, HBA, IDENT, MEMBER_FILE, OVERRIDES
+from pgregent.comparison.decisions.with_upstream import UPSTREAM, UpstreamComparison
 from pgregent.comparison.decisions.wording import Comparison
 from pgregent.comparison.lockout import require_members_admitted
 from pgregent.comparison.messages import Originals, ReadOriginals
@@ -51,13 +60,18 @@ class Plan:
     steps: list[str] = field(default_factory=list[str])
     parameters: dict[str, str] = field(default_factory=dict[str, str])
     """The new values of the dynamic configuration."""
+    lists: dict[str, list[str]] = field(default_factory=dict[str, list[str]])
+    """Its new pg_hba and pg_ident."""
     own_files: OwnFiles | None = None
+
+    @property
+    def section(self) -> dict[str, Any]:
+        return self.stored.config.get("postgresql") or {}
 
     @property
     def shared(self) -> dict[str, Any]:
         """The parameters in the stored configuration, with their keys as they are spelled."""
-        section: dict[str, Any] = self.stored.config.get("postgresql") or {}
-        return section.get("parameters") or {}
+        return self.section.get("parameters") or {}
 
     def is_stored(self, name: str, value: str) -> bool:
         given = (one for key, one in self.shared.items() if key.lower() == name and one is not None)
@@ -76,13 +90,14 @@ def _leader(target: Target, statuses: Statuses) -> str:
     return leader
 
 
-def make_plan(target: Target, names: Collection[str]) -> Plan:
+def make_plan(target: Target, names: Collection[str], *, of_upstream: bool = False) -> Plan:
     """Plan for these settings; without any, for all that clients would notice. Changes nothing."""
     statuses = poll_agents_or_fail(target)
     leader = _leader(target, statuses)
-    comparisons = compare_members(target, statuses, leader, successors(statuses)).comparisons
+    compare = compare_with_upstream if of_upstream else compare_members
+    comparisons = compare(target, statuses, leader, successors(statuses)).comparisons
     _require_known(names, comparisons)
-    pending = pending_restart(statuses, leader)
+    pending = set[str]() if of_upstream else pending_restart(statuses, leader)
     differences = [
         (one, found)
         for one in comparisons
@@ -93,12 +108,17 @@ def make_plan(target: Target, names: Collection[str]) -> Plan:
     if not differences:
         return plan
     differing = sorted({found.name for _, found in differences})
-    theirs = ask_agent(target, leader, ReadOriginals(names=differing))
+    asked = ReadOriginals(names=differing, of_upstream=of_upstream)
+    theirs = ask_agent(target, leader, asked, UPSTREAM_S)
     local = _find_local(target, comparisons)
     for comparison, found in differences:
         files = local if local and local.server.name == comparison.member else None
         if not found.is_access:
             plan.steps += _plan_parameter(plan, comparison, found.name, theirs, files)
+        elif isinstance(comparison, UpstreamComparison):
+            plan.steps += _plan_upstream_access(
+                target, plan, comparison, found, theirs=theirs, files=files
+            )
         elif files:
             own = ask_agent(target, comparison.member, ReadOriginals(names=[found.name]))
             step = _plan_access(comparison, found.name, theirs, own, files)
@@ -134,7 +154,8 @@ def _plan_parameter(
 ) -> Iterator[str]:
     source = comparison.own.sources.get(name)
     value = theirs.values.get(name)
-    is_default_enough = name not in theirs.setup.sources and source in OVERRIDES
+    is_default = name not in theirs.setup.sources and comparison.primary != UPSTREAM
+    is_default_enough = is_default and source in OVERRIDES
     if value is not None and (is_default_enough or plan.is_stored(name, value)):
         value = None
     if value is not None and (not value or is_harmless_parameter(name, value)):
@@ -145,12 +166,35 @@ def _plan_parameter(
     if files is None:
         return
     if source == ALTER_SYSTEM:
-        yield f"remove {name} from {files.reset_altered(name)}"
+        files.reset_altered(name)
+        yield f"run ALTER SYSTEM RESET {name} on {comparison.member}"
     if value is not None:
         file = files.set_parameter(name, value, is_secret=True)
         yield f"set {name} in {file} to the value of {comparison.primary}, which may be a secret"
     elif source == MEMBER_FILE or (source == ALTER_SYSTEM and files.has_parameter(name)):
         yield f"remove {name} from {files.set_parameter(name, None)}"
+
+
+def _plan_upstream_access(
+    target: Target,
+    plan: Plan,
+    comparison: UpstreamComparison,
+    found: Difference,
+    *,
+    theirs: Originals,
+    files: OwnFiles | None,
+) -> Iterator[str]:
+    name = found.name
+    why = f"on {comparison.member}, {comparison.describe(found)}"
+    stored: list[str] = plan.section.get(name) or []
+    if lines := upstream_access.dynamic_lines(comparison, name, stored, theirs.roles):
+        if plan.lists.setdefault(name, lines) is lines:
+            yield f"put the upstream's records into the dynamic postgresql.{name}; {why}"
+    elif files:
+        own = ask_agent(target, comparison.member, ReadOriginals(names=[name]))
+        current = replace(comparison, theirs=theirs.setup, own=own.setup)
+        file = upstream_access.change_own_files(current, name, theirs, own, files)
+        yield f"put the upstream's records into {file}; {why}"
 
 
 def _plan_access(
@@ -172,9 +216,7 @@ def _plan_access(
     ]
     records = [*kept, *wanted.records]
     if name == HBA:
-        server = files.server
-        roles = {"replication": server.replication.user, "postgres": server.rewind_role.user}
-        require_members_admitted(present.records, records, hosts=comparison.hosts, roles=roles)
+        require_members_admitted(present.records, records, hosts=comparison.hosts, roles=own.roles)
     is_secret = any(rule.digest for rule in their_rules)
     if wanted.own_lines is None and present.own_lines is None:
         file = files.replace_records(name, records, is_secret=is_secret)
@@ -195,37 +237,64 @@ def _plan_access(
 
 def carry_out(target: Target, plan: Plan) -> None:
     """Store the values first, so that a member never falls back to a third one in between."""
-    if plan.parameters:
+    if plan.parameters or plan.lists:
         spellings = {key.lower(): key for key in plan.shared}
         changes = {spellings.get(name, name): value for name, value in plan.parameters.items()}
-        config = merge_patch(plan.stored.config, {"postgresql": {"parameters": changes}})
+        section = {**plan.lists, **({"parameters": changes} if changes else {})}
+        config = merge_patch(plan.stored.config, {"postgresql": section})
         store_config(target, plan.stored, config, _AGENT_S)
         say("Configuration changed")
-    if files := plan.own_files:
-        for copy in files.write():
-            say(f"Saved the earlier file as {copy}")
-        try:
-            ask_agent(target, files.server.name, ReloadFile(), _AGENT_S)
-        except Refused as refused:
-            files.undo()
-            raise Refused(f"{refused}; its files are as before") from None
+    if plan.own_files:
+        _change_member(target, plan.own_files)
     for one, members in find_unapplied(target, plan.stored.answering, dynamic=True).items():
         if one.kind in (NOT_APPLIED, "not_checked"):
             warn(format_unapplied(one, members))
 
 
-def report_rest(target: Target, names: Collection[str]) -> bool:
-    """Print what still differs, with its remedy. Return True if all successors equal the leader."""
+def _change_member(target: Target, files: OwnFiles) -> None:
+    """ALTER SYSTEM comes last, once the agent has accepted the files."""
+    name = files.server.name
+    for copy in files.write():
+        say(f"Saved the earlier file as {copy}")
+    try:
+        ask_agent(target, name, ReloadFile(), _AGENT_S)
+    except Refused as refused:
+        files.undo()
+        raise Refused(f"{refused}; its files are as before") from None
+    except Unavailable as error:
+        raise _unfinished(files, error) from None
+    try:
+        if files.run_resets():
+            ask_agent(target, name, ReloadFile(), _AGENT_S)
+    except (Refused, Unavailable) as error:
+        raise _unfinished(files, error) from None
+
+
+def _unfinished(files: OwnFiles, error: Exception) -> Unavailable:
+    """The agent may have loaded the files already, so they are not put back."""
+    name = files.server.name
+    changed = "".join(f"{file} stays changed; " for file in files.changed)
+    return Unavailable(
+        f"member {name}",
+        f"could not finish the change: {error}; {changed}once the member answers, run `pgregent "
+        f"reload {name}`, and then this command again",
+    )
+
+
+def report_rest(target: Target, names: Collection[str], *, of_upstream: bool = False) -> bool:
+    """Print what still differs, with its remedy. Return True if nothing does."""
     statuses = poll_agents_or_fail(target)
     leader = _leader(target, statuses)
     silent = [name for name, status in statuses.by_node.items() if status is None]
-    compared = compare_members(target, statuses, leader, [*successors(statuses), *silent])
+    compare = compare_with_upstream if of_upstream else compare_members
+    compared = compare(target, statuses, leader, [*successors(statuses), *silent])
     rest = [f"{name}: could not compare it: {why}" for name, why in compared.failures.items()]
     for one in compared.comparisons:
-        pending = pending_restart(statuses, leader, one.member)
+        pending = pending_restart(statuses, one.primary, one.member)
         rest += (f"{one.member}: {one.advise(found, pending)}" for found in _chosen(one, names))
     for line in rest:
         warn(f"warning: {line}")
     if not rest:
-        say(f"Every successor has the {', '.join(names) or 'settings'} of {leader}")
+        model = UPSTREAM if of_upstream else leader
+        say(f"Every successor has the {', '.join(names) or 'settings'} of {model}")
     return not rest

@@ -19,9 +19,9 @@ def require_members_admitted(
                 login = hba.Login(user=user, database=database, address=address)
                 if hba.may_log_in(before, login) and not hba.may_log_in(after, login):
                     raise Refused(
-                        f"the primary's pg_hba rejects the role {user} from {host} for "
+                        f"the pg_hba to be copied rejects the role {user} from {host} for "
                         f"{database!r}, which that member needs after a failover: add a line for "
-                        "it on the primary, and run the command again"
+                        "it on the server that has that file, and run the command again"
                     )
 
 

@@ -41,8 +41,8 @@ SERVER_S = 3.0
 FILES_S = 2.0
 DCS_S = 5.0
 UPSTREAM_S = 4.5
-"""Time limits. The files are read after the server has answered, and the DCS and a standby cluster's
-upstream are asked meanwhile."""
+"""Time limits. The files are read after the server has answered, and the DCS and a standby
+cluster's upstream are asked meanwhile."""
 _THREAD = "doctor"
 _PARAMETERS = (
     "archive_mode",

@@ -25,9 +25,21 @@ def run_as(program: Path, owner: Owner | None = None) -> RunAs:
     """Return who runs a program: `owner`, or else this user. But root leaves a program that
     postgres can change to postgres."""
     if owner is None and os.geteuid() == 0 and program.parent.parts and changeable_part(program):
-        postgres = pwd.getpwnam("postgres")
-        owner = Owner(uid=postgres.pw_uid, gid=postgres.pw_gid)
+        owner = _postgres()
     return {} if owner is None else {"user": owner.uid, "group": owner.gid, "extra_groups": []}
+
+
+def editor_of(file: Path) -> Owner | None:
+    """Return as whom root has to read and replace a file: as postgres, if that user could make the
+    path lead to another file."""
+    part = changeable_part(file) if os.geteuid() == 0 else None
+    is_only_its_content = part == file.resolve()
+    return None if part is None or is_only_its_content else _postgres()
+
+
+def _postgres() -> Owner:
+    user = pwd.getpwnam("postgres")
+    return Owner(uid=user.pw_uid, gid=user.pw_gid)
 
 
 @contextmanager

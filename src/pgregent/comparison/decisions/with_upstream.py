@@ -65,7 +65,11 @@ class UpstreamComparison(Comparison):
 
     def wanted(self, name: str) -> list[Rule]:
         """Return the upstream's records, without those for either site's members."""
-        return self._for_clients(self.theirs.rules(name).records)
+        records = self.theirs.rules(name).records
+        if self.theirs.key_id != self.own.key_id:  # The cluster's key is being changed.
+            by_text = {rule.text: rule for rule in self.own.rules(name).records}
+            records = tuple(by_text.get(rule.text, rule) for rule in records)
+        return self._for_clients(records)
 
     def _for_clients(self, records: Iterable[Rule]) -> list[Rule]:
         return [rule for rule in dict.fromkeys(records) if not self._is_for_members(rule)]

@@ -54,7 +54,7 @@ class Comparison:
         return f"{self.describe(difference)}; {self.next_step(difference, pending)}"
 
     def next_step(self, difference: Difference, pending: Collection[str]) -> str:
-        """Return the remedy, unless this is one of the `pending` parameters that await a restart."""
+        """Return the remedy, unless the parameter is `pending`, and so awaits a restart."""
         is_pending = difference.name in pending
         return _run("restart", "--pending") if is_pending else self.remedy(difference)
 

@@ -10,7 +10,6 @@ from pgregent.doctor.facts import Cluster
 from pgregent.doctor.findings import Finding, finding, format_duration
 from pgregent.standby_cluster.decisions.readiness import (
     HARMS_CLIENTS,
-    NOT_CHECKED,
     Lag,
     Successor,
     UpstreamFacts,
@@ -84,7 +83,7 @@ def check_lag(cluster: Cluster) -> Iterator[Finding]:
     lag = upstream.lag
     allowed = lag.apply_delay + (MAX_LAG_S if upstream.has_host else MAX_ARCHIVE_LAG_S)
     # A leader that has replayed no commit since its start has no bound.
-    is_unbounded = lag.seconds is None and not (upstream.failure or lag.apply_delay)
+    is_unbounded = lag.seconds is None and upstream.setup is not None and not lag.apply_delay
     if is_unbounded or (lag.seconds or 0) > allowed:
         yield finding("upstream_lag", None, _describe_lag(upstream))
 
@@ -94,8 +93,9 @@ def summarize(cluster: Cluster | None, findings: Iterable[Finding]) -> StandbyCl
     if cluster is None or (upstream := _upstream(cluster)) is None:
         return None
     kinds = sorted({one.kind for one in findings if _prevents_service(one, cluster.leader)})
-    is_compared = not any(one.kind == NOT_CHECKED for one in check_upstream(cluster))
-    could_serve = False if kinds else True if is_compared and _is_complete(cluster) else None
+    leader = cluster.facts.get(cluster.leader or "")
+    is_compared = bool(upstream.setup and leader and leader.setup)
+    could_serve = False if kinds else True if is_compared else None
     verdicts = {
         True: "it could serve as the primary now",
         False: f"it could not fully serve as the primary now ({', '.join(kinds)})",
@@ -107,10 +107,6 @@ def summarize(cluster: Cluster | None, findings: Iterable[Finding]) -> StandbyCl
         bytes_behind=upstream.lag.size,
         text=f"standby cluster: {verdicts[could_serve]}; {_describe_lag(upstream)}",
     )
-
-
-def _is_complete(cluster: Cluster) -> bool:
-    return cluster.facts[cluster.leader or ""].setup is not None
 
 
 def _prevents_service(one: Finding, leader: str | None) -> bool:

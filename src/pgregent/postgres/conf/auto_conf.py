@@ -28,11 +28,6 @@ def parse_settings(text: str) -> dict[str, str]:
     return {name: (v[2] or v[1]).replace("''", "'") for name, v in values if v}
 
 
-def without_setting(text: str, name: str) -> str:
-    """Return a configuration file's text without the lines that set this parameter."""
-    return "".join(one for one in text.splitlines(keepends=True) if name not in parse_settings(one))
-
-
 def _read_lines(data_dir: Path) -> list[tuple[str, tuple[str, str] | None]]:
     """Return each line of postgresql.auto.conf with the name and raw value that it sets, if any."""
     path = data_dir / AUTO_CONF
