@@ -15,12 +15,15 @@ import yaml
 
 from pgregent.client.target import find_target, poll_agents_or_fail
 from pgregent.comparison.client import warn_of_differences
+from pgregent.comparison.equalize import carry_out, make_plan
 from pgregent.core import codec
+from pgregent.core.errors import Unavailable
 from pgregent.doctor.examine import examine
 from pgregent.doctor.findings import Finding
 from tests.doctor.conditions import altered, configure, expect, run
 from tests.rigs.cluster.cluster import Cluster
 from tests.rigs.cluster.command import COMMAND, Finished, run_command
+from tests.rigs.ports import free_port
 from tests.rigs.waiting import LIMIT_S, until
 
 KINDS = ("setting_differs", "access_differs", "tuning_differs")
@@ -222,6 +225,34 @@ def test_files_that_the_agent_rejects_are_put_back(cluster: Cluster) -> None:
     assert (follow(cluster, finding).code, file.read_text()) == (2, broken)
     file.write_text(valid)
     follow_all(cluster, finding)
+
+
+def test_alter_system_is_left_to_the_server(cluster: Cluster) -> None:
+    """Another session changes the same file after the command has read it."""
+    name = cluster.standbys()[0]
+    run(cluster, name, "ALTER SYSTEM SET lock_timeout = '1s'", "SELECT pg_reload_conf()")
+    expect(cluster, ("setting_differs", name, "lock_timeout"))
+    target = find_target(None, str(file_of(cluster, name)))
+    plan = make_plan(target, ["lock_timeout"])
+    with altered(cluster, name, work_mem="9MB"):
+        carry_out(target, plan)
+        assert cluster.sql(name, "SHOW work_mem") == [("9MB",)]
+        assert shown(cluster, "lock_timeout") == {"0"}
+    wait_equal(cluster)
+
+
+def test_an_agent_that_does_not_answer_the_reload(cluster: Cluster) -> None:
+    name = cluster.standbys()[0]
+    edit(cluster, name, lambda own: own["parameters"].update(lock_timeout="1s"))
+    expect(cluster, ("setting_differs", name, "lock_timeout"))
+    file = file_of(cluster, name)
+    target = find_target(None, str(file))
+    plan = make_plan(target, ["lock_timeout"])
+    silent = replace(target, agents={**target.agents, name: ("127.0.0.1", free_port())})
+    with pytest.raises(Unavailable, match=re.escape(f"{file} stays changed")):
+        carry_out(silent, plan)
+    assert cluster.cli("reload", "--force", name).code == 0
+    wait_equal(cluster)
 
 
 def test_an_unknown_name_changes_nothing(cluster: Cluster) -> None:

@@ -1,5 +1,6 @@
 """`pgregent equalize` changes a member's files only where that is safe."""
 
+import shutil
 from pathlib import Path
 
 import pytest
@@ -7,6 +8,8 @@ import pytest
 from pgregent.comparison.edited_records import REMOVED
 from pgregent.comparison.own_files import OwnFiles
 from pgregent.core.errors import Refused
+from tests.rigs.cluster.plain import own
+from tests.rigs.places import make_directory
 
 MEMBER = """\
 scope: demo
@@ -86,3 +89,29 @@ def test_an_include_with_a_surplus_record_is_replaced(files: OwnFiles) -> None:
     files.replace_records("pg_hba", [ADMITTING], is_secret=False)
     files.write()
     assert file.read_text() == f"{REMOVED}include more.conf\n{ADMITTING}\n"
+
+
+@pytest.mark.needs("root")
+def test_root_follows_no_link_of_postgres_to_a_file_of_its_own() -> None:
+    place = make_directory("pgregent-own-files-")
+    try:
+        for folder in ("data", "data.pgregent"):
+            (place / folder).mkdir()
+            own(place / folder)
+        (place / "agent.yml").write_text(MEMBER.format(place=place))
+        (place / "private").touch(0o600)
+        (place / "data/postgresql.auto.conf").symlink_to(place / "private")
+        (place / "data/pg_ident.conf").write_text("include ../private\n")
+        files = OwnFiles.of(place / "agent.yml")
+        with pytest.raises(Refused, match="Permission denied"):
+            files.reset_altered("work_mem")
+        with pytest.raises(Refused, match="Permission denied"):
+            files.replace_records("pg_ident", ["staff root postgres"], is_secret=False)
+
+        (place / "agent.yml").chmod(0o600)
+        files = OwnFiles.of(place / "agent.yml")
+        files.set_parameter("work_mem", "5MB")
+        (copy,) = files.write()
+        assert (copy.parent, copy.stat().st_uid) == (place, 0)
+    finally:
+        shutil.rmtree(place)

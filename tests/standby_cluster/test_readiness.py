@@ -86,21 +86,24 @@ def admits(site: ConfiguredCluster, name: str, user: str) -> bool:
     return True
 
 
-class TestUpstreamWithAgents:
-    @pytest.fixture(scope="class")
-    def sites(self, bin_dir: Path) -> Iterator[Sites]:
-        shared = {"postgresql": {"parameters": {"wal_level": "logical"}}}
-        slots = {"slots": {"second": {"type": "physical"}}}
-        with ConfiguredCluster(bin_dir, ("a1",), shared | slots) as first:
-            first.postgresql = {"pg_hba": HBA}
-            first.start().wait_passing("/primary")
-            follows = {"host": HOST, "port": first.ports["a1"], "primary_slot_name": "second"}
-            dynamic = shared | {"standby_cluster": follows}
-            with ConfiguredCluster(bin_dir, ("b1", "b2"), dynamic) as second:
-                second.postgresql = {"pg_hba": HBA}
-                second.start().wait_passing("/health", "b1", "b2")
-                yield first, second
+@pytest.fixture(scope="class")
+def sites(bin_dir: Path) -> Iterator[Sites]:
+    shared = {
+        "postgresql": {"parameters": {"wal_level": "logical", "max_slot_wal_keep_size": "1GB"}}
+    }
+    slots = {"slots": {"second": {"type": "physical"}}}
+    with ConfiguredCluster(bin_dir, ("a1",), shared | slots) as first:
+        first.postgresql = {"pg_hba": HBA}
+        first.start().wait_passing("/primary")
+        follows = {"host": HOST, "port": first.ports["a1"], "primary_slot_name": "second"}
+        dynamic = shared | {"standby_cluster": follows}
+        with ConfiguredCluster(bin_dir, ("b1", "b2"), dynamic) as second:
+            second.postgresql = {"pg_hba": HBA}
+            second.start().wait_passing("/health", "b1", "b2")
+            yield first, second
 
+
+class TestUpstreamWithAgents:
     def test_a_new_pair_is_ready(self, sites: Sites) -> None:
         first, second = sites
         expect(second)

@@ -174,7 +174,10 @@ class OwnFiles:
         """The copies are in the agent's directory, which neither a clone nor a backup includes. The
         copy of a file that only root may read stays beside it."""
         folder = self.server.state_dir
-        editor = editor_of(folder / file.name)
+        with file_errors(f"could not read {folder}"):
+            is_of_root = folder.lstat().st_uid == 0 and not folder.is_symlink()
+        # The directory of an agent that runs as root is closed to postgres.
+        editor = None if is_of_root else editor_of(folder / file.name)
         with acting_as(editor):
             is_secret = not os.access(file, os.R_OK, effective_ids=True)
         if is_secret:

@@ -23,9 +23,8 @@ def dynamic_lines(
         return []
     if name == HBA:
         rules = comparison.own.hba
-        before, after = (
-            [one.text for one in all_] for all_ in (rules.records, rules.adding(first))
-        )
+        before = [rule.text for rule in rules.records]
+        after = [rule.text for rule in rules.adding(first)]
         require_members_admitted(before, after, hosts=comparison.hosts, roles=roles)
     spellings = {hba.parse_record(line): line for line in stored}
     lines = [spellings.get(hba.parse_record(rule.text), rule.text) for rule in first]

@@ -8,18 +8,21 @@ from typing import Any, cast
 
 from pgregent.api.client import Statuses
 from pgregent.api.status import status
+from pgregent.comparison.decisions.setup import Setup
 from pgregent.core.state import State
-from pgregent.core.types.register import UPGRADED, Upgrade
+from pgregent.core.types.register import UPGRADED, SyncSet, Upgrade
 from pgregent.doctor.facts import Cluster, Facts, ServerFacts
 from pgregent.doctor.probe_results import Catalog, Probes
 from pgregent.doctor.report import run_checks
-from tests.rigs.api.members import N3, node, primary, standby
+from pgregent.standby_cluster.decisions.readiness import Lag, UpstreamFacts
+from tests.rigs.api.members import N1, N2, N3, node, primary, standby, with_register
 
 NAMES = ("n1", "n2", "n3")
 MINUTE = 60.0
 DAY = 86400.0
 MB = 10**6
 VERSION = 150013
+ASYNCHRONOUS = (SyncSet(primary=N1, k=0, members=(N2, N3), lease=20.0),)
 
 SERVER = ServerFacts(
     replay_paused=False,
@@ -71,6 +74,18 @@ def healthy(leader: State | None = None, **of_leaders_node: Any) -> Cluster:
         facts=dict.fromkeys(NAMES, Facts(server=SERVER, installed_version=VERSION)),
         probes=dict.fromkeys(NAMES, Probes(catalog=CATALOG)),
     )
+
+
+def standby_leader() -> State:
+    return with_register(
+        standby(N1), is_standby_cluster=True, released=True, sync_sets=ASYNCHRONOUS
+    )
+
+
+def standby_cluster(leader: State | None = None) -> Cluster:
+    """Return a standby cluster that lacks nothing of its upstream, with n1 as its leader."""
+    cluster = with_facts(healthy(leader or standby_leader()), "n1 n2 n3", setup=Setup())
+    return with_facts(cluster, "n1", upstream=UpstreamFacts(setup=Setup(), lag=Lag(seconds=0)))
 
 
 def found(cluster: Cluster) -> list[str]:

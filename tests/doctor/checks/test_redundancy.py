@@ -11,11 +11,14 @@ from pgregent.core.types.register import FINISHED, UPGRADED, Incarnation, SyncSe
 from pgregent.doctor.facts import Cluster, Slot
 from tests.api.forecast_helpers import ensemble, on_hosts
 from tests.doctor.checks.clusters import (
+    ASYNCHRONOUS,
     MB,
     UPGRADE,
     found,
     healthy,
     never_promoted,
+    standby_cluster,
+    standby_leader,
     text_of,
     with_facts,
     with_member,
@@ -37,7 +40,6 @@ from tests.rigs.api.members import (
 )
 
 STOPPED = replace(STANDBY, state=PgState.STOPPED, streaming=False)
-ASYNCHRONOUS = (SyncSet(primary=N1, k=0, members=(N2, N3), lease=20.0),)
 
 
 def with_stopped(state: State, *members: Incarnation) -> State:
@@ -53,12 +55,6 @@ def asynchronous() -> Cluster:
         peer.granted_term = REGISTER.term
         peer.granted_at = state.now
     return healthy(state)
-
-
-def standby_leader() -> State:
-    return with_register(
-        standby(N1), is_standby_cluster=True, released=True, sync_sets=ASYNCHRONOUS
-    )
 
 
 def test_a_healthy_cluster_has_no_findings() -> None:
@@ -99,9 +95,11 @@ def test_standbys_that_are_down_or_do_not_stream() -> None:
 
 
 def test_a_standby_cluster_needs_a_member_that_could_take_over_from_its_leader() -> None:
-    assert found(healthy(standby_leader())) == []
-    assert found(healthy(with_stopped(standby_leader(), N2))) == ["warning postgres_down n2"]
-    assert found(healthy(with_stopped(standby_leader(), N2, N3))) == [
+    assert found(standby_cluster()) == []
+    assert found(standby_cluster(with_stopped(standby_leader(), N2))) == [
+        "warning postgres_down n2"
+    ]
+    assert found(standby_cluster(with_stopped(standby_leader(), N2, N3))) == [
         "critical no_candidate",
         "warning postgres_down n2",
         "warning postgres_down n3",

@@ -31,6 +31,7 @@ async function refresh() {
     latest = { ...report, receivedAt: Date.now() };
     show("findings", report.findings, (list) => grouped(list).map(item));
     backups.textContent = sentence(report.backups?.text, []);
+    showStandbyCluster(report.standby_cluster);
     showStalls(report.stalls);
     const result = report.status === "ok" ? "Nothing needs attention. " : "";
     summary.textContent = `${result}Checked at ${clock(report.at)}. Only the command pgregent doctor repeats the trial starts and logins now, and reports open access.`;
@@ -38,9 +39,16 @@ async function refresh() {
     latest = null;
     backups.textContent = "";
     show("findings", [], () => []);
+    showStandbyCluster(null);
     showStalls(null);
     summary.textContent = `The checks could not run: ${error.message}`;
   }
+}
+
+function showStandbyCluster(summary) {
+  const card = document.getElementById("standby-cluster");
+  card.hidden = !summary;
+  card.textContent = sentence(summary?.text, []);
 }
 
 // Returns each finding once, with all members that have it.
