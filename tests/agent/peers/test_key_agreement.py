@@ -17,6 +17,7 @@ from pgregent.agent.saved_key import load_keys, open_keyring, save_keys
 from pgregent.api.signed import key_proof
 from pgregent.config.load import Loaded
 from pgregent.config.schema import AgentConfig
+from pgregent.core.errors import Refused
 from pgregent.ports.keyring import AgentKeys, Keyring
 from tests.agent.parts import file
 from tests.rigs.api.members import LOOPBACK, node, primary, served
@@ -255,3 +256,12 @@ def test_a_request_cannot_make_an_agent_learn_the_public_key() -> None:
     assert learned() == OWN
     assert learned(superuser="", replication="") is None
     assert learned(replication="") == AgentKeys(member=keys(replication="").member, watcher=b"")
+
+
+@pytest.mark.parametrize("name", ["cluster.key", "watcher.key"])
+def test_an_unreadable_key_file_does_not_count_as_missing(tmp_path: Path, name: str) -> None:
+    save_keys(tmp_path, OWN)
+    (tmp_path / name).unlink()
+    (tmp_path / name).mkdir()
+    with pytest.raises(Refused, match=name):
+        load_keys(tmp_path)
