@@ -125,3 +125,13 @@ async def test_an_old_answer_does_not_count(hosts: Hosts, monkeypatch: pytest.Mo
     monkeypatch.setattr(exchange, "ANSWER_S", 60.0)
     monkeypatch.setattr(exchange, "new_id", lambda: "old")
     assert await hosts.keys.ask_hosts(Needs(major=15)) == []
+
+
+async def test_a_refusal_takes_no_secret_into_the_dcs(hosts: Hosts) -> None:
+    hosts.problem = "could not connect with host=a password=Hush-77 to the publisher"
+    for _ in range(3):
+        await hosts.a.take_turn()
+        await hosts.keys.put(exchange.REQUEST, Request(id="one"))
+    stored = b"".join(one.value for one in (await hosts.dcs.read(hosts.config.dcs_path)).values())
+    assert b"could not connect" in stored and b"Hush-77" not in stored
+    assert "Hush-77" not in hosts.a.reason

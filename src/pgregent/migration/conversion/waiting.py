@@ -7,11 +7,12 @@ when an `install` asks for that. On the others, it answers what its host lacks.
 import asyncio
 import logging
 import signal
-from collections.abc import Callable
+from collections.abc import Callable, Iterable
 from contextlib import suppress
 
 from pgregent.agent.state_file import StateFile
 from pgregent.client.target import opened_dcs
+from pgregent.config.public_texts import PublicTexts, secrets_of
 from pgregent.config.schema import AgentConfig
 from pgregent.core.errors import Refused, Unavailable
 from pgregent.migration.conversion import exchange, standalone
@@ -101,7 +102,16 @@ class Waiter:
             return
         postgresql = self._current().postgresql
         lacks = find_lacks(question.needs, bin_dir=postgresql.bin_dir, data_dir=postgresql.data_dir)
-        await self._keys.put(key, Answer(id=question.id, problems=tuple(lacks)))
+        await self._reply(key, question.id, lacks)
+
+    async def _reply(self, key: str, asked: str, problems: Iterable[str]) -> None:
+        await self._keys.put(key, Answer(id=asked, problems=tuple(map(self._masked, problems))))
+
+    def _masked(self, text: str) -> str:
+        """An error may quote a command or a line of the server's files."""
+        texts = PublicTexts()
+        texts.learn(secrets_of(self._config, self._config.bootstrap.dcs))
+        return texts.mask(text)
 
     def _current(self) -> AgentConfig:
         with suppress(Refused):  # `systemctl reload` has reported the file's error.
@@ -123,10 +133,10 @@ class Waiter:
         try:
             await standalone.convert_for_install(self._current(), self._keys.ask_hosts)
         except (Refused, Unavailable) as error:
-            self.reason = f"the server was not converted: {error}"
+            self.reason = f"the server was not converted: {self._masked(str(error))}"
             self.forget_request()
             if request is not None:
-                await self._keys.put(result, Answer(id=request.id, problems=(str(error),)))
+                await self._reply(result, request.id, [str(error)])
             return False
         await self._keys.clear()
         return True
