@@ -95,6 +95,13 @@ def test_secrets_move_into_files_and_appear_in_no_message() -> None:
     assert shared == lines
 
 
+def test_a_file_of_secrets_is_never_written_again() -> None:
+    line = "host all all 10.0.0.0/8 radius radiussecrets=hush"
+    shared, first = access.separate_secrets([line])
+    again, second = access.separate_secrets([*shared, line])
+    assert again[0] == shared[0] and len(second) == 1 and first.keys().isdisjoint(second)
+
+
 def test_a_lost_map_needs_consent() -> None:
     before = ["admins root app", "admins ann app"]
     assert names(access.lost_maps(before, ["admins   root app # mine"])) == ["pg_ident"]

@@ -120,6 +120,30 @@ def test_clients_get_the_same_from_the_cluster_and_after_its_release(
     assert before[server.conf_dir / "postgresql.conf"] in files(server).values()
 
 
+def test_a_former_member_takes_its_clusters_settings_but_not_its_state(server: PlainServer) -> None:
+    run(server, "adopt")
+    with server.agent():
+        pass
+    state_dir = server.data_dir.with_suffix(".pgregent")
+    state_dir.rename(state_dir.with_suffix(".old"))
+    server.data_dir.with_suffix(".agent.log").unlink()
+
+    async def store_state() -> None:
+        async with open_scope(load_member_config(str(server.file))) as scope:
+            key = f"{scope.base}/config"
+            state = {"pause": True, "standby_cluster": {"host": "127.0.0.1", "port": 1}}
+            stored = {**json.loads(scope.entries[key].value), **state}
+            for other in scope.entries:
+                await scope.dcs.remove(other)
+            await scope.dcs.put(key, json.dumps(stored).encode())
+
+    asyncio.run(store_state())
+    run(server, "adopt", "--accept-change", "roles")
+    assert not dynamic(server).get("pause") and not dynamic(server).get("standby_cluster")
+    with server.agent():
+        assert server.sql("SHOW DateStyle") == SHOWN["DateStyle"]
+
+
 def test_a_former_primary_is_not_released_as_a_second_one(debian: PlainServer) -> None:
     """Another member has taken over, and was released first."""
     run(debian, "adopt")

@@ -4,6 +4,7 @@ clients: how they reach the server, and how they log in."""
 import ipaddress
 from collections.abc import Collection, Iterator, Mapping, Sequence
 from dataclasses import dataclass
+from itertools import count
 from typing import Self
 
 from pgregent.adapters.dns import is_address
@@ -86,10 +87,13 @@ def separate_secrets(lines: Sequence[str]) -> tuple[list[str], dict[str, str]]:
     with a secret move into a file beside pg_hba.conf, which PostgreSQL reads for `@name`."""
     shared: list[str] = []
     files: dict[str, str] = {}
+    # A former member's lines name such files already.
+    names = (f"pg_hba.secret-{number}.conf" for number in count(1))
+    unused = (name for name in names if not any(name in line for line in lines))
     for line in lines:
         rule = Rule.parse(line)
         if any(_is_secret(token.text) for field in rule.options for token in field):
-            name = f"pg_hba.secret-{len(files) + 1}.conf"
+            name = next(unused)
             files[name] = f"{hba.format_record(rule.options)}\n"
             shared.append(f"{rule} @{name}")
         else:
@@ -99,7 +103,7 @@ def separate_secrets(lines: Sequence[str]) -> tuple[list[str], dict[str, str]]:
 
 def _is_secret(option: str) -> bool:
     name, _, value = option.partition("=")
-    return is_secret_name(name) or any(apparent_secrets(value))
+    return not name.startswith("@") and (is_secret_name(name) or any(apparent_secrets(value)))
 
 
 def changed_rules(

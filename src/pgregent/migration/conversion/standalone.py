@@ -5,12 +5,15 @@ Until the register is written, only new files appear, and the server runs as bef
 it can be repeated.
 """
 
+import json
 import time
 from collections.abc import Awaitable, Callable, Collection, Sequence
 from dataclasses import dataclass, replace
 from pathlib import Path
 
+from pgregent.agent.dynamic_config import merge_patch
 from pgregent.client.output import listed, say
+from pgregent.config.dynamic import Dcs, document
 from pgregent.config.load import parse_stored
 from pgregent.config.role_keys import refuse_role_keys
 from pgregent.config.schema import AgentConfig
@@ -137,9 +140,7 @@ async def _check(
     plan = await plan_conversion(config, scope.bin_dir, accepted)
     if plan.handover is None and (stored := scope.entries.get(f"{scope.base}/config")):
         # A former member's settings and access rules are there, and not in its files.
-        shared = parse_stored(
-            stored.value.decode(errors="replace"), f"the DCS key {scope.base}/config"
-        ).dcs
+        shared = _settings_in(stored.value, f"the DCS key {scope.base}/config")
         bootstrap = config.bootstrap.model_copy(update={"dcs": shared})
         restored = config.model_copy(update={"bootstrap": bootstrap})
         plan = await plan_conversion(restored, scope.bin_dir, accepted)
@@ -158,6 +159,14 @@ async def _check(
     return _Checked(plan=plan, take_over=take_over, server=server, timeout=chosen)
 
 
+def _settings_in(stored: bytes, where: str) -> Dcs:
+    """Return a former cluster's dynamic configuration, without what would keep the server from
+    becoming the primary: a paused agent does not start it, and a standby cluster demotes it."""
+    former = json.loads(document(parse_stored(stored.decode(errors="replace"), where).dcs))
+    settings = merge_patch(former, {"pause": None, "standby_cluster": None})
+    return parse_stored(json.dumps(settings), where).dcs
+
+
 async def _convert(scope: Scope, checked: _Checked, file: Path) -> None:
     server = checked.server
     take_over = checked.take_over
@@ -165,11 +174,11 @@ async def _convert(scope: Scope, checked: _Checked, file: Path) -> None:
     patroni_files.back_up(server)
     if checked.plan.handover is not None:
         own_files.save(checked.plan.handover, server)
-    document, secrets = with_separate_secrets(checked.plan)
+    shared, secrets = with_separate_secrets(checked.plan)
     for name, text in secrets.items():
         write_file(server.data_dir / name, text, server.owner, mode=file_mode(server.data_dir))
     scope.store.save(take_over.durable)
-    await scope.dynamic.replace({**document, **checked.timeout.changes})
+    await scope.dynamic.replace({**shared, **checked.timeout.changes})
     await scope.replace_register(take_over.expected, take_over.register)
     await _complete(scope, take_over, file)
 
