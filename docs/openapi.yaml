@@ -752,6 +752,28 @@ paths:
         "403": {$ref: "#/components/responses/Forbidden"}
         "408": {$ref: "#/components/responses/Error"}
         "409": {$ref: "#/components/responses/Error"}
+  /pgregent/replacement:
+    post:
+      tags: [signed]
+      summary: tell this member that a promoted standby cluster has replaced its cluster; sent by agents
+      security: [{signature: []}]
+      requestBody:
+        required: true
+        content:
+          application/json:
+            schema:
+              type: object
+              required: [notice]
+              properties:
+                notice: {type: object, description: "the successor's timelines, servers and slot, and whether it withdraws an earlier notice"}
+      responses:
+        "200": {description: "the member has saved the notice, if that concerns its cluster"}
+        "400": {$ref: "#/components/responses/Error"}
+        "401": {$ref: "#/components/responses/Error"}
+        "403": {$ref: "#/components/responses/Forbidden"}
+        "408": {$ref: "#/components/responses/Error"}
+        "409": {$ref: "#/components/responses/Error"}
+        "503": {$ref: "#/components/responses/Error"}
   /pgregent/accept-storage:
     post:
       tags: [signed]

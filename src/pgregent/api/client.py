@@ -16,6 +16,7 @@ from pgregent import __version__
 from pgregent.api.exchange import Endpoint
 from pgregent.core import codec
 from pgregent.core.errors import Refused, Unavailable
+from pgregent.core.types.problem_kinds import REPLACED
 from pgregent.core.types.register import Register
 from pgregent.messages.events import Event
 from pgregent.messages.status import MemberStatus, ProblemStatus, Status
@@ -73,11 +74,14 @@ class Statuses:
     @property
     def problems(self) -> dict[str, list[ProblemStatus]]:
         """Each member's problems, with `kind` and `text`. A member's own answer wins: the agent
-        with the newest register may not reach it."""
+        with the newest register may not reach it. That the cluster was replaced is said once."""
         found = {name: m["problems"] for name, m in _members(self.best).items()}
         for name, status in self.by_node.items():
             if own := _members(status).get(name):
                 found[name] = own["problems"]
+        replaced = [name for name in found if any(p["kind"] == REPLACED for p in found[name])]
+        for name in sorted(replaced, key=lambda name: name != self.primary)[1:]:
+            found[name] = [problem for problem in found[name] if problem["kind"] != REPLACED]
         return found
 
     def decode_register(self) -> Register | None:

@@ -18,6 +18,7 @@ from pgregent.core.types.gate_status import GateStatus
 from pgregent.core.types.observation import PgState
 from pgregent.core.types.record import Record
 from pgregent.core.types.register import SyncSet
+from pgregent.core.types.replacement import Replacement
 from pgregent.core.types.warmup_status import WarmupStatus
 from pgregent.ports.postgres import KeptSlots
 from pgregent.stalls.recorder import StallRecorder
@@ -69,6 +70,10 @@ class Node:
     """The SHA-256 of each CA by which this agent verifies other agents."""
     gates: Callable[[], tuple[GateStatus, ...]] = tuple
     """Returns the gates that subscribe to this agent."""
+    replacement: Replacement | None = None
+    """The last notice from a promoted standby cluster of this cluster."""
+    own_notice: Callable[[], Replacement | None] = lambda: None
+    """Returns what this cluster has to say to its present or former upstream."""
     stalls: StallRecorder | None = None
     backups: BackupStatus = field(default_factory=BackupStatus)
     warmup: WarmupStatus = field(default_factory=WarmupStatus)

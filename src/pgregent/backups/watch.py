@@ -202,12 +202,17 @@ def _repository_status(found: Assessment) -> RepositoryStatus:
         damaged=found.own[-1].label if is_damaged else "",
         incomplete=tuple(found.incomplete),
         foreign_timeline=found.foreign_timeline,
+        placeholders=(*found.placeholders[:1], *found.placeholders[-1:]),
+        path=found.path if found.placeholders else "",
         wrong_history=found.wrong_history,
     )
 
 
 def _is_in_trouble(found: BackupStatus) -> bool:
-    harms = (one.damaged or one.incomplete or one.foreign_timeline for one in found.repositories)
+    harms = (
+        one.damaged or one.incomplete or one.foreign_timeline or one.placeholders
+        for one in found.repositories
+    )
     return any(harms) or bool(found.warnings) or bool(found.error) or not found.last_backup
 
 

@@ -95,7 +95,8 @@ def print_result(
         "logical consumers have received changes that this cluster lacks, and may skip new ones: "
         "recreate their slots and subscriptions, and copy their data again",
         "subscriptions in this cluster miss what their publishers have sent since: recreate them",
-        "a standby cluster cannot follow: run `pgregent reinit` there, leader first",
+        "a standby cluster follows by itself, and gives up its later changes; if `pgregent why` "
+        "there says that it cannot, run `pgregent reinit` there, leader first",
         "the roles of applications have the passwords that they had then",
         "take a new base backup",
     ]

@@ -54,6 +54,7 @@ from pgregent.postgres.control.hooks import ServerHooks
 from pgregent.postgres.server import LocalServer
 from pgregent.postgres.server_config import ServerConfig
 from pgregent.stalls.recorder import StallRecorder
+from pgregent.standby_cluster.replacement.notices import ReplacementNotices
 from pgregent.upgrade.endpoints import fetch_bundle
 from pgregent.upgrade.steps.upgrader import Upgrader
 
@@ -95,6 +96,9 @@ class ConnectedAgent:
         self._build_server()
         self._build_loop(clock)
         self._follow_configuration()
+        self.replacements: ReplacementNotices = ReplacementNotices(
+            self.node, state_dir, self.key, self.tls, lambda: self.dynamic_config.current
+        )
         cluster_keys = ClusterKeys(dcs=start.dcs, namespace=config.namespace, scope=config.scope)
         self.archive_guard: ArchiveGuard = ArchiveGuard(self.node, self.server, cluster_keys)
 
@@ -105,7 +109,7 @@ class ConnectedAgent:
             on_set_aside=self.events.set_aside,
             before_start=lambda standby: self.backup_config.before_start(standby),
             must_hold_wal=lambda wanted: self.archive_guard.must_hold(wanted),
-            agent_problems=lambda: self.archive_guard.problems,
+            agent_problems=lambda: (*self.replacements.problems, *self.archive_guard.problems),
             fetch_wal=partial(fetch_wal, self.forward),
             cut_over=cut_over.set_aside,
             restored_bin_dir=cut_over.restored_bin_dir,
@@ -160,6 +164,7 @@ class ConnectedAgent:
             upgrade_step=lambda: self.upgrader.step,
             dcs_survey=dcs_survey(config, start.dcs),
             gates=lambda: self.gates.gates,
+            own_notice=lambda: self.replacements.own_notice(),
             stalls=self.stalls,
         )
         self.gates: RouteStream = RouteStream(
@@ -210,6 +215,7 @@ class ConnectedAgent:
         for part in (self.gates, self.archive_guard, self.backup_config, self.stalls):
             part.start(runner)
         self.key_agreement.start(runner)
+        self.replacements.start(runner)
 
         async def prefetch() -> None:
             dns.prefetch(self.access.members())

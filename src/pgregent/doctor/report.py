@@ -3,8 +3,9 @@
 from collections.abc import Callable, Iterable
 from dataclasses import dataclass
 
-from pgregent.core.reports.finding_kinds import INTERNAL_ERROR, NOTE, OK, SEVERITIES
+from pgregent.core.reports.finding_kinds import INTERNAL_ERROR, NOTE, OF_PRODUCTION, OK, SEVERITIES
 from pgregent.core.types.gate_status import GateStatus
+from pgregent.core.types.problem_kinds import REPLACED
 from pgregent.doctor.checks import (
     access,
     agents,
@@ -79,6 +80,8 @@ def run_checks(cluster: Cluster) -> list[Finding]:
             name = f"{check.__module__}.{check.__name__}"
             text = f"{name} failed because of a bug in pgregent: {error!r}"
             found.append(finding(INTERNAL_ERROR, None, text))
+    if any(one.kind == REPLACED for one in found):
+        found = [one for one in found if one.kind not in OF_PRODUCTION]
     return worst_first(found)
 
 

@@ -15,6 +15,8 @@ from collections.abc import Iterable, Sequence, Set
 from dataclasses import dataclass, replace
 from enum import Enum, auto
 
+from pgregent.core.types.register import REPLACEMENT, Promotion
+from pgregent.core.types.replacement import Replacement
 from pgregent.postgres.pgbackrest.decisions.stanzas import Stanza, StanzaRepository
 
 
@@ -30,6 +32,10 @@ class OwnerRecord:
     """True if the owner has become a standby cluster, so that its successor may take over."""
     takeover: str = ""
     """A random value, which is new each time that the archive changes its owner."""
+    first_term: int = 0
+    """The timeline that the owner's last promotion or restore has begun."""
+    notice: Replacement | None = None
+    """What the owner has to say to its former upstream, which may have no other way to hear it."""
 
     @property
     def tenure(self) -> str:
@@ -46,6 +52,8 @@ class Claim:
     """A fingerprint of the identity, and of the archive that was last found to be the cluster's."""
     displaced: tuple[str, ...] = ()
     """The tenures of the owners that this cluster has replaced."""
+    promotion: int = 0
+    """The term of the last promotion after which this cluster has had its archive."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -205,6 +213,23 @@ def next_claim(
         records = (archive.record if is_foreign else None, archive.superseded)
         displaced |= {one.tenure for one in records if one and one.identity != member.identity}
     return Claim(archive=name, displaced=tuple(sorted(displaced)))
+
+
+def inherits(
+    archives: Sequence[Archive], member: Claimant, claim: Claim, promotion: Promotion | None
+) -> bool:
+    """True if the cluster's promotion entitles it to the archives of another owner.
+
+    That owner must be the upstream that it has replaced, and not another successor of that. An
+    upstream that could not be asked may still be production. A promotion counts only once, so that
+    it never undoes a later claim.
+    """
+    if promotion is None or promotion.kind != REPLACEMENT or not promotion.is_confirmed:
+        return False
+    if not member.is_admitted or claim.promotion == promotion.term:
+        return False
+    owners = [one.record for one in archives if judge(one, member) is Ownership.FOREIGN]
+    return bool(owners) and all(one is None or one.first_term <= promotion.parent for one in owners)
 
 
 def due_records(

@@ -20,6 +20,7 @@ from pgregent.backups.decisions.ownership import (
     describe,
     due_records,
     fingerprint,
+    inherits,
     must_hold_wal,
     next_claim,
     overall,
@@ -33,10 +34,12 @@ from pgregent.backups.repositories.owner_records import (
     write_owner,
 )
 from pgregent.core.backoff import Backoff
+from pgregent.core.cluster import replacement
 from pgregent.core.errors import Refused, Unavailable
 from pgregent.core.reports.finding_kinds import KINDS
 from pgregent.core.types.observation import Problem
-from pgregent.core.types.problem_kinds import FOREIGN_ARCHIVE
+from pgregent.core.types.problem_kinds import FOREIGN_ARCHIVE, REPLACED
+from pgregent.core.types.register import REPLACEMENT, Promotion
 from pgregent.periodic.runner import Runner
 from pgregent.periodic.work import Plan
 from pgregent.ports.time_limits import time_limit
@@ -45,6 +48,7 @@ from pgregent.postgres.pgbackrest.stanza import require_call
 from pgregent.postgres.server import LocalServer
 from pgregent.postgres.server_config import ServerConfig
 from pgregent.postgres.system.own_thread import in_own_loop
+from pgregent.postgres.system.postmaster import postmaster_of
 from pgregent.postgres.wal.control_file import system_id_of
 from pgregent.postgres.wal.timelines import newest_timeline
 from pgregent.utilities.booleans import is_off
@@ -117,6 +121,8 @@ class ArchiveGuard:
         found = self._last_check(config)
         if found is None or not _archives(config) or self._is_standby_cluster:
             return ()
+        if self._is_replaced:
+            return ()  # That has its own finding.
         if config.holds_wal:
             text = f"{found.why}, so WAL is kept in pg_wal instead of being archived"
         elif found.ownership is Ownership.FOREIGN:
@@ -128,6 +134,10 @@ class ArchiveGuard:
     async def must_hold(self, config: ServerConfig) -> bool:
         """True if PostgreSQL must not get the archive_command of `config`."""
         self._is_applied = True
+        if self._first_check is None and await self._may_have_been_away(config):
+            await self._check_briefly(config)
+        if self._holds_as_replaced(config):
+            return True
         if not has_records(config):
             return False
         # A restore's cut-over may have recorded the operator's statement.
@@ -149,6 +159,14 @@ class ArchiveGuard:
         member = replace(member, has_claim=found.member.has_claim)
         return must_hold_wal(found.ownership, member)
 
+    async def _may_have_been_away(self, config: ServerConfig) -> bool:
+        """True if this agent has yet to start a server that has archived before. Its cluster may
+        have been replaced meanwhile, which the archive would say."""
+        has_archived = has_records(config) and _archives(config) and self._is_admitted(config)
+        if not has_archived or self._is_standby_cluster or self._node.state.running:
+            return False
+        return self._last is None and not await asyncio.to_thread(postmaster_of, config.data_dir)
+
     async def _check_briefly(self, config: ServerConfig) -> _Check | None:
         """Return a check's result if it is quick. One that hangs in a lost mount cannot be
         cancelled, and no second one is started."""
@@ -162,12 +180,17 @@ class ArchiveGuard:
         """Raise Refused or Unavailable unless this cluster may back up and expire now."""
         require_call(self._server.config)
         found = await self._refresh()
+        self._refuse_if_replaced()
         if found.ownership is Ownership.FOREIGN:
             raise Refused(f"{found.why}; {_ADVICE}", "foreign_archive")
         # If only the repository is unreadable, the backup itself fails with a better message.
         has_doubt = self._server.config.holds_wal or not found.member.identity
         if found.ownership is Ownership.UNKNOWN and has_doubt:
             raise Unavailable("pgBackRest's repository", found.why)
+
+    def _refuse_if_replaced(self) -> None:
+        if notice := replacement.in_force(self._node.replacement, self._node.state.register):
+            raise Refused(replacement.describe(notice), REPLACED)
 
     def unwritten_record(self, repository: int) -> str:
         """Return the owner's record if pgBackRest has failed to write it, for a full backup to
@@ -187,6 +210,7 @@ class ArchiveGuard:
             raise Refused("archive_mode is off, so this cluster needs no archive")
         async with self._one_at_a_time:
             found = await self._check(config)
+            self._refuse_if_replaced()
             _require_claimable(found)
             await self._update_claim(config, found, displaces=True)
             await self._save(Admission(key=self._key(config)))
@@ -202,13 +226,20 @@ class ArchiveGuard:
     async def check_if_due(self) -> None:
         config = self._server.config
         node = self._node
-        if not has_records(config) or not node.state.running:
+        if not node.state.running:
+            return
+        # This must not wait for the archive, and also applies to one that is never checked.
+        if (is_held := self._holds_as_replaced(config)) or not has_records(config):
+            async with self._one_at_a_time:
+                if config is self._server.config:
+                    await self._hold(is_held)
+        if not has_records(config):
             return
         leads = node.serving or node.is_standby_leader
         as_owner = Admission(key=self._key(config), owner_at=self._own_fingerprint)
-        if self._admission == as_owner and not leads and not self.problems:
+        if self._admission == as_owner and not (leads or self.problems or config.holds_wal):
             return
-        role = (leads, node.serving, self._is_standby_cluster)
+        role = (leads, node.serving, self._is_standby_cluster, self._is_replaced, node.own_notice())
         situation = (self._key(config), role, self._fingerprints(node.scope))
         if situation == self._situation and time.monotonic() < self._due_at:
             return
@@ -232,7 +263,7 @@ class ArchiveGuard:
             try:
                 if self._may_write(config, found):
                     is_foreign = found.ownership is Ownership.FOREIGN
-                    displaces = is_foreign and self._admission.original_is_gone
+                    displaces = is_foreign and self._is_successor(found)
                     if await self._update_claim(config, found, displaces=displaces):
                         found = await self._check(config)
                     self._awaits_lock = not await self._record(config, found)
@@ -249,13 +280,21 @@ class ArchiveGuard:
                 self._writes.note_failure(failure)
             return found
 
+    def _is_successor(self, found: _Check) -> bool:
+        """True if the operator has said that this cluster replaces the archive's owner."""
+        is_heir = inherits(found.archives, found.member, found.claim, self._promotion)
+        return is_heir or self._admission.original_is_gone
+
     async def _apply(self, config: ServerConfig, found: _Check) -> None:
-        is_held = must_hold_wal(found.ownership, found.member)
+        is_copy = must_hold_wal(found.ownership, found.member)
+        await self._hold(is_copy or self._holds_as_replaced(config))
+        await self._remember(config, found)
+
+    async def _hold(self, is_held: bool) -> None:
         if is_held != self._server.config.holds_wal or not self._is_applied:
             self._is_applied = False
             await self._server.hold_wal(is_held)
             self._is_applied = True
-        await self._remember(config, found)
 
     async def _remember(self, config: ServerConfig, found: _Check) -> None:
         """Save what a check has found about the archive's owner. Raises Refused."""
@@ -290,12 +329,23 @@ class ArchiveGuard:
         why = describe(archives, member)
         before = self._last_check(config)
         is_news = before is None or before.why != why
-        is_expected = self._is_standby_cluster or self._admission.original_is_gone
+        found = _Check(member=member, claim=claim, ownership=ownership, why=why, archives=archives)
+        self._read_notices(found)
+        is_expected = self._is_standby_cluster or self._is_replaced or self._is_successor(found)
         if is_news and ownership is Ownership.FOREIGN and not is_expected:
             log.warning("%s; %s", why, _ADVICE)
-        found = _Check(member=member, claim=claim, ownership=ownership, why=why, archives=archives)
         self._last = self._key(config), found
         return found
+
+    def _read_notices(self, found: _Check) -> None:
+        """Learn from the owner's record whether that owner has replaced this cluster. A member that
+        has never been admitted belongs to a copy, which nobody replaces."""
+        node = self._node
+        if (register := node.state.register) is None or not found.member.is_admitted:
+            return
+        for record in (archive.record for archive in found.archives):
+            if record and (notice := record.notice):
+                node.replacement = replacement.after_notice(node.replacement, notice, register)
 
     async def _former_identities(self, archives: Iterable[Archive]) -> set[str]:
         """Return the identities that the DCS has for this cluster's former scopes. A scope is one
@@ -310,12 +360,17 @@ class ArchiveGuard:
 
     def _may_write(self, config: ServerConfig, found: _Check) -> bool:
         leads = self._node.serving or self._node.is_standby_leader
-        return leads and bool(found.member.identity) and _archives(config)
+        return leads and bool(found.member.identity) and _archives(config) and not self._is_replaced
 
     async def _update_claim(self, config: ServerConfig, found: _Check, *, displaces: bool) -> bool:
         """Return True if the DCS had another claim. A standby cluster has given its own up."""
         name = fingerprint(found.member.identity, selector(config))
         claim = next_claim(found.archives, found.member, name, displaces=displaces)
+        if claim is not None:
+            promotion = self._promotion
+            has_it = claim.archive and promotion and promotion.kind == REPLACEMENT
+            term = promotion.term if promotion and has_it else found.claim.promotion
+            claim = replace(claim, promotion=term)
         claim = Claim() if self._is_standby_cluster else claim
         if claim is None or claim == found.claim:
             return False
@@ -327,6 +382,7 @@ class ArchiveGuard:
         node = self._node
         # A member that has not been heard since this agent's start still belongs to the cluster.
         unheard = (fingerprint(name) for name, peer in node.state.peers.items() if not peer.record)
+        promoted_in = self._promotion.term if self._promotion else 0
         record = OwnerRecord(
             scope=node.scope,
             system_id=found.member.system_id,
@@ -334,6 +390,8 @@ class ArchiveGuard:
             members=(*self._fingerprints(node.scope), *sorted(unheard)),
             is_released=self._is_standby_cluster,
             takeover=secrets.token_hex(4),
+            first_term=max(promoted_in, found.member.restored_timeline),
+            notice=node.own_notice(),
         )
         due = due_records(found.archives, found.member, record, is_primary=node.serving)
         self._unwritten = {archive.key: record for archive, record in due.items()}
@@ -383,6 +441,20 @@ class ArchiveGuard:
     def _is_standby_cluster(self) -> bool:
         register = self._node.state.register
         return register is not None and register.is_standby_cluster
+
+    @property
+    def _promotion(self) -> Promotion | None:
+        """The promotion that has made this cluster writable."""
+        register = self._node.state.register
+        return register.promotion if register and not register.is_standby_cluster else None
+
+    @property
+    def _is_replaced(self) -> bool:
+        return replacement.bars_archiving(self._node.replacement, self._node.state.register)
+
+    def _holds_as_replaced(self, config: ServerConfig) -> bool:
+        """No member can tell whether an archive_command writes where the successor's does."""
+        return self._is_replaced and bool(config.parameters.get("archive_command"))
 
     @property
     def _own_fingerprint(self) -> str:

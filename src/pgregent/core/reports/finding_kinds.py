@@ -73,6 +73,13 @@ BY_SUBJECT = {
             remedy=f"bring a standby back; {_see('commits-hang')}",
             alert="CommitsWait",
         ),
+        kinds.REPLACED: Kind(
+            severity=CRITICAL,
+            summary="a promoted standby cluster has replaced this cluster",
+            remedy="demote this cluster with the command that `pgregent why` shows; until then, it "
+            "archives no WAL and takes no backups; see docs/second-site.md#come-back",
+            minutes=1,
+        ),
         "no_candidate": Kind(
             severity=CRITICAL,
             summary="no standby could take over",
@@ -237,14 +244,16 @@ BY_SUBJECT = {
         kinds.FOREIGN_ARCHIVE: Kind(
             severity=CRITICAL,
             summary="the archive belongs to another cluster, or may do so",
-            remedy="if this cluster is the archive's owner or replaces it permanently, run "
+            remedy="if another cluster has replaced this one, demote or stop this one; if this "
+            "cluster is the archive's owner or replaces it permanently, run "
             "`pgregent claim-archive`; if it is a copy, give it its own archive, or none: "
             "`pgregent edit-config --pg archive_mode=off --pg archive_command=null`",
         ),
         "foreign_timeline": Kind(
             severity=CRITICAL,
             summary="another cluster has written to the archive",
-            remedy="give the copy an archive of its own; "
+            remedy="remove nothing until you know which of the two is production; if the other one "
+            "is, demote or stop this cluster; otherwise give the copy an archive of its own; "
             f"{_see('a-copy-has-written-to-the-archive')}",
         ),
         kinds.ARCHIVE_FAILING: Kind(
@@ -840,3 +849,11 @@ BY_SUBJECT = {
 """The kinds, by the rows of the manual's table. The mark † means that they need the probes."""
 
 KINDS = {name: kind for group in BY_SUBJECT.values() for name, kind in group.items()}
+
+OF_PRODUCTION = frozenset(
+    {*BY_SUBJECT["archive"], *BY_SUBJECT["[backups](#backups)"]}
+    | {"archive_would_fail", "gate_has_rival", "slot_invalidated", "slot_retains_wal"}
+    | {kinds.CONSUMER_GONE}
+)
+"""The kinds that a replaced cluster does not report. Its archive, gates and consumers have gone to
+its successor, and the remedies could harm that."""

@@ -18,6 +18,10 @@ class RepositoryStatus:
     """The labels of the backups of which files are missing."""
     foreign_timeline: int = 0
     """A timeline that another server has written there."""
+    placeholders: tuple[int, ...] = ()
+    """The first and the last of the placeholder history files above the newest real timeline."""
+    path: str = ""
+    """The directory of those files in the repository."""
     wrong_history: int = 0
     """A timeline of this cluster whose history file there is another server's."""
 

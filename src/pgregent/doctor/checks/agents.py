@@ -3,7 +3,7 @@
 from collections.abc import Iterator
 
 from pgregent.core.reports.finding_kinds import KINDS, WARNING
-from pgregent.core.types.problem_kinds import CHECKSUM_FAILURE, WRAPAROUND
+from pgregent.core.types.problem_kinds import CHECKSUM_FAILURE, REPLACED, WRAPAROUND
 from pgregent.doctor.facts import Cluster
 from pgregent.doctor.findings import Finding, finding
 
@@ -23,7 +23,7 @@ def check_problems(cluster: Cluster) -> Iterator[Finding]:
 def _of_problem(kind: str, member: str, text: str) -> Finding:
     """Return a problem's finding, also for a kind that only a newer release knows."""
     if kind in KINDS:
-        return finding(kind, member, text)
+        return finding(kind, None if kind == REPLACED else member, text)
     remedy = "run `pgregent doctor` of this member's release"
     return Finding(kind=kind, severity=WARNING, member=member, text=text, remedy=remedy)
 

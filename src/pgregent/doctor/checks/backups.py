@@ -8,6 +8,7 @@ from pgregent.core.types.backup_status import BackupStatus, RepositoryStatus, Re
 from pgregent.core.types.problem_kinds import ARCHIVE_GAP
 from pgregent.doctor.facts import Cluster, Facts
 from pgregent.doctor.findings import DAY, Finding, finding, format_duration
+from pgregent.utilities.timeline_history import STUB
 
 MAX_BACKUP_AGE = 8 * DAY
 """The age in seconds above which the last backup is reported as too old. The value allows for
@@ -160,6 +161,14 @@ def _check_repository(repository: RepositoryStatus, now: float) -> Iterator[Find
         timeline = repository.foreign_timeline
         text = f"another server has written timeline {timeline} to the archive in {name}"
         yield finding("foreign_timeline", None, text)
+    elif repository.placeholders:
+        text = (
+            f"another server has left placeholder history files up to timeline "
+            f"{repository.placeholders[-1]} in {name}, so a plain `pgbackrest restore` fails"
+        )
+        yield finding(
+            "foreign_timeline", None, text, remedy=_how_to_remove_placeholders(repository)
+        )
     if repository.damaged:
         text = f"the backup {repository.damaged} in {name} has damaged pages, so nothing expires"
         yield finding("backup_damaged", None, text)
@@ -184,6 +193,17 @@ def _check_repository(repository: RepositoryStatus, now: float) -> Iterator[Find
     elif repository.last_backup and (age := now - repository.last_backup) > MAX_BACKUP_AGE:
         text = f"the last usable backup in {name} is {format_duration(age)} old"
         yield finding("backup_old", None, text)
+
+
+def _how_to_remove_placeholders(repository: RepositoryStatus) -> str:
+    """The command compares each file, since a failover may have made it a real one by then."""
+    first, last = repository.placeholders
+    call = f"pgbackrest --stanza={repository.path.split('/')[1]} --repo={repository.key}"
+    return (
+        f"remove them as postgres on the primary: `for n in $(seq {first} {last}); do "
+        f'f=$(printf {repository.path}/%08X.history $n); if [ "$({call} repo-get $f)" = '
+        f'"{STUB.decode().strip()}" ]; then {call} repo-rm $f; fi; done`'
+    )
 
 
 def _check_work(primary: BackupStatus) -> Iterator[Finding]:

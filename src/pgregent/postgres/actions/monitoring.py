@@ -5,6 +5,7 @@ import contextlib
 import time
 from dataclasses import replace
 
+from pgregent.core.cluster.replacement import without_consequences
 from pgregent.core.effects import FindLosses
 from pgregent.core.errors import Refused, Unavailable
 from pgregent.core.events import LossesFound
@@ -119,7 +120,7 @@ class Monitoring(ServerLifecycle):
             self._password_tried_at = time.monotonic()
         observed = await asyncio.to_thread(self._with_slots_and_problems, observed)
         of_agent = (*self._hooks.agent_problems(), *self._runner.problems)
-        observed = updated(observed, problems=(*of_agent, *observed.problems))
+        observed = updated(observed, problems=without_consequences((*of_agent, *observed.problems)))
         observed = await self.storage.with_finding(observed)
         return self._replay.with_findings(await self._stuck.with_finding(observed))
 

@@ -149,6 +149,7 @@ class Surveyor:
         with_wal: set[int] = set()
         histories: dict[int, bytes] = {}
         for path in _archives(stanza, repository, own):
+            contents = replace(contents, path=path)
             entries = await call.entries(key, path, timeout=TIMEOUT_S)
             directories = [name for name in entries if _is_directory(name)]
             with_wal.update(timeline_of(name) for name in directories)

@@ -71,6 +71,8 @@ class Contents:
     histories: Mapping[int, bytes] = field(default_factory=dict[int, bytes])
     """The history files of the cluster's timelines from that of a backup on, for that to be judged,
     and of timelines above the cluster's."""
+    path: str = ""
+    """The archive's directory in the repository."""
 
     def lacks_files_of(self, backup: ListedBackup) -> bool:
         return any(label in self.lost or label in self.incomplete for label in backup.needed_labels)
@@ -98,6 +100,10 @@ class Assessment:
     """The labels of the backups to which those files belong."""
     foreign_timeline: int = 0
     has_foreign_backup: bool = False
+    placeholders: Sequence[int] = ()
+    """The timelines above the cluster's whose placeholders are the newest history files. A recovery
+    to the latest timeline would choose the last one, and fail."""
+    path: str = ""
 
 
 def flaw_of(backup: ListedBackup, own: OwnHistory, contents: Contents) -> str:
@@ -194,6 +200,8 @@ def assess(key: int, own: OwnHistory, contents: Contents) -> Assessment:
         incomplete=sorted(contents.incomplete),
         foreign_timeline=max([*foreign, *later], default=0),
         has_foreign_backup=bool(foreign),
+        placeholders=() if later else sorted(above),
+        path=contents.path,
     )
 
 

@@ -1,0 +1,154 @@
+"""Sends, receives and saves the notice that a cluster was replaced."""
+
+import asyncio
+import math
+import time
+from collections.abc import Callable
+from contextlib import suppress
+from pathlib import Path
+from ssl import SSLContext
+
+from aiohttp import web
+
+from pgregent.api.exchange import Endpoint
+from pgregent.api.node import Node
+from pgregent.api.signed.route import Served, signed_route
+from pgregent.config.dynamic import Dcs
+from pgregent.core.cluster.replacement import (
+    after_notice,
+    announcement,
+    describe,
+    has_followed,
+    in_force,
+)
+from pgregent.core.codec import api_address
+from pgregent.core.errors import Unavailable
+from pgregent.core.types.observation import Problem
+from pgregent.core.types.problem_kinds import REPLACED
+from pgregent.core.types.replacement import Replacement
+from pgregent.periodic.runner import Runner
+from pgregent.periodic.work import Plan
+from pgregent.ports.keyring import Key
+from pgregent.postgres.standby.upstream_host import each_host
+from pgregent.standby_cluster.replacement.messages import NoteReplacement, ReplacementNoted
+from pgregent.utilities import state_files
+from pgregent.utilities.atomic_files import remove_file
+
+FILE = "replacement.json"
+LOOK_S = 2.0
+"""Seconds between the attempts to reach an agent. A site that returns may archive for that long."""
+REFUSED_PAUSE_S = 300.0
+"""After a refusal, as by Patroni, by an agent of release 0.6, or by one with another key."""
+_ANSWER_S = 2.0
+
+Address = tuple[str, int]
+
+
+class ReplacementNotices:
+    """Keeps `Node.replacement`. Create it before PostgreSQL may start."""
+
+    def __init__(
+        self,
+        node: Node,
+        state_dir: Path,
+        key: Key,
+        tls: SSLContext | None,
+        dynamic: Callable[[], Dcs],
+    ) -> None:
+        self._node = node
+        self._file = state_dir / FILE
+        self._key = key
+        self._tls = tls
+        self._dynamic = dynamic
+        self._saving = asyncio.Lock()
+        self._saved = node.replacement = state_files.load(self._file, Replacement)
+        self._due_at: dict[tuple[Address, Replacement], float] = {}
+        """When each notice is next sent to an agent, on the monotonic clock."""
+
+    @property
+    def problems(self) -> tuple[Problem, ...]:
+        state = self._node.state
+        if (notice := in_force(self._node.replacement, state.register)) is None:
+            return ()
+        return (Problem(kind=REPLACED, text=describe(notice)),)
+
+    def own_notice(self) -> Replacement | None:
+        """Return what this cluster has to say to its present or former upstream."""
+        if (register := self._node.state.register) is None:
+            return None
+        return announcement(register, self._node.records.values(), self._slot_for_upstream())
+
+    def _slot_for_upstream(self) -> str:
+        """Return the slot that this cluster has used as a standby cluster, if it has one of that
+        name itself."""
+        dynamic = self._dynamic()
+        used = dynamic.former_standby_cluster.primary_slot_name or ""
+        return used if used in dynamic.applicable_slots else ""
+
+    def routes(self) -> list[web.RouteDef]:
+        return [signed_route(self._key, Served(NoteReplacement, self._note))]
+
+    async def _note(self, request: NoteReplacement) -> ReplacementNoted:
+        node = self._node
+        if (register := node.state.register) is None:
+            raise Unavailable("agent", "it has not joined its cluster yet")
+        node.replacement = after_notice(node.replacement, request.notice, register)
+        await self._save()
+        return ReplacementNoted()
+
+    def start(self, runner: Runner) -> None:
+        plan = Plan(name="passing on which cluster has replaced another", interval=LOOK_S)
+        runner.repeat(plan, self.take_turn)
+
+    async def take_turn(self) -> None:
+        """Save what the archive has told, and send each notice to those who lack it."""
+        node = self._node
+        state = node.state
+        known = node.replacement
+        if known and state.register and has_followed(known, state.register, state.postgres):
+            node.replacement = None
+        await self._save()
+        self._due_at = {one: self._due_at.get(one, 0.0) for one in self._deliveries()}
+        due = [one for one, at in self._due_at.items() if at <= time.monotonic()]
+        await asyncio.gather(*(self._send(*one) for one in due))
+
+    async def _save(self) -> None:
+        async with self._saving:
+            if (known := self._node.replacement) == self._saved:
+                return
+            if known is None:
+                await asyncio.to_thread(remove_file, self._file)
+            else:
+                await asyncio.to_thread(state_files.save, self._file, known)
+            self._saved = known
+
+    def _deliveries(self) -> list[tuple[Address, Replacement]]:
+        node = self._node
+        found: list[tuple[Address, Replacement]] = []
+        if (known := node.replacement) is not None:
+            peers = filter(None, (api_address(one.api_url) for one in node.peer_records))
+            found += ((address, known) for address in peers)
+        if (node.serving or node.is_standby_leader) and (hosts := self._upstream_hosts()):
+            own = {at for one in node.records.values() if (at := api_address(one.api_url))}
+            agents = {(host, port) for host in hosts for _, port in own} - own
+            if (notice := self.own_notice()) is not None:
+                found += ((address, notice) for address in agents)
+        return found
+
+    def _upstream_hosts(self) -> list[str]:
+        """Their agents are expected at this cluster's REST ports, with its TLS and its key."""
+        register = self._node.state.register
+        if register is not None and register.is_standby_cluster:
+            hosts = self._dynamic().standby_cluster.host or ""
+        else:
+            hosts = register.promotion.upstream_host if register and register.promotion else ""
+        return [host for host, _ in each_host(hosts, "") if host]
+
+    async def _send(self, address: Address, notice: Replacement) -> None:
+        agent = Endpoint(address[0], address, self._tls)
+        with suppress(Unavailable):
+            reply = await agent.post(self._key, NoteReplacement(notice=notice), _ANSWER_S)
+            if reply.status == 200:
+                self._due_at[address, notice] = math.inf
+            elif reply.status != 503:
+                self._due_at[address, notice] = time.monotonic() + REFUSED_PAUSE_S

@@ -1,0 +1,166 @@
+"""A site is lost, its standby cluster replaces it, and it comes back."""
+
+import json
+import re
+import shlex
+import shutil
+from collections.abc import Iterator
+from dataclasses import replace
+from pathlib import Path
+from typing import Any
+
+import pytest
+
+from tests.backups.sites import LONG_S, Site
+from tests.rigs.cluster.configured import HOST, ConfiguredCluster
+from tests.rigs.cluster.plain import own
+from tests.rigs.places import make_directory
+from tests.rigs.waiting import until
+
+pytestmark = pytest.mark.postgresql(15)
+
+SLOTS = {"slots": {"other_site": {"type": "physical", "cluster_type": "primary"}}}
+OTHER_HOST = "127.0.0.2"
+ROWS = "SELECT i FROM rows ORDER BY i"
+
+
+def findings(site: ConfiguredCluster) -> list[dict[str, str]]:
+    return json.loads(site.cli("doctor", "--format", "json", timeout=LONG_S).out)["findings"]
+
+
+def kinds(site: ConfiguredCluster) -> list[str]:
+    return [one["kind"] for one in findings(site)]
+
+
+def problems(site: ConfiguredCluster, name: str) -> list[str]:
+    members = site.get(name, "/pgregent/status")[1]["members"]
+    return [one["kind"] for m in members if m["name"] == name for one in m["problems"]]
+
+
+def succeed(site: ConfiguredCluster, *words: str) -> None:
+    done = site.cli(*words, "--force", timeout=LONG_S)
+    assert done.code == 0, done.message
+
+
+def printed_demotion(site: ConfiguredCluster) -> list[str]:
+    """Return the arguments of the command, which `doctor`, `why` and `list` each show once."""
+    [text] = [one["text"] for one in findings(site) if one["kind"] == "replaced"]
+    for command in ("why", "list"):
+        assert site.cli(command).message.count(text) == 1
+    return shlex.split(re.findall("`pgregent (demote-cluster [^`]+)`", text)[0])
+
+
+@pytest.fixture
+def sites(bin_dir: Path) -> Iterator[tuple[Site, Site]]:
+    """They share a stanza. Their REST ports differ, so the agents do not reach each other."""
+    repository = make_directory("pgregent-repository-")
+    own(repository)
+    with Site(bin_dir, repository) as first, Site(bin_dir, repository) as second:
+        first.dynamic = SLOTS
+        first.start().wait_passing("/primary")
+        first.sql("a", "CREATE TABLE rows AS SELECT 1 AS i")
+        first.run("backup", "run")
+        follows = {"host": HOST, "port": first.ports["a"], "primary_slot_name": "other_site"}
+        second.dynamic = {**SLOTS, "standby_cluster": follows}
+        second.start().wait_passing("/standby-leader")
+        second.wait_sql("a", ROWS, [(1,)])
+        yield first, second
+    shutil.rmtree(repository)
+
+
+@pytest.mark.needs("pgbackrest")
+def test_a_lost_site_learns_from_the_archive_and_leaves_it_alone(sites: tuple[Site, Site]) -> None:
+    first, second = sites
+
+    def files_of_timeline_1() -> set[Path]:
+        return set(first.repository.glob("archive/main/*/00000001*/*"))
+
+    first.kill("a")
+    succeed(second, "promote-cluster", "--replace")
+    second.sql("a", "INSERT INTO rows VALUES (2)")
+    second.run("backup", "run", "--type", "full")
+    second.assert_archives()
+    assert not {"foreign_archive", "replaced"} & second.findings()
+    backups, owner, archived = second.backups(), second.owner(), files_of_timeline_1()
+
+    first.start().wait_passing("/primary")
+    assert first.sql("a", "SHOW archive_command") != [(first.archive_command,)]
+    first.sql("a", "INSERT INTO rows VALUES (3)")
+    first.complete_segment()
+    until("it knows", lambda: problems(first, "a") == ["replaced"])
+    demotion = printed_demotion(first)
+    said = json.dumps(findings(first))
+    assert not any(word in said for word in ("foreign_", "claim-archive", "backup_", "slot_"))
+    assert "demote-cluster" in first.run("backup", "run", "--type", "full", code=2)
+    assert "demote-cluster" in first.run("claim-archive", "--force", code=2)
+
+    succeed(first, *demotion)
+    first.wait_sql("a", ROWS, [(1,), (2,)])
+    in_use = "SELECT active FROM pg_replication_slots WHERE slot_name = 'other_site'"
+    second.wait_sql("a", in_use, [(True,)])
+    first.wait_sql("a", "SHOW archive_command", [(first.archive_command,)])
+    assert "replaced" not in first.findings()
+    assert (second.backups(), second.owner(), files_of_timeline_1()) == (backups, owner, archived)
+    second.run("backup", "test")
+
+
+class ReachableSite(ConfiguredCluster):
+    """Its first member also has an address of its own, with the other site's REST port."""
+
+    def share_rest_port(self, port: int) -> None:
+        self.rest["a1"] = port
+        self.members["a1"] = replace(self.members["a1"], api_url=f"http://{OTHER_HOST}:{port}")
+
+    def _document(self, name: str, place: Path) -> dict[str, Any]:
+        document = super()._document(name, place)
+        document["postgresql"]["parameters"] = {"archive_mode": "on", "archive_command": "true"}
+        if name == "a1":
+            document["restapi"]["listen"] = f"{OTHER_HOST}:{self.rest[name]}"
+            document["postgresql"]["listen"] = f"{HOST},{OTHER_HOST}:{self.ports[name]}"
+        return document
+
+
+def test_a_site_without_a_shared_archive_is_told_by_its_successor(bin_dir: Path) -> None:
+    with (
+        ReachableSite(bin_dir, ("a1", "a2")) as first,
+        ConfiguredCluster(bin_dir, ("b1",)) as second,
+    ):
+
+        def wait_known(*, is_replaced: bool) -> None:
+            for name in first.names:
+                until(name, lambda n=name: ("replaced" in problems(first, n)) == is_replaced)
+                first.wait_sql(
+                    name, "SELECT current_setting('archive_command') <> 'true'", [(is_replaced,)]
+                )
+
+        first.share_rest_port(second.rest["b1"])
+        first.start("a1").wait_passing("/primary")
+        first.start("a2").wait_passing("/replica", "a2")
+        first.sql("a1", "CREATE TABLE rows AS SELECT 1 AS i")
+        second.dynamic = {"standby_cluster": {"host": OTHER_HOST, "port": first.ports["a1"]}}
+        second.start().wait_passing("/standby-leader")
+        second.wait_sql("b1", ROWS, [(1,)])
+
+        first.kill("a2")
+        first.kill("a1")
+        succeed(second, "promote-cluster")
+        second.sql("b1", "INSERT INTO rows VALUES (2)")
+        first.start().wait_passing("/primary")
+        wait_known(is_replaced=True)
+        assert kinds(first).count("replaced") == 1
+
+        succeed(second, "promote-cluster", "--rehearsal")
+        wait_known(is_replaced=False)
+        succeed(second, "promote-cluster", "--replace")
+        wait_known(is_replaced=True)
+
+        second.stop("b1")
+        first.stop(*first.names)
+        first.start().wait_passing("/primary")
+        wait_known(is_replaced=True)
+
+        second.start().wait_passing("/primary")
+        succeed(first, *printed_demotion(first))
+        for name in first.names:
+            first.wait_sql(name, ROWS, [(1,), (2,)])
+        wait_known(is_replaced=False)
