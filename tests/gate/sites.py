@@ -48,8 +48,12 @@ def report(
     )
 
 
-def promoted(name: str, kind: str, *, parent: int = 1, term: int = 26, seq: int = 2) -> RouteReport:
-    promotion = Promotion(kind=kind, system_id="1", parent=parent, term=term)
+def promoted(
+    name: str, kind: str, *, parent: int = 1, term: int = 26, seq: int = 2, confirmed: bool = False
+) -> RouteReport:
+    promotion = Promotion(
+        kind=kind, is_confirmed=confirmed, system_id="1", parent=parent, term=term
+    )
     return report(name, seq=seq, term=term, promotion=promotion)
 
 

@@ -28,6 +28,8 @@ class Site:
     term: int = 0
     parent: int = 0
     changes: int = 0
+    is_confirmed: bool = False
+    """True after --replace, or if the promotion could ask its upstream."""
 
     def report(self, name: str) -> RouteReport:
         seq = self.changes + 1
@@ -35,7 +37,14 @@ class Site:
             return standby(name, seq=seq)
         if self.role == FIRST:
             return report(name)
-        return promoted(name, self.role, parent=self.parent, term=self.term, seq=seq)
+        return promoted(
+            name,
+            self.role,
+            parent=self.parent,
+            term=self.term,
+            seq=seq,
+            confirmed=self.is_confirmed,
+        )
 
     def replaces(self, other: "Site") -> bool:
         return self.role == REPLACEMENT and other.term <= self.parent
@@ -69,7 +78,9 @@ def expected(world: World) -> int | None:
     usable = [n for n in (0, 1) if world.links[n] and sites[n].role not in (STANDBY, REHEARSAL)]
     others = world.last_heard[::-1]
     unreplaced = [n for n in usable if not ((other := others[n]) and other.replaces(sites[n]))]
-    if world.served in (usable if world.has_witnessed else unreplaced):
+    other = None if world.served is None else others[world.served]
+    may_stay = world.has_witnessed and not (other and other.is_confirmed)
+    if world.served in (usable if may_stay else unreplaced):
         return world.served
     return unreplaced[0] if len(unreplaced) == 1 and not is_awaited(world, unreplaced[0]) else None
 
@@ -92,9 +103,11 @@ def changes_of_sites(world: World, limit: int) -> Iterator[tuple[str, World]]:
         if site.role == STANDBY:
             roles = (REPLACEMENT, REHEARSAL, "")
             news = [Site(role=role, term=newest + 25, parent=newest) for role in roles]
+            news.append(replace(news[0], is_confirmed=True))
         else:
-            news = [replace(site, role=STANDBY)]
-            news += [replace(site, role=REPLACEMENT)] if site.role == REHEARSAL else []
+            news = [replace(site, role=STANDBY, is_confirmed=False)]
+            if site.role != FIRST and not site.is_confirmed:
+                news.append(replace(site, role=REPLACEMENT, is_confirmed=True))
         for new in news:
             sites = list(world.sites)
             sites[n] = replace(new, changes=site.changes + 1)
@@ -177,6 +190,8 @@ def test_writers_go_where_the_operator_has_said(limit: int) -> None:
     [
         ("replaces", lambda *_: False),
         ("_is_rehearsal", lambda *_: False),
+        ("_is_confirmed", lambda *_: False),
+        ("_is_confirmed", lambda *_: True),
         ("_awaited", lambda *_: ""),
         ("_may_stay", lambda *_: False),
         ("_may_stay", lambda following, *_: following.serves),

@@ -162,9 +162,17 @@ def test_a_rehearsal_gets_no_writers_until_the_upstream_follows_it(
         assert promoted.code == 0 and "--replace" in promoted.out, promoted.message
         primary = second.wait_passing("/primary")
         assert (kind(), writes_to(gate)) == ("rehearsal", first.ports["a1"])
-        for option, expected in (("--replace", "replacement"), ("--rehearsal", "rehearsal")):
-            assert second.cli("promote-cluster", "--force", option).code == 0
-            assert (kind(), writes_to(gate)) == (expected, first.ports["a1"])
+        for option, expected, port in (
+            ("--replace", "replacement", second.ports[primary]),
+            ("--rehearsal", "rehearsal", first.ports["a1"]),
+        ):
+            done = second.cli("promote-cluster", "--force", option)
+            assert (done.code, kind()) == (0, expected), done.message
+            until(
+                f"the gate follows {option}",
+                lambda port=port: writes_to(gate) == port,
+                ignoring=psycopg.OperationalError,
+            )
         with local_gate(tmp_path, *agents) as started:
             assert writes_to(started) == first.ports["a1"]
         port = second.ports[primary]

@@ -66,15 +66,13 @@ def _explain(recorded: PromotionKind | None) -> None:
             "demoted. If it accepts writes again, a gate that starts admits no writer."
         )
     elif recorded.kind == REPLACEMENT:
-        if recorded.is_unchecked:
+        click.echo("This cluster replaces its upstream, so gates that were given both move here.")
+        if not recorded.is_confirmed:
             click.echo(
-                "No server of the upstream cluster could be asked. If that cluster is still in "
-                "use, run `pgregent promote-cluster --rehearsal` now."
+                "The upstream cluster may still accept writes. A gate that has used its primary "
+                "all along stays there, until you run `pgregent promote-cluster --replace`. If "
+                "that cluster is to stay in use, run `pgregent promote-cluster --rehearsal` now."
             )
-        click.echo(
-            "This cluster replaces its upstream, so gates that were given both move here. A gate "
-            "that has used the upstream's primary all along stays there until that one stops."
-        )
     else:
         if server := recorded.writing_upstream:
             warn(f"warning: the upstream cluster still accepts writes, at {server}")

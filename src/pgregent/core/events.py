@@ -391,6 +391,7 @@ class DeclarePromotion:
 
     term: int
     kind: str
+    is_confirmed: bool = False
     upstream_host: str = ""
     upstream_port: str = ""
 

@@ -119,10 +119,15 @@ def _may_stay(
         return False
     if not (successors := _successors(own, clusters)):
         return following.serves or own in heard
-    # The gate has served this primary without a break since it saw each successor as a standby
-    # cluster. So this site was never lost, and the promotion is a drill behind a cut link.
+    # No successor could ask this site, whose primary the gate has served without a break since it
+    # saw them as standby clusters. So the site was never lost: only a link was cut.
     seen = following.seen_as_standbys
-    return not any(seen.isdisjoint(one.given) for one in successors)
+    return not any(_is_confirmed(one) or seen.isdisjoint(one.given) for one in successors)
+
+
+def _is_confirmed(successor: Cluster) -> bool:
+    promotion = successor.report.register.promotion
+    return promotion is not None and promotion.is_confirmed
 
 
 def _may_wait_for(

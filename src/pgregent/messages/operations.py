@@ -181,7 +181,9 @@ class PromotionKind(Accepted):
     writing_upstream: str = ""
     """The upstream's server that accepts writes, if that has decided the kind."""
     is_unchecked: bool = False
-    """True if it is a replacement because no server of the upstream could be asked."""
+    """True if it is a replacement because a server of the upstream could not be asked."""
+    is_confirmed: bool = False
+    """See `Promotion`."""
 
 
 @dataclass(frozen=True, kw_only=True)

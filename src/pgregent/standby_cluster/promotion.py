@@ -47,24 +47,25 @@ def warn_unless_streaming(target: Target) -> None:
         warn(f"warning: {why}; check the upstream's address, pg_hba.conf and replication password")
 
 
-def _kind_in(statuses: Statuses) -> str:
-    register = statuses.judged.get("register")
-    return register.get("promotion", {}).get("kind", "") if register else ""
-
-
 def record_kind(target: Target, kind: str) -> PromotionKind:
-    """Ask the leader until the register has the kind. Raises Refused, Unavailable."""
+    """Ask the leader until the register has the kind. Without a `kind`, the leader decides by
+    asking the upstream. Raises Refused, Unavailable."""
     answer = None
     for statuses in polls(target, time_limit(_RECORD_S)):
         register = statuses.judged.get("register")
         if register is None:
             continue
-        if answer and _kind_in(statuses) == answer.kind:
+        if answer and _is_recorded(register.get("promotion", {}), answer):
             return answer
-        request = SetPromotionKind(term=register["term"], kind=answer.kind if answer else kind)
-        again = ask_agent(target, register["primary"]["name"], request, _ASK_UPSTREAM_S)
-        answer = answer or again
+        # A repeated request must not turn the leader's guess into the operator's word.
+        request = SetPromotionKind(term=register["term"], kind=kind)
+        answer = ask_agent(target, register["primary"]["name"], request, _ASK_UPSTREAM_S)
     raise Unavailable("dcs", "the kind of the promotion was not stored; see `pgregent why`")
+
+
+def _is_recorded(promotion: Mapping[str, object], answer: PromotionKind) -> bool:
+    recorded = promotion.get("kind", ""), promotion.get("is_confirmed", False)
+    return recorded == (answer.kind, answer.is_confirmed)
 
 
 def _why_not_streaming(statuses: Statuses) -> str:

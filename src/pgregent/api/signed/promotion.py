@@ -43,14 +43,26 @@ class SignedPromotion:
         config = self.server.config
         upstream = config.upstream_cluster
         host, port = (upstream.host, upstream.port) if upstream else ("", "")
-        servers = [] if request.kind else await former_upstream.ask_with_senders(config, host, port)
-        writing = next((str(one.server) for one in servers if one.accepts_writes), "")
-        kind = request.kind or (REHEARSAL if writing else REPLACEMENT)
-        is_unchecked = not request.kind and not servers
+        answer = PromotionKind(kind=request.kind, is_confirmed=True)
+        if not request.kind:
+            servers, have_all_answered = await former_upstream.ask_with_senders(config, host, port)
+            writing = next((str(one.server) for one in servers if one.accepts_writes), "")
+            answer = PromotionKind(
+                kind=REHEARSAL if writing else REPLACEMENT,
+                writing_upstream=writing,
+                is_unchecked=not (writing or have_all_answered),
+                is_confirmed=bool(writing) or have_all_answered,
+            )
         self.post(
-            DeclarePromotion(term=request.term, kind=kind, upstream_host=host, upstream_port=port)
+            DeclarePromotion(
+                term=request.term,
+                kind=answer.kind,
+                is_confirmed=answer.is_confirmed,
+                upstream_host=host,
+                upstream_port=port,
+            )
         )
-        return PromotionKind(kind=kind, writing_upstream=writing, is_unchecked=is_unchecked)
+        return answer
 
     def start(self, runner: Runner) -> None:
         plan = Plan(name="checking whether a rehearsal has ended", interval=_LOOK_S, delay=_LOOK_S)
@@ -63,7 +75,7 @@ class SignedPromotion:
             return
         promotion = register.promotion
         if promotion.kind == REHEARSAL and await self._is_followed_by_upstream(promotion):
-            self.post(DeclarePromotion(term=register.term, kind=REPLACEMENT))
+            self.post(DeclarePromotion(term=register.term, kind=REPLACEMENT, is_confirmed=True))
 
     async def _is_followed_by_upstream(self, promotion: Promotion) -> bool:
         """Whether the former upstream now follows this cluster. A demotion alone would not do: it

@@ -26,7 +26,8 @@ def declare_promotion(state: State, event: DeclarePromotion) -> None:
     register = state.register
     if register is None or register.term != event.term or declaration_refusal(state):
         return
-    new = replace(_promotion_of(register) or Promotion(), kind=event.kind)
+    old = _promotion_of(register) or Promotion()
+    new = replace(old, kind=event.kind, is_confirmed=event.is_confirmed)
     if register.is_standby_cluster:
         new = replace(new, upstream_host=event.upstream_host, upstream_port=event.upstream_port)
     if new != register.promotion:

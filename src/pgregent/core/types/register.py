@@ -237,12 +237,15 @@ REHEARSAL = "rehearsal"
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Promotion(Stored):
-    """What a standby cluster's promotion means for gates; see gate/choice.py. Before the promotion,
-    only `kind` and the upstream's address are set."""
+    """What a standby cluster's promotion means for gates (gate/choice.py) and for its members
+    (standby_cluster/isolation.py). `system_id`, `parent` and `term` are set by the promotion."""
 
     kind: str = ""
     """REPLACEMENT if the cluster replaces its upstream, or REHEARSAL. It is empty if the operator
     has said neither, as after a promotion by `edit-config`."""
+    is_confirmed: bool = False
+    """True if the operator has named the kind, or the upstream's answers have decided it. Release
+    0.6 does not record this."""
     upstream_host: str = ""
     upstream_port: str = ""
     system_id: str = ""

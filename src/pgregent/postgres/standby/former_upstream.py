@@ -32,17 +32,22 @@ async def ask(
     return [answer for answer in answers if answer is not None]
 
 
-async def ask_with_senders(config: ServerConfig, host: str, port: str) -> list[UpstreamServer]:
-    """Like `ask`, and also ask the servers from which these stream: the primary may be unlisted."""
+async def ask_with_senders(
+    config: ServerConfig, host: str, port: str
+) -> tuple[list[UpstreamServer], bool]:
+    """Like `ask`, and also ask the servers from which these stream: the primary may be unlisted.
+    Also return whether there are servers, and all have answered."""
     found: dict[sql.Server, UpstreamServer] = {}
+    asked = {sql.Server(*one) for one in each_host(host, port) if host}
     servers = await ask(config, host, port)
     while new := {one.server: one for one in servers if one.server not in found}:
         found |= new
         senders = await asyncio.gather(*(_sender_of(config, server) for server in new))
         unknown = {one for one in senders if one is not None and one not in found}
+        asked |= unknown
         answers = await asyncio.gather(*(_ask_one(config, one, 0) for one in unknown))
         servers = [answer for answer in answers if answer is not None]
-    return list(found.values())
+    return list(found.values()), bool(asked) and asked <= found.keys()
 
 
 async def _sender_of(config: ServerConfig, server: sql.Server) -> sql.Server | None:
