@@ -8,6 +8,7 @@ as the register's `Promotion`. tests/gate/test_choice_model.py checks the choice
 from collections.abc import Collection, Sequence, Set
 from dataclasses import dataclass
 
+from pgregent.core.cluster.replacement import has_written, system_ids
 from pgregent.core.routing.route_reports import RouteReport
 from pgregent.core.types.register import REHEARSAL, REPLACEMENT
 from pgregent.gate.clusters import Cluster
@@ -75,23 +76,16 @@ def replaces(successor: RouteReport, other: RouteReport) -> bool:
     promotion = successor.register.promotion
     if successor.register.is_standby_cluster or promotion is None or promotion.kind != REPLACEMENT:
         return False
-    return promotion.system_id in _system_ids(other) and _first_term(other) <= promotion.parent
-
-
-def _first_term(report: RouteReport) -> int:
-    """Return the timeline from which on the cluster has written its present data; 0 if it has done
-    so from the beginning."""
-    register = report.register
-    restore = register.restore
-    is_restored = restore is not None and restore.old_system_id not in _system_ids(report)
-    return max(
-        register.promotion.term if register.promotion else 0,
-        restore.term if restore and is_restored else 0,
+    return has_written(
+        other.register,
+        other.former_system_id,
+        system_id=promotion.system_id,
+        parent=promotion.parent,
     )
 
 
 def _system_ids(report: RouteReport) -> set[str]:
-    return {report.register.system_id, report.former_system_id} - {""}
+    return system_ids(report.register, report.former_system_id)
 
 
 def _successors(cluster: Cluster, clusters: Sequence[Cluster]) -> list[Cluster]:

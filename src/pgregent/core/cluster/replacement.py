@@ -27,7 +27,7 @@ def system_ids(register: Register, former_system_id: str) -> set[str]:
     return {register.system_id, former_system_id} - {""}
 
 
-def first_term(register: Register, former_system_id: str) -> int:
+def _first_term(register: Register, former_system_id: str) -> int:
     """Return the timeline from which on the cluster has written its present data; 0 if it has done
     so from the beginning."""
     restore = register.restore
@@ -43,7 +43,7 @@ def has_written(register: Register, former_system_id: str, *, system_id: str, pa
     """True if this cluster wrote the data of a successor, whose last timeline from its upstream was
     `parent`."""
     is_same_data = system_id in system_ids(register, former_system_id)
-    return is_same_data and first_term(register, former_system_id) <= parent
+    return is_same_data and _first_term(register, former_system_id) <= parent
 
 
 def announcement(register: Register, members: Iterable[Record], slot: str) -> Replacement | None:
