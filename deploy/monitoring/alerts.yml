@@ -505,6 +505,16 @@ groups:
           remedy: "bring a standby back; see docs/troubleshooting.md#commits-hang"
           runbook: docs/troubleshooting.md#commits-hang
 
+      - alert: PgregentReplaced
+        expr: >-
+          max by (scope, member, severity) (pgregent_finding{kind="replaced",severity!="note"})
+        for: 1m
+        labels: {severity: "{{ $labels.severity }}", kind: replaced}
+        annotations:
+          summary: "{{ $labels.scope }}{{ with $labels.member }}, {{ . }}{{ end }}: a promoted standby cluster has replaced this cluster"
+          remedy: "demote this cluster with the command that `pgregent why` shows; until then, it archives no WAL and takes no backups; see docs/second-site.md#come-back"
+          runbook: docs/second-site.md#come-back
+
       - alert: PgregentPaused
         expr: >-
           max by (scope, member) (pgregent_finding{kind="paused",severity!="note"})
@@ -736,7 +746,7 @@ groups:
         labels: {severity: "{{ $labels.severity }}", kind: foreign_archive}
         annotations:
           summary: "{{ $labels.scope }}{{ with $labels.member }}, {{ . }}{{ end }}: the archive belongs to another cluster, or may do so"
-          remedy: "if this cluster is the archive's owner or replaces it permanently, run `pgregent claim-archive`; if it is a copy, give it its own archive, or none: `pgregent edit-config --pg archive_mode=off --pg archive_command=null`"
+          remedy: "if another cluster has replaced this one, demote or stop this one; if this cluster is the archive's owner or replaces it permanently, run `pgregent claim-archive`; if it is a copy, give it its own archive, or none: `pgregent edit-config --pg archive_mode=off --pg archive_command=null`"
           runbook: docs/monitoring.md#doctor
 
       - alert: PgregentForeignTimeline
@@ -746,7 +756,7 @@ groups:
         labels: {severity: "{{ $labels.severity }}", kind: foreign_timeline}
         annotations:
           summary: "{{ $labels.scope }}{{ with $labels.member }}, {{ . }}{{ end }}: another cluster has written to the archive"
-          remedy: "give the copy an archive of its own; see docs/troubleshooting.md#a-copy-has-written-to-the-archive"
+          remedy: "remove nothing until you know which of the two is production; if the other one is, demote or stop this cluster; otherwise give the copy an archive of its own; see docs/troubleshooting.md#a-copy-has-written-to-the-archive"
           runbook: docs/troubleshooting.md#a-copy-has-written-to-the-archive
 
       - alert: PgregentArchiveFailing
@@ -1724,7 +1734,7 @@ groups:
 
       - alert: PgregentFinding
         expr: >-
-          max by (scope, member, kind) (pgregent_finding{severity!="note",kind!~"no_agent|no_primary|commits_blocked|no_candidate|paused|agent_unreachable|postgres_down|not_streaming|member_unfit|standby_stuck|work_failing|script_runs_long|slow_failover|host_critical|site_critical|site_unknown|site_unprotected|replication_limit|asynchronous|replay_lag|replay_paused|warmup_failing|cache_cold|failover_lag|catalog_locked|cpu_throttled|near_miss|timeout_advice|archive_gap|foreign_archive|foreign_timeline|archive_failing|archive_backlog|archive_discarded|no_archive|backup_damaged|backup_incomplete|backups_never_expire|pgbackrest_warning|backup_failing|backup_test_overdue|no_backup|backup_old|backup_test_failed|repository_unreadable|repository_not_shared|backup_untested|backup_unknown|slot_lost|subscription_disabled|subscription_lag|slot_invalidated|slot_copy_dropped|slot_retains_wal|slot_missing|consumer_gone|slot_unprotected|storage_missing|checksum_failure|storage_incomplete|disk_space|no_room_for_clone|tablespace_stalled|storage_suspect|stale_tablespace|wraparound|certificate_expiry|certificate_not_loaded|dcs_unreachable|dcs_lost|dcs_alarm|dcs_quota|dcs_server_down|dcs_not_redundant|dcs_majority_unknown|old_release|agent_version_skew|postgres_version_skew|postgres_outdated|member_kept|upgrade_unfinished|command_differs|setting_differs|access_differs|tuning_differs|pending_restart|config_invalid|hba_invalid|unsafe_setting|durability_reduced|drill_enabled|setting_not_applied|setting_overridden|setting_unsupported|setting_local|start_would_fail|tablespace_missing|reload_would_fail|file_not_loaded|login_failed|database_unusable|gate_blocked|gate_lacks_ca|gate_has_rival|pooler_blocked|role_expiry|read_only|library_missing|locale_missing|program_missing|archive_would_fail|slot_plugin_refused|file_unreadable|collation_mismatch|indexes_misordered|not_checked|internal_error|private"})
+          max by (scope, member, kind) (pgregent_finding{severity!="note",kind!~"no_agent|no_primary|commits_blocked|replaced|no_candidate|paused|agent_unreachable|postgres_down|not_streaming|member_unfit|standby_stuck|work_failing|script_runs_long|slow_failover|host_critical|site_critical|site_unknown|site_unprotected|replication_limit|asynchronous|replay_lag|replay_paused|warmup_failing|cache_cold|failover_lag|catalog_locked|cpu_throttled|near_miss|timeout_advice|archive_gap|foreign_archive|foreign_timeline|archive_failing|archive_backlog|archive_discarded|no_archive|backup_damaged|backup_incomplete|backups_never_expire|pgbackrest_warning|backup_failing|backup_test_overdue|no_backup|backup_old|backup_test_failed|repository_unreadable|repository_not_shared|backup_untested|backup_unknown|slot_lost|subscription_disabled|subscription_lag|slot_invalidated|slot_copy_dropped|slot_retains_wal|slot_missing|consumer_gone|slot_unprotected|storage_missing|checksum_failure|storage_incomplete|disk_space|no_room_for_clone|tablespace_stalled|storage_suspect|stale_tablespace|wraparound|certificate_expiry|certificate_not_loaded|dcs_unreachable|dcs_lost|dcs_alarm|dcs_quota|dcs_server_down|dcs_not_redundant|dcs_majority_unknown|old_release|agent_version_skew|postgres_version_skew|postgres_outdated|member_kept|upgrade_unfinished|command_differs|setting_differs|access_differs|tuning_differs|pending_restart|config_invalid|hba_invalid|unsafe_setting|durability_reduced|drill_enabled|setting_not_applied|setting_overridden|setting_unsupported|setting_local|start_would_fail|tablespace_missing|reload_would_fail|file_not_loaded|login_failed|database_unusable|gate_blocked|gate_lacks_ca|gate_has_rival|pooler_blocked|role_expiry|read_only|library_missing|locale_missing|program_missing|archive_would_fail|slot_plugin_refused|file_unreadable|collation_mismatch|indexes_misordered|not_checked|internal_error|private"})
         for: 5m
         labels: {severity: warning}
         annotations:
@@ -1734,7 +1744,7 @@ groups:
 
       - alert: PgregentFindingCritical
         expr: >-
-          max by (scope, member, kind) (pgregent_finding{severity="critical",kind!~"no_agent|no_primary|commits_blocked|no_candidate|archive_gap|foreign_archive|foreign_timeline|backup_damaged|slot_lost|subscription_lag|storage_missing|checksum_failure|storage_incomplete|dcs_unreachable|dcs_lost|dcs_alarm|old_release|start_would_fail|tablespace_missing|login_failed|database_unusable|pooler_blocked|read_only|indexes_misordered"})
+          max by (scope, member, kind) (pgregent_finding{severity="critical",kind!~"no_agent|no_primary|commits_blocked|replaced|no_candidate|archive_gap|foreign_archive|foreign_timeline|backup_damaged|slot_lost|subscription_lag|storage_missing|checksum_failure|storage_incomplete|dcs_unreachable|dcs_lost|dcs_alarm|old_release|start_would_fail|tablespace_missing|login_failed|database_unusable|pooler_blocked|read_only|indexes_misordered"})
         for: 5m
         labels: {severity: critical}
         annotations:

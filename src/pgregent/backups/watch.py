@@ -8,6 +8,7 @@ from dataclasses import dataclass, replace
 
 from pgregent.api.node import Node
 from pgregent.backups.results import load_tests
+from pgregent.core.cluster.replacement import in_force
 from pgregent.core.errors import Refused, Unavailable
 from pgregent.core.types.backup_status import (
     BackupStatus,
@@ -102,8 +103,11 @@ class BackupWatch:
 
     async def _ask_repository(self, max_age: float) -> BackupStatus:
         config = self._server.config
-        if not uses_pgbackrest(config) or self._node.state.register is None:
+        register = self._node.state.register
+        if not uses_pgbackrest(config) or register is None:
             return BackupStatus()
+        if in_force(self._node.replacement, register):
+            return BackupStatus()  # The backups are the successor's, which reports on them.
         situation = self._present_situation()
         if _is_in_trouble(self._found):
             max_age /= _SOONER_IN_TROUBLE

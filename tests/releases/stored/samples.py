@@ -27,6 +27,7 @@ STATE_FILES = {
     "managed-slots.json": "frozenset[str]",
     "promotion.json": "Promotion",
     "repair.json": "Record",
+    "replacement.json": "Replacement",
     "suspect-tablespaces.json": "frozenset[str]",
 }
 """Each file's type, as it is called in the module that names the file."""
