@@ -744,9 +744,26 @@ paths:
               required: [term]
               properties:
                 term: {type: integer, description: the current term}
-                kind: {type: string, description: "`replacement` or `rehearsal`; by default a replacement, unless the upstream accepts writes"}
+                kind: {type: string, description: "`replacement`, `rehearsal`, or `none` to withdraw either before the promotion; by default a replacement, unless the upstream accepts writes"}
       responses:
         "202": {description: the register is about to get the `kind` of the answer}
+        "400": {$ref: "#/components/responses/Error"}
+        "401": {$ref: "#/components/responses/Error"}
+        "403": {$ref: "#/components/responses/Forbidden"}
+        "408": {$ref: "#/components/responses/Error"}
+        "409": {$ref: "#/components/responses/Error"}
+  /pgregent/isolation:
+    post:
+      tags: [signed]
+      summary: say whether this member is kept away from production for a rehearsal; sent by `pgregent promote-cluster`
+      security: [{signature: []}]
+      requestBody:
+        required: true
+        content:
+          application/json:
+            schema: {type: object}
+      responses:
+        "200": {description: "`why_not` is empty if the member can neither archive nor run a subscription"}
         "400": {$ref: "#/components/responses/Error"}
         "401": {$ref: "#/components/responses/Error"}
         "403": {$ref: "#/components/responses/Forbidden"}

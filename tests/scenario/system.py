@@ -80,7 +80,6 @@ class Cluster(ConfiguredCluster):
         self.scope = f"cluster-{names[0][0]}"
         self.pgregent: Mapping[str, Any] = {}
         """The section `pgregent` of the members' files."""
-        self._is_archiving = True
         self._in_why: dict[str, set[str]] = {}
         """The last result of `warnings`: `why` is run only for what is new."""
 
@@ -103,7 +102,7 @@ class Cluster(ConfiguredCluster):
             ],
             "recovery_conf": {"restore_command": self._backups.restore_command},
             "parameters": {
-                "archive_command": self._backups.archive_command if self._is_archiving else "true",
+                "archive_command": self._backups.archive_command,
                 "unix_socket_directories": str(place),
                 "dynamic_shared_memory_type": "mmap",
             },
@@ -138,11 +137,6 @@ class Cluster(ConfiguredCluster):
     def use_backups(self, backups: Backups) -> None:
         """Change the archive's commands in the files, and reload them."""
         self._backups = backups
-        self._reload()
-
-    def use_archive(self, is_archiving: bool) -> None:
-        """Have the members archive their WAL, or discard it."""
-        self._is_archiving = is_archiving
         self._reload()
 
     def use_schedule(self, schedule: Mapping[str, str]) -> None:

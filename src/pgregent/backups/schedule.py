@@ -113,6 +113,8 @@ class BackupScheduler:
         if duty.work.is_running:
             return
         due = {k: at for k, at in self.schedule().due_times(time.time()).items() if k in duty.keys}
+        if self.server.config.rehearsal is not None:
+            due = {}
         if not due:
             duty.report("")
         if not due or not self.node.serving:

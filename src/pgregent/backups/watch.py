@@ -95,7 +95,7 @@ class BackupWatch:
         return _Situation(
             system_id=state.register.system_id if state.register else "",
             archive_command=self._server.config.parameters.get("archive_command", ""),
-            is_primary=self._node.serving,
+            is_primary=self._node.serving and self._server.config.rehearsal is None,
             started_at=state.process.started_at,
             backup_ended_at=self._node.backups.work.ended_at,
         )

@@ -4,6 +4,7 @@ import re
 
 import click
 
+from pgregent.api.client import Statuses
 from pgregent.cli.options import confirm, force_option
 from pgregent.cli.target import cluster_argument, target_options
 from pgregent.client.dynamic_config import read_stored
@@ -13,13 +14,18 @@ from pgregent.client.target import Target, poll_agents_or_fail
 from pgregent.core.errors import Refused, Unavailable
 from pgregent.core.types.register import REHEARSAL, REPLACEMENT
 from pgregent.messages.operations import PromotionKind
-from pgregent.standby_cluster import promotion
+from pgregent.standby_cluster import promotion, rehearsal
 
 
 @click.command("promote-cluster")
 @target_options
 @cluster_argument
-@click.option("--rehearsal", is_flag=True, help="Replace no cluster, so that no gate moves here.")
+@click.option(
+    "--rehearsal",
+    "is_rehearsal",
+    is_flag=True,
+    help="Leave production alone: move no gate, archive nothing, and run no subscription.",
+)
 @click.option(
     "--replace",
     is_flag=True,
@@ -27,35 +33,60 @@ from pgregent.standby_cluster import promotion
     "promotion.",
 )
 @force_option
-def promote_cluster(target: Target, rehearsal: bool, replace: bool, force: bool) -> None:
+def promote_cluster(target: Target, is_rehearsal: bool, replace: bool, force: bool) -> None:
     """Promote a standby cluster, so that it accepts writes.
 
     The standby leader becomes the primary. Demote or stop the upstream cluster first: commits made
     there after the promotion do not reach this cluster. The cluster then replaces its upstream, and
-    gates move to it. If the upstream still accepts writes, the promotion is a rehearsal.
+    gates move to it. If the upstream still accepts writes, the promotion is a rehearsal, which
+    archives nothing and runs no subscription. `pgregent demote-cluster` ends it.
     """
-    if rehearsal and replace:
+    if is_rehearsal and replace:
         raise Refused("--rehearsal and --replace exclude each other; omit one")
-    asked = REHEARSAL if rehearsal else REPLACEMENT if replace else ""
+    asked = REHEARSAL if is_rehearsal else REPLACEMENT if replace else ""
     statuses = poll_agents_or_fail(target)
     if statuses.standby_leader is None:
-        if not asked:
-            raise Refused(f"{target.scope} is not a standby cluster", "no_change")
-        confirm(f"Make the promotion of {target.scope} a {asked}?", force)
-        _explain(promotion.record_kind(target, asked))
+        _change_kind(target, statuses, asked, force)
         return
     for line in warnings(statuses):
         click.echo(line, err=True)
+    section: dict[str, object] = read_stored(target).config.get(promotion.KEY) or {}
+    if is_rehearsal and not (section.get("primary_slot_name") or section.get("restore_command")):
+        warn(
+            "warning: standby_cluster has neither primary_slot_name nor restore_command, so the "
+            "members are cloned at the end if the upstream has removed its WAL by then"
+        )
     confirm(f"Promote {target.scope}, so that it accepts writes?", force)
     try:
         recorded = promotion.record_kind(target, asked)
     except (Refused, Unavailable) as error:
-        if asked:
+        if asked or target.has_secret:
             raise
         # A caller without the cluster's key can still promote.
         recorded = None
         warn(f"warning: could not record that this cluster replaces its upstream: {error}")
-    promotion.promote(target)
+    if recorded and recorded.kind == REHEARSAL:
+        rehearsal.begin(target)
+    else:
+        promotion.promote(target, may_return=recorded is not None and recorded.is_unchecked)
+    _explain(recorded)
+
+
+def _change_kind(target: Target, statuses: Statuses, kind: str, force: bool) -> None:
+    """Make a past promotion a rehearsal or a replacement."""
+    if not kind:
+        raise Refused(f"{target.scope} is not a standby cluster", "no_change")
+    if kind == REPLACEMENT and rehearsal.is_announced(statuses):
+        warn(
+            "warning: this cluster keeps the rehearsal's writes, and lacks the upstream's since "
+            "then; to avoid both, run `pgregent demote-cluster` first"
+        )
+    confirm(f"Make the promotion of {target.scope} a {kind}?", force)
+    recorded = promotion.record_kind(target, kind)
+    if kind == REHEARSAL:
+        rehearsal.await_isolation(target)
+    else:
+        rehearsal.await_release(target)
     _explain(recorded)
 
 
@@ -77,9 +108,10 @@ def _explain(recorded: PromotionKind | None) -> None:
         if server := recorded.writing_upstream:
             warn(f"warning: the upstream cluster still accepts writes, at {server}")
         click.echo(
-            "This is a rehearsal, so no gate moves here. To make this cluster the replacement, "
-            "run `pgregent promote-cluster --replace`, or demote the upstream so that it follows "
-            "this cluster."
+            "This is a rehearsal: no gate moves here, nothing is archived or backed up, and no "
+            "subscription runs. The upstream has no second site until you end it with `pgregent "
+            "demote-cluster`. To keep this cluster instead, run `pgregent promote-cluster "
+            "--replace`."
         )
 
 
@@ -94,12 +126,17 @@ def _explain(recorded: PromotionKind | None) -> None:
 )
 @force_option
 def demote_cluster(target: Target, force: bool, **options: object) -> None:
-    """Turn this cluster into a read-only standby cluster.
+    """Turn this cluster into a read-only standby cluster, or end a rehearsal.
 
     The primary shuts down cleanly, which ends its sessions, and restarts as the standby leader.
     Commits that the upstream cluster lacks are removed from this cluster, and set aside on disk.
+
+    A rehearsal needs no options: its commits are discarded, and it follows its former upstream.
     """
     given = {name: value for name, value in options.items() if value is not None}
+    if not given and rehearsal.is_announced(statuses := poll_agents_or_fail(target)):
+        _end_rehearsal(target, statuses, force)
+        return
     if not given.keys() & {"host", "restore_command"}:
         raise Refused("no upstream cluster given; use --host or --restore-command")
     if re.search(r"(^|,)[^:,]+:[0-9]+(,|$)", str(given.get("host", "")).replace(" ", "")):
@@ -115,3 +152,15 @@ def demote_cluster(target: Target, force: bool, **options: object) -> None:
     promotion.demote(target, given)
     if "host" in given:
         promotion.warn_unless_streaming(target)
+
+
+def _end_rehearsal(target: Target, statuses: Statuses, force: bool) -> None:
+    stored = read_stored(target)
+    section = stored.config.get(promotion.KEY)
+    if statuses.standby_leader is not None and section:
+        rehearsal.withdraw(target)
+    else:
+        section = section or rehearsal.former_section(target, stored)
+        confirm(f"End the rehearsal of {target.scope}, and discard its commits?", force)
+        promotion.demote(target, section)
+    rehearsal.await_return(target)

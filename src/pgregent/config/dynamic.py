@@ -233,6 +233,11 @@ class Dcs(WithRoleKeys):
         "in `slots`, or matched here",
     )
     standby_cluster: StandbyCluster = StandbyCluster()
+    former_standby_cluster: StandbyCluster = Field(
+        default=StandbyCluster(),
+        description="where `pgregent promote-cluster` keeps the section `standby_cluster` during a "
+        "rehearsal; `pgregent demote-cluster` puts it back",
+    )
     pause: Flag = Field(
         default=False,
         description="maintenance mode: no automatic failover, and a server that you shut down "

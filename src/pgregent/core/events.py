@@ -392,6 +392,7 @@ class DeclarePromotion:
     term: int
     kind: str
     is_confirmed: bool = False
+    has_subscriptions: bool = False
     upstream_host: str = ""
     upstream_port: str = ""
 

@@ -54,6 +54,7 @@ from pgregent.postgres.control.hooks import ServerHooks
 from pgregent.postgres.server import LocalServer
 from pgregent.postgres.server_config import ServerConfig
 from pgregent.stalls.recorder import StallRecorder
+from pgregent.standby_cluster.isolation import Isolation
 from pgregent.upgrade.endpoints import fetch_bundle
 from pgregent.upgrade.steps.upgrader import Upgrader
 
@@ -97,15 +98,16 @@ class ConnectedAgent:
         self._follow_configuration()
         cluster_keys = ClusterKeys(dcs=start.dcs, namespace=config.namespace, scope=config.scope)
         self.archive_guard: ArchiveGuard = ArchiveGuard(self.node, self.server, cluster_keys)
+        self.isolation: Isolation = Isolation(self.node, self.server, self.agent.post)
 
     def _build_server(self) -> None:
         start = self.start
         hooks = ServerHooks(
             on_address=start.on_address,
             on_set_aside=self.events.set_aside,
-            before_start=lambda standby: self.backup_config.before_start(standby),
+            before_start=self._before_start,
             must_hold_wal=lambda wanted: self.archive_guard.must_hold(wanted),
-            agent_problems=lambda: self.archive_guard.problems,
+            agent_problems=lambda: self.archive_guard.problems + self.isolation.problems,
             fetch_wal=partial(fetch_wal, self.forward),
             cut_over=cut_over.set_aside,
             restored_bin_dir=cut_over.restored_bin_dir,
@@ -121,6 +123,10 @@ class ConnectedAgent:
         lease = start.config.pgregent.lease
         self.server = LocalServer(start.server_config, hooks, self.runner, lease)
         self.upgrader = Upgrader(self.server, partial(fetch_bundle, self.forward))
+
+    async def _before_start(self, standby: bool) -> None:
+        await self.backup_config.before_start(standby)
+        await self.isolation.before_start()
 
     def _build_loop(self, clock: BoottimeClock) -> None:
         start = self.start
@@ -209,6 +215,7 @@ class ConnectedAgent:
         self.reload.start(runner, is_server_down=lambda: not state.running)
         for part in (self.gates, self.archive_guard, self.backup_config, self.stalls):
             part.start(runner)
+        self.isolation.start(runner)
         self.key_agreement.start(runner)
 
         async def prefetch() -> None:

@@ -135,6 +135,7 @@ class Features:
             *ownership.routes(node, key, parts.archive_guard),
             *SignedRestore(node, key, server, post).routes(),
             *self._promotion.routes(),
+            *parts.isolation.routes(key),
             *parts.gates.routes(),
             *cache.routes(),
             *self._site.routes(),

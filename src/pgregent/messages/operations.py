@@ -175,6 +175,10 @@ class InjectFault(Request[Started]):
     """How long a freeze or a partition lasts."""
 
 
+NO_PROMOTION = "none"
+"""The `kind` that withdraws what was recorded, before the promotion."""
+
+
 @dataclass(frozen=True, kw_only=True)
 class PromotionKind(Accepted):
     kind: str
@@ -196,3 +200,17 @@ class SetPromotionKind(Request[PromotionKind]):
 
     term: int
     kind: str = ""
+
+
+@dataclass(frozen=True, kw_only=True)
+class IsolationState:
+    why_not: str = ""
+    """Empty if the member can neither write to the archive nor run a subscription."""
+    standbys_archive: bool = False
+
+
+@dataclass(frozen=True, kw_only=True)
+class CheckIsolation(Request[IsolationState]):
+    """The agent says whether its server is ready for the rehearsal that the register announces."""
+
+    path = signing.ISOLATION

@@ -75,6 +75,7 @@ class RestoreDocument(TypedDict):
 class PromotionDocument(TypedDict):
     kind: NotRequired[str]
     is_confirmed: NotRequired[bool]
+    has_subscriptions: NotRequired[bool]
     upstream_host: NotRequired[str]
     upstream_port: NotRequired[str]
     system_id: NotRequired[str]

@@ -32,6 +32,7 @@ SCHEDULE = "/pgregent/schedule"
 WAL = "/pgregent/wal"
 DRILL = "/pgregent/drill"
 PROMOTION = "/pgregent/promotion"
+ISOLATION = "/pgregent/isolation"
 RESET_DAMPING = "/pgregent/reset-damping"
 FACTS = "/pgregent/facts"
 REGULAR_FACTS = "/pgregent/regular-facts"
@@ -52,6 +53,7 @@ SIGNED = frozenset(
     | {REINITIALIZE, SCHEDULE, WAL, DRILL, FACTS, PROBES, UNLOGGED_TABLES, HAS_PASSWORD}
     | {UPGRADE, UPGRADE_CHECK, UPGRADE_FILES, BIN_DIR, RESET_DAMPING, RESTORE, BACKUP, UNAPPLIED}
     | {ACCEPT_STORAGE, TRUST_DISKS, REGULAR_FACTS, CLAIM_ARCHIVE, WARMUP, PROMOTION, REPORT}
+    | {ISOLATION}
     | {PROVE_KEY}
     | {SETUP, ORIGINALS}
 )

@@ -72,6 +72,9 @@ HOLD_COMMAND = (
 )
 """Replaces an archive_command that must not run. It fails, so that PostgreSQL keeps the WAL."""
 
+SUBSCRIPTION_WORKERS = "max_logical_replication_workers"
+_ALL_WAL_MB = 2**31 - 1
+
 _WILDCARD_TO_LOOPBACK = {"": "127.0.0.1", "*": "127.0.0.1", "0.0.0.0": "127.0.0.1", "::": "::1"}
 """The address to connect to for each wildcard listen address."""
 
@@ -91,6 +94,26 @@ class UpstreamCluster:
     host: str
     port: str
     slot: str
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Rehearsal:
+    """What keeps a rehearsal away from production; see standby_cluster/isolation.py."""
+
+    stops_subscriptions: bool
+    discards_wal: bool
+    """True if a rewind need not save the WAL that it removes."""
+
+    def parameters(self, major: int) -> dict[str, Value]:
+        """Return the parameters that override the configured ones. All WAL is kept, on standbys
+        too: the rewind at the end needs it, and so does the archive after a replacement."""
+        return {
+            "archive_command": HOLD_COMMAND,
+            "archive_cleanup_command": "",
+            "wal_keep_size": _ALL_WAL_MB,
+            **({"archive_library": ""} if major >= Since.ARCHIVE_LIBRARY else {}),
+            **({SUBSCRIPTION_WORKERS: 0} if self.stops_subscriptions else {}),
+        }
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -174,6 +197,7 @@ class ServerConfig:
     """The agent's file has this; `pgregent upgrade` may have chosen another `bin_dir`."""
     holds_wal: bool = False
     """True if PostgreSQL gets HOLD_COMMAND in place of the configured archive_command."""
+    rehearsal: Rehearsal | None = None
     running_address: Server | None = None
     """The running server's address, if it differs from the configured one."""
 
@@ -392,6 +416,7 @@ class ServerConfig:
             **self.parameters,
             **FIXED_PARAMETERS,
             **({"archive_command": HOLD_COMMAND} if self.holds_wal else {}),
+            **(self.rehearsal.parameters(self.major) if self.rehearsal else {}),
             "listen_addresses": self.listen_host,
             "port": self.port,
             "cluster_name": cluster_name,

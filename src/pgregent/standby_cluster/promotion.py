@@ -19,16 +19,18 @@ from pgregent.messages.operations import PromotionKind, SetPromotionKind
 from pgregent.ports.time_limits import time_limit
 
 KEY = "standby_cluster"
+FORMER_KEY = "former_standby_cluster"
+"""Keeps the section for the end of a rehearsal. The register is too public for its commands."""
 _WAIT_S = 60.0
 _STREAMS_S = 5.0
 _RECORD_S = 15.0
 _ASK_UPSTREAM_S = 15.0
 
 
-def promote(target: Target) -> None:
+def promote(target: Target, *, may_return: bool = False) -> None:
     """Request the promotion, and wait until the primary commits. Call `record_kind` first. Raises
     Refused, Unavailable."""
-    store_section(target, {})
+    store_section(target, {}, may_return=may_return)
     wait_for_role(target, "primary")
     require_commits(target, "it is promoted")
 
@@ -75,10 +77,15 @@ def _why_not_streaming(statuses: Statuses) -> str:
     return "" if leader.get("state") == "streaming" else why
 
 
-def store_section(target: Target, section: Mapping[str, Any]) -> None:
-    """Replace the `standby_cluster` section. An empty one requests the promotion."""
+def store_section(target: Target, section: Mapping[str, Any], *, may_return: bool = False) -> None:
+    """Replace the `standby_cluster` section. An empty one requests the promotion. If the cluster
+    `may_return` to its upstream, the present section is kept."""
     stored = read_stored(target)
-    store_config(target, stored, {**stored.config, KEY: dict(section)})
+    config = {**stored.config, KEY: dict(section)}
+    former = config.pop(FORMER_KEY, None)
+    if may_return and (kept := stored.config.get(KEY) or former):
+        config[FORMER_KEY] = kept
+    store_config(target, stored, config)
 
 
 def wait_for_role(target: Target, role: Literal["primary", "standby_leader"]) -> None:

@@ -34,6 +34,7 @@ SUPPORTED = f"PostgreSQL {min(MAJORS)} to {max(MAJORS)}"
 class Since:
     """The first major version of each behaviour."""
 
+    ARCHIVE_LIBRARY = 15
     BOOT_WITHOUT_PROCESS_TYPE = 15
     DATABASE_COLLATION_VERSION = 15
     IDENT_VIEW = 15

@@ -41,7 +41,7 @@ def rows(
         names = spellings(name, info)
         key = f"{prefix}{names[0]}"
         section = section_in(info)
-        if section is not None:
+        if section is not None and not info.description:
             waits = restart and needs_restart(info)
             yield from rows(section, f"{key}.", restart=waits)
             continue
@@ -62,7 +62,7 @@ def _default(info: FieldInfo) -> str:
     match info.default:
         case bool() as flag:
             return "true" if flag else "false"
-        case None | () | Mapping():
+        case None | () | Mapping() | BaseModel():
             return ""
         case float() as number:
             return f"{number:g}"

@@ -12,12 +12,13 @@ from pgregent.core.errors import Refused
 from pgregent.core.events import DeclarePromotion, Event
 from pgregent.core.operations.promotion import declaration_refusal
 from pgregent.core.types.register import REHEARSAL, REPLACEMENT, Promotion
-from pgregent.messages.operations import PromotionKind, SetPromotionKind
+from pgregent.messages.operations import NO_PROMOTION, PromotionKind, SetPromotionKind
 from pgregent.periodic.runner import Runner
 from pgregent.periodic.work import Plan
 from pgregent.ports.keyring import Key
 from pgregent.postgres.server import LocalServer
 from pgregent.postgres.standby import former_upstream
+from pgregent.postgres.subscriptions.catalog import read_subscriptions
 from pgregent.postgres.wal.timelines import read_history
 
 _LOOK_S = 2.0
@@ -36,33 +37,44 @@ class SignedPromotion:
         return [signed_route(self.key, Served(SetPromotionKind, self._set_kind))]
 
     async def _set_kind(self, request: SetPromotionKind) -> PromotionKind:
-        if request.kind not in ("", REPLACEMENT, REHEARSAL):
+        if request.kind not in ("", REPLACEMENT, REHEARSAL, NO_PROMOTION):
             raise Refused(f"kind: found {request.kind!r}, expected {REPLACEMENT} or {REHEARSAL}")
         if refusal := declaration_refusal(self.node.state):
             raise Refused(refusal)
-        config = self.server.config
-        upstream = config.upstream_cluster
+        if request.kind == NO_PROMOTION and request.term:
+            raise Refused("this cluster is promoted already; use `pgregent demote-cluster`")
+        upstream = self.server.config.upstream_cluster
         host, port = (upstream.host, upstream.port) if upstream else ("", "")
-        answer = PromotionKind(kind=request.kind, is_confirmed=True)
-        if not request.kind:
-            servers, have_all_answered = await former_upstream.ask_with_senders(config, host, port)
-            writing = next((str(one.server) for one in servers if one.accepts_writes), "")
-            answer = PromotionKind(
-                kind=REHEARSAL if writing else REPLACEMENT,
-                writing_upstream=writing,
-                is_unchecked=not (writing or have_all_answered),
-                is_confirmed=bool(writing) or have_all_answered,
-            )
+        answer = await self._decide(request.kind, host, port)
         self.post(
             DeclarePromotion(
                 term=request.term,
                 kind=answer.kind,
                 is_confirmed=answer.is_confirmed,
+                has_subscriptions=answer.kind == REHEARSAL and await self._has_subscriptions(),
                 upstream_host=host,
                 upstream_port=port,
             )
         )
         return answer
+
+    async def _decide(self, asked: str, host: str, port: str) -> PromotionKind:
+        if asked == NO_PROMOTION:
+            return PromotionKind(kind="")
+        if asked:
+            return PromotionKind(kind=asked, is_confirmed=True)
+        config = self.server.config
+        servers, have_all_answered = await former_upstream.ask_with_senders(config, host, port)
+        if writing := next((str(one.server) for one in servers if one.accepts_writes), ""):
+            return PromotionKind(kind=REHEARSAL, writing_upstream=writing, is_confirmed=True)
+        return PromotionKind(
+            kind=REPLACEMENT, is_unchecked=not have_all_answered, is_confirmed=have_all_answered
+        )
+
+    async def _has_subscriptions(self) -> bool:
+        """Disabled ones count too, because an application under test might enable them."""
+        async with self.server.config.local_session() as conn:
+            return bool(await read_subscriptions(conn))
 
     def start(self, runner: Runner) -> None:
         plan = Plan(name="checking whether a rehearsal has ended", interval=_LOOK_S, delay=_LOOK_S)

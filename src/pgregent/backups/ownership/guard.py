@@ -115,7 +115,7 @@ class ArchiveGuard:
     def problems(self) -> tuple[Problem, ...]:
         config = self._server.config
         found = self._last_check(config)
-        if found is None or not _archives(config) or self._is_standby_cluster:
+        if found is None or not _archives(config) or self._is_standby_cluster or config.rehearsal:
             return ()
         if config.holds_wal:
             text = f"{found.why}, so WAL is kept in pg_wal instead of being archived"
@@ -161,6 +161,7 @@ class ArchiveGuard:
     async def require_own(self) -> None:
         """Raise Refused or Unavailable unless this cluster may back up and expire now."""
         require_call(self._server.config)
+        _refuse_rehearsal(self._server.config)
         found = await self._refresh()
         if found.ownership is Ownership.FOREIGN:
             raise Refused(f"{found.why}; {_ADVICE}", "foreign_archive")
@@ -178,6 +179,7 @@ class ArchiveGuard:
     async def claim(self) -> None:
         """Take the archive over, whoever owns it. Raises Refused, Unavailable."""
         config = self._server.config
+        _refuse_rehearsal(config)
         if not has_records(config):
             raise Refused(
                 "there is nothing to claim: archive_command is no plain call of pgBackRest, and "
@@ -202,7 +204,7 @@ class ArchiveGuard:
     async def check_if_due(self) -> None:
         config = self._server.config
         node = self._node
-        if not has_records(config) or not node.state.running:
+        if not has_records(config) or not node.state.running or config.rehearsal:
             return
         leads = node.serving or node.is_standby_leader
         as_owner = Admission(key=self._key(config), owner_at=self._own_fingerprint)
@@ -310,7 +312,8 @@ class ArchiveGuard:
 
     def _may_write(self, config: ServerConfig, found: _Check) -> bool:
         leads = self._node.serving or self._node.is_standby_leader
-        return leads and bool(found.member.identity) and _archives(config)
+        is_rehearsal = self._server.config.rehearsal is not None
+        return leads and bool(found.member.identity) and _archives(config) and not is_rehearsal
 
     async def _update_claim(self, config: ServerConfig, found: _Check, *, displaces: bool) -> bool:
         """Return True if the DCS had another claim. A standby cluster has given its own up."""
@@ -398,6 +401,15 @@ class ArchiveGuard:
 
     def _key(self, config: ServerConfig) -> str:
         return _key_at(self._own_fingerprint, config)
+
+
+def _refuse_rehearsal(config: ServerConfig) -> None:
+    if config.rehearsal is not None:
+        raise Refused(
+            "a rehearsal leaves the archive alone; if this cluster is to replace its upstream, run "
+            "`pgregent promote-cluster --replace` first",
+            FOREIGN_ARCHIVE,
+        )
 
 
 def _require_claimable(found: _Check) -> None:

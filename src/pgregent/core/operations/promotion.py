@@ -27,7 +27,12 @@ def declare_promotion(state: State, event: DeclarePromotion) -> None:
     if register is None or register.term != event.term or declaration_refusal(state):
         return
     old = _promotion_of(register) or Promotion()
-    new = replace(old, kind=event.kind, is_confirmed=event.is_confirmed)
+    new = replace(
+        old,
+        kind=event.kind,
+        is_confirmed=event.is_confirmed,
+        has_subscriptions=event.has_subscriptions,
+    )
     if register.is_standby_cluster:
         new = replace(new, upstream_host=event.upstream_host, upstream_port=event.upstream_port)
     if new != register.promotion:

@@ -82,6 +82,13 @@ BY_SUBJECT = {
         "paused": Kind(
             severity=WARNING, summary="automatic failover is paused", remedy="run `pgregent resume`"
         ),
+        kinds.REHEARSING: Kind(
+            severity=WARNING,
+            summary="a rehearsal has not ended, so the upstream cluster has no second site",
+            remedy="end it with `pgregent demote-cluster`; to keep this cluster instead, run "
+            "`pgregent promote-cluster --replace`",
+            minutes=60,
+        ),
         "agent_unreachable": Kind(
             severity=WARNING,
             summary="an agent does not answer the other agents",

@@ -246,6 +246,8 @@ class Promotion(Stored):
     is_confirmed: bool = False
     """True if the operator has named the kind, or the upstream's answers have decided it. Release
     0.6 does not record this."""
+    has_subscriptions: bool = False
+    """True for a rehearsal whose members have to stop their subscriptions."""
     upstream_host: str = ""
     upstream_port: str = ""
     system_id: str = ""

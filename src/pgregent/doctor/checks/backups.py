@@ -8,6 +8,7 @@ from pgregent.core.types.backup_status import BackupStatus, RepositoryStatus, Re
 from pgregent.core.types.problem_kinds import ARCHIVE_GAP
 from pgregent.doctor.facts import Cluster, Facts
 from pgregent.doctor.findings import DAY, Finding, finding, format_duration
+from pgregent.standby_cluster.decisions.rehearsal import isolated_promotion
 
 MAX_BACKUP_AGE = 8 * DAY
 """The age in seconds above which the last backup is reported as too old. The value allows for
@@ -104,8 +105,10 @@ def _archives(facts: Facts) -> bool:
 
 
 def _needs_backups(cluster: Cluster) -> bool:
-    """Whether the cluster is neither a playground, whose DCS is a file, nor a standby cluster."""
+    """Whether the cluster is no playground, whose DCS is a file, standby cluster or rehearsal."""
     if cluster.register is not None and cluster.register.is_standby_cluster:
+        return False
+    if isolated_promotion(cluster.register):
         return False
     return not any(one.dcs and one.dcs.product == "local" for one in cluster.facts.values())
 

@@ -6,6 +6,7 @@ from pgregent.core.reports.finding_kinds import CRITICAL
 from pgregent.doctor.checks.redundancy import MAX_LAG
 from pgregent.doctor.facts import Cluster
 from pgregent.doctor.findings import Finding, finding
+from pgregent.standby_cluster.decisions.rehearsal import isolated_promotion
 from pgregent.utilities.sizes import format_size
 
 MAX_UNARCHIVED_FOR = 300.0
@@ -22,6 +23,7 @@ def check_archive(cluster: Cluster) -> Iterator[Finding]:
         text = "WAL is not archived, so there is no point-in-time recovery"
         yield finding("no_archive", None, text)
         return
+    is_rehearsal = isolated_promotion(cluster.register) is not None
     for name, server in servers.items():
         if name in off:
             text = "archive_mode is off only here, so a failover to this member would end archiving"
@@ -29,7 +31,7 @@ def check_archive(cluster: Cluster) -> Iterator[Finding]:
         elif server.discards_wal:
             text = "archive_command reports success even if the WAL is not archived"
             yield finding("archive_discarded", name, text)
-        elif server.unarchived_for > MAX_UNARCHIVED_FOR:
+        elif server.unarchived_for > MAX_UNARCHIVED_FOR and not is_rehearsal:
             text = (
                 f"WAL has been waiting for the archive for {server.unarchived_for / 60:.0f} min "
                 f"(files: {server.unarchived_files})"

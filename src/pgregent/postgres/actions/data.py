@@ -36,6 +36,8 @@ class DataActions(ServerLifecycle):
         await self.storage.require_for_start()
         # This comes first, because it restores the WAL that only the archive has.
         await self._rewinder.prepare(self.config, source)
+        if (rehearsal := self.config.rehearsal) and rehearsal.discards_wal:
+            return
         if lost_from and (kept := await self._files(diverged_wal.save, self.config, lost_from)):
             size = sum(segment.stat().st_size for segment in kept.iterdir())
             self._hooks.on_set_aside(kept, size)

@@ -34,7 +34,7 @@ from pgregent.postgres.monitor.observer import Observer
 from pgregent.postgres.monitor.stalled_replay import ReplayMonitor
 from pgregent.postgres.process import scripts, upgraded_bin_dir
 from pgregent.postgres.promotion.segment_filling import SegmentFiller
-from pgregent.postgres.server_config import ServerConfig
+from pgregent.postgres.server_config import Rehearsal, ServerConfig
 from pgregent.postgres.slots import after_rewind
 from pgregent.postgres.slots.manager import MemberSlots
 from pgregent.postgres.standby.sealed_wal import SealedWal
@@ -267,6 +267,14 @@ class ServerLifecycle:
     async def hold_wal(self, holds_wal: bool) -> None:
         """Set `ServerConfig.holds_wal`, and reload. Raises Refused, Unavailable."""
         self.config = self._observer.config = replace(self.config, holds_wal=holds_wal)
+        await self.reload()
+
+    def use_rehearsal(self, rehearsal: Rehearsal | None) -> None:
+        """Set `ServerConfig.rehearsal` for the next start or `reload`."""
+        self.config = self._observer.config = replace(self.config, rehearsal=rehearsal)
+
+    async def reload(self) -> None:
+        """Give a running server the present configuration. Raises Refused, Unavailable."""
         if self._observer.postmaster is not None:
             await self._live.apply()
 

@@ -47,6 +47,12 @@ def unmark_ready(config: ServerConfig, name: str) -> None:
     _status_file(config, name, "ready").unlink(missing_ok=True)
 
 
+def unmark(config: ServerConfig, name: str) -> None:
+    """Remove the marks of a file that is gone."""
+    for state in ("ready", "done"):
+        _status_file(config, name, state).unlink(missing_ok=True)
+
+
 def mark_done(config: ServerConfig, name: str) -> None:
     """Mark a file as archived."""
     write_file(_status_file(config, name, "done"), b"", config.owner, durably=False)

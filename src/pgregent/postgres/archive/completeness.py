@@ -85,7 +85,7 @@ class Archiving:
             if (config.data_dir / "backup_label").exists():
                 # The watermark refers to the WAL from before a clone or rewind.
                 saved_state.write(config.state_dir, replace(notes, watermark=0))
-            elif _is_other_cluster(upstream):
+            elif _is_other_cluster(upstream) and config.rehearsal is None:
                 _archive_shutdown_checkpoint(config, notes)
         except (Refused, Unavailable, OSError) as error:
             log.warning("could not prepare archiving: %s", error)
@@ -96,7 +96,9 @@ class Archiving:
         """Start the work that is due; called after each observation. `upstream` is the primary or,
         in a standby cluster, the server that this one streams from. `in_lineage`: this standby's
         WAL is known to be a prefix of the upstream's."""
-        if self._observer.postmaster is None:
+        if config.rehearsal is not None:
+            self.forget_data()
+        if self._observer.postmaster is None or config.rehearsal is not None:
             self.stop()
             return
         if seen.state not in _ANSWERING:
@@ -130,7 +132,8 @@ class Archiving:
         self._loop = None
 
     def forget_data(self) -> None:
-        """Archive nothing at the exit, because the data is being replaced or rewound."""
+        """Archive nothing at the exit, because the data is being replaced or rewound, or is that
+        of a rehearsal."""
         self._system_id = ""
 
     def exit_wait(self, report: Callable[[str], None]) -> ExitWait:

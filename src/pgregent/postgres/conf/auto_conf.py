@@ -1,12 +1,12 @@
 """Reads postgresql.auto.conf (ALTER SYSTEM), and removes the parameters that pgregent manages."""
 
 import re
-from collections.abc import Collection
+from collections.abc import Collection, Mapping
 from contextlib import suppress
 from pathlib import Path
 
 from pgregent.postgres.formats.conf_format import AUTO_CONF, REMOVED_HEADER
-from pgregent.utilities.atomic_files import Owner, file_errors, file_mode, write_file
+from pgregent.utilities.atomic_files import Owner, file_errors, file_mode, remove_file, write_file
 from pgregent.utilities.parameter_names import NOT_ALTERED
 
 _SETTING = re.compile(r"\s*([A-Za-z_][\w$.]*)\s*(?:=\s*|\s)(.*)")
@@ -64,3 +64,27 @@ def strip_auto_conf(
     lines = [line for line, found in _read_lines(data_dir) if not found or found not in stripped]
     write_file(data_dir / AUTO_CONF, "".join(lines), owner, mode=file_mode(data_dir))
     return stripped
+
+
+def keep_aside(data_dir: Path, owner: Owner | None, aside: Path, names: Collection[str]) -> None:
+    """Move the lines that set `names` from postgresql.auto.conf to the file `aside`. Put its other
+    lines back, unless ALTER SYSTEM has set them again. Raises Refused."""
+    with file_errors(f"could not read {aside}"):
+        text = aside.read_text("utf-8", "surrogateescape") if aside.exists() else ""
+    before = {f[1]: f[2] for f in map(_SETTING.fullmatch, text.splitlines()) if f}
+    lines = _read_lines(data_dir)
+    present = dict(found for _, found in lines if found)
+    moved = {name: value for name, value in (before | present).items() if name in names}
+    back = {n: value for n, value in before.items() if n not in names and n not in present}
+    if moved:  # A crash must leave each line in at least one file.
+        write_file(aside, _as_lines(before | moved))
+    if back or present.keys() & names:
+        kept = (line.rstrip("\n") + "\n" for line, one in lines if not one or one[0] not in names)
+        content = "".join(kept) + _as_lines(back)
+        write_file(data_dir / AUTO_CONF, content, owner, mode=file_mode(data_dir))
+    if not moved:
+        remove_file(aside)
+
+
+def _as_lines(settings: Mapping[str, str]) -> str:
+    return "".join(f"{name} = {value}\n" for name, value in settings.items())

@@ -34,6 +34,16 @@ async def pending_restart(conn: Connection) -> dict[str, tuple[str, str]]:
     return {str(row["name"]): (str(row["old"]), str(row["new"])) for row in rows}
 
 
+async def differing(conn: Connection, wanted: Mapping[str, object]) -> list[str]:
+    """Return the parameters that have other values on the server. Numbers are in base units."""
+    # With archive_mode = off, the server shows no archive_command.
+    query: LiteralString = (
+        "SELECT s.name FROM json_each_text(%s::json) w JOIN pg_settings s ON s.name = w.key "
+        "WHERE s.setting NOT IN (w.value, '(disabled)') ORDER BY s.name"
+    )
+    return [row["name"] for row in await fetch(conn, query, (json.dumps(wanted),), timeout=2.0)]
+
+
 async def has_lower_setting(conn: Connection, needed: Mapping[str, int]) -> bool:
     """True if any of these parameters is lower on the server than in `needed`."""
     query: LiteralString = (

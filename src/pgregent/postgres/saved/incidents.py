@@ -4,6 +4,7 @@ across agent restarts."""
 import logging
 import threading
 import time
+from collections.abc import Collection
 from dataclasses import dataclass
 from pathlib import Path
 
@@ -42,6 +43,15 @@ def add(state_dir: Path, problem: Problem) -> None:
             state_files.save(state_dir / FILE, entries[-INCIDENTS_MAX:])
         except Refused as error:
             log.error("%s (this incident was not recorded: %s)", problem.text, error)
+
+
+def remove(state_dir: Path, kinds: Collection[str], since: float) -> None:
+    """Stop reporting the incidents of these kinds since a Unix time. Raises Refused."""
+    with _LOCK:
+        entries = _read(state_dir)
+        kept = [entry for entry in entries if entry.kind not in kinds or entry.at < since]
+        if kept != entries:
+            state_files.save(state_dir / FILE, kept)
 
 
 def current(state_dir: Path) -> tuple[Problem, ...]:

@@ -1,0 +1,174 @@
+"""Tests that a rehearsal on real servers leaves production alone, and that one command ends it."""
+
+import json
+from collections.abc import Generator
+from contextlib import contextmanager
+from dataclasses import dataclass
+from pathlib import Path
+
+import psycopg
+import pytest
+
+from tests.rigs.cluster.configured import HOST, PASSWORD, ConfiguredCluster
+from tests.rigs.cluster.local_gate import local_gate
+from tests.rigs.cluster.plain import own
+from tests.rigs.waiting import until
+
+pytestmark = [pytest.mark.postgresql(17), pytest.mark.slow]
+
+WORKERS = "SELECT count(*) FROM pg_stat_activity WHERE backend_type LIKE 'logical replication%'"
+TIMELINE = "SELECT left(pg_walfile_name(pg_current_wal_lsn()), 8)"
+
+
+@dataclass(frozen=True)
+class Sites:
+    first: ConfiguredCluster
+    second: ConfiguredCluster
+    archive: Path
+
+    def run(self, *words: str) -> None:
+        done = self.second.cli(*words, "--force", timeout=180)
+        assert done.code == 0, done.message + self.second.tail()
+
+    def offered(self) -> set[str]:
+        """Return the files that the second site has given to archive_command."""
+        return set((self.archive / "second").read_text().split())
+
+    def findings(self) -> set[str]:
+        report = json.loads(self.second.cli("doctor", "-f", "json").out)
+        return {one["kind"] for one in report["findings"] if one["severity"] != "note"}
+
+    def write_a_segment(self, site: ConfiguredCluster, name: str, row: int) -> str:
+        site.sql(name, f"INSERT INTO rows VALUES ({row})")
+        ((segment,),) = site.sql(name, "SELECT pg_walfile_name(pg_switch_wal())")
+        return segment
+
+
+@contextmanager
+def two_sites(bin_dir: Path, archive_mode: str) -> Generator[Sites]:
+    """Both use one archive. In the second site, ALTER SYSTEM has set the command."""
+    small = {"wal_keep_size": 0, "min_wal_size": "32MB", "archive_mode": archive_mode}
+    shared = {"synchronous_mode": True, "postgresql": {"parameters": small}}
+    slot = {"slots": {"second": {"type": "physical"}}}
+    with (
+        ConfiguredCluster(bin_dir, ("a1",), {**shared, **slot}) as first,
+        ConfiguredCluster(bin_dir, ("b1", "b2")) as second,
+    ):
+        archive = first.base / "archive"
+        archive.mkdir(mode=0o700)
+        (archive / "second").touch()
+        own(archive)
+        own(archive / "second")
+        push = f"cp %p {archive}/%f"
+        first.postgresql = second.postgresql = {"parameters": {"archive_command": push}}
+        first.start().wait_passing("/primary")
+        first.sql("a1", "CREATE TABLE rows (i int)")
+        follows = {"host": HOST, "port": first.ports["a1"], "primary_slot_name": "second"}
+        second.dynamic = {**shared, "standby_cluster": follows}
+        second.start("b1").wait_passing("/standby-leader", "b1")
+        second.start("b2").wait_passing("/replica", "b2")
+        for name in second.names:
+            command = f"echo %f >> {archive}/second && {push}"
+            second.sql(name, f"ALTER SYSTEM SET archive_command = '{command}'")
+            second.sql(name, "SELECT pg_reload_conf()")
+        yield Sites(first, second, archive)
+
+
+@pytest.mark.parametrize("archive_mode", ["on", "always"])
+def test_rehearsals_leave_no_trace(bin_dir: Path, archive_mode: str, tmp_path: Path) -> None:
+    with two_sites(bin_dir, archive_mode) as sites:
+        first, second = sites.first, sites.second
+        configuration = second.get("b1", "/config")[1]
+        findings = sites.findings()
+        for number, options in enumerate((["--rehearsal"], []), 1):
+            sites.run("promote-cluster", *options)
+            primary = second.wait_passing("/primary")
+            agents = [f"--agent=http://{HOST}:{port}" for port in second.rest.values()]
+            with local_gate(tmp_path, *agents) as gate:
+                login = {"host": HOST, "port": gate.port, "user": "postgres", "password": PASSWORD}
+                with psycopg.connect(**login) as conn:
+                    conn.execute("INSERT INTO rows VALUES (-1)")
+            # Checkpoints would remove the WAL that the rewind needs, on both sites.
+            for _ in range(3):
+                for site, name in ((first, "a1"), (second, primary)):
+                    sites.write_a_segment(site, name, 1 if site is first else -1)
+                    site.sql(name, "CHECKPOINT")
+            assert sites.findings() - findings == {"rehearsal"}
+            if not options:
+                second.stop("b2")
+                second.start("b2").wait_passing("/replica", "b2")
+
+            sites.run("demote-cluster")
+            assert second.get("b1", "/config")[1] == configuration
+            for name in second.names:
+                second.wait_sql(name, "SELECT sum(i) FROM rows", [(3 * number,)])
+            until("the findings are gone", lambda: sites.findings() <= findings)
+
+        for _ in range(2):
+            last = sites.write_a_segment(first, "a1", 0)
+            first.sql("a1", "CHECKPOINT")
+            ((end,),) = first.sql("a1", "SELECT pg_current_wal_lsn()")
+            for name in second.names:
+                second.wait_sql(name, f"SELECT pg_last_wal_replay_lsn() >= '{end}'", [(True,)])
+                second.sql(name, "CHECKPOINT")
+        until("production archives", (sites.archive / last).exists)
+        if archive_mode == "always":
+            until("the standbys archive again", lambda: last in sites.offered())
+        second.stop(*second.names)
+        names = {path.name for path in sites.archive.glob("0*")}
+        assert not {name for name in names if "." in name and not name.endswith(".backup")}
+        assert all(name.startswith("00000001") for name in names)
+        assert archive_mode == "always" or not sites.offered()
+        assert {path.name for path in second.base.glob("*/data.*")} == {"data.pgregent"}
+
+
+def test_a_replacement_archives_and_subscribes(bin_dir: Path) -> None:
+    logical = {"postgresql": {"parameters": {"wal_level": "logical"}}}
+    with (
+        ConfiguredCluster(bin_dir, ("p1",), logical) as publisher,
+        two_sites(bin_dir, "on") as sites,
+    ):
+        first, second = sites.first, sites.second
+        publisher.start().wait_passing("/primary")
+        publisher.sql("p1", "CREATE TABLE fed (i int); CREATE PUBLICATION fed FOR TABLE fed")
+        first.sql("a1", "CREATE TABLE fed (i int)")
+        source = f"host={HOST} port={publisher.ports['p1']} user=postgres password=''{PASSWORD}''"
+        first.sql("a1", f"CREATE SUBSCRIPTION fed CONNECTION '{source}' PUBLICATION fed")
+        for name in second.names:
+            second.wait_sql(name, "SELECT srsubstate FROM pg_subscription_rel", [("r",)])
+        first.stop("a1")  # The publisher's slot is now free for the taking.
+        publisher.sql("p1", "INSERT INTO fed VALUES (1)")
+
+        sites.run("promote-cluster", "--rehearsal")
+        before = second.wait_passing("/primary")
+        ((timeline,),) = second.sql(before, TIMELINE)
+        segment = sites.write_a_segment(second, before, 1)
+        assert second.sql(before, WORKERS) == [(0,)]
+        sites.run("switchover")
+        (primary,) = {*second.names} - {before}
+        second.wait_passing("/primary", primary)
+        assert second.sql(primary, WORKERS) == second.sql(primary, "SELECT count(*) FROM fed")
+        first.start("a1").wait_sql("a1", "SELECT i FROM fed", [(1,)])
+        first.stop("a1")
+        assert not sites.offered()
+
+        sites.run("promote-cluster", "--replace")
+        publisher.sql("p1", "INSERT INTO fed VALUES (2)")
+        second.wait_sql(primary, "SELECT i FROM fed", [(2,)])
+        held = {segment, f"{timeline}.history", "00000002.history"}
+        until("the rehearsal's WAL is archived", lambda: held <= sites.offered())
+        second.wait_sql(before, "SHOW max_logical_replication_workers", [("4",)])
+        until("the finding is gone", lambda: "rehearsal" not in sites.findings())
+        assert second.cli("demote-cluster", "--force").code == 2
+
+
+def test_no_rehearsal_begins_while_a_standby_might_archive_it(bin_dir: Path) -> None:
+    with two_sites(bin_dir, "always") as sites:
+        second = sites.second
+        second.kill("b2")
+        done = second.cli("promote-cluster", "--rehearsal", "--force")
+        assert done.code == 2 and "b2" in done.err, done.message
+        segment = sites.write_a_segment(sites.first, "a1", 1)
+        until("the leader archives again", lambda: segment in sites.offered())
+        assert second.passes("/standby-leader") == ["b1"]
+        assert "rehearsal" not in sites.findings()
