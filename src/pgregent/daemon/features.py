@@ -136,6 +136,7 @@ class Features:
             *SignedRestore(node, key, server, post).routes(),
             *self._promotion.routes(),
             *parts.replacements.routes(),
+            *parts.isolation.routes(key),
             *parts.gates.routes(),
             *cache.routes(),
             *self._site.routes(),

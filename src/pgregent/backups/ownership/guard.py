@@ -119,7 +119,7 @@ class ArchiveGuard:
     def problems(self) -> tuple[Problem, ...]:
         config = self._server.config
         found = self._last_check(config)
-        if found is None or not _archives(config) or self._is_standby_cluster:
+        if found is None or not _archives(config) or self._is_standby_cluster or config.rehearsal:
             return ()
         if self._is_replaced:
             return ()  # That has its own finding.
@@ -179,6 +179,7 @@ class ArchiveGuard:
     async def require_own(self) -> None:
         """Raise Refused or Unavailable unless this cluster may back up and expire now."""
         require_call(self._server.config)
+        _refuse_rehearsal(self._server.config)
         found = await self._refresh()
         self._refuse_if_replaced()
         if found.ownership is Ownership.FOREIGN:
@@ -201,6 +202,7 @@ class ArchiveGuard:
     async def claim(self) -> None:
         """Take the archive over, whoever owns it. Raises Refused, Unavailable."""
         config = self._server.config
+        _refuse_rehearsal(config)
         if not has_records(config):
             raise Refused(
                 "there is nothing to claim: archive_command is no plain call of pgBackRest, and "
@@ -226,7 +228,7 @@ class ArchiveGuard:
     async def check_if_due(self) -> None:
         config = self._server.config
         node = self._node
-        if not node.state.running:
+        if not node.state.running or config.rehearsal:
             return
         # This must not wait for the archive, and also applies to one that is never checked.
         if (is_held := self._holds_as_replaced(config)) or not has_records(config):
@@ -360,7 +362,8 @@ class ArchiveGuard:
 
     def _may_write(self, config: ServerConfig, found: _Check) -> bool:
         leads = self._node.serving or self._node.is_standby_leader
-        return leads and bool(found.member.identity) and _archives(config) and not self._is_replaced
+        is_barred = self._is_replaced or self._server.config.rehearsal is not None
+        return leads and bool(found.member.identity) and _archives(config) and not is_barred
 
     async def _update_claim(self, config: ServerConfig, found: _Check, *, displaces: bool) -> bool:
         """Return True if the DCS had another claim. A standby cluster has given its own up."""
@@ -470,6 +473,15 @@ class ArchiveGuard:
 
     def _key(self, config: ServerConfig) -> str:
         return _key_at(self._own_fingerprint, config)
+
+
+def _refuse_rehearsal(config: ServerConfig) -> None:
+    if config.rehearsal is not None:
+        raise Refused(
+            "a rehearsal leaves the archive alone; if this cluster is to replace its upstream, run "
+            "`pgregent promote-cluster --replace` first",
+            FOREIGN_ARCHIVE,
+        )
 
 
 def _require_claimable(found: _Check) -> None:
