@@ -8,6 +8,7 @@ from dataclasses import dataclass, replace
 
 from pgregent.api.node import Node
 from pgregent.backups.results import load_tests
+from pgregent.core.cluster.replacement import in_force
 from pgregent.core.errors import Refused, Unavailable
 from pgregent.core.types.backup_status import (
     BackupStatus,
@@ -95,15 +96,18 @@ class BackupWatch:
         return _Situation(
             system_id=state.register.system_id if state.register else "",
             archive_command=self._server.config.parameters.get("archive_command", ""),
-            is_primary=self._node.serving,
+            is_primary=self._node.serving and self._server.config.rehearsal is None,
             started_at=state.process.started_at,
             backup_ended_at=self._node.backups.work.ended_at,
         )
 
     async def _ask_repository(self, max_age: float) -> BackupStatus:
         config = self._server.config
-        if not uses_pgbackrest(config) or self._node.state.register is None:
+        register = self._node.state.register
+        if not uses_pgbackrest(config) or register is None:
             return BackupStatus()
+        if in_force(self._node.replacement, register):
+            return BackupStatus()  # The backups are the successor's, which reports on them.
         situation = self._present_situation()
         if _is_in_trouble(self._found):
             max_age /= _SOONER_IN_TROUBLE
@@ -202,12 +206,17 @@ def _repository_status(found: Assessment) -> RepositoryStatus:
         damaged=found.own[-1].label if is_damaged else "",
         incomplete=tuple(found.incomplete),
         foreign_timeline=found.foreign_timeline,
+        placeholders=(*found.placeholders[:1], *found.placeholders[-1:]),
+        path=found.path if found.placeholders else "",
         wrong_history=found.wrong_history,
     )
 
 
 def _is_in_trouble(found: BackupStatus) -> bool:
-    harms = (one.damaged or one.incomplete or one.foreign_timeline for one in found.repositories)
+    harms = (
+        one.damaged or one.incomplete or one.foreign_timeline or one.placeholders
+        for one in found.repositories
+    )
     return any(harms) or bool(found.warnings) or bool(found.error) or not found.last_backup
 
 
