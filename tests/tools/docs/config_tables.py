@@ -36,12 +36,14 @@ def rows(
     model: type[BaseModel] = AgentConfig, prefix: str = "", *, restart: bool = True
 ) -> Iterator[Row]:
     """Yield every key in schema order. `restart` is False inside a section that is reloaded as a
-    whole."""
+    whole. A section with a description that repeats another one's keys gets one row."""
+    listed = set[type[BaseModel]]()
     for name, info in model.model_fields.items():
         names = spellings(name, info)
         key = f"{prefix}{names[0]}"
         section = section_in(info)
-        if section is not None and not info.description:
+        if section is not None and not (info.description and section in listed):
+            listed.add(section)
             waits = restart and needs_restart(info)
             yield from rows(section, f"{key}.", restart=waits)
             continue
