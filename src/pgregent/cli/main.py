@@ -51,6 +51,10 @@ COMMANDS = {
         "standby_cluster:demote_cluster",
         "Turn this cluster into a read-only standby cluster.",
     ),
+    "switch-cluster": (
+        "switch_cluster",
+        "Switch from the upstream cluster to this standby cluster, without data loss.",
+    ),
     "restart": ("restart", "Restart PostgreSQL on all or some members, now or later."),
     "upgrade": ("upgrade", "Upgrade PostgreSQL on all members, to a new major or minor version."),
     "backup": ("backup", "List, take and test backups."),

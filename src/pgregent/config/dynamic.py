@@ -15,6 +15,7 @@ from pgregent.config.parameters import Parameters, RecoveryConf
 from pgregent.config.role_keys import WithRoleKeys
 from pgregent.config.sections.base import Flag, Lines, Name, Section, Site, config_error
 from pgregent.config.sections.basebackup import Options
+from pgregent.config.sections.cluster_switch import ClusterSwitch
 from pgregent.config.sections.slots import SLOTS_KEYS, Ignored, Slots
 from pgregent.config.sections.standby_cluster import StandbyCluster
 from pgregent.config.sections.warmup import Warmup
@@ -233,6 +234,7 @@ class Dcs(WithRoleKeys):
         "in `slots`, or matched here",
     )
     standby_cluster: StandbyCluster = StandbyCluster()
+    cluster_switch: ClusterSwitch = ClusterSwitch()
     pause: Flag = Field(
         default=False,
         description="maintenance mode: no automatic failover, and a server that you shut down "

@@ -7,7 +7,7 @@ from pgregent.config.role_keys import ROLE_KEYS
 from pgregent.utilities.booleans import is_off
 from pgregent.utilities.parameter_names import is_address_or_tls
 
-_OWN = ("pause", "standby_cluster")
+_OWN = ("pause", "standby_cluster", "cluster_switch")
 _OWN_POSTGRESQL = ("pg_hba", "pg_ident", "pg_hosts", *ROLE_KEYS)
 """What stays the new cluster's, besides its hosts' parameters: its state and access rules."""
 _ARCHIVING = ("archive_mode", "archive_command", "archive_library", "restore_command")

@@ -54,6 +54,7 @@ from pgregent.postgres.control.hooks import ServerHooks
 from pgregent.postgres.server import LocalServer
 from pgregent.postgres.server_config import ServerConfig
 from pgregent.stalls.recorder import StallRecorder
+from pgregent.standby_cluster.switch.problems import switch_problems
 from pgregent.upgrade.endpoints import fetch_bundle
 from pgregent.upgrade.steps.upgrader import Upgrader
 
@@ -105,7 +106,10 @@ class ConnectedAgent:
             on_set_aside=self.events.set_aside,
             before_start=lambda standby: self.backup_config.before_start(standby),
             must_hold_wal=lambda wanted: self.archive_guard.must_hold(wanted),
-            agent_problems=lambda: self.archive_guard.problems,
+            agent_problems=lambda: (
+                *self.archive_guard.problems,
+                *switch_problems(start.state, self.dynamic_config.current),
+            ),
             fetch_wal=partial(fetch_wal, self.forward),
             cut_over=cut_over.set_aside,
             restored_bin_dir=cut_over.restored_bin_dir,

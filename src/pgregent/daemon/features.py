@@ -36,6 +36,7 @@ from pgregent.messages.status import ProcessIds
 from pgregent.postgres.queries.unlogged import find_unlogged_tables
 from pgregent.postgres.server import LocalServer
 from pgregent.report.endpoints import SignedReport
+from pgregent.standby_cluster.switch.endpoints import SignedSwitch
 from pgregent.upgrade.endpoints import SignedUpgrade
 from pgregent.warmup.autovacuum.service import AutovacuumKeeper
 from pgregent.warmup.cache.endpoints import CacheEndpoints
@@ -113,6 +114,13 @@ class Features:
         config = SignedConfig(
             key, parts.dynamic_config, reload.reload_file, reload.wait_for_pending_restart, check
         )
+        switch = SignedSwitch(
+            node=node,
+            key=key,
+            server=server,
+            gates=lambda: parts.gates.gates,
+            check_owner=parts.archive_guard.why_foreign,
+        )
         processes = partial(_processes, server)
         return [
             *status.routes(node, processes),
@@ -135,6 +143,7 @@ class Features:
             *ownership.routes(node, key, parts.archive_guard),
             *SignedRestore(node, key, server, post).routes(),
             *self._promotion.routes(),
+            *switch.routes(),
             *parts.gates.routes(),
             *cache.routes(),
             *self._site.routes(),

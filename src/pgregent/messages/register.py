@@ -81,6 +81,12 @@ class PromotionDocument(TypedDict):
     term: NotRequired[int]
 
 
+class DemotionDocument(TypedDict):
+    primary: IncarnationDocument
+    timeline: int
+    checkpoint_lsn: NotRequired[int]
+
+
 class RegisterDocument(TypedDict):
     seq: int
     round: int
@@ -98,3 +104,4 @@ class RegisterDocument(TypedDict):
     upgrade: NotRequired[UpgradeDocument]
     restore: NotRequired[RestoreDocument]
     promotion: NotRequired[PromotionDocument]
+    demotion: NotRequired[DemotionDocument]

@@ -32,6 +32,7 @@ SCHEDULE = "/pgregent/schedule"
 WAL = "/pgregent/wal"
 DRILL = "/pgregent/drill"
 PROMOTION = "/pgregent/promotion"
+SWITCH_CLUSTER = "/pgregent/switch-cluster"
 RESET_DAMPING = "/pgregent/reset-damping"
 FACTS = "/pgregent/facts"
 REGULAR_FACTS = "/pgregent/regular-facts"
@@ -52,7 +53,7 @@ SIGNED = frozenset(
     | {REINITIALIZE, SCHEDULE, WAL, DRILL, FACTS, PROBES, UNLOGGED_TABLES, HAS_PASSWORD}
     | {UPGRADE, UPGRADE_CHECK, UPGRADE_FILES, BIN_DIR, RESET_DAMPING, RESTORE, BACKUP, UNAPPLIED}
     | {ACCEPT_STORAGE, TRUST_DISKS, REGULAR_FACTS, CLAIM_ARCHIVE, WARMUP, PROMOTION, REPORT}
-    | {PROVE_KEY}
+    | {PROVE_KEY, SWITCH_CLUSTER}
     | {SETUP, ORIGINALS}
 )
 """The paths of all signed requests."""

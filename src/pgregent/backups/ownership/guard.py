@@ -169,6 +169,13 @@ class ArchiveGuard:
         if found.ownership is Ownership.UNKNOWN and has_doubt:
             raise Unavailable("pgBackRest's repository", found.why)
 
+    async def why_foreign(self) -> str:
+        """Check now, and say why the archive is another cluster's; empty if it is not."""
+        if not has_records(self._server.config):
+            return ""
+        found = await self._refresh()
+        return found.why if found.ownership is Ownership.FOREIGN else ""
+
     def unwritten_record(self, repository: int) -> str:
         """Return the owner's record if pgBackRest has failed to write it, for a full backup to
         carry. Otherwise backups carry none: one that ended after a claim would undo that."""

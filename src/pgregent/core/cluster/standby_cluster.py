@@ -40,7 +40,7 @@ from pgregent.core.timing import DCS_FRESH, HEARD_WITHIN, STEP_TIMEOUT
 from pgregent.core.types.durable import Stage
 from pgregent.core.types.observation import PgState
 from pgregent.core.types.record import Vote
-from pgregent.core.types.register import NOBODY, Promotion, Register, Term
+from pgregent.core.types.register import NOBODY, Demotion, Promotion, Register, Term
 from pgregent.core.wal import skipped_timelines
 
 STAYS_STOPPED = Reason(
@@ -183,7 +183,7 @@ def plan_demotion(state: State, register: Register) -> bool:
             f"the cluster was demoted to a standby cluster; {state.me.name} stays read-only and "
             "is its leader"
         )
-        write_register(state, as_standby_cluster(state, register, why))
+        write_register(state, _demoted(state, register, why, 0))
         return True
     if not wanted or register.electing or state.durable.promoted != register.term:
         state.operations.demotion = None
@@ -209,11 +209,16 @@ def plan_demotion(state: State, register: Register) -> bool:
                     f"the cluster was demoted to a standby cluster; its leader {state.me.name} "
                     f"was shut down at {end}"
                 )
-                write_register(state, as_standby_cluster(state, register, why))
+                write_register(state, _demoted(state, register, why, postgres.checkpoint_lsn))
             return not postgres.disk_timeline or postgres.clean
         case _:
             state.operations.demotion = None
             return False
+
+
+def _demoted(state: State, register: Register, why: str, checkpoint_lsn: int) -> Register:
+    end = Demotion(primary=state.me, timeline=register.term, checkpoint_lsn=checkpoint_lsn)
+    return replace(as_standby_cluster(state, register, why), demotion=end)
 
 
 def _has_not_served(state: State) -> bool:

@@ -234,6 +234,12 @@ BY_SUBJECT = {
             remedy=f"take a base backup; {_see('the-archive-has-a-gap')}",
             has_gauge=True,
         ),
+        kinds.SWITCH_UNFINISHED: Kind(
+            severity=CRITICAL,
+            summary="a switch between two sites has not finished, so both may be read-only",
+            remedy="on the site that was to take over, run `pgregent switch-cluster` to finish it, "
+            "or `pgregent switch-cluster --cancel` to stay with the first site",
+        ),
         kinds.FOREIGN_ARCHIVE: Kind(
             severity=CRITICAL,
             summary="the archive belongs to another cluster, or may do so",

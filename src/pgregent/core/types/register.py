@@ -254,6 +254,16 @@ class Promotion(Stored):
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
+class Demotion(Stored):
+    """Where a cluster's own WAL ended when it became a standby cluster."""
+
+    primary: Incarnation
+    timeline: int
+    checkpoint_lsn: int = 0
+    """Where the shutdown checkpoint begins; 0 if the primary was not seen to shut down cleanly."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
 class Register(Stored):
     """The value in the DCS that names the primary. It changes only by compare-and-swap (CAS), and
     each change raises its version number, `seq`."""
@@ -284,6 +294,8 @@ class Register(Stored):
     restore: Restore | None = None
     promotion: Promotion | None = None
     """A demotion removes it."""
+    demotion: Demotion | None = None
+    """A promotion removes it."""
 
     @property
     def pending_upgrade(self) -> Upgrade | None:

@@ -1,6 +1,9 @@
 """Finds the unlogged tables that have rows. Standbys lack them, so a switchover loses them."""
 
 import asyncio
+from collections.abc import Callable
+from contextlib import AbstractAsyncContextManager
+from functools import partial
 from typing import LiteralString
 
 from psycopg.sql import SQL, Identifier
@@ -10,6 +13,10 @@ from pgregent.ports.postgres import UnloggedTables
 from pgregent.ports.time_limits import time_limit
 from pgregent.postgres.connections import sql
 from pgregent.postgres.server_config import ServerConfig
+
+Session = AbstractAsyncContextManager[sql.Connection]
+Connect = Callable[[str], Session]
+"""Opens a superuser's session in a database, or in the default one."""
 
 TIMEOUT_S = 2.0
 LIMIT_S = 10.0
@@ -43,8 +50,12 @@ SELECT set_config('statement_timeout', %s, false), set_config('lock_timeout', '1
 """
 
 
-async def find_unlogged_tables(config: ServerConfig) -> UnloggedTables:
-    """Return what is found in time. The search ends when it has more names than it would return."""
+async def find_unlogged_tables(
+    config: ServerConfig, server: sql.Server | None = None
+) -> UnloggedTables:
+    """Return what is found in time, on this member's server or another one. The search ends when it
+    has more names than it would return."""
+    connect = config.local_session if server is None else partial(_remote_session, config, server)
     names: list[str] = []
     unchecked: dict[str, str] = {}
     late = "no result in time"
@@ -58,7 +69,7 @@ async def find_unlogged_tables(config: ServerConfig) -> UnloggedTables:
         try:
             async with sessions:
                 if len(names) <= NAMES_MAX:
-                    await _search_by_oid(config, database, oid, names)
+                    await _search_by_oid(connect, database, oid, names)
             del unchecked[database]
             if not timeout.expired():
                 timeout.reschedule(min(until, loop.time() + next_result_s))
@@ -67,7 +78,7 @@ async def find_unlogged_tables(config: ServerConfig) -> UnloggedTables:
 
     try:
         async with timeout:
-            async with config.local_session() as conn:
+            async with connect("") as conn:
                 rows = await sql.fetch(conn, _DATABASES, timeout=TIMEOUT_S)
             oids = {row["name"].decode(errors="replace"): row["oid"] for row in rows}
             unchecked = dict.fromkeys(oids, late)
@@ -84,22 +95,26 @@ async def find_unlogged_tables(config: ServerConfig) -> UnloggedTables:
     return UnloggedTables(tuple(sorted(names)[:NAMES_MAX]), len(names) > NAMES_MAX, failure)
 
 
-async def _search_by_oid(config: ServerConfig, database: str, oid: int, names: list[str]) -> None:
+def _remote_session(config: ServerConfig, server: sql.Server, database: str) -> Session:
+    return sql.session(server, config.superuser, timeout=TIMEOUT_S, dbname=database, superuser=True)
+
+
+async def _search_by_oid(connect: Connect, database: str, oid: int, names: list[str]) -> None:
     """Follow a database that was renamed meanwhile. One that was dropped has no rows to lose."""
     try:
-        await _search(config, database, names)
+        await _search(connect, database, names)
     except (Refused, Unavailable):
-        async with config.local_session() as conn:
+        async with connect("") as conn:
             name = await sql.value(conn, _NAME, oid, timeout=TIMEOUT_S)
         if name is None:
             return
         if (renamed := name.decode(errors="replace")) == database:
             raise
-        await _search_by_oid(config, renamed, oid, names)
+        await _search_by_oid(connect, renamed, oid, names)
 
 
-async def _search(config: ServerConfig, database: str, names: list[str]) -> None:
-    async with config.local_session(database) as conn:
+async def _search(connect: Connect, database: str, names: list[str]) -> None:
+    async with connect(database) as conn:
         await _limit_statements(conn, TIMEOUT_S)
         limit = _READ_MAX + NAMES_MAX + 1
         tables = await sql.fetch(conn, _WITH_PAGES, (limit,), timeout=TIMEOUT_S)

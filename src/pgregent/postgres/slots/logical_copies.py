@@ -320,16 +320,22 @@ async def _advance(
     if original.confirmed_lsn <= copy.confirmed_lsn:
         return True
     try:
-        async with config.local_session(copy.database) as conn:
-            end = min(original.confirmed_lsn, (await status_queries.observe(conn)).replay_lsn)
-            for start in range(copy.confirmed_lsn, end, ADVANCE_STEP):
-                await slot_queries.advance_copy(conn, copy.name, min(start + ADVANCE_STEP, end))
+        await advance_to(config, copy, original.confirmed_lsn)
     except Bug as error:  # PostgreSQL finds no valid record where the copy begins.
         log.warning(
             "the copy of logical slot %s is damaged and will be dropped: %s", copy.name, error
         )
         return False
     return True
+
+
+async def advance_to(config: ServerConfig, copy: LogicalSlot, lsn: int) -> None:
+    """Advance a copy to `lsn`, or as far as this standby has replayed. Raises Refused, Unavailable,
+    and Bug if the copy is damaged."""
+    async with config.local_session(copy.database) as conn:
+        end = min(lsn, (await status_queries.observe(conn)).replay_lsn)
+        for start in range(copy.confirmed_lsn, end, ADVANCE_STEP):
+            await slot_queries.advance_copy(conn, copy.name, min(start + ADVANCE_STEP, end))
 
 
 async def _pin(

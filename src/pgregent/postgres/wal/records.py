@@ -10,6 +10,9 @@ from pgregent.postgres.wal.segments import segment_size
 from pgregent.utilities.wal_names import segment_name
 
 _LAST_PAGES = 64
+_KIND_OFFSET = 16
+"""Where a record's header has xl_info and the resource manager."""
+_SHUTDOWN_CHECKPOINT = b"\0\0"
 
 
 def is_record_end(received: int) -> bool:
@@ -83,6 +86,25 @@ def recent_record_end(data_dir: Path, timeline: int, end: int) -> int:
                 after = record_end(start, length, size)
             if found:
                 return found
+    return 0
+
+
+def shutdown_checkpoint_before(data_dir: Path, timeline: int, end: int) -> int:
+    """Return where the record that ends at `end` begins, if it is a shutdown checkpoint; else 0.
+    That record is short, so it begins on one of the last two pages. Raises Refused."""
+    size = segment_size(data_dir)
+    last = (end - 1) // PAGE * PAGE
+    with WalFiles(data_dir=data_dir, timeline=timeline, size=size) as wal:
+        for page in (last, last - PAGE):
+            header = layout.page_header(*wal.locate(page))
+            after = record_end(record_start(page, size), header.continued, size)
+            while header.address == page and (begin := record_start(after, size)) < end:
+                if (length := wal.length_at(begin)) < RECORD_HEADER:
+                    break
+                after = record_end(begin, min(length, size), size)
+                kind_at = record_start(record_end(begin, _KIND_OFFSET, size), size)
+                if after == end and wal.read(kind_at, 2) == _SHUTDOWN_CHECKPOINT:
+                    return begin
     return 0
 
 
