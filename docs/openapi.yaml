@@ -752,6 +752,31 @@ paths:
         "403": {$ref: "#/components/responses/Forbidden"}
         "408": {$ref: "#/components/responses/Error"}
         "409": {$ref: "#/components/responses/Error"}
+  /pgregent/switch-cluster:
+    post:
+      tags: [signed]
+      summary: report what a planned switch between two clusters depends on; sent by `pgregent switch-cluster`
+      security: [{signature: []}]
+      requestBody:
+        required: true
+        content:
+          application/json:
+            schema:
+              type: object
+              required: [action]
+              properties:
+                action: {type: string, enum: [look, progress, archive, unlogged]}
+                host: {type: string, description: "for `look`: the other cluster's hosts, in which the member tries to log in"}
+                port: {type: string, description: "for `look`: their PostgreSQL ports"}
+                originals: {type: object, description: "for `progress`: the LSN to which the copy of each logical slot advances first"}
+      responses:
+        "200": {description: "the member's gates and logins, its position in the WAL, its archive's state, or the upstream's unlogged tables"}
+        "400": {$ref: "#/components/responses/Error"}
+        "401": {$ref: "#/components/responses/Error"}
+        "403": {$ref: "#/components/responses/Forbidden"}
+        "408": {$ref: "#/components/responses/Error"}
+        "409": {$ref: "#/components/responses/Error"}
+        "503": {$ref: "#/components/responses/Error"}
   /pgregent/accept-storage:
     post:
       tags: [signed]
@@ -1015,9 +1040,26 @@ paths:
               type: object
               properties:
                 names: {type: array, items: {type: string}, description: "parameters in lower case, pg_hba or pg_ident"}
+                of_upstream: {type: boolean, description: "read the upstream of this standby cluster instead"}
       responses:
         "200":
           description: the values; internal to pgregent
+          content:
+            application/json: {schema: {type: object}}
+        "400": {$ref: "#/components/responses/Error"}
+        "401": {$ref: "#/components/responses/Error"}
+        "403": {$ref: "#/components/responses/Forbidden"}
+        "408": {$ref: "#/components/responses/Error"}
+        "409": {$ref: "#/components/responses/Error"}
+        "503": {$ref: "#/components/responses/Error"}
+  /pgregent/upstream-readiness:
+    post:
+      tags: [signed]
+      summary: describe this member of a standby cluster and, on its leader, the upstream and the lag; changes nothing
+      security: [{signature: []}]
+      responses:
+        "200":
+          description: the settings, access rules and logical slots, without secrets; internal to pgregent
           content:
             application/json: {schema: {type: object}}
         "400": {$ref: "#/components/responses/Error"}

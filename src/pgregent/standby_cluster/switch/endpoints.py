@@ -41,7 +41,6 @@ from pgregent.standby_cluster.switch.messages import (
 from pgregent.utilities.booleans import is_off
 
 _CONNECT_S = 3.0
-_HAS_AGENT = "SELECT strpos(current_setting('unix_socket_directories'), '.pgregent/socket') > 0"
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -65,7 +64,8 @@ class SignedSwitch:
 
     async def _look(self, request: LookAround) -> Surroundings:
         config = self.server.config
-        servers = (sql.Server(*one) for one in upstream_host.each_host(request.host, request.port))
+        listed = upstream_host.each_host(request.host, request.port)
+        servers = (sql.Server(host, port) for host, port in listed if host)
         states = await asyncio.gather(*(_probe(config, server) for server in servers))
         return Surroundings(servers=states, gates=self.gates(), archive=_archive_of(config))
 
@@ -91,11 +91,9 @@ class SignedSwitch:
 
     async def _unlogged(self, _: FindUpstreamUnlogged) -> UnloggedTables:
         config = self.server.config
-        if (upstream := config.upstream_cluster) is None or not upstream.host:
-            raise Refused("standby_cluster.host is not set", "no_change")
-        listed = Upstream(name="", host=upstream.host, port=upstream.port)
-        primary = await upstream_host.choose(config, listed)
-        return await find_unlogged_tables(config, sql.Server(primary.host, primary.port))
+        async with upstream_host.upstream_session(config) as conn:
+            primary = sql.Server(conn.info.host, conn.info.port)
+        return await find_unlogged_tables(config, primary)
 
 
 def _archive_of(config: ServerConfig) -> str:
@@ -111,9 +109,10 @@ async def _probe(config: ServerConfig, server: sql.Server) -> ServerState:
     found = ServerState(address=str(server))
     replication = config.replication.for_replication()
     try:
-        async with config.remote_session(Upstream("", server.host, server.port)) as conn:
-            found = replace(found, has_agent=await sql.value(conn, _HAS_AGENT))
-        async with sql.session(server, replication, timeout=_CONNECT_S, dbname="replication"):
+        async with (
+            config.remote_session(Upstream(name="", host=server.host, port=server.port)),
+            sql.session(server, replication, timeout=_CONNECT_S, dbname="replication"),
+        ):
             return found
     except (Refused, Unavailable) as error:
         failure = error.reason if isinstance(error, Unavailable) else str(error)

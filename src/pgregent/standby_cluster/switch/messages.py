@@ -18,8 +18,6 @@ class ServerState:
     """Why the superuser or the replication role cannot log in."""
     is_stopped: bool = False
     """True if its host answers that nothing listens on the port."""
-    has_agent: bool = False
-    """True if pgregent runs it."""
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -37,8 +35,8 @@ class LookAround(Request[Surroundings]):
     path = signing.SWITCH_CLUSTER
     action = "look"
 
-    host: str
-    port: str
+    host: str = ""
+    port: str = ""
 
 
 @dataclass(frozen=True, kw_only=True)

@@ -3,7 +3,6 @@
 from collections.abc import Sequence
 
 from pgregent.core.types.register import Position
-from pgregent.messages.status import may_take_over
 from pgregent.standby_cluster.switch.decisions.situation import Record, Site
 from pgregent.standby_cluster.switch.messages import ServerState
 from pgregent.utilities.wal_names import format_lsn
@@ -49,8 +48,7 @@ def why_not_stopped(new: Site, servers: Sequence[ServerState], record: Record) -
 def _why_behind(new: Site, end: Position) -> str:
     """The leader must have replayed the WAL up to `end`. The members that would take its place if
     it failed now must have received that."""
-    others = (name for name, status in new.by_node.items() if status and may_take_over(status))
-    for name in dict.fromkeys((new.leader, *others)):
+    for name in new.successors:
         found = new.progress.get(name)
         if found is None or not found.replayed:
             return f"waiting for PostgreSQL on {name}, which must have the last commit"

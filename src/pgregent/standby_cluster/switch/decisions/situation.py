@@ -6,7 +6,7 @@ from typing import Any, Self
 
 from pgregent.core.types.cluster_switch import Phase
 from pgregent.core.types.register import Register
-from pgregent.messages.status import MemberStatus, Status
+from pgregent.messages.status import MemberStatus, Status, may_take_over
 from pgregent.standby_cluster.switch.messages import Progress, ServerState
 
 RECORD = "cluster_switch"
@@ -78,6 +78,16 @@ class Site:
         return {one["name"]: one for one in self.status["members"]}
 
     @property
+    def successors(self) -> list[str]:
+        """The leader, and the running members that are meant to stream and may take its place."""
+        able = (
+            name
+            for name, status in sorted(self.by_node.items())
+            if status and may_take_over(status) and not status["tags"].get("nostream")
+        )
+        return list(dict.fromkeys((self.leader, *able)))
+
+    @property
     def leader_state(self) -> str:
         """The leader's own explanation of what it does."""
         member = self.members.get(self.leader)
@@ -96,9 +106,6 @@ class Site:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Situation:
-    """The old site's configuration was read before the new site's. So a write to the old site fails
-    if a cancellation has changed that site since the new site's record was read."""
-
     new: Site
     old: Site | None
     """None if the upstream has no agents, or none answers."""

@@ -3,7 +3,7 @@
 from dataclasses import dataclass
 from enum import Enum, auto
 
-from pgregent.core.errors import Refused
+from pgregent.core.errors import Refused, Unavailable
 from pgregent.core.types.cluster_switch import Phase
 from pgregent.core.types.problem_kinds import SLOT_MISSING
 from pgregent.core.types.register import REPLACEMENT
@@ -43,21 +43,41 @@ def next_step(situation: Situation, followed: str, *, may_lose_slots: bool) -> S
     new = situation.new
     record = _own_record(new)
     if followed and new.has_upstream and (record is None or record.id != followed):
+        theirs = situation.old.record if situation.old else None
+        if theirs is not None and (theirs.id, theirs.phase) == (followed, Phase.PREPARED):
+            return Step.CLEAR_OLD  # This command's write has come after the cancellation.
         raise Refused("the switch was cancelled by another command", "switch_cancelled")
     if record is None:
         if followed:
             return Step.DONE
         if not new.has_upstream:
             raise Refused(
-                "this is not a standby cluster; run the command on the cluster that is to take over",
+                "this is not a standby cluster; run the command on the site that is to take over",
                 "no_change",
             )
+        if new.leader not in new.progress:
+            return Wait(f"waiting for the agent of {new.leader}")
         return Step.BEGIN
     if record.phase is Phase.CANCELLED:
         raise Refused(f"the switch was cancelled; {CANCEL} completes that", "switch_cancelled")
     if record.phase is Phase.PROMOTED or not new.has_upstream:
         return _after_promotion(situation, record)
     return _before_promotion(situation, record, may_lose_slots=may_lose_slots)
+
+
+def upstream_accepts_writes(situation: Situation) -> bool:
+    """Whether the switch has yet to stop the writes, so that its checks are due. Raises Refused if
+    there is no switch to begin or to continue."""
+    next_step(situation, "", may_lose_slots=True)
+    if (record := situation.new.record) is None:
+        return True
+    if not situation.new.has_upstream:
+        return False
+    if not record.term:
+        return any(not server.failure for server in situation.servers)
+    if situation.old is None:
+        raise Unavailable("the switch cannot continue", situation.why_no_old)
+    return _phase_of(situation.old, record) is not Phase.DEMOTED
 
 
 def _own_record(new: Site) -> Record | None:
@@ -106,7 +126,7 @@ def _before_promotion(situation: Situation, record: Record, *, may_lose_slots: b
     return Step.PROMOTE
 
 
-def _stop_writes(old: Site, record: Record) -> Step | None:
+def _stop_writes(old: Site, record: Record) -> Step | Wait | None:
     """Return None once the demotion is requested."""
     phase = _phase_of(old, record)
     if (phase is Phase.DEMOTED) != old.has_upstream:
@@ -115,9 +135,11 @@ def _stop_writes(old: Site, record: Record) -> Step | None:
             f"another command has {what} the first site during the switch; run {CANCEL}",
             "switch_disturbed",
         )
-    if phase is None:
-        return Step.PREPARE_OLD
-    return Step.DEMOTE_OLD if phase is Phase.PREPARED else None
+    if phase is Phase.DEMOTED:
+        return None
+    if not old.is_writable:
+        return Wait(f"waiting for the first site to have a primary; {old.leader_state}")
+    return Step.PREPARE_OLD if phase is None else Step.DEMOTE_OLD
 
 
 def _after_promotion(situation: Situation, record: Record) -> Step | Wait:
