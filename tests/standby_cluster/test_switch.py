@@ -1,29 +1,35 @@
 """Tests `switch-cluster` on two real clusters, which the tests share and leave ready."""
 
 import itertools
+import json
+import shutil
 import time
 from collections.abc import Callable, Generator, Iterator
 from contextlib import contextmanager
 from dataclasses import replace
 from pathlib import Path
+from types import SimpleNamespace
 from typing import Any
 
 import pytest
 
 from pgregent.client.target import find_target, poll_agents
 from pgregent.core.errors import Refused
+from pgregent.postgres.process.installation import service_owner
 from pgregent.standby_cluster.switch import procedure
 from pgregent.standby_cluster.switch.survey import Sites
 from pgregent.standby_cluster.upstream_agents import NoAgents, find_upstream_agents
+from tests.postgres.archive.wal_archive_helpers import write_program
 from tests.rigs.cluster.configured import HOST, ConfiguredCluster
+from tests.rigs.cluster.plain import own
 from tests.rigs.cluster.two_sites import SLOT, TwoSites, address_of, through, two_sites
 from tests.rigs.cluster.writers import TABLE, Writers
+from tests.rigs.places import make_directory
 from tests.rigs.waiting import until
 
 WRITES = ("begin", "prepare", "demote", "promote", "clear the old site", "clear the new site")
 """What the command stores, in this order."""
 _CDC = {"cdc": {"type": "logical", "database": "postgres", "plugin": "pgoutput"}}
-_DYNAMIC = {"slots": _CDC, "postgresql": {"parameters": {"wal_level": "logical"}}}
 
 
 class Killed(Exception):
@@ -31,8 +37,21 @@ class Killed(Exception):
 
 
 @pytest.fixture(scope="module")
-def shared(bin_dir: Path) -> Iterator[TwoSites]:
-    with two_sites(bin_dir, _DYNAMIC) as sites:
+def archive() -> Iterator[Path]:
+    place = make_directory("pgregent-archive-")
+    (place / "wal").mkdir()
+    for folder in (place, place / "wal"):
+        own(folder)
+    yield place / "wal"
+    shutil.rmtree(place)
+
+
+@pytest.fixture(scope="module")
+def shared(bin_dir: Path, archive: Path) -> Iterator[TwoSites]:
+    program = write_program(SimpleNamespace(owner=service_owner(), root=archive.parent))
+    push = f"{program} wal-archive push --archive {archive} %p"
+    parameters = {"wal_level": "logical", "archive_mode": "on", "archive_command": push}
+    with two_sites(bin_dir, {"slots": _CDC, "postgresql": {"parameters": parameters}}) as sites:
         yield sites
 
 
@@ -106,8 +125,9 @@ def _succeed(sites: TwoSites, *options: str) -> None:
         sites.exchange()
 
 
-def test_the_sites_change_places_and_back(sites: TwoSites, tmp_path: Path) -> None:
+def test_the_sites_change_places_and_back(sites: TwoSites, archive: Path, tmp_path: Path) -> None:
     position = "SELECT confirmed_flush_lsn::text FROM pg_replication_slots WHERE slot_name = 'cdc'"
+    owners: list[str] = []
     with _checked_writes(sites, tmp_path) as writers:
         for _ in range(2):
             primary = sites.old.wait_passing("/primary")
@@ -119,7 +139,10 @@ def test_the_sites_change_places_and_back(sites: TwoSites, tmp_path: Path) -> No
             _succeed(sites)
             (primary,) = sites.old.passes("/primary")
             assert sites.old.sql(primary, position) == consumed
-            assert list(sites.archive.rglob(f"{segment}*"))
+            assert list(archive.rglob(f"{segment}*"))
+            (owner,) = (json.loads(file.read_text()) for file in archive.rglob("*owner*"))
+            assert not owner.get("is_released") and owner["identity"] not in owners
+            owners = [owner["identity"]]
             assert sites.old.status(primary)["register"]["promotion"]["kind"] == "replacement"
             assert _config(sites.new)["standby_cluster"]["primary_slot_name"] == SLOT
             assert sites.old.cli("switch-cluster", "--force").code == 2

@@ -7,11 +7,9 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
 
-from tests.postgres.archive.wal_archive_helpers import write_program
 from tests.rigs.cluster.command import Finished
 from tests.rigs.cluster.configured import HOST, PASSWORD, ConfiguredCluster
 from tests.rigs.cluster.local_gate import LocalGate, local_gate
-from tests.rigs.cluster.plain import own
 from tests.rigs.cluster.writers import CREATE
 from tests.rigs.waiting import until
 
@@ -24,7 +22,6 @@ class TwoSites:
 
     old: ConfiguredCluster
     new: ConfiguredCluster
-    archive: Path
 
     def switch(self, *options: str) -> Finished:
         """Run `switch-cluster` on the standby cluster."""
@@ -63,8 +60,7 @@ def address_of(site: ConfiguredCluster) -> dict[str, str]:
 
 @contextmanager
 def two_sites(bin_dir: Path, dynamic: Mapping[str, Any] | None = None) -> Generator[TwoSites]:
-    """Each has two members and the `dynamic` configuration. They share an archive, and have the
-    writers' table."""
+    """Each has two members and the `dynamic` configuration. They have the writers' table."""
     dynamic = {"synchronous_mode": True, **(dynamic or {})}
     slots = {**dynamic.get("slots", {}), SLOT: {"type": "physical"}}
     with ExitStack() as stack:
@@ -73,14 +69,8 @@ def two_sites(bin_dir: Path, dynamic: Mapping[str, Any] | None = None) -> Genera
         follows = {**address_of(old), "primary_slot_name": SLOT}
         new = ConfiguredCluster(bin_dir, ("b1", "b2"), {**dynamic, "standby_cluster": follows})
         stack.enter_context(new)
-        archive = old.base / "archive"
-        archive.mkdir(mode=0o700)
-        own(archive)
-        push = f"{write_program(old.base)} wal-archive push --archive {archive} %p"
-        for site in (old, new):
-            site.postgresql = {"parameters": {"archive_mode": "on", "archive_command": push}}
         old.start("a1").wait_passing("/primary")
         old.start("a2").wait_passing("/replica", "a2")
         old.sql("a1", CREATE)
         new.start().wait_passing("/health", "b1", "b2")
-        yield TwoSites(old, new, archive)
+        yield TwoSites(old, new)
