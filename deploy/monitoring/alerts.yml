@@ -729,6 +729,16 @@ groups:
           remedy: "take a base backup; see docs/troubleshooting.md#the-archive-has-a-gap"
           runbook: docs/troubleshooting.md#the-archive-has-a-gap
 
+      - alert: PgregentSwitchUnfinished
+        expr: >-
+          max by (scope, member, severity) (pgregent_finding{kind="switch_unfinished",severity!="note"})
+        for: 5m
+        labels: {severity: "{{ $labels.severity }}", kind: switch_unfinished}
+        annotations:
+          summary: "{{ $labels.scope }}{{ with $labels.member }}, {{ . }}{{ end }}: a switch between two sites has not finished, so both may be read-only"
+          remedy: "on the site that was to take over, run `pgregent switch-cluster` to finish it, or `pgregent switch-cluster --cancel` to stay with the first site"
+          runbook: docs/monitoring.md#doctor
+
       - alert: PgregentForeignArchive
         expr: >-
           max by (scope, member, severity) (pgregent_finding{kind="foreign_archive",severity!="note"})
@@ -1297,6 +1307,66 @@ groups:
           remedy: "unless this is a staging cluster, remove pgregent.drill"
           runbook: docs/monitoring.md#doctor
 
+      - alert: PgregentUpstreamAccessMissing
+        expr: >-
+          max by (scope, member) (pgregent_finding{kind="upstream_access_missing",severity!="note"})
+        for: 5m
+        labels: {severity: warning, kind: upstream_access_missing}
+        annotations:
+          summary: "{{ $labels.scope }}{{ with $labels.member }}, {{ . }}{{ end }}: a standby cluster would reject logins that its upstream admits"
+          remedy: "run the command that `pgregent doctor` prints for it"
+          runbook: docs/monitoring.md#doctor
+
+      - alert: PgregentUpstreamSettingDiffers
+        expr: >-
+          max by (scope, member) (pgregent_finding{kind="upstream_setting_differs",severity!="note"})
+        for: 5m
+        labels: {severity: warning, kind: upstream_setting_differs}
+        annotations:
+          summary: "{{ $labels.scope }}{{ with $labels.member }}, {{ . }}{{ end }}: a standby cluster lacks a setting of its upstream"
+          remedy: "run the command that `pgregent doctor` prints for it"
+          runbook: docs/monitoring.md#doctor
+
+      - alert: PgregentUpstreamSlotUnsafe
+        expr: >-
+          max by (scope, member) (pgregent_finding{kind="upstream_slot_unsafe",severity!="note"})
+        for: 5m
+        labels: {severity: warning, kind: upstream_slot_unsafe}
+        annotations:
+          summary: "{{ $labels.scope }}{{ with $labels.member }}, {{ . }}{{ end }}: the upstream's slot for a standby cluster is missing, lost or without a limit"
+          remedy: "run the command that `pgregent doctor` prints for it"
+          runbook: docs/monitoring.md#doctor
+
+      - alert: PgregentUpstreamLag
+        expr: >-
+          max by (scope, member) (pgregent_finding{kind="upstream_lag",severity!="note"})
+        for: 5m
+        labels: {severity: warning, kind: upstream_lag}
+        annotations:
+          summary: "{{ $labels.scope }}{{ with $labels.member }}, {{ . }}{{ end }}: a standby cluster may lack many commits of its upstream"
+          remedy: "run `pgregent why`, and check the way to the upstream and to its archive"
+          runbook: docs/monitoring.md#doctor
+
+      - alert: PgregentUpstreamNotChecked
+        expr: >-
+          max by (scope, member) (pgregent_finding{kind="upstream_not_checked",severity!="note"})
+        for: 5m
+        labels: {severity: warning, kind: upstream_not_checked}
+        annotations:
+          summary: "{{ $labels.scope }}{{ with $labels.member }}, {{ . }}{{ end }}: a standby cluster cannot read its upstream"
+          remedy: "check that the upstream runs, and that its pg_hba admits the superuser from this cluster's hosts"
+          runbook: docs/monitoring.md#doctor
+
+      - alert: PgregentUpstreamDiffers
+        expr: >-
+          max by (scope, member) (pgregent_finding{kind="upstream_differs",severity!="note"})
+        for: 5m
+        labels: {severity: warning, kind: upstream_differs}
+        annotations:
+          summary: "{{ $labels.scope }}{{ with $labels.member }}, {{ . }}{{ end }}: a standby cluster has other tuning than its upstream, or more access rules"
+          remedy: "unless that is intended, follow the remedy that `pgregent doctor` prints"
+          runbook: docs/monitoring.md#doctor
+
       - alert: PgregentSettingNotApplied
         expr: >-
           max by (scope, member) (pgregent_finding{kind="setting_not_applied",severity!="note"})
@@ -1611,6 +1681,17 @@ groups:
           remedy: "correct the line, then run `pgregent reload`"
           runbook: docs/monitoring.md#doctor
 
+      - alert: PgregentUpstreamSlotNotCopied
+        expr: >-
+          max by (scope, member) (pgregent_finding{kind="upstream_slot_not_copied",severity!="note"})
+          unless on (scope) ALERTS{alertname="PgregentSlotMissing"}
+        for: 5m
+        labels: {severity: warning, kind: upstream_slot_not_copied}
+        annotations:
+          summary: "{{ $labels.scope }}{{ with $labels.member }}, {{ . }}{{ end }}: a promotion would lose a logical slot of the upstream"
+          remedy: "run the command that `pgregent doctor` prints for it"
+          runbook: docs/monitoring.md#doctor
+
       - alert: PgregentTablespaceMissing
         expr: >-
           max by (scope, member, severity) (pgregent_finding{kind="tablespace_missing",severity!="note"})
@@ -1724,7 +1805,7 @@ groups:
 
       - alert: PgregentFinding
         expr: >-
-          max by (scope, member, kind) (pgregent_finding{severity!="note",kind!~"no_agent|no_primary|commits_blocked|no_candidate|paused|agent_unreachable|postgres_down|not_streaming|member_unfit|standby_stuck|work_failing|script_runs_long|slow_failover|host_critical|site_critical|site_unknown|site_unprotected|replication_limit|asynchronous|replay_lag|replay_paused|warmup_failing|cache_cold|failover_lag|catalog_locked|cpu_throttled|near_miss|timeout_advice|archive_gap|foreign_archive|foreign_timeline|archive_failing|archive_backlog|archive_discarded|no_archive|backup_damaged|backup_incomplete|backups_never_expire|pgbackrest_warning|backup_failing|backup_test_overdue|no_backup|backup_old|backup_test_failed|repository_unreadable|repository_not_shared|backup_untested|backup_unknown|slot_lost|subscription_disabled|subscription_lag|slot_invalidated|slot_copy_dropped|slot_retains_wal|slot_missing|consumer_gone|slot_unprotected|storage_missing|checksum_failure|storage_incomplete|disk_space|no_room_for_clone|tablespace_stalled|storage_suspect|stale_tablespace|wraparound|certificate_expiry|certificate_not_loaded|dcs_unreachable|dcs_lost|dcs_alarm|dcs_quota|dcs_server_down|dcs_not_redundant|dcs_majority_unknown|old_release|agent_version_skew|postgres_version_skew|postgres_outdated|member_kept|upgrade_unfinished|command_differs|setting_differs|access_differs|tuning_differs|pending_restart|config_invalid|hba_invalid|unsafe_setting|durability_reduced|drill_enabled|setting_not_applied|setting_overridden|setting_unsupported|setting_local|start_would_fail|tablespace_missing|reload_would_fail|file_not_loaded|login_failed|database_unusable|gate_blocked|gate_lacks_ca|gate_has_rival|pooler_blocked|role_expiry|read_only|library_missing|locale_missing|program_missing|archive_would_fail|slot_plugin_refused|file_unreadable|collation_mismatch|indexes_misordered|not_checked|internal_error|private"})
+          max by (scope, member, kind) (pgregent_finding{severity!="note",kind!~"no_agent|no_primary|commits_blocked|no_candidate|paused|agent_unreachable|postgres_down|not_streaming|member_unfit|standby_stuck|work_failing|script_runs_long|slow_failover|host_critical|site_critical|site_unknown|site_unprotected|replication_limit|asynchronous|replay_lag|replay_paused|warmup_failing|cache_cold|failover_lag|catalog_locked|cpu_throttled|near_miss|timeout_advice|archive_gap|switch_unfinished|foreign_archive|foreign_timeline|archive_failing|archive_backlog|archive_discarded|no_archive|backup_damaged|backup_incomplete|backups_never_expire|pgbackrest_warning|backup_failing|backup_test_overdue|no_backup|backup_old|backup_test_failed|repository_unreadable|repository_not_shared|backup_untested|backup_unknown|slot_lost|subscription_disabled|subscription_lag|slot_invalidated|slot_copy_dropped|slot_retains_wal|slot_missing|consumer_gone|slot_unprotected|storage_missing|checksum_failure|storage_incomplete|disk_space|no_room_for_clone|tablespace_stalled|storage_suspect|stale_tablespace|wraparound|certificate_expiry|certificate_not_loaded|dcs_unreachable|dcs_lost|dcs_alarm|dcs_quota|dcs_server_down|dcs_not_redundant|dcs_majority_unknown|old_release|agent_version_skew|postgres_version_skew|postgres_outdated|member_kept|upgrade_unfinished|command_differs|setting_differs|access_differs|tuning_differs|pending_restart|config_invalid|hba_invalid|unsafe_setting|durability_reduced|drill_enabled|upstream_access_missing|upstream_setting_differs|upstream_slot_not_copied|upstream_slot_unsafe|upstream_lag|upstream_not_checked|upstream_differs|setting_not_applied|setting_overridden|setting_unsupported|setting_local|start_would_fail|tablespace_missing|reload_would_fail|file_not_loaded|login_failed|database_unusable|gate_blocked|gate_lacks_ca|gate_has_rival|pooler_blocked|role_expiry|read_only|library_missing|locale_missing|program_missing|archive_would_fail|slot_plugin_refused|file_unreadable|collation_mismatch|indexes_misordered|not_checked|internal_error|private"})
         for: 5m
         labels: {severity: warning}
         annotations:
@@ -1734,7 +1815,7 @@ groups:
 
       - alert: PgregentFindingCritical
         expr: >-
-          max by (scope, member, kind) (pgregent_finding{severity="critical",kind!~"no_agent|no_primary|commits_blocked|no_candidate|archive_gap|foreign_archive|foreign_timeline|backup_damaged|slot_lost|subscription_lag|storage_missing|checksum_failure|storage_incomplete|dcs_unreachable|dcs_lost|dcs_alarm|old_release|start_would_fail|tablespace_missing|login_failed|database_unusable|pooler_blocked|read_only|indexes_misordered"})
+          max by (scope, member, kind) (pgregent_finding{severity="critical",kind!~"no_agent|no_primary|commits_blocked|no_candidate|archive_gap|switch_unfinished|foreign_archive|foreign_timeline|backup_damaged|slot_lost|subscription_lag|storage_missing|checksum_failure|storage_incomplete|dcs_unreachable|dcs_lost|dcs_alarm|old_release|start_would_fail|tablespace_missing|login_failed|database_unusable|pooler_blocked|read_only|indexes_misordered"})
         for: 5m
         labels: {severity: critical}
         annotations:

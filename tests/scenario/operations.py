@@ -30,6 +30,7 @@ from tests.scenario.missing_disk import reboot_without_disk
 from tests.scenario.publisher import Publisher
 from tests.scenario.rehearsal import rehearse
 from tests.scenario.reports import take_report
+from tests.scenario.site_switch import switch_sites
 from tests.scenario.system import CLUSTER_SLOT, TAGS, Cluster, System, say, wait_through_errors
 from tests.scenario.upgrades import Upgrades
 
@@ -706,6 +707,10 @@ class Operations:
             system.wait_replayed(*system.running(old))
             system.follow(streaming=False)
 
+    def switch_cluster(self) -> None:
+        self._start_absent()
+        switch_sites(self._system, self._random)
+
     def rehearsal(self) -> None:
         self._start_absent()
         options = self._random.choice([[], ["--rehearsal"]])
@@ -801,7 +806,8 @@ OPERATIONS: dict[str, tuple[Callable[[Operations], None], int]] = {
     "archive-gap": (Operations.archive_gap, 0),
     "claim-archive": (Operations.claim_archive, 0),
     "cleanup-job": (Operations.cleanup_job, 0),
-    "swap": (Operations.swap, 2),
+    "swap": (Operations.swap, 1),
+    "switch-cluster": (Operations.switch_cluster, 2),
     "rehearsal": (Operations.rehearsal, 1),
     "patroni": (Operations.patroni, 1),
     "minor": (Operations.minor, 1),

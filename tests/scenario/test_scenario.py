@@ -35,6 +35,10 @@ def test_a_rehearsal_gets_no_commit_and_leaves_no_row(tmp_path: Path) -> None:
     play(["rehearsal", "switchover", "locked-out-restart", "swap"], [15], tmp_path)
 
 
+def test_backup_and_consumers_survive_a_switch_of_sites_and_back(tmp_path: Path) -> None:
+    play(["switch-cluster", "switch-cluster"], [15], tmp_path)
+
+
 def test_copies_and_backup_tests_leave_the_archive_intact(tmp_path: Path) -> None:
     play(["backup-run", "staging", "restore-copy", "backup-test", "restore"], [15], tmp_path)
 

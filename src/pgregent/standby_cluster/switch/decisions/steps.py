@@ -196,6 +196,8 @@ def next_cancelling_step(situation: Situation) -> Step | Wait:
         return Step.CLEAR_OLD if old and _phase_of(old, record) else Step.CLEAR_NEW
     if record.phase is not Phase.CANCELLED:
         return Step.MARK_CANCELLED
+    if not new.register.is_standby_cluster:  # The operator has promoted and demoted it meanwhile.
+        return Wait(f"waiting for this cluster's demotion; {new.leader_state}")
     if not record.term:
         return Step.CLEAR_NEW
     return Wait(situation.why_no_old) if old is None else _reopen(old, record)
