@@ -752,6 +752,31 @@ paths:
         "403": {$ref: "#/components/responses/Forbidden"}
         "408": {$ref: "#/components/responses/Error"}
         "409": {$ref: "#/components/responses/Error"}
+  /pgregent/switch-cluster:
+    post:
+      tags: [signed]
+      summary: report what a planned switch between two clusters depends on; sent by `pgregent switch-cluster`
+      security: [{signature: []}]
+      requestBody:
+        required: true
+        content:
+          application/json:
+            schema:
+              type: object
+              required: [action]
+              properties:
+                action: {type: string, enum: [look, progress, archive, unlogged]}
+                host: {type: string, description: "for `look`: the other cluster's hosts, in which the member tries to log in"}
+                port: {type: string, description: "for `look`: their PostgreSQL ports"}
+                originals: {type: object, description: "for `progress`: the LSN to which the copy of each logical slot advances first"}
+      responses:
+        "200": {description: "the member's gates and logins, its position in the WAL, its archive's state, or the upstream's unlogged tables"}
+        "400": {$ref: "#/components/responses/Error"}
+        "401": {$ref: "#/components/responses/Error"}
+        "403": {$ref: "#/components/responses/Forbidden"}
+        "408": {$ref: "#/components/responses/Error"}
+        "409": {$ref: "#/components/responses/Error"}
+        "503": {$ref: "#/components/responses/Error"}
   /pgregent/isolation:
     post:
       tags: [signed]

@@ -6,6 +6,7 @@ from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass
 from typing import Any
 
+from pgregent.api.client import Statuses
 from pgregent.client.agent_requests import TIMEOUT_S, ask_agent
 from pgregent.client.output import as_yaml
 from pgregent.client.rest import call_rest
@@ -29,9 +30,9 @@ class StoredConfig:
     """Whether each member's agent has answered."""
 
 
-def read_stored(target: Target) -> StoredConfig:
+def read_stored(target: Target, statuses: Statuses | None = None) -> StoredConfig:
     """Read the configuration via an agent that reaches the DCS. Raises Refused, Unavailable."""
-    statuses = poll_agents_or_fail(target)
+    statuses = statuses or poll_agents_or_fail(target)
     reaching = (n for n, s in statuses.by_node.items() if s is not None and s["dcs"]["ok"])
     agent = next(reaching, None) or str(statuses.best_name)
     answer = ask_agent(target, agent, ShowConfig())

@@ -15,6 +15,7 @@ from pgregent.config.parameters import Parameters, RecoveryConf
 from pgregent.config.role_keys import WithRoleKeys
 from pgregent.config.sections.base import Flag, Lines, Name, Section, Site, config_error
 from pgregent.config.sections.basebackup import Options
+from pgregent.config.sections.cluster_switch import ClusterSwitch
 from pgregent.config.sections.slots import SLOTS_KEYS, Ignored, Slots
 from pgregent.config.sections.standby_cluster import StandbyCluster
 from pgregent.config.sections.warmup import Warmup
@@ -238,6 +239,7 @@ class Dcs(WithRoleKeys):
         description="where `pgregent promote-cluster` keeps the section `standby_cluster` during a "
         "rehearsal; `pgregent demote-cluster` puts it back",
     )
+    cluster_switch: ClusterSwitch = ClusterSwitch()
     pause: Flag = Field(
         default=False,
         description="maintenance mode: no automatic failover, and a server that you shut down "

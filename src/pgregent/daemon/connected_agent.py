@@ -56,6 +56,7 @@ from pgregent.postgres.server_config import ServerConfig
 from pgregent.stalls.recorder import StallRecorder
 from pgregent.standby_cluster.isolation import Isolation
 from pgregent.standby_cluster.replacement.notices import ReplacementNotices
+from pgregent.standby_cluster.switch.problems import switch_problems
 from pgregent.upgrade.endpoints import fetch_bundle
 from pgregent.upgrade.steps.upgrader import Upgrader
 
@@ -112,7 +113,10 @@ class ConnectedAgent:
             before_start=self._before_start,
             must_hold_wal=lambda wanted: self.archive_guard.must_hold(wanted),
             agent_problems=lambda: (
-                self.replacements.problems + self.archive_guard.problems + self.isolation.problems
+                *self.replacements.problems,
+                *self.archive_guard.problems,
+                *self.isolation.problems,
+                *switch_problems(start.state, self.dynamic_config.current),
             ),
             fetch_wal=partial(fetch_wal, self.forward),
             cut_over=cut_over.set_aside,

@@ -38,6 +38,7 @@ from pgregent.postgres.server import LocalServer
 from pgregent.report.endpoints import SignedReport
 from pgregent.standby_cluster import readiness_request
 from pgregent.standby_cluster.readiness_facts import UpstreamReader
+from pgregent.standby_cluster.switch.endpoints import SignedSwitch
 from pgregent.upgrade.endpoints import SignedUpgrade
 from pgregent.warmup.autovacuum.service import AutovacuumKeeper
 from pgregent.warmup.cache.endpoints import CacheEndpoints
@@ -117,6 +118,13 @@ class Features:
         config = SignedConfig(
             key, parts.dynamic_config, reload.reload_file, reload.wait_for_pending_restart, check
         )
+        switch = SignedSwitch(
+            node=node,
+            key=key,
+            server=server,
+            gates=lambda: parts.gates.gates,
+            check_owner=parts.archive_guard.why_foreign,
+        )
         processes = partial(_processes, server)
         return [
             *status.routes(node, processes),
@@ -141,6 +149,7 @@ class Features:
             *self._promotion.routes(),
             *parts.replacements.routes(),
             *parts.isolation.routes(key),
+            *switch.routes(),
             *parts.gates.routes(),
             *cache.routes(),
             *self._site.routes(),

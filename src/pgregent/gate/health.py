@@ -14,6 +14,7 @@ from aiohttp import web
 from pgregent.adapters.certificates import fingerprints
 from pgregent.adapters.tls_reload import Stamp, stamp
 from pgregent.core.routing.routes import Address
+from pgregent.core.types.observation import PgState
 from pgregent.entry.connections import dial, ping
 from pgregent.gate.cluster import FollowedCluster
 from pgregent.gate.proxy.server import Gate
@@ -93,6 +94,9 @@ class GateHealth:
             doubted = routes.primary if is_in_doubt else None
             self._cluster.primary_responds = doubted is None or await _responds(doubted)
             running = routes.confirmed.union([routes.primary] if routes.primary else [])
+            # A switch to another cluster has to know beforehand that its servers are reachable.
+            members = (one.member for one in self._cluster.reports.values())
+            running |= {(one.host, one.port) for one in members if one.state is PgState.STANDBY}
             self._failures = {one: n for one, n in self._failures.items() if one in running}
             self._due = {one: self._due.get(one, 0.0) for one in running}
             due = (one for one, at in self._due.items() if at <= time.monotonic())

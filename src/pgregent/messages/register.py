@@ -83,6 +83,12 @@ class PromotionDocument(TypedDict):
     term: NotRequired[int]
 
 
+class DemotionDocument(TypedDict):
+    primary: IncarnationDocument
+    timeline: int
+    checkpoint_lsn: NotRequired[int]
+
+
 class RegisterDocument(TypedDict):
     seq: int
     round: int
@@ -100,3 +106,4 @@ class RegisterDocument(TypedDict):
     upgrade: NotRequired[UpgradeDocument]
     restore: NotRequired[RestoreDocument]
     promotion: NotRequired[PromotionDocument]
+    demotion: NotRequired[DemotionDocument]

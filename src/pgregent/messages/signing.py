@@ -34,6 +34,7 @@ DRILL = "/pgregent/drill"
 PROMOTION = "/pgregent/promotion"
 REPLACEMENT = "/pgregent/replacement"
 ISOLATION = "/pgregent/isolation"
+SWITCH_CLUSTER = "/pgregent/switch-cluster"
 RESET_DAMPING = "/pgregent/reset-damping"
 FACTS = "/pgregent/facts"
 REGULAR_FACTS = "/pgregent/regular-facts"
@@ -55,8 +56,7 @@ SIGNED = frozenset(
     | {REINITIALIZE, SCHEDULE, WAL, DRILL, FACTS, PROBES, UNLOGGED_TABLES, HAS_PASSWORD}
     | {UPGRADE, UPGRADE_CHECK, UPGRADE_FILES, BIN_DIR, RESET_DAMPING, RESTORE, BACKUP, UNAPPLIED}
     | {ACCEPT_STORAGE, TRUST_DISKS, REGULAR_FACTS, CLAIM_ARCHIVE, WARMUP, PROMOTION, REPORT}
-    | {ISOLATION}
-    | {PROVE_KEY, REPLACEMENT}
+    | {PROVE_KEY, ISOLATION, REPLACEMENT, SWITCH_CLUSTER}
     | {SETUP, ORIGINALS, READINESS}
 )
 """The paths of all signed requests."""

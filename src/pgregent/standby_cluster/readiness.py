@@ -24,6 +24,8 @@ _ANSWER_S = UPSTREAM_S + 10
 class Readiness:
     shortfalls: tuple[Shortfall, ...]
     lag: Lag
+    program: str = ""
+    """What runs the upstream; see `UpstreamFacts`."""
 
     @property
     def obstacles(self) -> list[Shortfall]:
@@ -66,7 +68,7 @@ def check_readiness(target: Target) -> Readiness:
     }
     hosts = {one["host"] for one in statuses.judged.get("members") or ()}
     shortfalls = (*failed, *find_shortfalls(upstream, members, hosts))
-    return Readiness(shortfalls=shortfalls, lag=upstream.lag)
+    return Readiness(shortfalls=shortfalls, lag=upstream.lag, program=upstream.program)
 
 
 def _not_checked(member: str, why: str) -> Shortfall:

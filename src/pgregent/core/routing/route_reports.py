@@ -62,7 +62,7 @@ def routing_register(register: Register) -> Register:
         t.primary.base: Term(term=t.term, primary=t.primary, parent=0, start=0, at=t.at)
         for t in register.terms
     }
-    return replace(register, terms=tuple(terms.values()), upgrade=None, others={})
+    return replace(register, terms=tuple(terms.values()), upgrade=None, demotion=None, others={})
 
 
 def urgent_part(record: Record) -> tuple[int, bool, bool] | None:

@@ -1,0 +1,320 @@
+"""Tests `switch-cluster` on two real clusters, which the tests share and leave ready."""
+
+import itertools
+import json
+import shutil
+import time
+from collections.abc import Callable, Generator, Iterator
+from contextlib import contextmanager
+from dataclasses import replace
+from pathlib import Path
+from types import SimpleNamespace
+from typing import Any
+
+import pytest
+
+from pgregent.client.target import find_target, poll_agents
+from pgregent.core.errors import Refused
+from pgregent.postgres.process.installation import service_owner
+from pgregent.standby_cluster.switch import procedure
+from pgregent.standby_cluster.switch.survey import Sites
+from pgregent.standby_cluster.upstream_agents import NoAgents, find_upstream_agents
+from tests.postgres.archive.wal_archive_helpers import write_program
+from tests.rigs.cluster.configured import HOST, ConfiguredCluster
+from tests.rigs.cluster.plain import own
+from tests.rigs.cluster.two_sites import SLOT, TwoSites, address_of, through, two_sites
+from tests.rigs.cluster.writers import TABLE, Writers
+from tests.rigs.places import make_directory
+from tests.rigs.waiting import until
+
+WRITES = ("begin", "prepare", "demote", "promote", "clear the old site", "clear the new site")
+"""What the command stores, in this order."""
+_CDC = {"cdc": {"type": "logical", "database": "postgres", "plugin": "pgoutput"}}
+
+
+class Killed(Exception):
+    """Ends a command that runs in the test's process. It cleans nothing up, as after SIGKILL."""
+
+
+@pytest.fixture(scope="module")
+def archive() -> Iterator[Path]:
+    place = make_directory("pgregent-archive-")
+    (place / "wal").mkdir()
+    for folder in (place, place / "wal"):
+        own(folder)
+    yield place / "wal"
+    shutil.rmtree(place)
+
+
+@pytest.fixture(scope="module")
+def shared(bin_dir: Path, archive: Path) -> Iterator[TwoSites]:
+    program = write_program(SimpleNamespace(owner=service_owner(), root=archive.parent))
+    push = f"{program} wal-archive push --archive {archive} %p"
+    parameters = {"wal_level": "logical", "archive_mode": "on", "archive_command": push}
+    with two_sites(bin_dir, {"slots": _CDC, "postgresql": {"parameters": parameters}}) as sites:
+        yield sites
+
+
+@pytest.fixture
+def sites(shared: TwoSites) -> TwoSites:
+    shared.wait_ready()
+    return shared
+
+
+def _command(sites: TwoSites, before_write: Callable[[int], None], cancel: bool = False) -> None:
+    """Run the procedure here, and call `before_write` with the number of each write."""
+    numbers, store = itertools.count(), procedure.store_config
+
+    def hooked(*arguments: Any) -> None:
+        before_write(next(numbers))
+        store(*arguments)
+
+    files = [str(site.file(site.names[0])) for site in (sites.new, sites.old)]
+    both = Sites(find_target(None, files[0]), files[1])
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setattr(procedure, "store_config", hooked)
+        switch = procedure.Switch(both)
+        _ = switch.cancel() if cancel else switch.finish(both.survey_for_switch())
+
+
+def _interrupt(sites: TwoSites, writes: int, cancel: bool = False) -> None:
+    """Run the command until it is about to do more than this many writes."""
+
+    def kill(number: int) -> None:
+        if number == writes:
+            raise Killed
+
+    with pytest.raises(Killed):
+        _command(sites, kill, cancel)
+
+
+def _config(site: ConfiguredCluster) -> dict[str, Any]:
+    return until("the configuration", lambda: site.get(site.names[0], "/config")[1])
+
+
+def _wait_commit(writers: Writers) -> None:
+    since = time.monotonic()
+    until("a commit through the gate", lambda: writers.acknowledged_since(since))
+
+
+@contextmanager
+def _checked_writes(sites: TwoSites, folder: Path) -> Generator[Writers]:
+    """Write through a gate, and directly to each member. Afterwards every member must have each
+    acknowledged row, which rules out that two sites have accepted writes."""
+    sites.old.sql(sites.old.wait_passing("/primary"), f"TRUNCATE {TABLE}")
+    direct = sites.old.direct_all() | sites.new.direct_all()
+    with sites.gate(folder) as gate, Writers(through(gate), direct, through_entry=1) as writers:
+        _wait_commit(writers)
+        sites.wait_ready()
+        yield writers
+        _wait_commit(writers)
+    keys = ",".join(str(one.key) for one in writers.history if one.outcome == "ok")
+    missing = f"SELECT unnest(ARRAY[{keys}]) EXCEPT SELECT key FROM {TABLE}"
+    for site in (sites.old, sites.new):
+        for name in site.names:
+            site.wait_sql(name, missing, [])
+        until("no record is left", lambda site=site: "cluster_switch" not in _config(site))
+        assert not [*site.base.glob("*/data.lost-*"), *site.base.glob("*/data.aside-*")]
+    assert sites.old.passes("/primary") and sites.new.passes("/standby-leader")
+
+
+def _succeed(sites: TwoSites, *options: str) -> None:
+    done = sites.switch(*options)
+    assert done.code == 0, done.message
+    if "--cancel" not in options:
+        sites.exchange()
+
+
+def test_the_sites_change_places_and_back(sites: TwoSites, archive: Path, tmp_path: Path) -> None:
+    position = "SELECT confirmed_flush_lsn::text FROM pg_replication_slots WHERE slot_name = 'cdc'"
+    owners: list[str] = []
+    with _checked_writes(sites, tmp_path) as writers:
+        for _ in range(2):
+            primary = sites.old.wait_passing("/primary")
+            sites.old.sql(
+                primary, "SELECT pg_replication_slot_advance('cdc', pg_current_wal_lsn())"
+            )
+            consumed = sites.old.sql(primary, position)
+            ((segment,),) = sites.old.sql(primary, "SELECT pg_walfile_name(pg_current_wal_lsn())")
+            _succeed(sites)
+            (primary,) = sites.old.passes("/primary")
+            assert sites.old.sql(primary, position) == consumed
+            assert list(archive.rglob(f"{segment}*"))
+            (owner,) = (json.loads(file.read_text()) for file in archive.rglob("*owner*"))
+            assert not owner.get("is_released") and owner["identity"] not in owners
+            owners = [owner["identity"]]
+            assert sites.old.status(primary)["register"]["promotion"]["kind"] == "replacement"
+            assert _config(sites.new)["standby_cluster"]["primary_slot_name"] == SLOT
+            assert sites.old.cli("switch-cluster", "--force").code == 2
+            _wait_commit(writers)
+            sites.wait_ready()
+        ((lsn,),) = sites.old.sql(primary, "SELECT pg_current_wal_lsn()::text")
+        passed = (
+            f"SELECT restart_lsn > '{lsn}' FROM pg_replication_slots WHERE slot_name = '{SLOT}'"
+        )
+        for site in (sites.old, sites.new):
+            for name in site.names:
+                site.wait_sql(name, passed, [(True,)])
+
+
+def test_each_repetition_continues_the_switch(sites: TwoSites, tmp_path: Path) -> None:
+    with _checked_writes(sites, tmp_path):
+        for done in WRITES[:-1]:
+            _interrupt(sites, 1)
+            if done == "demote":
+                assert sites.old.passes("/primary") == sites.new.passes("/primary") == []
+                for site in (sites.old, sites.new):
+                    until("why has the remedy", lambda s=site: "--cancel" in s.cli("why").message)
+                assert "[wrong_cluster]" in sites.old.cli("switch-cluster", "--force").err
+            if done == "promote":
+                assert "[too_late]" in sites.switch("--cancel").err
+        _succeed(sites)
+
+
+@pytest.mark.parametrize("last", WRITES[:3])
+def test_a_cancellation_reopens_the_first_site(sites: TwoSites, tmp_path: Path, last: str) -> None:
+    with _checked_writes(sites, tmp_path):
+        _interrupt(sites, WRITES.index(last) + 1)
+        _interrupt(sites, 1, cancel=True)
+        assert "[switch_cancelled]" in sites.switch().err
+        _succeed(sites, "--cancel")
+        assert "[no_change]" in sites.switch("--cancel").err
+
+
+@pytest.mark.parametrize("delayed", WRITES[1:4])
+def test_a_cancellation_overtakes_a_write(sites: TwoSites, tmp_path: Path, delayed: str) -> None:
+    def cancel(number: int) -> None:
+        if number == WRITES.index(delayed):
+            _succeed(sites, "--cancel")
+
+    with _checked_writes(sites, tmp_path):
+        with pytest.raises(Refused) as refused:
+            _command(sites, cancel)
+        assert refused.value.code == "switch_cancelled"
+
+
+def test_the_promotion_overtakes_a_cancellation(sites: TwoSites, tmp_path: Path) -> None:
+    def promote(_: int) -> None:
+        _interrupt(sites, 1)
+
+    with _checked_writes(sites, tmp_path):
+        _interrupt(sites, WRITES.index("promote"))
+        with pytest.raises(Refused) as refused:
+            _command(sites, promote, cancel=True)
+        assert refused.value.code == "too_late"
+        _succeed(sites)
+
+
+def test_both_leaders_die_before_the_promotion(sites: TwoSites, tmp_path: Path) -> None:
+    with _checked_writes(sites, tmp_path):
+        _interrupt(sites, WRITES.index("promote"))
+        lost = [(site, site.wait_passing("/standby-leader")) for site in (sites.old, sites.new)]
+        for site, name in lost:
+            site.kill(name)
+        _succeed(sites)
+        for site, name in lost:
+            site.start(name)
+
+
+def test_the_primary_dies_before_it_shuts_down(sites: TwoSites, tmp_path: Path) -> None:
+    """No shutdown checkpoint exists then, and its standby is down too."""
+    with _checked_writes(sites, tmp_path):
+        _interrupt(sites, WRITES.index("demote"))
+        old = sites.old
+        primary = old.wait_passing("/primary")
+        (standby,) = set(old.names) - {primary}
+        old.stop(standby)
+        old.wait_sql(primary, "SHOW synchronous_standby_names", [("",)])
+        # This keeps the demotion from beginning before the primary has died.
+        assert old.patch(primary, "/config", {"pause": True}) == 200
+        old.wait_json(primary, "/pgregent/status", "paused", True)
+        stored = _config(old)["cluster_switch"] | {"phase": "demoted"}
+        section = {**address_of(sites.new), "primary_slot_name": SLOT}
+        changes = {"cluster_switch": stored, "standby_cluster": section}
+        assert old.patch(primary, "/config", changes) == 200
+        old.kill(primary)
+        old.start(primary)
+        until("its agent answers", lambda: old.get(primary, "/config")[0] == 200)
+        assert old.patch(primary, "/config", {"pause": None}) == 200
+        old.wait_passing("/standby-leader", primary)
+        assert "checkpoint_lsn" not in old.status(primary)["register"]["demotion"]
+        _succeed(sites)
+        old.start(standby)
+
+
+def test_the_promotion_waits_for_the_last_commit(sites: TwoSites, tmp_path: Path) -> None:
+    with _checked_writes(sites, tmp_path) as writers:
+        _interrupt(sites, WRITES.index("demote"))
+        leader = sites.new.wait_passing("/standby-leader")
+        sites.new.sql(leader, "SELECT pg_wal_replay_pause()")
+        _wait_commit(writers)
+        show = procedure.Switch._show_wait
+        resumed: list[str] = []
+
+        def resume(switch: procedure.Switch, why: str) -> None:
+            if "last commit" in why and not resumed:
+                resumed.append(why)
+                sites.new.sql(leader, "SELECT pg_wal_replay_resume()")
+            show(switch, why)
+
+        with pytest.MonkeyPatch.context() as patch:
+            patch.setattr(procedure.Switch, "_show_wait", resume)
+            _command(sites, lambda _: None)
+        assert resumed
+        sites.exchange()
+
+
+def test_obstacles_refuse_the_switch_and_change_nothing(sites: TwoSites, tmp_path: Path) -> None:
+    old, new = sites.old, sites.new
+    primary = old.wait_passing("/primary")
+    old.sql(primary, "CREATE UNLOGGED TABLE cache AS SELECT 1")
+    old.sql(primary, "SELECT pg_create_logical_replication_slot('unlisted', 'pgoutput')")
+    assert old.patch(primary, "/config", {"slots": {"barman": {"type": "physical"}}}) == 200
+    kinds = ("unlogged_tables", "logical_slots", "physical_slots", "gates")
+    with sites.gate(tmp_path, old) as gate:
+        gate.wait_logged(str(old.ports[primary]))
+        before = [_config(old), _config(new)]
+        refused = sites.switch()
+        assert refused.code == 2, refused.message
+        assert [kind for kind in kinds if f"--accept {kind}" not in refused.err] == []
+        assert [_config(old), _config(new)] == before
+        accepted = [f"--accept={kind}" for kind in kinds]
+        assert (done := sites.switch("--check", *accepted)).code == 0, done.message
+        for site in (old, new):
+            assert site.cli("pause", "--wait").code == 0
+            assert sites.switch(*accepted).code == 2
+            assert site.cli("resume", "--wait").code == 0
+    old.sql(primary, "DROP TABLE cache")
+    old.sql(primary, "SELECT pg_drop_replication_slot('unlisted')")
+    assert old.patch(primary, "/config", {"slots": {"barman": None}}) == 200
+
+
+def test_a_slot_that_appears_after_the_check_is_not_lost(sites: TwoSites, tmp_path: Path) -> None:
+    with _checked_writes(sites, tmp_path):
+        _interrupt(sites, WRITES.index("demote"))
+        primary = sites.old.wait_passing("/primary")
+        sites.old.sql(primary, "SELECT pg_create_logical_replication_slot('late', 'pgoutput')")
+        with pytest.raises(Refused) as refused:
+            _command(sites, lambda _: None)
+        assert refused.value.code == "slot_missing"
+        _succeed(sites, "--cancel")
+        sites.old.sql(sites.old.wait_passing("/primary"), "SELECT pg_drop_replication_slot('late')")
+
+
+def test_an_upstream_with_agents_is_not_taken_for_a_plain_server(sites: TwoSites) -> None:
+    refused = sites.new.cli("switch-cluster", "--force")
+    assert refused.code == 2 and "--upstream" in refused.err, refused.message
+    itself = sites.new.cli("switch-cluster", f"--upstream={sites.new.file(sites.new.names[0])}")
+    assert "[wrong_cluster]" in itself.err
+
+
+def test_the_upstreams_agents_are_found_at_this_clusters_port(sites: TwoSites) -> None:
+    """These sites share a host, so the test pretends that the standby cluster has another."""
+    target = find_target(None, str(sites.new.file(sites.new.names[0])))
+    statuses, section = poll_agents(target), address_of(sites.old)
+    assert isinstance(find_upstream_agents(target, statuses, section), NoAgents)
+    moved = replace(target, agents={"b": ("elsewhere", sites.old.rest[sites.old.names[0]])})
+    found = find_upstream_agents(moved, statuses, section)
+    assert found.agents == {name: (HOST, port) for name, port in sites.old.rest.items()}
+    other = {"host": HOST, "port": 1}
+    assert isinstance(find_upstream_agents(moved, statuses, other), NoAgents)
