@@ -1,28 +1,35 @@
 """Runs the commands of docs/second-site.md as written, on hosts with systemd. To save work, the
 third host of each site is a witness."""
 
+import time
 from collections.abc import Generator
-from contextlib import contextmanager
+from contextlib import ExitStack, contextmanager
 from pathlib import Path
+from typing import Any
 
 import psycopg
 import pytest
 import yaml
 from psycopg.conninfo import make_conninfo
 
+from pgregent.drill.writers import ENTRY, Pace
 from tests.hosts.existing_server_helpers import SECRETS, check_clients, load, sql, tuned_server
 from tests.rigs.chaos import net
+from tests.rigs.cluster.checkers.rows import lost_or_repeated
+from tests.rigs.cluster.writers import CREATE, TABLE, Writers
 from tests.rigs.hosts import packages
 from tests.rigs.hosts.debian import DEBIAN_12
 from tests.rigs.hosts.demo import Demo, retry, type_lines
 from tests.rigs.hosts.hosts import NEEDS, Admin, Host, Hosts, what_is_missing
 from tests.rigs.hosts.installed import CLIENT, MEMBERS, manual
 from tests.rigs.hosts.page import recipe
+from tests.rigs.waiting import LIMIT_S, until
 
 PAGE = "second-site.md"
 SET_UP = "Set up"
 PLAIN = "Move from a plain server"
 NEW_HOSTS = {"db4": 14, "db5": 15, "db6": 16}
+_PACE = Pace(rate=2.0, connect_timeout=2 * LIMIT_S, query_timeout=2 * LIMIT_S)
 _DATA = """
 CREATE ROLE app LOGIN PASSWORD 'app';
 CREATE DATABASE app OWNER app;
@@ -137,13 +144,99 @@ def check_second_site(demo: Demo) -> None:
     assert "second_site" in yaml.safe_load(db4.sh("pgregent show-config"))["slots"]
 
 
-def change_the_hosts(demo: Demo) -> None:
-    """Renew the certificates, and replace the CA while the second site streams."""
-    second = [demo.known[name] for name in NEW_HOSTS]
+def wait_ready(host: Host) -> None:
+    doctor = recipe(PAGE, "Keep it ready", "pgregent doctor")
+    said = retry(f"the site of {host.name} is ready", lambda: host.sh(doctor))
+    assert "it could serve as the primary now" in said
+
+
+def execute(demo: Demo, statement: str, **options: Any) -> Any:
+    """Run a statement as the application, and return its first value."""
+    with net.on(demo.known["app1"].place), psycopg.connect(application(demo), **options) as conn:
+        cursor = conn.execute(statement.encode())
+        return cursor.fetchall()[0][0] if cursor.description else None
+
+
+def write_note(demo: Demo, text: str, **options: Any) -> str:
+    """Commit a row through a gate, and return the name of the host that took it."""
+    insert = f"INSERT INTO notes VALUES ('{text}') RETURNING host(inet_server_addr())"
+    waited = until(
+        "the gate leads to a primary",
+        lambda: execute(demo, insert, **options),
+        ignoring=psycopg.OperationalError,
+    )
+    return next(name for name, host in demo.known.items() if host.address == waited)
+
+
+def notes(demo: Demo, host: str) -> set[str]:
+    address = demo.known[host].address
+    return {*execute(demo, "SELECT array_agg(text) FROM notes", host=address)}
+
+
+@contextmanager
+def checked_writes(demo: Demo) -> Generator[None]:
+    """Write through the gate, and check afterwards that each acknowledged row is there."""
+    execute(demo, CREATE)
+    writers = Writers(application(demo), through_entry=1, pace=_PACE)
+    with ExitStack() as stack:
+        with net.on(demo.known["app1"].place):
+            stack.enter_context(writers)
+        yield
+        since = time.monotonic()
+        until("the application writes", lambda: writers.acknowledged_since(since, ENTRY) > 2)
+    assert not lost_or_repeated(
+        writers.history, execute(demo, f"SELECT array_agg(key) FROM {TABLE}")
+    )
+
+
+def rehearse(demo: Demo) -> None:
+    db4, app = demo.known["db4"], demo.known["app1"]
+    type_lines(db4, recipe(PAGE, "Rehearse", "--rehearsal"), "y")
+    app.sh(f"systemd-run --unit=rehearsal --same-dir {recipe(PAGE, 'Rehearse', 'pgregent gate')}")
+    assert write_note(demo, "rehearsed", port=6543) in NEW_HOSTS
+    assert write_note(demo, "meanwhile") in MEMBERS
+    app.sh("systemctl stop rehearsal")
+    type_lines(db4, recipe(PAGE, "Rehearse", "demote-cluster"), "y")
+    wait_ready(db4)
+    until("the second site has production's rows", lambda: notes(demo, "db5") == {"meanwhile"})
+
+
+def switch_and_return(demo: Demo) -> None:
+    for new, old, site in (("db4", "db1", NEW_HOSTS), ("db1", "db4", MEMBERS)):
+        type_lines(demo.known[new], recipe(PAGE, "Switch", "switch-cluster"), "y")
+        assert write_note(demo, f"switched to {new}") in site
+        wait_ready(demo.known[old])
+
+
+def lose_the_first_site(demo: Demo) -> None:
+    first = [demo.known[name] for name in MEMBERS]
+    db1, db4 = demo.known["db1"], demo.known["db4"]
+    until("the last row has arrived", lambda: "switched to db1" in notes(demo, "db4"))
+    for host in first:
+        host.off()
+    type_lines(db4, recipe(PAGE, "Lose a site", "promote-cluster"), "y")
+    assert write_note(demo, "after the loss") in NEW_HOSTS
+    renew_certificates(demo)
+
+    for host in first:
+        host.on()
+    for host in first:
+        host.wait_booted()
+    retry("it knows", lambda: db1.sh("{ pgregent doctor || true; } | grep -F '[replaced]'"))
+    assert write_note(demo, "after the return") in NEW_HOSTS
+    type_lines(db1, recipe(PAGE, "Come back", "demote-cluster"), "y")
+    wait_ready(db1)
+    until("both sites have all rows", lambda: notes(demo, "db2") == notes(demo, "db4"))
+    assert len(notes(demo, "db2")) == 5
+    db4.sh("pgregent backup run; pgregent doctor")
+
+
+def renew_certificates(demo: Demo) -> None:
+    """The second site's hosts can be installed without the first site."""
     demo.admin.sh("pgregent init --renew -o second-site")
-    hand_out(demo.admin.directory / "second-site", second)
-    for host in second:
-        host.sh(f"pgregent install --force {host.name}")
+    db5 = demo.known["db5"]
+    hand_out(demo.admin.directory / "second-site", [db5])
+    assert "update /etc/pgregent/dcs.pem" in db5.sh("pgregent install --force db5")
 
 
 @pytest.mark.needs(*NEEDS, "pgbackrest")
@@ -152,7 +245,11 @@ def test_the_story_of_a_second_site(built: packages.Packages, tmp_path: Path) ->
     with first_site(built, tmp_path) as demo:
         set_up(demo)
         check_second_site(demo)
-        change_the_hosts(demo)
+        execute(demo, "CREATE TABLE notes (text text PRIMARY KEY)")
+        with checked_writes(demo):
+            rehearse(demo)
+            switch_and_return(demo)
+        lose_the_first_site(demo)
 
 
 @pytest.mark.needs(*NEEDS)
@@ -178,11 +275,28 @@ def test_a_plain_server_moves_onto_new_hosts(built: packages.Packages, tmp_path:
             retry(
                 "both stream", lambda: db4.sh("test $(pgregent list | grep -c '| streaming') = 2")
             )
-        print(said, db4.sh("pgregent doctor || true"))
         assert sql(db1, "SHOW max_slot_wal_keep_size") == "10GB"
         assert sql(db1, "SELECT slot_name, active FROM pg_replication_slots") == "new_site|t"
         keys = db4.sh(". /etc/pgregent/env; etcdctl get --prefix /")
         assert not any(secret in keys + said for secret in SECRETS)
+        wait_ready(db4)
+        move(demo)
         for host in (db4, db5):
             check_clients(host)
-        db4.sh("pgregent doctor")
+
+
+def move(demo: Demo) -> None:
+    """Switch, and then let the cluster forget its upstream."""
+    db1, db4 = demo.known["db1"], demo.known["db4"]
+    db4.sh("pgregent switch-cluster --force > switch.log 2>&1 &")
+    retry("it asks for the stop", lambda: db4.sh("grep -i stop switch.log"))
+    db1.sh("systemctl stop postgresql@15-main")
+    demo.wait_healthy()
+    file = demo.folders / "cluster.yml"
+    values = yaml.safe_load(file.read_text())
+    del values["standby_of"]
+    file.write_text(yaml.safe_dump(values, sort_keys=False))
+    demo.admin.sh("pgregent init -o new-site")
+    demo.copy_folders()
+    demo.on_each(lambda host: host.sh(f"pgregent install --force {host.name}"))
+    demo.wait_healthy()

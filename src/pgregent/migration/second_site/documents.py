@@ -4,13 +4,11 @@ from collections.abc import Collection, Iterable, Mapping, Sequence
 from typing import Any
 
 from pgregent.agent.dynamic_config import merge_patch
+from pgregent.config.restored import CLUSTER_STATE
 from pgregent.config.sections.slots import SLOTS_KEYS
 
 Document = Mapping[str, Any]
-_OF_ONE_SITE = (
-    *("cluster_switch", "former_standby_cluster", "pause", "standby_cluster"),
-    *("failback", "sites", "synchronous_cross_site"),
-)
+_OF_ONE_SITE = (*CLUSTER_STATE, "failback", "sites", "synchronous_cross_site")
 """These keys describe a cluster's present state, or name its members and sites."""
 
 
