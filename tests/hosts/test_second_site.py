@@ -30,10 +30,10 @@ SET_UP = "Set up"
 PLAIN = "Move from a plain server"
 NEW_HOSTS = {"db4": 14, "db5": 15, "db6": 16}
 _PACE = Pace(rate=2.0, connect_timeout=2 * LIMIT_S, query_timeout=2 * LIMIT_S)
+_ALTER_SYSTEM = "ALTER SYSTEM SET lock_timeout = '7min'; SELECT pg_reload_conf();"
 _DATA = """
 CREATE ROLE app LOGIN PASSWORD 'app';
 CREATE DATABASE app OWNER app;
-ALTER SYSTEM SET lock_timeout = '7min';
 """
 
 
@@ -86,6 +86,7 @@ def install_first_site(demo: Demo, built: packages.Packages) -> None:
         host.sh(recipe("gate.md", "Admit the host", "nft -f") + "systemctl enable nftables")
     demo.wait_healthy()
     db1.sh(". /etc/pgregent/env; psql -v ON_ERROR_STOP=1", _DATA)
+    demo.on_each(lambda host: sql(host, _ALTER_SYSTEM))
     db1.sh(recipe("gate.md", "Admit the host", "--add-hba"))
     db1.sh(
         "pgregent edit-config --pg statement_timeout=9min --pg max_slot_wal_keep_size=3GB --force"
@@ -258,6 +259,9 @@ def test_a_plain_server_moves_onto_new_hosts(built: packages.Packages, tmp_path:
     with tuned_server(built, tmp_path, **NEW_HOSTS) as demo:
         db1, db4, db5, db6 = (demo.known[name] for name in ("db1", *NEW_HOSTS))
         demo.hosts = {"db4": db4, "db5": db5}
+        sql(db1, "ALTER SYSTEM SET wal_level = logical")
+        db1.sh("systemctl restart postgresql@15-main")
+        sql(db1, "SELECT pg_create_logical_replication_slot('cdc', 'test_decoding')")
         (tmp_path / "server.crt").write_text(db1.sh("cat /etc/ssl/db.crt"))
         demo.admin.sh(recipe(PAGE, PLAIN, "pgregent init").strip() + " --witness db6")
         demo.folders = tmp_path / "new-site"
@@ -270,13 +274,20 @@ def test_a_plain_server_moves_onto_new_hosts(built: packages.Packages, tmp_path:
         for file in ("server-roles.sql", "server-hba.conf"):
             db1.receive(demo.folders / file)
         db1.sh(recipe(PAGE, PLAIN, "server-roles.sql"))
+        consent = "--accept-change max_slot_wal_keep_size"
+        assert consent in refusal(db4, install)
+        assert sql(db1, "SHOW max_slot_wal_keep_size") == "-1"
         with load(db1):
-            said = "".join(type_lines(host, install, "y") for host in (db4, db6, db5))
+            said = type_lines(db4, f"{install} {consent}", "y")
+            said += "".join(type_lines(host, install, "y") for host in (db6, db5))
             retry(
                 "both stream", lambda: db4.sh("test $(pgregent list | grep -c '| streaming') = 2")
             )
         assert sql(db1, "SHOW max_slot_wal_keep_size") == "10GB"
-        assert sql(db1, "SELECT slot_name, active FROM pg_replication_slots") == "new_site|t"
+        assert sql(db1, "SELECT slot_name FROM pg_replication_slots WHERE active") == "new_site"
+        assert "cdc" in yaml.safe_load(db4.sh("pgregent show-config"))["slots"]
+        sql(db1, "SELECT pg_drop_replication_slot('cdc')")
+        db4.sh("pgregent edit-config --set slots.cdc=null --force")
         keys = db4.sh(". /etc/pgregent/env; etcdctl get --prefix /")
         assert not any(secret in keys + said for secret in SECRETS)
         wait_ready(db4)
@@ -289,7 +300,7 @@ def move(demo: Demo) -> None:
     """Switch, and then let the cluster forget its upstream."""
     db1, db4 = demo.known["db1"], demo.known["db4"]
     db4.sh("pgregent switch-cluster --force > switch.log 2>&1 &")
-    retry("it asks for the stop", lambda: db4.sh("grep -i stop switch.log"))
+    retry("it asks for the stop", lambda: db4.sh("grep 'for you to stop' switch.log"))
     db1.sh("systemctl stop postgresql@15-main")
     demo.wait_healthy()
     file = demo.folders / "cluster.yml"

@@ -87,18 +87,18 @@ def _require_open_ports(site: Site) -> None:
     if closed := [str(HostPort(*at)) for at in servers if not is_open[at]]:
         raise Refused(
             f"could not connect to the upstream at {', '.join(closed)}: check that it runs and "
-            f"listens there, and add this rule to its firewall: {_rule(site.addresses, ports)}",
+            f"listens there, and add this line to its firewall: {_rule(site.addresses, ports)}",
             "upstream_unreachable",
         )
 
 
 def _warn_of_own_firewall(site: Site) -> None:
-    """Nothing connects in this direction before a switch, so the rules are all that there is."""
+    """Nothing connects in this direction before a switch, so the firewall's text is all that there is."""
     ports = (POSTGRESQL_PORT, REST_PORT)
     if addresses := firewall.shut_out(firewall.read_rules(), site.upstream.hosts.values(), ports):
         warn(
             "warning: this host's firewall seems to shut the first site out, which could then not "
-            f"follow after a switch: add this rule to /etc/nftables.conf: {_rule(addresses, ports)}"
+            f"follow after a switch: add this line to /etc/nftables.conf: {_rule(addresses, ports)}"
         )
 
 
