@@ -4,6 +4,9 @@ import asyncio
 import json
 import re
 import shlex
+import subprocess
+import sys
+import urllib.request
 from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
@@ -21,7 +24,7 @@ from tests.doctor.conditions import run
 from tests.rigs.cluster.command import run_cli
 from tests.rigs.cluster.configured import HOST, PASSWORD, ConfiguredCluster
 from tests.rigs.cluster.plain import PlainCluster
-from tests.rigs.waiting import until
+from tests.rigs.waiting import LIMIT_S, until
 
 pytestmark = pytest.mark.postgresql(15)
 
@@ -250,3 +253,32 @@ def test_a_plain_upstream(bin_dir: Path) -> None:
         configure(second, "--set", archive, "--set", "standby_cluster.host=null")
         expect(second)
         assert summary(second).could_serve is None
+
+
+@pytest.mark.needs("etcd")
+def test_the_agents_check_an_upstream_of_patroni_by_themselves(bin_dir: Path) -> None:
+    slots = {"slots": {"second": {"type": "physical"}}}
+    with ConfiguredCluster(bin_dir, ("a1",), slots, dcs="etcd") as first:
+        first.postgresql = {"pg_hba": HBA}
+        first.start_patroni("a1")
+        first.wait_passing("/primary")
+        first.wait_sql("a1", "SELECT slot_name FROM pg_replication_slots", [("second",)])
+        follows = {"host": HOST, "port": first.ports["a1"], "primary_slot_name": "second"}
+        with ConfiguredCluster(bin_dir, ("b1",), {"standby_cluster": follows}) as second:
+            second.start().wait_passing("/standby-leader")
+            (finding,) = expect(second, ("upstream_slot_unsafe", None))
+
+            def is_exported() -> bool:
+                url = f"{second.members['b1'].api_url}/metrics"
+                with urllib.request.urlopen(url, timeout=LIMIT_S) as answer:
+                    exported = rb'(?m)^pgregent_finding\{.*kind="upstream_slot_unsafe".*\} 1$'
+                    return bool(re.search(exported, answer.read()))
+
+            until("the finding is in the metrics", is_exported)
+            program, *words = shlex.split(re.findall("`(.*?)`", finding.remedy)[0])
+            assert program == "patronictl"
+            command = [sys.executable, "-c", "from patroni.ctl import ctl; ctl()"]
+            subprocess.run(
+                [*command, "-c", first.file("a1"), *words, "--force", "--quiet"], check=True
+            )
+            expect(second)

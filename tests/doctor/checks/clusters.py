@@ -78,7 +78,7 @@ def healthy(leader: State | None = None, **of_leaders_node: Any) -> Cluster:
 
 def standby_leader() -> State:
     return with_register(
-        standby(N1), is_standby_cluster=True, released=True, sync_sets=ASYNCHRONOUS
+        standby(N1), term=0, is_standby_cluster=True, released=True, sync_sets=ASYNCHRONOUS
     )
 
 
