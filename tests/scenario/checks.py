@@ -130,7 +130,7 @@ class Checks:
                 unexpected[cluster.scope] = findings.warnings(cluster) - self._deserved_warnings()
                 if self._system.by_archive and cluster is not self._system.active:
                     # A standby cluster can copy logical slots only from a host.
-                    unexpected[cluster.scope].discard("slot_missing")
+                    unexpected[cluster.scope] -= {"slot_missing", "upstream_slot_not_copied"}
             return not any(unexpected.values())
 
         try:
@@ -141,9 +141,10 @@ class Checks:
     def _deserved_warnings(self) -> set[str]:
         """The DCS has one server, and the operations on sites check what the loss of one does.
         The operator's own tools take and test most backups. Reports of excused damage stay for a
-        day, and a near miss after a freeze for an hour."""
+        day, and a near miss after a freeze for an hour. Slots have no limit, as under Patroni."""
         own_backups = {"backup_unknown", "backup_untested"}
-        return {"dcs_not_redundant", "site_critical", "near_miss"} | own_backups | self._excused
+        usual = {"dcs_not_redundant", "site_critical", "near_miss", "upstream_slot_unsafe"}
+        return usual | own_backups | self._excused
 
     def _is_healthy_for_doctor(self) -> bool:
         """Return whether `doctor` finds nothing critical. Archive gaps and lost slots are ignored,

@@ -35,3 +35,18 @@ def differ_and_equalize(system: System, standby: str, hours: int) -> None:
     for name in system.running(cluster):
         wait_until_shown(name, _SHARED, f"{hours}h")
         wait_until_shown(name, _OWN, "hex")
+    _pass_on(system, f"{hours}h")
+
+
+def _pass_on(system: System, value: str) -> None:
+    """The standby cluster needs the value too. With only an archive, it cannot ask for it."""
+    if system.by_archive:
+        system.passive.configure({"postgresql": {"parameters": {_SHARED: value}}})
+
+    def has_it() -> bool:
+        names = system.running(system.passive)
+        if not system.by_archive:  # The exit code is 1 while a member is absent.
+            system.passive.cli_of(names[0], "equalize", "--upstream", _SHARED, "--force")
+        return all(system.sql(name, f"SHOW {_SHARED}") == [(value,)] for name in names)
+
+    wait_through_errors(f"{_SHARED} is {value} in the standby cluster", has_it)
