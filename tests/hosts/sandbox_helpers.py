@@ -316,7 +316,9 @@ def _model_certificates(patch: Callable[..., None]) -> None:
     def new_ca(_name: str) -> certificates.Ca:
         return certificates.Ca(certificates=f"ca-{secrets.token_hex(4)}\n", key="key\n")
 
-    def issue(ca: certificates.Ca, _key: Path, host: str, _names: object, previous: str) -> str:
+    def issue(
+        ca: certificates.Ca, _key: Path, host: str, _names: object, previous: str, **_: bool
+    ) -> str:
         is_valid = previous.partition("\n")[0] in ca.certificates.split()
         return previous if is_valid else f"{ca.certificates}{host} {secrets.token_hex(4)}\n"
 

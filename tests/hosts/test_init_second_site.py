@@ -6,13 +6,15 @@ import ssl
 import subprocess
 from collections.abc import Generator
 from contextlib import contextmanager
+from dataclasses import replace
 from pathlib import Path
 
 import pytest
 
 from pgregent.config.load import check_config
 from pgregent.config.schema import AgentConfig
-from pgregent.hosts import certificates, firewall, other_hosts
+from pgregent.hosts import certificates, firewall, other_hosts, upstream_keys
+from pgregent.hosts.services import Manifest
 from tests.hosts.init_helpers import HOSTS, contents, edit, out, run, share
 from tests.rigs.dcs.zookeeper_servers import CLASS_PATH, JAVA_OPTIONS, MAIN
 from tests.rigs.ports import free_ports
@@ -165,6 +167,23 @@ def test_a_plain_server_gets_roles_without_their_passwords(out: Path) -> None:
     roles = config.postgresql.authentication
     statements = (out / "server-roles.sql").read_text()
     assert roles.superuser.secret not in statements and roles.replication.secret not in statements
+
+
+def test_the_copied_keys_outlast_the_upstream(out: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(upstream_keys, "RECORD", Path("upstream.json"))
+    Path("server.crt").write_text(certificates.new_ca("server").certificates)
+    run("init", "--standby-of-server", "192.0.2.1", "--server-ca", "server.crt", *NEW_HOSTS)
+    line = "local all postgres reject"
+    own = {"postgresql": {"parameters": {"app.jwt": "secret"}}, upstream_keys.RULES: [line]}
+    upstream_keys.record({"bootstrap": {"dcs": {"ttl": 90}}, **own})
+    host = Manifest.parse((out / "db4/host.json").read_text(), Path())
+    for one, ttl in ((host, 90), (replace(host, standby_of=None), 30)):
+        text = upstream_keys.with_keys((out / "db4/agent.yml").read_text(), one, None)
+        config, _ = check_config(text)
+        assert config is not None and config.bootstrap.dcs.ttl == ttl
+        assert config.postgresql.parameters["app.jwt"] == "secret"
+        lines = config.postgresql.pg_hba
+        assert lines.index(line) < lines.index("local all postgres peer")
 
 
 @contextmanager

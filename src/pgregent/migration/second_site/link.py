@@ -93,7 +93,7 @@ def _require_open_ports(site: Site) -> None:
 
 
 def _warn_of_own_firewall(site: Site) -> None:
-    """Nothing connects in this direction before a switch, so the firewall's text is all that there is."""
+    """Nothing connects in this direction before a switch, so only the firewall can tell."""
     ports = (POSTGRESQL_PORT, REST_PORT)
     if addresses := firewall.shut_out(firewall.read_rules(), site.upstream.hosts.values(), ports):
         warn(
