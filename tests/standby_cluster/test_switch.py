@@ -13,6 +13,7 @@ from typing import Any
 
 import pytest
 
+from pgregent.client.dynamic_config import store_config
 from pgregent.client.target import find_target, poll_agents
 from pgregent.core.errors import Refused
 from pgregent.postgres.process.installation import service_owner
@@ -63,11 +64,11 @@ def sites(shared: TwoSites) -> TwoSites:
 
 def _command(sites: TwoSites, before_write: Callable[[int], None], cancel: bool = False) -> None:
     """Run the procedure here, and call `before_write` with the number of each write."""
-    numbers, store = itertools.count(), procedure.store_config
+    numbers = itertools.count()
 
     def hooked(*arguments: Any) -> None:
         before_write(next(numbers))
-        store(*arguments)
+        store_config(*arguments)
 
     files = [str(site.file(site.names[0])) for site in (sites.new, sites.old)]
     both = Sites(find_target(None, files[0]), files[1])
@@ -89,7 +90,8 @@ def _interrupt(sites: TwoSites, writes: int, cancel: bool = False) -> None:
 
 
 def _config(site: ConfiguredCluster) -> dict[str, Any]:
-    return until("the configuration", lambda: site.get(site.names[0], "/config")[1])
+    answers = (site.get(name, "/config") for name in site.names)
+    return next(config for code, config in answers if code == 200)
 
 
 def _wait_commit(writers: Writers) -> None:
