@@ -147,6 +147,7 @@ class Features:
             *ownership.routes(node, key, parts.archive_guard),
             *SignedRestore(node, key, server, post).routes(),
             *self._promotion.routes(),
+            *parts.isolation.routes(key),
             *switch.routes(),
             *parts.gates.routes(),
             *cache.routes(),

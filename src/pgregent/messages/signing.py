@@ -32,6 +32,7 @@ SCHEDULE = "/pgregent/schedule"
 WAL = "/pgregent/wal"
 DRILL = "/pgregent/drill"
 PROMOTION = "/pgregent/promotion"
+ISOLATION = "/pgregent/isolation"
 SWITCH_CLUSTER = "/pgregent/switch-cluster"
 RESET_DAMPING = "/pgregent/reset-damping"
 FACTS = "/pgregent/facts"
@@ -54,7 +55,7 @@ SIGNED = frozenset(
     | {REINITIALIZE, SCHEDULE, WAL, DRILL, FACTS, PROBES, UNLOGGED_TABLES, HAS_PASSWORD}
     | {UPGRADE, UPGRADE_CHECK, UPGRADE_FILES, BIN_DIR, RESET_DAMPING, RESTORE, BACKUP, UNAPPLIED}
     | {ACCEPT_STORAGE, TRUST_DISKS, REGULAR_FACTS, CLAIM_ARCHIVE, WARMUP, PROMOTION, REPORT}
-    | {PROVE_KEY, SWITCH_CLUSTER}
+    | {PROVE_KEY, ISOLATION, SWITCH_CLUSTER}
     | {SETUP, ORIGINALS, READINESS}
 )
 """The paths of all signed requests."""
