@@ -104,8 +104,10 @@ def _of_any_site(site: Site, called: str) -> Iterator[Obstacle]:
         elif status["switchover"] or status["restarting"] or status["restore"]["under_way"]:
             yield Obstacle(NEVER, f"{name} is in a switchover, restart or restore: wait for it")
     for name, member in sorted(site.members.items()):
-        faults = (one for one in member["problems"] if one["kind"] in _FAULTS)
-        yield from (Obstacle(UNWELL, f"{name}: {one['text']}") for one in faults)
+        for problem in member["problems"]:
+            if problem["kind"] in (*_FAULTS, kinds.REHEARSING):
+                kind = UNWELL if problem["kind"] in _FAULTS else NEVER
+                yield Obstacle(kind, f"{name}: {problem['text']}; see `pgregent doctor` there")
 
 
 def of_shortfalls(shortfalls: Iterable[readiness.Shortfall], leader: str) -> Iterator[Obstacle]:
