@@ -16,7 +16,7 @@ from pgregent.standby_cluster.switch.decisions.situation import Record, Site
 from pgregent.standby_cluster.switch.messages import Progress, ServerState, Surroundings
 
 RECORD = Record(id="x", phase=Phase.BEGUN, host="a1", port="5432", term=7, lsn=900)
-DEMOTION = Demotion(primary=Incarnation("a1", "id"), timeline=7, checkpoint_lsn=1000)
+DEMOTION = Demotion(primary=Incarnation(name="a1", id="id"), timeline=7, checkpoint_lsn=1000)
 ARRIVED = Progress(
     incarnation="id", timeline=7, received=1120, replayed=1120, shutdown_lsn=1000, slots={"s": 950}
 )
@@ -25,7 +25,7 @@ STOPPED = ServerState(address="a1:5432", failure="refused", is_stopped=True)
 
 def site(demotion: Demotion | None = None, **progress: Progress) -> Site:
     """The first member leads."""
-    register = led_by(Incarnation(next(iter(progress)), "id"), 1, 0, "1", "")
+    register = led_by(Incarnation(name=next(iter(progress)), id="id"), 1, 0, "1", "")
     return Site(
         config={},
         register=replace(register, demotion=demotion),
