@@ -19,7 +19,7 @@ from pgregent.standby_cluster.switch.procedure import Switch
 from pgregent.standby_cluster.switch.survey import Sites, Survey
 
 _STOP_IT = """\
-The upstream has no agents, so stop it yourself now, cleanly and for good:
+The upstream has no agents, so stop it yourself now, cleanly and permanently:
   1. Keep it from starting again, as with `systemctl mask`. Stop its standbys, and pause a manager
      such as Patroni.
   2. Stop it in the fast mode, as with `pg_ctl stop` or `systemctl stop`. Leave its host running."""

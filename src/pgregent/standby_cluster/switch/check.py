@@ -25,7 +25,7 @@ def find_obstacles(survey: Survey) -> list[Obstacle]:
     if any(one.kind == NEVER for one in found):
         return found  # The other checks need both leaders.
     readiness = check_readiness(new.target)
-    found += obstacles.of_shortfalls(readiness.obstacles, new.site.leader)
+    found += obstacles.of_shortfalls(readiness.obstacles, new.site)
     found += obstacles.of_lag(readiness.lag)
     if (old := survey.old) is not None and situation.old is not None:
         host, port = addresses(new.site)
@@ -34,7 +34,9 @@ def find_obstacles(survey: Survey) -> list[Obstacle]:
         found += (*_unanswered(failures), *obstacles.of_surroundings(theirs, ours))
         found += obstacles.of_table_copies(sorted(filter(TABLE_SYNC_SLOT.fullmatch, slots)))
     elif readiness.program == PGREGENT:
-        found.append(Obstacle(NEVER, f"pgregent runs the upstream, but {situation.why_no_old}"))
+        found.append(
+            Obstacle(kind=NEVER, text=f"pgregent runs the upstream, but {situation.why_no_old}")
+        )
     if not any(one.kind == NEVER for one in found):
         found += _unlogged(new, old)
     return found
@@ -42,7 +44,9 @@ def find_obstacles(survey: Survey) -> list[Obstacle]:
 
 def _unanswered(failures: dict[str, str]) -> Iterator[Obstacle]:
     for name, why in sorted(failures.items()):
-        yield Obstacle(NEVER, f"could not ask {name}: {why}; if it runs release 0.6, upgrade it")
+        yield Obstacle(
+            kind=NEVER, text=f"could not ask {name}: {why}; if it runs release 0.6, upgrade it"
+        )
 
 
 def _unlogged(new: Reading, old: Reading | None) -> Iterator[Obstacle]:

@@ -28,15 +28,17 @@ from pgregent.postgres.slots.logical_copies import advance_to
 from pgregent.postgres.standby import upstream_host
 from pgregent.postgres.wal.records import shutdown_checkpoint_before
 from pgregent.postgres.wal.timelines import wal_timeline_at
-from pgregent.standby_cluster.switch.messages import (
+from pgregent.standby_cluster.switch.decisions.answers import (
     ArchiveState,
+    Progress,
+    ServerState,
+    Surroundings,
+)
+from pgregent.standby_cluster.switch.messages import (
     CheckArchive,
     FindUpstreamUnlogged,
     LookAround,
-    Progress,
     ReportProgress,
-    ServerState,
-    Surroundings,
 )
 from pgregent.utilities.booleans import is_off
 

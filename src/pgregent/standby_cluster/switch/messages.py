@@ -1,31 +1,12 @@
 """The requests that `switch-cluster` sends to the agents of both sites."""
 
-from collections.abc import Mapping, Sequence
-from dataclasses import dataclass, field
+from collections.abc import Mapping
+from dataclasses import dataclass
 
-from pgregent.core.types.gate_status import GateStatus
 from pgregent.messages import signing
 from pgregent.messages.request import Request
 from pgregent.ports.postgres import UnloggedTables
-
-
-@dataclass(frozen=True, kw_only=True)
-class ServerState:
-    """A server of the other site, as a member sees it."""
-
-    address: str
-    failure: str = ""
-    """Why the superuser or the replication role cannot log in."""
-    is_stopped: bool = False
-    """True if its host answers that nothing listens on the port."""
-
-
-@dataclass(frozen=True, kw_only=True)
-class Surroundings:
-    servers: Sequence[ServerState] = ()
-    gates: Sequence[GateStatus] = ()
-    archive: str = ""
-    """A fingerprint of archive_command; empty if the member does not archive."""
+from pgregent.standby_cluster.switch.decisions.answers import ArchiveState, Progress, Surroundings
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -40,36 +21,12 @@ class LookAround(Request[Surroundings]):
 
 
 @dataclass(frozen=True, kw_only=True)
-class Progress:
-    """How far a member's WAL goes. The LSNs are 0 unless its server runs as a standby."""
-
-    incarnation: str
-    timeline: int = 0
-    received: int = 0
-    replayed: int = 0
-    has_replayed_all: bool = False
-    """True if recovery waits for more WAL."""
-    shutdown_lsn: int = 0
-    """Where the last replayed record begins, if it is a shutdown checkpoint."""
-    slots: Mapping[str, int] = field(default_factory=dict[str, int])
-    """The confirmed LSN of each usable logical slot."""
-
-
-@dataclass(frozen=True, kw_only=True)
 class ReportProgress(Request[Progress]):
     path = signing.SWITCH_CLUSTER
     action = "progress"
 
     originals: Mapping[str, int] | None = None
     """For a member of the new site: the logical slots to which it first advances its copies."""
-
-
-@dataclass(frozen=True, kw_only=True)
-class ArchiveState:
-    waiting: int = 0
-    """How many of the member's files are not archived yet."""
-    foreign: str = ""
-    """Why the archive counts as another cluster's."""
 
 
 @dataclass(frozen=True, kw_only=True)

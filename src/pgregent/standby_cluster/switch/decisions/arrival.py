@@ -3,8 +3,8 @@
 from collections.abc import Sequence
 
 from pgregent.core.types.register import Position
+from pgregent.standby_cluster.switch.decisions.answers import ServerState
 from pgregent.standby_cluster.switch.decisions.situation import Record, Site
-from pgregent.standby_cluster.switch.messages import ServerState
 from pgregent.utilities.wal_names import format_lsn
 
 

@@ -7,7 +7,7 @@ from typing import Any, Self
 from pgregent.core.types.cluster_switch import Phase
 from pgregent.core.types.register import Register
 from pgregent.messages.status import MemberStatus, Status, may_take_over
-from pgregent.standby_cluster.switch.messages import Progress, ServerState
+from pgregent.standby_cluster.switch.decisions.answers import Progress, ServerState
 
 RECORD = "cluster_switch"
 SECTION = "standby_cluster"
