@@ -130,14 +130,14 @@ def test_a_replacement_archives_and_subscribes(bin_dir: Path) -> None:
     ):
         first, second = sites.first, sites.second
         publisher.start().wait_passing("/primary")
-        publisher.sql("p1", "CREATE TABLE fed (i int); CREATE PUBLICATION fed FOR TABLE fed")
-        first.sql("a1", "CREATE TABLE fed (i int)")
+        publisher.sql("p1", "CREATE TABLE items (i int); CREATE PUBLICATION items FOR ALL TABLES")
+        first.sql("a1", "CREATE TABLE items (i int)")
         source = f"host={HOST} port={publisher.ports['p1']} user=postgres password=''{PASSWORD}''"
-        first.sql("a1", f"CREATE SUBSCRIPTION fed CONNECTION '{source}' PUBLICATION fed")
+        first.sql("a1", f"CREATE SUBSCRIPTION items CONNECTION '{source}' PUBLICATION items")
         for name in second.names:
             second.wait_sql(name, "SELECT srsubstate FROM pg_subscription_rel", [("r",)])
         first.stop("a1")  # The publisher's slot is now free for the taking.
-        publisher.sql("p1", "INSERT INTO fed VALUES (1)")
+        publisher.sql("p1", "INSERT INTO items VALUES (1)")
 
         sites.run("promote-cluster", "--rehearsal")
         before = second.wait_passing("/primary")
@@ -147,14 +147,14 @@ def test_a_replacement_archives_and_subscribes(bin_dir: Path) -> None:
         sites.run("switchover")
         (primary,) = {*second.names} - {before}
         second.wait_passing("/primary", primary)
-        assert second.sql(primary, WORKERS) == second.sql(primary, "SELECT count(*) FROM fed")
-        first.start("a1").wait_sql("a1", "SELECT i FROM fed", [(1,)])
+        assert second.sql(primary, WORKERS) == second.sql(primary, "SELECT count(*) FROM items")
+        first.start("a1").wait_sql("a1", "SELECT i FROM items", [(1,)])
         first.stop("a1")
         assert not sites.offered()
 
         sites.run("promote-cluster", "--replace")
-        publisher.sql("p1", "INSERT INTO fed VALUES (2)")
-        second.wait_sql(primary, "SELECT i FROM fed", [(2,)])
+        publisher.sql("p1", "INSERT INTO items VALUES (2)")
+        second.wait_sql(primary, "SELECT i FROM items", [(2,)])
         held = {segment, f"{timeline}.history", "00000002.history"}
         until("the rehearsal's WAL is archived", lambda: held <= sites.offered())
         second.wait_sql(before, "SHOW max_logical_replication_workers", [("4",)])

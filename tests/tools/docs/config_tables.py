@@ -15,6 +15,8 @@ from pgregent.config.types import FLAG, DescribedValidator
 from pgregent.config.yaml_document import NO_EFFECT
 
 _ROLE = re.compile(r"\.(superuser|replication|rewind)\.")
+_IN_ONE_ROW = ("former_standby_cluster",)
+"""Sections that only repeat the keys of another one."""
 _CHOICES = re.compile(r"[a-z-]+(, [a-z-]+)+")
 """The page omits ranges of numbers: the error for a wrong value has them."""
 
@@ -36,14 +38,12 @@ def rows(
     model: type[BaseModel] = AgentConfig, prefix: str = "", *, restart: bool = True
 ) -> Iterator[Row]:
     """Yield every key in schema order. `restart` is False inside a section that is reloaded as a
-    whole. A section with a description that repeats another one's keys gets one row."""
-    listed = set[type[BaseModel]]()
+    whole."""
     for name, info in model.model_fields.items():
         names = spellings(name, info)
         key = f"{prefix}{names[0]}"
         section = section_in(info)
-        if section is not None and not (info.description and section in listed):
-            listed.add(section)
+        if section is not None and name not in _IN_ONE_ROW:
             waits = restart and needs_restart(info)
             yield from rows(section, f"{key}.", restart=waits)
             continue
