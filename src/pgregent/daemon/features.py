@@ -36,6 +36,7 @@ from pgregent.messages.status import ProcessIds
 from pgregent.postgres.queries.unlogged import find_unlogged_tables
 from pgregent.postgres.server import LocalServer
 from pgregent.report.endpoints import SignedReport
+from pgregent.standby_cluster import isolation
 from pgregent.upgrade.endpoints import SignedUpgrade
 from pgregent.warmup.autovacuum.service import AutovacuumKeeper
 from pgregent.warmup.cache.endpoints import CacheEndpoints
@@ -135,7 +136,7 @@ class Features:
             *ownership.routes(node, key, parts.archive_guard),
             *SignedRestore(node, key, server, post).routes(),
             *self._promotion.routes(),
-            *parts.isolation.routes(key),
+            *isolation.routes(key, parts.isolation),
             *parts.gates.routes(),
             *cache.routes(),
             *self._site.routes(),

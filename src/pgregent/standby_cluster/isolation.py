@@ -80,9 +80,6 @@ class Isolation:
             return ()
         return (Problem(kind=REHEARSING, text=text),)
 
-    def routes(self, key: Key) -> list[web.RouteDef]:
-        return [signed_route(key, Served(CheckIsolation, self._check))]
-
     def start(self, runner: Runner) -> None:
         plan = Plan(name="keeping a rehearsal away from production", interval=_LOOK_S)
         runner.repeat(plan, self._look)
@@ -184,7 +181,7 @@ class Isolation:
             self._post(Restart(why))
         return is_due
 
-    async def _check(self, _: CheckIsolation) -> IsolationState:
+    async def check(self, _: CheckIsolation) -> IsolationState:
         """Ask the server itself, because the promotion relies on the answer."""
         state = self._node.state
         config = self._server.config
@@ -202,3 +199,7 @@ class Isolation:
         if SUBSCRIPTION_WORKERS in differing and state.settings.paused:
             why_not = "it has to restart, but the cluster is paused: run `pgregent resume`"
         return IsolationState(why_not=why_not, standbys_archive=mode == "always")
+
+
+def routes(key: Key, isolation: Isolation) -> list[web.RouteDef]:
+    return [signed_route(key, Served(CheckIsolation, isolation.check))]
