@@ -13,6 +13,7 @@ from pgregent.backups import schedule
 from pgregent.core.errors import Refused
 from pgregent.core.types.backup_status import BackupStatus
 from pgregent.periodic.runner import Runner
+from pgregent.postgres.server_config import Rehearsal
 from tests.rigs.waiting import eventually
 
 
@@ -29,9 +30,10 @@ class Primary:
         service = SimpleNamespace(
             runs=SimpleNamespace(take_due=self._take_due), remove_leftovers=lambda: asyncio.sleep(0)
         )
+        self.config = SimpleNamespace(parameters={}, rehearsal=None)
         parts: tuple[Any, ...] = (
             self.node,
-            SimpleNamespace(config=SimpleNamespace(parameters={})),
+            SimpleNamespace(config=self.config),
             SimpleNamespace(service=service, cancel_tests=lambda: None),
         )
         settings = cast(Any, SimpleNamespace(due_times=self._due_times))
@@ -70,6 +72,13 @@ async def test_only_a_primary_takes_a_backup_and_only_once(primary: Primary) -> 
     assert await primary.outcome() == (1, "")
     primary.due = {"full": 200.0}
     assert await primary.outcome() == (2, "")
+
+
+async def test_a_rehearsal_takes_no_backup(primary: Primary) -> None:
+    primary.config.rehearsal = Rehearsal(stops_subscriptions=False, discards_wal=False)
+    assert await primary.outcome() == (0, "")
+    primary.config.rehearsal = None
+    assert await primary.outcome() == (1, "")
 
 
 async def test_a_failed_backup_pauses_until_the_server_has_changed(primary: Primary) -> None:
