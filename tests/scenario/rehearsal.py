@@ -24,7 +24,8 @@ def rehearse(system: System, gate: LocalGate, writers: Writers, options: list[st
     gate.check_serves(writers)
     assert cluster.sql(primary, f"SELECT count(*) FROM {TABLE}") == rows
     assert not cluster.sql(primary, _SUBSCRIBING), "the rehearsal runs production's subscription"
-    assert "rehearsal" in cluster.warnings()[primary]
+    problems = wait_through_errors("`why` answers", cluster.why)["members"][primary]["problems"]
+    assert "rehearsal" in {one["kind"] for one in problems}, "the rehearsal is not reported"
 
     if system.by_archive:  # A rewind needs the upstream's servers.
         source = system.active.address
