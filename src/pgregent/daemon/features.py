@@ -36,7 +36,7 @@ from pgregent.messages.status import ProcessIds
 from pgregent.postgres.queries.unlogged import find_unlogged_tables
 from pgregent.postgres.server import LocalServer
 from pgregent.report.endpoints import SignedReport
-from pgregent.standby_cluster import readiness_request
+from pgregent.standby_cluster import isolation, readiness_request
 from pgregent.standby_cluster.readiness_facts import UpstreamReader
 from pgregent.standby_cluster.switch.endpoints import SignedSwitch
 from pgregent.upgrade.endpoints import SignedUpgrade
@@ -148,7 +148,7 @@ class Features:
             *SignedRestore(node, key, server, post).routes(),
             *self._promotion.routes(),
             *parts.replacements.routes(),
-            *parts.isolation.routes(key),
+            *isolation.routes(key, parts.isolation),
             *switch.routes(),
             *parts.gates.routes(),
             *cache.routes(),
