@@ -89,8 +89,8 @@ def test_a_lost_site_learns_from_the_archive_and_leaves_it_alone(sites: tuple[Si
     first.complete_segment()
     until("it knows", lambda: problems(first, "a") == ["replaced"])
     demotion = printed_demotion(first)
-    said = json.dumps(findings(first))
-    assert not any(word in said for word in ("foreign_", "claim-archive", "backup_", "slot_"))
+    found = findings(first)
+    assert not [one for one in found if re.search("archive|backup|timeline|slot", one["kind"])]
     assert "demote-cluster" in first.run("backup", "run", "--type", "full", code=2)
     assert "demote-cluster" in first.run("claim-archive", "--force", code=2)
 

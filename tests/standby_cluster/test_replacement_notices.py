@@ -66,6 +66,11 @@ def test_only_the_successor_withdraws_its_notice_and_a_replay_does_not_renew_it(
     assert is_replaced(REGISTER, notice, notice_of(rehearsal), notice_of(replace(SUCCESSOR, seq=9)))
 
 
+def test_a_successor_that_follows_a_third_cluster_withdraws_nothing() -> None:
+    elsewhere = replace(notice_of(DEMOTED), parent=53)
+    assert is_replaced(REGISTER, notice_of(SUCCESSOR), elsewhere)
+
+
 def test_a_demoted_cluster_reports_nothing_but_archives_none_of_its_old_wal() -> None:
     notice = notice_of(SUCCESSOR)
     assert in_force(notice, DEMOTED) is None and bars_archiving(notice, DEMOTED)

@@ -7,9 +7,10 @@ from pgregent.config.role_keys import ROLE_KEYS
 from pgregent.utilities.booleans import is_off
 from pgregent.utilities.parameter_names import is_address_or_tls
 
-_OWN = ("pause", "standby_cluster", "former_standby_cluster")
+STATE_KEYS = ("pause", "standby_cluster", "former_standby_cluster")
+"""The keys that say what a cluster does now, and which no other cluster takes from it."""
 _OWN_POSTGRESQL = ("pg_hba", "pg_ident", "pg_hosts", *ROLE_KEYS)
-"""What stays the new cluster's, besides its hosts' parameters: its state and access rules."""
+"""What stays the new cluster's, besides its state and its hosts' parameters: its access rules."""
 _ARCHIVING = ("archive_mode", "archive_command", "archive_library", "restore_command")
 """The parameters that stay the new cluster's if it has set them, as `recovery_conf` does. A
 restore passes on the backup's only if its cluster is gone."""
@@ -32,7 +33,7 @@ def with_backup(present: Mapping[str, Any], backup: Mapping[str, Any]) -> dict[s
     postgresql = {**ours, **_without(theirs, *_OWN_POSTGRESQL), "parameters": parameters | taken}
     if recovery := _section(theirs, "recovery_conf") | _section(ours, "recovery_conf"):
         postgresql["recovery_conf"] = recovery
-    return {**present, **_without(backup, *_OWN), "postgresql": postgresql}
+    return {**present, **_without(backup, *STATE_KEYS), "postgresql": postgresql}
 
 
 def only_archiving(backup: Mapping[str, Any]) -> dict[str, Any]:

@@ -5,7 +5,7 @@ agents of its former upstream and in the archive's record of its owner. `step` u
 replaced cluster keeps serving until the operator demotes it.
 """
 
-from collections.abc import Iterable
+from collections.abc import Collection
 
 from pgregent.core.types.observation import PgState, Postgres, Problem
 from pgregent.core.types.problem_kinds import (
@@ -46,15 +46,16 @@ def has_written(register: Register, former_system_id: str, *, system_id: str, pa
     return is_same_data and _first_term(register, former_system_id) <= parent
 
 
-def announcement(register: Register, members: Iterable[Record], slot: str) -> Replacement | None:
+def announcement(register: Register, members: Collection[Record], slot: str) -> Replacement | None:
     """Return what this cluster has to say to its present or former upstream; None if nothing."""
     servers = tuple(sorted((one.host, str(one.port)) for one in members if one.host))
     if register.is_standby_cluster:
-        if not register.last_term:
+        end = next((one.position for one in members if one.incarnation == register.primary), None)
+        if not register.last_term or end is None:
             return None
         return Replacement(
             system_id=register.system_id,
-            parent=0,
+            parent=end.timeline,
             term=register.last_term,
             servers=servers,
             is_withdrawn=True,
@@ -83,7 +84,8 @@ def after_notice(
         if (new.term, new.seq) <= (known.term, known.seq):
             return known
         if new.is_withdrawn:
-            return new
+            # A demoted successor on a later timeline follows a third cluster, or none yet.
+            return new if new.parent <= register.newest_term else known
     # A copy that was made from the successor's backups is on a later timeline.
     is_news = _replaces(new, register) and register.term < new.term
     is_latest = known is None or not _replaces(known, register) or new.term >= known.term

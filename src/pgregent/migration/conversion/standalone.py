@@ -15,6 +15,7 @@ from pgregent.agent.dynamic_config import merge_patch
 from pgregent.client.output import listed, say
 from pgregent.config.dynamic import Dcs, document
 from pgregent.config.load import parse_stored
+from pgregent.config.restored import STATE_KEYS
 from pgregent.config.role_keys import refuse_role_keys
 from pgregent.config.schema import AgentConfig
 from pgregent.core.errors import Refused, Unavailable
@@ -163,7 +164,7 @@ def _settings_in(stored: bytes, where: str) -> Dcs:
     """Return a former cluster's dynamic configuration, without what would keep the server from
     becoming the primary: a paused agent does not start it, and a standby cluster demotes it."""
     former = json.loads(document(parse_stored(stored.decode(errors="replace"), where).dcs))
-    settings = merge_patch(former, {"pause": None, "standby_cluster": None})
+    settings = merge_patch(former, dict.fromkeys(STATE_KEYS))
     return parse_stored(json.dumps(settings), where).dcs
 
 
