@@ -89,8 +89,8 @@ def test_a_lost_site_learns_from_the_archive_and_leaves_it_alone(sites: tuple[Si
     first.complete_segment()
     until("it knows", lambda: problems(first, "a") == ["replaced"])
     demotion = printed_demotion(first)
-    found = findings(first)
-    assert not [one for one in found if re.search("archive|backup|timeline|slot", one["kind"])]
+    above_notes = {one["kind"] for one in findings(first) if one["severity"] != "note"}
+    assert above_notes == {"replaced", "no_candidate"}
     assert "demote-cluster" in first.run("backup", "run", "--type", "full", code=2)
     assert "demote-cluster" in first.run("claim-archive", "--force", code=2)
 

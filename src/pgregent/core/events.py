@@ -395,6 +395,7 @@ class DeclarePromotion:
     has_subscriptions: bool = False
     upstream_host: str = ""
     upstream_port: str = ""
+    upstream_slot: str = ""
 
 
 @dataclass(frozen=True, slots=True)

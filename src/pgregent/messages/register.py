@@ -78,6 +78,7 @@ class PromotionDocument(TypedDict):
     has_subscriptions: NotRequired[bool]
     upstream_host: NotRequired[str]
     upstream_port: NotRequired[str]
+    upstream_slot: NotRequired[str]
     system_id: NotRequired[str]
     parent: NotRequired[int]
     term: NotRequired[int]

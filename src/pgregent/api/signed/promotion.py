@@ -54,6 +54,7 @@ class SignedPromotion:
                 has_subscriptions=answer.kind == REHEARSAL and await self._has_subscriptions(),
                 upstream_host=host,
                 upstream_port=port,
+                upstream_slot=upstream.slot if upstream else "",
             )
         )
         return answer

@@ -34,7 +34,12 @@ def declare_promotion(state: State, event: DeclarePromotion) -> None:
         has_subscriptions=event.has_subscriptions,
     )
     if register.is_standby_cluster:
-        new = replace(new, upstream_host=event.upstream_host, upstream_port=event.upstream_port)
+        new = replace(
+            new,
+            upstream_host=event.upstream_host,
+            upstream_port=event.upstream_port,
+            upstream_slot=event.upstream_slot,
+        )
     if new != register.promotion:
         write_register(state, replace(register, seq=register.seq + 1, promotion=new))
 

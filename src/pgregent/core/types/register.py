@@ -250,6 +250,7 @@ class Promotion(Stored):
     """True for a rehearsal whose members have to stop their subscriptions."""
     upstream_host: str = ""
     upstream_port: str = ""
+    upstream_slot: str = ""
     system_id: str = ""
     """The upstream cluster's system identifier."""
     parent: int = 0

@@ -16,7 +16,7 @@ from pgregent.postgres.formats.conf_format import (
     ROLE_CONF,
 )
 from pgregent.postgres.queries import roles
-from pgregent.postgres.server_config import LOGICAL_PARAMETERS, ServerConfig
+from pgregent.postgres.server_config import HOLD_COMMAND, LOGICAL_PARAMETERS, ServerConfig
 from pgregent.utilities.booleans import as_shown
 
 _TIMEOUT_S = 2.0
@@ -98,6 +98,8 @@ def _compare_parameters(config: ServerConfig, rows: Mapping[str, Any]) -> Iterat
             remedy = "run `pgregent restart`"
         elif is_same(row["setting"], wanted[name]) or file.name == ROLE_CONF:
             continue
+        elif row["setting"] == HOLD_COMMAND:
+            continue  # Another finding says why the agent holds the WAL.
         elif file.name == AUTO_CONF:
             source = "ALTER SYSTEM"
             remedy = (

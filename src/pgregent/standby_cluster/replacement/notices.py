@@ -81,9 +81,9 @@ class ReplacementNotices:
     def _slot_for_upstream(self) -> str:
         """Return the slot that this cluster has used as a standby cluster, if it has one of that
         name itself."""
-        dynamic = self._dynamic()
-        used = dynamic.former_standby_cluster.primary_slot_name or ""
-        return used if used in dynamic.applicable_slots else ""
+        register = self._node.state.register
+        used = register.promotion.upstream_slot if register and register.promotion else ""
+        return used if used in self._dynamic().applicable_slots else ""
 
     def routes(self) -> list[web.RouteDef]:
         return [signed_route(self._key, Served(NoteReplacement, self._note))]
