@@ -101,7 +101,7 @@ def test_a_lost_site_learns_from_the_archive_and_leaves_it_alone(sites: tuple[Si
     first.wait_sql("a", "SHOW archive_command", [(first.archive_command,)])
     assert "replaced" not in first.findings()
     assert (second.backups(), second.owner(), files_of_timeline_1()) == (backups, owner, archived)
-    second.run("backup", "test")
+    second.run("backup", "test", "--member", "a")
 
 
 class ReachableSite(ConfiguredCluster):
