@@ -85,10 +85,7 @@ class ReplacementNotices:
         used = register.promotion.upstream_slot if register and register.promotion else ""
         return used if used in self._dynamic().applicable_slots else ""
 
-    def routes(self) -> list[web.RouteDef]:
-        return [signed_route(self._key, Served(NoteReplacement, self._note))]
-
-    async def _note(self, request: NoteReplacement) -> ReplacementNoted:
+    async def note(self, request: NoteReplacement) -> ReplacementNoted:
         node = self._node
         if (register := node.state.register) is None:
             raise Unavailable("agent", "it has not joined its cluster yet")
@@ -152,3 +149,7 @@ class ReplacementNotices:
                 self._due_at[address, notice] = math.inf
             elif reply.status != 503:
                 self._due_at[address, notice] = time.monotonic() + REFUSED_PAUSE_S
+
+
+def routes(key: Key, notices: ReplacementNotices) -> list[web.RouteDef]:
+    return [signed_route(key, Served(NoteReplacement, notices.note))]
