@@ -89,8 +89,8 @@ def test_a_lost_site_learns_from_the_archive_and_leaves_it_alone(sites: tuple[Si
     first.complete_segment()
     until("it knows", lambda: problems(first, "a") == ["replaced"])
     demotion = printed_demotion(first)
-    said = json.dumps(findings(first))
-    assert not any(word in said for word in ("foreign_", "claim-archive", "backup_", "slot_"))
+    above_notes = {one["kind"] for one in findings(first) if one["severity"] != "note"}
+    assert above_notes == {"replaced", "no_candidate"}
     assert "demote-cluster" in first.run("backup", "run", "--type", "full", code=2)
     assert "demote-cluster" in first.run("claim-archive", "--force", code=2)
 
@@ -101,7 +101,7 @@ def test_a_lost_site_learns_from_the_archive_and_leaves_it_alone(sites: tuple[Si
     first.wait_sql("a", "SHOW archive_command", [(first.archive_command,)])
     assert "replaced" not in first.findings()
     assert (second.backups(), second.owner(), files_of_timeline_1()) == (backups, owner, archived)
-    second.run("backup", "test")
+    second.run("backup", "test", "--member", "a")
 
 
 class ReachableSite(ConfiguredCluster):

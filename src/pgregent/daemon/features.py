@@ -38,6 +38,7 @@ from pgregent.postgres.server import LocalServer
 from pgregent.report.endpoints import SignedReport
 from pgregent.standby_cluster import isolation, readiness_request
 from pgregent.standby_cluster.readiness_facts import UpstreamReader
+from pgregent.standby_cluster.replacement import notices
 from pgregent.standby_cluster.switch.endpoints import SignedSwitch
 from pgregent.upgrade.endpoints import SignedUpgrade
 from pgregent.warmup.autovacuum.service import AutovacuumKeeper
@@ -147,7 +148,7 @@ class Features:
             *ownership.routes(node, key, parts.archive_guard),
             *SignedRestore(node, key, server, post).routes(),
             *self._promotion.routes(),
-            *parts.replacements.routes(),
+            *notices.routes(key, parts.replacements),
             *isolation.routes(key, parts.isolation),
             *switch.routes(),
             *parts.gates.routes(),

@@ -81,14 +81,11 @@ class ReplacementNotices:
     def _slot_for_upstream(self) -> str:
         """Return the slot that this cluster has used as a standby cluster, if it has one of that
         name itself."""
-        dynamic = self._dynamic()
-        used = dynamic.former_standby_cluster.primary_slot_name or ""
-        return used if used in dynamic.applicable_slots else ""
+        register = self._node.state.register
+        used = register.promotion.upstream_slot if register and register.promotion else ""
+        return used if used in self._dynamic().applicable_slots else ""
 
-    def routes(self) -> list[web.RouteDef]:
-        return [signed_route(self._key, Served(NoteReplacement, self._note))]
-
-    async def _note(self, request: NoteReplacement) -> ReplacementNoted:
+    async def note(self, request: NoteReplacement) -> ReplacementNoted:
         node = self._node
         if (register := node.state.register) is None:
             raise Unavailable("agent", "it has not joined its cluster yet")
@@ -152,3 +149,7 @@ class ReplacementNotices:
                 self._due_at[address, notice] = math.inf
             elif reply.status != 503:
                 self._due_at[address, notice] = time.monotonic() + REFUSED_PAUSE_S
+
+
+def routes(key: Key, notices: ReplacementNotices) -> list[web.RouteDef]:
+    return [signed_route(key, Served(NoteReplacement, notices.note))]
