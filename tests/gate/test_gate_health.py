@@ -195,7 +195,8 @@ async def test_without_news_the_primary_itself_is_asked(watched: Watched, primar
     watched.feed.forget_records()
     watched.feed.refresh()
     status, body = await watched.ask()
-    assert (status, list(body["problems"])) == (200, ["no_news"])
+    assert (status, body["problems"].keys() - {"unreachable"}) == (200, {"no_news"})
+    await eventually("the other site's server is missed", lambda: watched.health._unreachable)
     await eventually("it is asked regularly", lambda: primary.connections > 4)
     assert watched.cluster.primary_responds
     await primary.stop()

@@ -147,8 +147,8 @@ def of_unlogged(found: UnloggedTables) -> Iterator[Obstacle]:
         names = ", ".join(map(ascii, found.names)) + " and more" * found.has_more
         yield Obstacle(
             kind=UNLOGGED_TABLES,
-            text=f"these unlogged tables would lose their rows: {names}; first run ALTER TABLE … SET "
-            "LOGGED, or save them with `pg_dump --data-only --table`",
+            text=f"these unlogged tables would lose their rows: {names}; first run ALTER TABLE "
+            "… SET LOGGED, or save them with `pg_dump --data-only --table`",
         )
     if found.failure:
         yield Obstacle(
@@ -170,8 +170,8 @@ def of_surroundings(
         for server in (one for one in seen.servers if one.failure):
             yield Obstacle(
                 kind=WAY_BACK,
-                text=f"{name} could not follow this cluster: {server.failure}; this cluster's pg_hba "
-                "must admit the superuser and the replication role from there",
+                text=f"{name} could not follow this cluster: {server.failure}; this cluster's "
+                "pg_hba must admit the superuser and the replication role from there",
             )
     if any(one.archive for one in old.values()):
         for name in sorted(name for name, seen in new.items() if not seen.archive):
@@ -186,8 +186,8 @@ def _of_gate(gate: str, new: Mapping[str, Surroundings]) -> Iterator[Obstacle]:
     if deaf := sorted(new.keys() - heard.keys()):
         yield Obstacle(
             kind=GATES,
-            text=f"the gate {gate} does not hear {', '.join(deaf)}, so its applications would be locked "
-            "out: add this cluster's agents to its --agent, and open their port for its host",
+            text=f"the gate {gate} does not hear {', '.join(deaf)}, so its applications would be "
+            "locked out: add this cluster's agents to its --agent, and open their port for it",
         )
     if blocked := sorted({name for one in heard.values() for name in one.unreachable}):
         text = f"the gate {gate} cannot connect to PostgreSQL on {', '.join(blocked)}"
