@@ -36,7 +36,7 @@ from pgregent.messages.status import ProcessIds
 from pgregent.postgres.queries.unlogged import find_unlogged_tables
 from pgregent.postgres.server import LocalServer
 from pgregent.report.endpoints import SignedReport
-from pgregent.standby_cluster import readiness_request
+from pgregent.standby_cluster import isolation, readiness_request
 from pgregent.standby_cluster.readiness_facts import UpstreamReader
 from pgregent.standby_cluster.switch.endpoints import SignedSwitch
 from pgregent.upgrade.endpoints import SignedUpgrade
@@ -147,8 +147,8 @@ class Features:
             *ownership.routes(node, key, parts.archive_guard),
             *SignedRestore(node, key, server, post).routes(),
             *self._promotion.routes(),
-            *parts.isolation.routes(key),
             *switch.routes(),
+            *isolation.routes(key, parts.isolation),
             *parts.gates.routes(),
             *cache.routes(),
             *self._site.routes(),
