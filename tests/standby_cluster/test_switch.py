@@ -13,7 +13,7 @@ from typing import Any
 
 import pytest
 
-from pgregent.client.dynamic_config import store_config
+from pgregent.client.dynamic_config import read_stored, store_config
 from pgregent.client.target import find_target, poll_agents
 from pgregent.core.errors import Refused
 from pgregent.postgres.process.installation import service_owner
@@ -62,13 +62,18 @@ def sites(shared: TwoSites) -> TwoSites:
     return shared
 
 
-def _command(sites: TwoSites, before_write: Callable[[int], None], cancel: bool = False) -> None:
+def _command(
+    sites: TwoSites,
+    before_write: Callable[[int], None],
+    cancel: bool = False,
+    store: Callable[..., None] = store_config,
+) -> None:
     """Run the procedure here, and call `before_write` with the number of each write."""
     numbers = itertools.count()
 
     def hooked(*arguments: Any) -> None:
         before_write(next(numbers))
-        store_config(*arguments)
+        store(*arguments)
 
     files = [str(site.file(site.names[0])) for site in (sites.new, sites.old)]
     both = Sites(find_target(None, files[0]), files[1])
@@ -216,6 +221,50 @@ def test_both_leaders_die_before_the_promotion(sites: TwoSites, tmp_path: Path) 
         _succeed(sites)
         for site, name in lost:
             site.start(name)
+
+
+@pytest.mark.parametrize("leader_returns", [True, False])
+def test_a_member_without_the_last_commit_is_not_promoted(
+    sites: TwoSites, tmp_path: Path, leader_returns: bool
+) -> None:
+    """It was down during the proof, and is the only member that runs after the request."""
+    with _checked_writes(sites, tmp_path) as writers:
+        new = sites.new
+        leader = new.wait_passing("/standby-leader")
+        (behind,) = set(new.names) - {leader}
+        new.stop(behind)
+        _wait_commit(writers)
+
+        def hooked(target: Any, stored: Any, config: Any) -> None:
+            if config.get("cluster_switch", {}).get("phase") != "promoted":
+                return store_config(target, stored, config)
+            new.kill(leader)
+            sites.old.stop()  # Otherwise the member would stream the rest from there.
+            new.start(behind).wait_passing("/standby-leader", behind)
+            store_config(target, read_stored(target), config)
+            raise Killed
+
+        with pytest.raises(Killed):
+            _command(sites, lambda _: None, store=hooked)
+        new.wait_json(behind, "/pgregent/status", "state_code", "lacks_last_commit")
+        if leader_returns:
+            new.start(leader).wait_passing("/primary", leader)
+        sites.old.start().wait_passing("/standby-leader")
+        if not leader_returns:
+            _fetch_the_rest(sites, behind)
+            new.start(leader)
+        _succeed(sites)
+
+
+def _fetch_the_rest(sites: TwoSites, member: str) -> None:
+    """Follow the manual's remedy for `lacks_last_commit`."""
+    options = [f"--{key}={value}" for key, value in address_of(sites.old).items()]
+    demoted = sites.new.cli("demote-cluster", "--force", *options)
+    assert demoted.code == 0, demoted.message
+    needed = _config(sites.new)["cluster_switch"]["final_lsn"]
+    sites.new.wait_sql(member, f"SELECT pg_last_wal_replay_lsn() - '0/0' >= {needed}", [(True,)])
+    promoted = sites.new.cli("promote-cluster", "--force", "--replace")
+    assert promoted.code == 0, promoted.message
 
 
 def test_the_primary_dies_before_it_shuts_down(sites: TwoSites, tmp_path: Path) -> None:

@@ -26,6 +26,9 @@ class ClusterSwitch(Section):
     lsn: Annotated[int, integer(0, 2**63)] = Field(
         default=0, description="how far the standby cluster had replayed at the start"
     )
+    final_lsn: Annotated[int, integer(0, 2**63)] = Field(
+        default=0, description="the end of the upstream's WAL; no member with less is promoted"
+    )
     abandoned_slots: Lines = Field(
         default=(), description="the upstream's logical slots that stay behind"
     )

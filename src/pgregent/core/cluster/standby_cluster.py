@@ -47,6 +47,11 @@ STAYS_STOPPED = Reason(
     "paused",
     "the cluster is paused: PostgreSQL stays stopped until `pgregent restart` or `pgregent resume`",
 )
+LACKS_LAST_COMMIT = Reason(
+    "lacks_last_commit",
+    "this member lacks the first site's last commits, so the switch waits for a member that has "
+    "them: start the other members",
+)
 
 
 def plan_standby_cluster(state: State, role: Standby, register: Register) -> None:
@@ -129,6 +134,8 @@ def _try_promote(state: State, register: Register) -> bool:
         )
         target = record.incarnation
         write_register(state, replace(register, seq=register.seq + 1, primary=target, why=why))
+    elif vote.position.lsn < state.settings.promotion_needs_lsn:
+        state.why = LACKS_LAST_COMMIT
     else:
         newest = max((wal_end[0] for wal_end in ends.values()), default=0)
         write_register(state, _with_promotion(state, register, vote, newest))

@@ -79,7 +79,9 @@ def demoted(old: Site, new: Site, record: Record, *, shares_archive: bool) -> Co
 
 
 def promoted(new: Site, record: Record) -> Config:
-    return _with_record({**new.config, SECTION: {}}, replace(record, phase=Phase.PROMOTED))
+    """The leader may fail next, so the record says how much WAL its successor needs."""
+    record = replace(record, phase=Phase.PROMOTED, final_lsn=new.progress[new.leader].replayed)
+    return _with_record({**new.config, SECTION: {}}, record)
 
 
 def cancelled(new: Site, record: Record) -> Config:

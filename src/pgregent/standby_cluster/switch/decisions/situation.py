@@ -23,6 +23,7 @@ class Record:
     port: str
     term: int = 0
     lsn: int = 0
+    final_lsn: int = 0
     abandoned_slots: tuple[str, ...] = ()
 
     @classmethod
@@ -37,6 +38,7 @@ class Record:
             port=str(stored.get("port") or ""),
             term=int(stored.get("term") or 0),
             lsn=int(stored.get("lsn") or 0),
+            final_lsn=int(stored.get("final_lsn") or 0),
             abandoned_slots=tuple(stored.get("abandoned_slots") or ()),
         )
 
