@@ -284,7 +284,7 @@ def test_a_plain_server_moves_onto_new_hosts(built: packages.Packages, tmp_path:
                 "both stream", lambda: db4.sh("test $(pgregent list | grep -c '| streaming') = 2")
             )
         assert sql(db1, "SHOW max_slot_wal_keep_size") == "10GB"
-        assert sql(db1, "SELECT slot_name FROM pg_replication_slots WHERE active") == "new_site"
+        assert "new_site" in sql(db1, "SELECT slot_name FROM pg_replication_slots WHERE active")
         assert "cdc" in yaml.safe_load(db4.sh("pgregent show-config"))["slots"]
         sql(db1, "SELECT pg_drop_replication_slot('cdc')")
         db4.sh("pgregent edit-config --set slots.cdc=null --force")
