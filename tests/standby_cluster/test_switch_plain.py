@@ -80,3 +80,54 @@ def test_a_cancellation_ends_the_waiting_command(sites: Sites, tmp_path: Path) -
     _stop(server, "fast")
     assert waiting.wait(LIMIT_S) == 2, log.read_text()
     assert new.get("b1", "/config")[1]["standby_cluster"]["host"] == HOST
+
+
+def test_another_promotion_does_not_count_as_the_switch(sites: Sites, tmp_path: Path) -> None:
+    server, new = sites
+    log = tmp_path / "switch.log"
+    first = _start_switch(new, log)
+    until("it waits", lambda: "waiting for you to stop" in log.read_text())
+    first.send_signal(signal.SIGKILL)
+    first.wait(LIMIT_S)
+    assert "[switch_unfinished]" in new.cli("promote-cluster", "--rehearsal", "--force").err
+    assert not _kind(new)
+    assert new.patch("b1", "/config", {"standby_cluster": None}) == 200
+    new.wait_passing("/primary")
+    with server.connect() as conn:
+        conn.execute("INSERT INTO rows VALUES (2)")
+    refused = new.cli("switch-cluster", "--force")
+    assert refused.code == 2 and "[switch_disturbed]" in refused.err, refused.message
+    assert not _kind(new)
+
+
+def _kind(new: ConfiguredCluster) -> str:
+    return new.status("b1")["register"].get("promotion", {}).get("kind", "")
+
+
+def test_the_checkpoint_of_a_restart_is_no_proof(sites: Sites, tmp_path: Path) -> None:
+    """The upstream returns and commits, but the standby cluster does not stream any more."""
+    server, new = sites
+    log = tmp_path / "switch.log"
+    first = _start_switch(new, log)
+    until("it waits", lambda: "waiting for you to stop" in log.read_text())
+    first.send_signal(signal.SIGKILL)
+    first.wait(LIMIT_S)
+    with server.connect() as conn:
+        conn.execute("ALTER ROLE standby NOLOGIN")
+    _stop(server, "fast")
+    server.start()
+    with server.connect() as conn:
+        conn.execute("INSERT INTO rows VALUES (2)")
+    second = _start_switch(new, log)
+    until("it notices", lambda: "has started again" in log.read_text())
+    _stop(server, "fast")
+    until("it decides", lambda: second.poll() is not None or "to replay" in log.read_text())
+    assert new.passes("/primary") == []
+
+    server.start()
+    with server.connect() as conn:
+        conn.execute("ALTER ROLE standby LOGIN")
+    new.wait_sql("b1", "SELECT status FROM pg_stat_wal_receiver", [("streaming",)])
+    _stop(server, "fast")
+    assert second.wait(LIMIT_S) == 0, log.read_text()
+    assert new.sql("b1", "SELECT i FROM rows ORDER BY i") == [(1,), (2,)]

@@ -45,6 +45,9 @@ class Member(Protocol):
     def apply(self, config: AgentConfig, dynamic: Dcs) -> None:
         """Pass the configuration to the core and the API."""
 
+    def withdraw_promotion(self) -> None:
+        """Keep the core from promoting a standby cluster, until the next `apply`."""
+
     async def pending_restart(self) -> Pending:
         """Find the parameters that need a restart of PostgreSQL, and have the API show them.
         Raises Unavailable."""
@@ -63,6 +66,7 @@ class Reload:
         """The newest dynamic configuration and the error, if it could not be applied."""
         self.file_is_rejected = False
         self._started = config
+        self._newest = dynamic
         self._load = load
         self._member = member
         self._one_at_a_time = asyncio.Condition()
@@ -124,6 +128,8 @@ class Reload:
     async def apply_dynamic(self, dynamic: Dcs) -> None:
         """Apply a changed dynamic configuration. Raises Refused if PostgreSQL would not start with
         it."""
+        self._newest = dynamic
+        self._withdraw_outdated_promotion()
         async with self._one_at_a_time:
             self._one_at_a_time.notify_all()
             self.failure = None
@@ -141,10 +147,17 @@ class Reload:
         self._member.apply(config, dynamic)
         self.config = config
         self.dynamic = dynamic
+        self._withdraw_outdated_promotion()
         await reconfigure()
         if self._has_failed(dynamic):
             self.failure = None
         self._check_now.set()
+
+    def _withdraw_outdated_promotion(self) -> None:
+        """A promoted cluster's configuration keeps asking for the promotion. A member that cannot
+        apply a later demotion would undo that as soon as it leads."""
+        if self.dynamic.ends_standby_cluster and not self._newest.ends_standby_cluster:
+            self._member.withdraw_promotion()
 
     def _has_failed(self, dynamic: Dcs | None) -> bool:
         return self.failure is not None and self.failure[0] == dynamic

@@ -190,6 +190,7 @@ def build_settings(config: AgentConfig, dynamic: Dcs) -> Settings:
         nostream=config.tags.nostream,
         follows_host=bool(dynamic.standby_cluster.host),
         promotes=dynamic.ends_standby_cluster,
+        promotion_lsn=dynamic.cluster_switch.promotion_lsn,
         pre_promote=tuple(shlex.split(config.postgresql.pre_promote or "")),
         before_stop=tuple(shlex.split(config.postgresql.before_stop or "")),
         script_timeout=own.script_timeout,

@@ -73,6 +73,10 @@ class RunningMember:
         changed = {key: getattr(config.restapi, key) for key in _RELOADABLE_REST_KEYS}
         self.access.rest = self.access.rest.model_copy(update=changed)
 
+    def withdraw_promotion(self) -> None:
+        state = self.node.state
+        state.settings = replace(state.settings, promotes=False)
+
     async def prepare(self, config: AgentConfig, dynamic: Dcs, *, files: bool) -> Reconfigure:
         server = self.server
         self.node.texts.learn(await run_in_parse_thread(secrets_of, config, dynamic))

@@ -5,7 +5,7 @@ from typing import Any
 
 from pgregent.api.client import Statuses
 from pgregent.client.agent_requests import ask_agent
-from pgregent.client.dynamic_config import StoredConfig
+from pgregent.client.dynamic_config import StoredConfig, read_stored
 from pgregent.client.follow import remaining_problem, require_commits
 from pgregent.client.members import find_member
 from pgregent.client.output import say
@@ -15,6 +15,7 @@ from pgregent.core.types.problem_kinds import REHEARSING
 from pgregent.core.types.register import REHEARSAL
 from pgregent.messages.operations import NO_PROMOTION, CheckIsolation
 from pgregent.standby_cluster import promotion
+from pgregent.standby_cluster.switch.decisions.situation import Record
 
 _ISOLATE_S = 30.0
 _RETURN_S = 60.0
@@ -57,6 +58,13 @@ def begin(target: Target) -> None:
     """Promote a standby cluster whose register announces a rehearsal. Raises Refused,
     Unavailable."""
     try:
+        if Record.stored_in(read_stored(target).config):
+            # The other site may be about to follow this one, and would get the rehearsal's commits.
+            raise Refused(
+                "cannot rehearse during a switch; first finish or cancel it with `pgregent "
+                "switch-cluster`",
+                "switch_unfinished",
+            )
         await_isolation(target)
     except BaseException:
         with suppress(Refused, Unavailable):  # `doctor` reports an announcement that stays.

@@ -43,6 +43,12 @@ class SignedPromotion:
             raise Refused(refusal)
         if request.kind == NO_PROMOTION and request.term:
             raise Refused("this cluster is promoted already; use `pgregent demote-cluster`")
+        if request.kind == REHEARSAL and await self._is_only_production():
+            raise Refused(
+                "this cluster has replaced its upstream, and is production now; rehearse on its "
+                "standby cluster",
+                "wrong_cluster",
+            )
         upstream = self.server.config.upstream_cluster
         host, port = (upstream.host, upstream.port) if upstream else ("", "")
         answer = await self._decide(request.kind, host, port)
@@ -58,6 +64,17 @@ class SignedPromotion:
             )
         )
         return answer
+
+    async def _is_only_production(self) -> bool:
+        """Whether this is a replacement with no upstream that could be production instead. A
+        planned switch records none."""
+        register = self.node.state.register
+        if register is None or register.is_standby_cluster or register.promotion is None:
+            return False
+        promotion = register.promotion
+        if promotion.kind != REPLACEMENT:
+            return False
+        return not promotion.upstream_host or await self._is_followed_by_upstream(promotion)
 
     async def _decide(self, asked: str, host: str, port: str) -> PromotionKind:
         if asked == NO_PROMOTION:

@@ -24,8 +24,13 @@ class ClusterSwitch(Section):
         default=0, description="the upstream's term at the start; 0 if it has no agents"
     )
     lsn: Annotated[int, integer(0, 2**63)] = Field(
-        default=0, description="how far the standby cluster had replayed at the start"
+        default=0, description="the WAL that a member needs in order to be promoted"
     )
     abandoned_slots: Lines = Field(
         default=(), description="the upstream's logical slots that stay behind"
     )
+
+    @property
+    def promotion_lsn(self) -> int:
+        """Where the upstream's last commit ends, once the switch has requested the promotion."""
+        return self.lsn if self.phase == Phase.PROMOTED.value else 0

@@ -129,6 +129,12 @@ def _try_promote(state: State, register: Register) -> bool:
         )
         target = record.incarnation
         write_register(state, replace(register, seq=register.seq + 1, primary=target, why=why))
+    elif vote.position.lsn < state.settings.promotion_lsn:
+        state.explain(
+            "promoting",
+            f"{state.me.name} lacks the last commits of the switch: start a member that has them, "
+            "or give them up with `pgregent edit-config --set cluster_switch=null`",
+        )
     else:
         newest = max((wal_end[0] for wal_end in ends.values()), default=0)
         write_register(state, _with_promotion(state, register, vote, newest))

@@ -100,6 +100,8 @@ class Settings:
     and not only a WAL archive."""
     promotes: bool = False
     """Whether the operator promotes this standby cluster, so that it gets a primary."""
+    promotion_lsn: int = 0
+    """In a planned switch, how far the WAL of the member that is promoted must go."""
     pre_promote: tuple[str, ...] = field(default=(), repr=False)
     before_stop: tuple[str, ...] = field(default=(), repr=False)
     script_timeout: float = 60.0

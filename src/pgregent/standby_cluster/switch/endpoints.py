@@ -111,10 +111,11 @@ async def _probe(config: ServerConfig, server: sql.Server) -> ServerState:
     found = ServerState(address=str(server))
     replication = config.replication.for_replication()
     try:
-        async with (
-            config.remote_session(Upstream(name="", host=server.host, port=server.port)),
-            sql.session(server, replication, timeout=_CONNECT_S, dbname="replication"),
-        ):
+        upstream = Upstream(name="", host=server.host, port=server.port)
+        async with config.remote_session(upstream) as conn:
+            status = await status_queries.observe(conn)
+        found = replace(found, written=0 if status.in_recovery else status.end_lsn)
+        async with sql.session(server, replication, timeout=_CONNECT_S, dbname="replication"):
             return found
     except (Refused, Unavailable) as error:
         failure = error.reason if isinstance(error, Unavailable) else str(error)

@@ -35,6 +35,7 @@ _STAYS_STOPPED_S = 3.0
 _CONFLICT = "config_changed"
 _DONE = {
     Step.BEGIN: "recorded the switch",
+    Step.NOTE_RESTART: "the upstream has started again, so its last shutdown does not count",
     Step.PREPARE_OLD: "prepared the first site",
     Step.DEMOTE_OLD: "asked the first site to run a checkpoint, and then to stop its writes",
     Step.PROMOTE: "the last commit has arrived; requested the promotion",
@@ -157,6 +158,8 @@ def _change_for(step: Step, survey: Survey) -> tuple[Reading, changes.Config]:
     match step, new.record, survey.old:
         case Step.BEGIN, _, _:
             return survey.new, changes.begun(new, survey.situation.old, secrets.token_hex(8))
+        case Step.NOTE_RESTART, Record() as record, _:
+            return survey.new, changes.after_restart(new, survey.situation.servers, record)
         case Step.PREPARE_OLD, Record() as record, Reading() as old:
             return old, changes.prepared(old.site, new, record)
         case Step.DEMOTE_OLD, Record() as record, Reading() as old:

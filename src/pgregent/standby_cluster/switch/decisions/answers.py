@@ -15,6 +15,8 @@ class ServerState:
     """Why the superuser or the replication role cannot log in."""
     is_stopped: bool = False
     """True if its host answers that nothing listens on the port."""
+    written: int = 0
+    """The end of its WAL, if it is a primary."""
 
 
 @dataclass(frozen=True, kw_only=True)

@@ -24,6 +24,14 @@ def why_not_arrived(new: Site, old: Site, record: Record) -> str:
     return _why_behind(new, Position(demotion.timeline, end)) or _why_slots_lag(new, old)
 
 
+def has_restarted(new: Site, servers: Sequence[ServerState], record: Record) -> bool:
+    """Whether the upstream has written WAL after the shutdown checkpoint that counts so far."""
+    leader = new.progress.get(new.leader)
+    if leader is None:
+        return False
+    return any(max(record.lsn, 1) <= leader.shutdown_lsn < server.written for server in servers)
+
+
 def why_not_stopped(new: Site, servers: Sequence[ServerState], record: Record) -> str:
     """Say what the promotion has to wait for, if the operator stops the upstream."""
     if not servers:

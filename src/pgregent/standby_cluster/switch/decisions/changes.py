@@ -1,10 +1,11 @@
 """The dynamic configuration that each step stores."""
 
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from dataclasses import asdict, replace
 from typing import Any
 
 from pgregent.core.types.cluster_switch import Phase
+from pgregent.standby_cluster.switch.decisions.answers import ServerState
 from pgregent.standby_cluster.switch.decisions.arrival import uncopied_slots
 from pgregent.standby_cluster.switch.decisions.situation import RECORD, SECTION, Record, Site
 
@@ -59,6 +60,11 @@ def begun(new: Site, old: Site | None, switch_id: str) -> Config:
     return _with_record(_with_slot(new.config, new), record)
 
 
+def after_restart(new: Site, servers: Sequence[ServerState], record: Record) -> Config:
+    """Only a later shutdown checkpoint counts from now on."""
+    return _with_record(new.config, replace(record, lsn=max(one.written for one in servers)))
+
+
 def _old_record(new: Site, record: Record, phase: Phase) -> Record:
     host, port = addresses(new)
     return Record(id=record.id, phase=phase, host=host, port=port)
@@ -79,7 +85,10 @@ def demoted(old: Site, new: Site, record: Record, *, shares_archive: bool) -> Co
 
 
 def promoted(new: Site, record: Record) -> Config:
-    return _with_record({**new.config, SECTION: {}}, replace(record, phase=Phase.PROMOTED))
+    """The LSN binds the agents, because the leader may be lost before it is promoted."""
+    leader = new.progress[new.leader]
+    record = replace(record, phase=Phase.PROMOTED, lsn=leader.shutdown_lsn or leader.replayed)
+    return _with_record({**new.config, SECTION: {}}, record)
 
 
 def cancelled(new: Site, record: Record) -> Config:

@@ -8,6 +8,7 @@ from pgregent.core.types.cluster_switch import Phase
 from pgregent.core.types.problem_kinds import SLOT_MISSING
 from pgregent.core.types.register import REPLACEMENT
 from pgregent.standby_cluster.switch.decisions.arrival import (
+    has_restarted,
     uncopied_slots,
     why_not_arrived,
     why_not_stopped,
@@ -19,6 +20,7 @@ CANCEL = "`pgregent switch-cluster --cancel`"
 
 class Step(Enum):
     BEGIN = auto()
+    NOTE_RESTART = auto()
     PREPARE_OLD = auto()
     DEMOTE_OLD = auto()
     PROMOTE = auto()
@@ -57,18 +59,28 @@ def next_step(situation: Situation, followed: str, *, may_lose_slots: bool) -> S
             )
         if new.leader not in new.progress:
             return Wait(f"waiting for the agent of {new.leader}")
+        if situation.old is not None and not situation.old.is_writable:
+            return _wait_for_primary(situation.old)  # Its register may have no term to record.
         return Step.BEGIN
     if record.phase is Phase.CANCELLED:
         raise Refused(f"the switch was cancelled; {CANCEL} completes that", "switch_cancelled")
-    if record.phase is Phase.PROMOTED or not new.has_upstream:
+    if record.phase is Phase.PROMOTED:
         return _after_promotion(situation, record)
+    if not new.has_upstream:
+        raise Refused(
+            "another command has promoted this cluster during the switch, so it may lack commits, "
+            "and both sites may accept writes; choose the site to keep, and run `pgregent "
+            "edit-config --set cluster_switch=null` on each",
+            "switch_disturbed",
+        )
     return _before_promotion(situation, record, may_lose_slots=may_lose_slots)
 
 
 def upstream_accepts_writes(situation: Situation) -> bool:
     """Whether the switch has yet to stop the writes, so that its checks are due. Raises Refused if
     there is no switch to begin or to continue."""
-    next_step(situation, "", may_lose_slots=True)
+    if next_step(situation, "", may_lose_slots=True) is Step.NOTE_RESTART:
+        return False  # An obstacle must not keep that from being recorded.
     if (record := situation.new.record) is None:
         return True
     if not situation.new.has_upstream:
@@ -104,6 +116,8 @@ def _before_promotion(situation: Situation, record: Record, *, may_lose_slots: b
     if promotion is not None and promotion.kind not in ("", REPLACEMENT):
         return Step.DECLARE_REPLACEMENT  # A rehearsal was asked for once, and never took place.
     if not record.term:
+        if has_restarted(new, situation.servers, record):
+            return Step.NOTE_RESTART
         why = why_not_stopped(new, situation.servers, record)
         problems = new.members[new.leader]["problems"] if new.leader in new.members else []
         missing = [one["text"] for one in problems if one["kind"] == SLOT_MISSING]
@@ -138,8 +152,12 @@ def _stop_writes(old: Site, record: Record) -> Step | Wait | None:
     if phase is Phase.DEMOTED:
         return None
     if not old.is_writable:
-        return Wait(f"waiting for the first site to have a primary; {old.leader_state}")
+        return _wait_for_primary(old)
     return Step.PREPARE_OLD if phase is None else Step.DEMOTE_OLD
+
+
+def _wait_for_primary(old: Site) -> Wait:
+    return Wait(f"waiting for the first site to have a primary; {old.leader_state}")
 
 
 def _after_promotion(situation: Situation, record: Record) -> Step | Wait:
