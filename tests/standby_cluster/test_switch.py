@@ -261,7 +261,7 @@ def _fetch_the_rest(sites: TwoSites, member: str) -> None:
     options = [f"--{key}={value}" for key, value in address_of(sites.old).items()]
     demoted = sites.new.cli("demote-cluster", "--force", *options)
     assert demoted.code == 0, demoted.message
-    needed = _config(sites.new)["cluster_switch"]["final_lsn"]
+    needed = _config(sites.new)["cluster_switch"]["lsn"]
     sites.new.wait_sql(member, f"SELECT pg_last_wal_replay_lsn() - '0/0' >= {needed}", [(True,)])
     promoted = sites.new.cli("promote-cluster", "--force", "--replace")
     assert promoted.code == 0, promoted.message

@@ -134,7 +134,7 @@ def _try_promote(state: State, register: Register) -> bool:
         )
         target = record.incarnation
         write_register(state, replace(register, seq=register.seq + 1, primary=target, why=why))
-    elif vote.position.lsn < state.settings.promotion_needs_lsn:
+    elif vote.position.lsn < state.settings.promotion_lsn:
         state.why = LACKS_LAST_COMMIT
     else:
         newest = max((wal_end[0] for wal_end in ends.values()), default=0)
