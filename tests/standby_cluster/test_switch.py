@@ -2,10 +2,10 @@
 
 import itertools
 import json
+import os
 import shutil
-import time
-from collections.abc import Callable, Generator, Iterator
-from contextlib import contextmanager
+import signal
+from collections.abc import Iterator
 from dataclasses import replace
 from pathlib import Path
 from types import SimpleNamespace
@@ -18,23 +18,26 @@ from pgregent.client.target import find_target, poll_agents
 from pgregent.core.errors import Refused
 from pgregent.postgres.process.installation import service_owner
 from pgregent.standby_cluster.switch import procedure
-from pgregent.standby_cluster.switch.survey import Sites
 from pgregent.standby_cluster.upstream_agents import NoAgents, find_upstream_agents
 from tests.postgres.archive.wal_archive_helpers import write_program
-from tests.rigs.cluster.configured import HOST, ConfiguredCluster
+from tests.rigs.cluster.configured import HOST
 from tests.rigs.cluster.plain import own
-from tests.rigs.cluster.two_sites import SLOT, TwoSites, address_of, through, two_sites
-from tests.rigs.cluster.writers import TABLE, Writers
+from tests.rigs.cluster.two_sites import SLOT, TwoSites, address_of, two_sites
 from tests.rigs.places import make_directory
 from tests.rigs.waiting import until
+from tests.standby_cluster.switch_helpers import (
+    WRITES,
+    Killed,
+    checked_writes,
+    config_of,
+    interrupt,
+    run_here,
+    succeed,
+    wait_commit,
+)
 
-WRITES = ("begin", "prepare", "demote", "promote", "clear the old site", "clear the new site")
-"""What the command stores, in this order."""
+_SEGMENT = "SELECT pg_walfile_name(pg_current_wal_lsn())"
 _CDC = {"cdc": {"type": "logical", "database": "postgres", "plugin": "pgoutput"}}
-
-
-class Killed(Exception):
-    """Ends a command that runs in the test's process. It cleans nothing up, as after SIGKILL."""
 
 
 @pytest.fixture(scope="module")
@@ -62,83 +65,18 @@ def sites(shared: TwoSites) -> TwoSites:
     return shared
 
 
-def _command(sites: TwoSites, before_write: Callable[[int], None], cancel: bool = False) -> None:
-    """Run the procedure here, and call `before_write` with the number of each write."""
-    numbers = itertools.count()
-
-    def hooked(*arguments: Any) -> None:
-        before_write(next(numbers))
-        store_config(*arguments)
-
-    files = [str(site.file(site.names[0])) for site in (sites.new, sites.old)]
-    both = Sites(find_target(None, files[0]), files[1])
-    with pytest.MonkeyPatch.context() as patch:
-        patch.setattr(procedure, "store_config", hooked)
-        switch = procedure.Switch(both)
-        _ = switch.cancel() if cancel else switch.finish(both.survey_for_switch())
-
-
-def _interrupt(sites: TwoSites, writes: int, cancel: bool = False) -> None:
-    """Run the command until it is about to do more than this many writes."""
-
-    def kill(number: int) -> None:
-        if number == writes:
-            raise Killed
-
-    with pytest.raises(Killed):
-        _command(sites, kill, cancel)
-
-
-def _config(site: ConfiguredCluster) -> dict[str, Any]:
-    answers = (site.get(name, "/config") for name in site.names)
-    return next(config for code, config in answers if code == 200)
-
-
-def _wait_commit(writers: Writers) -> None:
-    since = time.monotonic()
-    until("a commit through the gate", lambda: writers.acknowledged_since(since))
-
-
-@contextmanager
-def _checked_writes(sites: TwoSites, folder: Path) -> Generator[Writers]:
-    """Write through a gate, and directly to each member. Afterwards every member must have each
-    acknowledged row, which rules out that two sites have accepted writes."""
-    sites.old.sql(sites.old.wait_passing("/primary"), f"TRUNCATE {TABLE}")
-    direct = sites.old.direct_all() | sites.new.direct_all()
-    with sites.gate(folder) as gate, Writers(through(gate), direct, through_entry=1) as writers:
-        _wait_commit(writers)
-        sites.wait_ready()
-        yield writers
-        _wait_commit(writers)
-    keys = ",".join(str(one.key) for one in writers.history if one.outcome == "ok")
-    missing = f"SELECT unnest(ARRAY[{keys}]) EXCEPT SELECT key FROM {TABLE}"
-    for site in (sites.old, sites.new):
-        for name in site.names:
-            site.wait_sql(name, missing, [])
-        until("no record is left", lambda site=site: "cluster_switch" not in _config(site))
-        assert not [*site.base.glob("*/data.lost-*"), *site.base.glob("*/data.aside-*")]
-    assert sites.old.passes("/primary") and sites.new.passes("/standby-leader")
-
-
-def _succeed(sites: TwoSites, *options: str) -> None:
-    done = sites.switch(*options)
-    assert done.code == 0, done.message
-    if "--cancel" not in options:
-        sites.exchange()
-
-
 def test_the_sites_change_places_and_back(sites: TwoSites, archive: Path, tmp_path: Path) -> None:
     position = "SELECT confirmed_flush_lsn::text FROM pg_replication_slots WHERE slot_name = 'cdc'"
     owners: list[str] = []
-    with _checked_writes(sites, tmp_path) as writers:
+    with checked_writes(sites, tmp_path) as writers:
         for _ in range(2):
             primary = sites.old.wait_passing("/primary")
             sites.old.sql(
                 primary, "SELECT pg_replication_slot_advance('cdc', pg_current_wal_lsn())"
             )
             consumed = sites.old.sql(primary, position)
-            ((segment,),) = sites.old.sql(primary, "SELECT pg_walfile_name(pg_current_wal_lsn())")
-            _succeed(sites)
+            ((segment,),) = sites.old.sql(primary, _SEGMENT)
+            succeed(sites)
             (primary,) = sites.old.passes("/primary")
             assert sites.old.sql(primary, position) == consumed
             assert list(archive.rglob(f"{segment}*"))
@@ -146,9 +84,9 @@ def test_the_sites_change_places_and_back(sites: TwoSites, archive: Path, tmp_pa
             assert not owner.get("is_released") and owner["identity"] not in owners
             owners = [owner["identity"]]
             assert sites.old.status(primary)["register"]["promotion"]["kind"] == "replacement"
-            assert _config(sites.new)["standby_cluster"]["primary_slot_name"] == SLOT
+            assert config_of(sites.new)["standby_cluster"]["primary_slot_name"] == SLOT
             assert sites.old.cli("switch-cluster", "--force").code == 2
-            _wait_commit(writers)
+            wait_commit(writers)
             sites.wait_ready()
         ((lsn,),) = sites.old.sql(primary, "SELECT pg_current_wal_lsn()::text")
         passed = (
@@ -160,9 +98,9 @@ def test_the_sites_change_places_and_back(sites: TwoSites, archive: Path, tmp_pa
 
 
 def test_each_repetition_continues_the_switch(sites: TwoSites, tmp_path: Path) -> None:
-    with _checked_writes(sites, tmp_path):
+    with checked_writes(sites, tmp_path):
         for done in WRITES[:-1]:
-            _interrupt(sites, 1)
+            interrupt(sites, 1)
             if done == "demote":
                 assert sites.old.passes("/primary") == sites.new.passes("/primary") == []
                 for site in (sites.old, sites.new):
@@ -170,16 +108,16 @@ def test_each_repetition_continues_the_switch(sites: TwoSites, tmp_path: Path) -
                 assert "[wrong_cluster]" in sites.old.cli("switch-cluster", "--force").err
             if done == "promote":
                 assert "[too_late]" in sites.switch("--cancel").err
-        _succeed(sites)
+        succeed(sites)
 
 
 @pytest.mark.parametrize("last", WRITES[:3])
 def test_a_cancellation_reopens_the_first_site(sites: TwoSites, tmp_path: Path, last: str) -> None:
-    with _checked_writes(sites, tmp_path):
-        _interrupt(sites, WRITES.index(last) + 1)
-        _interrupt(sites, 1, cancel=True)
+    with checked_writes(sites, tmp_path):
+        interrupt(sites, WRITES.index(last) + 1)
+        interrupt(sites, 1, cancel=True)
         assert "[switch_cancelled]" in sites.switch().err
-        _succeed(sites, "--cancel")
+        succeed(sites, "--cancel")
         assert "[no_change]" in sites.switch("--cancel").err
 
 
@@ -187,41 +125,41 @@ def test_a_cancellation_reopens_the_first_site(sites: TwoSites, tmp_path: Path, 
 def test_a_cancellation_overtakes_a_write(sites: TwoSites, tmp_path: Path, delayed: str) -> None:
     def cancel(number: int) -> None:
         if number == WRITES.index(delayed):
-            _succeed(sites, "--cancel")
+            succeed(sites, "--cancel")
 
-    with _checked_writes(sites, tmp_path):
+    with checked_writes(sites, tmp_path):
         with pytest.raises(Refused) as refused:
-            _command(sites, cancel)
+            run_here(sites, cancel)
         assert refused.value.code == "switch_cancelled"
 
 
 def test_the_promotion_overtakes_a_cancellation(sites: TwoSites, tmp_path: Path) -> None:
     def promote(_: int) -> None:
-        _interrupt(sites, 1)
+        interrupt(sites, 1)
 
-    with _checked_writes(sites, tmp_path):
-        _interrupt(sites, WRITES.index("promote"))
+    with checked_writes(sites, tmp_path):
+        interrupt(sites, WRITES.index("promote"))
         with pytest.raises(Refused) as refused:
-            _command(sites, promote, cancel=True)
+            run_here(sites, promote, cancel=True)
         assert refused.value.code == "too_late"
-        _succeed(sites)
+        succeed(sites)
 
 
 def test_both_leaders_die_before_the_promotion(sites: TwoSites, tmp_path: Path) -> None:
-    with _checked_writes(sites, tmp_path):
-        _interrupt(sites, WRITES.index("promote"))
+    with checked_writes(sites, tmp_path):
+        interrupt(sites, WRITES.index("promote"))
         lost = [(site, site.wait_passing("/standby-leader")) for site in (sites.old, sites.new)]
         for site, name in lost:
             site.kill(name)
-        _succeed(sites)
+        succeed(sites)
         for site, name in lost:
             site.start(name)
 
 
 def test_the_primary_dies_before_it_shuts_down(sites: TwoSites, tmp_path: Path) -> None:
     """No shutdown checkpoint exists then, and its standby is down too."""
-    with _checked_writes(sites, tmp_path):
-        _interrupt(sites, WRITES.index("demote"))
+    with checked_writes(sites, tmp_path):
+        interrupt(sites, WRITES.index("demote"))
         old = sites.old
         primary = old.wait_passing("/primary")
         (standby,) = set(old.names) - {primary}
@@ -230,7 +168,7 @@ def test_the_primary_dies_before_it_shuts_down(sites: TwoSites, tmp_path: Path) 
         # This keeps the demotion from beginning before the primary has died.
         assert old.patch(primary, "/config", {"pause": True}) == 200
         old.wait_json(primary, "/pgregent/status", "paused", True)
-        stored = _config(old)["cluster_switch"] | {"phase": "demoted"}
+        stored = config_of(old)["cluster_switch"] | {"phase": "demoted"}
         section = {**address_of(sites.new), "primary_slot_name": SLOT}
         changes = {"cluster_switch": stored, "standby_cluster": section}
         assert old.patch(primary, "/config", changes) == 200
@@ -240,16 +178,56 @@ def test_the_primary_dies_before_it_shuts_down(sites: TwoSites, tmp_path: Path) 
         assert old.patch(primary, "/config", {"pause": None}) == 200
         old.wait_passing("/standby-leader", primary)
         assert "checkpoint_lsn" not in old.status(primary)["register"]["demotion"]
-        _succeed(sites)
+        succeed(sites)
         old.start(standby)
 
 
+@pytest.mark.parametrize(
+    ("last", "victim"),
+    [
+        ("prepare", "old host"),
+        ("demote", "old host"),
+        ("demote", "old agent"),
+        ("demote", "old postmaster"),
+        ("promote", "new host"),
+    ],
+)
+def test_a_leader_crashes_after_a_step(
+    sites: TwoSites, archive: Path, tmp_path: Path, last: str, victim: str
+) -> None:
+    """The crash races with what the step has asked for."""
+    side, part = victim.split()
+    site = sites.old if side == "old" else sites.new
+    name = site.wait_passing("/primary" if side == "old" else "/standby-leader")
+    numbers = itertools.count()
+
+    def crash(*arguments: Any) -> None:
+        store_config(*arguments)
+        if next(numbers) == WRITES.index(last):
+            if part == "host":
+                site.kill(name)
+            else:
+                os.kill(getattr(site.node(name), part), signal.SIGKILL)
+            raise Killed
+
+    with checked_writes(sites, tmp_path):
+        ((segment,),) = sites.old.sql(sites.old.wait_passing("/primary"), _SEGMENT)
+        with pytest.raises(Killed):
+            run_here(sites, lambda _: None, store=crash)
+        if part != "postmaster":
+            site.restart_agent(name)
+        if last == "prepare":
+            sites.wait_ready()
+        succeed(sites)
+        until("the last WAL is archived", lambda: list(archive.rglob(f"{segment}*")))
+
+
 def test_the_promotion_waits_for_the_last_commit(sites: TwoSites, tmp_path: Path) -> None:
-    with _checked_writes(sites, tmp_path) as writers:
-        _interrupt(sites, WRITES.index("demote"))
+    with checked_writes(sites, tmp_path) as writers:
+        interrupt(sites, WRITES.index("demote"))
         leader = sites.new.wait_passing("/standby-leader")
         sites.new.sql(leader, "SELECT pg_wal_replay_pause()")
-        _wait_commit(writers)
+        wait_commit(writers)
         show = procedure.Switch._show_wait
         resumed: list[str] = []
 
@@ -261,7 +239,7 @@ def test_the_promotion_waits_for_the_last_commit(sites: TwoSites, tmp_path: Path
 
         with pytest.MonkeyPatch.context() as patch:
             patch.setattr(procedure.Switch, "_show_wait", resume)
-            _command(sites, lambda _: None)
+            run_here(sites, lambda _: None)
         assert resumed
         sites.exchange()
 
@@ -275,11 +253,11 @@ def test_obstacles_refuse_the_switch_and_change_nothing(sites: TwoSites, tmp_pat
     kinds = ("unlogged_tables", "logical_slots", "physical_slots", "gates")
     with sites.gate(tmp_path, old) as gate:
         gate.wait_logged(str(old.ports[primary]))
-        before = [_config(old), _config(new)]
+        before = [config_of(old), config_of(new)]
         refused = sites.switch()
         assert refused.code == 2, refused.message
         assert [kind for kind in kinds if f"--accept {kind}" not in refused.err] == []
-        assert [_config(old), _config(new)] == before
+        assert [config_of(old), config_of(new)] == before
         accepted = [f"--accept={kind}" for kind in kinds]
         assert (done := sites.switch("--check", *accepted)).code == 0, done.message
         for site in (old, new):
@@ -292,14 +270,14 @@ def test_obstacles_refuse_the_switch_and_change_nothing(sites: TwoSites, tmp_pat
 
 
 def test_a_slot_that_appears_after_the_check_is_not_lost(sites: TwoSites, tmp_path: Path) -> None:
-    with _checked_writes(sites, tmp_path):
-        _interrupt(sites, WRITES.index("demote"))
+    with checked_writes(sites, tmp_path):
+        interrupt(sites, WRITES.index("demote"))
         primary = sites.old.wait_passing("/primary")
         sites.old.sql(primary, "SELECT pg_create_logical_replication_slot('late', 'pgoutput')")
         with pytest.raises(Refused) as refused:
-            _command(sites, lambda _: None)
+            run_here(sites, lambda _: None)
         assert refused.value.code == "slot_missing"
-        _succeed(sites, "--cancel")
+        succeed(sites, "--cancel")
         sites.old.sql(sites.old.wait_passing("/primary"), "SELECT pg_drop_replication_slot('late')")
 
 

@@ -16,15 +16,15 @@ from tests.rigs.cluster.command import COMMAND, clean_environment
 from tests.rigs.cluster.plain import own
 from tests.rigs.cluster.two_sites import TwoSites, two_sites
 from tests.rigs.waiting import LIMIT_S, until
-from tests.standby_cluster.test_switch import (
+from tests.standby_cluster.switch_helpers import (
     WRITES,
     Killed,
-    _checked_writes,
-    _command,
-    _config,
-    _interrupt,
-    _succeed,
-    _wait_commit,
+    checked_writes,
+    config_of,
+    interrupt,
+    run_here,
+    succeed,
+    wait_commit,
 )
 
 _LINES = {
@@ -69,37 +69,37 @@ def _signal_after(sites: TwoSites, step: str, number: int, log: Path) -> preload
 
 
 def test_a_killed_command_is_repeated(sites: TwoSites, tmp_path: Path) -> None:
-    with _checked_writes(sites, tmp_path):
+    with checked_writes(sites, tmp_path):
         for step, line in _LINES.items():
             # A command may take a further step before the signal arrives.
             if not any(line in log.read_text() for log in tmp_path.glob("switch-*")):
                 _signal_after(sites, step, signal.SIGKILL, tmp_path / f"switch-{step}").wait(
                     LIMIT_S
                 )
-        if "cluster_switch" in _config(sites.new):
-            _succeed(sites)
+        if "cluster_switch" in config_of(sites.new):
+            succeed(sites)
         else:
             sites.exchange()
 
 
 def test_a_stopped_command_resumes_in_a_later_switch(sites: TwoSites, tmp_path: Path) -> None:
-    with _checked_writes(sites, tmp_path) as writers:
+    with checked_writes(sites, tmp_path) as writers:
         stopped = _signal_after(sites, "demote", signal.SIGSTOP, log := tmp_path / "switch")
         try:
             sites.old.wait_passing("/standby-leader")
-            _succeed(sites, "--cancel")
-            _wait_commit(writers)
+            succeed(sites, "--cancel")
+            wait_commit(writers)
             sites.wait_ready()
-            _interrupt(sites, WRITES.index("demote"))
+            interrupt(sites, WRITES.index("demote"))
         finally:
             stopped.send_signal(signal.SIGCONT)
         assert stopped.wait(LIMIT_S) == 2, log.read_text()
-        _succeed(sites)
+        succeed(sites)
 
 
 def test_production_is_not_made_a_rehearsal(sites: TwoSites) -> None:
     """After a switch, the operator is easily on the wrong site."""
-    _succeed(sites)
+    succeed(sites)
     refused = sites.old.cli("promote-cluster", "--rehearsal", "--force")
     assert refused.code == 2, refused.message
     primary = sites.old.wait_passing("/primary")
@@ -122,13 +122,13 @@ def test_a_member_without_the_last_commit_is_not_promoted(sites: TwoSites, tmp_p
         if _LINES["promote"] in line:
             raise Killed
 
-    with _checked_writes(sites, tmp_path) as writers:
-        _interrupt(sites, WRITES.index("demote"))
+    with checked_writes(sites, tmp_path) as writers:
+        interrupt(sites, WRITES.index("demote"))
         new.stop(behind)
-        _wait_commit(writers)
+        wait_commit(writers)
         with pytest.MonkeyPatch.context() as patch, pytest.raises(Killed):
             patch.setattr(Steps, "show", end_at_promotion)
-            _command(sites, lose_leader)
+            run_here(sites, lose_leader)
         new.kill(leader)
         new.start(behind)
         until(
@@ -136,15 +136,15 @@ def test_a_member_without_the_last_commit_is_not_promoted(sites: TwoSites, tmp_p
             lambda: new.passes("/primary") or "lacks the last" in new.cli("why").message,
         )
         new.start(leader)
-        _succeed(sites)
+        succeed(sites)
 
 
 def test_a_member_that_rejects_the_demotion_does_not_undo_it(
     sites: TwoSites, tmp_path: Path
 ) -> None:
     """The first site was promoted once, and its standby can apply no further configuration."""
-    if "standby_cluster" not in _config(sites.old):
-        _succeed(sites)
+    if "standby_cluster" not in config_of(sites.old):
+        succeed(sites)
         sites.wait_ready()
     old = sites.old
     primary = old.wait_passing("/primary")
@@ -157,14 +157,14 @@ def test_a_member_that_rejects_the_demotion_does_not_undo_it(
     logs.rename(logs.with_name("moved"))
     logs.touch()
 
-    with _checked_writes(sites, tmp_path) as writers:
-        _succeed(sites)
+    with checked_writes(sites, tmp_path) as writers:
+        succeed(sites)
         old.stop(primary)
         until("it leads", lambda: old.status(stuck)["register"]["primary"]["name"] == stuck)
         # A promotion begins once the register has been unchanged for this long.
         led_at = time.monotonic()
         while time.monotonic() - led_at < 3 * DCS_FRESH:
-            _wait_commit(writers)
+            wait_commit(writers)
             assert old.status(stuck)["register"]["term"] == 0
         old.stop(stuck)
         old.start()
