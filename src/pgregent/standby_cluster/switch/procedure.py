@@ -8,7 +8,7 @@ from functools import partial
 
 from pgregent.client.dynamic_config import store_config
 from pgregent.client.follow import IdleClock
-from pgregent.client.output import Steps
+from pgregent.client.output import Steps, warn
 from pgregent.core.errors import Bug, Refused, Unavailable
 from pgregent.core.types.register import REPLACEMENT
 from pgregent.ports.time_limits import time_limit
@@ -40,7 +40,7 @@ _DONE = {
     Step.DEMOTE_OLD: "asked the first site to run a checkpoint, and then to stop its writes",
     Step.PROMOTE: "the last commit has arrived; requested the promotion",
     Step.DECLARE_REPLACEMENT: "recorded that this cluster replaces the first site",
-    Step.HAND_OVER_ARCHIVE: "the first site follows this one, and has no WAL left to archive",
+    Step.HAND_OVER_ARCHIVE: "the first site follows this one",
     Step.MARK_CANCELLED: "cancelled the switch, so it will not promote this cluster",
     Step.REOPEN_OLD: "asked the first site to accept writes again",
     Step.CLEAR_OLD: "removed the first site's record of the switch",
@@ -201,4 +201,9 @@ def _why_archive_waits(survey: Survey) -> str:
         return f"could not check the archive: {'; '.join((failures | more).values())}"
     if why := ours[leader].foreign:
         return f"{why}: if this lasts, run `pgregent claim-archive`"
+    if last_primary not in theirs:
+        warn(
+            f"warning: the agent of {last_primary} does not answer, so an archive may lack its "
+            "last WAL: start it, and take a new backup here"
+        )
     return ""
