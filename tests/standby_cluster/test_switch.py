@@ -172,7 +172,7 @@ def test_a_member_without_the_last_commit_is_not_promoted(
             if config.get("cluster_switch", {}).get("phase") != "promoted":
                 return store_config(target, stored, config)
             new.kill(leader)
-            sites.old.stop()  # Otherwise the member would stream the rest from there.
+            sites.old.stop(*sites.old.names)  # The member would stream the rest from there.
             new.start(behind).wait_passing("/standby-leader", behind)
             store_config(target, read_stored(target), config)
             raise Killed
