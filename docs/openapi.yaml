@@ -351,6 +351,24 @@ paths:
           content:
             application/json: {schema: {type: object}}
         "409": {$ref: "#/components/responses/Error"}
+  /manual:
+    get:
+      tags: [page]
+      summary: a redirection to the manual's first page
+      description: Commands request it to learn whether this agent serves the manual. GET and HEAD only.
+      responses:
+        "302": {description: "the first page is /manual/"}
+  /manual/{name}:
+    get:
+      tags: [page]
+      summary: a page of the manual as HTML, or a file that a page refers to
+      description: GET and HEAD only.
+      parameters:
+        - {name: name, in: path, required: true, schema: {type: string}, example: troubleshooting}
+      responses:
+        "200": {description: the page or file}
+        "404": {$ref: "#/components/responses/Error"}
+        "503": {$ref: "#/components/responses/Error"}
   /ui:
     get:
       tags: [page]

@@ -29,10 +29,16 @@ RUN python3 -m venv /opt/pgregent-venv && \
     /opt/pgregent-venv/bin/python /opt/pgregent/deploy/lock.py install build --no-cache-dir && \
     /opt/pgregent-venv/bin/python /opt/pgregent/deploy/lock.py install runtime --no-cache-dir
 
-COPY pyproject.toml README.md LICENSE /opt/pgregent/
+COPY pyproject.toml LICENSE /opt/pgregent/
+# The manual: src/pgregent/manual/files has links to these.
+COPY README.md CHANGELOG.md CONTRIBUTING.md SECURITY.md /opt/pgregent/
+COPY docs /opt/pgregent/docs
+COPY deploy/monitoring /opt/pgregent/deploy/monitoring
+COPY deploy/helm/pgregent/values.yaml /opt/pgregent/deploy/helm/pgregent/
 COPY src /opt/pgregent/src
-# Patroni's command names must not hide an installed Patroni.
-RUN pip install --no-cache-dir --no-deps --no-build-isolation /opt/pgregent && \
+# pip would skip a link whose file is missing. Patroni's command names must not hide an installed Patroni.
+RUN ! find /opt/pgregent/src -xtype l | grep . && \
+    pip install --no-cache-dir --no-deps --no-build-isolation /opt/pgregent && \
     for name in patroni patronictl; do \
         if command -v $name; then echo "BASE has $name: remove Patroni first" >&2; exit 1; fi; \
         printf '#!/bin/sh\nexec %s -P -m pgregent.cli.patroni_names.%s "$@"\n' \

@@ -1,4 +1,4 @@
-# Two members, ZooKeeper and HAProxy. See docs/compose.md.
+# Two members, ZooKeeper and HAProxy. See ../../docs/compose.md.
 #   docker-compose up -d --build
 # If you can pull only debian:bookworm-slim, add -f docker-compose.yml -f docker-compose.debian.yml.
 

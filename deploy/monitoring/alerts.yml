@@ -1,4 +1,5 @@
-# Prometheus alerts for pgregent clusters. `remedy` is the first step, and `runbook` the manual's section.
+# Prometheus alerts for pgregent clusters. `remedy` is the first step, and `runbook` the address of the
+# manual's section at an agent that answers, if possible one of the same cluster.
 # pgregent_finding_ignored has the kinds of findings in pgregent.doctor.ignore.
 groups:
   - name: pgregent
@@ -12,7 +13,7 @@ groups:
         annotations:
           summary: "{{ $labels.scope }}: no primary accepts writes, or more than one member claims to be the primary"
           remedy: "Run `pgregent why`; start missing members."
-          runbook: docs/troubleshooting.md#no-primary
+          runbook: '{{ with printf "pgregent_manual_info{scope=%q} or pgregent_manual_info" $labels.scope | query }}{{ (first .).Labels.url }}/troubleshooting#no-primary{{ else }}troubleshooting.md (section: no primary) in the folder that `pgregent --help` names{{ end }}'
 
       - alert: PgregentCommitsWait
         expr: >-
@@ -23,7 +24,7 @@ groups:
         annotations:
           summary: "{{ $labels.scope }}: commits are blocked; pgregent why names the cause"
           remedy: "Start a standby; cancel no sessions."
-          runbook: docs/troubleshooting.md#commits-hang
+          runbook: '{{ with printf "pgregent_manual_info{scope=%q} or pgregent_manual_info" $labels.scope | query }}{{ (first .).Labels.url }}/troubleshooting#commits-hang{{ else }}troubleshooting.md (section: commits hang) in the folder that `pgregent --help` names{{ end }}'
 
       - alert: PgregentAgentDown
         expr: up{job="pgregent"} == 0 or pgregent_up == 0
@@ -31,8 +32,8 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }}: the agent is down or not responding"
-          remedy: "Check the host. If it is lost, see docs/operations.md#replace-a-host; otherwise read the agent's log."
-          runbook: docs/troubleshooting.md#a-host-or-its-agent-is-down
+          remedy: "Check the host. If it is lost, replace it; otherwise read the agent's log."
+          runbook: '{{ with printf "pgregent_manual_info{scope=%q} or pgregent_manual_info" $labels.scope | query }}{{ (first .).Labels.url }}/troubleshooting#a-host-or-its-agent-is-down{{ else }}troubleshooting.md (section: a host or its agent is down) in the folder that `pgregent --help` names{{ end }}'
 
       - alert: PgregentGateBroken
         expr: >-
@@ -43,7 +44,7 @@ groups:
         annotations:
           summary: "{{ $labels.instance }}: the gate is down, or has no news and could not follow a failover"
           remedy: "Read the gate's log."
-          runbook: docs/gate.md#when-something-is-wrong
+          runbook: '{{ with printf "pgregent_manual_info{scope=%q} or pgregent_manual_info" $labels.scope | query }}{{ (first .).Labels.url }}/gate#when-something-is-wrong{{ else }}gate.md (section: when something is wrong) in the folder that `pgregent --help` names{{ end }}'
 
       - alert: PgregentDcsUnreachable
         expr: >-
@@ -53,7 +54,7 @@ groups:
         annotations:
           summary: "{{ $labels.name }} of {{ $labels.scope }} cannot reach the DCS, or the DCS has lost its data"
           remedy: "Repair the DCS; restart nothing else."
-          runbook: docs/troubleshooting.md#the-dcs-is-unreachable
+          runbook: '{{ with printf "pgregent_manual_info{scope=%q} or pgregent_manual_info" $labels.scope | query }}{{ (first .).Labels.url }}/troubleshooting#the-dcs-is-unreachable{{ else }}troubleshooting.md (section: the dcs is unreachable) in the folder that `pgregent --help` names{{ end }}'
 
       - alert: PgregentNoSecondCopy
         expr: >-
@@ -64,7 +65,7 @@ groups:
         annotations:
           summary: "{{ $labels.scope }}: the primary {{ $labels.name }} has no standby that can take over; only it has the latest commits"
           remedy: "Start or add a standby."
-          runbook: docs/messages.md#members-are-missing
+          runbook: '{{ with printf "pgregent_manual_info{scope=%q} or pgregent_manual_info" $labels.scope | query }}{{ (first .).Labels.url }}/messages#members-are-missing{{ else }}messages.md (section: members are missing) in the folder that `pgregent --help` names{{ end }}'
 
       - alert: PgregentPostgresDown
         expr: >-
@@ -75,7 +76,7 @@ groups:
         annotations:
           summary: "{{ $labels.scope }}: PostgreSQL is down on {{ $labels.name }}"
           remedy: "Check the data disk and `postgresql.log`."
-          runbook: docs/troubleshooting.md#a-standby-does-not-come-back
+          runbook: '{{ with printf "pgregent_manual_info{scope=%q} or pgregent_manual_info" $labels.scope | query }}{{ (first .).Labels.url }}/troubleshooting#a-standby-does-not-come-back{{ else }}troubleshooting.md (section: a standby does not come back) in the folder that `pgregent --help` names{{ end }}'
 
       # Exclude a delayed standby from this alert, PgregentStandbyStuck and PgregentStandbyBehind.
       - alert: PgregentStandbyDoesNotStream
@@ -87,7 +88,7 @@ groups:
         annotations:
           summary: "{{ $labels.scope }}: standby {{ $labels.name }} is not streaming"
           remedy: "Read the standby's `postgresql.log`."
-          runbook: docs/troubleshooting.md#a-standby-does-not-come-back
+          runbook: '{{ with printf "pgregent_manual_info{scope=%q} or pgregent_manual_info" $labels.scope | query }}{{ (first .).Labels.url }}/troubleshooting#a-standby-does-not-come-back{{ else }}troubleshooting.md (section: a standby does not come back) in the folder that `pgregent --help` names{{ end }}'
 
       - alert: PgregentCatalogLocked
         expr: >-
@@ -98,7 +99,7 @@ groups:
         annotations:
           summary: "{{ $labels.scope }}: new sessions on {{ $labels.name }} wait for a lock on a system catalog"
           remedy: "Wait, or end the locking session."
-          runbook: docs/troubleshooting.md#a-system-catalog-is-locked
+          runbook: '{{ with printf "pgregent_manual_info{scope=%q} or pgregent_manual_info" $labels.scope | query }}{{ (first .).Labels.url }}/troubleshooting#a-system-catalog-is-locked{{ else }}troubleshooting.md (section: a system catalog is locked) in the folder that `pgregent --help` names{{ end }}'
 
       - alert: PgregentCpuThrottled
         expr: >-
@@ -109,7 +110,7 @@ groups:
         annotations:
           summary: "{{ $labels.scope }}: PostgreSQL on {{ $labels.name }} has used up its CPU limit"
           remedy: "Remove the CPU limit."
-          runbook: docs/troubleshooting.md#a-cpu-limit-is-used-up
+          runbook: '{{ with printf "pgregent_manual_info{scope=%q} or pgregent_manual_info" $labels.scope | query }}{{ (first .).Labels.url }}/troubleshooting#a-cpu-limit-is-used-up{{ else }}troubleshooting.md (section: a cpu limit is used up) in the folder that `pgregent --help` names{{ end }}'
 
       - alert: PgregentStandbyStuck
         expr: >-
@@ -120,7 +121,7 @@ groups:
         annotations:
           summary: "{{ $labels.scope }}: standby {{ $labels.name }} no longer receives WAL"
           remedy: "Run `pgregent why` for the cause."
-          runbook: docs/troubleshooting.md#a-standby-gets-no-wal
+          runbook: '{{ with printf "pgregent_manual_info{scope=%q} or pgregent_manual_info" $labels.scope | query }}{{ (first .).Labels.url }}/troubleshooting#a-standby-gets-no-wal{{ else }}troubleshooting.md (section: a standby gets no wal) in the folder that `pgregent --help` names{{ end }}'
 
       - alert: PgregentLocaleMissing
         expr: >-
@@ -131,7 +132,7 @@ groups:
         annotations:
           summary: "{{ $labels.scope }}: a database rejects logins on {{ $labels.name }}, which lacks its locale"
           remedy: "Install the locale."
-          runbook: docs/troubleshooting.md#a-locale-is-missing
+          runbook: '{{ with printf "pgregent_manual_info{scope=%q} or pgregent_manual_info" $labels.scope | query }}{{ (first .).Labels.url }}/troubleshooting#a-locale-is-missing{{ else }}troubleshooting.md (section: a locale is missing) in the folder that `pgregent --help` names{{ end }}'
 
       - alert: PgregentMemberUnfit
         expr: >-
@@ -142,7 +143,7 @@ groups:
         annotations:
           summary: "{{ $labels.scope }}: {{ $labels.name }} cannot be promoted in a failover"
           remedy: "Repair what `pgregent why` names."
-          runbook: docs/troubleshooting.md#a-member-is-unfit
+          runbook: '{{ with printf "pgregent_manual_info{scope=%q} or pgregent_manual_info" $labels.scope | query }}{{ (first .).Labels.url }}/troubleshooting#a-member-is-unfit{{ else }}troubleshooting.md (section: a member is unfit) in the folder that `pgregent --help` names{{ end }}'
 
       - alert: PgregentStorageMissing
         expr: >-
@@ -153,7 +154,7 @@ groups:
         annotations:
           summary: "{{ $labels.scope }}: a disk of {{ $labels.name }} is missing"
           remedy: "Mount the disk."
-          runbook: docs/troubleshooting.md#a-disk-is-missing
+          runbook: '{{ with printf "pgregent_manual_info{scope=%q} or pgregent_manual_info" $labels.scope | query }}{{ (first .).Labels.url }}/troubleshooting#a-disk-is-missing{{ else }}troubleshooting.md (section: a disk is missing) in the folder that `pgregent --help` names{{ end }}'
 
       - alert: PgregentStorageIncomplete
         expr: >-
@@ -164,7 +165,7 @@ groups:
         annotations:
           summary: "{{ $labels.scope }}: {{ $labels.name }} has run without one of its disks"
           remedy: "Switch over if it is the primary; a standby is recloned."
-          runbook: docs/troubleshooting.md#a-member-has-run-without-a-disk
+          runbook: '{{ with printf "pgregent_manual_info{scope=%q} or pgregent_manual_info" $labels.scope | query }}{{ (first .).Labels.url }}/troubleshooting#a-member-has-run-without-a-disk{{ else }}troubleshooting.md (section: a member has run without a disk) in the folder that `pgregent --help` names{{ end }}'
 
       - alert: PgregentChecksumFailure
         expr: >-
@@ -174,7 +175,7 @@ groups:
         annotations:
           summary: "{{ $labels.scope }}: pages on {{ $labels.name }} have failed their checksums"
           remedy: "Check the disk; switch over if it is the primary."
-          runbook: docs/troubleshooting.md#a-checksum-fails
+          runbook: '{{ with printf "pgregent_manual_info{scope=%q} or pgregent_manual_info" $labels.scope | query }}{{ (first .).Labels.url }}/troubleshooting#a-checksum-fails{{ else }}troubleshooting.md (section: a checksum fails) in the folder that `pgregent --help` names{{ end }}'
 
       - alert: PgregentTablespaceStalled
         expr: >-
@@ -185,7 +186,7 @@ groups:
         annotations:
           summary: "{{ $labels.scope }}: the disk of a tablespace on {{ $labels.name }} does not complete writes"
           remedy: "Repair the disk, or switch over."
-          runbook: docs/troubleshooting.md#a-tablespace-hangs
+          runbook: '{{ with printf "pgregent_manual_info{scope=%q} or pgregent_manual_info" $labels.scope | query }}{{ (first .).Labels.url }}/troubleshooting#a-tablespace-hangs{{ else }}troubleshooting.md (section: a tablespace hangs) in the folder that `pgregent --help` names{{ end }}'
 
       - alert: PgregentWorkFailing
         expr: >-
@@ -196,7 +197,7 @@ groups:
         annotations:
           summary: "{{ $labels.scope }}: a clone, a start or other work keeps failing on {{ $labels.name }}"
           remedy: "Fix the cause; run `pgregent reload`."
-          runbook: docs/troubleshooting.md#work-keeps-failing
+          runbook: '{{ with printf "pgregent_manual_info{scope=%q} or pgregent_manual_info" $labels.scope | query }}{{ (first .).Labels.url }}/troubleshooting#work-keeps-failing{{ else }}troubleshooting.md (section: work keeps failing) in the folder that `pgregent --help` names{{ end }}'
 
       - alert: PgregentWraparound
         expr: >-
@@ -207,7 +208,7 @@ groups:
         annotations:
           summary: "{{ $labels.scope }}: a database is close to transaction ID wraparound, which stops writes"
           remedy: "End old transactions, then `VACUUM`."
-          runbook: docs/troubleshooting.md#transaction-ids-run-out
+          runbook: '{{ with printf "pgregent_manual_info{scope=%q} or pgregent_manual_info" $labels.scope | query }}{{ (first .).Labels.url }}/troubleshooting#transaction-ids-run-out{{ else }}troubleshooting.md (section: transaction ids run out) in the folder that `pgregent --help` names{{ end }}'
 
       - alert: PgregentDurabilityReduced
         expr: >-
@@ -218,7 +219,7 @@ groups:
         annotations:
           summary: "{{ $labels.scope }}: a setting on {{ $labels.name }} allows acknowledged commits to be lost"
           remedy: "Reset the role's or database's `synchronous_commit`."
-          runbook: docs/troubleshooting.md#a-setting-lets-commits-be-lost
+          runbook: '{{ with printf "pgregent_manual_info{scope=%q} or pgregent_manual_info" $labels.scope | query }}{{ (first .).Labels.url }}/troubleshooting#a-setting-lets-commits-be-lost{{ else }}troubleshooting.md (section: a setting lets commits be lost) in the folder that `pgregent --help` names{{ end }}'
 
       - alert: PgregentSiteUnprotected
         expr: >-
@@ -229,7 +230,7 @@ groups:
         annotations:
           summary: "{{ $labels.scope }}: the loss of the primary's site could lose acknowledged commits"
           remedy: "Start a standby in another site."
-          runbook: docs/sites.md#while-a-site-is-missing
+          runbook: '{{ with printf "pgregent_manual_info{scope=%q} or pgregent_manual_info" $labels.scope | query }}{{ (first .).Labels.url }}/sites#while-a-site-is-missing{{ else }}sites.md (section: while a site is missing) in the folder that `pgregent --help` names{{ end }}'
 
       - alert: PgregentSiteUnknown
         expr: >-
@@ -240,7 +241,7 @@ groups:
         annotations:
           summary: "{{ $labels.scope }}: a member has no valid site"
           remedy: "Give every member a site."
-          runbook: docs/sites.md#set-it-up
+          runbook: '{{ with printf "pgregent_manual_info{scope=%q} or pgregent_manual_info" $labels.scope | query }}{{ (first .).Labels.url }}/sites#set-it-up{{ else }}sites.md (section: set it up) in the folder that `pgregent --help` names{{ end }}'
 
       - alert: PgregentStandbyBehind
         expr: >-
@@ -252,7 +253,7 @@ groups:
         annotations:
           summary: "{{ $labels.scope }}: replay on {{ $labels.name }} lags by {{ $value | humanize1024 }}B"
           remedy: "Check the standby's network, disk and queries."
-          runbook: docs/troubleshooting.md#replication-lags
+          runbook: '{{ with printf "pgregent_manual_info{scope=%q} or pgregent_manual_info" $labels.scope | query }}{{ (first .).Labels.url }}/troubleshooting#replication-lags{{ else }}troubleshooting.md (section: replication lags) in the folder that `pgregent --help` names{{ end }}'
 
       - alert: PgregentReplayPaused
         expr: >-
@@ -263,7 +264,7 @@ groups:
         annotations:
           summary: "{{ $labels.scope }}: replay is paused on {{ $labels.name }}"
           remedy: "Call `pg_wal_replay_resume()` on the standby."
-          runbook: docs/troubleshooting.md#replication-lags
+          runbook: '{{ with printf "pgregent_manual_info{scope=%q} or pgregent_manual_info" $labels.scope | query }}{{ (first .).Labels.url }}/troubleshooting#replication-lags{{ else }}troubleshooting.md (section: replication lags) in the folder that `pgregent --help` names{{ end }}'
 
       - alert: PgregentArchiveFailing
         expr: >-
@@ -274,7 +275,7 @@ groups:
         annotations:
           summary: "{{ $labels.scope }}: {{ $labels.name }} cannot archive WAL"
           remedy: "Repair `archive_command` or its destination."
-          runbook: docs/troubleshooting.md#archiving-fails
+          runbook: '{{ with printf "pgregent_manual_info{scope=%q} or pgregent_manual_info" $labels.scope | query }}{{ (first .).Labels.url }}/troubleshooting#archiving-fails{{ else }}troubleshooting.md (section: archiving fails) in the folder that `pgregent --help` names{{ end }}'
 
       # This alert and PgregentSlotLost fire for a day, or until <data_dir>.pgregent/incidents.json is removed.
       - alert: PgregentArchiveGap
@@ -285,7 +286,7 @@ groups:
         annotations:
           summary: "{{ $labels.scope }}: {{ $labels.name }} reports a gap in the WAL archive; take a base backup"
           remedy: "Take a base backup now."
-          runbook: docs/troubleshooting.md#the-archive-has-a-gap
+          runbook: '{{ with printf "pgregent_manual_info{scope=%q} or pgregent_manual_info" $labels.scope | query }}{{ (first .).Labels.url }}/troubleshooting#the-archive-has-a-gap{{ else }}troubleshooting.md (section: the archive has a gap) in the folder that `pgregent --help` names{{ end }}'
 
       - alert: PgregentNoBackup
         expr: >-
@@ -297,7 +298,7 @@ groups:
         annotations:
           summary: "{{ $labels.scope }}: no backup is known"
           remedy: "Set up backups; run `pgregent backup run`."
-          runbook: docs/monitoring.md#backups
+          runbook: '{{ with printf "pgregent_manual_info{scope=%q} or pgregent_manual_info" $labels.scope | query }}{{ (first .).Labels.url }}/monitoring#backups{{ else }}monitoring.md (section: backups) in the folder that `pgregent --help` names{{ end }}'
 
       # Eight days allow for weekly backups. Lower the limit if yours are daily.
       - alert: PgregentBackupOld
@@ -309,7 +310,7 @@ groups:
         annotations:
           summary: "{{ $labels.scope }}: the last backup is {{ $value | humanizeDuration }} old"
           remedy: "Take a backup; check the schedule."
-          runbook: docs/monitoring.md#backups
+          runbook: '{{ with printf "pgregent_manual_info{scope=%q} or pgregent_manual_info" $labels.scope | query }}{{ (first .).Labels.url }}/monitoring#backups{{ else }}monitoring.md (section: backups) in the folder that `pgregent --help` names{{ end }}'
 
       - alert: PgregentBackupTestFailed
         expr: >-
@@ -320,7 +321,7 @@ groups:
         annotations:
           summary: "{{ $labels.scope }}: the last backup test failed; pgregent backup list shows the cause"
           remedy: "Read the cause in `pgregent backup list`."
-          runbook: docs/monitoring.md#backups
+          runbook: '{{ with printf "pgregent_manual_info{scope=%q} or pgregent_manual_info" $labels.scope | query }}{{ (first .).Labels.url }}/monitoring#backups{{ else }}monitoring.md (section: backups) in the folder that `pgregent --help` names{{ end }}'
 
       - alert: PgregentRepositoryUnreadable
         expr: >-
@@ -331,7 +332,7 @@ groups:
         annotations:
           summary: "{{ $labels.scope }}: {{ $labels.name }} cannot read the backup repository"
           remedy: "Repair access to the backup repository."
-          runbook: docs/monitoring.md#backups
+          runbook: '{{ with printf "pgregent_manual_info{scope=%q} or pgregent_manual_info" $labels.scope | query }}{{ (first .).Labels.url }}/monitoring#backups{{ else }}monitoring.md (section: backups) in the folder that `pgregent --help` names{{ end }}'
 
       - alert: PgregentSlotMissing
         expr: >-
@@ -342,7 +343,7 @@ groups:
         annotations:
           summary: "{{ $labels.scope }}: a failover to {{ $labels.name }} would lose a logical slot"
           remedy: "Let the standby and the consumer catch up."
-          runbook: docs/troubleshooting.md#a-standby-lacks-a-logical-slot
+          runbook: '{{ with printf "pgregent_manual_info{scope=%q} or pgregent_manual_info" $labels.scope | query }}{{ (first .).Labels.url }}/troubleshooting#a-standby-lacks-a-logical-slot{{ else }}troubleshooting.md (section: a standby lacks a logical slot) in the folder that `pgregent --help` names{{ end }}'
 
       - alert: PgregentSlotLost
         expr: >-
@@ -352,7 +353,7 @@ groups:
         annotations:
           summary: "{{ $labels.scope }}: {{ $labels.name }} reports that a logical replication consumer is out of sync"
           remedy: "Copy the consumer's data again."
-          runbook: docs/troubleshooting.md#a-logical-slot-was-lost
+          runbook: '{{ with printf "pgregent_manual_info{scope=%q} or pgregent_manual_info" $labels.scope | query }}{{ (first .).Labels.url }}/troubleshooting#a-logical-slot-was-lost{{ else }}troubleshooting.md (section: a logical slot was lost) in the folder that `pgregent --help` names{{ end }}'
 
       - alert: PgregentSlotUnprotected
         expr: >-
@@ -363,7 +364,7 @@ groups:
         annotations:
           summary: "{{ $labels.scope }}: a logical replication consumer of {{ $labels.name }} can receive commits that a failover discards"
           remedy: "Compare the consumer's data after failovers."
-          runbook: docs/troubleshooting.md#a-logical-consumer-can-get-ahead
+          runbook: '{{ with printf "pgregent_manual_info{scope=%q} or pgregent_manual_info" $labels.scope | query }}{{ (first .).Labels.url }}/troubleshooting#a-logical-consumer-can-get-ahead{{ else }}troubleshooting.md (section: a logical consumer can get ahead) in the folder that `pgregent --help` names{{ end }}'
 
       - alert: PgregentFailoverLag
         expr: >-
@@ -374,7 +375,7 @@ groups:
         annotations:
           summary: "{{ $labels.scope }}: all standbys lag by more than maximum_lag_on_failover, so automatic failover is not possible"
           remedy: "Reduce the lag, or raise `maximum_lag_on_failover`."
-          runbook: docs/troubleshooting.md#lag-prevents-a-failover
+          runbook: '{{ with printf "pgregent_manual_info{scope=%q} or pgregent_manual_info" $labels.scope | query }}{{ (first .).Labels.url }}/troubleshooting#lag-prevents-a-failover{{ else }}troubleshooting.md (section: lag prevents a failover) in the folder that `pgregent --help` names{{ end }}'
 
       # Needs node_exporter. Adapt `mountpoint` to the file systems of your data directories.
       - alert: PgregentDiskFillsUp
@@ -386,7 +387,7 @@ groups:
         annotations:
           summary: "{{ $labels.instance }}: only {{ $value | humanizePercentage }} of {{ $labels.mountpoint }} is free"
           remedy: "Free space, but never delete from `pg_wal`."
-          runbook: docs/troubleshooting.md#a-disk-is-full
+          runbook: '{{ with printf "pgregent_manual_info{scope=%q} or pgregent_manual_info" $labels.scope | query }}{{ (first .).Labels.url }}/troubleshooting#a-disk-is-full{{ else }}troubleshooting.md (section: a disk is full) in the folder that `pgregent --help` names{{ end }}'
 
       - alert: PgregentPrimaryChanged
         expr: max by (scope) (changes(pgregent_term[15m])) > 0
@@ -394,7 +395,7 @@ groups:
         annotations:
           summary: "{{ $labels.scope }}: the primary has changed, or the same member was promoted again"
           remedy: "Read the cause in `pgregent history`."
-          runbook: docs/troubleshooting.md#an-unexpected-failover
+          runbook: '{{ with printf "pgregent_manual_info{scope=%q} or pgregent_manual_info" $labels.scope | query }}{{ (first .).Labels.url }}/troubleshooting#an-unexpected-failover{{ else }}troubleshooting.md (section: an unexpected failover) in the folder that `pgregent --help` names{{ end }}'
 
       - alert: PgregentFailoverDamped
         expr: max by (scope) (pgregent_failover_damped) == 1
@@ -403,7 +404,7 @@ groups:
         annotations:
           summary: "{{ $labels.scope }}: the primary's link keeps failing, so a dead host would be replaced late"
           remedy: "Repair the primary's network link."
-          runbook: docs/troubleshooting.md#failovers-are-damped
+          runbook: '{{ with printf "pgregent_manual_info{scope=%q} or pgregent_manual_info" $labels.scope | query }}{{ (first .).Labels.url }}/troubleshooting#failovers-are-damped{{ else }}troubleshooting.md (section: failovers are damped) in the folder that `pgregent --help` names{{ end }}'
 
       - alert: PgregentCertificateExpires
         expr: >-
@@ -413,7 +414,7 @@ groups:
         annotations:
           summary: "{{ $labels.scope }}: a certificate or CA of {{ $labels.name }} expires within 30 days, or has expired; pgregent doctor names it"
           remedy: "Renew the certificate."
-          runbook: docs/security.md#renew-certificates
+          runbook: '{{ with printf "pgregent_manual_info{scope=%q} or pgregent_manual_info" $labels.scope | query }}{{ (first .).Labels.url }}/security#renew-certificates{{ else }}security.md (section: renew certificates) in the folder that `pgregent --help` names{{ end }}'
 
       - alert: PgregentPaused
         expr: >-
@@ -424,7 +425,7 @@ groups:
         annotations:
           summary: "{{ $labels.scope }}: automatic failover is paused; run pgregent resume to enable it"
           remedy: "Run `pgregent resume` after the maintenance."
-          runbook: docs/commands.md#resume
+          runbook: '{{ with printf "pgregent_manual_info{scope=%q} or pgregent_manual_info" $labels.scope | query }}{{ (first .).Labels.url }}/commands#resume{{ else }}commands.md (section: resume) in the folder that `pgregent --help` names{{ end }}'
 
       - alert: PgregentRestartPending
         expr: >-
@@ -435,7 +436,7 @@ groups:
         annotations:
           summary: "{{ $labels.scope }}: changed parameters on {{ $labels.name }} need a restart; run pgregent restart --pending"
           remedy: "Run `pgregent restart --pending`."
-          runbook: docs/commands.md#restart
+          runbook: '{{ with printf "pgregent_manual_info{scope=%q} or pgregent_manual_info" $labels.scope | query }}{{ (first .).Labels.url }}/commands#restart{{ else }}commands.md (section: restart) in the folder that `pgregent --help` names{{ end }}'
 
       # If no cluster at all is scraped, PgregentNoPrimary fires. Silence this alert for a cluster that
       # you have removed: it ends after three days.
@@ -448,7 +449,7 @@ groups:
         annotations:
           summary: "{{ $labels.scope }}: Prometheus gets no metrics from any agent of this cluster"
           remedy: "Check the hosts, and Prometheus' targets."
-          runbook: docs/monitoring.md#what-silence-means
+          runbook: '{{ with printf "pgregent_manual_info{scope=%q} or pgregent_manual_info" $labels.scope | query }}{{ (first .).Labels.url }}/monitoring#what-silence-means{{ else }}monitoring.md (section: what silence means) in the folder that `pgregent --help` names{{ end }}'
 
       # A target that is down raises PgregentAgentDown instead.
       - alert: PgregentMemberNotScraped
@@ -462,7 +463,7 @@ groups:
         annotations:
           summary: "{{ $labels.scope }}: {{ $labels.member }} is running, but Prometheus does not scrape its agent"
           remedy: "Add the target to Prometheus."
-          runbook: docs/monitoring.md#what-silence-means
+          runbook: '{{ with printf "pgregent_manual_info{scope=%q} or pgregent_manual_info" $labels.scope | query }}{{ (first .).Labels.url }}/monitoring#what-silence-means{{ else }}monitoring.md (section: what silence means) in the folder that `pgregent --help` names{{ end }}'
 
       - alert: PgregentChecksStale
         expr: pgregent_checks_stale == 1
@@ -471,7 +472,7 @@ groups:
         annotations:
           summary: "{{ $labels.scope }}: the regular checks have stopped on {{ $labels.name }}; read its agent's log"
           remedy: "Read the agent's log."
-          runbook: docs/monitoring.md#what-silence-means
+          runbook: '{{ with printf "pgregent_manual_info{scope=%q} or pgregent_manual_info" $labels.scope | query }}{{ (first .).Labels.url }}/monitoring#what-silence-means{{ else }}monitoring.md (section: what silence means) in the folder that `pgregent --help` names{{ end }}'
 
       - alert: PgregentPrivateFinding
         expr: max by (scope) (pgregent_finding{kind="private",severity!="note"})
@@ -480,7 +481,7 @@ groups:
         annotations:
           summary: "{{ $labels.scope }}: there is a finding that only pgregent doctor shows"
           remedy: "Run `pgregent doctor`."
-          runbook: docs/monitoring.md#doctor
+          runbook: '{{ with printf "pgregent_manual_info{scope=%q} or pgregent_manual_info" $labels.scope | query }}{{ (first .).Labels.url }}/monitoring#doctor{{ else }}monitoring.md (section: doctor) in the folder that `pgregent --help` names{{ end }}'
 
       # The remaining rules are generated from the kinds of findings.
       - alert: PgregentNoPrimary
@@ -491,8 +492,8 @@ groups:
         labels: {severity: "{{ $labels.severity }}", kind: no_primary}
         annotations:
           summary: "{{ $labels.scope }}{{ with $labels.member }}, {{ . }}{{ end }}: no primary accepts writes"
-          remedy: "run `pgregent why`; see docs/troubleshooting.md#no-primary"
-          runbook: docs/troubleshooting.md#no-primary
+          remedy: "run `pgregent why`"
+          runbook: '{{ with printf "pgregent_manual_info{scope=%q} or pgregent_manual_info" $labels.scope | query }}{{ (first .).Labels.url }}/troubleshooting#no-primary{{ else }}troubleshooting.md (section: no primary) in the folder that `pgregent --help` names{{ end }}'
 
       - alert: PgregentCommitsWait
         expr: >-
@@ -502,8 +503,8 @@ groups:
         labels: {severity: "{{ $labels.severity }}", kind: commits_blocked}
         annotations:
           summary: "{{ $labels.scope }}{{ with $labels.member }}, {{ . }}{{ end }}: commits are blocked"
-          remedy: "bring a standby back; see docs/troubleshooting.md#commits-hang"
-          runbook: docs/troubleshooting.md#commits-hang
+          remedy: "bring a standby back"
+          runbook: '{{ with printf "pgregent_manual_info{scope=%q} or pgregent_manual_info" $labels.scope | query }}{{ (first .).Labels.url }}/troubleshooting#commits-hang{{ else }}troubleshooting.md (section: commits hang) in the folder that `pgregent --help` names{{ end }}'
 
       - alert: PgregentReplaced
         expr: >-
@@ -512,8 +513,8 @@ groups:
         labels: {severity: "{{ $labels.severity }}", kind: replaced}
         annotations:
           summary: "{{ $labels.scope }}{{ with $labels.member }}, {{ . }}{{ end }}: a promoted standby cluster has replaced this cluster"
-          remedy: "demote this cluster with the command that `pgregent why` shows; until then, it archives no WAL and takes no backups; see docs/second-site.md#come-back"
-          runbook: docs/second-site.md#come-back
+          remedy: "demote this cluster with the command that `pgregent why` shows; until then, it archives no WAL and takes no backups"
+          runbook: '{{ with printf "pgregent_manual_info{scope=%q} or pgregent_manual_info" $labels.scope | query }}{{ (first .).Labels.url }}/second-site#come-back{{ else }}second-site.md (section: come back) in the folder that `pgregent --help` names{{ end }}'
 
       - alert: PgregentPaused
         expr: >-
@@ -524,7 +525,7 @@ groups:
         annotations:
           summary: "{{ $labels.scope }}{{ with $labels.member }}, {{ . }}{{ end }}: automatic failover is paused"
           remedy: "run `pgregent resume`"
-          runbook: docs/commands.md#resume
+          runbook: '{{ with printf "pgregent_manual_info{scope=%q} or pgregent_manual_info" $labels.scope | query }}{{ (first .).Labels.url }}/commands#resume{{ else }}commands.md (section: resume) in the folder that `pgregent --help` names{{ end }}'
 
       - alert: PgregentRehearsal
         expr: >-
@@ -534,7 +535,7 @@ groups:
         annotations:
           summary: "{{ $labels.scope }}{{ with $labels.member }}, {{ . }}{{ end }}: a rehearsal has not ended, so the upstream cluster has no second site"
           remedy: "end it with `pgregent demote-cluster`; to keep this cluster instead, run `pgregent promote-cluster --replace`"
-          runbook: docs/monitoring.md#doctor
+          runbook: '{{ with printf "pgregent_manual_info{scope=%q} or pgregent_manual_info" $labels.scope | query }}{{ (first .).Labels.url }}/second-site#rehearse{{ else }}second-site.md (section: rehearse) in the folder that `pgregent --help` names{{ end }}'
 
       - alert: PgregentAgentDown
         expr: >-
@@ -545,8 +546,8 @@ groups:
         labels: {severity: warning, kind: agent_unreachable}
         annotations:
           summary: "{{ $labels.scope }}{{ with $labels.member }}, {{ . }}{{ end }}: an agent does not answer the other agents"
-          remedy: "check its host: if that is lost, see docs/operations.md#replace-a-host; otherwise start the agent, and check its REST port"
-          runbook: docs/troubleshooting.md#a-host-or-its-agent-is-down
+          remedy: "check its host, start the agent, and check its REST port; if the host is lost, replace it"
+          runbook: '{{ with printf "pgregent_manual_info{scope=%q} or pgregent_manual_info" $labels.scope | query }}{{ (first .).Labels.url }}/troubleshooting#a-host-or-its-agent-is-down{{ else }}troubleshooting.md (section: a host or its agent is down) in the folder that `pgregent --help` names{{ end }}'
 
       - alert: PgregentPostgresDown
         expr: >-
@@ -556,8 +557,8 @@ groups:
         labels: {severity: warning, kind: postgres_down}
         annotations:
           summary: "{{ $labels.scope }}{{ with $labels.member }}, {{ . }}{{ end }}: PostgreSQL is not running"
-          remedy: "see docs/troubleshooting.md#a-standby-does-not-come-back"
-          runbook: docs/troubleshooting.md#a-standby-does-not-come-back
+          remedy: "run `pgregent why` for the cause, and check the member's disks"
+          runbook: '{{ with printf "pgregent_manual_info{scope=%q} or pgregent_manual_info" $labels.scope | query }}{{ (first .).Labels.url }}/troubleshooting#a-standby-does-not-come-back{{ else }}troubleshooting.md (section: a standby does not come back) in the folder that `pgregent --help` names{{ end }}'
 
       - alert: PgregentMemberUnfit
         expr: >-
@@ -567,8 +568,8 @@ groups:
         labels: {severity: warning, kind: member_unfit}
         annotations:
           summary: "{{ $labels.scope }}{{ with $labels.member }}, {{ . }}{{ end }}: a disk, watchdog or file problem would prevent promotion"
-          remedy: "see docs/troubleshooting.md#a-member-is-unfit"
-          runbook: docs/troubleshooting.md#a-member-is-unfit
+          remedy: "repair the fault that `pgregent why` names"
+          runbook: '{{ with printf "pgregent_manual_info{scope=%q} or pgregent_manual_info" $labels.scope | query }}{{ (first .).Labels.url }}/troubleshooting#a-member-is-unfit{{ else }}troubleshooting.md (section: a member is unfit) in the folder that `pgregent --help` names{{ end }}'
 
       - alert: PgregentStandbyStuck
         expr: >-
@@ -578,8 +579,8 @@ groups:
         labels: {severity: warning, kind: standby_stuck}
         annotations:
           summary: "{{ $labels.scope }}{{ with $labels.member }}, {{ . }}{{ end }}: a standby has stopped receiving WAL"
-          remedy: "see docs/troubleshooting.md#a-standby-gets-no-wal"
-          runbook: docs/troubleshooting.md#a-standby-gets-no-wal
+          remedy: "run `pgregent why` for the cause, and read the standby's PostgreSQL log"
+          runbook: '{{ with printf "pgregent_manual_info{scope=%q} or pgregent_manual_info" $labels.scope | query }}{{ (first .).Labels.url }}/troubleshooting#a-standby-gets-no-wal{{ else }}troubleshooting.md (section: a standby gets no wal) in the folder that `pgregent --help` names{{ end }}'
 
       - alert: PgregentWorkFailing
         expr: >-
@@ -589,8 +590,8 @@ groups:
         labels: {severity: warning, kind: work_failing}
         annotations:
           summary: "{{ $labels.scope }}{{ with $labels.member }}, {{ . }}{{ end }}: a clone, a start or other work of the agent keeps failing"
-          remedy: "see docs/troubleshooting.md#work-keeps-failing"
-          runbook: docs/troubleshooting.md#work-keeps-failing
+          remedy: "fix the cause that `pgregent why` shows, then run `pgregent reload`"
+          runbook: '{{ with printf "pgregent_manual_info{scope=%q} or pgregent_manual_info" $labels.scope | query }}{{ (first .).Labels.url }}/troubleshooting#work-keeps-failing{{ else }}troubleshooting.md (section: work keeps failing) in the folder that `pgregent --help` names{{ end }}'
 
       - alert: PgregentScriptRunsLong
         expr: >-
@@ -600,7 +601,7 @@ groups:
         annotations:
           summary: "{{ $labels.scope }}{{ with $labels.member }}, {{ . }}{{ end }}: a script that restores a backup is still running"
           remedy: "wait if it makes progress; otherwise end it, and the agent tries again"
-          runbook: docs/monitoring.md#doctor
+          runbook: '{{ with printf "pgregent_manual_info{scope=%q} or pgregent_manual_info" $labels.scope | query }}{{ (first .).Labels.url }}/configuration#scripts{{ else }}configuration.md (section: scripts) in the folder that `pgregent --help` names{{ end }}'
 
       - alert: PgregentSlowFailover
         expr: >-
@@ -609,8 +610,8 @@ groups:
         labels: {severity: warning, kind: slow_failover}
         annotations:
           summary: "{{ $labels.scope }}{{ with $labels.member }}, {{ . }}{{ end }}: a failover would be slow, because the short lease is not in force"
-          remedy: "docs/design.md#the-short-lease lists the causes"
-          runbook: docs/design.md#the-short-lease
+          remedy: "check pgregent.short_lease, watchdog.mode and the round trips to the standbys"
+          runbook: '{{ with printf "pgregent_manual_info{scope=%q} or pgregent_manual_info" $labels.scope | query }}{{ (first .).Labels.url }}/design#the-short-lease{{ else }}design.md (section: the short lease) in the folder that `pgregent --help` names{{ end }}'
 
       - alert: PgregentSiteUnknown
         expr: >-
@@ -620,8 +621,8 @@ groups:
         labels: {severity: warning, kind: site_unknown}
         annotations:
           summary: "{{ $labels.scope }}{{ with $labels.member }}, {{ . }}{{ end }}: synchronous_cross_site is set, and a member has no valid site"
-          remedy: "see docs/sites.md#set-it-up"
-          runbook: docs/sites.md#set-it-up
+          remedy: "give every member a site in its file"
+          runbook: '{{ with printf "pgregent_manual_info{scope=%q} or pgregent_manual_info" $labels.scope | query }}{{ (first .).Labels.url }}/sites#set-it-up{{ else }}sites.md (section: set it up) in the folder that `pgregent --help` names{{ end }}'
 
       - alert: PgregentSiteUnprotected
         expr: >-
@@ -631,8 +632,8 @@ groups:
         labels: {severity: warning, kind: site_unprotected}
         annotations:
           summary: "{{ $labels.scope }}{{ with $labels.member }}, {{ . }}{{ end }}: commits that should be in two sites may be only in one"
-          remedy: "see docs/sites.md#while-a-site-is-missing"
-          runbook: docs/sites.md#while-a-site-is-missing
+          remedy: "start a standby in another site than the primary's"
+          runbook: '{{ with printf "pgregent_manual_info{scope=%q} or pgregent_manual_info" $labels.scope | query }}{{ (first .).Labels.url }}/sites#while-a-site-is-missing{{ else }}sites.md (section: while a site is missing) in the folder that `pgregent --help` names{{ end }}'
 
       - alert: PgregentReplicationLimit
         expr: >-
@@ -642,7 +643,7 @@ groups:
         annotations:
           summary: "{{ $labels.scope }}{{ with $labels.member }}, {{ . }}{{ end }}: max_wal_senders or max_replication_slots is too low"
           remedy: "raise it with `pgregent edit-config --pg`, then run `pgregent restart --pending`"
-          runbook: docs/monitoring.md#doctor
+          runbook: '{{ with printf "pgregent_manual_info{scope=%q} or pgregent_manual_info" $labels.scope | query }}{{ (first .).Labels.url }}/operations#change-the-configuration{{ else }}operations.md (section: change the configuration) in the folder that `pgregent --help` names{{ end }}'
 
       - alert: PgregentAsynchronous
         expr: >-
@@ -652,7 +653,7 @@ groups:
         annotations:
           summary: "{{ $labels.scope }}{{ with $labels.member }}, {{ . }}{{ end }}: a failover can lose commits"
           remedy: "to lose none, run `pgregent edit-config --set synchronous_mode=quorum`"
-          runbook: docs/monitoring.md#doctor
+          runbook: '{{ with printf "pgregent_manual_info{scope=%q} or pgregent_manual_info" $labels.scope | query }}{{ (first .).Labels.url }}/safety#asynchronous-replication{{ else }}safety.md (section: asynchronous replication) in the folder that `pgregent --help` names{{ end }}'
 
       - alert: PgregentReplayPaused
         expr: >-
@@ -663,7 +664,7 @@ groups:
         annotations:
           summary: "{{ $labels.scope }}{{ with $labels.member }}, {{ . }}{{ end }}: replay is paused"
           remedy: "run `SELECT pg_wal_replay_resume()` on this standby"
-          runbook: docs/troubleshooting.md#replication-lags
+          runbook: '{{ with printf "pgregent_manual_info{scope=%q} or pgregent_manual_info" $labels.scope | query }}{{ (first .).Labels.url }}/troubleshooting#replication-lags{{ else }}troubleshooting.md (section: replication lags) in the folder that `pgregent --help` names{{ end }}'
 
       - alert: PgregentWarmupFailing
         expr: >-
@@ -672,8 +673,8 @@ groups:
         labels: {severity: warning, kind: warmup_failing}
         annotations:
           summary: "{{ $labels.scope }}{{ with $labels.member }}, {{ . }}{{ end }}: a cache cannot be warmed, or tables miss their vacuum after a failover"
-          remedy: "remove the cause that `pgregent doctor` names; see docs/warmup.md"
-          runbook: docs/monitoring.md#doctor
+          remedy: "remove the cause that `pgregent doctor` names"
+          runbook: '{{ with printf "pgregent_manual_info{scope=%q} or pgregent_manual_info" $labels.scope | query }}{{ (first .).Labels.url }}/warmup{{ else }}warmup.md in the folder that `pgregent --help` names{{ end }}'
 
       - alert: PgregentCacheCold
         expr: >-
@@ -682,8 +683,8 @@ groups:
         labels: {severity: warning, kind: cache_cold}
         annotations:
           summary: "{{ $labels.scope }}{{ with $labels.member }}, {{ . }}{{ end }}: a new primary would be slow at first"
-          remedy: "see docs/warmup.md"
-          runbook: docs/monitoring.md#doctor
+          remedy: "remove the cause that `pgregent doctor` names"
+          runbook: '{{ with printf "pgregent_manual_info{scope=%q} or pgregent_manual_info" $labels.scope | query }}{{ (first .).Labels.url }}/warmup{{ else }}warmup.md in the folder that `pgregent --help` names{{ end }}'
 
       - alert: PgregentFailoverLag
         expr: >-
@@ -693,8 +694,8 @@ groups:
         labels: {severity: warning, kind: failover_lag}
         annotations:
           summary: "{{ $labels.scope }}{{ with $labels.member }}, {{ . }}{{ end }}: all standbys lag by more than maximum_lag_on_failover"
-          remedy: "see docs/troubleshooting.md#lag-prevents-a-failover"
-          runbook: docs/troubleshooting.md#lag-prevents-a-failover
+          remedy: "reduce the lag, or raise maximum_lag_on_failover"
+          runbook: '{{ with printf "pgregent_manual_info{scope=%q} or pgregent_manual_info" $labels.scope | query }}{{ (first .).Labels.url }}/troubleshooting#lag-prevents-a-failover{{ else }}troubleshooting.md (section: lag prevents a failover) in the folder that `pgregent --help` names{{ end }}'
 
       - alert: PgregentCatalogLocked
         expr: >-
@@ -704,8 +705,8 @@ groups:
         labels: {severity: warning, kind: catalog_locked}
         annotations:
           summary: "{{ $labels.scope }}{{ with $labels.member }}, {{ . }}{{ end }}: new sessions wait for a lock on a system catalog"
-          remedy: "see docs/troubleshooting.md#a-system-catalog-is-locked"
-          runbook: docs/troubleshooting.md#a-system-catalog-is-locked
+          remedy: "wait for the session that holds the lock, or end it"
+          runbook: '{{ with printf "pgregent_manual_info{scope=%q} or pgregent_manual_info" $labels.scope | query }}{{ (first .).Labels.url }}/troubleshooting#a-system-catalog-is-locked{{ else }}troubleshooting.md (section: a system catalog is locked) in the folder that `pgregent --help` names{{ end }}'
 
       - alert: PgregentCpuThrottled
         expr: >-
@@ -715,8 +716,8 @@ groups:
         labels: {severity: warning, kind: cpu_throttled}
         annotations:
           summary: "{{ $labels.scope }}{{ with $labels.member }}, {{ . }}{{ end }}: PostgreSQL has used up the CPU quota of its control group"
-          remedy: "see docs/troubleshooting.md#a-cpu-limit-is-used-up"
-          runbook: docs/troubleshooting.md#a-cpu-limit-is-used-up
+          remedy: "remove the CPU limit, or reduce the active sessions with a pooler"
+          runbook: '{{ with printf "pgregent_manual_info{scope=%q} or pgregent_manual_info" $labels.scope | query }}{{ (first .).Labels.url }}/troubleshooting#a-cpu-limit-is-used-up{{ else }}troubleshooting.md (section: a cpu limit is used up) in the folder that `pgregent --help` names{{ end }}'
 
       - alert: PgregentNearMiss
         expr: >-
@@ -725,8 +726,8 @@ groups:
         labels: {severity: warning, kind: near_miss}
         annotations:
           summary: "{{ $labels.scope }}{{ with $labels.member }}, {{ . }}{{ end }}: a member was silent for almost as long as the failover timeout, or longer"
-          remedy: "look for the cause on its host and network, or raise failover_timeout; see docs/timeout.md#choose-it-from-evidence"
-          runbook: docs/timeout.md#choose-it-from-evidence
+          remedy: "look for the cause on its host and network, or raise failover_timeout"
+          runbook: '{{ with printf "pgregent_manual_info{scope=%q} or pgregent_manual_info" $labels.scope | query }}{{ (first .).Labels.url }}/timeout#choose-it-from-evidence{{ else }}timeout.md (section: choose it from evidence) in the folder that `pgregent --help` names{{ end }}'
 
       - alert: PgregentTimeoutAdvice
         expr: >-
@@ -735,8 +736,8 @@ groups:
         labels: {severity: warning, kind: timeout_advice}
         annotations:
           summary: "{{ $labels.scope }}{{ with $labels.member }}, {{ . }}{{ end }}: the recorded stalls suggest another failover timeout"
-          remedy: "see docs/timeout.md#choose-it-from-evidence"
-          runbook: docs/timeout.md#choose-it-from-evidence
+          remedy: "compare the stalls that `pgregent doctor` shows with failover_timeout"
+          runbook: '{{ with printf "pgregent_manual_info{scope=%q} or pgregent_manual_info" $labels.scope | query }}{{ (first .).Labels.url }}/timeout#choose-it-from-evidence{{ else }}timeout.md (section: choose it from evidence) in the folder that `pgregent --help` names{{ end }}'
 
       - alert: PgregentArchiveGap
         expr: >-
@@ -746,8 +747,8 @@ groups:
         labels: {severity: "{{ $labels.severity }}", kind: archive_gap}
         annotations:
           summary: "{{ $labels.scope }}{{ with $labels.member }}, {{ . }}{{ end }}: the archive may lack WAL that a restore needs"
-          remedy: "take a base backup; see docs/troubleshooting.md#the-archive-has-a-gap"
-          runbook: docs/troubleshooting.md#the-archive-has-a-gap
+          remedy: "take a base backup"
+          runbook: '{{ with printf "pgregent_manual_info{scope=%q} or pgregent_manual_info" $labels.scope | query }}{{ (first .).Labels.url }}/troubleshooting#the-archive-has-a-gap{{ else }}troubleshooting.md (section: the archive has a gap) in the folder that `pgregent --help` names{{ end }}'
 
       - alert: PgregentSwitchUnfinished
         expr: >-
@@ -757,7 +758,7 @@ groups:
         annotations:
           summary: "{{ $labels.scope }}{{ with $labels.member }}, {{ . }}{{ end }}: a switch between two sites has not finished, so both may be read-only"
           remedy: "on the site that was to take over, run `pgregent switch-cluster` to finish it, or `pgregent switch-cluster --cancel` to stay with the first site"
-          runbook: docs/monitoring.md#doctor
+          runbook: '{{ with printf "pgregent_manual_info{scope=%q} or pgregent_manual_info" $labels.scope | query }}{{ (first .).Labels.url }}/second-site#if-the-switch-is-interrupted{{ else }}second-site.md (section: if the switch is interrupted) in the folder that `pgregent --help` names{{ end }}'
 
       - alert: PgregentForeignArchive
         expr: >-
@@ -767,7 +768,7 @@ groups:
         annotations:
           summary: "{{ $labels.scope }}{{ with $labels.member }}, {{ . }}{{ end }}: the archive belongs to another cluster, or may do so"
           remedy: "if another cluster has replaced this one, demote or stop this one; if this cluster is the archive's owner or replaces it permanently, run `pgregent claim-archive`; if it is a copy, give it its own archive, or none: `pgregent edit-config --pg archive_mode=off --pg archive_command=null`"
-          runbook: docs/monitoring.md#doctor
+          runbook: '{{ with printf "pgregent_manual_info{scope=%q} or pgregent_manual_info" $labels.scope | query }}{{ (first .).Labels.url }}/backup#whose-archive-it-is{{ else }}backup.md (section: whose archive it is) in the folder that `pgregent --help` names{{ end }}'
 
       - alert: PgregentForeignTimeline
         expr: >-
@@ -776,8 +777,8 @@ groups:
         labels: {severity: "{{ $labels.severity }}", kind: foreign_timeline}
         annotations:
           summary: "{{ $labels.scope }}{{ with $labels.member }}, {{ . }}{{ end }}: another cluster has written to the archive"
-          remedy: "remove nothing until you know which of the two is production; if the other one is, demote or stop this cluster; otherwise give the copy an archive of its own; see docs/troubleshooting.md#a-copy-has-written-to-the-archive"
-          runbook: docs/troubleshooting.md#a-copy-has-written-to-the-archive
+          remedy: "remove nothing until you know which of the two is production; if the other one is, demote or stop this cluster; otherwise give the copy an archive of its own"
+          runbook: '{{ with printf "pgregent_manual_info{scope=%q} or pgregent_manual_info" $labels.scope | query }}{{ (first .).Labels.url }}/troubleshooting#a-copy-has-written-to-the-archive{{ else }}troubleshooting.md (section: a copy has written to the archive) in the folder that `pgregent --help` names{{ end }}'
 
       - alert: PgregentArchiveFailing
         expr: >-
@@ -787,8 +788,8 @@ groups:
         labels: {severity: warning, kind: archive_failing}
         annotations:
           summary: "{{ $labels.scope }}{{ with $labels.member }}, {{ . }}{{ end }}: WAL is waiting to be archived, and archiving fails"
-          remedy: "see docs/troubleshooting.md#archiving-fails"
-          runbook: docs/troubleshooting.md#archiving-fails
+          remedy: "read the output of archive_command in PostgreSQL's log, and repair the command or its destination"
+          runbook: '{{ with printf "pgregent_manual_info{scope=%q} or pgregent_manual_info" $labels.scope | query }}{{ (first .).Labels.url }}/troubleshooting#archiving-fails{{ else }}troubleshooting.md (section: archiving fails) in the folder that `pgregent --help` names{{ end }}'
 
       - alert: PgregentArchiveDiscarded
         expr: >-
@@ -798,7 +799,7 @@ groups:
         annotations:
           summary: "{{ $labels.scope }}{{ with $labels.member }}, {{ . }}{{ end }}: WAL is discarded instead of archived, or would be after a failover"
           remedy: "set a real archive_command, then take a base backup"
-          runbook: docs/monitoring.md#doctor
+          runbook: '{{ with printf "pgregent_manual_info{scope=%q} or pgregent_manual_info" $labels.scope | query }}{{ (first .).Labels.url }}/troubleshooting#the-archive-has-a-gap{{ else }}troubleshooting.md (section: the archive has a gap) in the folder that `pgregent --help` names{{ end }}'
 
       - alert: PgregentNoArchive
         expr: >-
@@ -807,8 +808,8 @@ groups:
         labels: {severity: warning, kind: no_archive}
         annotations:
           summary: "{{ $labels.scope }}{{ with $labels.member }}, {{ . }}{{ end }}: WAL is not archived"
-          remedy: "see docs/backup.md"
-          runbook: docs/monitoring.md#doctor
+          remedy: "set up pgBackRest, or another WAL archive"
+          runbook: '{{ with printf "pgregent_manual_info{scope=%q} or pgregent_manual_info" $labels.scope | query }}{{ (first .).Labels.url }}/backup{{ else }}backup.md in the folder that `pgregent --help` names{{ end }}'
 
       - alert: PgregentBackupDamaged
         expr: >-
@@ -817,8 +818,8 @@ groups:
         labels: {severity: "{{ $labels.severity }}", kind: backup_damaged}
         annotations:
           summary: "{{ $labels.scope }}{{ with $labels.member }}, {{ . }}{{ end }}: a backup has damaged pages"
-          remedy: "see docs/troubleshooting.md#a-backup-has-damaged-pages"
-          runbook: docs/troubleshooting.md#a-backup-has-damaged-pages
+          remedy: "find the damaged files with `pgbackrest info --set=LABEL`, and repair the primary"
+          runbook: '{{ with printf "pgregent_manual_info{scope=%q} or pgregent_manual_info" $labels.scope | query }}{{ (first .).Labels.url }}/troubleshooting#a-backup-has-damaged-pages{{ else }}troubleshooting.md (section: a backup has damaged pages) in the folder that `pgregent --help` names{{ end }}'
 
       - alert: PgregentBackupIncomplete
         expr: >-
@@ -828,7 +829,7 @@ groups:
         annotations:
           summary: "{{ $labels.scope }}{{ with $labels.member }}, {{ . }}{{ end }}: files of a backup are missing"
           remedy: "stop whatever deletes files in the repository, and remove the backup with `pgbackrest expire --set=LABEL`"
-          runbook: docs/monitoring.md#doctor
+          runbook: '{{ with printf "pgregent_manual_info{scope=%q} or pgregent_manual_info" $labels.scope | query }}{{ (first .).Labels.url }}/backup#usable-backups{{ else }}backup.md (section: usable backups) in the folder that `pgregent --help` names{{ end }}'
 
       - alert: PgregentBackupsNeverExpire
         expr: >-
@@ -838,7 +839,7 @@ groups:
         annotations:
           summary: "{{ $labels.scope }}{{ with $labels.member }}, {{ . }}{{ end }}: no retention applies to the agent's backups"
           remedy: "set repo1-retention-full in pgBackRest's file on each database host, also if a repository host has it, and run `pgregent backup run`"
-          runbook: docs/monitoring.md#doctor
+          runbook: '{{ with printf "pgregent_manual_info{scope=%q} or pgregent_manual_info" $labels.scope | query }}{{ (first .).Labels.url }}/backup#schedule-and-options{{ else }}backup.md (section: schedule and options) in the folder that `pgregent --help` names{{ end }}'
 
       - alert: PgregentPgbackrestWarning
         expr: >-
@@ -848,7 +849,7 @@ groups:
         annotations:
           summary: "{{ $labels.scope }}{{ with $labels.member }}, {{ . }}{{ end }}: pgBackRest warns about its configuration"
           remedy: "correct the line of pgBackRest's file, or the variable, that it names"
-          runbook: docs/monitoring.md#doctor
+          runbook: '{{ with printf "pgregent_manual_info{scope=%q} or pgregent_manual_info" $labels.scope | query }}{{ (first .).Labels.url }}/backup#schedule-and-options{{ else }}backup.md (section: schedule and options) in the folder that `pgregent --help` names{{ end }}'
 
       - alert: PgregentBackupFailing
         expr: >-
@@ -858,7 +859,7 @@ groups:
         annotations:
           summary: "{{ $labels.scope }}{{ with $labels.member }}, {{ . }}{{ end }}: scheduled backups fail"
           remedy: "`pgregent backup run` shows the cause; correct it"
-          runbook: docs/monitoring.md#doctor
+          runbook: '{{ with printf "pgregent_manual_info{scope=%q} or pgregent_manual_info" $labels.scope | query }}{{ (first .).Labels.url }}/backup#list-take-and-test-backups{{ else }}backup.md (section: list take and test backups) in the folder that `pgregent --help` names{{ end }}'
 
       - alert: PgregentBackupTestOverdue
         expr: >-
@@ -868,7 +869,7 @@ groups:
         annotations:
           summary: "{{ $labels.scope }}{{ with $labels.member }}, {{ . }}{{ end }}: a scheduled backup test is overdue"
           remedy: "`pgregent backup test` shows the cause; correct it"
-          runbook: docs/monitoring.md#doctor
+          runbook: '{{ with printf "pgregent_manual_info{scope=%q} or pgregent_manual_info" $labels.scope | query }}{{ (first .).Labels.url }}/backup#list-take-and-test-backups{{ else }}backup.md (section: list take and test backups) in the folder that `pgregent --help` names{{ end }}'
 
       - alert: PgregentNoBackup
         expr: >-
@@ -879,7 +880,7 @@ groups:
         annotations:
           summary: "{{ $labels.scope }}{{ with $labels.member }}, {{ . }}{{ end }}: a usable backup is missing"
           remedy: "run `pgregent backup run`"
-          runbook: docs/monitoring.md#backups
+          runbook: '{{ with printf "pgregent_manual_info{scope=%q} or pgregent_manual_info" $labels.scope | query }}{{ (first .).Labels.url }}/monitoring#backups{{ else }}monitoring.md (section: backups) in the folder that `pgregent --help` names{{ end }}'
 
       - alert: PgregentBackupOld
         expr: >-
@@ -890,7 +891,7 @@ groups:
         annotations:
           summary: "{{ $labels.scope }}{{ with $labels.member }}, {{ . }}{{ end }}: the last backup is too old"
           remedy: "run `pgregent backup run`, and check the schedule"
-          runbook: docs/monitoring.md#backups
+          runbook: '{{ with printf "pgregent_manual_info{scope=%q} or pgregent_manual_info" $labels.scope | query }}{{ (first .).Labels.url }}/monitoring#backups{{ else }}monitoring.md (section: backups) in the folder that `pgregent --help` names{{ end }}'
 
       - alert: PgregentBackupTestFailed
         expr: >-
@@ -901,7 +902,7 @@ groups:
         annotations:
           summary: "{{ $labels.scope }}{{ with $labels.member }}, {{ . }}{{ end }}: the last backup test failed"
           remedy: "`pgregent backup list` shows the cause; correct it, and test again"
-          runbook: docs/monitoring.md#backups
+          runbook: '{{ with printf "pgregent_manual_info{scope=%q} or pgregent_manual_info" $labels.scope | query }}{{ (first .).Labels.url }}/monitoring#backups{{ else }}monitoring.md (section: backups) in the folder that `pgregent --help` names{{ end }}'
 
       - alert: PgregentRepositoryUnreadable
         expr: >-
@@ -912,7 +913,7 @@ groups:
         annotations:
           summary: "{{ $labels.scope }}{{ with $labels.member }}, {{ . }}{{ end }}: a backup repository cannot be read"
           remedy: "run `pgbackrest info` on this member's host"
-          runbook: docs/monitoring.md#backups
+          runbook: '{{ with printf "pgregent_manual_info{scope=%q} or pgregent_manual_info" $labels.scope | query }}{{ (first .).Labels.url }}/monitoring#backups{{ else }}monitoring.md (section: backups) in the folder that `pgregent --help` names{{ end }}'
 
       - alert: PgregentRepositoryNotShared
         expr: >-
@@ -922,7 +923,7 @@ groups:
         annotations:
           summary: "{{ $labels.scope }}{{ with $labels.member }}, {{ . }}{{ end }}: the members do not see the same backup repository"
           remedy: "mount the same storage on all hosts, or use an object store"
-          runbook: docs/monitoring.md#doctor
+          runbook: '{{ with printf "pgregent_manual_info{scope=%q} or pgregent_manual_info" $labels.scope | query }}{{ (first .).Labels.url }}/backup#pgbackrest{{ else }}backup.md (section: pgbackrest) in the folder that `pgregent --help` names{{ end }}'
 
       - alert: PgregentBackupUnknown
         expr: >-
@@ -931,8 +932,8 @@ groups:
         labels: {severity: warning, kind: backup_unknown}
         annotations:
           summary: "{{ $labels.scope }}{{ with $labels.member }}, {{ . }}{{ end }}: archive_command is no plain call of pgBackRest, so no backup is checked"
-          remedy: "call pgBackRest directly, or monitor your backup tool yourself and list backup_unknown in pgregent.doctor.ignore; see docs/troubleshooting.md#the-backups-are-unknown"
-          runbook: docs/troubleshooting.md#the-backups-are-unknown
+          remedy: "call pgBackRest directly, or monitor your backup tool yourself and list backup_unknown in pgregent.doctor.ignore"
+          runbook: '{{ with printf "pgregent_manual_info{scope=%q} or pgregent_manual_info" $labels.scope | query }}{{ (first .).Labels.url }}/troubleshooting#the-backups-are-unknown{{ else }}troubleshooting.md (section: the backups are unknown) in the folder that `pgregent --help` names{{ end }}'
 
       - alert: PgregentSlotLost
         expr: >-
@@ -942,8 +943,8 @@ groups:
         labels: {severity: "{{ $labels.severity }}", kind: slot_lost}
         annotations:
           summary: "{{ $labels.scope }}{{ with $labels.member }}, {{ . }}{{ end }}: a logical consumer missed changes, or received discarded ones"
-          remedy: "see docs/troubleshooting.md#a-logical-slot-was-lost"
-          runbook: docs/troubleshooting.md#a-logical-slot-was-lost
+          remedy: "copy the consumer's data again"
+          runbook: '{{ with printf "pgregent_manual_info{scope=%q} or pgregent_manual_info" $labels.scope | query }}{{ (first .).Labels.url }}/troubleshooting#a-logical-slot-was-lost{{ else }}troubleshooting.md (section: a logical slot was lost) in the folder that `pgregent --help` names{{ end }}'
 
       - alert: PgregentSubscriptionDisabled
         expr: >-
@@ -952,8 +953,8 @@ groups:
         labels: {severity: warning, kind: subscription_disabled}
         annotations:
           summary: "{{ $labels.scope }}{{ with $labels.member }}, {{ . }}{{ end }}: a cluster that was created from a backup does not run its subscriptions"
-          remedy: "see docs/backup.md#subscriptions-in-restored-data"
-          runbook: docs/backup.md#subscriptions-in-restored-data
+          remedy: "leave them disabled in a copy; if the original is gone, copy the subscribed tables again, and enable them"
+          runbook: '{{ with printf "pgregent_manual_info{scope=%q} or pgregent_manual_info" $labels.scope | query }}{{ (first .).Labels.url }}/backup#subscriptions-in-restored-data{{ else }}backup.md (section: subscriptions in restored data) in the folder that `pgregent --help` names{{ end }}'
 
       - alert: PgregentSubscriptionLag
         expr: >-
@@ -962,8 +963,8 @@ groups:
         labels: {severity: "{{ $labels.severity }}", kind: subscription_lag}
         annotations:
           summary: "{{ $labels.scope }}{{ with $labels.member }}, {{ . }}{{ end }}: a subscription's lag keeps growing, which fills its publisher's disk"
-          remedy: "if its commits wait for a standby, and a failover may lose its rows, list it in `asynchronous_subscriptions`, and then run ALTER SUBSCRIPTION … SET (synchronous_commit = off); see docs/troubleshooting.md#a-subscription-falls-behind"
-          runbook: docs/troubleshooting.md#a-subscription-falls-behind
+          remedy: "if its commits wait for a standby, and a failover may lose its rows, list it in `asynchronous_subscriptions`, and then run ALTER SUBSCRIPTION … SET (synchronous_commit = off)"
+          runbook: '{{ with printf "pgregent_manual_info{scope=%q} or pgregent_manual_info" $labels.scope | query }}{{ (first .).Labels.url }}/troubleshooting#a-subscription-falls-behind{{ else }}troubleshooting.md (section: a subscription falls behind) in the folder that `pgregent --help` names{{ end }}'
 
       - alert: PgregentSlotInvalidated
         expr: >-
@@ -973,7 +974,7 @@ groups:
         annotations:
           summary: "{{ $labels.scope }}{{ with $labels.member }}, {{ . }}{{ end }}: WAL that a physical slot needs has been removed"
           remedy: "a member recovers by itself; otherwise drop the slot, and set its consumer up again"
-          runbook: docs/monitoring.md#doctor
+          runbook: '{{ with printf "pgregent_manual_info{scope=%q} or pgregent_manual_info" $labels.scope | query }}{{ (first .).Labels.url }}/troubleshooting#wal-fills-the-disk{{ else }}troubleshooting.md (section: wal fills the disk) in the folder that `pgregent --help` names{{ end }}'
 
       - alert: PgregentSlotCopyDropped
         expr: >-
@@ -982,8 +983,8 @@ groups:
         labels: {severity: warning, kind: slot_copy_dropped}
         annotations:
           summary: "{{ $labels.scope }}{{ with $labels.member }}, {{ . }}{{ end }}: a standby has no room for the WAL of a physical slot"
-          remedy: "start the slot's member or consumer; see docs/troubleshooting.md#wal-fills-the-disk"
-          runbook: docs/troubleshooting.md#wal-fills-the-disk
+          remedy: "start the slot's member or consumer"
+          runbook: '{{ with printf "pgregent_manual_info{scope=%q} or pgregent_manual_info" $labels.scope | query }}{{ (first .).Labels.url }}/troubleshooting#wal-fills-the-disk{{ else }}troubleshooting.md (section: wal fills the disk) in the folder that `pgregent --help` names{{ end }}'
 
       - alert: PgregentSlotRetainsWal
         expr: >-
@@ -992,8 +993,8 @@ groups:
         labels: {severity: warning, kind: slot_retains_wal}
         annotations:
           summary: "{{ $labels.scope }}{{ with $labels.member }}, {{ . }}{{ end }}: a slot retains much WAL"
-          remedy: "start its consumer; drop the slot only if nobody needs it; see docs/troubleshooting.md#wal-fills-the-disk"
-          runbook: docs/troubleshooting.md#wal-fills-the-disk
+          remedy: "start its consumer; drop the slot only if nobody needs it"
+          runbook: '{{ with printf "pgregent_manual_info{scope=%q} or pgregent_manual_info" $labels.scope | query }}{{ (first .).Labels.url }}/troubleshooting#wal-fills-the-disk{{ else }}troubleshooting.md (section: wal fills the disk) in the folder that `pgregent --help` names{{ end }}'
 
       - alert: PgregentSlotMissing
         expr: >-
@@ -1003,8 +1004,8 @@ groups:
         labels: {severity: warning, kind: slot_missing}
         annotations:
           summary: "{{ $labels.scope }}{{ with $labels.member }}, {{ . }}{{ end }}: a standby has no usable copy of a logical slot"
-          remedy: "see docs/troubleshooting.md#a-standby-lacks-a-logical-slot"
-          runbook: docs/troubleshooting.md#a-standby-lacks-a-logical-slot
+          remedy: "make sure that the standby streams, and let the consumer catch up"
+          runbook: '{{ with printf "pgregent_manual_info{scope=%q} or pgregent_manual_info" $labels.scope | query }}{{ (first .).Labels.url }}/troubleshooting#a-standby-lacks-a-logical-slot{{ else }}troubleshooting.md (section: a standby lacks a logical slot) in the folder that `pgregent --help` names{{ end }}'
 
       - alert: PgregentConsumerGone
         expr: >-
@@ -1013,8 +1014,8 @@ groups:
         labels: {severity: warning, kind: consumer_gone}
         annotations:
           summary: "{{ $labels.scope }}{{ with $labels.member }}, {{ . }}{{ end }}: a logical consumer has not reconnected since the agent disconnected it"
-          remedy: "see docs/troubleshooting.md#a-logical-consumer-can-get-ahead"
-          runbook: docs/troubleshooting.md#a-logical-consumer-can-get-ahead
+          remedy: "start the consumer again"
+          runbook: '{{ with printf "pgregent_manual_info{scope=%q} or pgregent_manual_info" $labels.scope | query }}{{ (first .).Labels.url }}/troubleshooting#a-logical-consumer-can-get-ahead{{ else }}troubleshooting.md (section: a logical consumer can get ahead) in the folder that `pgregent --help` names{{ end }}'
 
       - alert: PgregentSlotUnprotected
         expr: >-
@@ -1024,8 +1025,8 @@ groups:
         labels: {severity: warning, kind: slot_unprotected}
         annotations:
           summary: "{{ $labels.scope }}{{ with $labels.member }}, {{ . }}{{ end }}: a logical consumer can receive commits that no standby has"
-          remedy: "see docs/troubleshooting.md#a-logical-consumer-can-get-ahead"
-          runbook: docs/troubleshooting.md#a-logical-consumer-can-get-ahead
+          remedy: "compare the consumer's data after a failover"
+          runbook: '{{ with printf "pgregent_manual_info{scope=%q} or pgregent_manual_info" $labels.scope | query }}{{ (first .).Labels.url }}/troubleshooting#a-logical-consumer-can-get-ahead{{ else }}troubleshooting.md (section: a logical consumer can get ahead) in the folder that `pgregent --help` names{{ end }}'
 
       - alert: PgregentStorageMissing
         expr: >-
@@ -1035,8 +1036,8 @@ groups:
         labels: {severity: "{{ $labels.severity }}", kind: storage_missing}
         annotations:
           summary: "{{ $labels.scope }}{{ with $labels.member }}, {{ . }}{{ end }}: a disk of the data directory is missing"
-          remedy: "see docs/troubleshooting.md#a-disk-is-missing"
-          runbook: docs/troubleshooting.md#a-disk-is-missing
+          remedy: "mount the disk that `pgregent disks` names"
+          runbook: '{{ with printf "pgregent_manual_info{scope=%q} or pgregent_manual_info" $labels.scope | query }}{{ (first .).Labels.url }}/troubleshooting#a-disk-is-missing{{ else }}troubleshooting.md (section: a disk is missing) in the folder that `pgregent --help` names{{ end }}'
 
       - alert: PgregentChecksumFailure
         expr: >-
@@ -1047,7 +1048,7 @@ groups:
         annotations:
           summary: "{{ $labels.scope }}{{ with $labels.member }}, {{ . }}{{ end }}: the server has read pages that failed their checksums"
           remedy: "check the disk, and that another member can read the table; only then `pgregent reinit` the member, after a switchover if it is the primary; pg_stat_reset() in the database clears the count"
-          runbook: docs/troubleshooting.md#a-checksum-fails
+          runbook: '{{ with printf "pgregent_manual_info{scope=%q} or pgregent_manual_info" $labels.scope | query }}{{ (first .).Labels.url }}/troubleshooting#a-checksum-fails{{ else }}troubleshooting.md (section: a checksum fails) in the folder that `pgregent --help` names{{ end }}'
 
       - alert: PgregentStorageIncomplete
         expr: >-
@@ -1057,8 +1058,8 @@ groups:
         labels: {severity: "{{ $labels.severity }}", kind: storage_incomplete}
         annotations:
           summary: "{{ $labels.scope }}{{ with $labels.member }}, {{ . }}{{ end }}: the server has run without a disk, and may lack changes"
-          remedy: "see docs/troubleshooting.md#a-member-has-run-without-a-disk"
-          runbook: docs/troubleshooting.md#a-member-has-run-without-a-disk
+          remedy: "mount the disk, and switch over if the member is the primary; a standby is recloned"
+          runbook: '{{ with printf "pgregent_manual_info{scope=%q} or pgregent_manual_info" $labels.scope | query }}{{ (first .).Labels.url }}/troubleshooting#a-member-has-run-without-a-disk{{ else }}troubleshooting.md (section: a member has run without a disk) in the folder that `pgregent --help` names{{ end }}'
 
       - alert: PgregentDiskFillsUp
         expr: >-
@@ -1068,8 +1069,8 @@ groups:
         labels: {severity: warning, kind: disk_space}
         annotations:
           summary: "{{ $labels.scope }}{{ with $labels.member }}, {{ . }}{{ end }}: a disk is nearly full"
-          remedy: "free some space, or grow the disk; see docs/troubleshooting.md#a-disk-is-full"
-          runbook: docs/troubleshooting.md#a-disk-is-full
+          remedy: "free some space, or grow the disk"
+          runbook: '{{ with printf "pgregent_manual_info{scope=%q} or pgregent_manual_info" $labels.scope | query }}{{ (first .).Labels.url }}/troubleshooting#a-disk-is-full{{ else }}troubleshooting.md (section: a disk is full) in the folder that `pgregent --help` names{{ end }}'
 
       - alert: PgregentNoRoomForClone
         expr: >-
@@ -1079,7 +1080,7 @@ groups:
         annotations:
           summary: "{{ $labels.scope }}{{ with $labels.member }}, {{ . }}{{ end }}: a clone would not fit next to a member's data"
           remedy: "grow the disk, or use `pgregent reinit --in-place` when it needs a repair"
-          runbook: docs/monitoring.md#doctor
+          runbook: '{{ with printf "pgregent_manual_info{scope=%q} or pgregent_manual_info" $labels.scope | query }}{{ (first .).Labels.url }}/repair#repair-in-place{{ else }}repair.md (section: repair in place) in the folder that `pgregent --help` names{{ end }}'
 
       - alert: PgregentTablespaceStalled
         expr: >-
@@ -1089,8 +1090,8 @@ groups:
         labels: {severity: warning, kind: tablespace_stalled}
         annotations:
           summary: "{{ $labels.scope }}{{ with $labels.member }}, {{ . }}{{ end }}: the disk of a tablespace does not complete writes"
-          remedy: "see docs/troubleshooting.md#a-tablespace-hangs"
-          runbook: docs/troubleshooting.md#a-tablespace-hangs
+          remedy: "repair the disk, or switch over if the member is the primary"
+          runbook: '{{ with printf "pgregent_manual_info{scope=%q} or pgregent_manual_info" $labels.scope | query }}{{ (first .).Labels.url }}/troubleshooting#a-tablespace-hangs{{ else }}troubleshooting.md (section: a tablespace hangs) in the folder that `pgregent --help` names{{ end }}'
 
       - alert: PgregentStorageSuspect
         expr: >-
@@ -1100,7 +1101,7 @@ groups:
         annotations:
           summary: "{{ $labels.scope }}{{ with $labels.member }}, {{ . }}{{ end }}: the log suggests that the server has run without a tablespace's disk"
           remedy: "`pgregent reinit` the member, after a switchover if it is the primary; if you know that its data is complete, run `pgregent disks --trust` for it instead"
-          runbook: docs/monitoring.md#doctor
+          runbook: '{{ with printf "pgregent_manual_info{scope=%q} or pgregent_manual_info" $labels.scope | query }}{{ (first .).Labels.url }}/troubleshooting#a-member-has-run-without-a-disk{{ else }}troubleshooting.md (section: a member has run without a disk) in the folder that `pgregent --help` names{{ end }}'
 
       - alert: PgregentStaleTablespace
         expr: >-
@@ -1109,8 +1110,8 @@ groups:
         labels: {severity: warning, kind: stale_tablespace}
         annotations:
           summary: "{{ $labels.scope }}{{ with $labels.member }}, {{ . }}{{ end }}: an old copy of a tablespace takes up space"
-          remedy: "delete it, unless another server or a data directory that you have moved needs it; see docs/disks.md#old-copies-of-a-tablespace"
-          runbook: docs/disks.md#old-copies-of-a-tablespace
+          remedy: "delete it, unless another server or a data directory that you have moved needs it"
+          runbook: '{{ with printf "pgregent_manual_info{scope=%q} or pgregent_manual_info" $labels.scope | query }}{{ (first .).Labels.url }}/disks#old-copies-of-a-tablespace{{ else }}disks.md (section: old copies of a tablespace) in the folder that `pgregent --help` names{{ end }}'
 
       - alert: PgregentWraparound
         expr: >-
@@ -1121,7 +1122,7 @@ groups:
         annotations:
           summary: "{{ $labels.scope }}{{ with $labels.member }}, {{ . }}{{ end }}: a transaction ID or multixact ID is close to wraparound"
           remedy: "end old transactions, also prepared ones, let slots catch up or drop those that nobody needs, then VACUUM that database"
-          runbook: docs/troubleshooting.md#transaction-ids-run-out
+          runbook: '{{ with printf "pgregent_manual_info{scope=%q} or pgregent_manual_info" $labels.scope | query }}{{ (first .).Labels.url }}/troubleshooting#transaction-ids-run-out{{ else }}troubleshooting.md (section: transaction ids run out) in the folder that `pgregent --help` names{{ end }}'
 
       - alert: PgregentCertificateExpires
         expr: >-
@@ -1131,8 +1132,8 @@ groups:
         labels: {severity: warning, kind: certificate_expiry}
         annotations:
           summary: "{{ $labels.scope }}{{ with $labels.member }}, {{ . }}{{ end }}: a certificate or CA expires soon, or has expired"
-          remedy: "renew it; see docs/security.md#renew-certificates"
-          runbook: docs/security.md#renew-certificates
+          remedy: "renew it"
+          runbook: '{{ with printf "pgregent_manual_info{scope=%q} or pgregent_manual_info" $labels.scope | query }}{{ (first .).Labels.url }}/security#renew-certificates{{ else }}security.md (section: renew certificates) in the folder that `pgregent --help` names{{ end }}'
 
       - alert: PgregentCertificateNotLoaded
         expr: >-
@@ -1142,7 +1143,7 @@ groups:
         annotations:
           summary: "{{ $labels.scope }}{{ with $labels.member }}, {{ . }}{{ end }}: PostgreSQL has not loaded a changed certificate"
           remedy: "run `pgregent reload`"
-          runbook: docs/monitoring.md#doctor
+          runbook: '{{ with printf "pgregent_manual_info{scope=%q} or pgregent_manual_info" $labels.scope | query }}{{ (first .).Labels.url }}/security#renew-certificates{{ else }}security.md (section: renew certificates) in the folder that `pgregent --help` names{{ end }}'
 
       - alert: PgregentDcsUnreachable
         expr: >-
@@ -1152,8 +1153,8 @@ groups:
         labels: {severity: "{{ $labels.severity }}", kind: dcs_unreachable}
         annotations:
           summary: "{{ $labels.scope }}{{ with $labels.member }}, {{ . }}{{ end }}: an agent cannot use the DCS"
-          remedy: "see docs/troubleshooting.md#the-dcs-is-unreachable"
-          runbook: docs/troubleshooting.md#the-dcs-is-unreachable
+          remedy: "start the DCS's servers, or repair the way to them; restart nothing else"
+          runbook: '{{ with printf "pgregent_manual_info{scope=%q} or pgregent_manual_info" $labels.scope | query }}{{ (first .).Labels.url }}/troubleshooting#the-dcs-is-unreachable{{ else }}troubleshooting.md (section: the dcs is unreachable) in the folder that `pgregent --help` names{{ end }}'
 
       - alert: PgregentDcsAlarm
         expr: >-
@@ -1162,8 +1163,8 @@ groups:
         labels: {severity: "{{ $labels.severity }}", kind: dcs_alarm}
         annotations:
           summary: "{{ $labels.scope }}{{ with $labels.member }}, {{ . }}{{ end }}: etcd has raised an alarm, and rejects writes"
-          remedy: "remove the cause, then run `etcdctl alarm disarm`; see docs/troubleshooting.md#the-dcs-refuses-writes"
-          runbook: docs/troubleshooting.md#the-dcs-refuses-writes
+          remedy: "remove the cause, then run `etcdctl alarm disarm`"
+          runbook: '{{ with printf "pgregent_manual_info{scope=%q} or pgregent_manual_info" $labels.scope | query }}{{ (first .).Labels.url }}/troubleshooting#the-dcs-refuses-writes{{ else }}troubleshooting.md (section: the dcs refuses writes) in the folder that `pgregent --help` names{{ end }}'
 
       - alert: PgregentDcsQuota
         expr: >-
@@ -1172,8 +1173,8 @@ groups:
         labels: {severity: warning, kind: dcs_quota}
         annotations:
           summary: "{{ $labels.scope }}{{ with $labels.member }}, {{ . }}{{ end }}: etcd has nearly used up its quota"
-          remedy: "compact and defragment etcd, or raise its quota; see docs/troubleshooting.md#the-dcs-refuses-writes"
-          runbook: docs/troubleshooting.md#the-dcs-refuses-writes
+          remedy: "compact and defragment etcd, or raise its quota"
+          runbook: '{{ with printf "pgregent_manual_info{scope=%q} or pgregent_manual_info" $labels.scope | query }}{{ (first .).Labels.url }}/troubleshooting#the-dcs-refuses-writes{{ else }}troubleshooting.md (section: the dcs refuses writes) in the folder that `pgregent --help` names{{ end }}'
 
       - alert: PgregentDcsNotRedundant
         expr: >-
@@ -1183,7 +1184,7 @@ groups:
         annotations:
           summary: "{{ $labels.scope }}{{ with $labels.member }}, {{ . }}{{ end }}: the DCS has fewer than three servers"
           remedy: "run three servers on three hosts"
-          runbook: docs/monitoring.md#doctor
+          runbook: '{{ with printf "pgregent_manual_info{scope=%q} or pgregent_manual_info" $labels.scope | query }}{{ (first .).Labels.url }}/install#1-prepare{{ else }}install.md (section: 1 prepare) in the folder that `pgregent --help` names{{ end }}'
 
       - alert: PgregentDcsMajorityUnknown
         expr: >-
@@ -1192,8 +1193,8 @@ groups:
         labels: {severity: warning, kind: dcs_majority_unknown}
         annotations:
           summary: "{{ $labels.scope }}{{ with $labels.member }}, {{ . }}{{ end }}: it is unknown whether a failover could use the DCS after the loss of a host"
-          remedy: "give each member the address of every server of the DCS; see docs/troubleshooting.md#the-majority-of-the-dcs-is-unknown"
-          runbook: docs/troubleshooting.md#the-majority-of-the-dcs-is-unknown
+          remedy: "give each member the address of every server of the DCS"
+          runbook: '{{ with printf "pgregent_manual_info{scope=%q} or pgregent_manual_info" $labels.scope | query }}{{ (first .).Labels.url }}/troubleshooting#the-majority-of-the-dcs-is-unknown{{ else }}troubleshooting.md (section: the majority of the dcs is unknown) in the folder that `pgregent --help` names{{ end }}'
 
       - alert: PgregentOldRelease
         expr: >-
@@ -1202,8 +1203,8 @@ groups:
         labels: {severity: "{{ $labels.severity }}", kind: old_release}
         annotations:
           summary: "{{ $labels.scope }}{{ with $labels.member }}, {{ . }}{{ end }}: an agent or a guard is of an unsupported release"
-          remedy: "upgrade such an agent, and restart the service of a member with such a guard; see docs/operations.md#if-the-upgrade-is-refused"
-          runbook: docs/operations.md#if-the-upgrade-is-refused
+          remedy: "upgrade such an agent, and restart the service of a member with such a guard"
+          runbook: '{{ with printf "pgregent_manual_info{scope=%q} or pgregent_manual_info" $labels.scope | query }}{{ (first .).Labels.url }}/operations#if-the-upgrade-is-refused{{ else }}operations.md (section: if the upgrade is refused) in the folder that `pgregent --help` names{{ end }}'
 
       - alert: PgregentAgentVersionSkew
         expr: >-
@@ -1212,8 +1213,8 @@ groups:
         labels: {severity: warning, kind: agent_version_skew}
         annotations:
           summary: "{{ $labels.scope }}{{ with $labels.member }}, {{ . }}{{ end }}: the agents' versions differ"
-          remedy: "upgrade all agents; see docs/operations.md#upgrade-pgregent"
-          runbook: docs/operations.md#upgrade-pgregent
+          remedy: "upgrade all agents"
+          runbook: '{{ with printf "pgregent_manual_info{scope=%q} or pgregent_manual_info" $labels.scope | query }}{{ (first .).Labels.url }}/operations#upgrade-pgregent{{ else }}operations.md (section: upgrade pgregent) in the folder that `pgregent --help` names{{ end }}'
 
       - alert: PgregentPostgresVersionSkew
         expr: >-
@@ -1223,7 +1224,7 @@ groups:
         annotations:
           summary: "{{ $labels.scope }}{{ with $labels.member }}, {{ . }}{{ end }}: PostgreSQL's versions differ"
           remedy: "install the same version on all members, then run `pgregent upgrade --to`"
-          runbook: docs/monitoring.md#doctor
+          runbook: '{{ with printf "pgregent_manual_info{scope=%q} or pgregent_manual_info" $labels.scope | query }}{{ (first .).Labels.url }}/operations#patch-postgresql{{ else }}operations.md (section: patch postgresql) in the folder that `pgregent --help` names{{ end }}'
 
       - alert: PgregentUpgradeUnfinished
         expr: >-
@@ -1233,7 +1234,7 @@ groups:
         annotations:
           summary: "{{ $labels.scope }}{{ with $labels.member }}, {{ . }}{{ end }}: a major upgrade is not finished"
           remedy: "take a base backup, then run `pgregent upgrade --finish`"
-          runbook: docs/monitoring.md#doctor
+          runbook: '{{ with printf "pgregent_manual_info{scope=%q} or pgregent_manual_info" $labels.scope | query }}{{ (first .).Labels.url }}/upgrade#afterwards{{ else }}upgrade.md (section: afterwards) in the folder that `pgregent --help` names{{ end }}'
 
       - alert: PgregentCommandDiffers
         expr: >-
@@ -1243,7 +1244,7 @@ groups:
         annotations:
           summary: "{{ $labels.scope }}{{ with $labels.member }}, {{ . }}{{ end }}: a command differs between the members"
           remedy: "copy the setting to all members, then run `pgregent reload`"
-          runbook: docs/monitoring.md#doctor
+          runbook: '{{ with printf "pgregent_manual_info{scope=%q} or pgregent_manual_info" $labels.scope | query }}{{ (first .).Labels.url }}/operations#keep-the-members-equal{{ else }}operations.md (section: keep the members equal) in the folder that `pgregent --help` names{{ end }}'
 
       - alert: PgregentSettingDiffers
         expr: >-
@@ -1253,7 +1254,7 @@ groups:
         annotations:
           summary: "{{ $labels.scope }}{{ with $labels.member }}, {{ . }}{{ end }}: a parameter differs between the members"
           remedy: "run the command that `pgregent doctor` prints for it"
-          runbook: docs/monitoring.md#doctor
+          runbook: '{{ with printf "pgregent_manual_info{scope=%q} or pgregent_manual_info" $labels.scope | query }}{{ (first .).Labels.url }}/operations#keep-the-members-equal{{ else }}operations.md (section: keep the members equal) in the folder that `pgregent --help` names{{ end }}'
 
       - alert: PgregentAccessDiffers
         expr: >-
@@ -1263,7 +1264,7 @@ groups:
         annotations:
           summary: "{{ $labels.scope }}{{ with $labels.member }}, {{ . }}{{ end }}: pg_hba or pg_ident differs between the members"
           remedy: "run the command that `pgregent doctor` prints for it"
-          runbook: docs/monitoring.md#doctor
+          runbook: '{{ with printf "pgregent_manual_info{scope=%q} or pgregent_manual_info" $labels.scope | query }}{{ (first .).Labels.url }}/operations#keep-the-members-equal{{ else }}operations.md (section: keep the members equal) in the folder that `pgregent --help` names{{ end }}'
 
       - alert: PgregentTuningDiffers
         expr: >-
@@ -1273,7 +1274,7 @@ groups:
         annotations:
           summary: "{{ $labels.scope }}{{ with $labels.member }}, {{ . }}{{ end }}: the members are tuned differently"
           remedy: "unless that is intended, run the command that `pgregent doctor` prints for it"
-          runbook: docs/monitoring.md#doctor
+          runbook: '{{ with printf "pgregent_manual_info{scope=%q} or pgregent_manual_info" $labels.scope | query }}{{ (first .).Labels.url }}/operations#keep-the-members-equal{{ else }}operations.md (section: keep the members equal) in the folder that `pgregent --help` names{{ end }}'
 
       - alert: PgregentRestartPending
         expr: >-
@@ -1284,7 +1285,7 @@ groups:
         annotations:
           summary: "{{ $labels.scope }}{{ with $labels.member }}, {{ . }}{{ end }}: changed parameters need a restart"
           remedy: "run `pgregent restart --pending`"
-          runbook: docs/commands.md#restart
+          runbook: '{{ with printf "pgregent_manual_info{scope=%q} or pgregent_manual_info" $labels.scope | query }}{{ (first .).Labels.url }}/commands#restart{{ else }}commands.md (section: restart) in the folder that `pgregent --help` names{{ end }}'
 
       - alert: PgregentConfigInvalid
         expr: >-
@@ -1294,7 +1295,7 @@ groups:
         annotations:
           summary: "{{ $labels.scope }}{{ with $labels.member }}, {{ . }}{{ end }}: an agent would not start again"
           remedy: "run `pgregent config check` on this member's file"
-          runbook: docs/monitoring.md#doctor
+          runbook: '{{ with printf "pgregent_manual_info{scope=%q} or pgregent_manual_info" $labels.scope | query }}{{ (first .).Labels.url }}/troubleshooting#an-agent-does-not-start{{ else }}troubleshooting.md (section: an agent does not start) in the folder that `pgregent --help` names{{ end }}'
 
       - alert: PgregentUnsafeSetting
         expr: >-
@@ -1304,7 +1305,7 @@ groups:
         annotations:
           summary: "{{ $labels.scope }}{{ with $labels.member }}, {{ . }}{{ end }}: a parameter has an unsafe value"
           remedy: "change it with `pgregent edit-config --pg`, or where else it is set"
-          runbook: docs/monitoring.md#doctor
+          runbook: '{{ with printf "pgregent_manual_info{scope=%q} or pgregent_manual_info" $labels.scope | query }}{{ (first .).Labels.url }}/operations#change-the-configuration{{ else }}operations.md (section: change the configuration) in the folder that `pgregent --help` names{{ end }}'
 
       - alert: PgregentDurabilityReduced
         expr: >-
@@ -1314,8 +1315,8 @@ groups:
         labels: {severity: warning, kind: durability_reduced}
         annotations:
           summary: "{{ $labels.scope }}{{ with $labels.member }}, {{ . }}{{ end }}: a setting allows acknowledged commits to be lost"
-          remedy: "see docs/troubleshooting.md#a-setting-lets-commits-be-lost"
-          runbook: docs/troubleshooting.md#a-setting-lets-commits-be-lost
+          remedy: "reset the role's or the database's synchronous_commit"
+          runbook: '{{ with printf "pgregent_manual_info{scope=%q} or pgregent_manual_info" $labels.scope | query }}{{ (first .).Labels.url }}/troubleshooting#a-setting-lets-commits-be-lost{{ else }}troubleshooting.md (section: a setting lets commits be lost) in the folder that `pgregent --help` names{{ end }}'
 
       - alert: PgregentDrillEnabled
         expr: >-
@@ -1325,7 +1326,7 @@ groups:
         annotations:
           summary: "{{ $labels.scope }}{{ with $labels.member }}, {{ . }}{{ end }}: pgregent drill may kill and freeze a member"
           remedy: "unless this is a staging cluster, remove pgregent.drill"
-          runbook: docs/monitoring.md#doctor
+          runbook: '{{ with printf "pgregent_manual_info{scope=%q} or pgregent_manual_info" $labels.scope | query }}{{ (first .).Labels.url }}/install#drills{{ else }}install.md (section: drills) in the folder that `pgregent --help` names{{ end }}'
 
       - alert: PgregentUpstreamAccessMissing
         expr: >-
@@ -1335,7 +1336,7 @@ groups:
         annotations:
           summary: "{{ $labels.scope }}{{ with $labels.member }}, {{ . }}{{ end }}: a standby cluster would reject logins that its upstream admits"
           remedy: "run the command that `pgregent doctor` prints for it"
-          runbook: docs/monitoring.md#doctor
+          runbook: '{{ with printf "pgregent_manual_info{scope=%q} or pgregent_manual_info" $labels.scope | query }}{{ (first .).Labels.url }}/second-site#keep-it-ready{{ else }}second-site.md (section: keep it ready) in the folder that `pgregent --help` names{{ end }}'
 
       - alert: PgregentUpstreamSettingDiffers
         expr: >-
@@ -1345,7 +1346,7 @@ groups:
         annotations:
           summary: "{{ $labels.scope }}{{ with $labels.member }}, {{ . }}{{ end }}: a standby cluster lacks a setting of its upstream"
           remedy: "run the command that `pgregent doctor` prints for it"
-          runbook: docs/monitoring.md#doctor
+          runbook: '{{ with printf "pgregent_manual_info{scope=%q} or pgregent_manual_info" $labels.scope | query }}{{ (first .).Labels.url }}/second-site#keep-it-ready{{ else }}second-site.md (section: keep it ready) in the folder that `pgregent --help` names{{ end }}'
 
       - alert: PgregentUpstreamSlotUnsafe
         expr: >-
@@ -1355,7 +1356,7 @@ groups:
         annotations:
           summary: "{{ $labels.scope }}{{ with $labels.member }}, {{ . }}{{ end }}: the upstream's slot for a standby cluster is missing, lost or without a limit"
           remedy: "run the command that `pgregent doctor` prints for it"
-          runbook: docs/monitoring.md#doctor
+          runbook: '{{ with printf "pgregent_manual_info{scope=%q} or pgregent_manual_info" $labels.scope | query }}{{ (first .).Labels.url }}/second-site#keep-it-ready{{ else }}second-site.md (section: keep it ready) in the folder that `pgregent --help` names{{ end }}'
 
       - alert: PgregentUpstreamLag
         expr: >-
@@ -1365,7 +1366,7 @@ groups:
         annotations:
           summary: "{{ $labels.scope }}{{ with $labels.member }}, {{ . }}{{ end }}: a standby cluster may lack many commits of its upstream"
           remedy: "run `pgregent why`, and check the way to the upstream and to its archive"
-          runbook: docs/monitoring.md#doctor
+          runbook: '{{ with printf "pgregent_manual_info{scope=%q} or pgregent_manual_info" $labels.scope | query }}{{ (first .).Labels.url }}/second-site#keep-it-ready{{ else }}second-site.md (section: keep it ready) in the folder that `pgregent --help` names{{ end }}'
 
       - alert: PgregentUpstreamNotChecked
         expr: >-
@@ -1375,7 +1376,7 @@ groups:
         annotations:
           summary: "{{ $labels.scope }}{{ with $labels.member }}, {{ . }}{{ end }}: a standby cluster cannot read its upstream"
           remedy: "check that the upstream runs, and that its pg_hba admits the superuser from this cluster's hosts"
-          runbook: docs/monitoring.md#doctor
+          runbook: '{{ with printf "pgregent_manual_info{scope=%q} or pgregent_manual_info" $labels.scope | query }}{{ (first .).Labels.url }}/second-site#keep-it-ready{{ else }}second-site.md (section: keep it ready) in the folder that `pgregent --help` names{{ end }}'
 
       - alert: PgregentUpstreamDiffers
         expr: >-
@@ -1385,7 +1386,7 @@ groups:
         annotations:
           summary: "{{ $labels.scope }}{{ with $labels.member }}, {{ . }}{{ end }}: a standby cluster has other tuning than its upstream, or more access rules"
           remedy: "unless that is intended, follow the remedy that `pgregent doctor` prints"
-          runbook: docs/monitoring.md#doctor
+          runbook: '{{ with printf "pgregent_manual_info{scope=%q} or pgregent_manual_info" $labels.scope | query }}{{ (first .).Labels.url }}/second-site#keep-it-ready{{ else }}second-site.md (section: keep it ready) in the folder that `pgregent --help` names{{ end }}'
 
       - alert: PgregentSettingNotApplied
         expr: >-
@@ -1395,7 +1396,7 @@ groups:
         annotations:
           summary: "{{ $labels.scope }}{{ with $labels.member }}, {{ . }}{{ end }}: a configured setting is not in effect"
           remedy: "run `pgregent reload`"
-          runbook: docs/monitoring.md#doctor
+          runbook: '{{ with printf "pgregent_manual_info{scope=%q} or pgregent_manual_info" $labels.scope | query }}{{ (first .).Labels.url }}/operations#change-the-configuration{{ else }}operations.md (section: change the configuration) in the folder that `pgregent --help` names{{ end }}'
 
       - alert: PgregentSettingOverridden
         expr: >-
@@ -1405,7 +1406,7 @@ groups:
         annotations:
           summary: "{{ $labels.scope }}{{ with $labels.member }}, {{ . }}{{ end }}: a configured setting is overridden"
           remedy: "remove what overrides it"
-          runbook: docs/monitoring.md#doctor
+          runbook: '{{ with printf "pgregent_manual_info{scope=%q} or pgregent_manual_info" $labels.scope | query }}{{ (first .).Labels.url }}/configuration#postgresqls-parameters{{ else }}configuration.md (section: postgresqls parameters) in the folder that `pgregent --help` names{{ end }}'
 
       - alert: PgregentSettingUnsupported
         expr: >-
@@ -1414,8 +1415,8 @@ groups:
         labels: {severity: warning, kind: setting_unsupported}
         annotations:
           summary: "{{ $labels.scope }}{{ with $labels.member }}, {{ . }}{{ end }}: Patroni's settings for one role have no effect"
-          remedy: "see docs/from-patroni.md#settings-for-one-role"
-          runbook: docs/from-patroni.md#settings-for-one-role
+          remedy: "make the keys without a suffix suit all roles, then remove those with one"
+          runbook: '{{ with printf "pgregent_manual_info{scope=%q} or pgregent_manual_info" $labels.scope | query }}{{ (first .).Labels.url }}/from-patroni#settings-for-one-role{{ else }}from-patroni.md (section: settings for one role) in the folder that `pgregent --help` names{{ end }}'
 
       - alert: PgregentSettingLocal
         expr: >-
@@ -1425,7 +1426,7 @@ groups:
         annotations:
           summary: "{{ $labels.scope }}{{ with $labels.member }}, {{ . }}{{ end }}: a member or a role has its own value"
           remedy: "unless that is intended, remove what overrides it"
-          runbook: docs/monitoring.md#doctor
+          runbook: '{{ with printf "pgregent_manual_info{scope=%q} or pgregent_manual_info" $labels.scope | query }}{{ (first .).Labels.url }}/configuration#postgresqls-parameters{{ else }}configuration.md (section: postgresqls parameters) in the folder that `pgregent --help` names{{ end }}'
 
       - alert: PgregentStartWouldFail
         expr: >-
@@ -1435,7 +1436,7 @@ groups:
         annotations:
           summary: "{{ $labels.scope }}{{ with $labels.member }}, {{ . }}{{ end }}: PostgreSQL would not start again"
           remedy: "correct this before PostgreSQL stops"
-          runbook: docs/monitoring.md#doctor
+          runbook: '{{ with printf "pgregent_manual_info{scope=%q} or pgregent_manual_info" $labels.scope | query }}{{ (first .).Labels.url }}/monitoring#probes{{ else }}monitoring.md (section: probes) in the folder that `pgregent --help` names{{ end }}'
 
       - alert: PgregentLoginFailed
         expr: >-
@@ -1445,7 +1446,7 @@ groups:
         annotations:
           summary: "{{ $labels.scope }}{{ with $labels.member }}, {{ . }}{{ end }}: a role of the agent cannot log in"
           remedy: "correct the role, pg_hba or postgresql.authentication, while connections last"
-          runbook: docs/monitoring.md#doctor
+          runbook: '{{ with printf "pgregent_manual_info{scope=%q} or pgregent_manual_info" $labels.scope | query }}{{ (first .).Labels.url }}/operations#change-passwords{{ else }}operations.md (section: change passwords) in the folder that `pgregent --help` names{{ end }}'
 
       - alert: PgregentGateBlocked
         expr: >-
@@ -1455,7 +1456,7 @@ groups:
         annotations:
           summary: "{{ $labels.scope }}{{ with $labels.member }}, {{ . }}{{ end }}: a gate cannot reach a member"
           remedy: "open the member's ports for the gate's host; the gate's log has the cause"
-          runbook: docs/monitoring.md#doctor
+          runbook: '{{ with printf "pgregent_manual_info{scope=%q} or pgregent_manual_info" $labels.scope | query }}{{ (first .).Labels.url }}/gate#admit-the-host{{ else }}gate.md (section: admit the host) in the folder that `pgregent --help` names{{ end }}'
 
       - alert: PgregentGateLacksCa
         expr: >-
@@ -1465,7 +1466,7 @@ groups:
         annotations:
           summary: "{{ $labels.scope }}{{ with $labels.member }}, {{ . }}{{ end }}: a gate lacks a CA that the members trust"
           remedy: "give the gate the new ca.crt before the next step of the CA's change"
-          runbook: docs/monitoring.md#doctor
+          runbook: '{{ with printf "pgregent_manual_info{scope=%q} or pgregent_manual_info" $labels.scope | query }}{{ (first .).Labels.url }}/security#renew-certificates{{ else }}security.md (section: renew certificates) in the folder that `pgregent --help` names{{ end }}'
 
       - alert: PgregentGateHasRival
         expr: >-
@@ -1475,7 +1476,7 @@ groups:
         annotations:
           summary: "{{ $labels.scope }}{{ with $labels.member }}, {{ . }}{{ end }}: a gate hears more than one cluster that accepts writes"
           remedy: "run `pgregent demote-cluster` on one, or remove its agents from the gate"
-          runbook: docs/monitoring.md#doctor
+          runbook: '{{ with printf "pgregent_manual_info{scope=%q} or pgregent_manual_info" $labels.scope | query }}{{ (first .).Labels.url }}/gate#a-second-site-or-new-hosts{{ else }}gate.md (section: a second site or new hosts) in the folder that `pgregent --help` names{{ end }}'
 
       - alert: PgregentPoolerBlocked
         expr: >-
@@ -1485,7 +1486,7 @@ groups:
         annotations:
           summary: "{{ $labels.scope }}{{ with $labels.member }}, {{ . }}{{ end }}: a pooler does not serve clients"
           remedy: "run RESUME or ENABLE in PgBouncer's admin console, or start PgBouncer"
-          runbook: docs/monitoring.md#doctor
+          runbook: '{{ with printf "pgregent_manual_info{scope=%q} or pgregent_manual_info" $labels.scope | query }}{{ (first .).Labels.url }}/pgbouncer#how-a-pause-ends{{ else }}pgbouncer.md (section: how a pause ends) in the folder that `pgregent --help` names{{ end }}'
 
       - alert: PgregentRoleExpiry
         expr: >-
@@ -1495,7 +1496,7 @@ groups:
         annotations:
           summary: "{{ $labels.scope }}{{ with $labels.member }}, {{ . }}{{ end }}: the password of a role of the agent expires soon, or has expired"
           remedy: "run `ALTER ROLE … VALID UNTIL` on the primary"
-          runbook: docs/monitoring.md#doctor
+          runbook: '{{ with printf "pgregent_manual_info{scope=%q} or pgregent_manual_info" $labels.scope | query }}{{ (first .).Labels.url }}/operations#change-passwords{{ else }}operations.md (section: change passwords) in the folder that `pgregent --help` names{{ end }}'
 
       - alert: PgregentReadOnly
         expr: >-
@@ -1505,7 +1506,7 @@ groups:
         annotations:
           summary: "{{ $labels.scope }}{{ with $labels.member }}, {{ . }}{{ end }}: clients cannot write, or could not after a promotion"
           remedy: "unless that is intended, reset the parameter where it is set"
-          runbook: docs/monitoring.md#doctor
+          runbook: '{{ with printf "pgregent_manual_info{scope=%q} or pgregent_manual_info" $labels.scope | query }}{{ (first .).Labels.url }}/troubleshooting#writes-are-refused{{ else }}troubleshooting.md (section: writes are refused) in the folder that `pgregent --help` names{{ end }}'
 
       - alert: PgregentLibraryMissing
         expr: >-
@@ -1515,7 +1516,7 @@ groups:
         annotations:
           summary: "{{ $labels.scope }}{{ with $labels.member }}, {{ . }}{{ end }}: a library is missing or cannot be loaded"
           remedy: "install the same packages on all members"
-          runbook: docs/monitoring.md#doctor
+          runbook: '{{ with printf "pgregent_manual_info{scope=%q} or pgregent_manual_info" $labels.scope | query }}{{ (first .).Labels.url }}/monitoring#probes{{ else }}monitoring.md (section: probes) in the folder that `pgregent --help` names{{ end }}'
 
       - alert: PgregentLocaleMissing
         expr: >-
@@ -1526,7 +1527,7 @@ groups:
         annotations:
           summary: "{{ $labels.scope }}{{ with $labels.member }}, {{ . }}{{ end }}: a host lacks the locale of a database"
           remedy: "install the same locales on all members"
-          runbook: docs/troubleshooting.md#a-locale-is-missing
+          runbook: '{{ with printf "pgregent_manual_info{scope=%q} or pgregent_manual_info" $labels.scope | query }}{{ (first .).Labels.url }}/troubleshooting#a-locale-is-missing{{ else }}troubleshooting.md (section: a locale is missing) in the folder that `pgregent --help` names{{ end }}'
 
       - alert: PgregentProgramMissing
         expr: >-
@@ -1536,7 +1537,7 @@ groups:
         annotations:
           summary: "{{ $labels.scope }}{{ with $labels.member }}, {{ . }}{{ end }}: the program of a command is missing"
           remedy: "install it on this member, or correct the setting"
-          runbook: docs/monitoring.md#doctor
+          runbook: '{{ with printf "pgregent_manual_info{scope=%q} or pgregent_manual_info" $labels.scope | query }}{{ (first .).Labels.url }}/monitoring#probes{{ else }}monitoring.md (section: probes) in the folder that `pgregent --help` names{{ end }}'
 
       - alert: PgregentSlotPluginRefused
         expr: >-
@@ -1546,7 +1547,7 @@ groups:
         annotations:
           summary: "{{ $labels.scope }}{{ with $labels.member }}, {{ . }}{{ end }}: the output plugin of a logical slot is missing or forbidden"
           remedy: "install the plugin on all members, and list it in output_plugin_libraries"
-          runbook: docs/monitoring.md#doctor
+          runbook: '{{ with printf "pgregent_manual_info{scope=%q} or pgregent_manual_info" $labels.scope | query }}{{ (first .).Labels.url }}/operations#keep-the-slots-of-other-consumers{{ else }}operations.md (section: keep the slots of other consumers) in the folder that `pgregent --help` names{{ end }}'
 
       - alert: PgregentFileUnreadable
         expr: >-
@@ -1556,7 +1557,7 @@ groups:
         annotations:
           summary: "{{ $labels.scope }}{{ with $labels.member }}, {{ . }}{{ end }}: backups, clones and rewinds would fail on unreadable files"
           remedy: "move them elsewhere, or chown them to PostgreSQL's user"
-          runbook: docs/monitoring.md#doctor
+          runbook: '{{ with printf "pgregent_manual_info{scope=%q} or pgregent_manual_info" $labels.scope | query }}{{ (first .).Labels.url }}/monitoring#probes{{ else }}monitoring.md (section: probes) in the folder that `pgregent --help` names{{ end }}'
 
       - alert: PgregentCollationMismatch
         expr: >-
@@ -1566,7 +1567,7 @@ groups:
         annotations:
           summary: "{{ $labels.scope }}{{ with $labels.member }}, {{ . }}{{ end }}: the sort order may have changed, so indexes may be wrong"
           remedy: "use the same C and ICU libraries on all members; REINDEX, then run `ALTER DATABASE … REFRESH COLLATION VERSION` or `ALTER COLLATION … REFRESH VERSION`"
-          runbook: docs/monitoring.md#doctor
+          runbook: '{{ with printf "pgregent_manual_info{scope=%q} or pgregent_manual_info" $labels.scope | query }}{{ (first .).Labels.url }}/upgrade#collations{{ else }}upgrade.md (section: collations) in the folder that `pgregent --help` names{{ end }}'
 
       - alert: PgregentIndexesMisordered
         expr: >-
@@ -1575,8 +1576,8 @@ groups:
         labels: {severity: "{{ $labels.severity }}", kind: indexes_misordered}
         annotations:
           summary: "{{ $labels.scope }}{{ with $labels.member }}, {{ . }}{{ end }}: the primary has another collation version than its indexes"
-          remedy: "rebuild them, and record the new version; see docs/upgrade.md#collations"
-          runbook: docs/upgrade.md#collations
+          remedy: "rebuild them, and record the new version"
+          runbook: '{{ with printf "pgregent_manual_info{scope=%q} or pgregent_manual_info" $labels.scope | query }}{{ (first .).Labels.url }}/upgrade#collations{{ else }}upgrade.md (section: collations) in the folder that `pgregent --help` names{{ end }}'
 
       - alert: PgregentInternalError
         expr: >-
@@ -1586,7 +1587,7 @@ groups:
         annotations:
           summary: "{{ $labels.scope }}{{ with $labels.member }}, {{ . }}{{ end }}: a check failed because of a bug in pgregent"
           remedy: "report this in pgregent's issue tracker, with the output of `pgregent --version`"
-          runbook: docs/monitoring.md#doctor
+          runbook: '{{ with printf "pgregent_manual_info{scope=%q} or pgregent_manual_info" $labels.scope | query }}{{ (first .).Labels.url }}/troubleshooting#report-a-bug{{ else }}troubleshooting.md (section: report a bug) in the folder that `pgregent --help` names{{ end }}'
 
       - alert: PgregentNoAgent
         expr: >-
@@ -1598,7 +1599,7 @@ groups:
         annotations:
           summary: "{{ $labels.scope }}{{ with $labels.member }}, {{ . }}{{ end }}: no agent answers"
           remedy: "start the agents, or check the way to their REST ports"
-          runbook: docs/monitoring.md#what-silence-means
+          runbook: '{{ with printf "pgregent_manual_info{scope=%q} or pgregent_manual_info" $labels.scope | query }}{{ (first .).Labels.url }}/monitoring#what-silence-means{{ else }}monitoring.md (section: what silence means) in the folder that `pgregent --help` names{{ end }}'
 
       - alert: PgregentStandbyDoesNotStream
         expr: >-
@@ -1609,8 +1610,8 @@ groups:
         labels: {severity: warning, kind: not_streaming}
         annotations:
           summary: "{{ $labels.scope }}{{ with $labels.member }}, {{ . }}{{ end }}: a standby does not stream"
-          remedy: "see docs/troubleshooting.md#a-standby-does-not-come-back"
-          runbook: docs/troubleshooting.md#a-standby-does-not-come-back
+          remedy: "run `pgregent why`, and read the end of the standby's PostgreSQL log"
+          runbook: '{{ with printf "pgregent_manual_info{scope=%q} or pgregent_manual_info" $labels.scope | query }}{{ (first .).Labels.url }}/troubleshooting#a-standby-does-not-come-back{{ else }}troubleshooting.md (section: a standby does not come back) in the folder that `pgregent --help` names{{ end }}'
 
       - alert: PgregentStandbyBehind
         expr: >-
@@ -1621,8 +1622,8 @@ groups:
         labels: {severity: warning, kind: replay_lag}
         annotations:
           summary: "{{ $labels.scope }}{{ with $labels.member }}, {{ . }}{{ end }}: replay lags"
-          remedy: "end long queries on it, and check its disk and network; see docs/troubleshooting.md#replication-lags"
-          runbook: docs/troubleshooting.md#replication-lags
+          remedy: "end long queries on it, and check its disk and network"
+          runbook: '{{ with printf "pgregent_manual_info{scope=%q} or pgregent_manual_info" $labels.scope | query }}{{ (first .).Labels.url }}/troubleshooting#replication-lags{{ else }}troubleshooting.md (section: replication lags) in the folder that `pgregent --help` names{{ end }}'
 
       - alert: PgregentArchiveBacklog
         expr: >-
@@ -1632,8 +1633,8 @@ groups:
         labels: {severity: warning, kind: archive_backlog}
         annotations:
           summary: "{{ $labels.scope }}{{ with $labels.member }}, {{ . }}{{ end }}: archiving does not keep up with the WAL"
-          remedy: "repair archive_command, or make it faster; see docs/troubleshooting.md#archiving-fails"
-          runbook: docs/troubleshooting.md#archiving-fails
+          remedy: "repair archive_command, or make it faster"
+          runbook: '{{ with printf "pgregent_manual_info{scope=%q} or pgregent_manual_info" $labels.scope | query }}{{ (first .).Labels.url }}/troubleshooting#archiving-fails{{ else }}troubleshooting.md (section: archiving fails) in the folder that `pgregent --help` names{{ end }}'
 
       - alert: PgregentBackupUntested
         expr: >-
@@ -1643,8 +1644,8 @@ groups:
         labels: {severity: warning, kind: backup_untested}
         annotations:
           summary: "{{ $labels.scope }}{{ with $labels.member }}, {{ . }}{{ end }}: no recent test has shown that a backup can be restored"
-          remedy: "schedule a weekly backup test; see docs/troubleshooting.md#the-backups-are-not-tested"
-          runbook: docs/troubleshooting.md#the-backups-are-not-tested
+          remedy: "schedule a weekly backup test"
+          runbook: '{{ with printf "pgregent_manual_info{scope=%q} or pgregent_manual_info" $labels.scope | query }}{{ (first .).Labels.url }}/troubleshooting#the-backups-are-not-tested{{ else }}troubleshooting.md (section: the backups are not tested) in the folder that `pgregent --help` names{{ end }}'
 
       - alert: PgregentDcsLost
         expr: >-
@@ -1654,8 +1655,8 @@ groups:
         labels: {severity: "{{ $labels.severity }}", kind: dcs_lost}
         annotations:
           summary: "{{ $labels.scope }}{{ with $labels.member }}, {{ . }}{{ end }}: the DCS has lost the register"
-          remedy: "see docs/troubleshooting.md#the-dcs-was-wiped"
-          runbook: docs/troubleshooting.md#the-dcs-was-wiped
+          remedy: "start all agents, so that they write it back; do not restore a backup of the DCS"
+          runbook: '{{ with printf "pgregent_manual_info{scope=%q} or pgregent_manual_info" $labels.scope | query }}{{ (first .).Labels.url }}/troubleshooting#the-dcs-was-wiped{{ else }}troubleshooting.md (section: the dcs was wiped) in the folder that `pgregent --help` names{{ end }}'
 
       - alert: PgregentDcsServerDown
         expr: >-
@@ -1665,8 +1666,8 @@ groups:
         labels: {severity: warning, kind: dcs_server_down}
         annotations:
           summary: "{{ $labels.scope }}{{ with $labels.member }}, {{ . }}{{ end }}: a server of the DCS does not serve"
-          remedy: "start it, or check the way to it; see docs/troubleshooting.md#the-dcs-is-unreachable"
-          runbook: docs/troubleshooting.md#the-dcs-is-unreachable
+          remedy: "start it, or check the way to it"
+          runbook: '{{ with printf "pgregent_manual_info{scope=%q} or pgregent_manual_info" $labels.scope | query }}{{ (first .).Labels.url }}/troubleshooting#the-dcs-is-unreachable{{ else }}troubleshooting.md (section: the dcs is unreachable) in the folder that `pgregent --help` names{{ end }}'
 
       - alert: PgregentPostgresOutdated
         expr: >-
@@ -1677,7 +1678,7 @@ groups:
         annotations:
           summary: "{{ $labels.scope }}{{ with $labels.member }}, {{ . }}{{ end }}: another version of PostgreSQL is installed than is running"
           remedy: "run `pgregent upgrade --to BIN_DIR`"
-          runbook: docs/monitoring.md#doctor
+          runbook: '{{ with printf "pgregent_manual_info{scope=%q} or pgregent_manual_info" $labels.scope | query }}{{ (first .).Labels.url }}/operations#patch-postgresql{{ else }}operations.md (section: patch postgresql) in the folder that `pgregent --help` names{{ end }}'
 
       - alert: PgregentMemberKept
         expr: >-
@@ -1688,7 +1689,7 @@ groups:
         annotations:
           summary: "{{ $labels.scope }}{{ with $labels.member }}, {{ . }}{{ end }}: a member is kept stopped for a rollback"
           remedy: "once you no longer need a rollback, run `pgregent upgrade --finish`"
-          runbook: docs/monitoring.md#doctor
+          runbook: '{{ with printf "pgregent_manual_info{scope=%q} or pgregent_manual_info" $labels.scope | query }}{{ (first .).Labels.url }}/upgrade#the-way-back{{ else }}upgrade.md (section: the way back) in the folder that `pgregent --help` names{{ end }}'
 
       - alert: PgregentHbaInvalid
         expr: >-
@@ -1699,7 +1700,7 @@ groups:
         annotations:
           summary: "{{ $labels.scope }}{{ with $labels.member }}, {{ . }}{{ end }}: pg_hba.conf is invalid"
           remedy: "correct the line, then run `pgregent reload`"
-          runbook: docs/monitoring.md#doctor
+          runbook: '{{ with printf "pgregent_manual_info{scope=%q} or pgregent_manual_info" $labels.scope | query }}{{ (first .).Labels.url }}/configuration#who-may-log-in{{ else }}configuration.md (section: who may log in) in the folder that `pgregent --help` names{{ end }}'
 
       - alert: PgregentUpstreamSlotNotCopied
         expr: >-
@@ -1710,7 +1711,7 @@ groups:
         annotations:
           summary: "{{ $labels.scope }}{{ with $labels.member }}, {{ . }}{{ end }}: a promotion would lose a logical slot of the upstream"
           remedy: "run the command that `pgregent doctor` prints for it"
-          runbook: docs/monitoring.md#doctor
+          runbook: '{{ with printf "pgregent_manual_info{scope=%q} or pgregent_manual_info" $labels.scope | query }}{{ (first .).Labels.url }}/second-site#keep-it-ready{{ else }}second-site.md (section: keep it ready) in the folder that `pgregent --help` names{{ end }}'
 
       - alert: PgregentTablespaceMissing
         expr: >-
@@ -1721,7 +1722,7 @@ groups:
         annotations:
           summary: "{{ $labels.scope }}{{ with $labels.member }}, {{ . }}{{ end }}: the files of a tablespace are missing"
           remedy: "check that its disk is mounted; only if its data is lost, `pgregent reinit` the member"
-          runbook: docs/monitoring.md#doctor
+          runbook: '{{ with printf "pgregent_manual_info{scope=%q} or pgregent_manual_info" $labels.scope | query }}{{ (first .).Labels.url }}/troubleshooting#a-disk-is-missing{{ else }}troubleshooting.md (section: a disk is missing) in the folder that `pgregent --help` names{{ end }}'
 
       - alert: PgregentReloadWouldFail
         expr: >-
@@ -1732,7 +1733,7 @@ groups:
         annotations:
           summary: "{{ $labels.scope }}{{ with $labels.member }}, {{ . }}{{ end }}: a reload of PostgreSQL's configuration would fail"
           remedy: "correct the line, then run `pgregent reload`"
-          runbook: docs/monitoring.md#doctor
+          runbook: '{{ with printf "pgregent_manual_info{scope=%q} or pgregent_manual_info" $labels.scope | query }}{{ (first .).Labels.url }}/monitoring#probes{{ else }}monitoring.md (section: probes) in the folder that `pgregent --help` names{{ end }}'
 
       - alert: PgregentDatabaseUnusable
         expr: >-
@@ -1743,7 +1744,7 @@ groups:
         annotations:
           summary: "{{ $labels.scope }}{{ with $labels.member }}, {{ . }}{{ end }}: new sessions fail in a database"
           remedy: "install what is missing, or correct the setting"
-          runbook: docs/monitoring.md#doctor
+          runbook: '{{ with printf "pgregent_manual_info{scope=%q} or pgregent_manual_info" $labels.scope | query }}{{ (first .).Labels.url }}/monitoring#probes{{ else }}monitoring.md (section: probes) in the folder that `pgregent --help` names{{ end }}'
 
       - alert: PgregentSiteCritical
         expr: >-
@@ -1754,8 +1755,8 @@ groups:
         labels: {severity: warning, kind: site_critical}
         annotations:
           summary: "{{ $labels.scope }}{{ with $labels.member }}, {{ . }}{{ end }}: the loss of one site would lose commits, or stop writes or the DCS"
-          remedy: "see docs/sites.md"
-          runbook: docs/monitoring.md#doctor
+          remedy: "spread the members and the DCS's servers over three sites"
+          runbook: '{{ with printf "pgregent_manual_info{scope=%q} or pgregent_manual_info" $labels.scope | query }}{{ (first .).Labels.url }}/sites{{ else }}sites.md in the folder that `pgregent --help` names{{ end }}'
 
       - alert: PgregentArchiveWouldFail
         expr: >-
@@ -1766,8 +1767,8 @@ groups:
         labels: {severity: warning, kind: archive_would_fail}
         annotations:
           summary: "{{ $labels.scope }}{{ with $labels.member }}, {{ . }}{{ end }}: a member could not archive WAL as the primary"
-          remedy: "correct the path or the access that `pgregent doctor` names; see docs/troubleshooting.md#a-member-could-not-archive"
-          runbook: docs/troubleshooting.md#a-member-could-not-archive
+          remedy: "correct the path or the access that `pgregent doctor` names"
+          runbook: '{{ with printf "pgregent_manual_info{scope=%q} or pgregent_manual_info" $labels.scope | query }}{{ (first .).Labels.url }}/troubleshooting#a-member-could-not-archive{{ else }}troubleshooting.md (section: a member could not archive) in the folder that `pgregent --help` names{{ end }}'
 
       - alert: PgregentHostCritical
         expr: >-
@@ -1780,7 +1781,7 @@ groups:
         annotations:
           summary: "{{ $labels.scope }}{{ with $labels.member }}, {{ . }}{{ end }}: the loss of one host would lose commits, or stop writes or the DCS"
           remedy: "run the members and at least three servers of the DCS on separate hosts, and start those that are down"
-          runbook: docs/monitoring.md#doctor
+          runbook: '{{ with printf "pgregent_manual_info{scope=%q} or pgregent_manual_info" $labels.scope | query }}{{ (first .).Labels.url }}/monitoring#forecasts{{ else }}monitoring.md (section: forecasts) in the folder that `pgregent --help` names{{ end }}'
 
       - alert: PgregentFileNotLoaded
         expr: >-
@@ -1793,7 +1794,7 @@ groups:
         annotations:
           summary: "{{ $labels.scope }}{{ with $labels.member }}, {{ . }}{{ end }}: a changed file takes effect at the next reload or failover"
           remedy: "run `pgregent reload`, then `pgregent doctor` again"
-          runbook: docs/monitoring.md#doctor
+          runbook: '{{ with printf "pgregent_manual_info{scope=%q} or pgregent_manual_info" $labels.scope | query }}{{ (first .).Labels.url }}/monitoring#probes{{ else }}monitoring.md (section: probes) in the folder that `pgregent --help` names{{ end }}'
 
       - alert: PgregentNoCandidate
         expr: >-
@@ -1807,7 +1808,7 @@ groups:
         annotations:
           summary: "{{ $labels.scope }}{{ with $labels.member }}, {{ . }}{{ end }}: no standby could take over"
           remedy: "resolve the other findings, or add a standby that may be promoted"
-          runbook: docs/monitoring.md#doctor
+          runbook: '{{ with printf "pgregent_manual_info{scope=%q} or pgregent_manual_info" $labels.scope | query }}{{ (first .).Labels.url }}/safety#failures-that-block-a-failover{{ else }}safety.md (section: failures that block a failover) in the folder that `pgregent --help` names{{ end }}'
 
       - alert: PgregentNotChecked
         expr: >-
@@ -1821,7 +1822,7 @@ groups:
         annotations:
           summary: "{{ $labels.scope }}{{ with $labels.member }}, {{ . }}{{ end }}: a check could not run"
           remedy: "remove the cause, or check this manually"
-          runbook: docs/monitoring.md#doctor
+          runbook: '{{ with printf "pgregent_manual_info{scope=%q} or pgregent_manual_info" $labels.scope | query }}{{ (first .).Labels.url }}/monitoring#doctor{{ else }}monitoring.md (section: doctor) in the folder that `pgregent --help` names{{ end }}'
 
       - alert: PgregentFinding
         expr: >-
@@ -1831,7 +1832,7 @@ groups:
         annotations:
           summary: "{{ $labels.scope }}{{ with $labels.member }}, {{ . }}{{ end }}: a newer agent reports {{ $labels.kind }}"
           remedy: "run `pgregent doctor`"
-          runbook: docs/monitoring.md#doctor
+          runbook: '{{ with printf "pgregent_manual_info{scope=%q} or pgregent_manual_info" $labels.scope | query }}{{ (first .).Labels.url }}/monitoring#doctor{{ else }}monitoring.md (section: doctor) in the folder that `pgregent --help` names{{ end }}'
 
       - alert: PgregentFindingCritical
         expr: >-
@@ -1841,4 +1842,4 @@ groups:
         annotations:
           summary: "{{ $labels.scope }}{{ with $labels.member }}, {{ . }}{{ end }}: {{ $labels.kind }} has become critical"
           remedy: "run `pgregent doctor`"
-          runbook: docs/monitoring.md#doctor
+          runbook: '{{ with printf "pgregent_manual_info{scope=%q} or pgregent_manual_info" $labels.scope | query }}{{ (first .).Labels.url }}/monitoring#doctor{{ else }}monitoring.md (section: doctor) in the folder that `pgregent --help` names{{ end }}'

@@ -35,7 +35,7 @@ def test_the_document_lists_the_agents_routes(document: Any) -> None:
     # No handler is called, so the parts that have no routes of their own need not be real.
     parts = MagicMock(node=subject, gates=RouteStream(subject, lambda: None))
     routes = Features(parts).routes()
-    found = {(route.method, route.path.rstrip("/") or "/") for route in routes}
+    found = {(route.method, route.path.replace(":.*}", "}").rstrip("/") or "/") for route in routes}
     assert {entry for entry in found if entry[0] not in IMPLIED_METHODS} == operations(
         document
     ).keys()

@@ -62,7 +62,9 @@ def members(bin_dir: Path) -> Iterator[ConfiguredCluster]:
 
 def read(cluster: ConfiguredCluster, name: str, path: str) -> str:
     """Return the headers and the body of the answer to a GET request without credentials."""
-    url = cluster.members[name].api_url + path.replace("{file}", "page.js")
+    url = cluster.members[name].api_url + path.replace("{file}", "page.js").replace(
+        "{name}", "gate"
+    )
     try:
         answer = urllib.request.urlopen(url, timeout=LIMIT_S)
     except urllib.error.HTTPError as error:

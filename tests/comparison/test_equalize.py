@@ -56,10 +56,14 @@ def wait_equal(cluster: Cluster) -> None:
     until("no member differs", is_equal)
 
 
+def command_in(finding: Finding) -> str:
+    (command,) = re.findall("`(.*?)`", finding.remedy)
+    return command
+
+
 def follow(cluster: Cluster, finding: Finding, typed: str = "y\n") -> Finished:
     """Run the command in a remedy, as it is printed."""
-    (command,) = re.findall("`(.*?)`", finding.remedy)
-    program, *arguments = shlex.split(command)
+    program, *arguments = shlex.split(command_in(finding))
     assert program == "pgregent"
     return pgregent(cluster, *arguments, typed=typed)
 
@@ -115,7 +119,7 @@ def test_values_of_the_primary_become_the_clusters(cluster: Cluster) -> None:
 
     declined = pgregent(cluster, "switchover", "--candidate", second, typed="n\n")
     assert declined.code == 1
-    assert all(word in declined.err for word in ("ISO, DMY", "10min", findings[0].remedy))
+    assert all(word in declined.err for word in ("ISO, DMY", "10min", command_in(findings[0])))
     assert follow(cluster, findings[0], typed="n\n").code == 1
     assert shown(cluster, "DateStyle") == {"ISO, DMY", "ISO, MDY"}
 
@@ -140,7 +144,7 @@ def test_a_standbys_own_values_are_removed(cluster: Cluster) -> None:
         ("setting_differs", second, "lock_timeout is '5s'"),
     )
     elsewhere = pgregent(cluster, "equalize", "lock_timeout", "--force")
-    assert (elsewhere.code, findings[-1].remedy in elsewhere.err) == (1, True)
+    assert (elsewhere.code, command_in(findings[-1]) in elsewhere.err) == (1, True)
     status = file_of(cluster, first).stat()
     follow_all(cluster, *findings)
     assert (shown(cluster, "TimeZone"), shown(cluster, "work_mem")) == before

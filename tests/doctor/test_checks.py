@@ -135,13 +135,6 @@ def test_the_alerts_have_the_same_thresholds_and_severities() -> None:
         assert severities[f"pgregent_{kind} == 1"].replace("info", "note") == KINDS[kind].severity
 
 
-def test_the_manual_has_every_section_that_a_remedy_names() -> None:
-    for name, kind in KINDS.items():
-        for page, anchor in re.findall(r"(docs/[\w-]+\.md)#([\w-]+)", kind.remedy):
-            heading = anchor.replace("-", "[^a-z]+")
-            assert re.search(rf"(?im)^#+ {heading}$", (ROOT / page).read_text()), name
-
-
 def test_an_agent_starts_without_the_checks() -> None:
     program = "import sys, pgregent.daemon.main; assert 'pgregent.doctor.checks' not in sys.modules"
     subprocess.run([sys.executable, "-c", program], check=True)

@@ -32,7 +32,7 @@ pgregent init db1=192.0.2.11 db2=192.0.2.12 db3=192.0.2.13 --witness db3 --layou
 """
 _WHEEL = f"""
 mkdir source
-cp -r {shlex.quote(str(ROOT))}/{{pyproject.toml,README.md,LICENSE,src}} source
+cp -rL {shlex.quote(str(ROOT))}/{{pyproject.toml,README.md,LICENSE,src}} source
 /usr/bin/python3 -m venv --without-pip pgregent
 {shlex.quote(sys.executable)} -m pip --python pgregent/bin/python install -q --no-deps ./source
 sed -i '1s|.*|#!/opt/pgregent/bin/python|' pgregent/bin/pgregent

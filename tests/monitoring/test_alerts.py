@@ -3,7 +3,6 @@
 Prometheus' promtool evaluates the alerts on prepared time series.
 """
 
-import re
 from pathlib import Path
 from typing import Any
 
@@ -11,8 +10,7 @@ import pytest
 import yaml
 
 from pgregent.api.metrics import PROBLEMS
-from tests.monitoring.alerts_helpers import ALERTS, ROOT, run_promtool
-from tests.tools.docs.check import read
+from tests.monitoring.alerts_helpers import run_promtool
 from tests.tools.docs.finding_tables import written_rules
 
 ALWAYS, NEVER = "1+0x400", "0+0x400"
@@ -286,7 +284,44 @@ def test_every_alert_has_a_case() -> None:
     assert {f"Pgregent{alert}" for alert in seen} == {rule["alert"] for rule in rules()}
 
 
-def test_each_runbook_is_a_section_of_the_manual() -> None:
-    links = set(re.findall(r"runbook: (\S+?)#(\S+)", ALERTS.read_text()))
-    pages = {page: read((ROOT / page).read_text()) for page in {page for page, _ in links}}
-    assert not [(page, anchor) for page, anchor in links if anchor not in pages[page].anchors]
+@pytest.mark.needs("prometheus")
+@pytest.mark.parametrize(
+    ("agents", "runbook"),
+    [
+        (
+            {"a": "http://a:1", "main": "https://db2:8008"},
+            "https://db2:8008/manual/commands#resume",
+        ),
+        ({"a": "http://a:1"}, "http://a:1/manual/commands#resume"),
+        ({}, "commands.md (section: resume) in the folder that `pgregent --help` names"),
+    ],
+    ids=["of its cluster", "of another cluster", "none"],
+)
+def test_the_runbook_is_at_an_agent_that_answers(
+    tmp_path: Path, agents: dict[str, str], runbook: str
+) -> None:
+    [rule] = (rule for rule in rules() if rule["alert"] == "PgregentPaused")
+    rule["annotations"] = {"runbook": rule["annotations"]["runbook"]}
+    (file := tmp_path / "alerts.yml").write_text(
+        yaml.safe_dump({"groups": [{"name": "one", "rules": [rule]}]})
+    )
+    series = {
+        'patroni_is_paused{scope="main"}': "1x70",
+        'pgregent_manual_info{scope="main",url="https://db1:8008/manual"}': "1x68 stale",
+        **{
+            f'pgregent_manual_info{{scope="{s}",url="{u}/manual"}}': "1x70"
+            for s, u in agents.items()
+        },
+    }
+    alert = {
+        "exp_labels": {"scope": "main", "severity": "warning"},
+        "exp_annotations": {"runbook": runbook},
+    }
+    test = {
+        "interval": "1m",
+        "input_series": [{"series": s, "values": v} for s, v in series.items()],
+        "alert_rule_test": [
+            {"eval_time": "70m", "alertname": rule["alert"], "exp_alerts": [alert]}
+        ],
+    }
+    run_promtool(tmp_path, file, [test])

@@ -26,6 +26,11 @@ pytestmark = pytest.mark.slow
 ROOT = Path(__file__).resolve().parents[2]
 _INSTALL_S = 240.0
 
+_BUILD_SDIST = """
+import os, sys, setuptools.build_meta
+os.chdir(sys.argv[1])
+setuptools.build_meta.build_sdist(sys.argv[2])
+"""
 _IMPORT_ALL = """
 import importlib, pkgutil, pgregent
 for found in pkgutil.walk_packages(pgregent.__path__, "pgregent."):
@@ -57,16 +62,20 @@ def succeed(*command: str | Path, timeout: float = LIMIT_S) -> str:
 
 @pytest.fixture(scope="module")
 def wheel(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Path]:
-    """Built from a copy: setuptools would take up what an older build left in the checkout."""
+    """Built from the sdist of a copy: setuptools would take up what an older build left in the
+    checkout."""
     folder = tmp_path_factory.mktemp("wheel")
     source = folder / "source"
     source.mkdir()
-    for name in ("pyproject.toml", "README.md", "LICENSE"):
+    for name in ("pyproject.toml", "LICENSE", *(file.name for file in ROOT.glob("*.md"))):
         shutil.copy(ROOT / name, source)
     ignored = shutil.ignore_patterns("__pycache__", "*.egg-info")
-    shutil.copytree(ROOT / "src", source / "src", ignore=ignored)
+    for name in ("src", "docs", "deploy"):
+        shutil.copytree(ROOT / name, source / name, ignore=ignored, symlinks=True)
+    succeed(sys.executable, "-c", _BUILD_SDIST, source, folder)
+    shutil.rmtree(source)
     pip = (sys.executable, "-m", "pip", "wheel", "--quiet", "--no-deps", "--wheel-dir", folder)
-    succeed(*pip, source)
+    succeed(*pip, *folder.glob("*.tar.gz"))
     [built] = folder.glob("*.whl")
     yield built
     shutil.rmtree(folder)
@@ -84,11 +93,24 @@ def venv(wheel: Path) -> Path:
 
 def test_every_file_of_the_package_is_in_the_wheel(wheel: Path) -> None:
     source = ROOT / "src"
-    files = (path for path in (source / "pgregent").rglob("*") if path.is_file())
+    files = (
+        Path(parent, name)
+        for parent, _, names in os.walk(source / "pgregent", followlinks=True)
+        for name in names
+    )
     expected = {str(f.relative_to(source)) for f in files if "__pycache__" not in f.parts}
     found = {name for name in zipfile.ZipFile(wheel).namelist() if name.startswith("pgregent/")}
     assert found == expected
-    assert "pgregent/py.typed" in found
+    assert {"pgregent/py.typed", "pgregent/manual/files/docs/page.png"} <= found
+
+
+def test_the_manual_is_installed(venv: Path) -> None:
+    page = succeed(venv / "bin" / "python", "-I", "-m", "pgregent.manual", "troubleshooting")
+    assert 'id="archiving-fails"' in page
+    named = Path(
+        succeed(venv / "bin" / "pgregent", "dsn", "--help").partition("see /")[2].split()[0]
+    )
+    assert (path := "/" / named).is_relative_to(venv) and path.is_file()
 
 
 def test_the_command_runs(venv: Path) -> None:

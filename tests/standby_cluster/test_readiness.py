@@ -123,7 +123,7 @@ class TestUpstreamWithAgents:
         configure(first, "--add-hba", f"host postgres app {HOST}/32 scram-sha-256")
         finding, _ = expect(second, *on_both("upstream_access_missing"))
         assert not admits(second, "b2", "app") and summary(second).could_serve is False
-        assert check_readiness(_target(second)).obstacles[0].remedy == finding.remedy
+        assert finding.remedy.startswith(check_readiness(_target(second)).obstacles[0].remedy)
         assert "--add-hba" in finding.remedy
         follow(second, finding)
         expect(second)

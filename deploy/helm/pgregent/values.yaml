@@ -1,4 +1,5 @@
-# See docs/kubernetes.md.
+# Paths that begin with /manual are pages of the manual, which every member serves on port 8008.
+# Its files are in the folder `docs` of pgregent's source. Begin with /manual/kubernetes.
 
 image:
   # Required: an image built from deploy/compose/Dockerfile.
@@ -35,10 +36,10 @@ storage:
 
 # These three are the dynamic configuration. Each `helm upgrade` sets their keys, and keeps the
 # other keys that `pgregent edit-config` has set.
-# Its keys as under bootstrap.dcs in docs/configuration.md:
+# Its keys as under bootstrap.dcs in /manual/configuration:
 settings:
   synchronous_mode: quorum
-  # Seconds for which a silent primary is tolerated; by default 1. See docs/timeout.md. A change
+  # Seconds for which a silent primary is tolerated; by default 1. See /manual/timeout. A change
   # takes effect with `helm upgrade`, and restarts nothing.
   # failover_timeout: 6
 # PostgreSQL's parameters:
@@ -58,7 +59,7 @@ pgHba:
   - hostssl all all all scram-sha-256
 
 # Makes each member's site the zone of its node, spreads members and gates over the zones, and changes
-# the default of settings.synchronous_cross_site to prefer_remote. See docs/sites.md.
+# the default of settings.synchronous_cross_site to prefer_remote. See /manual/sites.
 sites:
   enabled: false
   # A pod reads this label once. On a node without it, the pod does not start.
@@ -103,7 +104,7 @@ commonAnnotations: {}
 # The members' pods.
 resources:
   # Set no CPU limit. The agent shares it with PostgreSQL, so many busy sessions delay its heartbeats:
-  # the primary can then be suspended, or replaced. See docs/troubleshooting.md#a-cpu-limit-is-used-up.
+  # the primary can then be suspended, or replaced. See /manual/troubleshooting#a-cpu-limit-is-used-up.
   requests: {cpu: 250m, memory: 512Mi}
 antiAffinity:
   # false: members may share a node if no other one has room.

@@ -9,6 +9,7 @@ import sys
 import threading
 import time
 from collections.abc import Collection, Generator, Iterable
+from dataclasses import dataclass
 from logging.handlers import QueueHandler, RotatingFileHandler
 from pathlib import Path
 from typing import Any
@@ -17,6 +18,7 @@ from pgregent import __version__
 from pgregent.agent.log_copy import LogCopy
 from pgregent.config.sections.log import Log
 from pgregent.core.errors import Refused
+from pgregent.manual.references import with_addresses
 
 FILE = "pgregent.log"
 _HANDLER_NAME = "pgregent"
@@ -29,6 +31,19 @@ _named: set[str] = set()
 """The loggers that have a level of their own."""
 _copies: dict[Path, "_ReadableCopy"] = {}
 """The copy that is being written, by its state directory."""
+
+
+@dataclass(slots=True)
+class _Manual:
+    url: str | None = None
+
+
+_manual = _Manual()
+
+
+def refer_to_manual_at(url: str | None) -> None:
+    """From now on, log the manual's sections with addresses below `url`; if None, with paths."""
+    _manual.url = url
 
 
 def configure_log(config: Log) -> None:
@@ -125,6 +140,7 @@ class _QueuedHandler(QueueHandler):
 
     def _write(self) -> None:
         while (record := self._records.get()) is not _END:
+            record.msg = with_addresses(record.msg, lambda: _manual.url)
             self._writer.handle(record)
             self._records.task_done()
         # Python flushes a closed handler again when it exits, and would wait for `_END`.

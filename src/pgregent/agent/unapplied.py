@@ -109,10 +109,10 @@ def _overridden_by_file(config: AgentConfig, dynamic: Dcs) -> Iterator[Unapplied
     for name in names:
         text = f"{name} in the member's file overrides the dynamic configuration"
         if name == "pg_hba":
-            remedy = f'add the entry "{DYNAMIC_HBA}" there; see docs/operations.md'
-            yield Unapplied(
-                kind=OVERRIDDEN, setting=name, text=text, remedy=f"{remedy}#admit-an-application"
+            remedy = (
+                f'add the entry "{DYNAMIC_HBA}" there; see docs/operations.md#admit-an-application'
             )
+            yield Unapplied(kind=OVERRIDDEN, setting=name, text=text, remedy=remedy)
         else:
             remedy = "unless that is intended, remove it there, then run `pgregent reload`"
             yield Unapplied(kind=LOCAL, setting=name, text=text, remedy=remedy)

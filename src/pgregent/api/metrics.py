@@ -17,6 +17,7 @@ from pgregent.core.reports.finding_kinds import KINDS
 from pgregent.core.reports.tolerance import silence_timeout
 from pgregent.core.reports.verdict import Condition, verdict
 from pgregent.core.types.observation import PgState
+from pgregent.manual.references import manual_url
 from pgregent.stalls.decisions.record import BUCKETS, KEPT_DAYS, Summary
 from pgregent.stalls.recorder import Totals
 
@@ -112,6 +113,11 @@ def _families(node: Node) -> Iterator[Family]:
     if node.stalls is not None:
         yield from _recorded_stalls(node.stalls.summary())
     yield "pgregent_info", "Version of pgregent.", [({"version": __version__}, 1)]
+    yield (
+        "pgregent_manual_info",
+        "Where this agent serves the manual, for the alerts' addresses.",
+        [({"url": manual_url(node.state.settings.api_url)}, 1)],
+    )
 
 
 def _labels(labels: Mapping[str, str]) -> str:

@@ -50,7 +50,10 @@ def command(
 
     With --format, a list of members also gets timeouts for a lost host. On a host of `install`, it
     then leads to every member's HAProxy, with TLS. asyncpg and node-postgres get one URL for each
-    host. docs/applications.md has the pool settings that these strings need.
+    host.
+
+    \b
+    For the pool settings that these strings need, see docs/applications.md
     """
     form = driver or "libpq"
     if gate and target.directory is None:

@@ -11,6 +11,7 @@ import click
 
 from pgregent.cli.options import confirm, force_option
 from pgregent.cli.target import cluster_argument, target_options
+from pgregent.cli.terminal import echo_data
 from pgregent.client.dynamic_config import (
     StoredConfig,
     as_patch,
@@ -34,7 +35,7 @@ _TIMEOUT_S = 30.0
 @cluster_argument
 def show_config(target: Target) -> None:
     """Print the dynamic configuration as YAML."""
-    click.echo(as_yaml(read_stored(target).config), nl=False)
+    echo_data(as_yaml(read_stored(target).config), nl=False)
 
 
 @click.command("edit-config")
@@ -121,7 +122,7 @@ def edit_config(
         click.echo("Not changed")
     else:
         if not quiet:
-            click.echo(difference(stored.config, after), nl=False)
+            echo_data(difference(stored.config, after), nl=False)
         if not force and "-" in (apply_file, replace_file):
             raise Refused(
                 "nothing was changed: cannot prompt when the file is on stdin; add --force"

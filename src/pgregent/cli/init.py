@@ -107,7 +107,10 @@ def command(
 
     If one host runs your PostgreSQL server already, name it with --existing-server. Otherwise the
     cluster starts empty, or as a copy of the upstream that --standby-of or --standby-of-server
-    names; see docs/second-site.md.
+    names.
+
+    \b
+    For such a second site, see docs/second-site.md
 
     For several sites, such as availability zones, give every host one, also the witness:
     db1=192.0.2.11@a. The DCS servers are then spread over the sites, and commits wait for a standby

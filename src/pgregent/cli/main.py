@@ -12,8 +12,10 @@ from typing import Any
 import click
 
 from pgregent import __version__
+from pgregent.cli.terminal import Program
 from pgregent.config.closest_name import did_you_mean
 from pgregent.core.errors import Refused, Unavailable
+from pgregent.manual.references import ROUTE, folder
 from pgregent.ports.time_limits import timeout_factor
 
 COMMANDS = {
@@ -94,7 +96,7 @@ _EXIT_BAD_INPUT = 2
 _EXIT_UNAVAILABLE = 1
 
 
-class Commands(click.Group):
+class Commands(Program, click.Group):
     """Loads subcommands by name, and turns expected errors into a message and an exit code."""
 
     modules: Mapping[str, tuple[str, str]] = COMMANDS
@@ -119,6 +121,12 @@ class Commands(click.Group):
         ]
         with formatter.section("Commands"):
             formatter.write_dl(rows)
+
+    def format_epilog(self, ctx: click.Context, formatter: click.HelpFormatter) -> None:
+        """Say where the manual is. The path is not wrapped."""
+        with formatter.section("Manual"):
+            formatter.write_text(f"Every agent serves it at {ROUTE}. Its files are in:")
+            formatter.write(f"  {folder()}\n")
 
     def resolve_command(self, ctx: click.Context, args: list[str]) -> Any:
         name = args[0]

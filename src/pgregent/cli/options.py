@@ -6,6 +6,7 @@ from typing import Any
 
 import click
 
+from pgregent.cli.terminal import as_printed
 from pgregent.client.output import as_yaml
 from pgregent.core.errors import Refused
 
@@ -98,7 +99,7 @@ def print_table(title: str, columns: Sequence[str], rows: Sequence[Mapping[str, 
         numeric = column == "TL" or column.endswith(("LSN", "Lag", "Term"))
         table.add_column(column, justify="right" if numeric else "left", no_wrap=True)
     for row in rows:
-        table.add_row(*(_cell(row.get(column)) for column in columns))
+        table.add_row(*(as_printed(_cell(row.get(column))) for column in columns))
     # Let the terminal wrap long lines: rich would truncate the columns until they are unreadable.
     Console(markup=False, highlight=False, width=_TABLE_WIDTH_MAX).print(table)
 

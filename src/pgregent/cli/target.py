@@ -7,6 +7,8 @@ from typing import Any
 import click
 
 from pgregent.cli.options import dir_option
+from pgregent.cli.terminal import prefer_agents
+from pgregent.client.find_manual import find_manual
 from pgregent.client.target import Source, Target, find_target, target_from
 from pgregent.client.variables import CONFIG_VARIABLE
 from pgregent.core.errors import Refused
@@ -29,8 +31,11 @@ def target_options(command: Callable[..., Any]) -> Callable[..., Any]:
         named: str | None = others.get("cluster") or next(iter(others.get("names", ())), None)
         source = click.get_current_context().find_object(Source)
         if source is None or directory or config_file:
-            return command(find_target(directory, config_file, named), **others)
-        return command(target_from(source, named), **others)
+            target = find_target(directory, config_file, named)
+        else:
+            target = target_from(source, named)
+        prefer_agents(functools.partial(find_manual, target))
+        return command(target, **others)
 
     return dir_option(config_option(with_target))
 

@@ -15,6 +15,7 @@ from rich.text import Text
 from pgregent.api.client import Statuses, fetch_events
 from pgregent.cli.list import member_rows
 from pgregent.cli.target import target_options
+from pgregent.cli.terminal import as_printed
 from pgregent.client.members import is_outage, verdict_lines
 from pgregent.client.target import Target, poll_agents
 from pgregent.messages.events import Event
@@ -130,4 +131,4 @@ def _clock(event: Event) -> str:
 
 def _printable(text: str) -> str:
     """Replace terminal control characters: the text may quote PostgreSQL's messages."""
-    return "".join(c if c.isprintable() else " " for c in text)
+    return "".join(c if c.isprintable() else " " for c in as_printed(text))

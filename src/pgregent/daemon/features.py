@@ -45,6 +45,7 @@ from pgregent.warmup.autovacuum.service import AutovacuumKeeper
 from pgregent.warmup.cache.endpoints import CacheEndpoints
 from pgregent.warmup.cache.service import CacheWarmer
 from pgregent.web_page import doctor_report
+from pgregent.web_page.manual import Manual
 from pgregent.web_page.site import Site
 
 
@@ -154,6 +155,7 @@ class Features:
             *parts.gates.routes(),
             *cache.routes(),
             *self._site.routes(),
+            *Manual().routes(),
             *doctor_report.routes(node, key, parts.tls),
             *comparison.routes(key, self._described),
             *readiness_request.routes(key, node, self._upstream),

@@ -7,6 +7,7 @@ import ssl
 from aiohttp import web
 
 from pgregent.adapters.clock import BoottimeClock
+from pgregent.agent.log import refer_to_manual_at
 from pgregent.agent.loop import Agent
 from pgregent.agent.memory import release_free_memory
 from pgregent.agent.patroni_keys.writer import PatroniKeyWriter
@@ -17,6 +18,7 @@ from pgregent.core.errors import Refused
 from pgregent.core.events import Leave, RestartAgent
 from pgregent.daemon.connected_agent import ConnectedAgent, Start
 from pgregent.daemon.features import Features
+from pgregent.manual.references import manual_url
 from pgregent.stalls.recorder import open_recorder
 
 STARTED_AFTER_S = 5.0
@@ -32,6 +34,7 @@ async def serve(start: Start) -> None:
     features = Features(parts)
     application = rest.application([*parts.channel.routes(), *features.routes()], parts.access)
     listener = await _listen(application, start.config, parts.port_tls)
+    refer_to_manual_at(manual_url(start.state.settings.api_url))
     await asyncio.gather(parts.channel.start(), parts.introducer.start())
     _handle_signals(parts.agent, parts.reload)
     parts.start_work()
@@ -56,6 +59,7 @@ async def _run(
         if keeper is not None:
             await keeper.remove_keys()
         await asyncio.gather(parts.channel.close(), parts.introducer.close())
+        refer_to_manual_at(None)
         await listener.cleanup()
         await parts.callbacks.close()
         await parts.stalls.close()

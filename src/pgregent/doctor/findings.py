@@ -4,6 +4,7 @@ from collections.abc import Iterable, Sequence
 from dataclasses import dataclass
 
 from pgregent.core.reports.finding_kinds import KINDS, SEVERITIES
+from pgregent.manual.references import REFERENCE
 
 DAY = 86400.0
 _LISTED = 5
@@ -24,8 +25,11 @@ class Finding:
 def finding(
     kind: str, member: str | None, text: str, severity: str = "", remedy: str = ""
 ) -> Finding:
-    """Return a finding; its severity and remedy default to those of its kind."""
+    """Return a finding; its severity and remedy default to those of its kind. A remedy that does
+    not refer to the manual gets its kind's reference."""
     usual = KINDS[kind]
+    if remedy and not REFERENCE.search(remedy) and (found := REFERENCE.search(usual.remedy)):
+        remedy = f"{remedy}; see {found[0]}"
     return Finding(
         kind=kind,
         severity=severity or usual.severity,

@@ -31,7 +31,8 @@ _DCS_SERVERS = 3
 _LABEL = "[A-Za-z0-9]([A-Za-z0-9-]{0,61}[A-Za-z0-9])?"
 _BACKUP_SCHEDULE = {"full": "0 1 * * 0", "diff": "0 1 * * 1-6", "test": "0 4 * * 0"}
 _HEADER = """\
-# After a change, run `pgregent init` again. See docs/cluster-file.md.
+# After a change, run `pgregent init` again.
+# The keys are in cluster-file.md of the manual, whose folder `pgregent --help` names.
 # Keys under `agent` go into every member's agent.yml. For example, to let HAProxy hold new
 # connections for a minute:
 #   agent: {pgregent: {hold_timeout: 60}}

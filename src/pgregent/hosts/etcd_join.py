@@ -20,7 +20,7 @@ JOIN_FILE = ETC / "etcd-join.env"
 _REQUEST_S = 10.0
 _WAIT_S = 30.0
 _REMEDY = (
-    'The other servers must run and have a majority; see "Replace a host" in operations.md, then '
+    "The other servers must run and have a majority; see docs/operations.md#replace-a-host, then "
     "repeat this command"
 )
 _NOT_YET = "unhealthy cluster"

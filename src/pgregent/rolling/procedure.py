@@ -81,7 +81,7 @@ class _Procedure:
     def progress(self) -> str:
         done = f"done: {', '.join(self._done) or 'no member'}"
         if not (left := list(dict.fromkeys(self._left))):
-            return f"{done}; see PostgreSQL's log, and `pgregent why`"
+            return f"{done}; see `pgregent why`, and PostgreSQL's log (docs/monitoring.md#logs)"
         return f"{done}; left: {', '.join(left)}; {self._change.how_to_continue(left)}"
 
     def run(self) -> None:

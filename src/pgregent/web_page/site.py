@@ -36,7 +36,7 @@ _CONTENT_TYPES = {
     ".svg": "image/svg+xml",
 }
 _ORIGIN = re.compile(r"https?://[A-Za-z0-9.:\[\]-]+")
-_HEADERS = {
+HEADERS = {
     "Cache-Control": "no-cache",
     "Referrer-Policy": "no-referrer",
     "X-Content-Type-Options": "nosniff",
@@ -65,7 +65,7 @@ class _StaticFiles:
         return self._response(name, policy(()))
 
     def _response(self, name: str, allowed: str) -> web.Response:
-        headers = {**_HEADERS, "Content-Security-Policy": allowed}
+        headers = {**HEADERS, "Content-Security-Policy": allowed}
         return web.Response(
             body=self._files[name],
             content_type=_CONTENT_TYPES[Path(name).suffix],

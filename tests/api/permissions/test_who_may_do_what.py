@@ -44,7 +44,7 @@ ROUTES = {
         /read-only-sync /read-only-synchronous /read-write /replica /standby-leader /standby_leader
         /sync /synchronous /liveness /readiness /patroni /cluster /failsafe /history /metrics
         /config /pgregent/status /pgregent/forecast /pgregent/stalls /pgregent/routes
-        /pgregent/events /pgregent/doctor /ui /ui/{file} /ui/stream
+        /pgregent/events /pgregent/doctor /ui /ui/{file} /ui/stream /manual /manual/{name}
     """,
     "change": """
         PATCH:/config PUT:/config POST:/switchover DELETE:/switchover POST:/failover POST:/reload
@@ -166,7 +166,7 @@ async def try_route(
     body = None if verb == "GET" else b"[]"
     signature = {HEADER: sign(derive_keys(caller.secrets), path, body)} if body else {}
     headers = caller.login | signature | {"Content-Type": "application/json"}
-    url = path.replace("{file}", "style.css")
+    url = path.replace("{file}", "style.css").replace("{name}", "style.css")
     async with session.request(verb, url, data=body, headers=headers) as response:
         text = (await response.content.readany()).decode(errors="replace")
         assert response.status not in (405, 500), (verb, path, text)

@@ -45,6 +45,7 @@ AREAS = (
     "config",
     "client",
     "jobs",
+    "manual",
     "messages",
     "packaging",
     "tools",

@@ -7,22 +7,21 @@ to read stays within a limit of words.
 
 import re
 import sys
-from collections.abc import Collection, Iterator
+from collections.abc import Iterator
 from dataclasses import dataclass, field
 from pathlib import Path
 from urllib.parse import unquote
 
 import click
-from markdown_it import MarkdownIt  # It comes with rich.
 from markdown_it.token import Token
 
 from pgregent.cli.main import main as pgregent
+from pgregent.manual.render import MARKDOWN, anchor_of
 
 ROOT = Path(__file__).parents[3]
 MOST_WORDS_BEFORE_PRODUCTION = 6_000
 """For README.md, and the pages and sections that it links to under BEFORE_PRODUCTION."""
 BEFORE_PRODUCTION = "before-production"
-_MARKDOWN = MarkdownIt("commonmark").enable("table")
 _USE = re.compile(r"(?<![\w.-])(?<!etc/)pgregent(?= )")
 _OPTION = re.compile(r"(?<![\w-])--?[A-Za-z][\w-]*")
 
@@ -46,14 +45,14 @@ class Page:
 def read(text: str) -> Page:
     """Take a page in Markdown apart."""
     page, line, level = Page(text.split("\n")), 1, 0
-    for token in _MARKDOWN.parse(text):
+    for token in MARKDOWN.parse(text):
         line = token.map[0] + 1 if token.map else line
         if token.type in ("fence", "code_block"):
             page.code += _commands(token.content, line + (token.type == "fence"))
         elif token.type == "inline":
             _read_inline(page, token, line)
             if level:
-                page.anchors[_anchor(token, page.anchors)] = line, level
+                page.anchors[anchor_of(token, page.anchors)] = line, level
         level = int(token.tag[1]) if token.type == "heading_open" else 0
     return page
 
@@ -72,14 +71,6 @@ def _read_inline(page: Page, token: Token, line: int) -> None:
             page.code.append((line, part.content))
         elif target := part.attrGet("href") or part.attrGet("src"):
             page.links.append((line, str(target)))
-
-
-def _anchor(heading: Token, taken: Collection[str]) -> str:
-    """As GitHub makes it of the heading's text."""
-    text = "".join(part.content for part in heading.children or ())
-    anchor = re.sub(r"[^\w\- ]", "", text.lower()).replace(" ", "-")
-    numbered = (f"{anchor}-{i}" for i in range(1, len(taken) + 1))
-    return next((a for a in (anchor, *numbered) if a not in taken), anchor)
 
 
 def mistakes(root: Path) -> Iterator[str]:

@@ -5,6 +5,8 @@ Every kind gets an alert, even if a hand-written one on a gauge already has its 
 quicker, but it may not see every case, such as a gap in one repository.
 The generated alert is silent while the other fires, so one cause raises one alert. An alert that is
 only pending does not count: it may never fire, if its condition comes and goes.
+
+A hand-written rule gives its `runbook` as `docs/PAGE.md#ANCHOR`, which this turns into a template.
 """
 
 import json
@@ -16,6 +18,7 @@ from typing import Any
 import yaml
 
 from pgregent.core.reports.finding_kinds import BY_SUBJECT, CRITICAL, KINDS, NOTE, PRIVATE, Kind
+from pgregent.manual.references import REFERENCE, address, in_file
 from tests.tools.docs.config_tables import fill_page
 
 ROOT = Path(__file__).parents[3]
@@ -23,6 +26,12 @@ ALERTS = ROOT / "deploy/monitoring/alerts.yml"
 PAGE = ROOT / "docs/monitoring.md"
 MARKER = "      # The remaining rules are generated from the kinds of findings.\n"
 _RUNBOOK = "docs/monitoring.md#doctor"
+_WITH_AGENT = (
+    '{{ with printf "pgregent_manual_info{scope=%q} or pgregent_manual_info" $labels.scope '
+    "| query }}"
+)
+_URL = "{{ (first .).Labels.url }}"
+_IN_TEMPLATE = re.compile(re.escape(_URL) + r"/(?P<page>[a-z-]+)(?:#(?P<anchor>[\w-]+))?")
 _MINUTES = {"s": 0, "m": 1, "h": 60, "d": 1440}
 _FIRING = 'alertstate="firing"'
 _SEVERITY_OF_FINDING = "{{ $labels.severity }}"
@@ -42,7 +51,7 @@ def written_rules() -> str:
 
 def files() -> Mapping[Path, str]:
     """Return what each of the two files should contain."""
-    written = written_rules()
+    written = re.sub("(?<=runbook: ).+", lambda found: _runbook(found[0]), written_rules())
     (group,) = yaml.safe_load(written)["groups"]
     return {
         ALERTS: written
@@ -55,6 +64,23 @@ def files() -> Mapping[Path, str]:
     }
 
 
+def reference_in(runbook: str) -> str:
+    """Return the reference of a runbook, which may be a template already."""
+    found = REFERENCE.fullmatch(runbook) or _IN_TEMPLATE.search(runbook)
+    assert found, f"not a reference to the manual: {runbook}"
+    return f"docs/{found['page']}.md" + (f"#{found['anchor']}" if found["anchor"] else "")
+
+
+def _runbook(runbook: str) -> str:
+    """Return the template of a section's address, in YAML. Many alerts have no `instance`, or one
+    that is down, so the template asks Prometheus for an agent that answers."""
+    page, _, anchor = reference_in(runbook).removeprefix("docs/").partition(".md")
+    anchor = anchor.removeprefix("#")
+    served = address(page, anchor, _URL)
+    installed = f"{in_file(page, anchor)} in the folder that `pgregent --help` names"
+    return f"'{_WITH_AGENT}{served}{{{{ else }}}}{installed}{{{{ end }}}}'"
+
+
 def _rules(written: Mapping[str, Any]) -> Iterator[str]:
     public = {name: kind for name, kind in KINDS.items() if not kind.private}
     delays = {alert_name(name): kind.minutes for name, kind in public.items()}
@@ -64,8 +90,7 @@ def _rules(written: Mapping[str, Any]) -> Iterator[str]:
     # Prometheus evaluates the rules in this order, so causes come before their effects.
     for name, kind in sorted(public.items(), key=lambda item: len(item[1].explained_by)):
         alert = alert_name(name)
-        link = re.search(r"docs/[\w-]+\.md#[\w-]+", kind.remedy)
-        runbook = link[0] if link else _RUNBOOK
+        step, _, runbook = kind.remedy.rpartition("; see ")
         yield _rule(
             alert,
             _conditions(name, kind, delays, has_namesake=alert in written),
@@ -76,7 +101,7 @@ def _rules(written: Mapping[str, Any]) -> Iterator[str]:
                 "kind": name,
             },
             summary=kind.summary,
-            remedy=kind.remedy,
+            remedy=step,
             runbook=written[alert]["annotations"]["runbook"] if alert in written else runbook,
         )
     known = "|".join((*public, PRIVATE))
@@ -144,7 +169,7 @@ def _rule(
         "  annotations:",
         f"    summary: {json.dumps(f'{where}: {summary}', ensure_ascii=False)}",
         f"    remedy: {json.dumps(remedy, ensure_ascii=False)}",
-        f"    runbook: {runbook}",
+        f"    runbook: {_runbook(runbook)}",
     ]
     return "".join(f"      {line}\n" for line in lines)
 
@@ -161,7 +186,7 @@ def _urgent_alerts(rules: list[Any]) -> str:
     for rule in sorted(rules, key=lambda rule: rule["alert"]):
         if rule["labels"]["severity"] == CRITICAL:
             notes = rule["annotations"]
-            link = notes["runbook"].removeprefix("docs/").removeprefix(PAGE.name)
+            link = reference_in(notes["runbook"]).removeprefix("docs/").removeprefix(PAGE.name)
             rows.append(f"| [`{rule['alert']}`]({link}) | {notes['remedy']} |")
     return "\n".join(rows)
 

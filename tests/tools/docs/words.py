@@ -20,8 +20,10 @@ UNCHECKED = (
     "tests/tools/docs/words.py",
     "tests/tools/docs/test_words.py",
     "tests/releases/stored/*.yml",
+    "src/pgregent/manual/files/**/*",
 )
-"""These files have to spell out the retired words, or earlier releases have written them."""
+"""These files have to spell out the retired words, or earlier releases have written them. The
+manual's files in the package are links."""
 STORED_STRINGS = {"leave for good", "relay of "}
 """The simulator's tapes store this fault and this choice by name, so these exact strings stay."""
 

@@ -4,7 +4,7 @@
 {{- fail (printf "release name: found %q, expected at most 40 letters, digits and '-', beginning with a letter" $name) }}
 {{- end }}
 {{- if not .Values.image.repository }}
-{{- fail "image.repository: missing; build the image as docs/kubernetes.md says, and name it here" }}
+{{- fail "image.repository: missing; build the image from deploy/compose/Dockerfile in pgregent's source, push it to your registry, and name it here" }}
 {{- end }}
 {{- range $key := list "pause" "standby_cluster" }}
 {{- if hasKey $.Values.settings $key }}

@@ -3,8 +3,9 @@
 import json
 from collections.abc import Collection, Sequence
 
-import click
 import yaml
+
+from pgregent.cli.terminal import echo_data
 
 Rows = Sequence[Sequence[object]]
 _YAML_WIDTH = 200
@@ -15,13 +16,13 @@ def print_documents(form: str, documents: Sequence[object]) -> None:
     text = json.dumps(documents, default=str)
     if form != "json":
         text = yaml.safe_dump(json.loads(text), allow_unicode=True, width=_YAML_WIDTH)
-    click.echo(text)
+    echo_data(text)
 
 
 def print_separated(columns: Sequence[str], rows: Rows, delimiter: str = "\t") -> None:
     """Print the header, if there is one, and a line for each row."""
     for row in (columns, *rows) if columns else rows:
-        click.echo(delimiter.join(map(str, row)))
+        echo_data(delimiter.join(map(str, row)))
 
 
 def print_table(
@@ -37,4 +38,4 @@ def print_table(
         for line in lines
     )
     title = title[: len(border) - 2]
-    click.echo("\n".join((f"+{title}{border[1 + len(title) :]}", header, border, *body, border)))
+    echo_data("\n".join((f"+{title}{border[1 + len(title) :]}", header, border, *body, border)))

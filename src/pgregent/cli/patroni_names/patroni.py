@@ -8,6 +8,7 @@ from typing import TYPE_CHECKING, Any, cast
 import click
 
 from pgregent.cli.main import main as pgregent
+from pgregent.cli.terminal import Program, echo_data
 from pgregent.core.errors import Refused
 from pgregent.ports.time_limits import time_limit
 from pgregent.utilities.tcp_ports import accepts
@@ -19,7 +20,7 @@ _CONNECT_S = 2.0
 _LOOPBACK = {"*": "localhost", "0.0.0.0": "127.0.0.1", "::": "::1"}
 
 
-@click.command(context_settings={"help_option_names": ["-h", "--help"]})
+@click.command(cls=Program, context_settings={"help_option_names": ["-h", "--help"]})
 @click.argument("configfile", required=False)
 @click.option("--version", is_flag=True, help="Show the Patroni version that pgregent emulates.")
 @click.option("--validate-config", is_flag=True, help="Check the file; exit code 1 for errors.")
@@ -79,7 +80,7 @@ def _validate(file: str | None, ignore_listen_port: bool, show: bool) -> None:
     if errors or config is None:
         raise Refused(format_errors(where, errors))
     if show:
-        click.echo(as_yaml(_without_secrets(_as_given(file))), nl=False)
+        echo_data(as_yaml(_without_secrets(_as_given(file))), nl=False)
 
 
 def _ports_in_use(config: "AgentConfig") -> Iterator[tuple[str, str]]:

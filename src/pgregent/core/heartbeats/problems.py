@@ -39,7 +39,7 @@ def problems(state: State) -> tuple[Problem, ...]:
         text = f"cannot stream from {upstream.name}: {error}"
         return (*state.postgres.problems, Problem(kind=STANDBY_STUCK, text=text))
     if upstream is not None and state.now - state.server.without_wal_since > LONG_WAIT:
-        cause = error or "see PostgreSQL's log on this standby for the cause"
+        cause = error or "this standby's PostgreSQL log has the cause; see docs/monitoring.md#logs"
         if not state.postgres.streaming and state.postgres.replay_lsn < state.server.wal_end:
             cause = "replay is paused, or blocked by a query"
         text = f"no WAL from {upstream.name} for over a minute; {cause}"

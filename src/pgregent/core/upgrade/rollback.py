@@ -129,7 +129,7 @@ def _plan_rollback(
     if postgres.state is PgState.STOPPED and not operation.started:
         operation.started = request(state, Start(register.term, None, None))
     elif postgres.state is not PgState.STANDBY:
-        cause = state.process.start_error or "see the PostgreSQL log"
+        cause = state.process.start_error or "read PostgreSQL's log; see docs/monitoring.md#logs"
         return Reason("unusable_data", f"the old version does not start: {cause}")
     elif postgres.position is not None:
         if not _has_all_commits(state, upgrade):

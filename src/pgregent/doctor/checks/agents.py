@@ -24,7 +24,7 @@ def _of_problem(kind: str, member: str, text: str) -> Finding:
     """Return a problem's finding, also for a kind that only a newer release knows."""
     if kind in KINDS:
         return finding(kind, None if kind == REPLACED else member, text)
-    remedy = "run `pgregent doctor` of this member's release"
+    remedy = "run `pgregent doctor` of this member's release; see docs/monitoring.md#doctor"
     return Finding(kind=kind, severity=WARNING, member=member, text=text, remedy=remedy)
 
 

@@ -86,7 +86,7 @@ def check_backups(cluster: Cluster) -> Iterator[Finding]:
         yield finding("no_backup", None, "the repository has no backup of this cluster")
     elif last == 0:
         remedy = (
-            "see docs/backup.md; if dumps or snapshots are enough, list no_backup in "
+            "set up pgBackRest; if dumps or snapshots are enough, list no_backup in "
             "pgregent.doctor.ignore"
         )
         yield finding("no_backup", None, "no backups with a WAL archive are set up", remedy=remedy)

@@ -28,7 +28,8 @@ def check_dcs(cluster: Cluster) -> Iterator[Finding]:
 def _check(dcs: DcsFacts) -> Iterator[Finding]:
     if dcs.product == "local":
         text = "the DCS is a file, so the cluster does not survive the loss of this machine"
-        yield finding("dcs_not_redundant", None, text, NOTE, "for production, see docs/install.md")
+        remedy = "for production, run three servers of a DCS on three hosts"
+        yield finding("dcs_not_redundant", None, text, NOTE, remedy)
         return
     for server in dcs.servers:
         if server.error:

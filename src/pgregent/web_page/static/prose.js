@@ -1,5 +1,5 @@
 // Turns a text of the agent into nodes: `code` for backticks, and a link for each reference to the
-// manual. `utilities/manual.py` does the same for terminals.
+// manual. `manual/references.py` does the same for terminals.
 
 import { make } from "./dom.js";
 
