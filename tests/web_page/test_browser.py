@@ -1,59 +1,24 @@
 """Tests the web page in Chromium, also while the agent that serves it and its PostgreSQL fail."""
 
 import json
-import os
 import re
-import shutil
-from collections.abc import Iterator
-from pathlib import Path
 
 import pytest
-from playwright.sync_api import Page, expect, sync_playwright
+from playwright.sync_api import Page, expect
 
 from pgregent import __version__
 from pgregent.adapters.faults import frozen
 from pgregent.agent.downtime import PHASES
 from tests.rigs.cluster.cluster import Cluster
 from tests.rigs.cluster.faults import kill_postgres, some
-from tests.rigs.waiting import LIMIT_S
+from tests.web_page.browser import log_in
 
-CHROMIUM = shutil.which("chromium")
-QUIET = (
-    "--disable-background-networking",
-    "--disable-component-update",
-    "--disable-gpu",
-    "--disable-quic",
-    "--disable-sync",
-    "--no-first-run",
-)
-LIMIT_MS = 1000 * LIMIT_S
 pytestmark = pytest.mark.needs("chromium")
-
-
-@pytest.fixture(scope="module")
-def cluster(bin_dir: Path) -> Iterator[Cluster]:
-    with Cluster(bin_dir) as found:
-        yield found
-
-
-@pytest.fixture
-def page() -> Iterator[Page]:
-    with sync_playwright() as playwright:
-        browser = playwright.chromium.launch(
-            executable_path=CHROMIUM, args=QUIET, chromium_sandbox=os.geteuid() != 0
-        )
-        found = browser.new_page()
-        found.set_default_timeout(LIMIT_MS)
-        yield found
-        browser.close()
 
 
 def test_page_switches_to_another_agent_and_shows_the_failover(
     cluster: Cluster, page: Page
 ) -> None:
-    expect.set_options(timeout=LIMIT_MS)
-    errors: list[str] = []
-    page.on("pageerror", lambda error: errors.append(str(error)))
     old = cluster.wait_healthy()
     page.goto(f"{cluster.members[old].api_url}/ui")
     title, link = page.locator("h1"), page.locator("#link")
@@ -78,11 +43,9 @@ def test_page_switches_to_another_agent_and_shows_the_failover(
     expect(page.get_by_label(f"{old}, streaming")).to_be_visible()
     with frozen({some(cluster.node(name).agent, "agent") for name in cluster.members}):
         expect(page.locator("#lost")).to_contain_text("Lost connection to")
-    assert not errors
 
 
 def test_resources_are_shown_only_while_they_are_current(cluster: Cluster, page: Page) -> None:
-    expect.set_options(timeout=LIMIT_MS)
     primary = cluster.wait_healthy()
     standby, url = cluster.standbys()[0], cluster.members[primary].api_url
     own, other = (page.locator(f"[data-member={name}]") for name in (primary, standby))
@@ -110,7 +73,6 @@ def test_resources_are_shown_only_while_they_are_current(cluster: Cluster, page:
 
 
 def test_operator_logs_in_to_edit_a_masked_list(cluster: Cluster, page: Page) -> None:
-    expect.set_options(timeout=LIMIT_MS)
     line = "host all nobody 192.0.2.0/24 reject # for the shop"
     assert cluster.cli("edit-config", "--add-hba", line, "--force").code == 0
     url = cluster.members[cluster.wait_healthy()].api_url
@@ -124,8 +86,7 @@ def test_operator_logs_in_to_edit_a_masked_list(cluster: Cluster, page: Page) ->
     editor.get_by_role("button", name="Show hidden values").click()
     login = page.get_by_role("dialog", name="Show the hidden values")
     login.get_by_role("button", name="Show").click()
-    login.get_by_label("User").fill("admin")
-    login.get_by_label("Password").fill((cluster.dir / "secrets" / "restapi").read_text().strip())
+    log_in(login, cluster)
     login.get_by_role("button", name="Show").click()
     expect(text).to_have_value(re.compile("for the shop"))
     text.fill(text.input_value().replace("192.0.2.0", "198.51.100.0"))
@@ -137,7 +98,6 @@ def test_operator_logs_in_to_edit_a_masked_list(cluster: Cluster, page: Page) ->
 
 
 def test_operator_logs_in_and_changes_the_cluster(cluster: Cluster, page: Page) -> None:
-    expect.set_options(timeout=LIMIT_MS)
     old = cluster.wait_healthy()
     new, other = (name for name in cluster.members if name != old)
     page.goto(f"{cluster.members[other].api_url}/ui")
