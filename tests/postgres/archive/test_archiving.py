@@ -285,7 +285,7 @@ async def test_a_gap_and_a_failing_archive_are_reported(
     monkeypatch.setattr(archiver_progress, "FAILING_AFTER", 0.2)
     (archive / "down").touch()
     await switch_wal(n2)
-    await reports(archiver_progress.FAILING)
+    await reports(archiver_progress.with_log(archiver_progress.FAILING, n2.config))
     (archive / "down").unlink()
     await reports()
     monkeypatch.setattr(archiver_progress, "STALLED_AFTER", 0.5)
@@ -293,7 +293,7 @@ async def test_a_gap_and_a_failing_archive_are_reported(
     await n2.reconfigure(n2.config)
     await switch_wal(n2)
     await switch_wal(n2)
-    await reports(archiver_progress.STALLED)
+    await reports(archiver_progress.with_log(archiver_progress.STALLED, n2.config))
 
 
 @pytest.mark.parametrize(

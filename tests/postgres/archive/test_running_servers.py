@@ -316,9 +316,9 @@ async def test_only_an_archiver_that_runs_is_reported_as_stalled(
 
         await pg.eventually(f"it reports {problems}", does)
 
-    await reports(n1, archiver_progress.STALLED)
+    await reports(n1, archiver_progress.with_log(archiver_progress.STALLED, n1.config))
     if mode == "always":
-        await reports(n2, archiver_progress.STALLED)
+        await reports(n2, archiver_progress.with_log(archiver_progress.STALLED, n2.config))
         assert not notes_of(n2).watermark, "it archives all WAL itself"
         assert await shown(n2, "SELECT slot_name FROM pg_replication_slots") == []
     else:

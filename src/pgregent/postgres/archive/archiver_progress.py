@@ -1,11 +1,14 @@
 """Judges PostgreSQL's archiver by its counters. `now` is in seconds on the monotonic clock."""
 
 import math
+from dataclasses import replace
 
 from pgregent.core.backoff import Backoff
 from pgregent.core.types.observation import Problem
 from pgregent.core.types.problem_kinds import ARCHIVE_FAILING
+from pgregent.postgres.monitor import server_log
 from pgregent.postgres.queries.archive import Status
+from pgregent.postgres.server_config import ServerConfig
 from pgregent.postgres.wal.segment_files import extra_time
 from pgregent.utilities.repeated_work import Attempts
 
@@ -21,14 +24,18 @@ COUNTED_WITHIN = 1.0
 
 FAILING = Problem(
     kind=ARCHIVE_FAILING,
-    text="WAL archiving is failing, so pg_wal grows and backups lack the newest changes; see the "
-    "PostgreSQL log for the reason",
+    text="WAL archiving is failing, so pg_wal grows and backups lack the newest changes",
 )
 STALLED = Problem(
     kind=ARCHIVE_FAILING,
     text="no WAL has been archived for over a minute although segments are ready: archive_command "
-    "hangs, is not found or is not set; see the PostgreSQL log",
+    "hangs, is not found or is not set",
 )
+
+
+def with_log(problem: Problem, config: ServerConfig) -> Problem:
+    """Add where the reason is. This reads a file."""
+    return replace(problem, text=f"{problem.text}; see {server_log.location(config)}")
 
 
 def has_archiver(status: Status) -> bool:

@@ -6,6 +6,7 @@ from collections.abc import Callable
 
 from pgregent.core.reasons import Reason
 from pgregent.postgres.archive import archive_status
+from pgregent.postgres.monitor import server_log
 from pgregent.postgres.promotion import promotion
 from pgregent.postgres.queries import archive as archive_queries
 from pgregent.postgres.server_config import ServerConfig
@@ -42,8 +43,12 @@ async def archive_all(
             waited = time.monotonic() - progress_at
             status = await archive_queries.status(conn)
             if status.failing_on and waited > FAILING_AFTER:
-                return f"archive_command fails for {status.failing_on}; see the PostgreSQL log"
+                return await _with_log(f"archive_command fails for {status.failing_on}", config)
             if waited > FLUSH_STALLED_AFTER + extra_time(status.segment_size):
-                return "archive_command hangs, is not found or is not set; see the PostgreSQL log"
+                return await _with_log("archive_command hangs, is not found or is not set", config)
             await asyncio.sleep(0.1)
     return ""
+
+
+async def _with_log(failure: str, config: ServerConfig) -> str:
+    return f"{failure}; see {await asyncio.to_thread(server_log.location, config)}"

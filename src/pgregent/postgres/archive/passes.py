@@ -9,7 +9,7 @@ from pgregent.core.types.observation import Problem
 from pgregent.core.types.problem_kinds import ARCHIVE_FAILING
 from pgregent.ports.postgres import Upstream
 from pgregent.postgres.archive import archive_status, saved_state, standby_slot
-from pgregent.postgres.archive.archiver_progress import ArchiverProgress, has_archiver
+from pgregent.postgres.archive.archiver_progress import ArchiverProgress, has_archiver, with_log
 from pgregent.postgres.archive.old_timelines import OldTimelineArchiver
 from pgregent.postgres.archive.saved_state import ArchiveState
 from pgregent.postgres.archive.stopped_server import LastRun
@@ -56,6 +56,7 @@ class Passes:
         self._wake_archiver = wake_archiver
         self._clock = clock
         self._progress = ArchiverProgress()
+        self._archiver_problem: Problem | None = None
         self._watermark = standby_slot.Watermark()
         self._inherited: OldTimelineArchiver | None = None
         self._unknown: Problem | None = None
@@ -63,7 +64,7 @@ class Passes:
     @property
     def problems(self) -> tuple[Problem, ...]:
         inherited = () if self._inherited is None else self._inherited.problems
-        return tuple(filter(None, (self._progress.problem, *inherited, self._unknown)))
+        return tuple(filter(None, (self._archiver_problem, *inherited, self._unknown)))
 
     @property
     def pause(self) -> float:
@@ -125,6 +126,8 @@ class Passes:
     async def _watch_archiver(self, config: ServerConfig, status: Status) -> None:
         has_work = self._needs_success or (has_archiver(status) and await _has_ready_files(config))
         self._progress.note(status, self._clock(), has_work=has_work)
+        problem = self._progress.problem
+        self._archiver_problem = problem and await asyncio.to_thread(with_log, problem, config)
         if self._progress.take_wake():
             self._wake_archiver()
 

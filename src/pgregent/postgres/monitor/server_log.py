@@ -1,4 +1,4 @@
-"""Reads the log files of a server that has just exited."""
+"""Finds a server's log, and reads that of a server that has just exited."""
 
 import contextlib
 import csv
@@ -17,6 +17,7 @@ _SESSION_MESSAGES = re.compile(
     r"the database system is|terminating |could not (connect|receive|start)"
 )
 """FATAL messages of sessions and of the walreceiver, which do not stop the server."""
+_CURRENT = "current_logfiles"
 _CSV_SEVERITY = 11
 _CSV_MESSAGE = 13
 
@@ -54,12 +55,27 @@ def mark(config: ServerConfig, now: float) -> Mark:
 def read_since(config: ServerConfig, start: Mark) -> LogTail:
     """Return what the server has logged since `start`, also through logging_collector."""
     text = _tail(config.log_file, start.size)
-    with contextlib.suppress(OSError, IndexError):
-        current = config.data_dir / "current_logfiles"
-        if current.stat().st_mtime >= start.at - 1.0:
-            name = current.read_text(errors="replace").splitlines()[0].partition(" ")[2]
-            text += _tail(config.data_dir / name, 0)
+    with contextlib.suppress(OSError):
+        is_of_this_run = (config.data_dir / _CURRENT).stat().st_mtime >= start.at - 1.0
+        if is_of_this_run and (collected := _collected_file(config)):
+            text += _tail(collected, 0)
     return LogTail(text)
+
+
+def location(config: ServerConfig) -> str:
+    """Return where the running server's messages go, for a sentence that ends in "see ..."."""
+    if collected := _collected_file(config):
+        return f"PostgreSQL's log, `{collected}`"
+    if config.parameters.get("log_destination", "").strip().lower() == "syslog":
+        return f"syslog, and the output of PostgreSQL's commands in `{config.log_file}`"
+    return f"PostgreSQL's log, `{config.log_file}`"
+
+
+def _collected_file(config: ServerConfig) -> Path | None:
+    """Return the file to which the logging collector writes, if it runs."""
+    first_line = _tail(config.data_dir / _CURRENT, 0).partition("\n")[0]
+    name = first_line.partition(" ")[2]
+    return config.data_dir / name if name else None
 
 
 def _tail(path: Path, start: int) -> str:

@@ -8,7 +8,7 @@ import pytest
 from pgregent.core.types.observation import Problem
 from pgregent.ports.postgres import Upstream
 from pgregent.postgres.archive import archive_status, saved_state, standby_slot
-from pgregent.postgres.archive.archiver_progress import FAILING, STALLED
+from pgregent.postgres.archive.archiver_progress import FAILING, STALLED, with_log
 from pgregent.postgres.archive.passes import BUSY_PASS_EVERY, PASS_EVERY, UNKNOWN, Outcome, Passes
 from pgregent.postgres.archive.saved_state import ArchiveState
 from pgregent.postgres.archive.stopped_server import LastRun
@@ -73,7 +73,8 @@ async def test_a_failing_archive_is_reported_after_five_seconds_until_it_works(
     server.refuse("down")
     server.run_archiver()
     assert await server.problems() == await server.problems(5) == () and not server.wakes
-    assert await server.problems(1) == await server.problems(100) == (FAILING,)
+    failing = with_log(FAILING, server.config)
+    assert await server.problems(1) == await server.problems(100) == (failing,)
     assert server.wakes == 1, "a pause follows each time that the archiver is woken"
     server.refuse()
     server.run_archiver()
@@ -81,7 +82,7 @@ async def test_a_failing_archive_is_reported_after_five_seconds_until_it_works(
     server.segments(9, ready=True)
     server.refuse("down")
     server.run_archiver()
-    assert await server.problems(6) == (FAILING,) and server.wakes == 2
+    assert await server.problems(6) == (failing,) and server.wakes == 2
 
 
 @pytest.mark.parametrize(
@@ -94,14 +95,25 @@ async def test_an_archiver_that_does_nothing_for_a_minute_is_reported(
     server.status = replace(server.status, timeline=timeline, mode=mode)
     server.segments(8, ready=True)
     assert await server.problems() == await server.problems(60) == ()
-    assert await server.problems(1) == (STALLED,) * is_reported and not server.wakes
+    stalled = with_log(STALLED, server.config)
+    assert await server.problems(1) == (stalled,) * is_reported and not server.wakes
 
 
 async def test_a_large_segment_may_take_longer(server: Running) -> None:
     server.status = replace(server.status, segment_size=1 << 30)
     server.segments(1, ready=True)
     assert await server.problems() == await server.problems(61) == ()
-    assert await server.problems(3600) == (STALLED,)
+    assert await server.problems(3600) == (with_log(STALLED, server.config),)
+
+
+async def test_the_report_names_the_file_to_which_the_server_logs(server: Running) -> None:
+    server.segments(8, ready=True)
+    await server.run_pass()
+    [problem] = await server.problems(61)
+    assert str(server.config.log_file) in problem.text
+    (server.config.data_dir / "current_logfiles").write_text("stderr log/monday.log\n")
+    [problem] = await server.problems()
+    assert str(server.config.data_dir / "log/monday.log") in problem.text
 
 
 async def test_a_long_backlog_that_shrinks_is_not_reported(server: Running) -> None:
