@@ -1,0 +1,11 @@
+"""The kinds of planned work that a member announces in its heartbeats. Other releases read them."""
+
+SWITCHOVER = "switchover"
+RESTART = "restart"
+REINIT = "reinit"
+UPGRADE = "upgrade"
+ROLLBACK = "rollback"
+RESTORE = "restore"
+DEMOTION = "demotion"
+SITE_SWITCH = "site_switch"
+SHUTDOWN = "shutdown"
