@@ -67,3 +67,21 @@ def log_in(dialog: Locator, cluster: Cluster) -> None:
     """Fill in the login that a dialog asks for, without submitting it."""
     dialog.get_by_label("User").fill("admin")
     dialog.get_by_label("Password").fill((cluster.dir / "secrets" / "restapi").read_text().strip())
+
+
+def expect_level(page: Page, look: str) -> None:
+    """Wait until the top of the page is `ok`, `planned`, `unknown`, `warn` or `bad`."""
+    expect(page.locator("#verdict")).to_have_class(look)
+
+
+def tab_icon(page: Page) -> str | None:
+    return page.locator("link[rel=icon]").get_attribute("href")
+
+
+def set_hidden(page: Page, is_hidden: bool) -> None:
+    """Put the tab into the background, or bring it back. A browser without a screen cannot."""
+    script = """(value) => {
+        Object.defineProperty(document, "hidden", {value, configurable: true});
+        document.dispatchEvent(new Event("visibilitychange"));
+    }"""
+    page.evaluate(script, is_hidden)

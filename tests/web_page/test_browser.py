@@ -11,7 +11,8 @@ from pgregent.adapters.faults import frozen
 from pgregent.agent.downtime import PHASES
 from tests.rigs.cluster.cluster import Cluster
 from tests.rigs.cluster.faults import kill_postgres, some
-from tests.web_page.browser import log_in
+from tests.rigs.waiting import until
+from tests.web_page.browser import card, log_in, set_hidden
 
 pytestmark = pytest.mark.needs("chromium")
 
@@ -25,17 +26,16 @@ def test_page_switches_to_another_agent_and_shows_the_failover(
     expect(title).to_have_text(f"{old} accepts writes")
     expect(link).to_have_text(f"Live from {old}")
     expect(page.get_by_text(f"v{__version__}")).to_have_count(len(cluster.members))
-    expect(page.locator("#findings [data-kind=no_archive]")).to_contain_text("Remedy: see docs")
+    expect(page.locator("#findings [data-kind=no_archive]").get_by_role("link")).to_be_visible()
     expect(page.locator("#backups")).to_contain_text("Last backup: unknown")
     expect(page.locator("#stalls [data-stalls-of]")).to_have_count(len(cluster.members))
     agent = some(cluster.node(old).agent, "agent")
     with frozen({agent}):
         kill_postgres(cluster, old)
         expect(link).to_contain_text(f"because {old} did not respond")
-        expect(title).to_contain_text("accepts writes")
-        new = (title.text_content() or "").split()[0]
-        assert new != old
-        assert new == cluster.primary()
+        new = until("a new primary", lambda: cluster.writable(cluster.members))[0]
+        expect(card(page, new)).to_have_attribute("aria-label", f"{new}, primary")
+        expect(card(page, old)).to_have_class(re.compile("bad|warn"))
         outage = page.locator(".outage").first
         expect(outage.locator(".title")).to_have_text(f"{new} took over from {old}")
         expect(outage.locator(".parts li")).to_have_count(len(PHASES))
@@ -67,8 +67,11 @@ def test_resources_are_shown_only_while_they_are_current(cluster: Cluster, page:
         expect(own.locator(".version")).to_have_text(version)
 
     # A hidden page requests no reports, so its last report expires.
-    page.evaluate("Object.defineProperty(document, 'hidden', {value: true})")
+    page.unroute("**/pgregent/doctor")
+    page.route("**/pgregent/doctor", lambda _: None)
+    set_hidden(page, True)
     page.evaluate("() => { const now = Date.now; Date.now = () => now() + 60000; }")
+    set_hidden(page, False)
     expect(own.locator("td")).to_have_text(["unknown"] * 4)
 
 
@@ -120,13 +123,13 @@ def test_operator_logs_in_and_changes_the_cluster(cluster: Cluster, page: Page) 
 
     # The page keeps the login, and its agent forwards the request to the other member.
     before_it = cluster.postmaster(new)
-    card = page.get_by_label(f"{new}, streaming")
-    card.get_by_role("button", name="Restart").click()
+    standby = page.get_by_label(f"{new}, streaming")
+    standby.get_by_role("button", name="Restart").click()
     dialog.get_by_role("button", name="Restart").click()
     expect(dialog).to_be_hidden()
     cluster.wait_gone({before_it})
     cluster.wait_healthy()
-    card.get_by_role("button", name="Switch over to it").click()
+    standby.get_by_role("button", name="Switch over to it").click()
     dialog.get_by_role("button", name="Switch over").click()
     expect(page.locator("h1")).to_have_text(f"{new} accepts writes")
     expect(dialog).to_be_hidden()

@@ -79,7 +79,7 @@ def policy(others: Iterable[str]) -> str:
     origins = {str(URL(address).origin()) for address in others}
     sources = ["'self'", *sorted(origin for origin in origins if _ORIGIN.fullmatch(origin))]
     return (
-        "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self'; "
+        "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self' data:; "
         f"connect-src {' '.join(sources)}; base-uri 'none'; form-action 'none'; "
         "frame-ancestors 'none'; require-trusted-types-for 'script'"
     )

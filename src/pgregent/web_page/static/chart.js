@@ -126,8 +126,8 @@ export class Chart {
   }
 }
 
-// Rounds up to 1, 2 or 5 times a power of ten.
+// Rounds bytes up to a number of kB, MB or GB that is easy to read, also when halved.
 function round(value) {
-  const power = 10 ** Math.floor(Math.log10(value));
-  return power * [1, 2, 5, 10].find((factor) => factor * power >= value);
+  const unit = 1024 ** Math.floor(Math.log2(value) / 10);
+  return unit * [1, 2, 5, 10, 20, 50, 100, 200, 500, 1024].find((factor) => factor * unit >= value);
 }

@@ -1,12 +1,14 @@
 // Shows the findings of `pgregent doctor`, which it requests only while the page is visible.
 
+import { waitUntilVisible } from "./connection.js";
 import { icon, make, show } from "./dom.js";
 import { clock, sentence } from "./format.js";
+import { prose } from "./prose.js";
 import { showStalls } from "./stalls.js";
 
 const EVERY_MS = 15000;
 const TIMEOUT_MS = 12000;
-const LEVELS = { critical: "bad", warning: "warn", unknown: "warn", note: "ok" };
+const LEVELS = { critical: "bad", warning: "warn", unknown: "unknown", note: "ok" };
 
 let latest = null;
 
@@ -16,40 +18,38 @@ export const currentReport = () => (latest && Date.now() - latest.receivedAt < E
 
 export async function followDoctor() {
   for (;;) {
-    if (!document.hidden) await refresh();
-    await new Promise((done) => setTimeout(done, document.hidden ? 1000 : EVERY_MS));
+    await waitUntilVisible();
+    await refresh();
+    await new Promise((done) => setTimeout(done, EVERY_MS));
   }
 }
 
+// Removes a report that is no longer current.
+export function expireReport() {
+  if (latest && !currentReport()) showReport(null, "Checking…");
+}
+
 async function refresh() {
-  const summary = document.getElementById("doctor-summary");
-  const backups = document.getElementById("backups");
   try {
     const answer = await fetch("/pgregent/doctor", { cache: "no-store", signal: AbortSignal.timeout(TIMEOUT_MS) });
     const report = await answer.json();
     if (!answer.ok) throw new Error(report.error);
-    latest = { ...report, receivedAt: Date.now() };
-    show("findings", report.findings, (list) => grouped(list).map(item));
-    backups.textContent = sentence(report.backups?.text, []);
-    showStandbyCluster(report.standby_cluster);
-    showStalls(report.stalls);
-    const result = report.status === "ok" ? "Nothing needs attention. " : "";
-    summary.textContent = `${result}Checked at ${clock(report.at)}. Only the command pgregent doctor repeats the trial starts and logins now, and reports open access.`;
+    showReport(report, `Checked at ${clock(report.at)}. Only \`pgregent doctor\` repeats the trial starts and logins now, and reports open access.`);
   } catch (error) {
-    latest = null;
-    backups.textContent = "";
-    show("findings", [], () => []);
-    showStandbyCluster(null);
-    showStalls(null);
-    summary.textContent = `The checks could not run: ${error.message}`;
+    showReport(null, `The checks could not run: ${error.message}`);
   }
 }
 
-function showStandbyCluster(summary) {
-  const card = document.getElementById("standby-cluster");
-  card.hidden = !summary;
-  card.textContent = sentence(summary?.text, []);
+function showReport(report, summary) {
+  latest = report && { ...report, receivedAt: Date.now() };
+  show("findings", report?.findings ?? [], (list) => grouped(list).map(item));
+  show("backups", sentence(report?.backups?.text, []), paragraph);
+  show("standby-cluster", sentence(report?.standby_cluster?.text, []), paragraph);
+  show("doctor-summary", summary, prose);
+  showStalls(report?.stalls);
 }
+
+const paragraph = (text) => (text ? prose(text) : []);
 
 // Returns each finding once, with all members that have it.
 function grouped(findings) {
@@ -62,11 +62,9 @@ function grouped(findings) {
   return [...groups.values()];
 }
 
-const withCode = (text) => text.split("`").map((part, i) => (i % 2 ? make("code", {}, part) : part));
-
 const item = ({ kind, severity, members, text, remedy }) =>
   make("li", { class: `card ${severity}`, "data-kind": kind },
     icon(LEVELS[severity] ?? "warn"),
     make("div", {},
-      make("p", {}, make("b", {}, `${severity}: `), members.length ? `${members.join(", ")}: ` : "", ...withCode(text)),
-      make("p", { class: "facts" }, "Remedy: ", ...withCode(remedy))));
+      make("p", {}, make("b", {}, `${severity}: `), members.length ? `${members.join(", ")}: ` : "", ...prose(text)),
+      make("p", { class: "facts" }, "Remedy: ", ...prose(remedy))));

@@ -2,13 +2,15 @@
 
 const UNITS = ["B", "kB", "MB", "GB", "TB"];
 
+// A megabyte is 1024 kB, as in PostgreSQL and in the agent's messages, which also round down.
 export function bytes(count) {
   let unit = 0;
-  while (count >= 999.5 && unit < UNITS.length - 1) {
-    count /= 1000;
+  while (count >= 1024 && unit < UNITS.length - 1) {
+    count /= 1024;
     unit += 1;
   }
-  return `${unit && count < 9.95 ? count.toFixed(1) : Math.round(count)} ${UNITS[unit]}`;
+  const hasDecimal = unit > 2 || (unit > 0 && count < 9.95);
+  return `${hasDecimal ? count.toFixed(1) : Math.floor(count)} ${UNITS[unit]}`;
 }
 
 export function took(ms) {

@@ -3,6 +3,7 @@
 import { forMember } from "./actions.js";
 import { icon, make } from "./dom.js";
 import { clock, sentence } from "./format.js";
+import { prose } from "./prose.js";
 
 const STATES = {
   absent: "no data yet",
@@ -12,6 +13,17 @@ const STATES = {
 };
 
 export const isUp = (member) => ["running", "streaming"].includes(member.state);
+
+// One tile for each member, for the first screen. The primary comes first, and then the marked ones.
+export function glance(list) {
+  const rank = (member) => (member.primary ? 0 : member.mark ? 1 : 2);
+  return [...list].sort((a, b) => rank(a) - rank(b)).map((member) =>
+    make("li", { class: look(member), "data-name": member.name },
+      make("a", { href: `#member-${member.name}`, "data-key": `tile ${member.name}` },
+        make("b", {}, sign(member), member.name),
+        make("span", {}, title(member)),
+        member.primary || member.silent ? null : make("span", { "data-lag": member.name }))));
+}
 
 // `settled`: whether a primary accepts writes. Until then, the effect of another failure is
 // unknown.
@@ -30,7 +42,7 @@ function wire(member) {
   const streams = Boolean(member.streams_from);
   return make(
     "p",
-    { class: streams ? "wire streams" : "wire" },
+    { class: streams ? `wire streams ${look(member)}` : "wire" },
     make("span", { "data-lag": streams ? member.name : null }, streams ? "streaming" : "not streaming"),
     make("span", { class: "line" }),
     make("span", {}, streams && member.waited_for ? "synchronous" : ""),
@@ -43,10 +55,10 @@ function card(member, names, primary, settled) {
   const facts = [member.site && `site ${member.site}`, member.address, member.timeline && `timeline ${member.timeline}`, member.version && `v${member.version}`].filter(Boolean);
   return make(
     "article",
-    { class: `card ${severity(member)}`, "aria-label": `${member.name}, ${role}` },
-    make("h3", {}, member.serving ? icon("crown") : null, member.name, make("span", { class: "state" }, role)),
-    make("p", {}, sentence(member.why, names) + lastSeen),
-    settled ? make("p", { class: "fate" }, make("span", {}, "If this member failed now: "), `${member.if_dies}.`) : null,
+    { id: `member-${member.name}`, class: `card ${look(member)}`, "aria-label": `${member.name}, ${role}`, "data-key": `card ${member.name}`, tabindex: -1 },
+    make("h3", {}, sign(member), member.name, make("span", { class: "state" }, role)),
+    make("p", {}, ...prose(sentence(member.why, names) + lastSeen)),
+    settled ? make("p", { class: "fate" }, make("span", {}, "If this member failed now: "), ...prose(`${member.if_dies}.`)) : null,
     make("p", { class: "facts" }, facts.join(" · ")),
     forMember(member, primary, settled),
   );
@@ -58,8 +70,7 @@ function title(member) {
   return STATES[member.state] ?? member.state;
 }
 
-function severity(member) {
-  if (member.silent) return "bad";
-  if (member.primary) return member.serving ? "reigns" : "bad";
-  return member.streams_from ? "ok" : "warn";
-}
+// `mark` comes from the cluster's health.
+const look = (member) => member.mark ?? (member.serving ? "reigns" : member.streams_from ? "ok" : "plain");
+
+const sign = (member) => (member.mark ? icon(member.mark) : member.serving ? icon("crown") : null);

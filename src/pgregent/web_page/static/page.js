@@ -2,15 +2,16 @@
 
 import { Chart } from "./chart.js";
 import { forCluster } from "./actions.js";
-import { icon, make, show } from "./dom.js";
+import { make, show } from "./dom.js";
 import { events } from "./events.js";
 import { follow } from "./connection.js";
-import { currentReport, followDoctor } from "./doctor.js";
-import { members } from "./members.js";
+import { currentReport, expireReport, followDoctor } from "./doctor.js";
+import { destinations, showLive, showLost, showPaused } from "./liveness.js";
+import { glance, members } from "./members.js";
 import { outages } from "./outages.js";
 import { showResources } from "./resources.js";
-import { acceptsWrites, verdict } from "./verdict.js";
-import { bytes, clock, moment, took } from "./format.js";
+import { LOOKS, acceptsWrites, facts, headline, markOf, situation, situationOf } from "./verdict.js";
+import { bytes, moment, took } from "./format.js";
 
 const HOUR_S = 3600;
 const EVERY_S = 5;
@@ -21,7 +22,6 @@ const rate = (count) => `${bytes(count)}/s`;
 let cluster = null;
 let readings = [];
 let charts = null;
-let heading = "pgregent";
 
 const handlers = {
   hour(list) {
@@ -42,14 +42,19 @@ const handlers = {
 };
 
 function paint() {
-  const { severity, title, contents } = verdict(cluster);
+  const { health } = cluster;
+  const names = cluster.members.map((member) => member.name);
+  const list = cluster.members.map((member) => ({ ...member, mark: markOf(health, member.name) }));
   byId("main").hidden = false;
   byId("scope").textContent = cluster.scope;
-  byId("verdict").className = severity;
-  heading = `${title} · ${cluster.scope}`;
-  show("verdict-text", contents.map((part) => part.outerHTML), () => contents);
+  byId("verdict").className = LOOKS[health.level];
+  show("verdict-title", { level: health.level, text: health.headline }, headline);
+  show("glance", list, glance);
+  // The time of a check changes often, and would close the list and repeat it to a screen reader.
+  show("facts", { list: health.facts.map(({ checked_at, ...fact }) => fact), planned: health.planned, names }, facts);
+  show("situation", situationOf(cluster, names), situation);
   show("cluster-deeds", { paused: cluster.paused }, forCluster);
-  show("members", { list: cluster.members, settled: acceptsWrites(cluster) }, members);
+  show("members", { list, settled: acceptsWrites(cluster) }, members);
   show("outages", cluster.outages, outages);
   show("events", cluster.events, events);
   for (const id of ["charts", "outages", "events"]) {
@@ -69,8 +74,8 @@ function updateDowntime() {
 function updateCharts() {
   if (!cluster) return;
   charts ??= {
-    written: new Chart(byId("written"), { title: "WAL written", format: rate, least: 100e3 }),
-    lag: new Chart(byId("lag"), { title: "Replay lag", format: bytes, least: 1e6 }),
+    written: new Chart(byId("written"), { title: "WAL written", format: rate, least: 100 << 10 }),
+    lag: new Chart(byId("lag"), { title: "Replay lag", format: bytes, least: 1 << 20 }),
   };
   const marks = cluster.outages.map((outage) => outage.at);
   const standbys = cluster.members.filter((member) => !member.primary).map((member) => member.name);
@@ -79,7 +84,7 @@ function updateCharts() {
   const [, written, lag] = readings.at(-1) ?? [0, null, {}];
   for (const place of document.querySelectorAll("[data-lag]")) {
     const behind = lag[place.dataset.lag];
-    if (behind !== undefined) place.textContent = behind ? `${bytes(behind)} behind` : "up to date";
+    place.textContent = behind === undefined ? "lag unknown" : behind ? `${bytes(behind)} behind` : "up to date";
   }
   figures(written);
 }
@@ -95,38 +100,18 @@ function figures(written) {
     list.map(([name, value, more]) => make("div", {}, make("dt", {}, name), make("dd", {}, value, make("small", {}, more)))));
 }
 
-function showLive() {
-  document.title = heading;
-  byId("lost").hidden = true;
-  document.body.classList.remove("stale");
-  if (!cluster) return;
-  const before = others().find(({ name }) => location.hash === `#${encodeURIComponent(name)}`);
-  const why = before ? `, because ${before.name} did not respond` : "";
-  show("link", `Live from ${cluster.name}${why}`, (text) => [icon("ok"), make("span", {}, text)]);
-}
-
-function showLost(receivedAt, why) {
-  const name = cluster?.name ?? "the agent";
-  const stale = cluster ? ` This page shows the state at ${clock(receivedAt / 1000)}.` : "";
-  const text = why ? `${name} cannot serve this page: ${why}.` : `Lost connection to ${name}.${stale} Looking for another agent…`;
-  document.title = `Lost connection to ${name}`;
-  document.body.classList.add("stale");
-  show("link", text, () => [icon("bad"), "Not live"]);
-  show("lost", text, () => [make("span", {}, text), ...others().map(({ name, ui }) => make("a", { href: ui, "data-key": ui }, `Open on ${name}`))]);
-  byId("lost").hidden = false;
-}
-
-const others = () =>
-  (cluster?.members ?? []).filter((member) => member.ui && member.name !== cluster.name);
-
 setInterval(updateDowntime, 100);
 followDoctor();
 follow({
   onEvent(event, data) {
     handlers[event]?.(data);
-    if (cluster) showResources(cluster, currentReport());
-    showLive();
+    expireReport();
+    // Each stream begins with `hour`, and only the `cluster` after it replaces the old state.
+    if (!cluster || event === "hour") return;
+    showResources(cluster, currentReport());
+    showLive(cluster);
   },
-  onLost: showLost,
-  others: () => others().map((member) => `${member.ui}#${encodeURIComponent(cluster.name)}`),
+  onPaused: (receivedAt) => showPaused(cluster, receivedAt),
+  onLost: (receivedAt, why) => showLost(cluster, receivedAt, why),
+  others: () => destinations(cluster),
 });

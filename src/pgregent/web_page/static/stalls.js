@@ -2,6 +2,7 @@
 
 import { make, show } from "./dom.js";
 import { moment, sentence } from "./format.js";
+import { prose } from "./prose.js";
 
 const LISTED = 5;
 const KINDS = { frozen: "was frozen", isolated: "was cut off" };
@@ -35,4 +36,4 @@ const longest = (stalls) =>
     make("b", {}, "The longest stalls"),
     make("ol", {}, ...stalls.longest.slice(0, LISTED).map(({ member, kind, seconds, at }) =>
       make("li", {}, `${member} ${KINDS[kind] ?? "was silent"} for ${seconds.toFixed(1)} s`, make("time", { class: "facts" }, moment(at))))),
-    make("p", { class: "facts" }, sentence(stalls.text, [])));
+    make("p", { class: "facts" }, ...prose(sentence(stalls.text, []))));
