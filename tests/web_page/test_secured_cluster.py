@@ -121,7 +121,7 @@ def test_a_failing_archive_has_a_remedy_that_opens_on_every_agent(
 
 
 def follow_remedy(page: Page) -> None:
-    """Assert that the failing archive's link opens its section in the manual of the page's agent."""
+    """Assert that the failing archive's link opens its section in this agent's manual."""
     with page.context.expect_page() as opened:
         page.locator("#facts [data-kind=archive_failing] a").first.click()
     manual = opened.value

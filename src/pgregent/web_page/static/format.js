@@ -34,10 +34,10 @@ export function joinNames(names, word) {
   return names.length < 2 ? names.join("") : `${names.slice(0, -1).join(", ")} ${word} ${names.at(-1)}`;
 }
 
-// Gives an agent's message a capital letter and a full stop. A member's name keeps its case.
-export function sentence(text, names) {
-  if (!text) return "";
+// Gives an agent's message a capital letter. A member's name keeps its case.
+export function capitalized(text, names) {
   const word = text.match(/^[^\s:,;']+/)?.[0];
-  const start = names.includes(word) ? text[0] : text[0].toUpperCase();
-  return start + text.slice(1) + (/[.!?]$/.test(text) ? "" : ".");
+  return names.includes(word) ? text : text[0].toUpperCase() + text.slice(1);
 }
+
+export const sentence = (text, names) => (text ? capitalized(text, names) + (/[.!?]$/.test(text) ? "" : ".") : "");

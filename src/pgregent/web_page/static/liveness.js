@@ -4,7 +4,7 @@ import { icon, make, show } from "./dom.js";
 import { restoreFocus } from "./focus.js";
 import { clock } from "./format.js";
 import { showInTab } from "./tab.js";
-import { LOOKS } from "./verdict.js";
+import { LOOKS, headlineOf } from "./verdict.js";
 
 const byId = (id) => document.getElementById(id);
 
@@ -19,8 +19,7 @@ export const destinations = (cluster) =>
   document.querySelector("dialog[open]") ? [] : others(cluster).map(({ ui }) => `${ui}#${encodeURIComponent(cluster.name)}`);
 
 export function showLive(cluster) {
-  const { level, headline } = cluster.health;
-  showInTab(LOOKS[level], `${headline.replaceAll("`", "")} · ${cluster.scope}`);
+  showInTab(LOOKS[cluster.health.level], `${headlineOf(cluster).replaceAll("`", "")} · ${cluster.scope}`);
   show("link", `Live from ${cluster.name}${whyHere(cluster)}`, (text) => [make("span", { class: "pulse" }), make("span", {}, text)]);
   if (!document.body.classList.contains("stale")) return;
   document.body.classList.remove("stale");

@@ -10,7 +10,7 @@ import { destinations, showLive, showLost, showPaused } from "./liveness.js";
 import { glance, members } from "./members.js";
 import { outages } from "./outages.js";
 import { showResources } from "./resources.js";
-import { LOOKS, acceptsWrites, facts, headline, markOf, situation, situationOf } from "./verdict.js";
+import { LOOKS, acceptsWrites, facts, factsOf, headline, headlineOf, markOf, namesOf, situation, situationOf } from "./verdict.js";
 import { bytes, moment, took } from "./format.js";
 
 const HOUR_S = 3600;
@@ -43,16 +43,14 @@ const handlers = {
 
 function paint() {
   const { health } = cluster;
-  const names = cluster.members.map((member) => member.name);
   const list = cluster.members.map((member) => ({ ...member, mark: markOf(health, member.name) }));
   byId("main").hidden = false;
   byId("scope").textContent = cluster.scope;
   byId("verdict").className = LOOKS[health.level];
-  show("verdict-title", { level: health.level, text: health.headline }, headline);
+  show("verdict-title", { level: health.level, text: headlineOf(cluster) }, headline);
   show("glance", list, glance);
-  // The time of a check changes often, and would close the list and repeat it to a screen reader.
-  show("facts", { list: health.facts.map(({ checked_at, ...fact }) => fact), planned: health.planned, names }, facts);
-  show("situation", situationOf(cluster, names), situation);
+  show("facts", factsOf(cluster), (found) => facts(found, namesOf(cluster)));
+  show("situation", situationOf(cluster), situation);
   show("cluster-deeds", { paused: cluster.paused }, forCluster);
   show("members", { list, settled: acceptsWrites(cluster) }, members);
   show("outages", cluster.outages, outages);

@@ -1,7 +1,7 @@
 // The summary at the top. The agent judges the cluster's health, and this only shows the result.
 
 import { icon, make } from "./dom.js";
-import { clock, joinNames, moment, sentence } from "./format.js";
+import { capitalized, clock, joinNames, moment, sentence } from "./format.js";
 import { prose } from "./prose.js";
 
 // The style and the icon for each level of the agent.
@@ -17,28 +17,39 @@ export function markOf({ facts, planned }, name) {
   return planned.some(({ members, at }) => !at && members.includes(name)) ? "planned" : null;
 }
 
+export const namesOf = (cluster) => cluster.members.map((member) => member.name);
+
+export const headlineOf = (cluster) => capitalized(cluster.health.headline, namesOf(cluster));
+
 export const headline = ({ level, text }) => [icon(LOOKS[level]), make("span", {}, ...prose(text))];
 
-export function facts({ list, planned, names }) {
+// Leaves out the times of the checks, since each change closes the list and repeats it to a screen reader.
+export const factsOf = ({ health }) => ({
+  list: health.facts.map(({ checked_at, ...fact }) => fact),
+  planned: health.planned.filter(({ text }) => text !== health.headline),
+});
+
+export function facts({ list, planned }, names) {
   const items = list.map((one) => fact(one, names));
-  const more = items.length - LISTED;
+  const more = items.slice(LISTED);
   return [
     make("ul", {}, ...items.slice(0, 1), ...planned.map((work) => plannedWork(work, names)), ...items.slice(1, LISTED)),
-    ...(more > 0 ? [make("details", {}, make("summary", { "data-key": "more facts" }, `${more} more`), make("ul", {}, ...items.slice(LISTED)))] : []),
+    ...(more.length ? [make("details", {}, make("summary", { "data-key": "more facts" }, `${more.length} more`), make("ul", {}, ...more))] : []),
   ];
 }
 
 const item = (look, kind, ...lines) => make("li", { class: look, "data-kind": kind }, icon(look), make("div", {}, ...lines));
 
-const fact = ({ level, kind, text, remedy }, names) =>
+// What planned work explains needs no remedy.
+const fact = ({ level, kind, members, text, remedy }, names) =>
   item(LOOKS[level], kind,
-    make("p", {}, ...prose(sentence(text, names))),
-    remedy ? make("p", { class: "remedy" }, ...prose(sentence(remedy, names))) : null);
+    make("p", {}, members.length ? make("b", {}, `${members.join(", ")}: `) : null, ...prose(sentence(text, names))),
+    remedy && level !== "planned" ? make("p", { class: "remedy" }, ...prose(sentence(remedy, names))) : null);
 
-const plannedWork = ({ kind, text, at }, names) =>
-  item("planned", kind,
-    make("p", {}, ...prose(sentence(text, names))),
-    at ? make("p", { class: "remedy" }, `In your time zone: ${moment(Date.parse(at) / 1000)}.`) : null);
+function plannedWork({ kind, text, at }, names) {
+  const local = at ? text.replace(at, moment(Date.parse(at) / 1000)) : text;
+  return item("planned", kind, make("p", {}, ...prose(sentence(local, names))));
+}
 
 // What the cluster does now, whatever its health.
 export function situation({ servedAt, lines, checkedAt }) {
@@ -49,11 +60,12 @@ export function situation({ servedAt, lines, checkedAt }) {
   ].filter(Boolean);
 }
 
-export const situationOf = (cluster, names) => ({
-  servedAt: cluster.served_at,
-  lines: acceptsWrites(cluster) ? [commits(cluster), sentence(cluster.succession, names)].filter(Boolean) : [],
-  checkedAt: cluster.health.checked_at,
-});
+export function situationOf(cluster) {
+  const { health, succession } = cluster;
+  const isSaid = health.facts.some(({ text }) => text === succession);
+  const lines = [commits(cluster), isSaid ? "" : sentence(succession, namesOf(cluster))];
+  return { servedAt: cluster.served_at, lines: acceptsWrites(cluster) ? lines.filter(Boolean) : [], checkedAt: health.checked_at };
+}
 
 function commits({ commits: syncSet, primary }) {
   if (!syncSet || syncSet.strict) return "";
