@@ -70,7 +70,7 @@ def test_versions_are_shown_last_during_a_rolling_upgrade(monkeypatch: pytest.Mo
     def find_target(*_: object) -> Target:
         return TARGET
 
-    async def fetch_statuses(*_: object) -> Statuses:
+    async def fetch_statuses(*_: object, **__: object) -> Statuses:
         return Statuses({"n1": n1, "n2": status_with(name="n2", version="0.6.0"), "n3": None})
 
     monkeypatch.setattr("pgregent.cli.target.find_target", find_target)

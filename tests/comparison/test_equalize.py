@@ -19,7 +19,7 @@ from pgregent.comparison.equalize import carry_out, make_plan
 from pgregent.core import codec
 from pgregent.core.errors import Unavailable
 from pgregent.doctor.examine import examine
-from pgregent.doctor.findings import Finding
+from pgregent.health.findings import Finding
 from tests.doctor.conditions import altered, configure, expect, run
 from tests.rigs.cluster.cluster import Cluster
 from tests.rigs.cluster.command import COMMAND, Finished, run_command

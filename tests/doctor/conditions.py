@@ -12,7 +12,7 @@ from psycopg import sql as compose
 from pgregent.client.agent_requests import ask_agent
 from pgregent.client.target import Target, find_target
 from pgregent.doctor.examine import examine
-from pgregent.doctor.findings import Finding
+from pgregent.health.findings import Finding
 from pgregent.messages.configuration import (
     ReloadFile,
 )

@@ -14,9 +14,9 @@ from pgregent.config.load import load
 from pgregent.core import codec
 from pgregent.doctor.dcs_health import DcsHealth
 from pgregent.doctor.facts import Cluster, Facts
-from pgregent.doctor.findings import Finding
 from pgregent.doctor.gather import gather_facts
 from pgregent.doctor.report import run_checks
+from pgregent.health.findings import Finding
 from tests.rigs.api.members import REGISTER, node, primary
 from tests.rigs.cluster.servers import bin_dir_of
 from tests.rigs.ports import free_port

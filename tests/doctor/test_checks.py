@@ -26,12 +26,13 @@ from pgregent.cli.main import main
 from pgregent.config.load import check_config
 from pgregent.core.reports.finding_kinds import KINDS
 from pgregent.doctor import checks, endpoints
-from pgregent.doctor.checks import backups, redundancy, storage
+from pgregent.doctor.checks import backups, storage
 from pgregent.doctor.examine import examine
 from pgregent.doctor.facts import Cluster, Facts
-from pgregent.doctor.findings import finding
 from pgregent.doctor.gather import access_facts
 from pgregent.doctor.report import SUBJECTS, build_report, run_checks
+from pgregent.health.findings import finding
+from pgregent.health.live import MAX_LAG
 from pgregent.ports.health import Disk
 from pgregent.ports.keyring import Keyring
 from tests.config.load_helpers import MINIMAL
@@ -126,7 +127,7 @@ def test_the_alerts_have_the_same_thresholds_and_severities() -> None:
     for rule in rules:
         rule["expr"] = rule["expr"].partition(" unless on (scope) pgregent_finding_ignored")[0]
     alerts = {rule["alert"].removeprefix("Pgregent"): rule for rule in rules}
-    assert float(alerts["StandbyBehind"]["expr"].split()[-1]) == redundancy.MAX_LAG
+    assert float(alerts["StandbyBehind"]["expr"].split()[-1]) == MAX_LAG
     assert float(alerts["DiskFillsUp"]["expr"].split()[-1]) == storage.MIN_FREE
     assert float(alerts["BackupOld"]["expr"].split()[-1]) == backups.MAX_BACKUP_AGE
     assert alerts["ArchiveFailing"]["for"] == f"{storage.MAX_UNARCHIVED_FOR / 60:g}m"

@@ -11,7 +11,7 @@ import pytest
 from pgregent.api import metrics
 from pgregent.api.client import Statuses
 from pgregent.api.status import status
-from pgregent.client.members import warnings
+from pgregent.cli.why import explanation_lines
 from pgregent.core.backoff import Retry
 from pgregent.core.reports.finding_kinds import KINDS
 from pgregent.core.state import State
@@ -79,7 +79,7 @@ def test_it_is_in_why_in_doctor_and_in_a_metric(cause: str) -> None:
     node = members.node(state)
     own = status(node, dict)
     statuses = Statuses({"n2": own})
-    assert any(cause in line for line in warnings(statuses))
+    assert any(cause in line for line in explanation_lines(statuses))
     findings = run_checks(Cluster(own, state.register, statuses.by_node, statuses.problems))
     assert kind in KINDS
     assert any((one.kind, one.member) == (kind, "n2") and cause in one.text for one in findings)

@@ -19,8 +19,8 @@ import yaml
 
 from pgregent.client.target import find_target
 from pgregent.doctor.examine import examine
-from pgregent.doctor.findings import Finding
 from pgregent.entry.pgbouncer_console import Console
+from pgregent.health.findings import Finding
 from pgregent.up.cluster_dir import REPLICATION_USER
 from tests.doctor import conditions
 from tests.doctor.conditions import altered, configure, edited, run

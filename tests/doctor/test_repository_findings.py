@@ -6,7 +6,7 @@ from typing import Any, cast
 from pgregent.core.types.backup_status import BackupStatus, RepositoryStatus, RepositoryView
 from pgregent.doctor.checks.backups import check_backups
 from pgregent.doctor.facts import Cluster, Facts
-from pgregent.doctor.findings import DAY
+from pgregent.health.findings import DAY
 
 NOW = 100 * DAY
 

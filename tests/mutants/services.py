@@ -73,7 +73,7 @@ SERVICE_MUTANTS: tuple[Mutant, ...] = (
     # The findings of `doctor`
     Mutant(
         name="host is critical only if its loss does both harms",
-        file="doctor/checks/redundancy.py",
+        file="health/live.py",
         old='loss["stops_writes"] or (is_synchronous',
         new='loss["stops_writes"] and (is_synchronous',
         why="A host whose loss only stops writes, or only loses commits, is not reported.",

@@ -17,8 +17,8 @@ import pytest
 
 from pgregent.client.target import Target, find_target
 from pgregent.doctor.examine import examine
-from pgregent.doctor.findings import Finding
 from pgregent.doctor.report import Report, build_report
+from pgregent.health.findings import Finding
 from pgregent.standby_cluster.readiness import check_readiness
 from tests.doctor.conditions import run
 from tests.rigs.cluster.command import run_cli

@@ -26,6 +26,8 @@ TIMEOUT_S = 1.0
 EVENTS_PATH = "/pgregent/events"
 FORECAST_PATH = "/pgregent/forecast"
 STALLS_PATH = "/pgregent/stalls"
+RENEW = "renew"
+"""The query of a reader who would like newer findings next time."""
 FORECAST_S = 6.0
 """More seconds than an agent waits for the DCS's servers."""
 OLDEST_RELEASE = (0, 6)
@@ -121,10 +123,12 @@ def why_unsupported(status: Status) -> str:
 
 
 async def fetch_statuses(
-    agents: Mapping[str, tuple[str, int]], tls: ssl.SSLContext | None = None
+    agents: Mapping[str, tuple[str, int]], tls: ssl.SSLContext | None = None, *, renew: bool = False
 ) -> Statuses:
-    """Fetch the status of all agents, given by name and address."""
-    answers = await asyncio.gather(*(_fetch_status(name, agents[name], tls) for name in agents))
+    """Fetch the status of all agents, given by name and address. With `renew`, they then repeat
+    their checks if those are old."""
+    path = f"/pgregent/status?{RENEW}" if renew else "/pgregent/status"
+    answers = await asyncio.gather(*(_fetch_status(n, agents[n], path, tls) for n in agents))
     by_node = dict(zip(agents, answers, strict=True))
     unsupported = {n: why for n, one in by_node.items() if one and (why := why_unsupported(one))}
     return Statuses(by_node | dict.fromkeys(unsupported), unsupported)
@@ -149,9 +153,9 @@ async def with_checked_dcs(
 
 
 async def _fetch_status(
-    name: str, address: tuple[str, int], tls: ssl.SSLContext | None
+    name: str, address: tuple[str, int], path: str, tls: ssl.SSLContext | None
 ) -> Status | None:
-    status = await _get_json(name, address, "/pgregent/status", tls, TIMEOUT_S)
+    status = await _get_json(name, address, path, tls, TIMEOUT_S)
     return cast(Status, status) if status.get("name") == name else None
 
 

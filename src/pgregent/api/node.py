@@ -4,6 +4,7 @@ from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field
 
 from pgregent.api.dcs_survey import DcsSurvey
+from pgregent.api.last_checks import LastChecks
 from pgregent.api.schedule import ScheduledRestart, ScheduledSwitchover
 from pgregent.config.public_texts import PublicTexts, public_tags
 from pgregent.core.effects import Clone, Initdb, Start, Stop
@@ -78,12 +79,23 @@ class Node:
     backups: BackupStatus = field(default_factory=BackupStatus)
     warmup: WarmupStatus = field(default_factory=WarmupStatus)
     checks: CheckResults = field(default_factory=CheckResults)
+    last_checks: LastChecks = field(default_factory=LastChecks)
     ignored_kinds: tuple[str, ...] = ()
     """The kinds of findings that the operator accepts."""
-    scheduled_restart: ScheduledRestart | None = None
+    _scheduled_restart: ScheduledRestart | None = None
     scheduled_switchover: ScheduledSwitchover | None = None
     schedules: int = 0
     """Counts the signed schedule requests. Each must quote this number, which prevents replays."""
+
+    @property
+    def scheduled_restart(self) -> ScheduledRestart | None:
+        return self._scheduled_restart
+
+    @scheduled_restart.setter
+    def scheduled_restart(self, restart: ScheduledRestart | None) -> None:
+        """Also tell the other members, in the heartbeats."""
+        self._scheduled_restart = restart
+        self.state.heartbeats.restart_at = restart.at.isoformat() if restart else ""
 
     @property
     def current_pending_restart(self) -> Mapping[str, tuple[str, str]]:

@@ -22,6 +22,10 @@ class Shared(Generic[T]):
             self._task = asyncio.create_task(self._run())
         return await asyncio.shield(self._task)
 
+    def expire(self) -> None:
+        """Let the next request start the work again."""
+        self._stale_at = 0.0
+
     async def _run(self) -> T:
         try:
             return await self._work()

@@ -1,4 +1,5 @@
-"""GET /pgregent/status: the cluster as this agent sees it, served from memory.
+"""GET /pgregent/status: the cluster as this agent sees it, served from memory. With `?renew`, the
+agent then repeats its checks if they are old.
 
 GET /pgregent/forecast returns the same, after asking the DCS's servers which of them serve.
 """
@@ -9,7 +10,7 @@ from collections.abc import Callable
 from aiohttp import web
 
 from pgregent import __version__
-from pgregent.api.client import FORECAST_PATH
+from pgregent.api.client import FORECAST_PATH, RENEW, Statuses
 from pgregent.api.node import Node, format_lsn, is_silent
 from pgregent.api.server import read_routes
 from pgregent.core.codec import plain
@@ -40,9 +41,11 @@ from pgregent.core.retries import lasting_clone_failure
 from pgregent.core.state import State
 from pgregent.core.state.roles import Primary
 from pgregent.core.types.observation import PgState
+from pgregent.core.types.operation_kinds import RESTART
 from pgregent.core.types.record import Record
 from pgregent.core.types.register import CANCELLED, Position, Register
 from pgregent.core.wal.damaged_wal import is_beyond_repair, replayable_end
+from pgregent.health.judge import judge_status
 from pgregent.messages.status import (
     LossForecast,
     LossStatus,
@@ -77,7 +80,7 @@ def status(node: Node, processes: Processes) -> Status:
     end = primary_record.position.lsn if primary_record and primary_record.position else 0
     restart = node.scheduled_restart
     switchover = node.scheduled_switchover
-    return {
+    document: Status = {
         "v": VERSION,
         "version": __version__,
         "scope": node.scope,
@@ -159,7 +162,11 @@ def status(node: Node, processes: Processes) -> Status:
             "autovacuum_pending": node.warmup.is_catching_up,
         },
         "processes": processes(),
+        "checks": node.last_checks.document(node.clock(), node.checks.valid_until),
     }
+    problems = Statuses({state.me.name: document}).problems
+    document["health"] = judge_status(document, problems, document["checks"])
+    return document
 
 
 def _work(state: State) -> WorkStatus:
@@ -243,6 +250,12 @@ def _member(state: State, record: Record, register: Register | None, end: int) -
         "why": "its agent does not answer" if silent else record.why,
         "problems": [] if silent else [{"kind": p.kind, "text": p.text} for p in record.problems],
         "heard_ms_ago": int(ago * 1000) if ago < float("inf") else None,
+        "replay_paused": record.replay_paused,
+        "dcs_ok": record.dcs_ok,
+        "dcs_lost": record.dcs_lost,
+        "operation": "" if silent else record.operation or (RESTART if record.restarts else ""),
+        "ended_operation": "" if silent else record.ended_operation,
+        "restart_at": "" if silent else record.restart_at,
     }
 
 
@@ -267,6 +280,8 @@ def _lag(lsn: int | None, end: int) -> int | None:
 
 def routes(node: Node, processes: Processes) -> list[web.RouteDef]:
     def answer(request: web.Request) -> web.Response:
+        if RENEW in request.query:
+            node.last_checks.renew_if_old(node.clock())
         return web.json_response(status(node, processes))
 
     async def answer_after_survey(request: web.Request) -> web.Response:

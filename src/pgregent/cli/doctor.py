@@ -9,8 +9,10 @@ from typing import Any
 
 import click
 
+from pgregent.api.client import fetch_statuses
 from pgregent.cli.options import format_option, print_json
 from pgregent.cli.target import target_options
+from pgregent.client.health import headline
 from pgregent.client.target import Target
 from pgregent.config.closest_name import did_you_mean
 from pgregent.core.errors import Refused, Unavailable
@@ -23,8 +25,8 @@ from pgregent.core.reports.finding_kinds import (
     WARNING,
 )
 from pgregent.doctor.examine import examine
-from pgregent.doctor.findings import format_list
 from pgregent.doctor.report import Report, build_report
+from pgregent.health.findings import format_list
 from pgregent.periodic.status import WorkStatus
 
 EXIT_CODES = {OK: 0, WARNING: 1, CRITICAL: 2, UNKNOWN: 3}
@@ -85,6 +87,9 @@ def command(target: Target, form: str, ignore: tuple[str, ...], work: bool) -> N
                 "shown in brackets"
             )
     findings, cluster = asyncio.run(examine(target.agents, target.key(), target.tls))
+    if cluster is not None:  # The agents have new results of their probes.
+        answering = {name: target.agents[name] for name, _ in cluster.answers()}
+        asyncio.run(fetch_statuses(answering, target.tls, renew=True))
     report = build_report(target.scope, findings, cluster, ignore)
     tolerance = (cluster.status["tolerance"] or None) if cluster else None
     listed = {name: one.work for name, one in cluster.facts.items()} if work and cluster else {}
@@ -110,6 +115,10 @@ def finding_lines(report: Report, tolerance: str | None) -> Iterator[str]:
         for severity, n in counts.items()
     )
     yield f"{report.status.upper()}: {report.scope}: {summary or 'no findings'}"
+    if report.health:
+        yield f"verdict: {headline(report.health)}"
+        others = (one["text"] for one in report.health["planned"])
+        yield from (f"planned: {text}" for text in others if text != report.health["headline"])
     if tolerance:
         yield tolerance
     if report.standby_cluster:

@@ -9,7 +9,8 @@ import click
 from pgregent.api.client import TIMEOUT_S, Statuses
 from pgregent.cli.options import FORMATS, format_option, print_rows, print_table, watch_options
 from pgregent.cli.target import cluster_argument, target_options
-from pgregent.client.members import age_note, find_member, verdict_lines, warnings
+from pgregent.client.health import fact_lines, headline, health_of, newest_checks
+from pgregent.client.members import age_note, find_member, verdict_lines
 from pgregent.client.target import Target, check_dcs, poll_agents
 from pgregent.messages.patroni import ScheduledRestartDocument, ScheduledSwitchoverDocument
 from pgregent.messages.status import MemberStatus
@@ -47,8 +48,8 @@ def list_members(
 
     Lag is in MB. Version is the pgregent version of the member's agent, and is empty if the agent
     does not answer. Site is shown if any member has one. Below the table, one line explains the
-    state of each member. The formats json, yaml and tsv use patronictl's keys and units. Exit code
-    1 if no agent answers.
+    state of each member, and the cluster's verdict follows. The formats json, yaml and tsv use
+    patronictl's keys and units. Exit code 1 if no agent answers.
     """
 
     def show(statuses: Statuses) -> None:
@@ -56,13 +57,15 @@ def list_members(
             click.echo(time.strftime("%Y-%m-%d %H:%M:%S%z"))
         _print(target, statuses, form, extended)
 
-    _watch(target, every, show)
+    _watch(target, every, show, renew=form == "pretty")
 
 
-def _watch(target: Target, every: float | None, show: Callable[[Statuses], None]) -> None:
+def _watch(
+    target: Target, every: float | None, show: Callable[[Statuses], None], *, renew: bool = False
+) -> None:
     """Call `show` every `every` seconds, or once: then exit with code 1 if no agent answers."""
     while True:
-        show(statuses := poll_agents(target))
+        show(statuses := poll_agents(target, renew=renew))
         if statuses.best is None:
             click.echo(target.no_answer_message, err=True)
         if every is None:
@@ -81,14 +84,21 @@ def _print(target: Target, statuses: Statuses, form: str, extended: bool) -> Non
         click.echo(f"{row['Member']}: {row['Why']}{age_note(statuses, row['Member'])}")
     for name, why in expired_members(statuses).items():
         click.echo(f"{name} is missing: {why}")
-    for line in warnings(statuses):
-        click.echo(line)
     best = statuses.best or {}
     if best.get("paused"):
         click.echo("Maintenance mode: on")
     if switchover := best.get("scheduled_switchover"):
         click.echo(format_scheduled_switchover(switchover))
-    for line in verdict_lines(check_dcs(target, statuses, TIMEOUT_S)):
+    if statuses.best is not None:
+        _print_health(check_dcs(target, statuses, TIMEOUT_S))
+
+
+def _print_health(statuses: Statuses) -> None:
+    health = health_of(statuses)
+    click.echo(headline(health))
+    for _, line in fact_lines(health, newest_checks(statuses)):
+        click.echo(line)
+    for line in verdict_lines(statuses):
         click.echo(line)
 
 

@@ -8,7 +8,7 @@ from pgregent.api.client import Statuses
 from pgregent.cli.options import confirm, force_option
 from pgregent.cli.target import cluster_argument, target_options
 from pgregent.client.dynamic_config import read_stored
-from pgregent.client.members import warnings
+from pgregent.client.health import fact_lines, health_of, newest_checks
 from pgregent.client.output import warn
 from pgregent.client.target import Target, poll_agents_or_fail
 from pgregent.core.errors import Refused, Unavailable
@@ -48,7 +48,7 @@ def promote_cluster(target: Target, is_rehearsal: bool, replace: bool, force: bo
     if statuses.standby_leader is None:
         _change_kind(target, statuses, asked, force)
         return
-    for line in warnings(statuses):
+    for _, line in fact_lines(health_of(statuses), newest_checks(statuses)):
         click.echo(line, err=True)
     section: dict[str, object] = read_stored(target).config.get(promotion.KEY) or {}
     if is_rehearsal and not (section.get("primary_slot_name") or section.get("restore_command")):

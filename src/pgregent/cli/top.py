@@ -15,8 +15,10 @@ from rich.text import Text
 from pgregent.api.client import Statuses, fetch_events
 from pgregent.cli.list import member_rows
 from pgregent.cli.target import target_options
-from pgregent.client.members import is_outage, verdict_lines
+from pgregent.client.health import fact_lines, headline, health_of, newest_checks
+from pgregent.client.members import verdict_lines
 from pgregent.client.target import Target, poll_agents
+from pgregent.health.live import SILENT
 from pgregent.messages.events import Event
 
 _EVERY_S = 0.5
@@ -26,6 +28,7 @@ _CLUSTER_WIDE_EVENTS = ("suspect", "election", "register")
 """Events that every member reports."""
 _BAR = 40
 _COLOURS = ("red", "yellow", "blue", "cyan", "magenta", "green", "white")
+_LEVEL_COLOURS = {"critical": "red", "warning": "yellow", "planned": "blue", "ok": "green"}
 _MEMBERS = ("Member", "Role", "State", "TL", "Replay Lag", "Version", "Why")
 
 
@@ -50,7 +53,7 @@ def command(target: Target) -> None:
 
 
 def _page(target: Target) -> Group:
-    statuses = poll_agents(target)
+    statuses = poll_agents(target, renew=True)
     events = asyncio.run(fetch_events(target.agents, target.tls))
     return Group(
         *_head(target, statuses),
@@ -61,14 +64,16 @@ def _page(target: Target) -> Group:
 
 
 def _head(target: Target, statuses: Statuses) -> Iterator[Text]:
-    """Yield the header: which member accepts writes, and what commits wait for."""
-    best = statuses.best
-    if best is None:
-        yield Text(f"{target.scope}: {target.no_answer_message}", style="bold red")
+    """Yield the verdict. It has its time, by which a view that has stopped is recognized."""
+    title = f"{target.scope} at {time.strftime('%H:%M:%S')}"
+    if statuses.best is None:
+        yield Text(f"{title}: {target.no_answer_message}", style="bold red")
         return
-    serves = None if is_outage(statuses) else statuses.primary
-    verdict = f"{serves} accepts writes" if serves else "no member accepts writes"
-    yield Text(f"{target.scope}: {verdict}", style="bold green" if serves else "bold red")
+    health = health_of(statuses)
+    colour = _LEVEL_COLOURS.get(health["level"], "")
+    yield Text(_printable(f"{title}: {headline(health)}"), style=f"bold {colour}")
+    for level, line in fact_lines(health, newest_checks(statuses)):
+        yield Text(_printable(line), style=_LEVEL_COLOURS.get(level, ""))
     for sentence in verdict_lines(statuses):
         yield Text(_printable(sentence))
 
@@ -77,8 +82,13 @@ def _members(target: Target, statuses: Statuses) -> Table:
     table = Table(box=box.SIMPLE_HEAD, expand=True)
     for column in _MEMBERS:
         table.add_column(column, no_wrap=column != "Why", ratio=1 if column == "Why" else None)
+    facts = health_of(statuses)["facts"] if statuses.best else []
+    levels = {name: fact["level"] for fact in reversed(facts) for name in fact["members"]}
     for row in member_rows(target, statuses):
-        colour = {"running": "green", "streaming": "blue"}.get(row["State"], "red")
+        is_up = row["State"] in ("running", "streaming")
+        colour = _LEVEL_COLOURS.get(levels.get(row["Member"], "ok" if is_up else "critical"), "")
+        if row["State"] == SILENT:  # Its last heartbeat is not the present.
+            row |= {"TL": None, "Replay Lag": None}
         cells = ("" if row[column] is None else _printable(str(row[column])) for column in _MEMBERS)
         table.add_row(*(Text(cell) for cell in cells), style=colour)
     return table

@@ -1,12 +1,21 @@
 """`pgregent why`: the cluster's state, what it waits for, and what a failure would cause."""
 
+import time
+
 import click
 
 from pgregent.api.client import Statuses
+from pgregent.api.last_checks import RENEW_AFTER_S
 from pgregent.cli.options import format_option, print_json
 from pgregent.cli.target import target_options
-from pgregent.client.members import age_note, is_outage, verdict_lines, warnings
+from pgregent.client.health import fact_lines, headline, health_of, newest_checks
+from pgregent.client.members import age_note, is_outage, verdict_lines
 from pgregent.client.target import Target, check_dcs, poll_agents_or_fail
+from pgregent.ports.time_limits import time_limit
+
+_CHECKS_S = 1.0
+"""Seconds for which the command waits for the agents to repeat their checks."""
+_POLL_S = 0.1
 
 
 @click.command("why")
@@ -15,15 +24,29 @@ from pgregent.client.target import Target, check_dcs, poll_agents_or_fail
 def command(target: Target, form: str) -> None:
     """Explain the cluster's state and the effect of a failure.
 
-    Shows what each member is doing or waiting for, and what would happen if it, or its whole site,
-    failed now.
+    Shows the cluster's verdict with its remedies, what each member is doing or waiting for, and
+    what would happen if it, or its whole site, failed now.
     """
-    statuses = check_dcs(target, poll_agents_or_fail(target))
+    statuses = check_dcs(target, _poll_with_new_checks(target))
     if form == "json":
         print_json(_summary(statuses))
         return
     for line in explanation_lines(statuses):
         click.echo(line)
+
+
+def _poll_with_new_checks(target: Target) -> Statuses:
+    """Poll the agents until one has recent findings. Worse news than those does not wait."""
+    deadline = time.monotonic() + time_limit(_CHECKS_S)
+    while True:
+        statuses = poll_agents_or_fail(target, renew=True)
+        checks = newest_checks(statuses)
+        is_urgent = is_outage(statuses) or statuses.unreachable
+        if checks is None or checks["ago"] <= RENEW_AFTER_S or is_urgent:
+            return statuses
+        if time.monotonic() > deadline:
+            return statuses
+        time.sleep(_POLL_S)
 
 
 def _summary(statuses: Statuses) -> dict[str, object]:
@@ -49,6 +72,7 @@ def _summary(statuses: Statuses) -> dict[str, object]:
         "if_dies": best.get("if_dies"),
         "dcs": best.get("dcs"),
         "verdict": best.get("verdict"),
+        "health": health_of(statuses),
         "hosts": best.get("hosts") or {},
         "sites": best.get("sites") or {},
         "failback": _failback(statuses),
@@ -68,10 +92,14 @@ def _failback(statuses: Statuses) -> str:
 def explanation_lines(statuses: Statuses) -> list[str]:
     best = statuses.judged
     members = {member["name"]: member for member in best.get("members") or ()}
-    lines = verdict_lines(statuses) or ["the agents have not reported a cluster state yet"]
+    if not best:
+        return ["the agents have not reported a cluster state yet"]
+    health = health_of(statuses)
+    lines = [headline(health), *verdict_lines(statuses)]
     if not is_outage(statuses):
         lines += filter(None, (best.get("tolerance"), _failback(statuses)))
-    lines.append("")
+    facts = fact_lines(health, newest_checks(statuses), with_remedies=True)
+    lines += [*(line for _, line in facts), ""]
     for name, member in members.items():
         parts = (member.get("state"), member.get("why"))
         code = _state_code(statuses, name)
@@ -81,7 +109,6 @@ def explanation_lines(statuses: Statuses) -> list[str]:
     lines += [f"{n}: its agent does not answer" for n in statuses.unreachable if n not in shown]
     dcs = best.get("dcs") or {}
     lines.append(f"DCS: {dcs.get('why') or ('reachable' if dcs.get('ok') else 'unknown')}")
-    lines += warnings(statuses)
     if is_outage(statuses):
         return lines
     if_dies = best.get("if_dies") or {}

@@ -79,12 +79,6 @@ def has_role(name: str, primary: str | None, role: str, standby_leader: str | No
             return name not in (primary, standby_leader)
 
 
-def warnings(statuses: Statuses) -> list[str]:
-    """Return one line for each problem that a member reports."""
-    found = sorted(statuses.problems.items())
-    return [f"warning: {name}: {one['text']}" for name, problems in found for one in problems]
-
-
 def is_outage(statuses: Statuses) -> bool:
     """True unless the cluster is known to commit, or is a standby cluster with a leader."""
     return statuses.condition not in ("writable", "standby_cluster")

@@ -55,6 +55,8 @@ class Target:
     """False for a file without the secret. Commands then use Patroni's routes."""
     login: Mapping[str, str] = field(default_factory=dict[str, str], repr=False)
     """The header with the credentials for Patroni's routes; empty without any."""
+    unconverted_host: str = ""
+    """The host of the existing server, until that has become the cluster's first member."""
 
     @property
     def no_answer_message(self) -> str:
@@ -62,7 +64,12 @@ class Target:
 
     @property
     def hint(self) -> str:
-        """A question for the user when no agent answers."""
+        """A question or an explanation for the user when no agent answers."""
+        if self.unconverted_host:
+            return (
+                f"the agents answer only once the server on {self.unconverted_host} has been "
+                "converted: when all hosts are installed, run `pgregent install` on any of them"
+            )
         return "is `pgregent up` running?" if self.directory else "are the agents running?"
 
 
@@ -115,8 +122,11 @@ def target_from(source: Source, cluster: str | None) -> Target:
     agents: dict[str, tuple[str, int]] = {
         name: (address.host, address.port) for name, address in config.pgregent.peers.items()
     }
+    unconverted_host = ""
     try:
         urls = asyncio.run(read_urls_from_dcs(config))
+        if not urls:
+            unconverted_host = asyncio.run(_unconverted_host(config))
     except Unavailable:
         if not (agents or client.is_member):
             raise
@@ -138,7 +148,20 @@ def target_from(source: Source, cluster: str | None) -> Target:
         tls=tls,
         has_secret=client.is_member or bool(config.secret),
         login=_login_header(config),
+        unconverted_host=unconverted_host,
     )
+
+
+async def _unconverted_host(config: "AgentConfig") -> str:
+    """Return the host of the server that is yet to be converted; else "". Raises Unavailable."""
+    from pgregent.agent.open_dcs import keys
+
+    existing = config.bootstrap.existing_server
+    if existing is None or config.bootstrap.method is not None:
+        return ""
+    async with opened_dcs(config) as dcs:
+        values = await dcs.read(keys(config).prefix)
+    return "" if keys(config).register in values else existing.host
 
 
 def _tls_context(config: "AgentConfig", insecure: bool) -> ssl.SSLContext | None:
@@ -188,23 +211,24 @@ def known_agents(statuses: Statuses) -> Agents:
     return {m["name"]: at for m in members if (at := api_address(str(m.get("api_url"))))}
 
 
-def poll_agents(target: Target) -> Statuses:
-    """Fetch the status of all agents in parallel. By default, it takes at most a second.
+def poll_agents(target: Target, *, renew: bool = False) -> Statuses:
+    """Fetch the status of all agents in parallel. By default, it takes at most a second. With
+    `renew`, the agents then repeat their checks if those are old.
 
     Raises Refused if an agent is too old. It could ignore an option, and no command may take it for
     one that is down."""
-    statuses = asyncio.run(fetch_statuses(target.agents, target.tls))
+    statuses = asyncio.run(fetch_statuses(target.agents, target.tls, renew=renew))
     if statuses.unsupported:
         raise Refused("; ".join(statuses.unsupported.values()), "old_release")
     return statuses
 
 
-def poll_agents_or_fail(target: Target) -> Statuses:
+def poll_agents_or_fail(target: Target, *, renew: bool = False) -> Statuses:
     """Like `poll_agents`, but raises Unavailable if no agent answers."""
     if not target.agents:
         why = f"{target.scope} has no members in the DCS; check the name and `namespace`"
         raise Unavailable("agents", why)
-    statuses = poll_agents(target)
+    statuses = poll_agents(target, renew=renew)
     if statuses.best is None:
         names = ", ".join(f"{n} at {host}:{port}" for n, (host, port) in target.agents.items())
         limit = time_limit(TIMEOUT_S)

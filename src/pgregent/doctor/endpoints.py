@@ -20,16 +20,21 @@ REGULAR_FRESH_S = 10.0
 
 def routes(key: Key, member: ExaminedMember) -> list[web.RouteDef]:
     facts = Shared(partial(ExaminedMember.current_facts, member), FACTS_FRESH_S)
-    probes = Shared(partial(ExaminedMember.run_probes, member), 0.0)
+    probes = Shared(partial(ExaminedMember.probe_for_command, member), 0.0)
     regular = Shared(partial(ExaminedMember.regular_facts, member), FACTS_FRESH_S)
 
     async def respond_regularly(_: GatherRegularFacts) -> web.Response:
         regular.fresh_s = min(REGULAR_FRESH_S, member.settings.interval / 2)
         return await _respond(regular)
 
+    async def respond_with_probes(_: RunProbes) -> web.Response:
+        response = await _respond(probes)
+        regular.expire()
+        return response
+
     return [
         signed_route(key, Served(GatherFacts, lambda _: _respond(facts))),
-        signed_route(key, Served(RunProbes, lambda _: _respond(probes))),
+        signed_route(key, Served(RunProbes, respond_with_probes)),
         signed_route(key, Served(GatherRegularFacts, respond_regularly)),
     ]
 

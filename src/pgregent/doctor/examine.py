@@ -12,10 +12,10 @@ from pgregent.core import codec
 from pgregent.core.errors import Refused
 from pgregent.core.reports.finding_kinds import INTERNAL_ERROR
 from pgregent.doctor.facts import Cluster, Facts
-from pgregent.doctor.findings import Finding, finding, worst_first
 from pgregent.doctor.messages import GatherFacts, GatherRegularFacts, RunProbes
 from pgregent.doctor.probe_results import Probes
 from pgregent.doctor.report import run_checks
+from pgregent.health.findings import Finding, finding, worst_first
 from pgregent.messages.request import Request
 from pgregent.ports.keyring import Key
 from pgregent.ports.unchecked import Unchecked

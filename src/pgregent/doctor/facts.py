@@ -177,6 +177,12 @@ class Cluster:
         own = self.statuses.get(name)
         return own is not None and not may_take_over(own)
 
+    def is_delayed(self, name: str) -> bool:
+        """Whether this standby lags on purpose, and is never promoted."""
+        server = self.servers().get(name)
+        delay = server.settings.get("recovery_min_apply_delay", "0") if server else "0"
+        return delay != "0" and self.is_never_promoted(name)
+
     def ignored_kinds(self) -> set[str]:
         """Return the kinds of findings that all members that sent their facts ignore."""
         lists = [set(one.ignored) for one in self.facts.values() if one.access is not None]

@@ -90,8 +90,17 @@ class ExaminedMember:
         pause = 3 * settings.interval if self.latest_probes is None else settings.probe_interval
         if time.monotonic() - self._probed_at > pause + OVERDUE_S:
             unchecked.append(Unchecked(what="starts and logins", why="the probes are overdue"))
-        facts = replace(facts, probes=self.latest_probes, unchecked=tuple(unchecked))
+        facts = replace(facts, probes=self._shared_probes(), unchecked=tuple(unchecked))
         return with_masked_sentences(self._with_backups(facts, backups), self.node.texts.mask)
+
+    def _shared_probes(self) -> Probes | None:
+        """Return the last probes, without a read-only primary: its heartbeats tell that, and stop
+        doing so at the repair."""
+        probes = self.latest_probes
+        if probes is None or probes.catalog is None or not self.node.state.is_primary:
+            return probes
+        kept = tuple(one for one in probes.catalog.read_only if not one.is_in_file)
+        return replace(probes, catalog=replace(probes.catalog, read_only=kept))
 
     def _with_backups(self, facts: Facts, backups: BackupStatus) -> Facts:
         is_scheduled = bool(self.reload.config.pgregent.backup.test)
@@ -138,6 +147,13 @@ class ExaminedMember:
         """Run the regular probes, which spare the server, and keep their results."""
         self.latest_probes = await self.run_probes(self._rotation)
         self._probed_at = time.monotonic()
+
+    async def probe_for_command(self) -> Probes:
+        """Run all probes. Their results replace the regular ones, so that the agents' verdict
+        agrees with what the command has printed."""
+        self.latest_probes = probes = await self.run_probes()
+        self.node.last_checks.is_outdated = True
+        return probes
 
     async def run_probes(self, rotation: Rotation | None = None) -> Probes:
         await asyncio.to_thread(importlib.import_module, "pgregent.doctor.probes.run")

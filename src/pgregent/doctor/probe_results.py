@@ -14,6 +14,9 @@ from pgregent.ports.unchecked import Unchecked
 CROWDED = re.compile("max_wal_senders|too many")
 """Matches the error of a login that has found no free connection."""
 
+IN_CATALOG = "ALTER ROLE"
+"""The source of a setting that is in no file."""
+
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class FailedLogin:
@@ -37,6 +40,10 @@ class ReadOnly:
     database: str
     role: str
     source: str
+
+    @property
+    def is_in_file(self) -> bool:
+        return self.source != IN_CATALOG
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

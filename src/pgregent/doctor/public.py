@@ -1,13 +1,16 @@
-"""What the metrics and the web page tell of the findings. Anyone may read both."""
+"""What the metrics, the status and the web page tell of the findings. Anyone may read them."""
 
 from collections.abc import Collection, Iterable
-from dataclasses import replace
+from dataclasses import asdict, replace
+from typing import cast
 
-from pgregent.core.reports.finding_kinds import KINDS, PRIVATE
+from pgregent.core.reports.finding_kinds import KINDS, NOTE, PRIVATE
 from pgregent.core.types.check_results import FindingLabels
 from pgregent.doctor.facts import Cluster
-from pgregent.doctor.findings import Finding, finding, worst_first
 from pgregent.doctor.report import run_checks
+from pgregent.health.findings import Finding, finding, worst_first
+from pgregent.health.live import live_findings
+from pgregent.messages.health import CheckedFinding, Checks
 
 
 def public_labels(
@@ -17,12 +20,48 @@ def public_labels(
     severity, so that it can raise an alert without telling an attacker what to try, or where."""
     found = {
         FindingLabels(kind=PRIVATE, severity=one.severity, member="")
-        if one.kind in KINDS and KINDS[one.kind].private
+        if _is_private(one.kind)
         else FindingLabels(kind=one.kind, severity=one.severity, member=one.member or "")
         for one in findings
         if one.kind not in ignored
     }
     return tuple(sorted(found))
+
+
+def public_checks(findings: list[Finding], cluster: Cluster, at: float) -> Checks:
+    """Return the findings that the heartbeats did not show. The others must not outlast them."""
+    ignored = cluster.ignored_kinds()
+    delayed = [name for name in cluster.facts if cluster.is_delayed(name)]
+    readers = [name for name, status in cluster.answers() if status.get("reads_archive")]
+    live = live_findings(cluster.status, cluster.problems, delayed=delayed, archive_readers=readers)
+    known = {(one.kind, one.member) for one in live}
+    left = [
+        one
+        for one in findings
+        if one.severity != NOTE and one.kind not in ignored and (one.kind, one.member) not in known
+    ]
+    shown = worst_first(map(_without_private, public_findings(left, cluster))) if left else []
+    return {
+        "at": at,
+        "ago": 0.0,
+        "is_overdue": False,
+        "findings": [cast(CheckedFinding, asdict(one)) for one in shown],
+        "ignored": sorted(kind for kind in ignored if not _is_private(kind)),
+        "delayed": delayed,
+        "archive_readers": readers,
+    }
+
+
+def _is_private(kind: str) -> bool:
+    return kind in KINDS and KINDS[kind].private
+
+
+def _without_private(one: Finding) -> Finding:
+    if not _is_private(one.kind):
+        return one
+    text = "there is a finding whose details are not public"
+    remedy = "run `pgregent doctor`"
+    return Finding(kind=PRIVATE, severity=one.severity, member=None, text=text, remedy=remedy)
 
 
 def public_findings(findings: list[Finding], cluster: Cluster | None) -> list[Finding]:

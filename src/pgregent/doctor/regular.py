@@ -1,8 +1,9 @@
-"""Runs the checks of `pgregent doctor` regularly in an agent, for the metrics.
+"""Runs the checks of `pgregent doctor` regularly in an agent, for the metrics and the verdict.
 
 Every agent examines the whole cluster, so no finding depends on one agent or on the primary. All
 agents of a cluster begin at the same time of day, and so share each member's facts. Each agent
-probes only its own member, and passes the results on with its facts.
+probes only its own member, and passes the results on with its facts. While somebody looks at
+the verdict, the checks are repeated early.
 """
 
 import asyncio
@@ -10,6 +11,7 @@ import importlib
 import ssl
 import time
 import zlib
+from contextlib import suppress
 from dataclasses import replace
 
 from pgregent.api.node import Node
@@ -25,6 +27,8 @@ from pgregent.ports.time_limits import time_limit
 
 FIRST_AFTER_S = 15.0
 """An agent that has just started has more urgent work, and has not yet heard from its peers."""
+EARLIEST_S = 3.0
+"""Seconds after its start from which an agent runs the checks for somebody who looks."""
 FIRST_PROBES_AFTER_TURNS = 2
 """A member that has just started is still busy with recovery, and its start needs no trial."""
 CHECKS_S = 30.0
@@ -54,11 +58,12 @@ class RegularChecks:
         self._probing = runner.add(Plan(name="probing this member", time_limit=PROBES_S))
         self._probed_term = -1
         self._probed_at = float("-inf")
+        self._has_begun = False
         self._repeats = 0
         """How many probes in a row have followed one that had findings."""
 
     def start(self) -> None:
-        delay = min(FIRST_AFTER_S, self._member.settings.interval)
+        delay = min(EARLIEST_S, self._member.settings.interval)
         plan = Plan(name="checking the cluster", delay=delay, time_limit=4 * CHECKS_S)
         self._runner.repeat(plan, self._check, self._wait_for_next_turn)
         self._runner.at_end(self._probing.cancel)
@@ -68,16 +73,27 @@ class RegularChecks:
         interval = self._member.settings.interval
         shift = zlib.crc32(self._node.scope.encode())
         pause = (shift - time.time()) % interval
-        await asyncio.sleep(pause if pause > interval / 4 else pause + interval)
+        await self._sleep_unless_wanted(pause if pause > interval / 4 else pause + interval)
+
+    async def _sleep_unless_wanted(self, seconds: float) -> None:
+        with suppress(TimeoutError):
+            async with asyncio.timeout(seconds):
+                await self._node.last_checks.wanted.wait()
 
     async def _check(self) -> None:
+        if not self._has_begun:
+            first_after = min(FIRST_AFTER_S, self._member.settings.interval)
+            await self._sleep_unless_wanted(first_after - EARLIEST_S)
+            self._has_begun = True
         # This reads dozens of files, so it happens neither at the start nor on the event loop.
         for module in ("examine", "probe_schedule", "public"):
             await asyncio.to_thread(importlib.import_module, f"pgregent.doctor.{module}")
         from pgregent.doctor.examine import examine_regularly
-        from pgregent.doctor.public import public_labels
+        from pgregent.doctor.public import public_checks, public_labels
 
         node = self._node
+        last = node.last_checks
+        last.is_outdated = False
         agents = {n: at for n, r in node.records.items() if (at := codec.api_address(r.api_url))}
         findings, cluster = await examine_regularly(agents, self._key, self._tls, self._known)
         settings = self._member.settings
@@ -85,6 +101,9 @@ class RegularChecks:
             findings=public_labels(findings, settings.ignore),
             valid_until=node.clock() + 2 * settings.interval + time_limit(CHECKS_S),
         )
+        last.wanted.clear()
+        last.ended_at = node.clock()
+        last.result = public_checks(findings, cluster, round(time.time(), 1)) if cluster else None
         if cluster is not None:
             self._known = dict(cluster.probes)
             self._start_due_probes(cluster)

@@ -27,7 +27,9 @@ from pgregent.doctor.checks.backups import BackupSummary, summarize
 from pgregent.doctor.checks.stalls import StallReport, report_stalls
 from pgregent.doctor.checks.upstream import StandbyClusterSummary
 from pgregent.doctor.facts import Cluster
-from pgregent.doctor.findings import Finding, finding, worst_first
+from pgregent.health.findings import Finding, finding, worst_first
+from pgregent.health.judge import judge
+from pgregent.messages.health import Health
 
 SUBJECTS = (
     redundancy,
@@ -71,6 +73,8 @@ class Report:
     gates: tuple[GateStatus, ...] = ()
     stalls: StallReport | None = None
     standby_cluster: StandbyClusterSummary | None = None
+    health: Health | None = None
+    """The cluster's verdict; None if no agent answers."""
 
 
 def run_checks(cluster: Cluster) -> list[Finding]:
@@ -106,4 +110,5 @@ def build_report(
         gates=gates.list_gates(cluster),
         stalls=report_stalls(cluster),
         standby_cluster=upstream.summarize(cluster, findings),
+        health=judge(cluster.status, dict.fromkeys(findings), None, hidden) if cluster else None,
     )

@@ -5,8 +5,9 @@ Sentences are for people: a program decides by the code beside them.
 """
 
 from collections.abc import Mapping, Sequence
-from typing import Any, Literal, TypedDict
+from typing import Any, Literal, NotRequired, TypedDict
 
+from pgregent.messages.health import Checks, Health
 from pgregent.messages.patroni import ScheduledRestartDocument, ScheduledSwitchoverDocument
 from pgregent.messages.register import RegisterDocument
 
@@ -46,6 +47,13 @@ class MemberStatus(TypedDict):
     why: str
     problems: list[ProblemStatus]
     heard_ms_ago: int | None
+    replay_paused: bool
+    dcs_ok: bool
+    dcs_lost: bool
+    operation: str
+    """This and the next two are as in the member's heartbeat."""
+    ended_operation: str
+    restart_at: str
 
 
 class DcsStatus(TypedDict):
@@ -211,6 +219,10 @@ class Status(VerdictFields):
     work: WorkStatus
     warmup: WarmupFields
     processes: ProcessIds
+    checks: Checks | None
+    """None until this agent has run its checks."""
+    health: NotRequired[Health]
+    """What all the rest amounts to."""
 
 
 def may_take_over(status: Status) -> bool:

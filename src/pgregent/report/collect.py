@@ -31,7 +31,7 @@ from pgregent.core.errors import Refused, Unavailable
 from pgregent.doctor.dcs_health import DcsHealth
 from pgregent.doctor.examine import examine
 from pgregent.doctor.facts import Cluster
-from pgregent.doctor.findings import Finding
+from pgregent.health.findings import Finding
 from pgregent.messages.request import Request
 from pgregent.messages.status import Status
 from pgregent.ports.health import DcsFacts, DcsServer

@@ -4,8 +4,8 @@ from collections.abc import Collection, Iterator, Mapping
 from dataclasses import replace
 
 from pgregent.doctor.checks.readiness import login_finding, start_findings
-from pgregent.doctor.findings import Finding
 from pgregent.doctor.probe_results import CROWDED, FailedLogin, Probes
+from pgregent.health.findings import Finding
 
 
 def find_obstacles(

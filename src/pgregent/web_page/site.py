@@ -165,6 +165,7 @@ class Site:
         return {"hour": list(self._hour.readings), "cluster": self._view()}
 
     def _view(self) -> dict[str, Any]:
+        self._node.last_checks.renew_if_old(self._node.clock())
         return view(self._node, self._events.all(), self._versions)
 
     def _page(self, _: web.Request) -> web.Response:

@@ -23,6 +23,7 @@ def view(node: Node, events: Sequence[Event], versions: Mapping[str, str]) -> di
     return {
         **{key: document[key] for key in ("scope", "name", "primary", "term", "why", "succession")},
         **{key: document[key] for key in ("dcs", "paused", "switchover", "verdict")},
+        "health": document.get("health"),
         "electing": register is not None and register.electing,
         "commits": _commits(node.sync_set),
         "served_at": document["verdict"]["since"],

@@ -14,6 +14,11 @@ from pgregent.core.fitness.collations import collation_problems
 from pgregent.core.fitness.health import do_sessions_fail, is_eligible, is_stalled, unresponsive_for
 from pgregent.core.fitness.scripts import script_steps
 from pgregent.core.fitness.sound_preference import unfit_by_comparison
+from pgregent.core.heartbeats.announced_work import (
+    ended_operation,
+    note_operation,
+    running_operation,
+)
 from pgregent.core.heartbeats.audience import accepts_slow_beats, slow_heartbeat_peers
 from pgregent.core.heartbeats.problems import problems, release_problems
 from pgregent.core.pace import is_settled
@@ -163,6 +168,10 @@ def record_of(state: State) -> Record:
         has_restored_data=has_restored_data(state),
         release=__version__,
         needs_weak_key=state.agent.needs_weak_key,
+        replay_paused=postgres.replay_paused,
+        operation=running_operation(state),
+        ended_operation=ended_operation(state),
+        restart_at=state.heartbeats.restart_at,
     )
 
 
@@ -216,6 +225,7 @@ def is_beat_due(state: State) -> bool:
 def publish(state: State) -> None:
     """Send a heartbeat if one is due, or at once if something has changed that other members act
     on."""
+    note_operation(state)
     serves = serving(state)
     if serves:
         state.served_at = state.now
@@ -326,6 +336,10 @@ def _is_equivalent(stored: Record | None, record: Record, mark_delegated: bool) 
         heard=record.heard,
         answered_ago=record.answered_ago,
         why=record.why,
+        replay_paused=record.replay_paused,
+        operation=record.operation,
+        ended_operation=record.ended_operation,
+        restart_at=record.restart_at,
         problems=record.problems,
         lagging=record.lagging,
         is_copying=record.is_copying,

@@ -777,7 +777,7 @@ BY_SUBJECT = {
         ),
     },
     "what a primary needs †": {
-        "read_only": Kind(
+        kinds.READ_ONLY: Kind(
             severity=CRITICAL,
             summary="clients cannot write, or could not after a promotion",
             remedy="unless that is intended, reset the parameter where it is set",

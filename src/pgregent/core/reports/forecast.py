@@ -186,7 +186,7 @@ def _describe_failover(state: State, own: Record, register: Register, loss: Loss
     text = f"if {primary} failed now, {' or '.join(able)} would take over"
     least = min(backlog(all_records(state, own)[name]) for name in able)
     if least > BACKLOG:
-        text += f", after replaying {least >> 20} MB of WAL"
+        text += f", after replaying {least / (1 << 20):.0f} MB of WAL"
     return text + _IF_DCS_SURVIVES if loss.may_stop_dcs else text
 
 

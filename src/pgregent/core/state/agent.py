@@ -59,6 +59,12 @@ class Heartbeats:
     mark_delegated: bool = False
     """Whether this member, at the last write of its DCS key, relied on the primary's key to record
     how much WAL this member has."""
+    operation: str = ""
+    """The last planned work, which ran from `operation_since` to `operation_at`."""
+    operation_since: float = float("-inf")
+    operation_at: float = float("-inf")
+    restart_at: str = ""
+    """The time of the scheduled restart, in ISO 8601, which the REST API sets; else empty."""
 
 
 @dataclass(slots=True, kw_only=True)

@@ -291,6 +291,14 @@ class Record:
     needs_weak_key: bool = False
     """Whether the sender has only the replication password's key in common with some member; see
     agent/key_decisions.py."""
+    replay_paused: bool = False
+    """Whether an operator has paused this standby's replay."""
+    operation: str = ""
+    """The sender's running planned work (see operation_kinds.py); else empty."""
+    ended_operation: str = ""
+    """The planned work that the sender has just ended; else empty."""
+    restart_at: str = ""
+    """The time of the sender's scheduled restart, in ISO 8601; else empty."""
 
     @property
     def is_unsupported(self) -> bool:

@@ -5,7 +5,7 @@ from collections.abc import Iterator
 from pgregent.core.reports.finding_kinds import NOTE
 from pgregent.doctor.addresses import is_local
 from pgregent.doctor.facts import AccessFacts, Cluster
-from pgregent.doctor.findings import Finding, finding
+from pgregent.health.findings import Finding, finding
 
 
 def check_access(cluster: Cluster) -> Iterator[Finding]:

@@ -2,10 +2,10 @@
 
 from collections.abc import Iterator
 
-from pgregent.core.reports.finding_kinds import KINDS, WARNING
-from pgregent.core.types.problem_kinds import CHECKSUM_FAILURE, REPLACED, WRAPAROUND
+from pgregent.core.types.problem_kinds import CHECKSUM_FAILURE, READ_ONLY, WRAPAROUND
 from pgregent.doctor.facts import Cluster
-from pgregent.doctor.findings import Finding, finding
+from pgregent.health.findings import Finding, finding
+from pgregent.health.live import problem_finding
 
 
 def check_problems(cluster: Cluster) -> Iterator[Finding]:
@@ -15,17 +15,11 @@ def check_problems(cluster: Cluster) -> Iterator[Finding]:
     for name, problems in cluster.problems.items():
         # `check_databases` says which databases have checksum failures.
         catalog = cluster.probes[name].catalog if name in cluster.probes else None
-        skipped = (checked, CHECKSUM_FAILURE if catalog and catalog.checksum_failures else None)
-        shown = (p for p in problems if p["kind"] not in skipped)
-        yield from (_of_problem(p["kind"], name, p["text"]) for p in shown)
-
-
-def _of_problem(kind: str, member: str, text: str) -> Finding:
-    """Return a problem's finding, also for a kind that only a newer release knows."""
-    if kind in KINDS:
-        return finding(kind, None if kind == REPLACED else member, text)
-    remedy = "run `pgregent doctor` of this member's release"
-    return Finding(kind=kind, severity=WARNING, member=member, text=text, remedy=remedy)
+        skipped = [checked, CHECKSUM_FAILURE if catalog and catalog.checksum_failures else None]
+        # `check_read_only` says in which file the parameter is set.
+        if catalog and any(one.is_in_file for one in catalog.read_only):
+            skipped.append(READ_ONLY)
+        yield from (problem_finding(name, p) for p in problems if p["kind"] not in skipped)
 
 
 def check_completeness(cluster: Cluster) -> Iterator[Finding]:

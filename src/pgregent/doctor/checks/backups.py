@@ -7,7 +7,7 @@ from pgregent.core.reports.finding_kinds import NOTE
 from pgregent.core.types.backup_status import BackupStatus, RepositoryStatus, RepositoryView
 from pgregent.core.types.problem_kinds import ARCHIVE_GAP
 from pgregent.doctor.facts import Cluster, Facts
-from pgregent.doctor.findings import DAY, Finding, finding, format_duration
+from pgregent.health.findings import DAY, Finding, finding, format_duration
 from pgregent.standby_cluster.decisions.rehearsal import isolated_promotion
 from pgregent.utilities.timeline_history import STUB
 

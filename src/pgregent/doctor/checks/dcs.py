@@ -6,18 +6,15 @@ from dataclasses import replace
 from pgregent.core.reports.finding_kinds import CRITICAL, NOTE
 from pgregent.doctor.checks.storage import CRITICAL_FREE, MIN_FREE
 from pgregent.doctor.facts import Cluster
-from pgregent.doctor.findings import Finding, finding
+from pgregent.health.findings import Finding, finding
+from pgregent.health.live import dcs_findings
 from pgregent.ports.health import DcsFacts
 from pgregent.utilities.sizes import format_size
 
 
 def check_dcs(cluster: Cluster) -> Iterator[Finding]:
     for name, status in cluster.answers():
-        dcs = status["dcs"]
-        if dcs.get("lost"):
-            yield finding("dcs_lost", name, f"the DCS has lost the register: {dcs['lost']}")
-        elif not dcs["ok"]:
-            yield finding("dcs_unreachable", name, f"its agent cannot use the DCS: {dcs['why']}")
+        yield from dcs_findings(name, status)
     # What all members see is reported once.
     seen = {name: list(_check(one.dcs)) for name, one in cluster.facts.items() if one.dcs}
     for name, findings in seen.items():

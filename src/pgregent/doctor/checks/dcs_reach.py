@@ -8,7 +8,7 @@ from collections.abc import Iterator
 from pgregent.core.reports.dcs_majority import Ensemble, Majority, Server, dcs_after_loss
 from pgregent.doctor.addresses import is_local
 from pgregent.doctor.facts import Cluster
-from pgregent.doctor.findings import Finding, finding, format_list
+from pgregent.health.findings import Finding, finding, format_list
 from pgregent.ports.health import DcsFacts
 
 _KIND = "dcs_majority_unknown"

@@ -5,7 +5,7 @@ from collections.abc import Collection, Iterator, Mapping
 
 from pgregent.comparison.decisions.wording import Comparison
 from pgregent.doctor.facts import Cluster
-from pgregent.doctor.findings import Finding, finding
+from pgregent.health.findings import Finding, finding
 from pgregent.utilities.parameter_names import CLUSTER_WIDE
 
 COMPARED_BY_0_6 = (

@@ -4,7 +4,7 @@ from collections.abc import Iterator
 
 from pgregent.core.types.gate_status import GateStatus
 from pgregent.doctor.facts import Cluster
-from pgregent.doctor.findings import Finding, finding, format_list
+from pgregent.health.findings import Finding, finding, format_list
 
 
 def list_gates(cluster: Cluster | None) -> tuple[GateStatus, ...]:

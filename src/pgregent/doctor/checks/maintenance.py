@@ -7,7 +7,7 @@ from pgregent.core.reports.finding_kinds import CRITICAL, NOTE, WARNING
 from pgregent.core.types.problem_kinds import WRAPAROUND
 from pgregent.core.types.register import FINISHED
 from pgregent.doctor.facts import CertificateFile, Cluster
-from pgregent.doctor.findings import DAY, Finding, finding, format_expiry
+from pgregent.health.findings import DAY, Finding, finding, format_expiry
 
 RENEW_WITHIN = 30 * DAY
 

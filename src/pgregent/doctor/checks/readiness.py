@@ -6,8 +6,8 @@ from pgregent.core.reports.finding_kinds import CRITICAL, NOTE, WARNING
 from pgregent.core.types.unapplied import LOCAL, NOT_APPLIED, OVERRIDDEN, UNSUPPORTED
 from pgregent.doctor.checks.maintenance import RENEW_WITHIN
 from pgregent.doctor.facts import Cluster
-from pgregent.doctor.findings import DAY, Finding, finding, format_expiry, format_list
 from pgregent.doctor.probe_results import Catalog, FailedLogin, Probes, ReadOnly
+from pgregent.health.findings import DAY, Finding, finding, format_expiry, format_list
 
 
 def check_starts(cluster: Cluster) -> Iterator[Finding]:

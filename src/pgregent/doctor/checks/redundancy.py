@@ -3,50 +3,18 @@
 from collections.abc import Iterator
 
 from pgregent.core.reports.finding_kinds import NOTE
-from pgregent.core.reports.verdict import Condition
 from pgregent.doctor.addresses import is_local
 from pgregent.doctor.facts import Cluster
-from pgregent.doctor.findings import Finding, finding
-from pgregent.messages.status import MemberStatus, Status
-from pgregent.utilities.sizes import format_size
-
-MAX_LAG = 100_000_000
-"""Bytes of WAL by which a standby or an inactive slot may lag before `pgregent doctor` reports it.
-alerts.yml has the same value."""
+from pgregent.health import live
+from pgregent.health.findings import Finding, finding
 
 
 def check_leader(cluster: Cluster) -> Iterator[Finding]:
-    status = cluster.status
-    if status.get("paused"):
-        yield finding("paused", None, "automatic failover is paused")
-    verdict = status["verdict"]
-    is_blocked = verdict["condition"] == Condition.COMMITS_BLOCKED
-    is_missing = verdict["condition"] in (Condition.NO_PRIMARY, Condition.UNKNOWN)
-    if is_blocked or is_missing:
-        text = "; ".join(filter(None, (status["why"], verdict["reason"])))
-        kind = "commits_blocked" if is_blocked else "no_primary"
-        yield finding(kind, cluster.leader, text, remedy=verdict["remedy"])
-    if leader := status.get("standby_leader"):
-        running = {m["name"] for m in cluster.members if m["state"] in ("running", "streaming")}
-        if running == {leader}:
-            yield finding("no_candidate", None, f"no other member could take over from {leader}")
-    elif not (is_missing or status["candidates"]):
-        yield finding("no_candidate", None, status["succession"])
+    return live.leader_findings(cluster.status)
 
 
 def check_hosts(cluster: Cluster) -> Iterator[Finding]:
-    """Report the hosts that the cluster cannot do without. Other findings say if no standby could
-    take over at all, or if replication is asynchronous."""
-    register = cluster.register
-    is_synchronous = bool(register and register.sync_sets and not register.sync_set.asynchronous)
-    for name, loss in cluster.status["hosts"].items():
-        text = f"if its host failed now: {loss['text']}"
-        is_harmful = loss["stops_writes"] or (is_synchronous and loss["loses_commits"])
-        if loss["stops_dcs"]:
-            yield finding("host_critical", name, text)
-        elif is_harmful and cluster.status["candidates"]:
-            remedy = "start the members that are down, or add a standby on another host"
-            yield finding("host_critical", name, text, remedy=remedy)
+    return live.host_findings(cluster.status)
 
 
 def check_shared_host(cluster: Cluster) -> Iterator[Finding]:
@@ -98,32 +66,16 @@ def check_members(cluster: Cluster) -> Iterator[Finding]:
                 text,
                 remedy="check that the agents reach each other's REST ports, and have the same key",
             )
-        elif cluster.register is not None and name == cluster.register.kept_member:
-            text = (
-                "it is kept on the old version for a rollback, and stopped: it receives no "
-                "commits, serves no reads, and cannot take over"
+        else:
+            yield from live.server_findings(
+                cluster.status,
+                member,
+                is_delayed=cluster.is_delayed(name),
+                reads_archive=bool(own.get("reads_archive")),
             )
-            yield finding("member_kept", name, text)
-        elif member["state"] not in ("running", "streaming"):
-            yield finding("postgres_down", name, f"PostgreSQL is not running: {member['why']}")
-        elif name != cluster.status.get("primary"):
-            yield from _check_standby(cluster, member, own)
-
-
-def _check_standby(cluster: Cluster, member: MemberStatus, own: Status) -> Iterator[Finding]:
-    name = member["name"]
-    server = cluster.servers().get(name)
-    delayed = server is not None and server.settings.get("recovery_min_apply_delay", "0") != "0"
-    # A delayed standby lags on purpose, and streams only once it has replayed what it has.
-    severity = NOTE if delayed and cluster.is_never_promoted(name) else ""
-    if member["state"] != "streaming" and not own.get("reads_archive"):
-        yield finding(
-            "not_streaming", name, f"this standby does not stream: {member['why']}", severity
-        )
-    if server is not None and server.replay_paused:
-        yield finding("replay_paused", name, "replay is paused, so this standby is not promoted")
-    if (lag := member.get("replay_lag") or 0) > MAX_LAG:
-        yield finding("replay_lag", name, f"replay lags by {format_size(lag)}", severity)
+            # The heartbeats of release 0.6 do not tell this.
+            if (server := cluster.servers().get(name)) and server.replay_paused:
+                yield live.paused_replay(name)
 
 
 def check_limits(cluster: Cluster) -> Iterator[Finding]:

@@ -4,7 +4,7 @@ from collections.abc import Iterator
 
 from pgregent.core.reports.finding_kinds import NOTE
 from pgregent.doctor.facts import Cluster
-from pgregent.doctor.findings import Finding, finding, format_list
+from pgregent.health.findings import Finding, finding, format_list
 from pgregent.ports.health import DcsFacts
 
 _SPREAD = (

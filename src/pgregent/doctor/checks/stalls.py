@@ -6,7 +6,7 @@ from dataclasses import dataclass
 from pgregent.core.reports.finding_kinds import NOTE, WARNING
 from pgregent.core.timing import TAKEOVER_S
 from pgregent.doctor.facts import Cluster, Facts
-from pgregent.doctor.findings import Finding, finding, format_duration
+from pgregent.health.findings import Finding, finding, format_duration
 from pgregent.stalls.decisions.absences import has_caused_failover
 from pgregent.stalls.decisions.advice import ENOUGH, advised_timeout, near_misses, watched_for
 from pgregent.stalls.decisions.detector import SHORTEST

@@ -3,9 +3,9 @@
 from collections.abc import Iterator
 
 from pgregent.core.reports.finding_kinds import CRITICAL
-from pgregent.doctor.checks.redundancy import MAX_LAG
 from pgregent.doctor.facts import Cluster
-from pgregent.doctor.findings import Finding, finding
+from pgregent.health.findings import Finding, finding
+from pgregent.health.live import MAX_LAG
 from pgregent.standby_cluster.decisions.rehearsal import isolated_promotion
 from pgregent.utilities.sizes import format_size
 

@@ -7,7 +7,7 @@ from dataclasses import dataclass
 from pgregent.core.reports.finding_kinds import CRITICAL, NOTE
 from pgregent.core.types import problem_kinds
 from pgregent.doctor.facts import Cluster
-from pgregent.doctor.findings import Finding, finding, format_duration
+from pgregent.health.findings import Finding, finding, format_duration
 from pgregent.standby_cluster.decisions.readiness import (
     HARMS_CLIENTS,
     Lag,

@@ -3,7 +3,7 @@
 from collections.abc import Iterator
 
 from pgregent.doctor.facts import Cluster
-from pgregent.doctor.findings import Finding, finding
+from pgregent.health.findings import Finding, finding
 
 
 def check_warmup(cluster: Cluster) -> Iterator[Finding]:

@@ -2,10 +2,10 @@
 
 from typing import Any, LiteralString
 
-from pgregent.doctor.probe_results import Catalog, ReadOnly
+from pgregent.doctor.probe_results import IN_CATALOG, Catalog, ReadOnly
 from pgregent.doctor.probes.libraries import TIMEOUT_S, Libraries, split_list
 from pgregent.postgres.connections import sql
-from pgregent.postgres.formats.conf_format import ROLE_CONF
+from pgregent.postgres.queries.read_only import read_only_files
 from pgregent.postgres.server_config import ServerConfig
 from pgregent.utilities.booleans import is_on
 from pgregent.utilities.postgresql_versions import Since
@@ -27,14 +27,6 @@ LEFT JOIN pg_database d ON d.oid = setdatabase LEFT JOIN pg_roles r ON r.oid = s
 WHERE split_part(entry, '=', 1) = %s ORDER BY 1, 2 LIMIT 1000
 """
 """The values that ALTER ROLE and ALTER DATABASE have given to one parameter."""
-# The agent's sessions override this parameter, so only the files tell. The agent itself sets it
-# for the moments in which a primary hands over.
-_READ_ONLY: LiteralString = """
-SELECT sourcefile, setting AS value FROM pg_file_settings
-WHERE lower(name) = 'default_transaction_read_only' AND error IS NULL
-      AND right(sourcefile, length(%s)) <> %s
-ORDER BY seqno DESC LIMIT 1
-"""
 # The other errors only mean that a change needs a restart. A trial start tests those values.
 _SETTING_ERRORS: LiteralString = """
 SELECT format('line %s of %s: %s', f.sourceline, f.sourcefile, f.error) AS error
@@ -79,9 +71,9 @@ async def read_catalog(config: ServerConfig) -> tuple[Catalog, str]:
             ReadOnly(
                 database=row.get("database", ""),
                 role=row.get("role", ""),
-                source=row.get("sourcefile", "ALTER ROLE"),
+                source=row.get("sourcefile", IN_CATALOG),
             )
-            for row in await rows(_READ_ONLY, ROLE_CONF, ROLE_CONF)
+            for row in await read_only_files(conn, TIMEOUT_S)
             + await rows(DEFAULTS, "default_transaction_read_only")
             if is_on(row["value"])
         ]

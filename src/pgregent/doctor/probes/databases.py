@@ -6,12 +6,12 @@ from collections import defaultdict, deque
 from typing import LiteralString
 
 from pgregent.core.errors import Refused, Unavailable
-from pgregent.doctor.findings import format_list
 from pgregent.doctor.probe_results import Databases
 from pgregent.doctor.probes.catalog import DEFAULTS
 from pgregent.doctor.probes.collations import Collations, has_other_libraries
 from pgregent.doctor.probes.libraries import TIMEOUT_S, Libraries, split_list
 from pgregent.doctor.probes.rotation import Rotation
+from pgregent.health.findings import format_list
 from pgregent.ports.time_limits import time_limit
 from pgregent.ports.unchecked import Unchecked
 from pgregent.postgres.collations import stale

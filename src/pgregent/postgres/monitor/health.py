@@ -49,7 +49,7 @@ class HealthChecks:
             config.data_dir, config.data_dir / "pg_wal"
         )
         found = (
-            *self._settings.problems,
+            *self._settings.problems(seen),
             *([Problem(kind=MEMBER_UNFIT, text=unfit)] if unfit else []),
         )
         if seen.state in (PgState.PRIMARY, PgState.STANDBY) and not closing:

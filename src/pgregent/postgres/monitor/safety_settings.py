@@ -9,7 +9,7 @@ from typing import LiteralString
 
 from pgregent.core.backoff import Backoff
 from pgregent.core.types.observation import PgState, Postgres, Problem
-from pgregent.core.types.problem_kinds import DURABILITY_REDUCED, MEMBER_UNFIT
+from pgregent.core.types.problem_kinds import DURABILITY_REDUCED, MEMBER_UNFIT, READ_ONLY
 from pgregent.periodic.runner import Runner
 from pgregent.periodic.work import Plan
 from pgregent.postgres.conf import conf_files
@@ -17,9 +17,11 @@ from pgregent.postgres.conf.auto_conf import read_owned_settings
 from pgregent.postgres.connections import sql
 from pgregent.postgres.formats import conf_format
 from pgregent.postgres.monitor.observer import Observer
+from pgregent.postgres.queries.read_only import read_only_files
 from pgregent.postgres.server_config import ServerConfig
 from pgregent.utilities import parameter_names
 from pgregent.utilities.asyncio_tasks import FileRunner
+from pgregent.utilities.booleans import is_on
 
 CHECK_EVERY = 10.0
 CHECK_AFTER = 1.0
@@ -42,6 +44,10 @@ SELECT concat(sourcefile || ', line ' || sourceline || ': ', error) AS error FRO
 WHERE error IS NOT NULL AND NOT EXISTS (SELECT FROM f WHERE applied) ORDER BY seqno LIMIT 1
 """
 _DURABILITY_PARAMETERS = ("fsync", "full_page_writes", "synchronous_commit")
+_IS_READ_ONLY = Problem(
+    kind=READ_ONLY,
+    text="default_transaction_read_only is on in its configuration files, so clients cannot write",
+)
 _LINE = re.compile(r"^[ \t]*(\w+)[ \t=]+(\S+)", re.MULTILINE)
 
 log = logging.getLogger("pgregent")
@@ -64,7 +70,14 @@ class SettingsMonitor:
         self._reverting = runner.add(Plan(name=name, backoff=REVERT_PAUSES, report_after=5.0))
         self._checking = runner.add(Plan(name="checking the settings", interval=CHECK_EVERY))
         self._loaded_at = 0.0
-        self.problems: tuple[Problem, ...] = ()
+        self._problems: tuple[Problem, ...] = ()
+        self._is_read_only = False
+        self._read_only_as_of: float | None = None
+        """The load of the files to which `_is_read_only` belongs."""
+
+    def problems(self, seen: Postgres) -> tuple[Problem, ...]:
+        is_read_only = self._is_read_only and seen.state is PgState.PRIMARY
+        return (*self._problems, _IS_READ_ONLY) if is_read_only else self._problems
 
     def start_due_tasks(self, seen: Postgres, names: str) -> None:
         """Start the tasks that are due. `names` is the synchronous_standby_names last written."""
@@ -87,7 +100,9 @@ class SettingsMonitor:
         self._reverting.cancel()
         self._checking.cancel()
         self._loaded_at = 0.0
-        self.problems = ()
+        self._problems = ()
+        self._is_read_only = False
+        self._read_only_as_of = None
 
     async def _revert(self, *, leave_names: bool) -> None:
         config = self._observer.config
@@ -104,7 +119,12 @@ class SettingsMonitor:
         async with self._observer.connection() as conn:
             rejected = await sql.fetch(conn, _REJECTED, timeout=2.0)
             weak = await sql.fetch(conn, _ASYNC_COMMITS, timeout=2.0) if synchronous else []
-        self.problems = (
+            # An edit of the files has no effect until they are loaded.
+            if (loaded_at := self._observer.loaded_at) != self._read_only_as_of:
+                rows = await read_only_files(conn, 2.0)
+                self._is_read_only = any(is_on(row["value"]) for row in rows)
+                self._read_only_as_of = loaded_at
+        self._problems = (
             *(Problem(kind=MEMBER_UNFIT, text=_reload_error(row["error"])) for row in rejected),
             *_async_commit_problems([row["whose"] or "all roles" for row in weak]),
         )

@@ -2,10 +2,11 @@
 
 const UNITS = ["B", "kB", "MB", "GB", "TB"];
 
+// In PostgreSQL's units of 1024, as in the agents' messages.
 export function bytes(count) {
   let unit = 0;
-  while (count >= 999.5 && unit < UNITS.length - 1) {
-    count /= 1000;
+  while (count >= 1023.5 && unit < UNITS.length - 1) {
+    count /= 1024;
     unit += 1;
   }
   return `${unit && count < 9.95 ? count.toFixed(1) : Math.round(count)} ${UNITS[unit]}`;
