@@ -79,7 +79,7 @@ def policy(others: Iterable[str]) -> str:
     origins = {str(URL(address).origin()) for address in others}
     sources = ["'self'", *sorted(origin for origin in origins if _ORIGIN.fullmatch(origin))]
     return (
-        "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self'; "
+        "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self' data:; "
         f"connect-src {' '.join(sources)}; base-uri 'none'; form-action 'none'; "
         "frame-ancestors 'none'; require-trusted-types-for 'script'"
     )
@@ -165,6 +165,7 @@ class Site:
         return {"hour": list(self._hour.readings), "cluster": self._view()}
 
     def _view(self) -> dict[str, Any]:
+        self._node.last_checks.renew_if_old(self._node.clock())
         return view(self._node, self._events.all(), self._versions)
 
     def _page(self, _: web.Request) -> web.Response:
