@@ -8,7 +8,7 @@ from pathlib import Path
 import yaml
 
 from pgregent.core.reports.finding_kinds import KINDS
-from pgregent.doctor.findings import finding
+from pgregent.health.findings import finding
 from pgregent.manual.references import REFERENCE
 from tests.manual.served import has_section
 from tests.monitoring.alerts_helpers import ALERTS, ROOT
@@ -75,7 +75,8 @@ def test_each_reference_in_the_source_leads_to_a_section() -> None:
 
 def test_no_message_consists_of_a_reference() -> None:
     only_see = re.compile(f"see {REFERENCE.pattern}")
-    doctors = (text for file, text in messages() if file.is_relative_to(SOURCE / "doctor"))
+    folders = (SOURCE / "doctor", SOURCE / "health")
+    doctors = (text for file, text in messages() if any(map(file.is_relative_to, folders)))
     assert not [text for text in doctors if only_see.match(text)]
 
 

@@ -107,10 +107,9 @@ def test_every_file_of_the_package_is_in_the_wheel(wheel: Path) -> None:
 def test_the_manual_is_installed(venv: Path) -> None:
     page = succeed(venv / "bin" / "python", "-I", "-m", "pgregent.manual", "troubleshooting")
     assert 'id="archiving-fails"' in page
-    named = Path(
-        succeed(venv / "bin" / "pgregent", "dsn", "--help").partition("see /")[2].split()[0]
-    )
-    assert (path := "/" / named).is_relative_to(venv) and path.is_file()
+    words = succeed(venv / "bin" / "pgregent", "dsn", "--help").split()
+    [named] = (Path(word) for word in words if word.endswith(".md"))
+    assert named.is_relative_to(venv) and named.is_file()
 
 
 def test_the_command_runs(venv: Path) -> None:

@@ -60,7 +60,7 @@ def _without_private(one: Finding) -> Finding:
     if not _is_private(one.kind):
         return one
     text = "there is a finding whose details are not public"
-    remedy = "run `pgregent doctor`"
+    remedy = "run `pgregent doctor`; see docs/monitoring.md#doctor"
     return Finding(kind=PRIVATE, severity=one.severity, member=None, text=text, remedy=remedy)
 
 

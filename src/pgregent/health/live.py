@@ -129,5 +129,5 @@ def problem_finding(member: str, problem: ProblemStatus) -> Finding:
     kind = problem["kind"]
     if kind in KINDS:
         return finding(kind, None if kind == REPLACED else member, problem["text"])
-    remedy = "run `pgregent doctor` of this member's release"
+    remedy = "run `pgregent doctor` of this member's release; see docs/monitoring.md#doctor"
     return Finding(kind=kind, severity=WARNING, member=member, text=problem["text"], remedy=remedy)

@@ -1,19 +1,18 @@
 """Follows a remedy from `doctor` and from the metrics to its section, also in Chromium."""
 
 import json
-import os
 import re
-import shutil
 import urllib.request
 from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
-from playwright.sync_api import Page, expect, sync_playwright
+from playwright.sync_api import Page, expect
 
 from tests.manual.served import Html
 from tests.rigs.cluster.cluster import Cluster
 from tests.rigs.waiting import LIMIT_S
+from tests.web_page.browser import DESKTOP, PHONE, chromium, tab
 
 pytestmark = pytest.mark.slow
 
@@ -25,18 +24,10 @@ def cluster(bin_dir: Path) -> Iterator[Cluster]:
         yield found
 
 
-@pytest.fixture(params=[360, 1280], ids=["phone", "desktop"])
+@pytest.fixture(params=[PHONE, DESKTOP], ids=["phone", "desktop"])
 def page(request: pytest.FixtureRequest) -> Iterator[Page]:
-    with sync_playwright() as playwright:
-        browser = playwright.chromium.launch(
-            executable_path=shutil.which("chromium"),
-            args=("--disable-background-networking", "--disable-component-update", "--disable-gpu"),
-            chromium_sandbox=os.geteuid() != 0,
-        )
-        found = browser.new_page(viewport={"width": request.param, "height": 740})
-        found.set_default_timeout(1000 * LIMIT_S)
+    with chromium() as browser, tab(browser, request.param) as found:
         yield found
-        browser.close()
 
 
 def read(url: str) -> str:
@@ -77,4 +68,4 @@ def test_a_remedy_on_the_page_is_a_link(cluster: Cluster, page: Page) -> None:
     page.goto(f"{cluster.members['n1'].api_url}/ui")
     with page.expect_popup() as opened:
         page.locator("#findings [data-kind=no_archive]").get_by_role("link").click()
-    expect(opened.value.locator("h1")).to_have_text("Backup and restore", timeout=1000 * LIMIT_S)
+    expect(opened.value.locator("h1")).to_have_text("Backup and restore")
