@@ -12,7 +12,7 @@ from playwright.sync_api import Page, expect, sync_playwright
 
 from pgregent import __version__
 from pgregent.adapters.faults import frozen
-from pgregent.agent.downtime import PHASES
+from pgregent.history.decisions.phases import PHASES
 from tests.rigs.cluster.cluster import Cluster
 from tests.rigs.cluster.faults import kill_postgres, some
 from tests.rigs.waiting import LIMIT_S

@@ -42,6 +42,8 @@ CAS_ATTEMPTS = 3
 
 Check = Callable[[Dynamic], Awaitable[None]]
 """Raises Refused for a configuration that the schema allows, but this member could not run with."""
+OnStored = Callable[[Mapping[str, object], Mapping[str, object], int], None]
+"""Gets the configuration before and after a change in the DCS, and the new one's version."""
 
 
 async def _do_nothing(*_: object) -> None:
@@ -51,7 +53,8 @@ async def _do_nothing(*_: object) -> None:
 class DynamicConfig:
     """The current dynamic configuration. `check` validates a new one before it is stored.
     `why_unsuitable` says why the cluster's members would not do what a new one asks for, and
-    `on_saved` is called after `document` has changed. Only a running agent needs those two."""
+    `on_saved` is called after `document` has changed. Only a running agent needs those two, and
+    `on_stored`."""
 
     def __init__(
         self,
@@ -63,7 +66,11 @@ class DynamicConfig:
         *,
         why_unsuitable: Callable[[Dynamic], str] = lambda _: "",
         on_saved: Callable[[], Awaitable[None]] = _do_nothing,
+        on_stored: OnStored = lambda *_: None,
     ) -> None:
+        self._on_stored = on_stored
+        self._reported: str | None = None
+        """The configuration from which the next change is reported."""
         self._dcs = dcs
         self._check = check
         self._why_unsuitable = why_unsuitable
@@ -81,6 +88,7 @@ class DynamicConfig:
         *,
         why_unsuitable: Callable[[Dynamic], str],
         on_saved: Callable[[], Awaitable[None]],
+        on_stored: OnStored = lambda *_: None,
     ) -> "DynamicConfig":
         """Return the one that continues from what this one has loaded at the agent's start."""
         made = DynamicConfig(
@@ -91,7 +99,9 @@ class DynamicConfig:
             check,
             why_unsuitable=why_unsuitable,
             on_saved=on_saved,
+            on_stored=on_stored,
         )
+        made._reported = self._reported
         made._text = self._text
         made._copy_is_outdated = self._copy_is_outdated
         return made
@@ -197,7 +207,7 @@ class DynamicConfig:
         copy = _read_copy(self._copy, spare)
         text, where = copy or (self._text, "bootstrap.dcs")
         try:
-            stored = await self._read_or_create(text, where)
+            stored, _ = await self._read_or_create(text, where)
             loaded = await run_in_parse_thread(parse_stored, stored, f"the DCS key {self._key}")
             text = stored
         except Unavailable as error:
@@ -214,6 +224,7 @@ class DynamicConfig:
             for warning in loaded.warnings:
                 (log.info if warning in loaded.harmless else on_warning)(warning)
         self.current = loaded.dcs
+        self._reported = self._reported or (copy[0] if copy else text)
         await self._save_copy(text)
         return loaded.dcs
 
@@ -232,10 +243,21 @@ class DynamicConfig:
     async def _watch(self, on_change: Check, reading: Work, applying: Work) -> None:
         last_seen = self._text
         async for _ in self._dcs.watch(self._key):
-            text = await self._read_with_retry(reading)
+            text, version = await self._read_with_retry(reading)
+            await self._report(text, version)
             if text != last_seen:
                 last_seen = text
                 await applying.run(partial(self._apply, text, on_change))
+
+    async def _report(self, text: str, version: int) -> None:
+        """Report a change, also one that was made while this agent was not running."""
+        if text == self._reported:
+            return
+        before = await run_in_parse_thread(_as_object, self._reported or "")
+        if (after := await run_in_parse_thread(_as_object, text)) is not None:
+            self._reported = text
+            if before is not None:
+                self._on_stored(before, after, version)
 
     async def _apply(self, text: str, on_change: Check) -> None:
         """Apply and save a configuration. Raises Refused if it is invalid, ReportedElsewhere."""
@@ -249,9 +271,9 @@ class DynamicConfig:
         self.current = loaded.dcs
         await self._save_copy(text)
 
-    async def _read_with_retry(self, reading: Work) -> str:
+    async def _read_with_retry(self, reading: Work) -> tuple[str, int]:
         """Read the configuration until that succeeds, since a watch reports a change only once."""
-        found: list[str] = []
+        found: list[tuple[str, int]] = []
 
         async def read() -> None:
             found.append(await self._read_or_create(self._text, str(self._copy)))
@@ -262,8 +284,9 @@ class DynamicConfig:
                 return found[0]
             await asyncio.sleep(READ_AGAIN_S)
 
-    async def _read_or_create(self, ours: str, where: str) -> str:
-        """Return the text in the DCS. If there is none, first store `ours`, read from `where`."""
+    async def _read_or_create(self, ours: str, where: str) -> tuple[str, int]:
+        """Return the text in the DCS, and its version. If there is none, first store `ours`, read
+        from `where`."""
         found = (await self._dcs.read(self._key)).get(self._key)
         if found is None:
             await run_in_parse_thread(parse_stored, ours, where)
@@ -276,7 +299,7 @@ class DynamicConfig:
             found = (await self._dcs.read(self._key)).get(self._key)
         if found is None:
             raise Unavailable("dcs", f"could not store {self._key}")
-        return found.value.decode("utf-8", "replace")
+        return found.value.decode("utf-8", "replace"), found.version
 
     async def _save_copy(self, text: str) -> None:
         self._text = text
@@ -295,6 +318,13 @@ class DynamicConfig:
             if self._copy_is_outdated.is_set():
                 await asyncio.to_thread(write_file, self._copy, self._text)
                 self._copy_is_outdated.clear()
+
+
+def _as_object(text: str) -> dict[str, object] | None:
+    with suppress(ValueError):
+        if isinstance(found := parse_json(text.encode()), dict):
+            return cast(dict[str, object], found)
+    return None
 
 
 def _masked_key(document: Mapping[str, Any]) -> str:

@@ -2,31 +2,36 @@
 
 import json
 import logging
-import os
 from collections import deque
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Iterable, Sequence
+from dataclasses import replace
+from math import inf
 from pathlib import Path
 from typing import cast
 
-from pgregent.agent.downtime import DowntimeTimer
+from pgregent.agent.earlier_writes import AGENT_STOPPED, earlier_stop
+from pgregent.core import events as core
 from pgregent.core.effects import Announce
 from pgregent.core.reports.outdated_state import warning_of_outdated_state
 from pgregent.core.state import State
-from pgregent.messages.events import Event, LoggedEvent, SetAsideEvent
+from pgregent.history.decisions.changes import Change
+from pgregent.history.decisions.entries import DOWNTIME, HISTORY_EVENTS, length_of
+from pgregent.history.decisions.stop import DESCRIPTIONS, Cause
+from pgregent.history.decisions.watch import Downtime, DowntimeWatch
+from pgregent.history.event_files import ROTATED_SUFFIX, newest_events
+from pgregent.history.totals import Totals
+from pgregent.messages.events import AgentStoppedEvent, Event, LoggedEvent, SetAsideEvent
 from pgregent.postgres.datadir import diverged_wal
 from pgregent.postgres.datadir.repair.directory import OWN_FILES_INFIX
-from pgregent.utilities.json_objects import parse_object
 
 log = logging.getLogger("pgregent")
 
 FILE = "events.jsonl"
 """In the state directory."""
-ROTATED_SUFFIX = ".old.jsonl"
 VERSION = 1
 ROTATE_BYTES = 5_000_000
 MAX_RECENT = 100
-"""The number of recent events that are kept in memory."""
-_TAIL_BYTES = 50_000
+"""So many recent events are kept in memory, and as many of those that belong to the history."""
 
 
 class EventLog:
@@ -36,32 +41,80 @@ class EventLog:
         self._path = path
         self._member = member
         self._epoch = epoch
-        self._recent = deque(_tail(path), MAX_RECENT)
-        self._downtime = DowntimeTimer()
+        self._recent = deque(newest_events(path, MAX_RECENT), MAX_RECENT)
+        self._history = deque(newest_events(path, MAX_RECENT, HISTORY_EVENTS), MAX_RECENT)
+        self.totals = Totals()
+        for event in self._history:
+            self.totals.add(cast(Event, event), is_new=False)
+        self._watch = DowntimeWatch()
+        self._opening: Downtime | None = None
+        """The downtime that the core's next event `primary` ends."""
         self._warning = ""
 
-    def observe(self, state: State) -> None:
-        """Warn of an outdated state directory, and time the phases of write downtime. An error in
-        the timing must not end the agent."""
-        warning = warning_of_outdated_state(state, str(self._path.parent))
-        if warning and warning != self._warning:
-            log.warning("%s: %s", self._member, warning)
-        self._warning = warning
+    def recall(self, state: State, data_dir: Path) -> None:
+        """Find out when writes last worked before this agent. Call this before PostgreSQL starts."""
+        if state.register is not None:
+            stop = earlier_stop(self._recent, data_dir, self._epoch() - state.now)
+            self._watch = DowntimeWatch(stop, state.register.term)
+
+    def observe(self, state: State, event: core.Event) -> None:
+        """After each step of the core, warn of an outdated state directory, and time write
+        downtime. An error in the timing must not end the agent."""
+        if not state.agent.settled:
+            warning = warning_of_outdated_state(state, str(self._path.parent))
+            if warning and warning != self._warning:
+                log.warning("%s: %s", self._member, warning)
+            self._warning = warning
         try:
-            self._downtime.observe(state)
+            ended = self._watch.observe(state, event)
         except Exception:
-            log.exception("could not time the phases of write downtime")
+            log.exception("could not time write downtime")
+            self._watch = DowntimeWatch()
+            return
+        if ended is None or ended.by_opening:
+            self._opening = ended
+        else:
+            found = self._event(DOWNTIME, DESCRIPTIONS[ended.cause], _term(state))
+            found["ts"] = round(found["ts"] - (state.now - ended.ended_at), 3)
+            self._record(_with_downtime(found, ended))
 
     def announce(self, effect: Announce) -> None:
         """Log and append an event of the core."""
-        log.info("%s: %s (term %d): %s", self._member, effect.event, effect.term, effect.why)
-        event: Event = {**self._common_fields(effect.event, effect.why), "term": effect.term}
+        event = self._event(effect.event, effect.why, effect.term)
         if effect.how:
             event["how"] = effect.how
         if effect.event == "primary":
-            event["outage_ms"] = round(effect.outage * 1000)
-            if phases := self._downtime.phases(effect.outage):
-                event["parts_ms"] = phases
+            event["outage_ms"] = 0
+            if self._opening is not None:
+                event = _with_downtime(event, self._opening)
+                if self._opening.cause is Cause.RESTART:
+                    event["why"] = "accepting writes again after the requested restart"
+        self._record(event)
+
+    def note_changes(self, state: State, changes: Iterable[Change], version: int | None) -> None:
+        """Record changes of this version of the dynamic configuration, or of the member's file."""
+        for change in changes:
+            event = self._event(change.event, change.why, _term(state))
+            event["keys"] = list(change.keys)
+            if version is not None:
+                event["config_version"] = version
+            self._record(event)
+
+    def note_exit(self, state: State) -> None:
+        """Record when writes last worked. Only the primary knows that they will not work again
+        without a new term."""
+        stop = self._watch.stop()
+        if not state.is_primary:
+            stop = replace(stop, latest=inf, cause=Cause.DOWN)
+        if state.operations.cluster_stops:
+            stop = replace(stop, cause=Cause.SHUTDOWN)
+        event = AgentStoppedEvent(**self._event(AGENT_STOPPED, "the agent exits", _term(state)))
+        boot = state.epoch - state.now
+        if stop.earliest > -inf:
+            event["writable_at"] = round(boot + stop.earliest, 3)
+            event["cause"] = stop.cause.value
+        if stop.latest < inf:
+            event["unwritable_at"] = round(boot + stop.latest, 3)
         self._append(event)
 
     def set_aside(self, path: Path, size: int) -> None:
@@ -84,6 +137,26 @@ class EventLog:
         """Return the recent events, oldest first."""
         return tuple(self._recent)
 
+    def history(self) -> Sequence[LoggedEvent]:
+        """Return the recent events that belong to the history, oldest first."""
+        return tuple(self._history)
+
+    def read(self, limit: int) -> Sequence[LoggedEvent]:
+        """Return the last `limit` events in the files, oldest first. Blocks."""
+        return newest_events(self._path, limit)
+
+    def _event(self, event: str, why: str, term: int) -> Event:
+        return {**self._common_fields(event, why), "term": term}
+
+    def _record(self, event: Event) -> None:
+        length = length_of(event)
+        why = event["why"] if length is None else f"{event['why']} (write downtime {length})"
+        log.info("%s: %s (term %d): %s", self._member, event["event"], event["term"], why)
+        if event["event"] in HISTORY_EVENTS:
+            self._history.append(event)
+            self.totals.add(event, is_new=True)
+        self._append(event)
+
     def _common_fields(self, event: str, why: str) -> LoggedEvent:
         return {
             "v": VERSION,
@@ -105,16 +178,17 @@ class EventLog:
             return
 
 
-def _tail(path: Path) -> Iterator[LoggedEvent]:
-    """Yield the events at the end of the file."""
-    try:
-        with path.open("rb") as file:
-            start = max(0, file.seek(0, os.SEEK_END) - _TAIL_BYTES)
-            file.seek(start)
-            lines = file.read().splitlines()
-    except OSError:
-        return
-    for line in lines:
-        # The first line is truncated, and a power cut may have truncated the last.
-        if (event := parse_object(line)) is not None:
-            yield cast(LoggedEvent, event)
+def _term(state: State) -> int:
+    return state.register.term if state.register else 0
+
+
+def _with_downtime(event: Event, downtime: Downtime) -> Event:
+    timed: Event = {
+        **event,
+        "outage_ms": round(downtime.at_most * 1000),
+        "outage_min_ms": round(downtime.at_least * 1000),
+        "cause": downtime.cause.value,
+    }
+    if downtime.phases_ms:
+        timed["parts_ms"] = dict(downtime.phases_ms)
+    return timed

@@ -75,7 +75,7 @@ class Agent:
         keys: Keys,
         clock: Clock,
         announce: Callable[[Announce], None],
-        before_step: Callable[[State], None] = lambda _: None,
+        after_step: Callable[[State, Event], None] = lambda *_: None,
         check_unused: Callable[[], Awaitable[None]],
         peers: Peers,
         introducer: Introductions,
@@ -90,7 +90,7 @@ class Agent:
         self.dcs = DcsLink(state, dcs, keys, clock, self.post, check_unused=check_unused)
         self._clock = clock
         self._announce = announce
-        self._before_step = before_step
+        self._after_step = after_step
         self._peers = peers
         self._introducer = introducer
         self._on_heartbeat = on_heartbeat
@@ -215,11 +215,10 @@ class Agent:
     async def _handle(self, event: Event, following: Event | None) -> None:
         if isinstance(event, Leave):
             self._server.prepare_exit(self._report_archiving)
-        if not self.state.agent.settled:
-            self._before_step(self.state)
         effects = step(self.state, event, self._clock.now(), self._clock.epoch(), following)
         if self.state.durable is not self._saved:
             self._persist()
+        self._after_step(self.state, event)
         for effect in effects:
             await self._perform(effect)
             if isinstance(effect, Probe) and self.state.postgres.streaming:

@@ -58,8 +58,14 @@ class Reload:
     """Holds the current configuration. `reload_file` and `apply_dynamic` may be called any time."""
 
     def __init__(
-        self, config: AgentConfig, dynamic: Dcs, load: Callable[[], Loaded], member: Member
+        self,
+        config: AgentConfig,
+        dynamic: Dcs,
+        load: Callable[[], Loaded],
+        member: Member,
+        on_reloaded: Callable[[AgentConfig, AgentConfig], None] = lambda *_: None,
     ) -> None:
+        self._on_reloaded = on_reloaded
         self.config = config
         self.dynamic = dynamic
         self.failure: tuple[Dcs, str] | None = None
@@ -145,6 +151,8 @@ class Reload:
     async def _apply(self, config: AgentConfig, dynamic: Dcs, *, files: bool) -> None:
         reconfigure = await self._member.prepare(config, dynamic, files=files)
         self._member.apply(config, dynamic)
+        if files:
+            self._on_reloaded(self.config, config)
         self.config = config
         self.dynamic = dynamic
         self._withdraw_outdated_promotion()

@@ -10,6 +10,7 @@ from pgregent.core.failover.suspicion import wants_probe
 from pgregent.core.heartbeats.heartbeat import serving
 from pgregent.core.resting import resting_position
 from pgregent.core.state import State
+from pgregent.core.timing import POLL_EVERY
 from pgregent.core.types.observation import PgState
 from pgregent.core.types.problem_kinds import SLOT_UNPROTECTED
 from pgregent.core.types.record import Record
@@ -17,7 +18,7 @@ from pgregent.core.types.register import Position
 from pgregent.ports.clock import Clock
 from pgregent.ports.postgres import PostgresServer
 
-POLL_STABLE_S = 0.5
+POLL_STABLE_S = POLL_EVERY
 """A resting standby leaves out every second poll; see core/resting.py."""
 POLL_UNSTABLE_S = 0.04
 POLL_SOON_S = 0.01

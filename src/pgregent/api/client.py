@@ -18,6 +18,7 @@ from pgregent.core import codec
 from pgregent.core.errors import Refused, Unavailable
 from pgregent.core.types.problem_kinds import REPLACED
 from pgregent.core.types.register import Register
+from pgregent.history.decisions.entries import without_copies
 from pgregent.messages.events import Event
 from pgregent.messages.status import MemberStatus, ProblemStatus, Status
 from pgregent.stalls.decisions.record import Summary
@@ -173,12 +174,12 @@ async def _get_json(
 async def fetch_events(
     agents: Mapping[str, tuple[str, int]], tls: ssl.SSLContext | None = None
 ) -> list[Event]:
-    """Fetch the recent events of all members, newest first."""
+    """Fetch the recent events and the history of all members, newest first."""
     answers = await asyncio.gather(
         *(_get_json(name, agents[name], EVENTS_PATH, tls) for name in agents)
     )
     by_member = (parse_events(name, answer) for name, answer in zip(agents, answers, strict=True))
-    return sorted((e for events in by_member for e in events), key=lambda e: e["ts"], reverse=True)
+    return without_copies(event for events in by_member for event in events)
 
 
 async def fetch_stalls(
@@ -196,10 +197,21 @@ async def fetch_stalls(
 
 
 def parse_events(member: str, answer: Mapping[str, object]) -> list[Event]:
-    """Return the valid events in an agent's response, which may come from another release."""
-    events = answer.get("events")
-    found = cast(list[object], events) if isinstance(events, list) else []
-    return [{**event, "member": member} for one in found if (event := _valid_event(one))]
+    """Return the valid events in an agent's response, which may come from another release. Those of
+    its history that are older than the others come first."""
+    recent, history = (
+        [
+            {**event, "member": member}
+            for one in _as_list(answer.get(key))
+            if (event := _valid_event(one))
+        ]
+        for key in ("events", "history")
+    )
+    return cast(list[Event], [*(event for event in history if event not in recent), *recent])
+
+
+def _as_list(value: object) -> list[object]:
+    return cast(list[object], value) if isinstance(value, list) else []
 
 
 def _valid_event(value: object) -> Event | None:
@@ -211,5 +223,10 @@ def _valid_event(value: object) -> Event | None:
         (event.get("event"), str),
         (event.get("why"), str),
         (event.get("term"), int),
+        (event.get("outage_ms", 0), int),
+        (event.get("outage_min_ms", 0), int),
+        (event.get("cause", ""), str),
+        (event.get("keys", []), list),
+        (event.get("config_version", 0), int),
     )
     return event if all(isinstance(found, kind) for found, kind in expected) else None

@@ -1,39 +1,49 @@
 """GET /pgregent/events: this member's recent events. Also collects all members' for the web
 page."""
 
+import asyncio
 import ssl
-from collections.abc import Callable, Sequence
-from typing import cast
+from collections.abc import Iterable, Sequence
+from typing import Protocol, cast
 
 from aiohttp import web
 
+from pgregent.api.body import invalid_value
 from pgregent.api.client import EVENTS_PATH, parse_events
 from pgregent.api.node import Node
 from pgregent.api.query_peers import query_peers
 from pgregent.api.server import read_routes
+from pgregent.history.decisions.entries import without_copies
 from pgregent.messages.events import Event, EventsDocument, LoggedEvent
 
 VERSION = 1
+MAX_LIMIT = 2000
 _PRIVATE_EVENT = "set_aside"
 """This event is not served, because it names directories on the host."""
 
-RecentEvents = Callable[[], Sequence[LoggedEvent]]
-"""Returns this member's recent events, oldest first."""
+
+class OwnEvents(Protocol):
+    """This member's events, oldest first; see agent/event_log.py."""
+
+    def recent(self) -> Sequence[LoggedEvent]: ...
+
+    def history(self) -> Sequence[LoggedEvent]: ...
+
+    def read(self, limit: int) -> Sequence[LoggedEvent]: ...
 
 
 class Events:
     """Serves this member's events, and caches those of the others."""
 
-    def __init__(self, node: Node, newest: RecentEvents, tls: ssl.SSLContext | None) -> None:
+    def __init__(self, node: Node, own: OwnEvents, tls: ssl.SSLContext | None) -> None:
         self._node = node
-        self._newest = newest
+        self._own = own
         self._tls = tls
         self._others: dict[str, list[Event]] = {}
+        self._reading = asyncio.Lock()
 
     def routes(self) -> list[web.RouteDef]:
-        return read_routes(
-            EVENTS_PATH, lambda _: web.json_response(EventsDocument(v=VERSION, events=self._own()))
-        )
+        return read_routes(EVENTS_PATH, self._serve)
 
     async def refresh(self) -> None:
         """Fetch the other members' events, within one second. A member that does not respond keeps
@@ -43,12 +53,47 @@ class Events:
                 self._others[name] = parse_events(name, answer)
 
     def all(self) -> list[Event]:
-        """Return the recent events of all members, newest first."""
-        others = (event for events in self._others.values() for event in events)
-        return sorted([*self._own(), *others], key=lambda event: event["ts"], reverse=True)
+        """Return the recent events and the history of all members, newest first."""
+        return self._merged(self._document(self._own.recent()), self._others)
 
-    def _own(self) -> list[Event]:
+    async def older(self, limit: int) -> list[Event]:
+        """Like `all`, but with the last `limit` events of each member that responds."""
+        answers = await query_peers(self._node, self._tls, f"{EVENTS_PATH}?limit={limit}")
+        others = {name: parse_events(name, found) for name, found in answers.items() if found}
+        return self._merged(await self._read(limit), self._others | others)
+
+    def _merged(self, own: EventsDocument, others: dict[str, list[Event]]) -> list[Event]:
+        by_member = (parse_events(self._node.state.me.name, own), *others.values())
+        return without_copies(event for events in by_member for event in events)
+
+    async def _serve(self, request: web.Request) -> web.Response:
+        if "limit" in request.query:
+            return web.json_response(await self._read(requested_limit(request)))
+        return web.json_response(self._document(self._own.recent()))
+
+    async def _read(self, limit: int) -> EventsDocument:
+        async with self._reading:  # Anybody may ask, and must not occupy the agent's threads.
+            return self._document(await asyncio.to_thread(self._own.read, limit))
+
+    def _document(self, events: Iterable[LoggedEvent]) -> EventsDocument:
+        return EventsDocument(
+            v=VERSION, events=self._public(events), history=self._public(self._own.history())
+        )
+
+    def _public(self, events: Iterable[LoggedEvent]) -> list[Event]:
         """Mask the events again, because not all of them come from this agent's core."""
-        shown = (event for event in self._newest() if event.get("event") != _PRIVATE_EVENT)
         mask = self._node.texts.mask
-        return [cast(Event, {**event, "why": mask(str(event.get("why", "")))}) for event in shown]
+        shown = [cast(Event, dict(one)) for one in events if one.get("event") != _PRIVATE_EVENT]
+        for event in shown:
+            event["why"] = mask(str(event.get("why", "")))
+            if "keys" in event:
+                event["keys"] = [mask(key) for key in event["keys"]]
+        return shown
+
+
+def requested_limit(request: web.Request) -> int:
+    """Return the query's `limit`. Raises HTTPBadRequest."""
+    text = request.query.get("limit", "")
+    if not (text.isascii() and text.isdigit() and len(text) < 9 and 0 < int(text) <= MAX_LIMIT):
+        raise invalid_value("limit", text, f"a number from 1 to {MAX_LIMIT}")
+    return int(text)

@@ -45,7 +45,7 @@ def render(node: Node) -> str:
     """Return all metrics in Prometheus' text format. Metrics with an unknown value are omitted."""
     labels = f'{{scope="{node.scope}",name="{node.state.me.name}"}}'
     lines: list[str] = []
-    for metrics in (_patroni, _positions, _cluster, _own, _backups, _problems):
+    for metrics in (_patroni, _positions, _cluster, _own, _history, _backups, _problems):
         for name, kind, help_text, value in metrics(node):
             lines += [f"# HELP {name} {help_text}", f"# TYPE {name} {kind}"]
             lines.append(f"{name}{labels} {value if isinstance(value, str) else _number(value)}")
@@ -231,6 +231,28 @@ def _own(node: Node) -> Iterator[Metric]:
         yield "pgregent_rule_k", "gauge", "How many standbys a commit waits for.", sync_set.k
         help_text = "Size of the synchronous standby set; if pgregent_rule_k is 0, the candidates."
         yield "pgregent_rule_members", "gauge", help_text, len(sync_set.members)
+
+
+def _history(node: Node) -> Iterator[Metric]:
+    totals = node.history
+    help_text = "Periods without writes that have ended with this member as the primary."
+    yield "pgregent_downtimes_total", "counter", help_text, totals.downtimes
+    for bound, word, seconds in (
+        ("min", "lower", totals.min_seconds),
+        ("max", "upper", totals.max_seconds),
+    ):
+        help_text = f"The {word} bound of the total length of those periods."
+        yield f"pgregent_downtime_{bound}_seconds_total", "counter", help_text, seconds
+    if totals.last_downtime is not None:
+        at, length = totals.last_downtime
+        help_text = "When the last of those periods ended."
+        yield "pgregent_last_downtime_timestamp_seconds", "gauge", help_text, at
+        for bound, word, ms in (("min", "lower", length.min_ms), ("max", "upper", length.max_ms)):
+            help_text = f"The {word} bound of the length of that period."
+            yield f"pgregent_last_downtime_{bound}_seconds", "gauge", help_text, ms / 1000
+    if (at := totals.last_change_at) is not None:
+        help_text = "When this agent last saw a pause, its end, or a change of the configuration."
+        yield "pgregent_last_config_change_timestamp_seconds", "gauge", help_text, at
 
 
 def _backups(node: Node) -> Iterator[Metric]:

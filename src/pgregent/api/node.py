@@ -20,6 +20,7 @@ from pgregent.core.types.record import Record
 from pgregent.core.types.register import SyncSet
 from pgregent.core.types.replacement import Replacement
 from pgregent.core.types.warmup_status import WarmupStatus
+from pgregent.history.totals import Totals
 from pgregent.ports.postgres import KeptSlots
 from pgregent.stalls.recorder import StallRecorder
 
@@ -72,6 +73,7 @@ class Node:
     """Returns the gates that subscribe to this agent."""
     replacement: Replacement | None = None
     """The last notice from a promoted standby cluster of this cluster."""
+    history: Totals = field(default_factory=Totals)
     own_notice: Callable[[], Replacement | None] = lambda: None
     """Returns what this cluster has to say to its present or former upstream."""
     stalls: StallRecorder | None = None

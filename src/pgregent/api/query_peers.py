@@ -34,7 +34,7 @@ async def get_json(
 ) -> dict[str, object]:
     """Return the JSON object at `api_url`, or at `path` on that host; empty on any failure."""
     try:
-        url = URL(api_url).with_path(path) if path else URL(api_url)
+        url = URL(api_url).join(URL(path)) if path else URL(api_url)
         async with session.get(url, allow_redirects=False) as answer:
             found = cast(object, await answer.json())
     except (aiohttp.ClientError, OSError, ValueError):

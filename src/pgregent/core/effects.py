@@ -427,7 +427,6 @@ class Announce:
     why: str
     term: int = 0
     member: str = ""
-    outage: float = 0.0
     how: str = ""
 
 

@@ -38,6 +38,7 @@ from pgregent.config.dynamic import Dcs
 from pgregent.config.load import Loaded
 from pgregent.config.public_texts import PublicTexts, secrets_of, with_masked_sentences
 from pgregent.config.schema import AgentConfig
+from pgregent.config.shown_values import as_given
 from pgregent.core.events import ReadersDiverted, Restart, RestartAgent
 from pgregent.core.fitness.collations import has_other_libraries
 from pgregent.core.state import State
@@ -45,6 +46,7 @@ from pgregent.core.synchronous.site_problems import settings_refusal
 from pgregent.core.types.observation import PgState
 from pgregent.daemon.apply_config import RunningMember
 from pgregent.daemon.start_checks import check_scope_unused
+from pgregent.history.decisions.changes import changes, file_changes
 from pgregent.periodic.runner import Runner
 from pgregent.periodic.work import Plan
 from pgregent.ports import dcs as port
@@ -90,6 +92,7 @@ class ConnectedAgent:
         self._texts = PublicTexts()
         self._texts.learn(secrets_of(config, start.dynamic_config.current))
         self.events = event_log.EventLog(state_dir / event_log.FILE, config.name, clock.epoch)
+        self.events.recall(start.state, start.server_config.data_dir)
         self.key = open_keyring(config, state_dir, start.load_config)
         self.tls = client_context(config.restapi, config.ctl)
         self.key_agreement = KeyAgreement(self.key, state_dir, start.state, self.tls)
@@ -155,7 +158,7 @@ class ConnectedAgent:
             keys=keys(config),
             clock=clock,
             announce=self.events.announce,
-            before_step=self.events.observe,
+            after_step=self.events.observe,
             check_unused=partial(check_scope_unused, config, start.dcs),
             peers=self.channel,
             introducer=self.introducer,
@@ -178,6 +181,7 @@ class ConnectedAgent:
             gates=lambda: self.gates.gates,
             own_notice=lambda: self.replacements.own_notice(),
             stalls=self.stalls,
+            history=self.events.totals,
         )
         self.gates: RouteStream = RouteStream(
             self.node, partial(self.agent.post, ReadersDiverted())
@@ -195,6 +199,9 @@ class ConnectedAgent:
             lambda new: start.check_dynamic(new, self.dynamic_config.current),
             why_unsuitable=why_unsuitable,
             on_saved=lambda: self.backup_config.save(),
+            on_stored=lambda before, after, version: self.events.note_changes(
+                start.state, changes(before, after), version
+            ),
         )
         peers = [address.host for address in config.pgregent.peers.values()]
         self.access = build_access(config, self.agent, self.key, peers)
@@ -207,10 +214,16 @@ class ConnectedAgent:
             self.node, self.access, self.key, contexts, self.server, self.callbacks
         )
         member.apply(config, self.dynamic_config.current)
-        self.reload: Reload = Reload(config, self.dynamic_config.current, start.load_config, member)
+        self.reload: Reload = Reload(
+            config, self.dynamic_config.current, start.load_config, member, self._note_reload
+        )
         self.backup_config: BackupConfig = BackupConfig(
             self.dynamic_config, self.server, start.state, self.reload.apply_dynamic
         )
+
+    def _note_reload(self, before: AgentConfig, after: AgentConfig) -> None:
+        found = file_changes(as_given(before), as_given(after))
+        self.events.note_changes(self.start.state, found, None)
 
     def start_work(self) -> None:
         """Start the background work of these parts."""

@@ -74,7 +74,7 @@ class Features:
         self._watch = BackupWatch(server, node, is_playground=config.local is not None)
         backups = BackupService(node, server, parts.forward, parts.archive_guard, parts.backup_test)
         self._backup_jobs = SignedBackup(backups, parts.key)
-        self._site = Site(node, Events(node, parts.events.recent, parts.tls), parts.forward)
+        self._site = Site(node, Events(node, parts.events, parts.tls), parts.forward)
         self._promotion = SignedPromotion(node, parts.key, server, post)
         self._described = DescribedMember(
             server=server, reload=parts.reload, key=parts.key, load_config=parts.start.load_config

@@ -59,7 +59,10 @@ async def _run(
         await listener.cleanup()
         await parts.callbacks.close()
         await parts.stalls.close()
-        await agent.close()
+        try:
+            await agent.close()
+        finally:
+            parts.events.note_exit(agent.state)
 
 
 async def _listen(

@@ -15,6 +15,7 @@ from typing import Any
 from pgregent.agent import event_log, log_copy
 from pgregent.agent.log import unwritten_lines
 from pgregent.config.masking import KnownSecrets
+from pgregent.history.event_files import ROTATED_SUFFIX
 from pgregent.report.messages import Entry
 
 EVENT = "event"
@@ -81,7 +82,7 @@ AGENT_LOG = Log(
 )
 EVENT_LOG = Log(
     title="the events",
-    files=(Path(event_log.FILE).with_suffix(event_log.ROTATED_SUFFIX).name, event_log.FILE),
+    files=(Path(event_log.FILE).with_suffix(ROTATED_SUFFIX).name, event_log.FILE),
     parse=event_entry,
     limit=300_000,
 )

@@ -325,7 +325,7 @@ def handle_peer_evidence(state: State, event: PeerClosed | Probed) -> None:
 
 def _note_serving_without_agent(state: State, peer: Peer, at: float) -> None:
     """Record that the primary still served at time `at`, if its PostgreSQL responded while its
-    agent was down. That period then does not count as write downtime."""
+    agent was down. An outage that follows then counts from there."""
     register = state.register
     record = peer.record
     if register is None or record is None or register.electing:

@@ -154,7 +154,6 @@ def _open(state: State, role: Primary, register: Register) -> None:
     role.wal_verified = False
     state.process.has_served = True
     role.fenced_on = -1
-    outage = max(0.0, state.now - state.served_at) if state.served_at > 0 else 0.0
     why = f"accepting writes as the primary of term {register.term}"
     upgrade = register.committed_upgrade
     # A restore is followed by two writes: the old cluster's end, and the one before a start.
@@ -163,7 +162,7 @@ def _open(state: State, role: Primary, register: Register) -> None:
         why = "restarted as the primary, because no standby had taken over"
     state.explain("primary", f"primary of term {register.term}; {register.sync_set.effect}")
     if state.process.is_own:
-        state.announce("primary", why, outage=outage)
+        state.announce("primary", why)
     else:
         why = f"a new agent took over the running primary of term {register.term}"
         state.announce("resume", why)

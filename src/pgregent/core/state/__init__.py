@@ -330,9 +330,7 @@ class State:
         """Set the status text that tells operators what this member is doing or waiting for."""
         self.why = Reason(code, text)
 
-    def announce(self, event: str, why: str, *, outage: float = 0.0, how: str = "") -> None:
+    def announce(self, event: str, why: str, *, how: str = "") -> None:
         """Add an entry to the operators' event log: what was decided, and why in one sentence."""
         term = self.register.term if self.register else 0
-        self.out.append(
-            Announce(event=event, why=why, term=term, member=self.me.name, outage=outage, how=how)
-        )
+        self.out.append(Announce(event=event, why=why, term=term, member=self.me.name, how=how))

@@ -12,44 +12,39 @@ PHASES = ("detected", "agreed", "sealed", "appointed", "promoted", "committed", 
 """The phases in order, each named after the step that ends it: a member suspects the primary; an
 election starts; this member has sealed; it is elected; PostgreSQL is promoted; the new synchronous
 standbys confirm a commit; clients can connect."""
+STOPPED = "stopped"
+"""Replaces the first phase in planned work, where no failure is detected."""
 
 
-class DowntimeTimer:
-    """Tracks an agent's state from the time when a primary last accepted writes."""
+class PhaseTimer:
+    """Notes when each phase of a downtime ends. `since` is when writes last worked."""
 
     def __init__(self) -> None:
-        self._served_at = float("-inf")
         self._reached: dict[str, float] = {}
 
-    def observe(self, state: State) -> None:
-        """Record the phases that the core's last step has completed. Call this before every step:
-        the step that opens the new primary to clients also resets `served_at`."""
-        if state.served_at != self._served_at:
-            self._served_at = state.served_at
-            self._reached = {}
-        if state.now > state.served_at and state.register is not None:
-            for phase in _completed_phases(state, state.register):
-                self._reached.setdefault(phase, state.now)
+    def observe(self, state: State, register: Register, since: float) -> None:
+        """Record the phases that the core's last step has completed."""
+        for phase in _completed_phases(state, register, since):
+            if self._reached.get(phase, since) <= since:
+                self._reached[phase] = state.now
 
-    def phases(self, seconds: float) -> dict[str, int]:
-        """Return the milliseconds of each phase of a downtime that ends now, after `seconds`. They
-        add up to the downtime. Phases that did not occur are omitted."""
-        if seconds <= 0.0:
-            return {}
+    def durations(self, since: float, now: float, *, is_planned: bool) -> dict[str, int]:
+        """Return the milliseconds of each phase of a downtime that ends now. They add up to the
+        downtime. Phases that did not occur are omitted."""
         durations: dict[str, int] = {}
         before = 0
-        ends = {**self._reached, "opened": self._served_at + seconds}
+        ends = {**self._reached, "opened": now}
         for phase in PHASES:
-            if phase in ends:
-                end = max(before, round((ends[phase] - self._served_at) * 1000))
-                durations[phase] = end - before
+            if ends.get(phase, since) > since:
+                end = max(before, round((ends[phase] - since) * 1000))
+                durations[STOPPED if is_planned and phase == "detected" else phase] = end - before
                 before = end
         return durations
 
 
-def _completed_phases(state: State, register: Register) -> Iterator[str]:
+def _completed_phases(state: State, register: Register, since: float) -> Iterator[str]:
     """Yield the phases that are complete in this state."""
-    if state.process.exited_at > state.served_at or _is_suspected(state, register):
+    if state.process.exited_at > since or _is_suspected(state, register, since):
         yield "detected"
     if state.in_election:
         yield "agreed"
@@ -57,7 +52,7 @@ def _completed_phases(state: State, register: Register) -> Iterator[str]:
         if vote is not None and vote.round in (register.round, early_round(register.seq)):
             yield "sealed"
     elif state.is_primary and not state.server.opened:
-        if state.dcs.register_seen_at > state.served_at:
+        if state.dcs.register_seen_at > since:
             yield "appointed"
         promotion = state.role.promotion if isinstance(state.role, Primary) else None
         is_promoted = promotion is not None and promotion.timeline == register.term
@@ -67,10 +62,10 @@ def _completed_phases(state: State, register: Register) -> Iterator[str]:
             yield "committed"
 
 
-def _is_suspected(state: State, register: Register) -> bool:
+def _is_suspected(state: State, register: Register, since: float) -> bool:
     """True if any member has suspected the primary since it last accepted writes."""
     suspicions = [state.suspicion]
     for peer in state.peers.values():
-        if peer.record is not None and peer.heard_at > state.served_at:
+        if peer.record is not None and peer.heard_at > since:
             suspicions.append(peer.record.suspicion)
     return any(found is not None and found.term == register.term for found in suspicions)
