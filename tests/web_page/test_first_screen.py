@@ -9,6 +9,7 @@ from playwright.sync_api import Locator, Page, Route, expect
 from pgregent.adapters.faults import frozen
 from tests.rigs.cluster.cluster import Cluster
 from tests.rigs.cluster.faults import some
+from tests.rigs.waiting import until
 from tests.web_page.browser import PHONE, card, expect_level, log_in, set_hidden, tab_icon, visit
 
 pytestmark = pytest.mark.needs("chromium")
@@ -143,8 +144,8 @@ def test_old_data_never_looks_live(cluster: Cluster, phone: Page) -> None:
         const now = Date.now;
         Date.now = () => now() + 3600000;
     }""")
-    expect_titles = "() => titles.length > 1 && titles[0].startsWith('Not live')"
-    phone.wait_for_function(expect_titles)
+    titles = until("the title changes", lambda: phone.evaluate("titles"))
+    assert titles[0].startswith("Not live")
     expect(phone).to_have_title(re.compile(f"^{new} accepts writes"))
 
 
