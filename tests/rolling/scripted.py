@@ -121,6 +121,7 @@ class ScriptedCluster:
             "name": name,
             "primary": self.primary,
             "standby_leader": None,
+            "term": 1,
             "serving": True,
             "work": {"under_way": False, "rewinding": False, "replayed": 0},
             "restart_failure": "",

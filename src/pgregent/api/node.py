@@ -6,6 +6,7 @@ from dataclasses import dataclass, field
 from pgregent.api.dcs_survey import DcsSurvey
 from pgregent.api.schedule import ScheduledRestart, ScheduledSwitchover
 from pgregent.config.public_texts import PublicTexts, public_tags
+from pgregent.core.codec import api_address
 from pgregent.core.effects import Clone, Initdb, Start, Stop
 from pgregent.core.fencing.lease import lease_end
 from pgregent.core.heartbeats.heartbeat import record_of, serving
@@ -95,6 +96,11 @@ class Node:
     def records(self) -> Mapping[str, Record]:
         """The latest records of all members, including this one, by name."""
         return explain.all_records(self.state, record_of(self.state))
+
+    @property
+    def agents(self) -> dict[str, tuple[str, int]]:
+        """The REST addresses of all members, including this one, by name."""
+        return {n: at for n, record in self.records.items() if (at := api_address(record.api_url))}
 
     @property
     def peer_records(self) -> list[Record]:

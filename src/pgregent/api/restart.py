@@ -23,20 +23,19 @@ from pgregent.api.schedule import (
     seconds_since,
 )
 from pgregent.api.server import with_slash
+from pgregent.api.status import own_status, require_same_run
 from pgregent.config.types import duration, version_number
-from pgregent.core.effects import Clone
-from pgregent.core.errors import Refused, Unavailable
+from pgregent.core.effects import Announce, Clone
+from pgregent.core.errors import Refused
 from pgregent.core.events import Event, Reinitialize, Restart
 from pgregent.core.operations.reinitialize import reinitialize_refusal
 from pgregent.core.operations.restart import restart_refusal
+from pgregent.messages.situation import Situation
 from pgregent.periodic.runner import Runner
 from pgregent.periodic.work import Plan
-from pgregent.ports.time_limits import time_limit
 
 log = logging.getLogger("pgregent")
 
-TRIAL_S = 15.0
-"""Seconds for which a restart waits for its trial start."""
 _SCHEDULE_POLL_S = 0.1
 _BEGIN_S = 10.0
 """Seconds to wait for a reinitialization to start its base backup, or to be cancelled."""
@@ -47,33 +46,23 @@ _FILTERS = ("schedule", "role", "postgres_version", "timeout", "restart_pending"
 @dataclass(frozen=True, slots=True)
 class RestartService:
     """Checks, starts and schedules the operations. `post` sends an event to this member's core.
-    `find_obstacle` returns why the running server would not start again. `flush_keys` updates
-    Patroni's keys in the DCS, where patronictl looks for a scheduled restart."""
+    `check_return` raises Refused if the member would not come back from a restart. `flush_keys`
+    updates Patroni's keys in the DCS, where patronictl looks for a scheduled restart. `announce`
+    records an event."""
 
     node: Node
     post: Callable[[Event], None]
-    find_obstacle: Callable[[], Awaitable[str]] | None = None
+    check_return: Callable[[], Awaitable[None]] | None = None
     flush_keys: Callable[[], Awaitable[None]] | None = None
+    announce: Callable[[Announce], None] = lambda _: None
     _scheduled: asyncio.Event = field(default_factory=asyncio.Event)
 
-    async def try_start(self) -> None:
-        """Raise Refused if the running server would not start again. A trial that cannot run
-        prevents nothing."""
+    async def require_return(self) -> None:
+        """Raise Refused if a restart of the running server is predicted to fail. This takes
+        seconds, so check its other conditions afterwards."""
         state = self.node.state
-        if self.find_obstacle is None or not state.running or restart_refusal(state):
-            return
-        try:
-            async with asyncio.timeout(time_limit(TRIAL_S)):
-                obstacle = await self.find_obstacle()
-        except (Refused, TimeoutError, Unavailable) as error:
-            log.warning("restarting without a trial start: %s", str(error) or "it took too long")
-            return
-        if obstacle:
-            raise Refused(
-                f"PostgreSQL would not start again, so it keeps running: {obstacle}; correct "
-                "that, or use --no-trial",
-                "would_not_start",
-            )
+        if self.check_return is not None and state.running and not restart_refusal(state):
+            await self.check_return()
 
     def restart(self, *, ends_sessions: bool = False) -> None:
         """Start a restart of PostgreSQL. Raises Refused."""
@@ -109,8 +98,9 @@ class RestartService:
         """Start each scheduled restart when it is due."""
 
         async def start_if_due() -> None:
-            if pop_due_restart(self.node):
-                self.post(Restart())  # The core announces the reason if it rejects the restart.
+            scheduled = self.node.scheduled_restart
+            if scheduled is not None and pop_due_restart(self.node):
+                await self._start_scheduled(scheduled)
 
         async def wait() -> None:
             if self.node.scheduled_restart is None:
@@ -119,6 +109,30 @@ class RestartService:
             await asyncio.sleep(_SCHEDULE_POLL_S)
 
         runner.repeat(Plan(name="starting a scheduled restart"), start_if_due, wait)
+
+    async def _start_scheduled(self, scheduled: ScheduledRestart) -> None:
+        state = self.node.state
+        try:
+            await self._require_return_and(_parse_conditions(scheduled.body))
+        except Refused as refused:
+            what = f"the restart scheduled for {scheduled.at.isoformat()}"
+            log.warning("refused %s: %s", what, refused)
+            # Anyone may read events, and the reason may name roles and files.
+            why = f"{what} did not begin ({refused.code}); see the agent's log"
+            term = state.register.term if state.register is not None else 0
+            self.announce(Announce(event="refused", why=why, term=term))
+        else:
+            self.post(Restart())  # The core announces the reason if it rejects the restart.
+
+    async def _require_return_and(self, wanted: "Conditions") -> None:
+        """Check a restart whose sender can neither override that nor name a situation. Raises
+        Refused, also if the member has changed during the check."""
+        before = own_status(self.node)
+        await self.require_return()
+        Situation.of(before, before["name"]).require_current(own_status(self.node))
+        require_same_run(self.node.state, before["started_at"])
+        if not wanted.are_met(self.node):
+            raise Refused("restart conditions are not satisfied", "conditions_not_met")
 
     def routes(self) -> list[web.RouteDef]:
         """Return Patroni's routes, which use its status codes and texts."""
@@ -148,6 +162,7 @@ class RestartService:
         started_at = state.process.started_at
         timeout = wanted.timeout or state.settings.primary_start_timeout
         try:
+            await self._require_return_and(wanted)
             self.restart()
         except Refused as refused:
             return text_response(503, f"restart failed: {refused}", refused.code)

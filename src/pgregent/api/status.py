@@ -120,6 +120,7 @@ def status(node: Node, processes: Processes) -> Status:
         "switchover_failure_code": code_of(state.operations.last.switchover_failure),
         "finds_unlogged_tables": True,
         "refuses_unknown_fields": True,
+        "checks_operations": True,
         "loss": estimate_loss(state),
         "removing": sorted(state.operations.removals),
         "paused": state.settings.paused,
@@ -200,6 +201,11 @@ def _upgrade(node: Node) -> UpgradeStatus | None:
         "committed_at": upgrade.committed_at,
         "is_rollback": upgrade.is_rollback,
     }
+
+
+def own_status(node: Node) -> Status:
+    """Return the status without the process IDs, for a check within this agent."""
+    return status(node, lambda: ProcessIds(agent=None, guard=None, postmaster=None))
 
 
 def run_id(state: State) -> str:

@@ -3,7 +3,6 @@
 import json
 import sys
 from collections.abc import Iterable, Mapping, Sequence
-from contextlib import suppress
 from pathlib import Path
 from typing import Any, cast
 
@@ -12,21 +11,18 @@ import click
 from pgregent.cli.options import confirm, force_option
 from pgregent.cli.target import cluster_argument, target_options
 from pgregent.client.dynamic_config import (
-    StoredConfig,
+    STORE_S,
     as_patch,
     difference,
     find_unapplied,
-    format_unapplied,
     read_stored,
     store_config,
+    stored_warnings,
+    unapplied_warnings,
 )
 from pgregent.client.output import as_yaml
 from pgregent.client.target import Target
 from pgregent.core.errors import Refused
-from pgregent.core.types.unapplied import LOCAL, OVERRIDDEN, Unapplied
-
-_TIMEOUT_S = 30.0
-"""Seconds to wait for the agent, which validates the parameters with PostgreSQL."""
 
 
 @click.command("show-config")
@@ -127,35 +123,15 @@ def edit_config(
                 "nothing was changed: cannot prompt when the file is on stdin; add --force"
             )
         confirm("Apply these changes?", force)
-        store_config(target, stored, after, _TIMEOUT_S)
+        store_config(target, stored, after, STORE_S)
         click.echo("Configuration changed")
-    found = _report_result(target, stored, after)
+    for warning in stored_warnings(stored.config, after):
+        click.echo(warning, err=True)
+    found = find_unapplied(target, stored.answering, dynamic=True)
+    for warning in unapplied_warnings(found, as_patch(stored.config, after)):
+        click.echo(warning, err=True)
     if (add_hba or remove_hba) and any(one.setting in ("", "pg_hba") for one in found):
         raise SystemExit(1)
-
-
-def _report_result(target: Target, stored: StoredConfig, after: dict[str, Any]) -> list[Unapplied]:
-    """Warn of what is not in effect, except for overrides that the change does not concern."""
-    from pgregent.config.downtime import timing_warnings
-    from pgregent.config.load import parse_stored
-
-    with suppress(Refused):  # The agent has accepted it, and may be of a newer release.
-        old, new = (
-            parse_stored(json.dumps(one), "the dynamic configuration")
-            for one in (stored.config, after)
-        )
-        added = [one for one in new.warnings if one not in old.warnings]
-        for warning in (*added, *timing_warnings(old.dcs, new.dcs)):
-            click.echo(warning, err=True)
-    patch = as_patch(stored.config, after)
-    section: dict[str, Any] = patch.get("postgresql") or {}
-    parameters: dict[str, Any] = section.get("parameters") or {}
-    changed = {name.lower() for name in (*patch, *section, *parameters)}
-    found = find_unapplied(target, stored.answering, dynamic=True)
-    for one, members in found.items():
-        if one.kind not in (LOCAL, OVERRIDDEN) or one.setting in changed or not patch:
-            click.echo(format_unapplied(one, members), err=True)
-    return list(found)
 
 
 def _with_hba(config: dict[str, Any], add: Sequence[str], remove: Sequence[str]) -> dict[str, Any]:

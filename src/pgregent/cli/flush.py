@@ -21,7 +21,8 @@ def command(target: Target, names: tuple[str, ...], action: str, role: str, forc
     """Cancel scheduled restarts, or the scheduled switchover.
 
     Without MEMBER, the restarts of all members are cancelled. Exit code 1 if an agent does not
-    answer or rejects the request. The request is not signed: it uses `restapi.authentication`.
+    answer or rejects the request. The request is not signed: it uses the file's
+    `ctl.authentication` or `restapi.authentication`.
     """
     statuses = poll_agents_or_fail(target)
     members = select_members(target, statuses, names, role)

@@ -2,15 +2,16 @@
 
 import click
 
-from pgregent.api.client import Status
 from pgregent.cli.options import confirm, force_option
 from pgregent.cli.target import target_options
 from pgregent.client.agent_requests import ask_agent
 from pgregent.client.follow import Operation
-from pgregent.client.members import find_member, require_status, select_members, state_message
-from pgregent.client.target import Target, poll_agents_or_fail
-from pgregent.core.errors import Refused, Unavailable
+from pgregent.client.members import require_status, select_members
+from pgregent.client.outcomes import incarnation_of, rebuild_outcome
+from pgregent.client.target import Target, poll_agents, poll_agents_or_fail
+from pgregent.core.errors import Refused
 from pgregent.messages.operations import ReinitializeMember
+from pgregent.messages.situation import Situation
 
 _TIMEOUT_S = 7 * 86400.0
 """Seconds to wait for a clone: a large database on a slow disk takes days."""
@@ -58,37 +59,19 @@ def command(
     action = "stop and overwrite" if in_place or keeps_data else "rebuild"
     confirm(f"{target.scope}: {action} {', '.join(members)}?", force)
     for name in members:
-        old = _incarnation(shown[name])
-        request = ReinitializeMember(incarnation=old, from_leader=from_leader, in_place=in_place)
+        old = incarnation_of(shown[name])
+        now = require_status(name, poll_agents(target).by_node.get(name))
+        confirmed = Situation.of(statuses.judged, name).for_agent(now)
+        request = ReinitializeMember(
+            incarnation=old, from_leader=from_leader, in_place=in_place, confirmed=confirmed
+        )
         ask_agent(target, name, request)
         # Only one member at a time may be without its copy.
         waits = wait or ((in_place or keeps_data) and name != members[-1])
         click.echo(f"{name}: rebuild requested")
         rebuild = Operation(target, name, _TIMEOUT_S)
-        outcomes = (_outcome(status, old, wait=waits, in_place=in_place) for status in rebuild)
+        outcomes = (
+            rebuild_outcome(status, old, wait=waits, in_place=in_place) for status in rebuild
+        )
         outcome = next(filter(None, outcomes))
         click.echo(f"{name}: {outcome} after {rebuild.seconds:.1f} s")
-
-
-def _outcome(status: Status, old: str, *, wait: bool, in_place: bool) -> str:
-    """Return how the rebuild of incarnation `old` has ended; empty while there is more to wait for.
-    Raises Unavailable if it has failed."""
-    name = status["name"]
-    failure = status.get("clone_failure")
-    is_replaced = _incarnation(status) != old
-    is_canceled = not is_replaced and not status["reinitializing"]
-    if is_canceled or (is_replaced and failure):
-        raise Unavailable(f"member {name}", f"rebuild failed: {failure or state_message(status)}")
-    if not wait:
-        # A repair in place can be refused until the member has given up its data.
-        return "rebuild started" if is_replaced or not in_place else ""
-    if not is_replaced:
-        return ""
-    if status.get("reads_archive"):
-        return "rebuilt and restoring WAL from the archive"
-    return "rebuilt and streaming" if find_member(status, name)["state"] == "streaming" else ""
-
-
-def _incarnation(status: Status) -> str:
-    """Return the member's incarnation, an identifier that changes with each clone."""
-    return str(find_member(status, status["name"])["incarnation"])

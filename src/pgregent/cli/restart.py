@@ -13,7 +13,7 @@ from pgregent.cli.schedule import (
     terminate_option,
 )
 from pgregent.cli.target import role_option, target_options
-from pgregent.client.members import select_members
+from pgregent.client.members import select_members, with_roles
 from pgregent.client.output import warn
 from pgregent.client.target import Target, poll_agents_or_fail
 from pgregent.config.types import duration, version_number
@@ -65,16 +65,16 @@ def command(
     back. There is no failover unless the start fails or takes longer than primary_start_timeout.
     Poolers are paused first, as in `switchover`.
 
-    The command first tries, as `doctor` does, whether the members would start and log in again.
-    That needs a file with the agents' key. It takes the next member only when the other standbys
-    stream and could take over. Otherwise it stops, and says how to continue; a single named member
-    is restarted whatever the others do. The exit code is then 2 if no member was stopped,
-    otherwise 1. It is also 1 if in the end the primary does not commit, or a standby does not
-    stream again. If the last standby still replays its own WAL, the command only warns.
+    Each agent first tries, as `doctor` does, whether its member would start and log in again. With
+    the agents' key, the command tries that on all members before it restarts any, and --no-trial
+    skips it. The command takes the next member only when the other standbys stream and could take
+    over. Otherwise it stops, and says how to continue; a single named member is restarted whatever
+    the others do. The exit code is then 2 if no member was stopped, otherwise 1. It is also 1 if in
+    the end the primary does not commit, or a standby does not stream again. If the last standby
+    still replays its own WAL, the command only warns.
 
-    With --scheduled, all selected members restart at the same time, without a trial start, and
-    --pending and --pg-version are evaluated then. A member can have one scheduled restart; --force
-    replaces it.
+    With --scheduled, all selected members restart at the same time. The trial, --pending and
+    --pg-version are evaluated then. A member can have one scheduled restart; --force replaces it.
     """
     at = parse_scheduled(scheduled, terminate)
     limit = _parse("--timeout", timeout, duration)
@@ -99,9 +99,11 @@ def command(
     if at is not None:
         filters = {"restart_pending": pending, "postgres_version": pg_version}
         conditions = {key: value for key, value in filters.items() if value}
-        schedule_restarts(target, {n: status_of[n] for n in members}, at, conditions, force)
+        if no_trial:
+            warn("warning: --no-trial has no effect: a scheduled restart is always tried first")
+        schedule_restarts(target, statuses, members, at, conditions, force)
         return
-    confirm(f"{target.scope}: restart {', '.join(members)}?", force)
+    confirm(f"{target.scope}: restart {with_roles(members, statuses)}?", force)
     has_condition = pending or one or pg_version is not None
     restart_members(
         target,

@@ -1,18 +1,19 @@
 """The option --scheduled of `pgregent restart` and `switchover`, and its requests."""
 
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from datetime import datetime
 from typing import Any
 
 import click
 
-from pgregent.api.client import Status, Statuses
+from pgregent.api.client import Statuses
 from pgregent.cli.options import confirm
 from pgregent.client.agent_requests import ask_agent
-from pgregent.client.members import require_status
-from pgregent.client.target import Target
+from pgregent.client.members import require_status, with_roles
+from pgregent.client.target import Target, poll_agents
 from pgregent.core.errors import Refused
 from pgregent.messages.operations import PlannedSwitchover, ScheduleRestart, ScheduleSwitchover
+from pgregent.messages.situation import Situation
 from pgregent.utilities.typed_times import parse_time
 
 
@@ -46,7 +47,8 @@ def parse_scheduled(scheduled: str | None, terminate: bool) -> datetime | None:
 
 def schedule_restarts(
     target: Target,
-    statuses: Mapping[str, Status | None],
+    statuses: Statuses,
+    members: Sequence[str],
     at: datetime,
     conditions: Mapping[str, object],
     force: bool,
@@ -54,17 +56,20 @@ def schedule_restarts(
     """Schedule a restart on each member, to run if `conditions` hold at that time. Raises Refused,
     Unavailable."""
     when = at.isoformat()
-    for name, status in statuses.items():
-        if not force and (other := (status or {}).get("scheduled_restart")):
+    for name in members:
+        if not force and (other := (statuses.by_node.get(name) or {}).get("scheduled_restart")):
             why = f"another restart is scheduled for {other['schedule']}; --force replaces it"
             raise Refused(f"{name}: {why}", "already_scheduled")
-    confirm(f"{target.scope}: restart {', '.join(statuses)} at {when}?", force)
-    for name, status in statuses.items():
-        status = require_status(name, status)
+    confirm(f"{target.scope}: restart {with_roles(members, statuses)} at {when}?", force)
+    now = poll_agents(target)
+    for name in members:
+        status = require_status(name, statuses.by_node.get(name))
+        fresh = require_status(name, now.by_node.get(name))
         request = ScheduleRestart(
             started_at=status["started_at"],
             schedules=status["schedules"],
             asked={**conditions, "schedule": when},
+            confirmed=Situation.of(statuses.judged, name).for_agent(fresh),
         )
         ask_agent(target, name, request)
         click.echo(f"{name}: restart scheduled for {when}")

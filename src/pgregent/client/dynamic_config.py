@@ -1,8 +1,10 @@
 """Reads and replaces the dynamic configuration through an agent, and checks a change's effect."""
 
 import difflib
+import json
 from collections.abc import Collection, Mapping
 from concurrent.futures import ThreadPoolExecutor
+from contextlib import suppress
 from dataclasses import dataclass
 from typing import Any
 
@@ -12,9 +14,11 @@ from pgregent.client.output import as_yaml
 from pgregent.client.rest import call_rest
 from pgregent.client.target import Target, poll_agents_or_fail
 from pgregent.core.errors import Refused, Unavailable
-from pgregent.core.types.unapplied import Unapplied
+from pgregent.core.types.unapplied import LOCAL, OVERRIDDEN, Unapplied
 from pgregent.messages.configuration import EditConfig, FindUnapplied, ShowConfig
 
+STORE_S = 30.0
+"""Seconds to wait for the agent, which validates the parameters with PostgreSQL."""
 _CHECK_S = 40.0
 """Seconds to wait for an agent to apply a change, and to compare the result."""
 
@@ -86,6 +90,32 @@ def find_unapplied(
             for one in found:
                 members.setdefault(one, []).append(name)
     return members
+
+
+def stored_warnings(before: Mapping[str, Any], after: Mapping[str, Any]) -> list[str]:
+    """Return the warnings that a change of the configuration has added."""
+    from pgregent.config.downtime import timing_warnings
+    from pgregent.config.load import parse_stored
+
+    with suppress(Refused):  # The agent has accepted it, and may be of a newer release.
+        old, new = (
+            parse_stored(json.dumps(one), "the dynamic configuration") for one in (before, after)
+        )
+        added = [one for one in new.warnings if one not in old.warnings]
+        return [str(warning) for warning in (*added, *timing_warnings(old.dcs, new.dcs))]
+    return []
+
+
+def unapplied_warnings(found: Mapping[Unapplied, list[str]], patch: Mapping[str, Any]) -> list[str]:
+    """Say what is not in effect, except for overrides that the change does not concern."""
+    section: dict[str, Any] = patch.get("postgresql") or {}
+    parameters: dict[str, Any] = section.get("parameters") or {}
+    changed = {name.lower() for name in (*patch, *section, *parameters)}
+    return [
+        format_unapplied(one, members)
+        for one, members in found.items()
+        if one.kind not in (LOCAL, OVERRIDDEN) or one.setting in changed or not patch
+    ]
 
 
 def format_unapplied(one: Unapplied, members: Collection[str]) -> str:

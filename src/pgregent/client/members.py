@@ -31,6 +31,12 @@ def select_members(
     return chosen
 
 
+def with_roles(members: Sequence[str], statuses: Statuses) -> str:
+    """List the members for a prompt, and mark the leader."""
+    marks = {statuses.primary: " (the primary)", statuses.standby_leader: " (the standby leader)"}
+    return ", ".join(name + marks.get(name, "") for name in members)
+
+
 def find_member(status: Status | None, name: str) -> MemberStatus:
     """Return the entry for member `name` in an agent's status, or an empty one."""
     found = (m for m in (status or {}).get("members") or () if m["name"] == name)

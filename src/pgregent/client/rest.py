@@ -32,7 +32,8 @@ def send(
     """Call one of Patroni's routes, and return the response. Raises Unavailable."""
     body = b"" if payload is None else json.dumps(payload).encode()
     agent = endpoint_of(target, name)
-    return asyncio.run(agent.send(verb, path, limit, body=body, headers=target.login))
+    login = target.login()
+    return asyncio.run(agent.send(verb, path, limit, body=body, headers=login))
 
 
 def call_rest(

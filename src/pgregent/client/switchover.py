@@ -4,6 +4,7 @@ from pgregent.api.client import Statuses
 from pgregent.client.agent_requests import ask_agent
 from pgregent.client.follow import IdleClock, leads_or_may_lead, polls, require_commits
 from pgregent.client.members import find_member, require_register, state_message
+from pgregent.client.outcomes import require_no_failed_switchover
 from pgregent.client.output import Steps, say
 from pgregent.client.succession import Succession, longest_lease
 from pgregent.client.target import Target
@@ -106,13 +107,10 @@ def _wait_for_new_primary(
             steps.show(f"write downtime: {state_message(status)}")
         elif not serving and not status.get("standby_leader"):
             steps.show(f"write downtime: {_primary_message(status, primary)}")
-        elif of_primary and of_primary["switchovers_ended"] > ended:
-            why = of_primary["switchover_failure"]
-            after = f"after {steps.seconds:.1f} s"
-            code = of_primary["switchover_failure_code"]
-            raise Unavailable("switchover", f"{primary} is still the primary {after}: {why}", code)
-        elif of_primary and of_primary.get("switchover"):
-            steps.show(f"in progress: {_primary_message(status, primary)}")
+        else:
+            require_no_failed_switchover(of_primary, ended, f" after {steps.seconds:.1f} s")
+            if of_primary and of_primary.get("switchover"):
+                steps.show(f"in progress: {_primary_message(status, primary)}")
         if idle >= timeout:
             break
     raise Unavailable("switchover", f"not finished after {steps.seconds:.0f} s: {steps.last}")

@@ -5,8 +5,8 @@ import base64
 import os
 import ssl
 from collections.abc import AsyncGenerator, Callable, Mapping
-from contextlib import asynccontextmanager
-from dataclasses import dataclass, field
+from contextlib import asynccontextmanager, suppress
+from dataclasses import dataclass
 from pathlib import Path
 from typing import TYPE_CHECKING
 
@@ -53,8 +53,8 @@ class Target:
     """The context for connections to the agents; None if they do not use TLS."""
     has_secret: bool = True
     """False for a file without the secret. Commands then use Patroni's routes."""
-    login: Mapping[str, str] = field(default_factory=dict[str, str], repr=False)
-    """The header with the credentials for Patroni's routes; empty without any."""
+    login: Callable[[], Mapping[str, str]] = dict[str, str]
+    """Returns the header with the credentials for Patroni's routes; empty without any."""
 
     @property
     def no_answer_message(self) -> str:
@@ -85,6 +85,7 @@ def find_target(directory: str | None, config_file: str | None, named: str | Non
         agents=cluster.agents,
         key=cluster.keys,
         directory=cluster,
+        login=lambda: _login_of_up(cluster),
     )
 
 
@@ -137,7 +138,7 @@ def target_from(source: Source, cluster: str | None) -> Target:
         key=lambda: derive_keys(config.secrets),
         tls=tls,
         has_secret=client.is_member or bool(config.secret),
-        login=_login_header(config),
+        login=lambda: _login_header(config),
     )
 
 
@@ -150,6 +151,16 @@ def _tls_context(config: "AgentConfig", insecure: bool) -> ssl.SSLContext | None
         return client_context(config.restapi.model_copy(update={"certfile": certfile}), ctl)
     has_ca = ctl.cacert or config.restapi.cafile
     return anonymous_context(config.restapi, ctl, system_cas=not has_ca)
+
+
+def _login_of_up(cluster: ClusterDir) -> dict[str, str]:
+    """Return the header of the first readable agent.yml, in which the user may have changed it."""
+    from pgregent.config.load import load
+
+    for node in cluster.nodes:
+        with suppress(Refused):
+            return _login_header(load(cluster.agent_file(node.name), os.environ).config)
+    return {}
 
 
 def _login_header(config: "AgentConfig") -> dict[str, str]:

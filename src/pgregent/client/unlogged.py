@@ -1,5 +1,7 @@
 """Warns before a switchover that it will empty unlogged tables."""
 
+from collections.abc import Iterator
+
 from pgregent.api.client import Statuses
 from pgregent.client.agent_requests import ask_agent
 from pgregent.client.output import listed, warn
@@ -17,17 +19,22 @@ _KEEP = (
 
 
 def warn_of_unlogged_tables(target: Target, statuses: Statuses, advice: str = _KEEP) -> None:
-    """Print a warning if the primary has unlogged tables with rows, or if that is not known. Never
+    for warning in unlogged_warnings(target, statuses, advice):
+        warn(warning)
+
+
+def unlogged_warnings(target: Target, statuses: Statuses, advice: str = _KEEP) -> Iterator[str]:
+    """Yield a warning if the primary has unlogged tables with rows, or if that is not known. Never
     fails: a primary that is unwell is a reason to switch over."""
     if (primary := statuses.primary) is None:
         return
     found = _ask(target, statuses, primary)
     if found.names:
         title = f"Warning: the switchover will empty these unlogged tables of {primary}:"
-        warn(listed(title, [*map(_printable, found.names), *["and more"] * found.has_more]))
-        warn(advice)
+        tables = listed(title, [*map(_printable, found.names), *["and more"] * found.has_more])
+        yield f"{tables}\n{advice}"
     if found.failure:
-        warn(
+        yield (
             f"Warning: a switchover empties unlogged tables; could not check whether {primary} has "
             f"{'others' if found.names else 'any'}: {_printable(found.failure)}"
         )

@@ -1,6 +1,6 @@
 """Compares members for a command, and warns before a switchover."""
 
-from collections.abc import Iterable
+from collections.abc import Iterable, Iterator
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass
 
@@ -107,7 +107,14 @@ def _ask_for_setup(target: Target, name: str) -> Setup:
 def warn_of_differences(
     target: Target, statuses: Statuses, candidate: str = "", site: str = ""
 ) -> None:
-    """Print what would change for clients with each possible successor, or that this is not known.
+    for warning in difference_warnings(target, statuses, candidate, site):
+        warn(warning)
+
+
+def difference_warnings(
+    target: Target, statuses: Statuses, candidate: str = "", site: str = ""
+) -> Iterator[str]:
+    """Yield what would change for clients with each possible successor, or that this is not known.
     Never fails: a primary that is unwell is a reason to switch over."""
     if (leader := leader_of(statuses)) is None:
         return
@@ -118,6 +125,6 @@ def warn_of_differences(
         lines = [one.advise(found, pending) for found in one.differences() if not found.is_tuning]
         if lines:
             title = f"Warning: if {one.member} takes over, its clients get other settings:"
-            warn(listed(title, lines))
+            yield listed(title, lines)
     for name, why in compared.failures.items():
-        warn(f"Warning: could not compare the settings of {name} with those of {leader}: {why}")
+        yield f"Warning: could not compare the settings of {name} with those of {leader}: {why}"

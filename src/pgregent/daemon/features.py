@@ -1,5 +1,7 @@
 """Builds the features of an agent on its connected parts, with their routes and their work."""
 
+import asyncio
+import importlib
 import os
 from functools import partial
 
@@ -30,7 +32,6 @@ from pgregent.daemon.connected_agent import ConnectedAgent
 from pgregent.doctor import endpoints as doctor
 from pgregent.doctor.dcs_health import DcsHealth
 from pgregent.doctor.member import ExaminedMember
-from pgregent.doctor.probes.start import find_obstacle
 from pgregent.doctor.regular import RegularChecks
 from pgregent.messages.status import ProcessIds
 from pgregent.postgres.queries.unlogged import find_unlogged_tables
@@ -60,7 +61,9 @@ class Features:
         post = parts.agent.post
         self.patroni_keys = patroni_key_writer(dcs, keys(config), node)
         flush = self.patroni_keys.flush if self.patroni_keys else None
-        self._restarts = RestartService(node, post, lambda: find_obstacle(server.config), flush)
+        self._restarts = RestartService(
+            node, post, self._check_return, flush, parts.events.announce
+        )
         self._failover = FailoverKey(
             dcs, f"{config.dcs_path}/failover", node, post=post, announce=parts.events.announce
         )
@@ -96,6 +99,15 @@ class Features:
             described=self._described,
             upstream=self._upstream,
         )
+
+    async def _check_return(self) -> None:
+        await asyncio.to_thread(importlib.import_module, "pgregent.rolling.member_check")
+        from pgregent.rolling.member_check import require_return
+
+        parts = self._parts
+        name = parts.node.state.me.name
+        probe = self._examined.probe_restart
+        await require_return(name, probe, parts.node.agents, parts.key, parts.tls)
 
     def routes(self) -> list[web.RouteDef]:
         """Build the endpoints, and return all routes except the peer channel's. Call this once.

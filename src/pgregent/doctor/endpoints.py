@@ -21,6 +21,7 @@ REGULAR_FRESH_S = 10.0
 def routes(key: Key, member: ExaminedMember) -> list[web.RouteDef]:
     facts = Shared(partial(ExaminedMember.current_facts, member), FACTS_FRESH_S)
     probes = Shared(partial(ExaminedMember.run_probes, member), 0.0)
+    logins = Shared(partial(ExaminedMember.probe_logins, member), 0.0)
     regular = Shared(partial(ExaminedMember.regular_facts, member), FACTS_FRESH_S)
 
     async def respond_regularly(_: GatherRegularFacts) -> web.Response:
@@ -29,7 +30,9 @@ def routes(key: Key, member: ExaminedMember) -> list[web.RouteDef]:
 
     return [
         signed_route(key, Served(GatherFacts, lambda _: _respond(facts))),
-        signed_route(key, Served(RunProbes, lambda _: _respond(probes))),
+        signed_route(
+            key, Served(RunProbes, lambda r: _respond(logins if r.only_logins else probes))
+        ),
         signed_route(key, Served(GatherRegularFacts, respond_regularly)),
     ]
 

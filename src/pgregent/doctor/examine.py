@@ -53,10 +53,14 @@ async def examine(
 
 
 async def ask_for_probes(
-    agents: Mapping[str, tuple[str, int]], key: Key, tls: ssl.SSLContext | None
+    agents: Mapping[str, tuple[str, int]],
+    key: Key,
+    tls: ssl.SSLContext | None,
+    *,
+    only_logins: bool = False,
 ) -> dict[str, Probes]:
     """Have the agents run their probes now. An agent that cannot gives an empty result."""
-    return (await _ask_all(RunProbes(), agents, key, tls))[0]
+    return (await _ask_all(RunProbes(only_logins=only_logins), agents, key, tls))[0]
 
 
 async def examine_regularly(

@@ -154,3 +154,16 @@ class ExaminedMember:
                 find_unapplied=partial(find_unapplied, self.reload, self.server, self.agent.state),
                 rotation=rotation,
             )
+
+    async def probe_logins(self) -> Probes:
+        await asyncio.to_thread(importlib.import_module, "pgregent.doctor.probes.run")
+        from pgregent.doctor.probes.run import probe_logins
+
+        return await probe_logins(self.server.config, self.agent.state)
+
+    async def probe_restart(self, limit: float) -> Probes:
+        """Run the probes that a restart depends on. They do not wait for the regular ones."""
+        await asyncio.to_thread(importlib.import_module, "pgregent.doctor.probes.run")
+        from pgregent.doctor.probes.run import probe_restart
+
+        return await probe_restart(self.server.config, self.agent.state, limit)

@@ -27,3 +27,5 @@ class RunProbes(Request[Probes]):
     """Try whether the member could start again, and whether it can log in to the others."""
 
     path = PROBES
+
+    only_logins: bool = False

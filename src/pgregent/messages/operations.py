@@ -10,6 +10,7 @@ from typing import Any
 
 from pgregent.messages import signing
 from pgregent.messages.request import Accepted, Request, Started
+from pgregent.messages.situation import Situation
 from pgregent.ports.postgres import UnloggedTables
 
 
@@ -46,7 +47,8 @@ class RestartServer(Request[Started]):
     started_at: str
     terminate: bool = False
     trial: bool = False
-    """First check that PostgreSQL would start again."""
+    """First check that the member would come back. Release 0.6 omits this for --no-trial."""
+    confirmed: Situation | None = None
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -56,6 +58,7 @@ class ReinitializeMember(Request[Started]):
     incarnation: str
     from_leader: bool = False
     in_place: bool = False
+    confirmed: Situation | None = None
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -79,6 +82,7 @@ class ScheduleRestart(Schedule):
 
     asked: Mapping[str, Any]
     """The body of Patroni's POST /restart, which the agent validates and shows as Patroni does."""
+    confirmed: Situation | None = None
 
 
 @dataclass(frozen=True, kw_only=True)

@@ -1,11 +1,40 @@
 """Decides from `doctor`'s probes whether a member that works would come back after its turn."""
 
-from collections.abc import Collection, Iterator, Mapping
+from collections.abc import Collection, Iterator, Mapping, Sequence
 from dataclasses import replace
 
+from pgregent.core.errors import Refused
 from pgregent.doctor.checks.readiness import login_finding, start_findings
 from pgregent.doctor.findings import Finding
 from pgregent.doctor.probe_results import CROWDED, FailedLogin, Probes
+from pgregent.messages.status import Status
+from pgregent.rolling.readiness import works
+
+NO_TRIAL = "`pgregent restart --no-trial` with the agents' key skips this test"
+
+
+def upstreams_of(statuses: Mapping[str, Status | None]) -> dict[str, str]:
+    """Return the members that work, each with the one that it streams from, if any."""
+    return {
+        name: member.get("upstream") or ""
+        for name, status in statuses.items()
+        if status is not None and works(status)
+        for member in status["members"]
+        if member["name"] == name
+    }
+
+
+def refuse_obstacles(found: Sequence[Finding], change: str, override: str = "") -> None:
+    """Raise Refused if there is an obstacle to the change, which is a noun such as "restart"."""
+    if not found:
+        return
+    lines = [f"{one.member}: {one.text}; {one.remedy}" for one in found]
+    text = "\n".join([*lines, override] if override else lines)
+    would_start = all(one.kind != "start_would_fail" for one in found)
+    raise Refused(
+        f"a member would not come back, so the {change} has not begun: {text}",
+        found[0].kind if would_start else "would_not_start",
+    )
 
 
 def find_obstacles(

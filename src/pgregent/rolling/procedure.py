@@ -6,15 +6,14 @@ from dataclasses import dataclass, replace
 
 from pgregent.api.client import Statuses
 from pgregent.client.follow import IdleClock, require_commits
-from pgregent.client.members import find_member
-from pgregent.client.output import Steps, listed, warn
+from pgregent.client.output import Steps, warn
 from pgregent.client.target import Target, poll_agents, poll_agents_or_fail
 from pgregent.core.errors import Refused, Unavailable
 from pgregent.core.reasons import code_of
 from pgregent.doctor.examine import ask_for_probes
 from pgregent.ports.time_limits import time_limit
 from pgregent.rolling import readiness
-from pgregent.rolling.obstacles import find_obstacles
+from pgregent.rolling.obstacles import find_obstacles, refuse_obstacles, upstreams_of
 from pgregent.utilities.attempts import attempts
 
 RETURN_S = 60.0
@@ -39,6 +38,8 @@ class Change:
     switches_over: bool = False
     """True if the leader hands over to a standby instead of keeping its role."""
     asks_for_probes: bool = True
+    override: str = ""
+    """Says how to skip the probes."""
     is_for_chosen_member: bool = False
     """True if the operator has chosen a single member, which stops whatever the others do."""
 
@@ -92,15 +93,13 @@ class _Procedure:
         self._check_result()
 
     def _require_no_obstacle(self) -> None:
+        """Each agent checks its own restart again, but only this keeps the first member from
+        stopping if the last one would refuse."""
         change = self._change
         target = self._find_target()
         if not (change.asks_for_probes and target.has_secret):
             return
-        upstreams = {
-            name: find_member(status, name).get("upstream") or ""
-            for name, status in self._first.by_node.items()
-            if readiness.works(status)
-        }
+        upstreams = upstreams_of(self._first.by_node)
         Steps().show("checking that the members would come back")
         agents = {name: target.agents[name] for name in upstreams}
         probes = asyncio.run(ask_for_probes(agents, target.key(), target.tls))
@@ -114,11 +113,7 @@ class _Procedure:
             has_new_programs=change.has_new_programs,
             switches_over=change.switches_over and _leader(self._first) in self._left,
         )
-        if found := list(obstacles):
-            lines = (f"{one.member}: {one.text}; {one.remedy}" for one in found)
-            title = f"a member would not come back, so the {change.name} has not begun:"
-            would_start = all(one.kind != "start_would_fail" for one in found)
-            raise Refused(listed(title, lines), found[0].kind if would_start else "would_not_start")
+        refuse_obstacles(list(obstacles), change.name, change.override)
 
     def _take_turn(self, names: list[str]) -> None:
         def next_member(statuses: Statuses) -> str:

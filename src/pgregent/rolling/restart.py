@@ -5,19 +5,22 @@ from collections.abc import Iterator, Mapping, Sequence
 from pgregent.api.client import Status, Statuses
 from pgregent.client.agent_requests import ask_agent
 from pgregent.client.follow import Operation
-from pgregent.client.members import find_member, require_status, state_message
+from pgregent.client.members import find_member, require_status
+from pgregent.client.outcomes import has_restarted
 from pgregent.client.output import say, warn
 from pgregent.client.target import Target, poll_agents
 from pgregent.core.errors import Refused, Unavailable
 from pgregent.messages.configuration import ShowConfig
 from pgregent.messages.operations import RestartServer
+from pgregent.messages.situation import Situation
+from pgregent.rolling.obstacles import NO_TRIAL
 from pgregent.rolling.procedure import Change, roll
 from pgregent.utilities.parameter_names import STANDBY_MINIMUMS
 from pgregent.utilities.wal_names import parse_lsn
 
 _APPLY_TIMEOUT_S = 30.0
 """Seconds to wait for an agent that is still applying a changed configuration."""
-_ACCEPT_TIMEOUT_S = 20.0
+ACCEPT_TIMEOUT_S = 20.0
 """Seconds to wait for an agent to accept a restart, which it may do after a trial start."""
 Pending = Mapping[str, Sequence[str]]
 """The parameters with a pending restart, each with its current and its new value."""
@@ -35,8 +38,8 @@ def restart_members(
     is_filtered: bool = False,
 ) -> None:
     """Restart `members` in turn. A standby that lowers a limit has a turn after the primary.
-    `is_filtered` is True if a condition, not the operator, has selected them. Raises Refused if no
-    member was stopped, and Unavailable."""
+    `statuses` is what the operator has confirmed. `is_filtered` is True if a condition, not the
+    operator, has selected them. Raises Refused if no member was stopped, and Unavailable."""
     primary = statuses.primary or ""
     standbys = [name for name in members if name != primary] if primary in members else []
     after_primary = [name for name in standbys if _lowered(pending[name])]
@@ -45,13 +48,19 @@ def restart_members(
     only_after = [name for name in after_primary if _lowered(pending[name]) == set(pending[name])]
     first = [name for name in members if name not in only_after]
     restarted: list[str] = []
+    includes_leader = (primary or statuses.standby_leader) in members
 
     def restart(target: Target, name: str, now: Statuses) -> bool:
         status = now.by_node.get(name)
         if len(restarted) >= len(first):
             standby = Operation(target, name, limit=limit)
             status = next(_after_replay(standby, primary, _streams(statuses, name)))
-        restart_member(target, name, status, limit, terminate=terminate, trial=trial)
+        # Who has agreed to a leader's restart need not be asked again if another one takes over.
+        seen = now if restarted and includes_leader else statuses
+        confirmed = Situation.of(seen.judged, name)
+        restart_member(
+            target, name, status, limit, terminate=terminate, trial=trial, confirmed=confirmed
+        )
         restarted.append(name)
         return True
 
@@ -60,6 +69,7 @@ def restart_members(
         apply=restart,
         how_to_continue=lambda left: f"correct that, then run `pgregent restart {' '.join(left)}`",
         asks_for_probes=trial,
+        override=NO_TRIAL,
         is_for_chosen_member=len(members) == 1 and not is_filtered,
     )
     roll(lambda: target, change, first, after_primary)
@@ -136,23 +146,22 @@ def restart_member(
     *,
     terminate: bool = False,
     trial: bool = False,
+    confirmed: Situation | None = None,
 ) -> None:
     """Restart a member's PostgreSQL, and wait for it. `before` is the member's status."""
     before = require_status(name, before)
-    request = RestartServer(started_at=before["started_at"], terminate=terminate, trial=trial)
-    ask_agent(target, name, request, _ACCEPT_TIMEOUT_S)
+    request = RestartServer(
+        started_at=before["started_at"],
+        terminate=terminate,
+        trial=trial,
+        confirmed=confirmed and confirmed.for_agent(before),
+    )
+    ask_agent(target, name, request, ACCEPT_TIMEOUT_S)
     old = before["processes"]["postmaster"]
     say(f"{name}: restart requested")
 
     restart = Operation(target, name, limit=limit)
     for status in restart:
-        if status["restarting"]:
-            continue
-        # An agent that has restarted meanwhile has forgotten the request.
-        if status["processes"]["postmaster"] in (None, old):
-            why = status["restart_failure"] or state_message(status)
-            code = status["restart_failure_code"]
-            raise Unavailable(f"member {name}", f"restart failed: {why}", code)
-        if status["state"] == "running" and (status["primary"] != name or status["serving"]):
+        if has_restarted(status, old):
             break
     say(f"{name}: restarted after {restart.seconds:.1f} s")

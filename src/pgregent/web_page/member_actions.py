@@ -1,56 +1,42 @@
-"""Forwards the web page's restart and reinitialize requests to the member's agent."""
+"""The route of the web page's dialogs. Its first request imports the code of the commands."""
 
-from typing import cast
+import asyncio
+import importlib
+from functools import partial
+from typing import Any
 
 from aiohttp import web
 
-from pgregent.api.body import read_object
+from pgregent.api.body import invalid_value, read_object
 from pgregent.api.forward import SignedClient
 from pgregent.api.node import Node
-from pgregent.api.query_peers import query_peers
-from pgregent.api.responses import answer_response, json_errors
-from pgregent.api.status import run_id
-from pgregent.core.types.record import Record
-from pgregent.messages.operations import ReinitializeMember, RestartServer
-from pgregent.messages.request import Started
-from pgregent.messages.status import Status
+from pgregent.api.responses import json_errors
+from pgregent.api.signed.route import Served, respond
+from pgregent.utilities.threads import start_thread
+
+PATH = "/ui/action"
 
 
 def routes(node: Node, client: SignedClient) -> list[web.RouteDef]:
-    """Return the routes that restart and reinitialize a member. They respond 202 once that has
-    started, 409 with the member's reason if it is rejected, and 503 if the member is
-    unreachable."""
+    """Return the route for the requests in `action_requests.py`. It responds 409 with the reason if
+    an agent refuses, and 503 if one is unreachable or the operation has failed."""
 
-    async def restart(request: web.Request) -> web.Response:
-        member = await _member(node, request)
-        started_at = await _run_id(node, client, member.incarnation.name)
-        await client.start(member.api_url, RestartServer(started_at=started_at))
-        return answer_response(Started())
+    async def act(request: web.Request) -> web.Response:
+        if request.content_type != "application/json":
+            # Browsers send this content type across origins only after a preflight request.
+            raise web.HTTPUnsupportedMediaType(reason="expected application/json")
+        body = await read_object(request)
+        await asyncio.to_thread(importlib.import_module, "pgregent.web_page.operations")
+        from pgregent.web_page.operations import ANSWERS, target_of
 
-    async def reinitialize(request: web.Request) -> web.Response:
-        member = await _member(node, request)
-        await client.start(member.api_url, ReinitializeMember(incarnation=member.incarnation.id))
-        return answer_response(Started())
+        by_action = {kind.action: kind for kind in ANSWERS}
+        if (kind := by_action.get(str(body.get("action")))) is None:
+            raise invalid_value("action", body.get("action"), f"one of {', '.join(by_action)}")
+        answer = partial(ANSWERS[kind], target_of(node, client))
 
-    return [
-        web.post("/ui/restart", json_errors(restart)),
-        web.post("/ui/reinitialize", json_errors(reinitialize)),
-    ]
+        async def answer_in_thread(asked: Any) -> object:
+            return await start_thread(partial(answer, asked), "web page")
 
+        return await respond(Served(kind, answer_in_thread), body)
 
-async def _member(node: Node, request: web.Request) -> Record:
-    """Return the newest record of the member that the request names."""
-    if request.content_type != "application/json":
-        # Browsers send this content type across origins only after a preflight request.
-        raise web.HTTPUnsupportedMediaType(reason="expected application/json")
-    name = (await read_object(request)).get("member")
-    if not isinstance(name, str) or name not in node.records:
-        raise web.HTTPNotFound(reason=f"member: expected a member's name, found {name!r}")
-    return node.records[name]
-
-
-async def _run_id(node: Node, client: SignedClient, name: str) -> str:
-    if name == node.state.me.name:
-        return run_id(node.state)
-    statuses = await query_peers(node, client.tls, "/pgregent/status")
-    return str(cast(Status, statuses.get(name, {})).get("started_at", ""))
+    return [web.post(PATH, json_errors(act))]

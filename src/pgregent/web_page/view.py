@@ -1,6 +1,7 @@
 """Builds the data that the web page shows."""
 
 from collections.abc import Iterable, Mapping, Sequence
+from dataclasses import asdict
 from typing import Any
 
 from yarl import URL
@@ -9,6 +10,7 @@ from pgregent.api.node import Node, format_lsn
 from pgregent.api.status import status
 from pgregent.core.types.register import NOBODY, Register, SyncSet, Term
 from pgregent.messages.events import Event
+from pgregent.messages.situation import Situation
 from pgregent.messages.status import MemberStatus, ProcessIds
 
 MAX_EVENTS = 60
@@ -28,6 +30,7 @@ def view(node: Node, events: Sequence[Event], versions: Mapping[str, str]) -> di
         "served_at": document["verdict"]["since"],
         "members": [
             {**_member(node, m, document["if_dies"], primary), "version": versions.get(m["name"])}
+            | {"situation": asdict(Situation.of(document, m["name"]))}
             for m in document["members"]
         ],
         "outages": downtimes(register, events)[:MAX_DOWNTIMES],

@@ -9,7 +9,7 @@ from aiohttp import web
 from pgregent.api.node import Node
 from pgregent.api.restart import RestartService
 from pgregent.api.signed.route import Served, signed_route
-from pgregent.api.status import require_same_run, run_id
+from pgregent.api.status import own_status, require_same_run, run_id
 from pgregent.api.switchover import SwitchoverService, parse_request
 from pgregent.core.errors import Refused
 from pgregent.core.events import (
@@ -37,6 +37,7 @@ from pgregent.messages.operations import (
     SwitchoverStarted,
 )
 from pgregent.messages.request import Started
+from pgregent.messages.situation import Situation
 from pgregent.ports.keyring import Key
 
 
@@ -89,18 +90,21 @@ class SignedOperations:
 
     async def _restart(self, request: RestartServer) -> Started:
         if request.trial:
-            await self.restarts.try_start()
+            await self.restarts.require_return()
+        self._require_current(request.confirmed)
         require_same_run(self.node.state, request.started_at)
         self.restarts.restart(ends_sessions=request.terminate)
         return Started()
 
     async def _reinitialize(self, request: ReinitializeMember) -> Started:
+        self._require_current(request.confirmed)
         if request.incarnation != self.node.state.me.id:
             raise Refused("the member has been recloned in the meantime", "state_changed")
         self.restarts.reinitialize(from_leader=request.from_leader, in_place=request.in_place)
         return Started()
 
     async def _schedule_restart(self, request: ScheduleRestart) -> Scheduled:
+        self._require_current(request.confirmed)
         self._require_same_schedule(request)
         self.restarts.schedule(request.asked, replace=True)
         self.node.schedules += 1
@@ -113,6 +117,10 @@ class SignedOperations:
         await self.switchovers.schedule(wanted, request.asked.scheduled_at)
         self.node.schedules += 1
         return Scheduled()
+
+    def _require_current(self, confirmed: Situation | None) -> None:
+        if confirmed is not None:
+            confirmed.require_current(own_status(self.node))
 
     def _require_same_schedule(self, request: Schedule) -> None:
         node = self.node

@@ -158,6 +158,31 @@ async def run_probes(
     )
 
 
+async def probe_logins(server: ServerConfig, state: State, limit: float = STEP_S) -> Probes:
+    """Try only the logins with the credentials in force."""
+    unchecked: list[Unchecked] = []
+    trying = try_logins(_logins(server, None, state), unchecked)
+    failed = await attempt("logins", trying, limit, unchecked)
+    return Probes(failed_logins=failed or (), unchecked=tuple(unchecked))
+
+
+async def probe_restart(server: ServerConfig, state: State, limit: float) -> Probes:
+    """Try a start and the logins, within `limit` seconds."""
+    unchecked: list[Unchecked] = []
+    looking = in_own_thread(lambda: start.missing_tablespaces(server), "tablespaces")
+    error, tablespaces, logins = await asyncio.gather(
+        attempt("whether PostgreSQL would start", start.find_obstacle(server), limit, unchecked),
+        attempt("the tablespaces", looking, min(limit, FILES_S), unchecked),
+        probe_logins(server, state, limit),
+    )
+    return Probes(
+        start_error=error or "",
+        missing_tablespaces=tablespaces or (),
+        failed_logins=logins.failed_logins,
+        unchecked=(*unchecked, *logins.unchecked),
+    )
+
+
 def _next_start(
     load_config: Callable[[], Loaded], dynamic: Dcs, server: ServerConfig
 ) -> tuple[ServerConfig | None, str]:
