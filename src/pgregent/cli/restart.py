@@ -101,7 +101,7 @@ def command(
         conditions = {key: value for key, value in filters.items() if value}
         if no_trial:
             warn("warning: --no-trial has no effect: a scheduled restart is always tried first")
-        schedule_restarts(target, statuses, members, at, conditions, force)
+        schedule_restarts(target, statuses, members, at, conditions, force=force)
         return
     confirm(f"{target.scope}: restart {with_roles(members, statuses)}?", force)
     has_condition = pending or one or pg_version is not None

@@ -51,6 +51,7 @@ def schedule_restarts(
     members: Sequence[str],
     at: datetime,
     conditions: Mapping[str, object],
+    *,
     force: bool,
 ) -> None:
     """Schedule a restart on each member, to run if `conditions` hold at that time. Raises Refused,

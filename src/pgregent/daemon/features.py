@@ -61,11 +61,10 @@ class Features:
         post = parts.agent.post
         self.patroni_keys = patroni_key_writer(dcs, keys(config), node)
         flush = self.patroni_keys.flush if self.patroni_keys else None
-        self._restarts = RestartService(
-            node, post, self._check_return, flush, parts.events.announce
-        )
+        announce = parts.events.announce
+        self._restarts = RestartService(node, post, self._check_return, flush, announce)
         self._failover = FailoverKey(
-            dcs, f"{config.dcs_path}/failover", node, post=post, announce=parts.events.announce
+            dcs, f"{config.dcs_path}/failover", node, post=post, announce=announce
         )
         self._warmer = CacheWarmer(
             node,

@@ -28,11 +28,12 @@ def routes(key: Key, member: ExaminedMember) -> list[web.RouteDef]:
         regular.fresh_s = min(REGULAR_FRESH_S, member.settings.interval / 2)
         return await _respond(regular)
 
+    async def respond_with_probes(asked: RunProbes) -> web.Response:
+        return await _respond(logins if asked.only_logins else probes)
+
     return [
         signed_route(key, Served(GatherFacts, lambda _: _respond(facts))),
-        signed_route(
-            key, Served(RunProbes, lambda r: _respond(logins if r.only_logins else probes))
-        ),
+        signed_route(key, Served(RunProbes, respond_with_probes)),
         signed_route(key, Served(GatherRegularFacts, respond_regularly)),
     ]
 

@@ -9,7 +9,7 @@ from dataclasses import replace
 from pgregent.api.client import Statuses, fetch_statuses
 from pgregent.doctor.examine import ask_for_probes
 from pgregent.doctor.gather import attempt
-from pgregent.doctor.probe_results import Probes
+from pgregent.doctor.probe_results import FailedLogin, Probes
 from pgregent.ports.keyring import Key
 from pgregent.ports.unchecked import Unchecked
 from pgregent.rolling.obstacles import NO_TRIAL, find_obstacles, refuse_obstacles, upstreams_of
@@ -22,21 +22,21 @@ CHECK_S = 15.0
 
 async def require_return(
     name: str,
-    probe_own: Callable[[float], Awaitable[Probes]],
+    probe_own: Callable[[float], Awaitable[Probes]] | None,
     agents: Mapping[str, tuple[str, int]],
     key: Key,
     tls: ssl.SSLContext | None,
 ) -> None:
     """Raise Refused if member `name` would not start again, or if it or a standby that streams
     from it could not log in. What cannot be tried predicts nothing. `probe_own` takes its time
-    limit."""
+    limit; without it, the member's agent is asked."""
     before = await fetch_statuses(agents, tls)
     upstreams = upstreams_of(before.by_node)
 
     async def probe(member: str) -> Probes:
-        if member == name:
+        if member == name and probe_own is not None:
             return await probe_own(CHECK_S)
-        status = before.by_node[member] or {}
+        status = before.by_node.get(member) or {}
         only_logins = bool(status.get("checks_operations"))
         asking = ask_for_probes({member: agents[member]}, key, tls, only_logins=only_logins)
         unchecked: list[Unchecked] = []
@@ -47,9 +47,7 @@ async def require_return(
     probes = dict(zip(members, await asyncio.gather(*map(probe, members)), strict=True))
     for member, found in probes.items():
         for one in found.unchecked:
-            log.warning(
-                "before the restart, could not check %s on %s: %s", one.what, member, one.why
-            )
+            log.warning("restart: %s: could not check %s: %s", member, one.what, one.why)
     if any(found.failed_logins for found in probes.values()):
         probes = _of_steady_servers(probes, before, await fetch_statuses(agents, tls))
     if name not in upstreams:
@@ -73,9 +71,7 @@ def _of_steady_servers(
             return False
         return last["state"] == "running" and first["started_at"] == last["started_at"]
 
-    return {
-        name: replace(
-            found, failed_logins=tuple(f for f in found.failed_logins if is_steady(f.member))
-        )
-        for name, found in probes.items()
-    }
+    def steady_failures(found: Probes) -> tuple[FailedLogin, ...]:
+        return tuple(login for login in found.failed_logins if is_steady(login.member))
+
+    return {name: replace(one, failed_logins=steady_failures(one)) for name, one in probes.items()}

@@ -49,7 +49,7 @@ ROUTES = {
     "change": """
         PATCH:/config PUT:/config POST:/switchover DELETE:/switchover POST:/failover POST:/reload
         POST:/restart DELETE:/restart POST:/reinitialize POST:/warmup POST:/unlogged-tables
-        POST:/unapplied-settings POST:/ui/restart POST:/ui/reinitialize POST:/setup
+        POST:/unapplied-settings POST:/ui/action POST:/setup
     """,
     "sign": """
         restart drill reset-damping promotion accept-storage trust-disks claim-archive schedule

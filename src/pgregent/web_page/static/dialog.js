@@ -2,6 +2,7 @@
 // action's progress. A button is named Cancel only while closing the dialog prevents the action.
 
 import { make } from "./dom.js";
+import { prose } from "./prose.js";
 
 // After these refusals, the dialog describes a situation that is over.
 const OUTDATED = ["state_changed", "config_changed"];
@@ -131,7 +132,7 @@ class ActionDialog {
       this.#cancel.hidden = this.#go.hidden = true;
       this.#close.focus();
     }
-    this.#progress.textContent = text;
+    this.#progress.replaceChildren(...prose(text));
   }
 
   #show() {
@@ -147,7 +148,7 @@ class ActionDialog {
   }
 
   #warn(warnings) {
-    this.#warnings.replaceChildren(...warnings.map((text) => make("p", {}, text)));
+    this.#warnings.replaceChildren(...warnings.map((text) => make("p", {}, ...prose(text))));
   }
 
   // Returns whether there is something to read.
@@ -205,7 +206,7 @@ class ActionDialog {
       this.#user.focus();
       return;
     }
-    this.#refusal.textContent = message;
+    this.#refusal.replaceChildren(...prose(message));
     if (OUTDATED.includes(code)) this.#go.remove();
     const override = this.#action.overrides?.[code];
     const choose = () => this.#confirm({ ...this.#options, ...override.options });
