@@ -380,11 +380,13 @@ paths:
           content:
             text/event-stream: {schema: {type: string}}
         "503": {$ref: "#/components/responses/Error"}
-  /ui/restart:
+  /ui/action:
     post:
       tags: [page]
-      summary: restart a member's PostgreSQL
-      description: Internal to the web page. The agent that serves the page forwards the request to the member's agent.
+      summary: preview, start or follow an action of the page's dialogs
+      description: >-
+        Internal to the web page; the format may change between releases. The agent that serves the page sends the signed requests
+        that the command would send.
       security: [{basic: []}, {}]
       requestBody:
         required: true
@@ -392,39 +394,17 @@ paths:
           application/json:
             schema:
               type: object
-              required: [member]
+              required: [action]
               properties:
+                action: {type: string, enum: [preview, restart, reinitialize, warm, switchover, follow, configure]}
                 member: {type: string}
+                confirmed: {$ref: "#/components/schemas/Situation"}
       responses:
+        "200": {description: the warnings or the progress}
         "202": {description: the operation has started}
         "400": {$ref: "#/components/responses/Error"}
         "401": {$ref: "#/components/responses/Unauthorized"}
         "403": {$ref: "#/components/responses/Forbidden"}
-        "404": {$ref: "#/components/responses/Error"}
-        "409": {$ref: "#/components/responses/Error"}
-        "415": {$ref: "#/components/responses/Error"}
-        "503": {$ref: "#/components/responses/Error"}
-  /ui/reinitialize:
-    post:
-      tags: [page]
-      summary: reinitialize a standby from a new base backup
-      description: Internal to the web page. The agent that serves the page forwards the request to the member's agent.
-      security: [{basic: []}, {}]
-      requestBody:
-        required: true
-        content:
-          application/json:
-            schema:
-              type: object
-              required: [member]
-              properties:
-                member: {type: string}
-      responses:
-        "202": {description: the operation has started}
-        "400": {$ref: "#/components/responses/Error"}
-        "401": {$ref: "#/components/responses/Unauthorized"}
-        "403": {$ref: "#/components/responses/Forbidden"}
-        "404": {$ref: "#/components/responses/Error"}
         "409": {$ref: "#/components/responses/Error"}
         "415": {$ref: "#/components/responses/Error"}
         "503": {$ref: "#/components/responses/Error"}
@@ -545,6 +525,7 @@ paths:
     post:
       tags: [actions]
       summary: restart this member's PostgreSQL, and wait for the result
+      description: The agent first tries a start and the logins, and answers 503 if one of them fails. A scheduled restart is tried when it is due.
       security: [{basic: []}, {}]
       requestBody:
         content:
@@ -678,7 +659,8 @@ paths:
               properties:
                 started_at: {type: string, description: "this member's `started_at` in /pgregent/status"}
                 terminate: {type: boolean, description: end the sessions that keep a pooler from pausing}
-                trial: {type: boolean, description: refuse if the running server fails a trial start}
+                trial: {type: boolean, description: "refuse if the running server would not start again, or if it or its standbys could not log in"}
+                confirmed: {$ref: "#/components/schemas/Situation"}
       responses:
         "202": {description: the operation has started}
         "400": {$ref: "#/components/responses/Error"}
@@ -900,6 +882,7 @@ paths:
                 asked: {type: object, description: "the body of POST /restart with `schedule`, or of POST /switchover with `scheduled_at`"}
                 started_at: {type: string, description: "this member's `started_at` in /pgregent/status"}
                 schedules: {type: integer, description: "this member's `schedules` in /pgregent/status"}
+                confirmed: {$ref: "#/components/schemas/Situation"}
       responses:
         "202": {description: the operation is scheduled}
         "400": {$ref: "#/components/responses/Error"}
@@ -924,6 +907,7 @@ paths:
                 incarnation: {type: string, description: "this member's `incarnation` in /pgregent/status"}
                 from_leader: {type: boolean, description: as for /reinitialize}
                 in_place: {type: boolean, description: as for /reinitialize}
+                confirmed: {$ref: "#/components/schemas/Situation"}
       responses:
         "202": {description: the operation has started}
         "400": {$ref: "#/components/responses/Error"}
@@ -1190,6 +1174,13 @@ paths:
       tags: [signed]
       summary: try a start and logins for `pgregent doctor` on this member; changes nothing
       security: [{signature: []}]
+      requestBody:
+        content:
+          application/json:
+            schema:
+              type: object
+              properties:
+                only_logins: {type: boolean, description: try only the logins}
       responses:
         "200":
           description: the results; internal to pgregent
@@ -1468,6 +1459,15 @@ components:
       content:
         text/plain: {schema: {type: string}}
   schemas:
+    Situation:
+      type: object
+      description: >-
+        What the operator has confirmed for a restart or a reinitialization. The agent refuses with `state_changed` if its role or
+        the term has changed since. Only agents with `checks_operations` in /pgregent/status accept this field.
+      required: [term, role]
+      properties:
+        term: {type: integer}
+        role: {type: string, enum: [primary, standby_leader, standby]}
     Code:
       type: string
       description: >-

@@ -23,6 +23,7 @@ from pgregent.config.load import LoadedDynamic, parse_dynamic, parse_patroni_dyn
 from pgregent.config.parse_thread import run_in_parse_thread
 from pgregent.config.redact import HIDDEN
 from pgregent.config.sections.slots import SLOTS_KEYS
+from pgregent.config.sections.standby_cluster import has_port
 from pgregent.core.errors import Refused, Unavailable
 from pgregent.periodic.runner import Runner
 from pgregent.periodic.work import NO_PAUSES, Plan, ReportedElsewhere, Work
@@ -171,6 +172,12 @@ class DynamicConfig:
         if before.get(STANDBY_CLUSTER) and not document.get(STANDBY_CLUSTER):
             # Removing the section promotes the cluster, as in Patroni; see ends_standby_cluster.
             document = {**document, STANDBY_CLUSTER: {}}
+        host = _upstream_host(document)
+        if host != _upstream_host(before) and has_port(host):
+            raise Refused(
+                f"the new configuration: standby_cluster.host: found {host}, expected hosts "
+                "without ports; give those in standby_cluster.port"
+            )
         await self.validate(document)
         return _compact(document)
 
@@ -329,6 +336,11 @@ def _read_copy(*paths: Path | None) -> tuple[str, str] | None:
                 return text, str(path)
         damaged = damaged or (text, str(path))
     return damaged
+
+
+def _upstream_host(document: Mapping[str, Any]) -> object:
+    section = document.get(STANDBY_CLUSTER)
+    return cast(dict[str, Any], section).get("host") if isinstance(section, dict) else None
 
 
 def merge_patch(before: Mapping[str, Any], changes: Mapping[str, Any]) -> dict[str, Any]:

@@ -1,7 +1,5 @@
 """`pgregent promote-cluster` and `demote-cluster`: convert from and to a standby cluster."""
 
-import re
-
 import click
 
 from pgregent.api.client import Statuses
@@ -56,7 +54,7 @@ def promote_cluster(target: Target, is_rehearsal: bool, replace: bool, force: bo
             "warning: standby_cluster has neither primary_slot_name nor restore_command, so the "
             "members are cloned at the end if the upstream has removed its WAL by then"
         )
-    confirm(f"Promote {target.scope}, so that it accepts writes?", force)
+    _confirm(target, statuses, f"Promote {target.scope}, so that it accepts writes?", force)
     try:
         recorded = promotion.record_kind(target, asked)
     except (Refused, Unavailable) as error:
@@ -72,6 +70,24 @@ def promote_cluster(target: Target, is_rehearsal: bool, replace: bool, force: bo
     _explain(recorded)
 
 
+def _confirm(target: Target, statuses: Statuses, question: str, force: bool) -> None:
+    """Ask for confirmation. Raises Refused if the cluster's role has changed in the meantime: a
+    rehearsal, for example, may have become production."""
+    confirm(question, force)
+    if not force and _role_of_cluster(poll_agents_or_fail(target)) != _role_of_cluster(statuses):
+        raise Refused(
+            f"the role or the term of {target.scope} has changed in the meantime; check whether "
+            "you still want this, and run the command again",
+            "state_changed",
+        )
+
+
+def _role_of_cluster(statuses: Statuses) -> tuple[object, ...]:
+    register = statuses.judged["register"] or {}
+    kind = register.get("promotion", {}).get("kind")
+    return statuses.judged["term"], statuses.standby_leader is None, kind
+
+
 def _change_kind(target: Target, statuses: Statuses, kind: str, force: bool) -> None:
     """Make a past promotion a rehearsal or a replacement."""
     if not kind:
@@ -81,7 +97,7 @@ def _change_kind(target: Target, statuses: Statuses, kind: str, force: bool) -> 
             "warning: this cluster keeps the rehearsal's writes, and lacks the upstream's since "
             "then; to avoid both, run `pgregent demote-cluster` first"
         )
-    confirm(f"Make the promotion of {target.scope} a {kind}?", force)
+    _confirm(target, statuses, f"Make the promotion of {target.scope} a {kind}?", force)
     recorded = promotion.record_kind(target, kind)
     if kind == REHEARSAL:
         rehearsal.await_isolation(target)
@@ -133,22 +149,25 @@ def demote_cluster(target: Target, force: bool, **options: object) -> None:
 
     A rehearsal needs no options: its commits are discarded, and it follows its former upstream.
     """
+    from pgregent.config.sections.standby_cluster import has_port
+
     given = {name: value for name, value in options.items() if value is not None}
     if not given and rehearsal.is_announced(statuses := poll_agents_or_fail(target)):
         _end_rehearsal(target, statuses, force)
         return
     if not given.keys() & {"host", "restore_command"}:
         raise Refused("no upstream cluster given; use --host or --restore-command")
-    if re.search(r"(^|,)[^:,]+:[0-9]+(,|$)", str(given.get("host", "")).replace(" ", "")):
+    if has_port(given.get("host", "")):
         raise Refused(
             f"--host: found {given['host']}, expected hosts without ports, as in --host db1,db2 "
             "--port 5432,5433"
         )
-    if read_stored(target).config.get(promotion.KEY):
+    statuses = poll_agents_or_fail(target)
+    if read_stored(target, statuses).config.get(promotion.KEY):
         raise Refused(
             f"{target.scope} is already a standby cluster; use `pgregent edit-config`", "no_change"
         )
-    confirm(f"Demote {target.scope}, so that it stops accepting writes?", force)
+    _confirm(target, statuses, f"Demote {target.scope}, so that it stops accepting writes?", force)
     promotion.demote(target, given)
     if "host" in given:
         promotion.warn_unless_streaming(target)
@@ -161,6 +180,11 @@ def _end_rehearsal(target: Target, statuses: Statuses, force: bool) -> None:
         rehearsal.withdraw(target)
     else:
         section = section or rehearsal.former_section(target, stored)
-        confirm(f"End the rehearsal of {target.scope}, and discard its commits?", force)
+        _confirm(
+            target,
+            statuses,
+            f"End the rehearsal of {target.scope}, and discard its commits?",
+            force,
+        )
         promotion.demote(target, section)
     rehearsal.await_return(target)

@@ -26,6 +26,12 @@ def _hosts(value: object) -> str:
     return ",".join(hosts)
 
 
+def has_port(hosts: object) -> bool:
+    """True if one of these hosts is written with a port, which libpq takes for a part of its name.
+    Only a change is refused for that, because such a value may be stored already."""
+    return bool(re.search(r"(^|,)[^:,]+:[0-9]+(,|$)", str(hosts).replace(" ", "")))
+
+
 def _slot(value: object) -> str:
     if not isinstance(value, str) or not re.fullmatch("[a-z0-9_]{1,63}", value):
         raise ValueError("the name of a slot: 1 to 63 of a-z, 0-9 and _")
