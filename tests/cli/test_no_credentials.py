@@ -48,7 +48,7 @@ RUNS = {
     "dcs restore": ("", None),
 }
 """Each command's arguments, and its exit code; None for any."""
-NEEDS_TERMINAL = {"top"}
+RUN_UNTIL_INTERRUPTED = {"top", "up"}
 SIGNS_OF_MISSING_LOGIN = ("status 401", "[unauthorized]", "[no_key]", "authentication", "Traceback")
 
 
@@ -64,7 +64,7 @@ def commands_with_directory(group: click.Group, prefix: str = "") -> Iterator[st
 
 
 def test_the_table_has_every_command() -> None:
-    assert set(commands_with_directory(main)) == RUNS.keys() | NEEDS_TERMINAL
+    assert set(commands_with_directory(main)) == RUNS.keys() | RUN_UNTIL_INTERRUPTED
 
 
 @pytest.fixture(scope="module")
