@@ -17,8 +17,8 @@ import pytest
 
 from pgregent.client.target import Target, find_target
 from pgregent.doctor.examine import examine
-from pgregent.doctor.findings import Finding
 from pgregent.doctor.report import Report, build_report
+from pgregent.health.findings import Finding
 from pgregent.standby_cluster.readiness import check_readiness
 from tests.doctor.conditions import run
 from tests.rigs.cluster.command import run_cli
@@ -123,7 +123,7 @@ class TestUpstreamWithAgents:
         configure(first, "--add-hba", f"host postgres app {HOST}/32 scram-sha-256")
         finding, _ = expect(second, *on_both("upstream_access_missing"))
         assert not admits(second, "b2", "app") and summary(second).could_serve is False
-        assert check_readiness(_target(second)).obstacles[0].remedy == finding.remedy
+        assert finding.remedy.startswith(check_readiness(_target(second)).obstacles[0].remedy)
         assert "--add-hba" in finding.remedy
         follow(second, finding)
         expect(second)

@@ -10,6 +10,7 @@ import click
 
 from pgregent.cli.options import confirm, force_option
 from pgregent.cli.target import cluster_argument, target_options
+from pgregent.cli.terminal import echo_data
 from pgregent.client.dynamic_config import (
     STORE_S,
     as_patch,
@@ -30,7 +31,7 @@ from pgregent.core.errors import Refused
 @cluster_argument
 def show_config(target: Target) -> None:
     """Print the dynamic configuration as YAML."""
-    click.echo(as_yaml(read_stored(target).config), nl=False)
+    echo_data(as_yaml(read_stored(target).config), nl=False)
 
 
 @click.command("edit-config")
@@ -117,7 +118,7 @@ def edit_config(
         click.echo("Not changed")
     else:
         if not quiet:
-            click.echo(difference(stored.config, after), nl=False)
+            echo_data(difference(stored.config, after), nl=False)
         if not force and "-" in (apply_file, replace_file):
             raise Refused(
                 "nothing was changed: cannot prompt when the file is on stdin; add --force"

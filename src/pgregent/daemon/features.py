@@ -46,6 +46,7 @@ from pgregent.warmup.autovacuum.service import AutovacuumKeeper
 from pgregent.warmup.cache.endpoints import CacheEndpoints
 from pgregent.warmup.cache.service import CacheWarmer
 from pgregent.web_page import doctor_report
+from pgregent.web_page.manual import Manual
 from pgregent.web_page.site import Site
 
 
@@ -76,7 +77,7 @@ class Features:
         self._watch = BackupWatch(server, node, is_playground=config.local is not None)
         backups = BackupService(node, server, parts.forward, parts.archive_guard, parts.backup_test)
         self._backup_jobs = SignedBackup(backups, parts.key)
-        self._site = Site(node, Events(node, parts.events.recent, parts.tls), parts.forward)
+        self._site = Site(node, Events(node, parts.events, parts.tls), parts.forward)
         self._promotion = SignedPromotion(node, parts.key, server, post)
         self._described = DescribedMember(
             server=server, reload=parts.reload, key=parts.key, load_config=parts.start.load_config
@@ -165,6 +166,7 @@ class Features:
             *parts.gates.routes(),
             *cache.routes(),
             *self._site.routes(),
+            *Manual().routes(),
             *doctor_report.routes(node, key, parts.tls),
             *comparison.routes(key, self._described),
             *readiness_request.routes(key, node, self._upstream),

@@ -20,7 +20,7 @@ REGULAR_FRESH_S = 10.0
 
 def routes(key: Key, member: ExaminedMember) -> list[web.RouteDef]:
     facts = Shared(partial(ExaminedMember.current_facts, member), FACTS_FRESH_S)
-    probes = Shared(partial(ExaminedMember.run_probes, member), 0.0)
+    probes = Shared(partial(ExaminedMember.probe_for_command, member), 0.0)
     logins = Shared(partial(ExaminedMember.probe_logins, member), 0.0)
     regular = Shared(partial(ExaminedMember.regular_facts, member), FACTS_FRESH_S)
 
@@ -29,7 +29,11 @@ def routes(key: Key, member: ExaminedMember) -> list[web.RouteDef]:
         return await _respond(regular)
 
     async def respond_with_probes(asked: RunProbes) -> web.Response:
-        return await _respond(logins if asked.only_logins else probes)
+        if asked.only_logins:
+            return await _respond(logins)
+        response = await _respond(probes)
+        regular.expire()
+        return response
 
     return [
         signed_route(key, Served(GatherFacts, lambda _: _respond(facts))),

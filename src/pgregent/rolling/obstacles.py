@@ -5,8 +5,8 @@ from dataclasses import replace
 
 from pgregent.core.errors import Refused
 from pgregent.doctor.checks.readiness import login_finding, start_findings
-from pgregent.doctor.findings import Finding
 from pgregent.doctor.probe_results import CROWDED, FailedLogin, Probes
+from pgregent.health.findings import Finding
 from pgregent.messages.status import Status
 from pgregent.rolling.readiness import works
 

@@ -36,7 +36,7 @@ _CONTENT_TYPES = {
     ".svg": "image/svg+xml",
 }
 _ORIGIN = re.compile(r"https?://[A-Za-z0-9.:\[\]-]+")
-_HEADERS = {
+HEADERS = {
     "Cache-Control": "no-cache",
     "Referrer-Policy": "no-referrer",
     "X-Content-Type-Options": "nosniff",
@@ -65,7 +65,7 @@ class _StaticFiles:
         return self._response(name, policy(()))
 
     def _response(self, name: str, allowed: str) -> web.Response:
-        headers = {**_HEADERS, "Content-Security-Policy": allowed}
+        headers = {**HEADERS, "Content-Security-Policy": allowed}
         return web.Response(
             body=self._files[name],
             content_type=_CONTENT_TYPES[Path(name).suffix],
@@ -79,7 +79,7 @@ def policy(others: Iterable[str]) -> str:
     origins = {str(URL(address).origin()) for address in others}
     sources = ["'self'", *sorted(origin for origin in origins if _ORIGIN.fullmatch(origin))]
     return (
-        "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self'; "
+        "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self' data:; "
         f"connect-src {' '.join(sources)}; base-uri 'none'; form-action 'none'; "
         "frame-ancestors 'none'; require-trusted-types-for 'script'"
     )
@@ -165,6 +165,7 @@ class Site:
         return {"hour": list(self._hour.readings), "cluster": self._view()}
 
     def _view(self) -> dict[str, Any]:
+        self._node.last_checks.renew_if_old(self._node.clock())
         return view(self._node, self._events.all(), self._versions)
 
     def _page(self, _: web.Request) -> web.Response:

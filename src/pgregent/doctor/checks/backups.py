@@ -7,7 +7,7 @@ from pgregent.core.reports.finding_kinds import NOTE
 from pgregent.core.types.backup_status import BackupStatus, RepositoryStatus, RepositoryView
 from pgregent.core.types.problem_kinds import ARCHIVE_GAP
 from pgregent.doctor.facts import Cluster, Facts
-from pgregent.doctor.findings import DAY, Finding, finding, format_duration
+from pgregent.health.findings import DAY, Finding, finding, format_duration
 from pgregent.standby_cluster.decisions.rehearsal import isolated_promotion
 from pgregent.utilities.timeline_history import STUB
 
@@ -86,7 +86,7 @@ def check_backups(cluster: Cluster) -> Iterator[Finding]:
         yield finding("no_backup", None, "the repository has no backup of this cluster")
     elif last == 0:
         remedy = (
-            "see docs/backup.md; if dumps or snapshots are enough, list no_backup in "
+            "set up pgBackRest; if dumps or snapshots are enough, list no_backup in "
             "pgregent.doctor.ignore"
         )
         yield finding("no_backup", None, "no backups with a WAL archive are set up", remedy=remedy)

@@ -2,13 +2,15 @@
 
 const UNITS = ["B", "kB", "MB", "GB", "TB"];
 
+// A megabyte is 1024 kB, as in PostgreSQL and in the agent's messages, which also round down.
 export function bytes(count) {
   let unit = 0;
-  while (count >= 999.5 && unit < UNITS.length - 1) {
-    count /= 1000;
+  while (count >= 1024 && unit < UNITS.length - 1) {
+    count /= 1024;
     unit += 1;
   }
-  return `${unit && count < 9.95 ? count.toFixed(1) : Math.round(count)} ${UNITS[unit]}`;
+  const hasDecimal = unit > 2 || (unit > 0 && count < 9.95);
+  return `${hasDecimal ? count.toFixed(1) : Math.floor(count)} ${UNITS[unit]}`;
 }
 
 export function took(ms) {
@@ -32,10 +34,10 @@ export function joinNames(names, word) {
   return names.length < 2 ? names.join("") : `${names.slice(0, -1).join(", ")} ${word} ${names.at(-1)}`;
 }
 
-// Gives an agent's message a capital letter and a full stop. A member's name keeps its case.
-export function sentence(text, names) {
-  if (!text) return "";
+// Gives an agent's message a capital letter. A member's name keeps its case.
+export function capitalized(text, names) {
   const word = text.match(/^[^\s:,;']+/)?.[0];
-  const start = names.includes(word) ? text[0] : text[0].toUpperCase();
-  return start + text.slice(1) + (/[.!?]$/.test(text) ? "" : ".");
+  return names.includes(word) ? text : text[0].toUpperCase() + text.slice(1);
 }
+
+export const sentence = (text, names) => (text ? capitalized(text, names) + (/[.!?]$/.test(text) ? "" : ".") : "");
