@@ -21,13 +21,16 @@ REGULAR_FRESH_S = 10.0
 def routes(key: Key, member: ExaminedMember) -> list[web.RouteDef]:
     facts = Shared(partial(ExaminedMember.current_facts, member), FACTS_FRESH_S)
     probes = Shared(partial(ExaminedMember.probe_for_command, member), 0.0)
+    logins = Shared(partial(ExaminedMember.probe_logins, member), 0.0)
     regular = Shared(partial(ExaminedMember.regular_facts, member), FACTS_FRESH_S)
 
     async def respond_regularly(_: GatherRegularFacts) -> web.Response:
         regular.fresh_s = min(REGULAR_FRESH_S, member.settings.interval / 2)
         return await _respond(regular)
 
-    async def respond_with_probes(_: RunProbes) -> web.Response:
+    async def respond_with_probes(asked: RunProbes) -> web.Response:
+        if asked.only_logins:
+            return await _respond(logins)
         response = await _respond(probes)
         regular.expire()
         return response
