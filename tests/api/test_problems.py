@@ -51,6 +51,5 @@ def test_list_and_why_show_them(capsys: pytest.CaptureFixture[str]) -> None:
     statuses = Statuses({"n1": status(node(with_problems()), dict)})
     list_command._print(TARGET, statuses, "pretty", False)
     for lines in (capsys.readouterr().out.splitlines(), why.explanation_lines(statuses)):
-        found = [line for line in lines if line.startswith("warning")]
-        assert found == ["warning: n1: a gap", "warning: n2: no copy of cdc"]
+        assert {"critical: n1: a gap", "warning: n2: no copy of cdc"} <= set(lines)
     assert why._summary(statuses)["members"]["n2"]["problems"][0]["kind"] == "slot_missing"

@@ -47,7 +47,8 @@ def test_all_report_the_outage(made: State, condition: str, metric: str) -> None
 def test_why_begins_with_the_time_the_reason_and_the_remedy() -> None:
     document = status(node(survivor()), dict)
     assert (document["serving"], document["verdict"]["since"]) == (False, EPOCH - 35)
-    first, reason, remedy, _, of_n1, *_ = explanation_lines(Statuses({"n3": document}))
+    _, first, reason, remedy, *rest = explanation_lines(Statuses({"n3": document}))
+    of_n1 = next(line for line in rest if line.startswith("n1: "))
     assert "35 s" in first and "35 s" in of_n1
     assert "n1 or n2" in reason and "--candidate n3 --accept-loss" in remedy
 

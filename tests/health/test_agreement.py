@@ -58,6 +58,16 @@ def test_faults_and_their_repair(cluster: Cluster) -> None:
     all_say(cluster, "ok")
 
 
+def test_a_finding_of_the_probes_begins_and_ends_with_doctor(cluster: Cluster) -> None:
+    cluster.wait_healthy()
+    standby = cluster.standbys()[0]
+    with altered(cluster, standby, default_transaction_read_only="on"):
+        assert cluster.cli("doctor").code == 1
+        all_say(cluster, "warning", "read_only", standby)
+    assert cluster.cli("doctor").code == 0
+    all_say(cluster, "ok")
+
+
 def test_planned_work_is_never_an_outage(cluster: Cluster) -> None:
     cluster.wait_healthy()
     agents = find_target(str(cluster.dir), None).agents
@@ -74,3 +84,12 @@ def test_planned_work_is_never_an_outage(cluster: Cluster) -> None:
         assert running.result().code == 0
         assert ("work", command) in seen, seen
         cluster.wait_healthy()
+
+
+def test_a_failing_archive(cluster: Cluster) -> None:
+    primary = cluster.wait_healthy()
+    mode = ("edit-config", "--force", "--pg", "archive_mode=on", "--pg", "archive_command=false")
+    assert cluster.cli(*mode).code == 0
+    assert cluster.cli("restart", "--force").code == 0
+    run(cluster, primary, "CREATE TABLE archived ()", "SELECT pg_switch_wal()")
+    all_say(cluster, "warning", "archive_failing", primary)

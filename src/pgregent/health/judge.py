@@ -2,12 +2,11 @@
 warning is open."""
 
 from collections.abc import Collection, Iterable, Mapping
-from dataclasses import replace
 
 from pgregent.core.reports.finding_kinds import CRITICAL, KINDS, NOTE, OK, PRIVATE, UNKNOWN, WARNING
 from pgregent.core.types.problem_kinds import READ_ONLY, REPLACED
 from pgregent.health import planned
-from pgregent.health.findings import Finding, finding
+from pgregent.health.findings import Finding
 from pgregent.health.live import Problems, leader_of, live_findings
 from pgregent.messages.health import Checks, Fact, Health, PlannedWork
 from pgregent.messages.status import Status
@@ -56,9 +55,8 @@ def judge_status(status: Status, problems: Problems, checks: Checks | None) -> H
 
 
 def _without_checks(text: str) -> Finding:
-    return replace(
-        finding("not_checked", None, text, remedy="run `pgregent doctor`"), kind=_NO_CHECKS
-    )
+    remedy = "run `pgregent doctor`"
+    return Finding(kind=_NO_CHECKS, severity=UNKNOWN, member=None, text=text, remedy=remedy)
 
 
 def judge(

@@ -27,6 +27,7 @@ AREAS = (
     "adapters/dcs",
     "entry",
     "gate",
+    "health",
     "chaos",
     "monitoring",
     "doctor",
