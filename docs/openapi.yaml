@@ -270,6 +270,8 @@ paths:
     get:
       tags: [documents]
       summary: pgregent's own view of the cluster
+      parameters:
+        - {name: renew, in: query, schema: {type: string}, description: "if present, the agent then repeats its checks if they are older than 10 s"}
       responses:
         "200":
           description: >-
@@ -280,6 +282,7 @@ paths:
             for which entry points should hold a new connection. `state_code` is the code of
             this member's own state; see messages.md. Each other field that ends in `_code` has the code of
             the refusal or failure beside it. Programs should read codes, because sentences change.
+            `health` is the verdict of monitoring.md, and `checks` the findings that it takes from the regular checks.
             `verdict` has the
             cluster's `condition` (writable, commits_blocked, no_primary, unknown or standby_cluster)
             and a `summary`. In an outage it also has `since` (Unix time, or null), the `reason` and its

@@ -80,7 +80,7 @@ def test_planned_work_is_never_an_outage(cluster: Cluster) -> None:
                     seen |= {("level", health["level"]), ("headline", health["headline"])}
                     seen |= {("work", one["kind"]) for one in health["planned"]}
                     critical = [fact for fact in health["facts"] if fact["level"] == "critical"]
-                    assert not critical, health
+                    assert not critical, (critical, health["planned"])
         assert running.result().code == 0
         assert ("work", command) in seen, seen
         cluster.wait_healthy()
@@ -88,7 +88,7 @@ def test_planned_work_is_never_an_outage(cluster: Cluster) -> None:
 
 def test_a_failing_archive(cluster: Cluster) -> None:
     primary = cluster.wait_healthy()
-    mode = ("edit-config", "--force", "--pg", "archive_mode=on", "--pg", "archive_command=false")
+    mode = ("edit-config", "--force", "--pg", "archive_mode=on", "--pg", "archive_command=/bin/false")
     assert cluster.cli(*mode).code == 0
     assert cluster.cli("restart", "--force").code == 0
     run(cluster, primary, "CREATE TABLE archived ()", "SELECT pg_switch_wal()")

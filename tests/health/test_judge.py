@@ -26,6 +26,7 @@ from pgregent.doctor.report import run_checks
 from pgregent.health.findings import finding
 from pgregent.messages.health import Checks, Health
 from pgregent.messages.status import Status
+from pgregent.ports.unchecked import Unchecked
 from tests.doctor.checks.clusters import ASYNCHRONOUS, healthy, with_facts
 from tests.rigs.api.members import (
     EPOCH,
@@ -211,9 +212,10 @@ def test_what_the_heartbeats_showed_at_the_checks_ends_with_its_repair() -> None
     problem("n2", "slot_missing")(broken)
     stopped("n3")(broken)
     cluster = with_facts(healthy(broken), "n2", config_is_invalid=True)
+    cluster = with_facts(cluster, "n3", unchecked=(Unchecked(what="its server", why="stopped"),))
     cluster = replace(cluster, problems=Statuses({"n1": cluster.status}).problems)
     findings = run_checks(cluster)
-    assert {"slot_missing", "postgres_down"} <= {one.kind for one in findings}
+    assert {"slot_missing", "postgres_down", "not_checked"} <= {one.kind for one in findings}
     health = judged(result=public_checks(findings, cluster, EPOCH))
     assert [fact["kind"] for fact in health["facts"]] == ["config_invalid"]
 

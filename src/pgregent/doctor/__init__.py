@@ -1,9 +1,9 @@
 """`pgregent doctor` finds risks to a cluster's data and availability. Begin with `examine.py`.
 
 Each agent answers requests about its own member (`endpoints.py`, `member.py`). The command, or an
-agent for its metrics (`regular.py`) and its web page, puts the answers and the statuses into a
-`facts.Cluster`. The pure functions in `checks/` turn that into findings; their package's docstring
-says how to add one.
+agent for its metrics, its verdict (`regular.py`) and its web page, puts the answers and the
+statuses into a `facts.Cluster`. The pure functions in `checks/` turn that into findings; their
+package's docstring says how to add one. Those that need only a status are in health/live.py.
 
 If a check needs a fact that `Cluster` lacks, add it to the first of these types that fits:
 

@@ -10,6 +10,7 @@ from pgregent.doctor.facts import Cluster
 from pgregent.doctor.report import run_checks
 from pgregent.health.findings import Finding, finding, worst_first
 from pgregent.health.live import live_findings
+from pgregent.health.planned import operations
 from pgregent.messages.health import CheckedFinding, Checks
 
 
@@ -35,6 +36,9 @@ def public_checks(findings: list[Finding], cluster: Cluster, at: float) -> Check
     readers = [name for name, status in cluster.answers() if status.get("reads_archive")]
     live = live_findings(cluster.status, cluster.problems, delayed=delayed, archive_readers=readers)
     known = {(one.kind, one.member) for one in live}
+    # That a stopped server could not be checked is no news either.
+    known |= {("not_checked", name) for kind, name in known if kind == "postgres_down"}
+    known |= {("not_checked", one.member) for one in operations(cluster.status) if one.member}
     left = [
         one
         for one in findings
