@@ -151,8 +151,10 @@ LIVE: dict[str, tuple[tuple[Change, ...], str]] = {
         (stopped("n1"), stopped("n2", operation="restart")),
         "critical no_primary n1 [restart]",
     ),
+    "a synchronous standby's restart": ((stopped("n2", operation="restart"),), "planned [restart]"),
+    "a reinit": ((stopped("n2", operation="reinit"),), "planned [reinit]"),
     "a reinit of the only candidate": (
-        (stopped("n2", operation="reinit"),),
+        (pause_replay, stopped("n2", operation="reinit")),
         "critical no_candidate n2 n3 [reinit]",
     ),
     "a waiting switchover excuses nothing": (

@@ -27,7 +27,7 @@ _TEXTS = {
 _OF_ONE_MEMBER = (kinds.RESTART, kinds.REINIT, kinds.SHUTDOWN)
 _STOPS_ALL = (kinds.UPGRADE, kinds.ROLLBACK, kinds.RESTORE)
 _OF_STOPPED_MEMBER = ("postgres_down", "not_streaming", "replay_lag", "not_checked")
-_OF_STOPPED_LEADER = ("no_candidate", "host_critical", "site_critical", "not_streaming")
+_OF_FEWER_COPIES = ("no_candidate", "host_critical", "site_critical")
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -63,13 +63,28 @@ def explains(operation: Operation, found: Finding, status: Status) -> bool:
         return True
     if found.kind in _OF_STOPPED_MEMBER and found.member == operation.member:
         return True
+    if found.kind in _OF_FEWER_COPIES and _briefly_weakens(operation, status):
+        return True
     if not _interrupts_leader(operation, status):
         return False
     if found.kind == "commits_blocked":
         return operation.has_ended
     if found.kind == "postgres_down":
         return operation.kind in _STOPS_ALL
-    return found.kind in ("no_primary", *_OF_STOPPED_LEADER)
+    return found.kind in ("no_primary", "not_streaming", *_OF_FEWER_COPIES)
+
+
+def _briefly_weakens(operation: Operation, status: Status) -> bool:
+    """Whether the operation has stopped a standby that a failover needs only for a moment: until
+    it is back, or until commits no longer wait for it."""
+    leader = leader_of(status)
+    if operation.member == leader:
+        return False
+    if operation.kind in (kinds.RESTART, kinds.SWITCHOVER):
+        return True
+    others = (m for m in status["members"] if m["name"] not in (leader, operation.member))
+    has_spare = any(m["state"] == "streaming" and not m.get("replay_paused") for m in others)
+    return operation.kind in _OF_ONE_MEMBER and has_spare
 
 
 def _interrupts_leader(operation: Operation, status: Status) -> bool:

@@ -1,12 +1,15 @@
 """The agents of `init --existing-server` create no cluster, and convert only on request."""
 
+import asyncio
 from collections.abc import AsyncIterator, Awaitable, Callable
 from dataclasses import dataclass, field
 from pathlib import Path
 
 import pytest
+from click.testing import CliRunner
 
 from pgregent.agent.open_dcs import keys
+from pgregent.cli.main import main
 from pgregent.client.target import opened_dcs
 from pgregent.config.load import check_config
 from pgregent.config.schema import AgentConfig
@@ -18,6 +21,7 @@ from pgregent.migration.conversion.needs import Needs
 from pgregent.migration.conversion.waiting import Waiter
 from pgregent.ports.dcs import Dcs
 from tests.migration.decisions.facts import ADOPTED, RELEASED
+from tests.rigs.ports import free_port
 
 FILE = """
 scope: demo
@@ -135,3 +139,22 @@ async def test_a_refusal_takes_no_secret_into_the_dcs(hosts: Hosts) -> None:
     stored = b"".join(one.value for one in (await hosts.dcs.read(hosts.config.dcs_path)).values())
     assert b"could not connect" in stored and b"Hush-77" not in stored
     assert "Hush-77" not in hosts.a.reason
+
+
+def test_list_says_that_the_agents_wait_for_the_conversion(tmp_path: Path) -> None:
+    (file := tmp_path / "b.yml").write_text(
+        FILE.format(name="b", folder=tmp_path).replace("8008", str(free_port()))
+    )
+
+    async def create_register() -> None:
+        async with opened_dcs(config := member(tmp_path, "a")) as dcs:
+            await dcs.cas(keys(config).register, 0, encode(ADOPTED))
+
+    def names_the_command() -> bool:
+        done = CliRunner().invoke(main, ["list", "-c", str(file)])
+        assert done.exit_code == 1, done.output
+        return "`pgregent install`" in done.output
+
+    assert names_the_command()
+    asyncio.run(create_register())
+    assert not names_the_command()
