@@ -26,6 +26,7 @@ from pgregent.doctor.report import run_checks
 from pgregent.health.findings import finding
 from pgregent.messages.health import Checks, Health
 from pgregent.messages.status import Status
+from pgregent.ports.unchecked import Unchecked
 from tests.doctor.checks.clusters import ASYNCHRONOUS, healthy, with_facts
 from tests.rigs.api.members import (
     EPOCH,
@@ -150,8 +151,10 @@ LIVE: dict[str, tuple[tuple[Change, ...], str]] = {
         (stopped("n1"), stopped("n2", operation="restart")),
         "critical no_primary n1 [restart]",
     ),
+    "a synchronous standby's restart": ((stopped("n2", operation="restart"),), "planned [restart]"),
+    "a reinit": ((stopped("n2", operation="reinit"),), "planned [reinit]"),
     "a reinit of the only candidate": (
-        (stopped("n2", operation="reinit"),),
+        (pause_replay, stopped("n2", operation="reinit")),
         "critical no_candidate n2 n3 [reinit]",
     ),
     "a waiting switchover excuses nothing": (
@@ -211,9 +214,10 @@ def test_what_the_heartbeats_showed_at_the_checks_ends_with_its_repair() -> None
     problem("n2", "slot_missing")(broken)
     stopped("n3")(broken)
     cluster = with_facts(healthy(broken), "n2", config_is_invalid=True)
+    cluster = with_facts(cluster, "n3", unchecked=(Unchecked(what="its server", why="stopped"),))
     cluster = replace(cluster, problems=Statuses({"n1": cluster.status}).problems)
     findings = run_checks(cluster)
-    assert {"slot_missing", "postgres_down"} <= {one.kind for one in findings}
+    assert {"slot_missing", "postgres_down", "not_checked"} <= {one.kind for one in findings}
     health = judged(result=public_checks(findings, cluster, EPOCH))
     assert [fact["kind"] for fact in health["facts"]] == ["config_invalid"]
 
