@@ -1,34 +1,20 @@
-"""Tests what the event log tells the operator, also about the phases of a downtime."""
+"""Tests what the event log tells the operator, and its next agent."""
 
+import os
 import time
-from dataclasses import replace
 from pathlib import Path
 
 import pytest
 
 from pgregent.agent import event_log
-from pgregent.agent.downtime import DowntimeTimer
-from pgregent.agent.event_log import EventLog
+from pgregent.agent.earlier_writes import earlier_stop
+from pgregent.agent.event_log import MAX_RECENT, EventLog
 from pgregent.core.effects import Announce
-from pgregent.core.events import Promoted
-from pgregent.core.state import State
-from pgregent.core.state.roles import Primary, Standby
-from pgregent.core.types.record import Suspicion, Vote
-from pgregent.core.types.register import Position, SyncSet
-from tests.rigs.api.members import (
-    N1,
-    N2,
-    N3,
-    NOW,
-    PRIMARY,
-    REGISTER,
-    STANDBY,
-    record,
-    standby,
-    with_register,
-)
-
-SUSPICION = Suspicion(3, True, "its agent has gone")
+from pgregent.core.events import Tick
+from pgregent.history import event_files
+from pgregent.history.decisions.changes import changes
+from pgregent.history.decisions.stop import Cause
+from tests.rigs.api.members import EPOCH, NOW, primary
 
 
 @pytest.mark.parametrize(
@@ -49,7 +35,7 @@ def test_each_kind_of_kept_directory_is_described(tmp_path: Path, name: str, con
 def test_a_restarted_agent_knows_the_last_events_despite_damaged_lines(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(event_log, "_TAIL_BYTES", 1000)
+    monkeypatch.setattr(event_files, "_BLOCK_BYTES", 1000)
     path = tmp_path / "events.jsonl"
     log = EventLog(path, "n1", lambda: 5.0)
     log.announce(Announce(event="standby", why="x" * 2000))
@@ -59,7 +45,8 @@ def test_a_restarted_agent_knows_the_last_events_despite_damaged_lines(
     common = {"v": 1, "ts": 5.0, "member": "n1"}
     won = {**common, "event": "primary", "why": "it won", "term": 4, "how": "failover"}
     last = ({**common, "event": "standby", "why": "it follows", "term": 3}, {**won, "outage_ms": 0})
-    assert log.recent()[1:] == EventLog(path, "n1", time.time).recent() == last
+    assert log.recent() == EventLog(path, "n1", time.time).recent()
+    assert log.recent()[1:] == last
 
 
 def test_a_large_file_is_rotated(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
@@ -71,104 +58,32 @@ def test_a_large_file_is_rotated(tmp_path: Path, monkeypatch: pytest.MonkeyPatch
     assert lines == {"events.old.jsonl": 2, "events.jsonl": 1}
 
 
-def vote(round_: int) -> Vote:
-    return Vote(round=round_, position=Position(3, 100), newest_history=3, eligible=True)
-
-
-def without_a_primary() -> State:
-    state = standby()
-    state.served_at = NOW
-    return state
-
-
-@pytest.mark.parametrize("votes_early", [False, True])
-def test_each_phase_of_a_failover_gets_the_time_until_its_end(
-    tmp_path: Path, votes_early: bool
+def test_the_history_outlasts_other_events_and_a_rotation(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    log = EventLog(tmp_path / "events.jsonl", "n2", time.time)
-    state = without_a_primary()
-    sync_set = SyncSet(primary=N2, k=1, members=(N3,))
-
-    def note(seconds: int) -> None:
-        state.now += seconds
-        log.observe(state)
-
-    note(2)
-    state.role = Standby(suspicion=SUSPICION)
-    note(1)
-    state.server.vote = vote(1)  # It is from an earlier election.
-    if votes_early:
-        state.durable = replace(state.durable, sealed_seq=7)
-    else:
-        with_register(state, electing=True)
-    note(1)
-    note(1)
-    state.server.vote = vote(-7 if votes_early else 2)
-    note(1)
-    old_and_new = SyncSet(primary=N1, k=1, members=(N2,)), sync_set
-    with_register(state, seq=9, term=4, primary=N2, sync_sets=old_and_new).update_role()
-    assert isinstance(state.role, Primary)
-    state.dcs.register_seen_at = state.now
-    state.server.confirmed = old_and_new[0]
-    note(4)
-    state.role.promotion = Promoted(timeline=4, parent=3, start=100)
-    note(1)
-    state.postgres = PRIMARY
-    note(4)
-    state.server.confirmed = sync_set
-    note(6)
-    log.announce(Announce(event="primary", why="it won", term=4, outage=28.0))
-    seconds = {"detected": 3, "agreed": 1, "sealed": 2, "appointed": 4, "promoted": 5}
-    seconds |= {"committed": 6, "opened": 7}
-    [event] = log.recent()
-    assert event.get("parts_ms") == {phase: 1000 * took for phase, took in seconds.items()}
+    monkeypatch.setattr(event_log, "ROTATE_BYTES", 12_000)
+    log = EventLog(tmp_path / "events.jsonl", "n1", time.time)
+    log.note_changes(primary(), changes({}, {"pause": True}), 7)
+    for _ in range(2 * MAX_RECENT):
+        log.announce(Announce(event="follow", why="it follows"))
+    again = EventLog(tmp_path / "events.jsonl", "n1", time.time)
+    assert [event["event"] for event in again.history()] == ["paused"]
+    assert len(again.recent()) == MAX_RECENT
+    assert len(again.read(1000)) == 2 * MAX_RECENT + 1
 
 
-@pytest.mark.parametrize(
-    ("suspicion", "heard_at", "is_detected"),
-    [
-        (SUSPICION, NOW + 1, True),
-        (SUSPICION, NOW - 1, False),
-        (replace(SUSPICION, term=1), NOW + 1, False),
-    ],
-)
-def test_another_members_suspicion_counts_if_it_is_about_this_downtime(
-    suspicion: Suspicion, heard_at: float, is_detected: bool
-) -> None:
-    timer, state = DowntimeTimer(), without_a_primary()
-    state.peers["n3"].record = record(N3, STANDBY, suspicion=suspicion)
-    state.peers["n3"].heard_at = heard_at
-    state.peer("n4").heard_at = NOW + 1
-    state.now += 2
-    timer.observe(state)
-    assert timer.phases(3.0) == (
-        {"detected": 2000, "opened": 1000} if is_detected else {"opened": 3000}
-    )
+def test_the_next_agent_learns_when_writes_last_worked(tmp_path: Path) -> None:
+    state = primary()
+    log = EventLog(tmp_path / "events.jsonl", "n1", time.time)
+    log.observe(state, Tick())
+    log.note_exit(state)
+    assert earlier_stop(log.recent(), tmp_path, EPOCH - NOW).earliest == pytest.approx(NOW)
 
 
-def test_a_restart_after_a_crash_has_no_election_and_the_next_downtime_begins_anew() -> None:
-    timer, state = DowntimeTimer(), without_a_primary()
-    with_register(state, primary=N2).update_role()
-    state.postgres = PRIMARY
-    state.process.exited_at = state.now = NOW + 1
-    timer.observe(state)
-    state.server.opened, state.server.confirmed = True, REGISTER.sync_set
-    timer.observe(state)
-    assert timer.phases(3.0) == {"detected": 1000, "opened": 2000}
-    state.served_at = state.now = NOW + 3
-    state.peers["n3"].record = record(N3, STANDBY, suspicion=SUSPICION)
-    state.peers["n3"].heard_at = NOW + 4
-    timer.observe(state)
-    assert timer.phases(1.0) == {"opened": 1000}
-
-
-def test_a_promotion_to_an_earlier_term_does_not_end_that_phase() -> None:
-    timer, state = DowntimeTimer(), without_a_primary()
-    with_register(state, term=5, primary=N2).update_role()
-    assert isinstance(state.role, Primary)
-    state.postgres = PRIMARY
-    for timeline in (4, 5):
-        state.role.promotion = Promoted(timeline=timeline, parent=3, start=100)
-        state.now += 1
-        timer.observe(state)
-    assert timer.phases(3.0) == {"promoted": 2000, "opened": 1000}
+def test_after_a_crash_the_last_write_to_the_wal_is_the_bound(tmp_path: Path) -> None:
+    (tmp_path / "pg_wal").mkdir()
+    for name, at in (("old", 500), ("new", 900)):
+        (tmp_path / "pg_wal" / name).touch()
+        os.utime(tmp_path / "pg_wal" / name, (at, at))
+    stop = earlier_stop([], tmp_path, 1000.0)
+    assert (stop.earliest, stop.latest, stop.cause) == (-100, float("inf"), Cause.DOWN)

@@ -68,7 +68,7 @@ class Member:
             keys=KEYS,
             clock=self.clock,
             announce=self.announced.append,
-            before_step=self.timed.append,
+            after_step=lambda state, _: self.timed.append(state),
             check_unused=settle,
             peers=self.peers,
             introducer=self.introducer,
@@ -199,12 +199,13 @@ async def test_a_standby_that_waits_for_wal_polls_after_news_of_its_primary(memb
         assert member.polls == 2
 
 
-async def test_callbacks_and_timing_rest_only_while_the_member_is_settled(member: Member) -> None:
+async def test_callbacks_rest_while_the_member_is_settled_and_timing_never(member: Member) -> None:
     for is_settled in (True, False):
         member.state.agent.settled = is_settled
         member.timed.clear()
         await member.decide()
-        assert member.agent.unsettled.is_set() is bool(member.timed) is not is_settled
+        assert member.agent.unsettled.is_set() is not is_settled
+        assert member.timed
 
 
 async def test_state_is_saved_only_after_a_change_and_names_the_slots(member: Member) -> None:

@@ -3,6 +3,7 @@
 from collections.abc import Sequence
 
 from pgregent.drill.history import Attempt, Outcome
+from pgregent.drill.record import Recorded
 from pgregent.drill.rounds import Round
 from pgregent.drill.run import Drill
 from pgregent.drill.verdict import lost_or_repeated
@@ -21,6 +22,7 @@ def drill(outages_ms: Sequence[tuple[str, int]], lose: int = 0, trouble: str = "
             members=["n1"],
             at=BEGAN + 1 + EVERY_S * n,
             outage_ms=ms,
+            recorded=Recorded(min_ms=ms, max_ms=ms, agrees=True),
             whole_s=ms / 1000 + 4.0,
             errors=1,
         )

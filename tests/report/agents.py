@@ -29,6 +29,7 @@ from pgregent.core.types.observation import Problem
 from pgregent.core.types.register import Incarnation
 from pgregent.report.endpoints import SignedReport
 from tests.rigs.api import members
+from tests.rigs.api.events import GivenEvents
 from tests.rigs.ports import free_ports
 from tests.rigs.report_archives import Archive, unpack
 
@@ -150,7 +151,7 @@ class Agents:
             )
             routes = [
                 *status.routes(subject, dict),
-                *Events(subject, lambda: list(events), None).routes(),
+                *Events(subject, GivenEvents(events), None).routes(),
                 *(report.routes() if instead is None else instead),
             ]
             self._call(self._listen(routes, self.ports[name]))

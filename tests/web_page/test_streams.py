@@ -23,6 +23,7 @@ from pgregent.web_page.site import Site
 from tests.api.cluster_helpers import reports, set_api_url
 from tests.api.forecast_helpers import ensemble, on_hosts, status
 from tests.rigs.api import members
+from tests.rigs.api.events import GivenEvents
 from tests.rigs.api.members import LOOPBACK, node, primary
 from tests.rigs.waiting import LIMIT_S
 
@@ -33,7 +34,7 @@ MAX_BYTES = 150_000
 async def served(made: State, **more: Any) -> AsyncGenerator[str]:
     """The address of an agent with the page."""
     subject = node(made, **more)
-    site = Site(subject, Events(subject, tuple, None), SignedClient(b"key", None))
+    site = Site(subject, Events(subject, GivenEvents(), None), SignedClient(b"key", None))
     ready = server.runner(server.application(site.routes()))
     await ready.setup()
     site.start(runner := Runner())

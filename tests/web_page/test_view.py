@@ -85,10 +85,16 @@ def test_downtimes_combine_terms_with_their_primaries_events() -> None:
         event(EPOCH - 999, "n1", 3, outage_ms=200, parts_ms=PARTS),
         event(EPOCH - 3000, "n2", 1, outage_ms=0),
     ]
-    again, newest, unknown = shown(with_register(primary(), terms=terms), events)["outages"]
-    assert (again["from"], again["to"], again["ms"]) == ("n1", "n1", 900)
+    again, newest, unknown = shown(with_register(primary(), terms=terms), events[::-1])["history"][
+        "list"
+    ]
+    assert (again["from"], again["to"], again["ms"]) == ("", "n1", 900)
     assert (newest["from"], newest["to"], newest["why"]) == ("n3", "n1", "n3 was killed")
-    assert (newest["start"], newest["ended"], newest["at"]) == ("0/3000060", 2, EPOCH - 999)
+    assert (newest["start"]["lsn"], newest["start"]["parent"], newest["at"]) == (
+        "0/3000060",
+        2,
+        EPOCH - 999,
+    )
     assert newest["ms"] == sum(newest["parts"].values()) == 200
     assert (unknown["from"], unknown["to"], unknown["ms"]) == ("n2", "n3", None)
 

@@ -50,6 +50,10 @@ async def _do_nothing(*_: object) -> None:
     pass
 
 
+def _report_nothing(*_: object) -> None:
+    pass
+
+
 class DynamicConfig:
     """The current dynamic configuration. `check` validates a new one before it is stored.
     `why_unsuitable` says why the cluster's members would not do what a new one asks for, and
@@ -66,7 +70,7 @@ class DynamicConfig:
         *,
         why_unsuitable: Callable[[Dynamic], str] = lambda _: "",
         on_saved: Callable[[], Awaitable[None]] = _do_nothing,
-        on_stored: OnStored = lambda *_: None,
+        on_stored: OnStored = _report_nothing,
     ) -> None:
         self._on_stored = on_stored
         self._reported: str | None = None
@@ -88,7 +92,7 @@ class DynamicConfig:
         *,
         why_unsuitable: Callable[[Dynamic], str],
         on_saved: Callable[[], Awaitable[None]],
-        on_stored: OnStored = lambda *_: None,
+        on_stored: OnStored = _report_nothing,
     ) -> "DynamicConfig":
         """Return the one that continues from what this one has loaded at the agent's start."""
         made = DynamicConfig(

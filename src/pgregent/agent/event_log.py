@@ -52,7 +52,7 @@ class EventLog:
         self._warning = ""
 
     def recall(self, state: State, data_dir: Path) -> None:
-        """Find out when writes last worked before this agent. Call this before PostgreSQL starts."""
+        """Find out when writes last worked before this agent, before PostgreSQL is started."""
         if state.register is not None:
             stop = earlier_stop(self._recent, data_dir, self._epoch() - state.now)
             self._watch = DowntimeWatch(stop, state.register.term)

@@ -75,7 +75,7 @@ class Agent:
         keys: Keys,
         clock: Clock,
         announce: Callable[[Announce], None],
-        after_step: Callable[[State, Event], None] = lambda *_: None,
+        after_step: Callable[[State, Event], None] = lambda _state, _event: None,
         check_unused: Callable[[], Awaitable[None]],
         peers: Peers,
         introducer: Introductions,

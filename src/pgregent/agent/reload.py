@@ -63,7 +63,7 @@ class Reload:
         dynamic: Dcs,
         load: Callable[[], Loaded],
         member: Member,
-        on_reloaded: Callable[[AgentConfig, AgentConfig], None] = lambda *_: None,
+        on_reloaded: Callable[[AgentConfig, AgentConfig], None] = lambda _before, _after: None,
     ) -> None:
         self._on_reloaded = on_reloaded
         self.config = config

@@ -199,19 +199,14 @@ async def fetch_stalls(
 def parse_events(member: str, answer: Mapping[str, object]) -> list[Event]:
     """Return the valid events in an agent's response, which may come from another release. Those of
     its history that are older than the others come first."""
-    recent, history = (
-        [
-            {**event, "member": member}
-            for one in _as_list(answer.get(key))
-            if (event := _valid_event(one))
-        ]
-        for key in ("events", "history")
-    )
-    return cast(list[Event], [*(event for event in history if event not in recent), *recent])
+    recent = _valid_events(member, answer.get("events"))
+    history = _valid_events(member, answer.get("history"))
+    return [*(event for event in history if event not in recent), *recent]
 
 
-def _as_list(value: object) -> list[object]:
-    return cast(list[object], value) if isinstance(value, list) else []
+def _valid_events(member: str, events: object) -> list[Event]:
+    found = cast(list[object], events) if isinstance(events, list) else []
+    return [{**event, "member": member} for one in found if (event := _valid_event(one))]
 
 
 def _valid_event(value: object) -> Event | None:

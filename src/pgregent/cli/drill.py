@@ -64,6 +64,9 @@ def command(target: Target, faults: Sequence[str], rounds: int) -> None:
     `freeze`, `site` and `partition` last 4 s longer than the failover timeout, so that they cause a
     failover. With -c, Ctrl-C does not shorten them.
 
+    After each round, the drill checks that the downtime in the agents' history is within 0.5 s of
+    the clients'. The report has the result, which does not change the exit code.
+
     The report is saved as HTML and JSON in DIR/drills (with -c: ./drills). The exit code is 0 if no
     row was lost and the cluster is healthy again, 1 if the cluster did not recover fully, and 3 if
     rows are lost or wrong.
@@ -126,7 +129,7 @@ def _show_round(result: "Round") -> None:
     clock = time.strftime("%H:%M:%S", time.localtime(result.at))
     click.echo(
         f"{clock}  {result.fault:<10}  {', '.join(result.members):<6}  write downtime "
-        f"{result.outage_ms} ms, healthy again after {result.whole_s} s"
+        f"{result.outage_ms} ms, recorded {result.recorded}, healthy again after {result.whole_s} s"
     )
 
 
@@ -134,13 +137,14 @@ def _finish(drill: "Drill", scope: str, folder: Path) -> int:
     """Print and save the results, and return the exit code."""
     from pgregent.drill.report import count_rows, read_previous, report
     from pgregent.drill.run import INTERRUPTED
-    from pgregent.drill.summary import NOT_SYNCHRONOUS, headline, row_summary
+    from pgregent.drill.summary import NOT_SYNCHRONOUS, headline, record_summary, row_summary
 
     rows = count_rows(drill)
     if drill.rounds:
         found = report(drill, scope, read_previous(folder))
         _show_table(found)
         _save(found, drill, folder)
+        click.echo(record_summary(drill.rounds))
     if drill.trouble:
         click.echo(f"Ended early. {drill.trouble}", err=True)
     click.echo(f"{headline(rows, drill.trouble)}: {row_summary(rows)}")

@@ -1,17 +1,20 @@
-"""`pgregent history`: which member became the primary, when, and why."""
+"""`pgregent history`: changes of the primary, periods without writes, and other changes."""
 
 import asyncio
 import time
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from dataclasses import asdict
 from typing import Any
 
 import click
 
-from pgregent.api.client import Statuses, fetch_stalls
+from pgregent.api.client import Statuses, fetch_events, fetch_stalls
 from pgregent.cli.options import FORMATS, format_option, print_rows, print_table
 from pgregent.cli.target import cluster_argument, target_options
+from pgregent.client.output import warn
 from pgregent.client.target import Target, poll_agents_or_fail
+from pgregent.history.decisions.entries import Entry, entries
+from pgregent.messages.events import Event
 from pgregent.messages.status import HistoryEntry
 from pgregent.stalls.decisions.absences import REBOOTED, RESTARTED, RESUMED, returns
 from pgregent.stalls.decisions.record import Summary
@@ -19,6 +22,8 @@ from pgregent.stalls.decisions.record import Summary
 COLUMNS = ("TL", "LSN", "Reason", "Timestamp", "New Leader", "Term")
 OLD_LEADER = "Old Leader Gone"
 """An optional key in JSON and YAML. It is no column, because scripts count those."""
+RECORD_COLUMNS = ("Timestamp", "Event", "Member", "Write Downtime", "Reason")
+RECORD_KEYS = (*RECORD_COLUMNS, "Min Seconds", "Max Seconds", "Cause", "Term", "Keys")
 _CAME_BACK = {
     RESUMED: "and then the same agent resumed, so it was only frozen or cut off",
     REBOOTED: "and came back after a reboot of its host",
@@ -30,19 +35,60 @@ _CAME_BACK = {
 @target_options
 @cluster_argument
 @format_option(*FORMATS)
-def command(target: Target, form: str, *, only_changes: bool = False) -> None:
-    """Show past failovers and switchovers, with their reasons.
+@click.option(
+    "--record",
+    "only_record",
+    is_flag=True,
+    help="Show only the second table: write downtime, pauses and changes of the configuration.",
+)
+def command(target: Target, form: str, only_record: bool, *, only_changes: bool = False) -> None:
+    """Show past failovers, write downtime, pauses and changes.
 
-    TL is the timeline that ended, and LSN (in bytes) is where. Both are 0 for the first primary,
-    whose row `patronictl` omits.
+    The first table has each change of the primary. TL is the timeline that ended, and LSN (in
+    bytes) is where. Both are 0 for the first primary, whose row `patronictl` omits. If a primary
+    was replaced for its silence and has come back, a line below says how long it was gone.
 
-    If a primary was replaced for its silence and has come back, a line below the table says how
-    long it was gone.
+    The second table has each period without writes, at the time of its end, and each pause and
+    change of the configuration. Where the agents cannot know a period's length, it has bounds.
+    The other formats have only the first table, or with --record only the second.
     """
     statuses = poll_agents_or_fail(target)
     answering = {name: at for name, at in target.agents.items() if statuses.by_node.get(name)}
-    stalls = asyncio.run(fetch_stalls(answering, target.tls)) if _has_silence(statuses) else None
-    print_history(target.scope, statuses, form, stalls, only_changes=only_changes)
+    if not only_record:
+        is_needed = _has_silence(statuses)
+        stalls = asyncio.run(fetch_stalls(answering, target.tls)) if is_needed else None
+        print_history(target.scope, statuses, form, stalls, only_changes=only_changes)
+    if only_record or (form == "pretty" and not only_changes):
+        _print_record(statuses, asyncio.run(fetch_events(answering, target.tls)), form)
+
+
+def _print_record(statuses: Statuses, events: Sequence[Event], form: str) -> None:
+    found = entries((statuses.best or {}).get("history") or (), events)
+    rows = [_record_row(entry) for entry in reversed(found)]
+    if form != "pretty":
+        print_rows(form, RECORD_KEYS, rows)
+    elif rows:
+        print_table("Write downtime and changes", RECORD_COLUMNS, rows)
+    else:
+        click.echo("No write downtime, pause or change of the configuration is recorded.")
+    for name in statuses.unreachable:
+        warn(f"warning: {name} does not answer, so what it has recorded as the primary is missing")
+
+
+def _record_row(entry: Entry) -> dict[str, Any]:
+    length = entry.length
+    return {
+        "Timestamp": _timestamp(entry.at),
+        "Event": entry.kind,
+        "Member": entry.member,
+        "Write Downtime": str(length) if length else "unknown" if entry.previous else "",
+        "Reason": entry.why,
+        "Min Seconds": length.min_ms / 1000 if length else None,
+        "Max Seconds": length.max_ms / 1000 if length else None,
+        "Cause": entry.cause,
+        "Term": entry.term,
+        "Keys": ",".join(entry.keys),
+    }
 
 
 def print_history(
@@ -55,8 +101,8 @@ def print_history(
 ) -> None:
     """Print the changes of primary. `stalls` has the agents' records, by their names. With
     `only_changes`, the first primary has no row."""
-    entries = (statuses.best or {}).get("history") or ()
-    rows = [_row(entry) for entry in entries if entry.get("ended_timeline") or not only_changes]
+    terms = (statuses.best or {}).get("history") or ()
+    rows = [_row(entry) for entry in terms if entry.get("ended_timeline") or not only_changes]
     register = statuses.decode_register() if stalls else None
     came_back = returns(register.terms, stalls) if register and stalls else {}
     if form == "pretty":
@@ -79,14 +125,16 @@ def _has_silence(statuses: Statuses) -> bool:
     return any(term.get("after_silence") for term in stored.get("terms", ()))
 
 
+def _timestamp(at: float) -> str:
+    return time.strftime("%Y-%m-%dT%H:%M:%S%z", time.localtime(at)) if at else ""
+
+
 def _row(entry: HistoryEntry) -> dict[str, Any]:
-    at = entry.get("at")
-    when = time.strftime("%Y-%m-%dT%H:%M:%S%z", time.localtime(at)) if at else ""
     return {
         "TL": entry.get("ended_timeline"),
         "LSN": entry.get("ended_lsn"),
         "Reason": entry.get("why"),
-        "Timestamp": when,
+        "Timestamp": _timestamp(entry.get("at")),
         "New Leader": entry.get("member"),
         "Term": entry.get("term"),
     }

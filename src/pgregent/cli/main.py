@@ -31,7 +31,7 @@ COMMANDS = {
     "report": ("report", "Write an archive for a bug report, with the members' state and logs."),
     "ps": ("ps", "Show the process IDs of a cluster run by `up`."),
     "dsn": ("dsn", "Print a connection string."),
-    "history": ("history", "Show past failovers and switchovers, with their reasons."),
+    "history": ("history", "Show past failovers, write downtime, pauses and changes."),
     "drill": ("drill", "Inject faults, and measure the write downtime they cause."),
     "agent": ("agent:agent", "Run the agent of one PostgreSQL server in the foreground."),
     "agent-restart": (

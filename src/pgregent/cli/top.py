@@ -17,6 +17,8 @@ from pgregent.cli.list import member_rows
 from pgregent.cli.target import target_options
 from pgregent.client.members import is_outage, verdict_lines
 from pgregent.client.target import Target, poll_agents
+from pgregent.history.decisions.entries import length_of
+from pgregent.history.decisions.stop import DESCRIPTIONS, Cause
 from pgregent.messages.events import Event
 
 _EVERY_S = 0.5
@@ -86,7 +88,7 @@ def _members(target: Target, statuses: Statuses) -> Table:
 
 def _downtimes(events: Sequence[Event]) -> Sequence[Event]:
     """Return the latest events that ended a write downtime, newest first."""
-    return [e for e in events if e["event"] == "primary" and e.get("outage_ms")][:_DOWNTIMES_SHOWN]
+    return [event for event in events if length_of(event)][:_DOWNTIMES_SHOWN]
 
 
 def _without_duplicates(events: Sequence[Event]) -> Sequence[Event]:
@@ -105,7 +107,9 @@ def _downtime_bar(downtime: Event) -> Iterator[Text]:
     """Yield a write downtime as a bar with one colour per phase, and a legend in milliseconds."""
     total = downtime.get("outage_ms", 0)
     parts = downtime.get("parts_ms") or {}
-    head = f"{_clock(downtime)}  write downtime {total} ms; {downtime['member']} became the primary"
+    why = DESCRIPTIONS.get(downtime.get("cause", ""), DESCRIPTIONS[Cause.OTHER])
+    end = f"then {downtime['member']} accepted writes"
+    head = f"{_clock(downtime)}  write downtime {length_of(downtime)}: {why}; {end}"
     yield Text(head, style="bold")
     bar = Text("          ")
     legend = Text("          ")

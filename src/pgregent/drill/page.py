@@ -10,7 +10,7 @@ from pgregent.drill.faults import FAULTS
 from pgregent.drill.markup import Element, document, make
 from pgregent.drill.report import FaultSummary, Report
 from pgregent.drill.run import CLIENTS, Drill
-from pgregent.drill.summary import NOT_SYNCHRONOUS, count, headline, row_summary
+from pgregent.drill.summary import NOT_SYNCHRONOUS, count, headline, record_summary, row_summary
 
 _STYLES = (
     Path(web_page.__file__).with_name("static") / "style.css",
@@ -69,6 +69,7 @@ def _verdict(report: Report, kind: str) -> Element:
             {"id": "verdict-text"},
             make("h1", {}, headline(report.rows, report.trouble)),
             make("p", {}, f"{row_summary(report.rows)}; {faults} in {report.seconds} s."),
+            make("p", {}, f"{record_summary(report.rounds)}."),
             make("p", {}, NOT_SYNCHRONOUS) if report.rows.lost and not report.synchronous else None,
             make("p", {"class": "trouble"}, f"Ended early. {report.trouble}")
             if report.trouble
@@ -126,9 +127,23 @@ def _downtime_bar(found: FaultSummary, last: float | None, longest: float) -> El
 
 
 def _rounds(report: Report) -> Element:
-    heads = ("Fault", "Member", "Write downtime", "Redundancy restored after", "Client errors")
+    heads = (
+        "Fault",
+        "Member",
+        "Write downtime",
+        "Recorded",
+        "Redundancy restored after",
+        "Client errors",
+    )
     rows = [
-        (r.fault, ", ".join(r.members), f"{r.outage_ms} ms", f"{r.whole_s} s", str(r.errors))
+        (
+            r.fault,
+            ", ".join(r.members),
+            f"{r.outage_ms} ms",
+            str(r.recorded),
+            f"{r.whole_s} s",
+            str(r.errors),
+        )
         for r in report.rounds
     ]
     return make(

@@ -11,6 +11,7 @@ from pgregent.core.errors import Unavailable
 from pgregent.drill.cluster import failover_timeout, inject, reset_damping
 from pgregent.drill.downtime import measure_downtime
 from pgregent.drill.faults import FAULTS
+from pgregent.drill.record import Recorded, compare, read_events
 from pgregent.drill.redundancy import why_not_redundant
 from pgregent.drill.writers import ENTRY, Writers
 
@@ -32,6 +33,8 @@ class Round:
     """Start of the fault, in seconds since the epoch."""
     outage_ms: int
     """Write downtime: the longest time without an acknowledged row."""
+    recorded: Recorded
+    """What the agents have recorded as the downtime."""
     whole_s: float
     """Seconds from the fault until the cluster was fully redundant again."""
     errors: int
@@ -62,6 +65,7 @@ class RoundRunner:
         reset_damping(self.target)
         self._failover_timeout = failover_timeout(self.target)
         lasts = fault.duration(self._failover_timeout)
+        earlier_events = read_events(self.target)
         before = time.monotonic()
         self._wait_for_commit()
         at = time.time()
@@ -72,12 +76,14 @@ class RoundRunner:
         redundant_at = self.wait_until_redundant()
         self._wait_for_commit()
         seen = self.writers.since(before)
+        outage_ms = round(measure_downtime(seen, ENTRY, moment, time.monotonic()).gap * 1000)
         reset_damping(self.target)
         return Round(
             fault=name,
             members=hit,
             at=at,
-            outage_ms=round(measure_downtime(seen, ENTRY, moment, time.monotonic()).gap * 1000),
+            outage_ms=outage_ms,
+            recorded=compare(earlier_events, read_events(self.target), outage_ms),
             whole_s=round(redundant_at - moment, 1),
             errors=sum(attempt.outcome != "ok" for attempt in seen),
         )

@@ -1,7 +1,11 @@
 """The verdict of a drill as text, for the terminal and the HTML report."""
 
+from collections.abc import Sequence
+
 from pgregent.drill.report import Rows
+from pgregent.drill.rounds import Round
 from pgregent.drill.run import INTERRUPTED
+from pgregent.history.decisions.entries import Length
 
 NOT_SYNCHRONOUS = (
     "Replication was asynchronous. With `synchronous_mode: on`, no acknowledged row is lost."
@@ -28,6 +32,18 @@ def row_summary(rows: Rows) -> str:
         parts.append(f"{rows.unexplained:,} unexpected")
     parts.append(f"{rows.in_doubt:,} in doubt, of which {rows.in_doubt_there:,} were committed")
     return ", ".join(parts)
+
+
+def record_summary(rounds: Sequence[Round]) -> str:
+    """Return one sentence on whether the agents' history agrees with the clients."""
+    if differing := [one for one in rounds if not one.recorded.agrees]:
+        faults = ", ".join(dict.fromkeys(one.fault for one in differing))
+        share = f"{len(differing)} of {count(len(rounds), 'round')}"
+        return f"The recorded downtime differs from the clients' by over 0.5 s in {share}: {faults}"
+    lengths = (Length(one.recorded.min_ms, one.recorded.max_ms) for one in rounds)
+    bounded = sum(not length.is_exact for length in lengths)
+    bounds = f", but in {bounded} the agents knew only bounds" if bounded else ""
+    return f"The recorded downtime is within 0.5 s of the clients' in every round{bounds}"
 
 
 def count(number: int, thing: str) -> str:

@@ -10,6 +10,8 @@ from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any, TextIO, cast
 
+from pgregent.history.decisions.entries import length_of
+from pgregent.messages import events
 from pgregent.utilities.json_objects import parse_object
 
 Event = Mapping[str, Any]
@@ -21,6 +23,7 @@ _STYLES = {
     "primary": "bold",
     "exited": "red",
     "postgres_exited": "red",
+    "downtime": "red",
     "election": "yellow",
     "set_aside": "yellow",
 }
@@ -115,8 +118,8 @@ class PrettyPrinter:
         who = str(event.get("member") or event.get("process") or "")
         text = Text(f"{clock}  {who:<8}  ")
         text.append(f"{kind.replace('_', ' '):<12}", style=_STYLES.get(kind, "cyan"))
-        outage_ms = event.get("outage_ms")
-        downtime = f" (write downtime {outage_ms} ms)" if outage_ms else ""
+        length = length_of(cast(events.Event, event))
+        downtime = f" (write downtime {length})" if length else ""
         self._print(text.append(f"  {why}{downtime}"))
         if kind in ("writable", "ready"):
             self._print(Text(f"\n  read-write   {event['dsn']}"))
@@ -127,7 +130,7 @@ class PrettyPrinter:
         """True if another member has just reported the same cluster-wide event."""
         now = time.monotonic()
         if now - self._printed_at.get((kind, why), -_REPEATED_S) < _REPEATED_S:
-            return kind in ("election", "register", "suspect")
+            return kind in ("election", "register", "suspect", "paused", "unpaused", "config")
         self._printed_at = {k: at for k, at in self._printed_at.items() if now - at < _REPEATED_S}
         self._printed_at[kind, why] = now
         return False

@@ -10,7 +10,7 @@ from aiohttp import web
 from yarl import URL
 
 from pgregent import __version__
-from pgregent.api.events import Events
+from pgregent.api.events import Events, requested_limit
 from pgregent.api.forward import SignedClient
 from pgregent.api.node import Node
 from pgregent.api.patroni_documents import version_of
@@ -19,6 +19,7 @@ from pgregent.api.server import read_routes
 from pgregent.periodic.runner import Runner
 from pgregent.periodic.work import Plan
 from pgregent.web_page import member_actions
+from pgregent.web_page.history import newest
 from pgregent.web_page.last_hour import LastHour
 from pgregent.web_page.streams import Streams
 from pgregent.web_page.view import ui_address, view
@@ -107,7 +108,8 @@ class Site:
         page = read_routes("/ui", self._page)
         files = self._files.routes()
         events = self._events.routes()
-        return [*page, stream, *self._actions, *files, *events]
+        older = web.get("/ui/events", self._older_events, allow_head=False)
+        return [*page, stream, older, *self._actions, *files, *events]
 
     def start(self, runner: Runner) -> None:
         """Update the pages until the runner ends, then close their connections."""
@@ -166,6 +168,10 @@ class Site:
 
     def _view(self) -> dict[str, Any]:
         return view(self._node, self._events.all(), self._versions)
+
+    async def _older_events(self, request: web.Request) -> web.Response:
+        limit = requested_limit(request)
+        return web.json_response(newest(await self._events.older(limit), limit))
 
     def _page(self, _: web.Request) -> web.Response:
         found = (ui_address(record.api_url) for record in self._node.peer_records)

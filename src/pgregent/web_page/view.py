@@ -1,18 +1,16 @@
 """Builds the data that the web page shows."""
 
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Mapping, Sequence
 from typing import Any
 
 from yarl import URL
 
-from pgregent.api.node import Node, format_lsn
+from pgregent.api.node import Node
 from pgregent.api.status import status
-from pgregent.core.types.register import NOBODY, Register, SyncSet, Term
+from pgregent.core.types.register import SyncSet
 from pgregent.messages.events import Event
 from pgregent.messages.status import MemberStatus, ProcessIds
-
-MAX_EVENTS = 60
-MAX_DOWNTIMES = 20
+from pgregent.web_page.history import history, newest
 
 
 def view(node: Node, events: Sequence[Event], versions: Mapping[str, str]) -> dict[str, Any]:
@@ -30,8 +28,8 @@ def view(node: Node, events: Sequence[Event], versions: Mapping[str, str]) -> di
             {**_member(node, m, document["if_dies"], primary), "version": versions.get(m["name"])}
             for m in document["members"]
         ],
-        "outages": downtimes(register, events)[:MAX_DOWNTIMES],
-        "events": events[:MAX_EVENTS],
+        "history": history(register, document["history"], events),
+        "events": newest(events),
     }
 
 
@@ -76,50 +74,4 @@ def _member(
         "heard_at": node.to_epoch(heard_at) if is_silent and heard_at is not None else None,
         "if_dies": if_dies.get(name, ""),
         "ui": ui_address(member["api_url"]),
-    }
-
-
-def downtimes(register: Register | None, events: Iterable[Event]) -> list[dict[str, Any]]:
-    """Return the periods of downtime, newest first: one for each term in the register, with its
-    primary's event if known, and one for each restart of a primary within its term."""
-    if register is None:
-        return []
-    terms = [term for term in register.terms if term.primary != NOBODY]
-    primary_events = [e for e in events if e["event"] == "primary" and e.get("outage_ms")]
-    periods: list[dict[str, Any]] = []
-    for before, term in zip([None, *terms], terms, strict=False):
-        own = [
-            e for e in primary_events if (e["term"], e["member"]) == (term.term, term.primary.name)
-        ]
-        own.sort(key=lambda event: event["ts"])
-        if before is not None:
-            periods.append(_failover(before, term, own.pop(0) if own else None))
-        periods += [_restart(term, event) for event in own]
-    return sorted(periods, key=lambda outage: outage["at"], reverse=True)
-
-
-def _failover(before: Term, term: Term, event: Event | None) -> dict[str, Any]:
-    return {
-        "at": event["ts"] if event else term.at,
-        "from": before.primary.name,
-        "to": term.primary.name,
-        "why": term.why,
-        "ms": event.get("outage_ms") if event else None,
-        "parts": event.get("parts_ms", {}) if event else {},
-        "term": term.term,
-        "start": format_lsn(term.start),
-        "ended": term.parent,
-        "lossy": term.lossy,
-    }
-
-
-def _restart(term: Term, event: Event) -> dict[str, Any]:
-    return {
-        "at": event["ts"],
-        "from": term.primary.name,
-        "to": term.primary.name,
-        "why": event["why"],
-        "ms": event.get("outage_ms"),
-        "parts": event.get("parts_ms", {}),
-        "term": term.term,
     }

@@ -142,6 +142,8 @@ def _with_term(period: Entry, start: Entry) -> Entry:
 
 def _duration(ms: int) -> str:
     seconds = ms / 1000
+    if seconds < 1:
+        return f"{ms} ms"
     if seconds < 120:
         return f"{seconds:.2f} s" if seconds < 10 else f"{seconds:.1f} s"
     return f"{seconds / 60:.0f} min" if seconds < 7200 else f"{seconds / 3600:.1f} h"

@@ -59,11 +59,11 @@ class OtherPrimary:
         self._note_working(self._wal_at)
         self._note_commit_missed_while_frozen(state)
         match event:
-            case Probed(name, answered, refused, asked_at) if name == register.primary.name:
+            case Probed(name=name, asked_at=asked_at) if name == register.primary.name:
                 # An asynchronous primary that is only cut off commits until its lease ends.
-                if answered:
+                if event.answered:
                     self._note_working(asked_at)
-                elif refused or not _is_asynchronous(register):
+                elif event.refused or not _is_asynchronous(register):
                     self._unanswered_at = min(self._unanswered_at, max(asked_at, self._worked_at))
             case PeerHeard(record) if record.streaming and record.upstream == register.primary.name:
                 self._note_other_standby(state, record)
@@ -86,15 +86,12 @@ class OtherPrimary:
         a period in which this agent has seen nothing."""
         awake_since = state.agent.awake_since
         if self._worked_at < awake_since - RESPONSE_GAP and state.postgres.replayed_at:
-            self._note_working(
-                min(awake_since, state.postgres.replayed_at - state.epoch + state.now)
-            )
+            committed_at = state.postgres.replayed_at - state.epoch + state.now
+            self._note_working(min(awake_since, committed_at))
 
     def _note_heartbeat(self, state: State, register: Register, record: Record) -> None:
-        if (
-            state.now - state.agent.awake_since < HEARTBEAT
-            and state.agent.frozen_for > RESPONSE_GAP
-        ):
+        agent = state.agent
+        if state.now - agent.awake_since < HEARTBEAT and agent.frozen_for > RESPONSE_GAP:
             return  # It may have waited in a buffer for as long as this agent was frozen.
         found = _reported_stop(record, state.now, self._worked_at)
         if found is None and not register.electing:

@@ -10,6 +10,7 @@ from pgregent.core.heartbeats.heartbeat import serving
 from pgregent.core.state import State
 from pgregent.core.timing import GUARD_TIME, POLL_EVERY, RESPONSE_GAP, RESPONSE_TIMEOUT
 from pgregent.core.types.observation import PgState
+from pgregent.core.types.register import Position
 from pgregent.history.decisions.stop import Cause, Stop
 from pgregent.ports.postgres import DISK_PROBE_EVERY
 
@@ -32,7 +33,7 @@ class OwnServer:
         self._guard_acts_at = inf
         self._queries = (state.now, state.now, state.now)
         """When the last three answered polls began, oldest first."""
-        self._position = state.postgres.position
+        self._position: Position | None = state.postgres.position
         self._wal_grew_after = state.now
 
     def observe(self, state: State, event: Event) -> None:

@@ -3,12 +3,12 @@
 import { Chart } from "./chart.js";
 import { forCluster } from "./actions.js";
 import { make, show } from "./dom.js";
-import { events } from "./events.js";
+import { showEvents } from "./events.js";
 import { follow } from "./connection.js";
 import { currentReport, expireReport, followDoctor } from "./doctor.js";
 import { destinations, showLive, showLost, showPaused } from "./liveness.js";
 import { glance, members } from "./members.js";
-import { outages } from "./outages.js";
+import { downtimes, showHistory } from "./outages.js";
 import { showResources } from "./resources.js";
 import { LOOKS, acceptsWrites, facts, factsOf, headline, headlineOf, markOf, namesOf, situation, situationOf } from "./verdict.js";
 import { bytes, moment, took } from "./format.js";
@@ -53,8 +53,8 @@ function paint() {
   show("situation", situationOf(cluster), situation);
   show("cluster-deeds", { paused: cluster.paused }, forCluster);
   show("members", { list, settled: acceptsWrites(cluster) }, members);
-  show("outages", cluster.outages, outages);
-  show("events", cluster.events, events);
+  showHistory(cluster.history);
+  showEvents(cluster.events);
   for (const id of ["charts", "outages", "events"]) {
     byId(id).parentElement.hidden = !cluster.term || !byId(id).hasChildNodes();
   }
@@ -75,7 +75,7 @@ function updateCharts() {
     written: new Chart(byId("written"), { title: "WAL written", format: rate, least: 100 << 10 }),
     lag: new Chart(byId("lag"), { title: "Replay lag", format: bytes, least: 1 << 20 }),
   };
-  const marks = cluster.outages.map((outage) => outage.at);
+  const marks = downtimes(cluster.history).map((outage) => outage.at);
   const standbys = cluster.members.filter((member) => !member.primary).map((member) => member.name);
   charts.written.update(readings, [{ name: "", value: (reading) => reading[1] }], marks);
   charts.lag.update(readings, standbys.map((name) => ({ name, value: (reading) => reading[2][name] })), marks);
@@ -88,10 +88,10 @@ function updateCharts() {
 }
 
 function figures(written) {
-  const last = cluster.outages.find((outage) => outage.ms !== null);
+  const last = downtimes(cluster.history).at(0);
   const shown = [
     ["WAL written", written === null ? "–" : rate(written), ""],
-    ["Last downtime", last ? took(last.ms) : "none", last ? moment(last.at) : ""],
+    ["Last downtime", last ? last.length || "unknown" : "none", last ? moment(last.at) : ""],
     ["Term", String(cluster.term), ""],
   ];
   show("figures", shown, (list) =>
