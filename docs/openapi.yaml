@@ -335,11 +335,14 @@ paths:
     get:
       tags: [documents]
       summary: this member's recent events
+      parameters:
+        - {name: limit, in: query, schema: {type: integer, minimum: 1, maximum: 2000, default: 100}}
       responses:
         "200":
-          description: the recent `events`, oldest first; monitoring.md explains them
+          description: the last `events`, and in `history` the last 100 about downtime and changes, both oldest first; monitoring.md explains them
           content:
             application/json: {schema: {type: object}}
+        "400": {$ref: "#/components/responses/Error"}
   /pgregent/doctor:
     get:
       tags: [documents]
@@ -369,6 +372,19 @@ paths:
       responses:
         "200": {description: the file}
         "404": {$ref: "#/components/responses/Error"}
+  /ui/events:
+    get:
+      tags: [page]
+      summary: the last events of all members
+      description: Internal to the web page; the format may change between releases. GET only.
+      parameters:
+        - {name: limit, in: query, required: true, schema: {type: integer, minimum: 1, maximum: 2000}}
+      responses:
+        "200":
+          description: the events, newest first
+          content:
+            application/json: {schema: {type: object}}
+        "400": {$ref: "#/components/responses/Error"}
   /ui/stream:
     get:
       tags: [page]
