@@ -1,15 +1,18 @@
 """Compares the recorded write downtime with a client's, with the real core in the simulator."""
 
 from collections.abc import Callable
+from dataclasses import replace
 from itertools import pairwise
 from typing import Any
 
 import pytest
 
 from pgregent.core.effects import Effect
-from pgregent.core.events import Event, Restart, Switchover
+from pgregent.core.events import Event, Observed, Restart, Switchover
 from pgregent.core.state import State
 from pgregent.core.step import step
+from pgregent.core.timing import POLL_EVERY
+from pgregent.core.types.observation import PgState, Postgres
 from pgregent.history.decisions.phases import PHASES
 from pgregent.history.decisions.stop import Cause
 from pgregent.history.decisions.watch import Downtime, DowntimeWatch
@@ -20,6 +23,13 @@ from tests.rigs.sim.story import Story
 WRITE_EVERY = 0.05
 
 
+def _dated(seen: Postgres, before: Postgres, now: float) -> Postgres:
+    """Date each answered poll as postgres/monitor/observer.py does. The simulator dates fewer."""
+    if seen.postmaster_runs:
+        return replace(seen, queried_at=now, answered_at=max(before.queried_at, now - POLL_EVERY))
+    return replace(seen, queried_at=before.queried_at, answered_at=before.answered_at)
+
+
 class Watched:
     """A cluster whose agents time its downtime, and a client that writes to whoever serves."""
 
@@ -28,7 +38,7 @@ class Watched:
         self._watches: dict[int, tuple[State, DowntimeWatch]] = {}
         self._commits: list[tuple[float, float]] = []
         """When each was sent and acknowledged."""
-        self._primary = "n1"
+        self._primary = (1, "n1")
         patch.setattr(agent, "step", self._step)
         patch.setattr(Story, "copies_start", False)
         patch.setattr("tests.rigs.sim.cluster.Cluster.port_class", SickPort)
@@ -38,20 +48,22 @@ class Watched:
         self.story.run(2.0)
         assert not self.recorded
 
-    def _step(self, state: State, event: Event, *given: Any) -> list[Effect]:
-        effects = step(state, event, *given)
+    def _step(self, state: State, event: Event, now: float, *given: Any) -> list[Effect]:
+        if isinstance(event, Observed) and event.postgres.state is PgState.PRIMARY:
+            event = replace(event, postgres=_dated(event.postgres, state.postgres, now))
+        effects = step(state, event, now, *given)
         _, watch = self._watches.setdefault(id(state), (state, DowntimeWatch()))
         if ended := watch.observe(state, event):
             self.recorded.append(ended)
-        if state.is_primary and state.server.opened:
-            self._primary = state.me.name
+        if state.register and state.is_primary and state.server.opened:
+            self._primary = max(self._primary, (state.register.term, state.me.name))
         return effects
 
     def _write(self) -> None:
         story = self.story
         story.world.call(WRITE_EVERY, None, self._write)
         sent = story.now
-        story.cluster.write(self._primary, lambda: self._commits.append((sent, story.now)))
+        story.cluster.write(self._primary[1], lambda: self._commits.append((sent, story.now)))
 
     def post(self, event: Event) -> None:
         primary = self.story["n1"].agent

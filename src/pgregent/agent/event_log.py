@@ -103,6 +103,8 @@ class EventLog:
     def note_exit(self, state: State) -> None:
         """Record when writes last worked. Only the primary knows that they will not work again
         without a new term."""
+        if not state.epoch:
+            return  # The core has not run.
         stop = self._watch.stop()
         if not state.is_primary:
             stop = replace(stop, latest=inf, cause=Cause.DOWN)

@@ -30,6 +30,9 @@ class OtherPrimary:
         self._wal_at = -inf
         self._reported: Stop | None = before
         """What the primary's heartbeats say; None while the last one has reported no fault."""
+        self._answered_at = -inf
+        self._answer_heard_at = -inf
+        """When PostgreSQL last answered the primary's agent, and when a heartbeat first said so."""
         self._unanswered_at = inf
         """When the first probe began that has failed since writes last worked."""
 
@@ -93,7 +96,10 @@ class OtherPrimary:
         agent = state.agent
         if state.now - agent.awake_since < HEARTBEAT and agent.frozen_for > RESPONSE_GAP:
             return  # It may have waited in a buffer for as long as this agent was frozen.
-        found = _reported_stop(record, state.now, self._worked_at)
+        if state.now - record.answered_ago > self._answered_at + POLL_EVERY / 2:
+            self._answered_at = state.now - record.answered_ago
+            self._answer_heard_at = state.now
+        found = _reported_stop(record, state.now, self._worked_at, self._answer_heard_at)
         if found is None and not register.electing:
             self._reported = None
             self._note_working(state.now)
@@ -106,15 +112,17 @@ def _is_asynchronous(register: Register) -> bool:
     return bool(register.sync_sets) and register.sync_set.k == 0
 
 
-def _reported_stop(record: Record, now: float, worked_at: float) -> Stop | None:
+def _reported_stop(
+    record: Record, now: float, worked_at: float, answer_heard_at: float
+) -> Stop | None:
     """What the primary's heartbeat says against its writes; None if there is nothing."""
     if record.suspended:
         return Stop(earliest=worked_at, latest=now, cause=Cause.SUSPENDED)
     if record.is_stopping or not (record.serving or record.admits_clients):
         return Stop(earliest=worked_at, latest=now, cause=_why_not_serving(record))
     if record.answered_ago > ANSWER_AGE:
-        answered_at = now - record.answered_ago
-        return Stop(earliest=answered_at, latest=answered_at + ANSWER_AGE, cause=Cause.HANG)
+        latest = answer_heard_at + POLL_EVERY  # The next poll got no answer.
+        return Stop(earliest=now - record.answered_ago, latest=latest, cause=Cause.HANG)
     if record.stalled and not record.sessions_fail:
         return Stop(earliest=now - DISK_PROBE_EVERY - ANSWER_AGE, latest=now, cause=Cause.DISK)
     if record.blocked_for:
