@@ -88,14 +88,7 @@ def test_planned_work_is_never_an_outage(cluster: Cluster) -> None:
 
 def test_a_failing_archive(cluster: Cluster) -> None:
     primary = cluster.wait_healthy()
-    mode = (
-        "edit-config",
-        "--force",
-        "--pg",
-        "archive_mode=on",
-        "--pg",
-        "archive_command=/bin/false",
-    )
+    changes = ("--pg", "archive_mode=on", "--pg", "archive_command=/bin/false")
     assert cluster.cli("edit-config", "--force", *changes).code == 0
     assert cluster.cli("restart", "--force").code == 0
     run(cluster, primary, "CREATE TABLE archived ()", "SELECT pg_switch_wal()")
