@@ -43,8 +43,9 @@ def test_the_addresses_of_a_command_and_of_the_alerts_open(cluster: Cluster) -> 
     assert "paused" in {one["kind"] for one in findings}
     for one in findings:
         address, _, anchor = one["remedy"].split()[-1].partition("#")
-        assert address.startswith(f"{url}/manual/")
-        assert not anchor or anchor in Html(read(address)).anchors
+        assert address.partition("/manual/")[0] in {m.api_url for m in cluster.members.values()}
+        anchors = Html(read(address)).anchors
+        assert not anchor or anchor in anchors
     [exported] = re.findall('pgregent_manual_info.*url="(.*)"', read(f"{url}/metrics"))
     assert "archiving-fails" in Html(read(f"{exported}/troubleshooting")).anchors
 
