@@ -80,7 +80,6 @@ def test_a_restart_is_refused_and_can_be_overridden(cluster: Cluster, page: Page
         expect(dialog.get_by_role("alert")).to_contain_text("nosuch")
         assert cluster.postmaster(member) == before
         assert_fits(dialog)
-        page.screenshot(path=f"/tmp/checks_a{page.viewport_size['width']}.png")
     with expired_password(cluster, member):
         button(dialog, "Restart").click()
         expect(dialog.get_by_role("alert")).to_contain_text("cannot log in")
@@ -150,7 +149,6 @@ def test_a_switchover_warns_as_the_command_does(cluster: Cluster, page: Page) ->
     expect(dialog.locator(".warnings")).to_contain_text("Asia/Tokyo")
     assert_fits(dialog)
     assert cluster.primary() == primary
-    page.screenshot(path=f"/tmp/checks_b{page.viewport_size['width']}.png")
     cluster.sql(member, "ALTER SYSTEM RESET timezone")
     cluster.sql(member, "SELECT pg_reload_conf()")
 
