@@ -10,12 +10,12 @@ class Authority:
     """A certificate authority that keeps its own files and the issued ones in the folder
     `place`."""
 
-    def __init__(self, place: Path, name: str = "authority") -> None:
+    def __init__(self, place: Path, name: str = "authority", days: int = 2) -> None:
         self._place, self._name = place, name
         self.file = place / f"{name}.pem"
         self._run(
             *("req", "-x509", "-newkey", "ec", "-pkeyopt", "ec_paramgen_curve:prime256v1"),
-            *("-nodes", "-keyout", f"{name}.key", "-out", self.file.name, "-days", "2"),
+            *("-nodes", "-keyout", f"{name}.key", "-out", self.file.name, "-days", str(days)),
             *("-subj", f"/CN={name}", "-addext", "basicConstraints=critical,CA:TRUE"),
         )
 

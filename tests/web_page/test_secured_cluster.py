@@ -22,8 +22,8 @@ from tests.web_page.browser import chromium, expect_level, visit
 
 pytestmark = pytest.mark.needs("chromium", "etcd", "openssl", "pgbackrest", "root")
 
-ACCEPTED = ["dcs_not_redundant", "host_critical", "backup_untested"]
-"""What this cluster lacks because it has one server of etcd, and is a minute old."""
+ACCEPTED = ["dcs_not_redundant", "dcs_without_authentication", "command_differs", "backup_untested"]
+"""The findings of this cluster: it has one open server of etcd, shares a host, and is new."""
 
 
 class SecuredCluster(ConfiguredCluster):
@@ -33,8 +33,8 @@ class SecuredCluster(ConfiguredCluster):
         for folder in (self.repository, tls := self.base / "tls"):
             folder.mkdir()
         own(self.repository)
-        authority = Authority(tls)
-        certificate, key = authority.issue("all")
+        authority = Authority(tls, days=365)
+        certificate, key = authority.issue("all", days=365)
         self._restapi = {
             "cafile": str(authority.file),
             "certfile": str(certificate),
@@ -93,6 +93,8 @@ def test_a_failing_archive_has_a_remedy_that_opens_on_every_agent(
         for command in ("stanza-create", "backup"):
             words = [*as_servers_user(), *cluster.pgbackrest(primary).split(), command]
             subprocess.run(words, check=True, cwd="/")
+        examined = cluster.cli("doctor")
+        assert examined.code == 0, examined.out
         standby = cluster.standbys()[0]
         visit(page, cluster, primary)
         visit(phone, cluster, standby)
