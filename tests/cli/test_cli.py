@@ -343,7 +343,7 @@ def test_top_shows_the_cluster_and_its_last_outage(cluster: Cluster) -> None:
     assert cluster.cli("switchover", "--force").code == 0
     primary = cluster.wait_healthy()
     shown = cluster.cli("top").out
-    assert f"{primary} accepts writes" in shown
+    assert f"{primary} is primary of term" in shown
     assert f" ms; {primary} became the primary" in shown
     assert "committed " in shown
 
@@ -355,7 +355,7 @@ def test_top_restores_the_terminal(cluster: Cluster) -> None:
     top = subprocess.Popen(command, env=environ, stdout=terminal, stderr=terminal)
     os.close(terminal)  # Else reading would hang once `top` has ended.
     try:
-        read_until(controller, b"accepts writes")
+        read_until(controller, b"is primary of term")
         top.send_signal(signal.SIGINT)
         shown = read_until(controller, LEFT)
         assert top.wait(LIMIT_S) == 0, shown

@@ -128,7 +128,9 @@ def test_the_tutorial_does_what_it_says(terminals: Terminals) -> None:
 
     def why_says_what_the_page_shows() -> bool:
         said = terminals.run(export, why.removeprefix("$ "))
-        assert not output_differences("\n".join(shown), said), said
+        # The verdict also depends on this machine's disks and stalls.
+        said = re.sub(r"(?m)\A.*\n|^warning: .*\n  remedy: .*\n", "", said)
+        assert not output_differences("\n".join(shown[1:]), said), said
         return True
 
     # The old primary has to rejoin first.
