@@ -4,7 +4,6 @@ from collections.abc import Iterable, Sequence
 from dataclasses import dataclass
 
 from pgregent.core.reports.finding_kinds import KINDS, SEVERITIES
-from pgregent.manual.references import REFERENCE
 
 DAY = 86400.0
 _LISTED = 5
@@ -28,8 +27,8 @@ def finding(
     """Return a finding; its severity and remedy default to those of its kind. A remedy that does
     not refer to the manual gets its kind's reference."""
     usual = KINDS[kind]
-    if remedy and not REFERENCE.search(remedy) and (found := REFERENCE.search(usual.remedy)):
-        remedy = f"{remedy}; see {found[0]}"
+    if remedy and "; see docs/" not in remedy:
+        remedy = f"{remedy}; see {usual.remedy.rpartition('; see ')[2]}"
     return Finding(
         kind=kind,
         severity=severity or usual.severity,
