@@ -270,6 +270,8 @@ paths:
     get:
       tags: [documents]
       summary: pgregent's own view of the cluster
+      parameters:
+        - {name: renew, in: query, schema: {type: string}, description: "if present, the agent then repeats its checks if they are older than 10 s"}
       responses:
         "200":
           description: >-
@@ -280,6 +282,7 @@ paths:
             for which entry points should hold a new connection. `state_code` is the code of
             this member's own state; see messages.md. Each other field that ends in `_code` has the code of
             the refusal or failure beside it. Programs should read codes, because sentences change.
+            `health` is the verdict of monitoring.md, and `checks` the findings that it takes from the regular checks.
             `verdict` has the
             cluster's `condition` (writable, commits_blocked, no_primary, unknown or standby_cluster)
             and a `summary`. In an outage it also has `since` (Unix time, or null), the `reason` and its
@@ -335,11 +338,14 @@ paths:
     get:
       tags: [documents]
       summary: this member's recent events
+      parameters:
+        - {name: limit, in: query, schema: {type: integer, minimum: 1, maximum: 2000, default: 100}}
       responses:
         "200":
-          description: the recent `events`, oldest first; monitoring.md explains them
+          description: the last `events`, and in `history` the last 100 about downtime and changes, both oldest first; monitoring.md explains them
           content:
             application/json: {schema: {type: object}}
+        "400": {$ref: "#/components/responses/Error"}
   /pgregent/doctor:
     get:
       tags: [documents]
@@ -351,6 +357,24 @@ paths:
           content:
             application/json: {schema: {type: object}}
         "409": {$ref: "#/components/responses/Error"}
+  /manual:
+    get:
+      tags: [page]
+      summary: a redirection to the manual's first page
+      description: Commands request it to learn whether this agent serves the manual. GET and HEAD only.
+      responses:
+        "302": {description: "the first page is /manual/"}
+  /manual/{name}:
+    get:
+      tags: [page]
+      summary: a page of the manual as HTML, or a file that a page refers to
+      description: GET and HEAD only.
+      parameters:
+        - {name: name, in: path, required: true, schema: {type: string}, example: troubleshooting}
+      responses:
+        "200": {description: the page or file}
+        "404": {$ref: "#/components/responses/Error"}
+        "503": {$ref: "#/components/responses/Error"}
   /ui:
     get:
       tags: [page]
@@ -369,6 +393,19 @@ paths:
       responses:
         "200": {description: the file}
         "404": {$ref: "#/components/responses/Error"}
+  /ui/events:
+    get:
+      tags: [page]
+      summary: the last events of all members
+      description: Internal to the web page; the format may change between releases. GET only.
+      parameters:
+        - {name: limit, in: query, required: true, schema: {type: integer, minimum: 1, maximum: 2000}}
+      responses:
+        "200":
+          description: the events, newest first
+          content:
+            application/json: {schema: {type: object}}
+        "400": {$ref: "#/components/responses/Error"}
   /ui/stream:
     get:
       tags: [page]
@@ -380,11 +417,13 @@ paths:
           content:
             text/event-stream: {schema: {type: string}}
         "503": {$ref: "#/components/responses/Error"}
-  /ui/restart:
+  /ui/action:
     post:
       tags: [page]
-      summary: restart a member's PostgreSQL
-      description: Internal to the web page. The agent that serves the page forwards the request to the member's agent.
+      summary: preview, start or follow an action of the page's dialogs
+      description: >-
+        Internal to the web page; the format may change between releases. The agent that serves the page sends the signed requests
+        that the command would send.
       security: [{basic: []}, {}]
       requestBody:
         required: true
@@ -392,39 +431,17 @@ paths:
           application/json:
             schema:
               type: object
-              required: [member]
+              required: [action]
               properties:
+                action: {type: string, enum: [preview, restart, reinitialize, warm, switchover, follow, configure]}
                 member: {type: string}
+                confirmed: {$ref: "#/components/schemas/Situation"}
       responses:
+        "200": {description: the warnings or the progress}
         "202": {description: the operation has started}
         "400": {$ref: "#/components/responses/Error"}
         "401": {$ref: "#/components/responses/Unauthorized"}
         "403": {$ref: "#/components/responses/Forbidden"}
-        "404": {$ref: "#/components/responses/Error"}
-        "409": {$ref: "#/components/responses/Error"}
-        "415": {$ref: "#/components/responses/Error"}
-        "503": {$ref: "#/components/responses/Error"}
-  /ui/reinitialize:
-    post:
-      tags: [page]
-      summary: reinitialize a standby from a new base backup
-      description: Internal to the web page. The agent that serves the page forwards the request to the member's agent.
-      security: [{basic: []}, {}]
-      requestBody:
-        required: true
-        content:
-          application/json:
-            schema:
-              type: object
-              required: [member]
-              properties:
-                member: {type: string}
-      responses:
-        "202": {description: the operation has started}
-        "400": {$ref: "#/components/responses/Error"}
-        "401": {$ref: "#/components/responses/Unauthorized"}
-        "403": {$ref: "#/components/responses/Forbidden"}
-        "404": {$ref: "#/components/responses/Error"}
         "409": {$ref: "#/components/responses/Error"}
         "415": {$ref: "#/components/responses/Error"}
         "503": {$ref: "#/components/responses/Error"}
@@ -545,6 +562,7 @@ paths:
     post:
       tags: [actions]
       summary: restart this member's PostgreSQL, and wait for the result
+      description: The agent first tries a start and the logins, and answers 503 if one of them fails. A scheduled restart is tried when it is due.
       security: [{basic: []}, {}]
       requestBody:
         content:
@@ -678,7 +696,8 @@ paths:
               properties:
                 started_at: {type: string, description: "this member's `started_at` in /pgregent/status"}
                 terminate: {type: boolean, description: end the sessions that keep a pooler from pausing}
-                trial: {type: boolean, description: refuse if the running server fails a trial start}
+                trial: {type: boolean, description: "refuse if the running server would not start again, or if it or its standbys could not log in"}
+                confirmed: {$ref: "#/components/schemas/Situation"}
       responses:
         "202": {description: the operation has started}
         "400": {$ref: "#/components/responses/Error"}
@@ -900,6 +919,7 @@ paths:
                 asked: {type: object, description: "the body of POST /restart with `schedule`, or of POST /switchover with `scheduled_at`"}
                 started_at: {type: string, description: "this member's `started_at` in /pgregent/status"}
                 schedules: {type: integer, description: "this member's `schedules` in /pgregent/status"}
+                confirmed: {$ref: "#/components/schemas/Situation"}
       responses:
         "202": {description: the operation is scheduled}
         "400": {$ref: "#/components/responses/Error"}
@@ -924,6 +944,7 @@ paths:
                 incarnation: {type: string, description: "this member's `incarnation` in /pgregent/status"}
                 from_leader: {type: boolean, description: as for /reinitialize}
                 in_place: {type: boolean, description: as for /reinitialize}
+                confirmed: {$ref: "#/components/schemas/Situation"}
       responses:
         "202": {description: the operation has started}
         "400": {$ref: "#/components/responses/Error"}
@@ -1190,6 +1211,13 @@ paths:
       tags: [signed]
       summary: try a start and logins for `pgregent doctor` on this member; changes nothing
       security: [{signature: []}]
+      requestBody:
+        content:
+          application/json:
+            schema:
+              type: object
+              properties:
+                only_logins: {type: boolean, description: try only the logins}
       responses:
         "200":
           description: the results; internal to pgregent
@@ -1468,6 +1496,15 @@ components:
       content:
         text/plain: {schema: {type: string}}
   schemas:
+    Situation:
+      type: object
+      description: >-
+        What the operator has confirmed for a restart or a reinitialization. The agent refuses with `state_changed` if its role or
+        the term has changed since. Only agents with `checks_operations` in /pgregent/status accept this field.
+      required: [term, role]
+      properties:
+        term: {type: integer}
+        role: {type: string, enum: [primary, standby_leader, standby]}
     Code:
       type: string
       description: >-

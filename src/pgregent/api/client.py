@@ -18,6 +18,7 @@ from pgregent.core import codec
 from pgregent.core.errors import Refused, Unavailable
 from pgregent.core.types.problem_kinds import REPLACED
 from pgregent.core.types.register import Register
+from pgregent.history.decisions.entries import without_copies
 from pgregent.messages.events import Event
 from pgregent.messages.status import MemberStatus, ProblemStatus, Status
 from pgregent.stalls.decisions.record import Summary
@@ -26,6 +27,8 @@ TIMEOUT_S = 1.0
 EVENTS_PATH = "/pgregent/events"
 FORECAST_PATH = "/pgregent/forecast"
 STALLS_PATH = "/pgregent/stalls"
+RENEW = "renew"
+"""The query of a reader who would like newer findings next time."""
 FORECAST_S = 6.0
 """More seconds than an agent waits for the DCS's servers."""
 OLDEST_RELEASE = (0, 6)
@@ -121,10 +124,12 @@ def why_unsupported(status: Status) -> str:
 
 
 async def fetch_statuses(
-    agents: Mapping[str, tuple[str, int]], tls: ssl.SSLContext | None = None
+    agents: Mapping[str, tuple[str, int]], tls: ssl.SSLContext | None = None, *, renew: bool = False
 ) -> Statuses:
-    """Fetch the status of all agents, given by name and address."""
-    answers = await asyncio.gather(*(_fetch_status(name, agents[name], tls) for name in agents))
+    """Fetch the status of all agents, given by name and address. With `renew`, they then repeat
+    their checks if those are old."""
+    path = f"/pgregent/status?{RENEW}" if renew else "/pgregent/status"
+    answers = await asyncio.gather(*(_fetch_status(n, agents[n], path, tls) for n in agents))
     by_node = dict(zip(agents, answers, strict=True))
     unsupported = {n: why for n, one in by_node.items() if one and (why := why_unsupported(one))}
     return Statuses(by_node | dict.fromkeys(unsupported), unsupported)
@@ -149,9 +154,9 @@ async def with_checked_dcs(
 
 
 async def _fetch_status(
-    name: str, address: tuple[str, int], tls: ssl.SSLContext | None
+    name: str, address: tuple[str, int], path: str, tls: ssl.SSLContext | None
 ) -> Status | None:
-    status = await _get_json(name, address, "/pgregent/status", tls, TIMEOUT_S)
+    status = await _get_json(name, address, path, tls, TIMEOUT_S)
     return cast(Status, status) if status.get("name") == name else None
 
 
@@ -173,12 +178,12 @@ async def _get_json(
 async def fetch_events(
     agents: Mapping[str, tuple[str, int]], tls: ssl.SSLContext | None = None
 ) -> list[Event]:
-    """Fetch the recent events of all members, newest first."""
+    """Fetch the recent events and the history of all members, newest first."""
     answers = await asyncio.gather(
         *(_get_json(name, agents[name], EVENTS_PATH, tls) for name in agents)
     )
     by_member = (parse_events(name, answer) for name, answer in zip(agents, answers, strict=True))
-    return sorted((e for events in by_member for e in events), key=lambda e: e["ts"], reverse=True)
+    return without_copies(event for events in by_member for event in events)
 
 
 async def fetch_stalls(
@@ -196,8 +201,14 @@ async def fetch_stalls(
 
 
 def parse_events(member: str, answer: Mapping[str, object]) -> list[Event]:
-    """Return the valid events in an agent's response, which may come from another release."""
-    events = answer.get("events")
+    """Return the valid events in an agent's response, which may come from another release. Those of
+    its history that are older than the others come first."""
+    recent = _valid_events(member, answer.get("events"))
+    history = _valid_events(member, answer.get("history"))
+    return [*(event for event in history if event not in recent), *recent]
+
+
+def _valid_events(member: str, events: object) -> list[Event]:
     found = cast(list[object], events) if isinstance(events, list) else []
     return [{**event, "member": member} for one in found if (event := _valid_event(one))]
 
@@ -211,5 +222,10 @@ def _valid_event(value: object) -> Event | None:
         (event.get("event"), str),
         (event.get("why"), str),
         (event.get("term"), int),
+        (event.get("outage_ms", 0), int),
+        (event.get("outage_min_ms", 0), int),
+        (event.get("cause", ""), str),
+        (event.get("keys", []), list),
+        (event.get("config_version", 0), int),
     )
     return event if all(isinstance(found, kind) for found, kind in expected) else None

@@ -15,8 +15,13 @@ from rich.text import Text
 from pgregent.api.client import Statuses, fetch_events
 from pgregent.cli.list import member_rows
 from pgregent.cli.target import target_options
-from pgregent.client.members import is_outage, verdict_lines
+from pgregent.cli.terminal import as_printed
+from pgregent.client.health import fact_lines, headline, health_of, newest_checks
+from pgregent.client.members import verdict_lines
 from pgregent.client.target import Target, poll_agents
+from pgregent.health.live import SILENT
+from pgregent.history.decisions.entries import length_of
+from pgregent.history.decisions.stop import DESCRIPTIONS, Cause
 from pgregent.messages.events import Event
 
 _EVERY_S = 0.5
@@ -26,6 +31,7 @@ _CLUSTER_WIDE_EVENTS = ("suspect", "election", "register")
 """Events that every member reports."""
 _BAR = 40
 _COLOURS = ("red", "yellow", "blue", "cyan", "magenta", "green", "white")
+_LEVEL_COLOURS = {"critical": "red", "warning": "yellow", "planned": "blue", "ok": "green"}
 _MEMBERS = ("Member", "Role", "State", "TL", "Replay Lag", "Version", "Why")
 
 
@@ -50,7 +56,7 @@ def command(target: Target) -> None:
 
 
 def _page(target: Target) -> Group:
-    statuses = poll_agents(target)
+    statuses = poll_agents(target, renew=True)
     events = asyncio.run(fetch_events(target.agents, target.tls))
     return Group(
         *_head(target, statuses),
@@ -61,14 +67,16 @@ def _page(target: Target) -> Group:
 
 
 def _head(target: Target, statuses: Statuses) -> Iterator[Text]:
-    """Yield the header: which member accepts writes, and what commits wait for."""
-    best = statuses.best
-    if best is None:
-        yield Text(f"{target.scope}: {target.no_answer_message}", style="bold red")
+    """Yield the verdict. It has its time, by which a view that has stopped is recognized."""
+    title = f"{target.scope} at {time.strftime('%H:%M:%S')}"
+    if statuses.best is None:
+        yield Text(f"{title}: {target.no_answer_message}", style="bold red")
         return
-    serves = None if is_outage(statuses) else statuses.primary
-    verdict = f"{serves} accepts writes" if serves else "no member accepts writes"
-    yield Text(f"{target.scope}: {verdict}", style="bold green" if serves else "bold red")
+    health = health_of(statuses)
+    colour = _LEVEL_COLOURS.get(health["level"], "")
+    yield Text(_printable(f"{title}: {headline(health)}"), style=f"bold {colour}")
+    for level, line in fact_lines(health, newest_checks(statuses)):
+        yield Text(_printable(line), style=_LEVEL_COLOURS.get(level, ""))
     for sentence in verdict_lines(statuses):
         yield Text(_printable(sentence))
 
@@ -77,8 +85,13 @@ def _members(target: Target, statuses: Statuses) -> Table:
     table = Table(box=box.SIMPLE_HEAD, expand=True)
     for column in _MEMBERS:
         table.add_column(column, no_wrap=column != "Why", ratio=1 if column == "Why" else None)
+    facts = health_of(statuses)["facts"] if statuses.best else []
+    levels = {name: fact["level"] for fact in reversed(facts) for name in fact["members"]}
     for row in member_rows(target, statuses):
-        colour = {"running": "green", "streaming": "blue"}.get(row["State"], "red")
+        is_up = row["State"] in ("running", "streaming")
+        colour = _LEVEL_COLOURS.get(levels.get(row["Member"], "ok" if is_up else "critical"), "")
+        if row["State"] == SILENT:  # Its last heartbeat is not the present.
+            row |= {"TL": None, "Replay Lag": None}
         cells = ("" if row[column] is None else _printable(str(row[column])) for column in _MEMBERS)
         table.add_row(*(Text(cell) for cell in cells), style=colour)
     return table
@@ -86,7 +99,7 @@ def _members(target: Target, statuses: Statuses) -> Table:
 
 def _downtimes(events: Sequence[Event]) -> Sequence[Event]:
     """Return the latest events that ended a write downtime, newest first."""
-    return [e for e in events if e["event"] == "primary" and e.get("outage_ms")][:_DOWNTIMES_SHOWN]
+    return [event for event in events if length_of(event)][:_DOWNTIMES_SHOWN]
 
 
 def _without_duplicates(events: Sequence[Event]) -> Sequence[Event]:
@@ -105,7 +118,9 @@ def _downtime_bar(downtime: Event) -> Iterator[Text]:
     """Yield a write downtime as a bar with one colour per phase, and a legend in milliseconds."""
     total = downtime.get("outage_ms", 0)
     parts = downtime.get("parts_ms") or {}
-    head = f"{_clock(downtime)}  write downtime {total} ms; {downtime['member']} became the primary"
+    why = DESCRIPTIONS.get(downtime.get("cause", ""), DESCRIPTIONS[Cause.OTHER])
+    end = f"then {downtime['member']} accepted writes"
+    head = f"{_clock(downtime)}  write downtime {length_of(downtime)}: {why}; {end}"
     yield Text(head, style="bold")
     bar = Text("          ")
     legend = Text("          ")
@@ -130,4 +145,4 @@ def _clock(event: Event) -> str:
 
 def _printable(text: str) -> str:
     """Replace terminal control characters: the text may quote PostgreSQL's messages."""
-    return "".join(c if c.isprintable() else " " for c in text)
+    return "".join(c if c.isprintable() else " " for c in as_printed(text))

@@ -31,6 +31,12 @@ def select_members(
     return chosen
 
 
+def with_roles(members: Sequence[str], statuses: Statuses) -> str:
+    """List the members for a prompt, and mark the leader."""
+    marks = {statuses.primary: " (the primary)", statuses.standby_leader: " (the standby leader)"}
+    return ", ".join(name + marks.get(name, "") for name in members)
+
+
 def find_member(status: Status | None, name: str) -> MemberStatus:
     """Return the entry for member `name` in an agent's status, or an empty one."""
     found = (m for m in (status or {}).get("members") or () if m["name"] == name)
@@ -77,12 +83,6 @@ def has_role(name: str, primary: str | None, role: str, standby_leader: str | No
             return name == standby_leader
         case _:
             return name not in (primary, standby_leader)
-
-
-def warnings(statuses: Statuses) -> list[str]:
-    """Return one line for each problem that a member reports."""
-    found = sorted(statuses.problems.items())
-    return [f"warning: {name}: {one['text']}" for name, problems in found for one in problems]
 
 
 def is_outage(statuses: Statuses) -> bool:

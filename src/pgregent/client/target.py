@@ -5,8 +5,8 @@ import base64
 import os
 import ssl
 from collections.abc import AsyncGenerator, Callable, Mapping
-from contextlib import asynccontextmanager
-from dataclasses import dataclass, field
+from contextlib import asynccontextmanager, suppress
+from dataclasses import dataclass
 from pathlib import Path
 from typing import TYPE_CHECKING
 
@@ -53,8 +53,10 @@ class Target:
     """The context for connections to the agents; None if they do not use TLS."""
     has_secret: bool = True
     """False for a file without the secret. Commands then use Patroni's routes."""
-    login: Mapping[str, str] = field(default_factory=dict[str, str], repr=False)
-    """The header with the credentials for Patroni's routes; empty without any."""
+    login: Callable[[], Mapping[str, str]] = dict[str, str]
+    """Returns the header with the credentials for Patroni's routes; empty without any."""
+    unconverted_host: str = ""
+    """The host of the existing server, until that has become the cluster's first member."""
 
     @property
     def no_answer_message(self) -> str:
@@ -62,7 +64,12 @@ class Target:
 
     @property
     def hint(self) -> str:
-        """A question for the user when no agent answers."""
+        """A question or an explanation for the user when no agent answers."""
+        if self.unconverted_host:
+            return (
+                f"the agents answer only once the server on {self.unconverted_host} has been "
+                "converted: when all hosts are installed, run `pgregent install` on any of them"
+            )
         return "is `pgregent up` running?" if self.directory else "are the agents running?"
 
 
@@ -85,6 +92,7 @@ def find_target(directory: str | None, config_file: str | None, named: str | Non
         agents=cluster.agents,
         key=cluster.keys,
         directory=cluster,
+        login=lambda: _login_of_up(cluster),
     )
 
 
@@ -115,8 +123,11 @@ def target_from(source: Source, cluster: str | None) -> Target:
     agents: dict[str, tuple[str, int]] = {
         name: (address.host, address.port) for name, address in config.pgregent.peers.items()
     }
+    unconverted_host = ""
     try:
         urls = asyncio.run(read_urls_from_dcs(config))
+        if not urls:
+            unconverted_host = asyncio.run(_unconverted_host(config))
     except Unavailable:
         if not (agents or client.is_member):
             raise
@@ -137,8 +148,21 @@ def target_from(source: Source, cluster: str | None) -> Target:
         key=lambda: derive_keys(config.secrets),
         tls=tls,
         has_secret=client.is_member or bool(config.secret),
-        login=_login_header(config),
+        login=lambda: _login_header(config),
+        unconverted_host=unconverted_host,
     )
+
+
+async def _unconverted_host(config: "AgentConfig") -> str:
+    """Return the host of the server that is yet to be converted; else "". Raises Unavailable."""
+    from pgregent.agent.open_dcs import keys
+
+    existing = config.bootstrap.existing_server
+    if existing is None or config.bootstrap.method is not None:
+        return ""
+    async with opened_dcs(config) as dcs:
+        values = await dcs.read(keys(config).prefix)
+    return "" if keys(config).register in values else existing.host
 
 
 def _tls_context(config: "AgentConfig", insecure: bool) -> ssl.SSLContext | None:
@@ -150,6 +174,16 @@ def _tls_context(config: "AgentConfig", insecure: bool) -> ssl.SSLContext | None
         return client_context(config.restapi.model_copy(update={"certfile": certfile}), ctl)
     has_ca = ctl.cacert or config.restapi.cafile
     return anonymous_context(config.restapi, ctl, system_cas=not has_ca)
+
+
+def _login_of_up(cluster: ClusterDir) -> dict[str, str]:
+    """Return the header of the first readable agent.yml, in which the user may have changed it."""
+    from pgregent.config.load import load
+
+    for node in cluster.nodes:
+        with suppress(Refused):
+            return _login_header(load(cluster.agent_file(node.name), os.environ).config)
+    return {}
 
 
 def _login_header(config: "AgentConfig") -> dict[str, str]:
@@ -188,23 +222,24 @@ def known_agents(statuses: Statuses) -> Agents:
     return {m["name"]: at for m in members if (at := api_address(str(m.get("api_url"))))}
 
 
-def poll_agents(target: Target) -> Statuses:
-    """Fetch the status of all agents in parallel. By default, it takes at most a second.
+def poll_agents(target: Target, *, renew: bool = False) -> Statuses:
+    """Fetch the status of all agents in parallel. By default, it takes at most a second. With
+    `renew`, the agents then repeat their checks if those are old.
 
     Raises Refused if an agent is too old. It could ignore an option, and no command may take it for
     one that is down."""
-    statuses = asyncio.run(fetch_statuses(target.agents, target.tls))
+    statuses = asyncio.run(fetch_statuses(target.agents, target.tls, renew=renew))
     if statuses.unsupported:
         raise Refused("; ".join(statuses.unsupported.values()), "old_release")
     return statuses
 
 
-def poll_agents_or_fail(target: Target) -> Statuses:
+def poll_agents_or_fail(target: Target, *, renew: bool = False) -> Statuses:
     """Like `poll_agents`, but raises Unavailable if no agent answers."""
     if not target.agents:
         why = f"{target.scope} has no members in the DCS; check the name and `namespace`"
         raise Unavailable("agents", why)
-    statuses = poll_agents(target)
+    statuses = poll_agents(target, renew=renew)
     if statuses.best is None:
         names = ", ".join(f"{n} at {host}:{port}" for n, (host, port) in target.agents.items())
         limit = time_limit(TIMEOUT_S)

@@ -12,10 +12,10 @@ from pgregent.core import codec
 from pgregent.core.errors import Refused
 from pgregent.core.reports.finding_kinds import INTERNAL_ERROR
 from pgregent.doctor.facts import Cluster, Facts
-from pgregent.doctor.findings import Finding, finding, worst_first
 from pgregent.doctor.messages import GatherFacts, GatherRegularFacts, RunProbes
 from pgregent.doctor.probe_results import Probes
 from pgregent.doctor.report import run_checks
+from pgregent.health.findings import Finding, finding, worst_first
 from pgregent.messages.request import Request
 from pgregent.ports.keyring import Key
 from pgregent.ports.unchecked import Unchecked
@@ -53,10 +53,14 @@ async def examine(
 
 
 async def ask_for_probes(
-    agents: Mapping[str, tuple[str, int]], key: Key, tls: ssl.SSLContext | None
+    agents: Mapping[str, tuple[str, int]],
+    key: Key,
+    tls: ssl.SSLContext | None,
+    *,
+    only_logins: bool = False,
 ) -> dict[str, Probes]:
     """Have the agents run their probes now. An agent that cannot gives an empty result."""
-    return (await _ask_all(RunProbes(), agents, key, tls))[0]
+    return (await _ask_all(RunProbes(only_logins=only_logins), agents, key, tls))[0]
 
 
 async def examine_regularly(

@@ -10,7 +10,7 @@ from aiohttp import web
 from yarl import URL
 
 from pgregent import __version__
-from pgregent.api.events import Events
+from pgregent.api.events import Events, requested_limit
 from pgregent.api.forward import SignedClient
 from pgregent.api.node import Node
 from pgregent.api.patroni_documents import version_of
@@ -19,6 +19,7 @@ from pgregent.api.server import read_routes
 from pgregent.periodic.runner import Runner
 from pgregent.periodic.work import Plan
 from pgregent.web_page import member_actions
+from pgregent.web_page.history import newest
 from pgregent.web_page.last_hour import LastHour
 from pgregent.web_page.streams import Streams
 from pgregent.web_page.view import ui_address, view
@@ -36,7 +37,7 @@ _CONTENT_TYPES = {
     ".svg": "image/svg+xml",
 }
 _ORIGIN = re.compile(r"https?://[A-Za-z0-9.:\[\]-]+")
-_HEADERS = {
+HEADERS = {
     "Cache-Control": "no-cache",
     "Referrer-Policy": "no-referrer",
     "X-Content-Type-Options": "nosniff",
@@ -65,7 +66,7 @@ class _StaticFiles:
         return self._response(name, policy(()))
 
     def _response(self, name: str, allowed: str) -> web.Response:
-        headers = {**_HEADERS, "Content-Security-Policy": allowed}
+        headers = {**HEADERS, "Content-Security-Policy": allowed}
         return web.Response(
             body=self._files[name],
             content_type=_CONTENT_TYPES[Path(name).suffix],
@@ -79,7 +80,7 @@ def policy(others: Iterable[str]) -> str:
     origins = {str(URL(address).origin()) for address in others}
     sources = ["'self'", *sorted(origin for origin in origins if _ORIGIN.fullmatch(origin))]
     return (
-        "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self'; "
+        "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self' data:; "
         f"connect-src {' '.join(sources)}; base-uri 'none'; form-action 'none'; "
         "frame-ancestors 'none'; require-trusted-types-for 'script'"
     )
@@ -107,7 +108,8 @@ class Site:
         page = read_routes("/ui", self._page)
         files = self._files.routes()
         events = self._events.routes()
-        return [*page, stream, *self._actions, *files, *events]
+        older = web.get("/ui/events", self._older_events, allow_head=False)
+        return [*page, stream, older, *self._actions, *files, *events]
 
     def start(self, runner: Runner) -> None:
         """Update the pages until the runner ends, then close their connections."""
@@ -165,7 +167,12 @@ class Site:
         return {"hour": list(self._hour.readings), "cluster": self._view()}
 
     def _view(self) -> dict[str, Any]:
+        self._node.last_checks.renew_if_old(self._node.clock())
         return view(self._node, self._events.all(), self._versions)
+
+    async def _older_events(self, request: web.Request) -> web.Response:
+        limit = requested_limit(request)
+        return web.json_response(newest(await self._events.older(limit), limit))
 
     def _page(self, _: web.Request) -> web.Response:
         found = (ui_address(record.api_url) for record in self._node.peer_records)

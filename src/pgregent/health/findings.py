@@ -24,8 +24,11 @@ class Finding:
 def finding(
     kind: str, member: str | None, text: str, severity: str = "", remedy: str = ""
 ) -> Finding:
-    """Return a finding; its severity and remedy default to those of its kind."""
+    """Return a finding; its severity and remedy default to those of its kind. A remedy that does
+    not refer to the manual gets its kind's reference."""
     usual = KINDS[kind]
+    if remedy and "; see docs/" not in remedy:
+        remedy = f"{remedy}; see {usual.remedy.rpartition('; see ')[2]}"
     return Finding(
         kind=kind,
         severity=severity or usual.severity,
