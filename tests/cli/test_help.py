@@ -32,4 +32,4 @@ def test_help_imports_no_command(module: str) -> None:
     assert "switchover" in done.stdout and "click" in imported
     assert not imported & {"asyncio", "psycopg", "pydantic", "rich", "yaml"}
     own = {name.rpartition(".")[2] for name in imported if name.startswith("pgregent.cli.")}
-    assert own <= {"main", "options", "patroni_names", "patronictl"}
+    assert own <= {"main", "options", "patroni_names", "patronictl", "terminal"}

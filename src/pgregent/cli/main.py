@@ -51,7 +51,7 @@ COMMANDS = {
     ),
     "demote-cluster": (
         "standby_cluster:demote_cluster",
-        "Turn this cluster into a read-only standby cluster.",
+        "Turn this cluster into a read-only standby cluster, or end a rehearsal.",
     ),
     "switch-cluster": (
         "switch_cluster",
