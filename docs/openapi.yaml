@@ -399,7 +399,7 @@ paths:
       summary: the last events of all members
       description: Internal to the web page; the format may change between releases. GET only.
       parameters:
-        - {name: limit, in: query, required: true, schema: {type: integer, minimum: 1, maximum: 2000}}
+        - {name: limit, in: query, schema: {type: integer, minimum: 1, maximum: 2000, default: 100}}
       responses:
         "200":
           description: the events, newest first

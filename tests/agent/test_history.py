@@ -45,7 +45,7 @@ def test_a_change_that_all_members_report_has_one_entry() -> None:
 
 def test_an_event_of_release_0_6_keeps_its_number() -> None:
     [found] = entries([], [event(1, "primary", "n1", outage_ms=1200)])
-    assert found.length == Length(1200, 1200)
+    assert found.length == Length(min_ms=1200, max_ms=1200)
 
 
 @pytest.mark.parametrize(
@@ -53,7 +53,7 @@ def test_an_event_of_release_0_6_keeps_its_number() -> None:
     [((20, 130), "130 ms"), ((2100, 3200), "2.10 s to 3.20 s"), ((0, 16000), "up to 16.0 s")],
 )
 def test_wide_bounds_are_shown_as_bounds(bounds: tuple[int, int], text: str) -> None:
-    assert str(Length(*bounds)) == text
+    assert str(Length(min_ms=bounds[0], max_ms=bounds[1])) == text
 
 
 @pytest.mark.parametrize(

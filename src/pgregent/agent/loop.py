@@ -216,9 +216,9 @@ class Agent:
         if isinstance(event, Leave):
             self._server.prepare_exit(self._report_archiving)
         effects = step(self.state, event, self._clock.now(), self._clock.epoch(), following)
+        self._after_step(self.state, event)
         if self.state.durable is not self._saved:
             self._persist()
-        self._after_step(self.state, event)
         for effect in effects:
             await self._perform(effect)
             if isinstance(effect, Probe) and self.state.postgres.streaming:

@@ -93,7 +93,7 @@ class Events:
 
 def requested_limit(request: web.Request) -> int:
     """Return the query's `limit`. Raises HTTPBadRequest."""
-    text = request.query.get("limit", "")
+    text = request.query.get("limit", "100")
     if not (text.isascii() and text.isdigit() and len(text) < 9 and 0 < int(text) <= MAX_LIMIT):
         raise invalid_value("limit", text, f"a number from 1 to {MAX_LIMIT}")
     return int(text)

@@ -20,8 +20,12 @@ class Recorded:
     max_ms: int
     agrees: bool
 
+    @property
+    def length(self) -> Length:
+        return Length(min_ms=self.min_ms, max_ms=self.max_ms)
+
     def __str__(self) -> str:
-        length = str(Length(self.min_ms, self.max_ms)) if self.max_ms else "none"
+        length = str(self.length) if self.max_ms else "none"
         return length if self.agrees else f"{length} (differs)"
 
 
@@ -33,8 +37,8 @@ def compare(before: Sequence[Event], after: Sequence[Event], clients_ms: int) ->
     """Judge the events of a round. They are found by comparison, since the hosts' clocks differ."""
     lengths = [length for event in after if (length := length_of(event)) and event not in before]
     longest = Length(
-        max((length.min_ms for length in lengths), default=0),
-        max((length.max_ms for length in lengths), default=0),
+        min_ms=max((length.min_ms for length in lengths), default=0),
+        max_ms=max((length.max_ms for length in lengths), default=0),
     )
     least = longest.max_ms if longest.is_exact else longest.min_ms
     agrees = least - PRECISION_MS <= clients_ms <= longest.max_ms + PRECISION_MS

@@ -5,7 +5,6 @@ from collections.abc import Sequence
 from pgregent.drill.report import Rows
 from pgregent.drill.rounds import Round
 from pgregent.drill.run import INTERRUPTED
-from pgregent.history.decisions.entries import Length
 
 NOT_SYNCHRONOUS = (
     "Replication was asynchronous. With `synchronous_mode: on`, no acknowledged row is lost."
@@ -40,8 +39,7 @@ def record_summary(rounds: Sequence[Round]) -> str:
         faults = ", ".join(dict.fromkeys(one.fault for one in differing))
         share = f"{len(differing)} of {count(len(rounds), 'round')}"
         return f"The recorded downtime differs from the clients' by over 0.5 s in {share}: {faults}"
-    lengths = (Length(one.recorded.min_ms, one.recorded.max_ms) for one in rounds)
-    bounded = sum(not length.is_exact for length in lengths)
+    bounded = sum(not one.recorded.length.is_exact for one in rounds)
     bounds = f", but in {bounded} the agents knew only bounds" if bounded else ""
     return f"The recorded downtime is within 0.5 s of the clients' in every round{bounds}"
 

@@ -44,7 +44,8 @@ ROUTES = {
         /read-only-sync /read-only-synchronous /read-write /replica /standby-leader /standby_leader
         /sync /synchronous /liveness /readiness /patroni /cluster /failsafe /history /metrics
         /config /pgregent/status /pgregent/forecast /pgregent/stalls /pgregent/routes
-        /pgregent/events /pgregent/doctor /ui /ui/{file} /ui/stream /manual /manual/{name}
+        /pgregent/events /pgregent/doctor /ui /ui/{file} /ui/stream /ui/events
+        /manual /manual/{name}
     """,
     "change": """
         PATCH:/config PUT:/config POST:/switchover DELETE:/switchover POST:/failover POST:/reload

@@ -15,7 +15,7 @@ PRECISION_MS = 500
 """Bounds that are at most this far apart are shown as one number."""
 
 
-@dataclass(frozen=True, slots=True)
+@dataclass(frozen=True, slots=True, kw_only=True)
 class Length:
     """The bounds of a period without writes."""
 
@@ -62,7 +62,7 @@ def length_of(event: Event) -> Length | None:
     """The downtime that has ended with this event. Release 0.6 has stored only one number."""
     if not (longest := event.get("outage_ms")):
         return None
-    return Length(event.get("outage_min_ms", longest), longest)
+    return Length(min_ms=event.get("outage_min_ms", longest), max_ms=longest)
 
 
 def entries(terms: Sequence[HistoryEntry], events: Iterable[Event]) -> list[Entry]:

@@ -23,7 +23,7 @@ REPORT_DELAY = 2 * POLL_EVERY + SLOW_HEARTBEAT
 
 
 class OtherPrimary:
-    """Follows the primary until this member is appointed. `before` is what was known already."""
+    """Follows the primary until this member replaces it. `before` is what was known already."""
 
     def __init__(self, before: Stop) -> None:
         self._worked_at = before.earliest

@@ -66,7 +66,7 @@ class OwnServer:
         return self._queries[-1] >= (self.resumed_at if is_stall else self.failed_at)
 
     def forget_stop(self, now: float) -> None:
-        """Begin anew after a recovery. No later stop can have begun before it."""
+        """Begin again after a recovery. No later stop can have begun before it."""
         self._began_at = self.resumed_at
         self.worked_at = now
         self.stop = None

@@ -13,7 +13,7 @@ const PHASES = {
     from || cause ? `a member noticed that ${from || to} had failed` : `PostgreSQL on ${to} had stopped`],
   agreed: ["Election started", () => "enough members agreed on the failure"],
   sealed: ["Sealed", ({ from, to }) => `${to} stopped receiving WAL${from && ` from ${from}`} and voted`],
-  appointed: ["Elected", ({ from, to, planned }) =>
+  "appointed": ["Elected", ({ from, to, planned }) =>
     `${planned && from ? `${from} shut down cleanly, and ` : ""}the register named ${to} as the primary`],
   promoted: ["Promoted", ({ to }) => `PostgreSQL on ${to} became a primary`],
   committed: ["First commit", () => "the first commit was acknowledged"],
