@@ -23,6 +23,7 @@ from pgregent.messages.operations import ReinitializeMember, RestartServer
 from pgregent.rolling.restart import restart_members
 from tests.rigs.cluster.cluster import Cluster
 from tests.rigs.cluster.faults import some
+from tests.rigs.cluster.sickness import unable_to_fork
 from tests.rigs.cluster.ways_to_ask import (
     by_call,
     by_command,
@@ -187,6 +188,13 @@ def test_the_trial_can_be_overridden(cluster: Cluster, way: str) -> None:
             cluster.wait_gone({before})
         # The command reports a failure if a start came before the file was corrected.
         asking.exception()
+
+
+def test_a_restart_that_repairs_a_server_is_not_refused(cluster: Cluster) -> None:
+    member = cluster.standbys()[0]
+    with unable_to_fork(cluster.postmaster(member)):
+        reply = send(target_of(cluster), member, "POST", "/restart", {}, limit=LIMIT_S)
+    assert reply.status == 200, reply
 
 
 def test_restarts_that_are_scheduled_together_do_not_refuse_each_other(cluster: Cluster) -> None:

@@ -46,6 +46,20 @@ def test_an_agent_that_could_not_log_in_to_its_own_server() -> None:
 
 
 @pytest.mark.parametrize(
+    "error",
+    [
+        "could not fork new process for connection: Resource temporarily unavailable",
+        "out of memory",
+        'could not open file "global/1262": Too many open files',
+    ],
+)
+def test_a_server_that_has_run_out_of_resources_may_be_restarted(error: str) -> None:
+    assert kinds("a", login("a", role="superuser", error=error), "a") == []
+    assert kinds("b", login("a", error=error), "a") == []
+    assert kinds("b", login("a", error=error), "b") == ["login_failed"]
+
+
+@pytest.mark.parametrize(
     "probes",
     [
         login("a", error="number of requested standby connections exceeds max_wal_senders"),

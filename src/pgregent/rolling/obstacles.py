@@ -1,5 +1,6 @@
 """Decides from `doctor`'s probes whether a member that works would come back after its turn."""
 
+import re
 from collections.abc import Collection, Iterator, Mapping, Sequence
 from dataclasses import replace
 
@@ -11,6 +12,11 @@ from pgregent.messages.status import Status
 from pgregent.rolling.readiness import works
 
 NO_TRIAL = "`pgregent restart --no-trial` with the agents' key skips this test"
+_EXHAUSTED = re.compile(
+    "could not fork|error response during SSL exchange|out of (shared )?memory|Too many open files"
+)
+"""Matches the error of a server that has run out of something that its restart releases. libpq
+hides the text of an error that precedes TLS, which only a postmaster that cannot fork sends."""
 
 
 def upstreams_of(statuses: Mapping[str, Status | None]) -> dict[str, str]:
@@ -63,6 +69,8 @@ def find_obstacles(
         for login in found.failed_logins:
             # A restart frees the member's own connection, and does not read the agent's file.
             if CROWDED.search(login.error) or login.from_file:
+                continue
+            if _EXHAUSTED.search(login.error) and login.member in stopping:
                 continue
             if breaks_stream(name, login) or (login.member == name and name in stopping):
                 yield login_finding(name, login)

@@ -3,6 +3,7 @@
 import os
 import resource
 import subprocess
+import sys
 from collections.abc import Generator
 from contextlib import contextmanager, suppress
 from pathlib import Path
@@ -29,9 +30,10 @@ def unable_to_fork(postmaster: int) -> Generator[None]:
     owner = os.stat(f"/proc/{postmaster}")
 
     def limit(soft: int) -> int:
-        value = "unlimited" if soft == resource.RLIM_INFINITY else soft
-        command = ["prlimit", f"--pid={postmaster}", f"--nproc={value}:"]
-        return subprocess.call(command, user=owner.st_uid, group=owner.st_gid)
+        limits = (soft, resource.getrlimit(resource.RLIMIT_NPROC)[1])
+        become = f"os.setgid({owner.st_gid}); os.setuid({owner.st_uid})"
+        change = f"resource.prlimit({postmaster}, resource.RLIMIT_NPROC, {limits})"
+        return subprocess.call([sys.executable, "-Ic", f"import os, resource; {become}; {change}"])
 
     assert limit(1) == 0
     try:
