@@ -83,6 +83,10 @@ def pause_replay(state: State) -> None:
     heartbeat("n2", replay_paused=True, eligible=False)(state)
 
 
+def never_promote(state: State) -> None:
+    state.settings = replace(state.settings, nofailover=True)
+
+
 def status_of(state: State, result: Checks | None, valid_until: float = NOW + 60) -> Status:
     subject = node(state, checks=CheckResults(valid_until=valid_until))
     subject.last_checks.result = result
@@ -157,6 +161,10 @@ LIVE: dict[str, tuple[tuple[Change, ...], str]] = {
         (pause_replay, stopped("n2", operation="reinit")),
         "critical no_candidate n2 n3 [reinit]",
     ),
+    "a reinit beside a standby that is never promoted": (
+        (never_promote, stopped("n2", operation="reinit")),
+        "critical no_candidate n2 n3 [reinit]",
+    ),
     "a waiting switchover excuses nothing": (
         (heartbeat("n1", operation="switchover"), pause_replay),
         "critical no_candidate n2 n3 [switchover]",
@@ -187,6 +195,7 @@ def test_what_the_heartbeats_show(case: str) -> None:
         ((), checks("remote_trust"), "warning private"),
         ((problem("n1", "archive_failing"),), checks(ignored=["archive_failing"]), "ok"),
         ((pause_replay,), checks(ignored=["no_candidate"]), "warning no_candidate n2 n3"),
+        ((problem("n1", "read_only"),), checks(ignored=["read_only"]), "warning read_only n1"),
         ((stopped("n1"),), checks(ignored=["no_primary"]), "critical no_primary n1"),
         ((heartbeat("n2", streaming=False),), checks(), "warning not_streaming n2"),
         ((heartbeat("n2", streaming=False),), checks(delayed=["n2"]), "ok"),

@@ -256,6 +256,7 @@ def _member(state: State, record: Record, register: Register | None, end: int) -
         "why": "its agent does not answer" if silent else record.why,
         "problems": [] if silent else [{"kind": p.kind, "text": p.text} for p in record.problems],
         "heard_ms_ago": int(ago * 1000) if ago < float("inf") else None,
+        "eligible": record.eligible,
         "replay_paused": record.replay_paused,
         "dcs_ok": record.dcs_ok,
         "dcs_lost": record.dcs_lost,

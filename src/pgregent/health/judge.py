@@ -96,7 +96,8 @@ def _level(found: Finding, ignored: Collection[str]) -> str | None:
         return None
     if found.kind not in ignored or found.kind in _OUTAGES:
         return found.severity if found.severity in LEVELS else WARNING
-    return WARNING if found.kind in _NOT_SURVIVING else None
+    refuses_writes = found.kind == READ_ONLY and found.severity == CRITICAL
+    return WARNING if refuses_writes or found.kind in _NOT_SURVIVING else None
 
 
 def _fact(found: Finding, level: str, at: float | None) -> Fact:

@@ -83,7 +83,7 @@ def _briefly_weakens(operation: Operation, status: Status) -> bool:
     if operation.kind in (kinds.RESTART, kinds.SWITCHOVER):
         return True
     others = (m for m in status["members"] if m["name"] not in (leader, operation.member))
-    has_spare = any(m["state"] == "streaming" and not m.get("replay_paused") for m in others)
+    has_spare = any(m["state"] == "streaming" and m.get("eligible", True) for m in others)
     return operation.kind in _OF_ONE_MEMBER and has_spare
 
 

@@ -47,6 +47,8 @@ class MemberStatus(TypedDict):
     why: str
     problems: list[ProblemStatus]
     heard_ms_ago: int | None
+    eligible: bool
+    """Whether it may become the primary."""
     replay_paused: bool
     dcs_ok: bool
     dcs_lost: bool
