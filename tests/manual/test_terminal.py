@@ -6,10 +6,12 @@ from pathlib import Path
 
 import click
 import pytest
+import yaml
 from click.testing import CliRunner
 
 from pgregent.agent.log import FILE, configure_log, refer_to_manual_at
 from pgregent.cli.main import COMMANDS, main
+from pgregent.cli.options import print_rows
 from pgregent.cli.terminal import echo_data, printing_addresses
 from pgregent.client.find_manual import find_manual
 from pgregent.client.target import Target
@@ -37,6 +39,16 @@ def test_the_texts_of_users_stay_as_they_are(capsys: pytest.CaptureFixture[str])
         click.echo(own)
         echo_data(TEXT)
     assert capsys.readouterr().out == f"{own}\n{TEXT}\n"
+
+
+@pytest.mark.parametrize("form", ["json", "yaml"])
+def test_rows_for_programs_stay_valid_and_keep_the_tags(
+    capsys: pytest.CaptureFixture[str], form: str
+) -> None:
+    tags = {"runbook": "docs/backup.md"}
+    with printing_addresses():
+        print_rows(form, ("Why", "Tags"), [{"Why": TEXT, "Tags": tags}])
+    assert yaml.safe_load(capsys.readouterr().out) == [{"Why": IN_FILE, "Tags": tags}]
 
 
 def test_each_help_names_only_files_that_exist() -> None:

@@ -6,7 +6,7 @@ from typing import Any
 
 import click
 
-from pgregent.cli.terminal import as_printed
+from pgregent.cli.terminal import as_printed, echo_data
 from pgregent.client.output import as_yaml
 from pgregent.core.errors import Refused
 
@@ -72,21 +72,27 @@ def watch_options(command: Callable[..., Any]) -> Callable[..., Any]:
 
 
 def print_json(value: object) -> None:
-    click.echo(json.dumps(value, indent=2, ensure_ascii=False))
+    click.echo(_as_json(value))
+
+
+def _as_json(value: object) -> str:
+    return json.dumps(value, indent=2, ensure_ascii=False)
 
 
 def print_rows(form: str, columns: Sequence[str], rows: Sequence[Mapping[str, Any]]) -> None:
     """Print rows as json, yaml (both without empty values, as patronictl does) or tsv."""
+    # An address must be there before YAML quotes the text. Tags are mappings, and stay as they are.
+    rows = [{c: as_printed(v) if isinstance(v, str) else v for c, v in r.items()} for r in rows]
     filled = [{c: row[c] for c in columns if row.get(c) not in ("", None)} for row in rows]
     match form:
         case "json":
-            print_json(filled)
+            echo_data(_as_json(filled))
         case "yaml" | "yml":
-            click.echo(as_yaml(filled), nl=False)
+            echo_data(as_yaml(filled), nl=False)
         case _:
             click.echo("\t".join(columns))
             for row in rows:
-                click.echo("\t".join(_cell(row.get(column)) for column in columns))
+                echo_data("\t".join(_cell(row.get(column)) for column in columns))
 
 
 def print_table(title: str, columns: Sequence[str], rows: Sequence[Mapping[str, Any]]) -> None:
