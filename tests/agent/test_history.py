@@ -30,6 +30,13 @@ def test_a_change_names_its_keys_and_no_value() -> None:
     assert not list(changes({"pause": False}, {}))
 
 
+def test_a_key_that_may_hold_a_secret_is_not_named() -> None:
+    after = {"zookeeper": {"set_acls": {"digest:admin:hunter2": ["ALL"]}}, "user hunter2": None}
+    [changed] = changes({}, after)
+    assert changed.keys == ("(hidden)", "zookeeper.set_acls.(hidden)")
+    assert "hunter2" not in changed.why
+
+
 def test_a_change_that_all_members_report_has_one_entry() -> None:
     first = [event(10 + n, "config", f"n{n}", config_version=2) for n in (1, 2, 3)]
     after_a_lost_dcs = [event(90 + n, "config", f"n{n}", config_version=2) for n in (1, 2)]

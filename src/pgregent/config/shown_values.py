@@ -18,6 +18,7 @@ from pgregent.config.sections.base import all_keys, plain_type, section_in, spel
 from pgregent.config.types import HostPort
 from pgregent.config.yaml_document import Keys
 from pgregent.ports.postgres import BackupBootstrap, ReplicaMethod
+from pgregent.utilities.key_names import is_plain_key
 
 _HARMLESS_KEYS = frozenset(
     """
@@ -54,7 +55,6 @@ _COMMAND_KEY = re.compile(
     rf"(\w+_)?command|on_\w+|pre_promote|before_stop|post_bootstrap|post_init|method|{_METHODS}"
 )
 _PROGRAM = re.compile(r"[\w./-]+")
-_KEY_NAME = re.compile(r"[\w.-]{1,64}")
 _HBA_RECORD = re.compile(r"\s*(local|host(no)?(ssl|gssenc)?|include\w*)\s")
 _HBA_OPTIONS = re.compile(r"#|(?<![^\s,])((?!map=|clientcert=)[^\s,=]*=|ldapbind|radiussecret)")
 _SECRET_VARIABLE = re.compile(r".*(PASS(WORD|PHRASE)?|_PWD|SECRET|TOKEN|_KEY(_ID)?)")
@@ -148,7 +148,7 @@ class _Redaction:
             if keys[-1:] == ("set_acls",):  # Its keys may have hashes of passwords.
                 self._secrets.update(key.rpartition(":")[2] for key in shown if key.count(":") > 1)
                 return HIDDEN
-            return {key if _KEY_NAME.fullmatch(key) else HIDDEN: one for key, one in shown.items()}
+            return {key if is_plain_key(key) else HIDDEN: one for key, one in shown.items()}
         if isinstance(value, list):
             listed = cast(list[object], value)
             is_command = keys[-1] != _METHODS and _COMMAND_KEY.fullmatch(str(keys[-1]))

@@ -4,8 +4,11 @@ from collections.abc import Iterator, Mapping
 from dataclasses import dataclass
 from typing import cast
 
+from pgregent.utilities.key_names import is_plain_key
+
 PAUSE = "pause"
 _KEYS_NAMED = 12
+_UNNAMED = "(hidden)"
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -42,7 +45,8 @@ def changed_keys(before: Mapping[str, object], after: Mapping[str, object]) -> I
         if old == new and (key in before) == (key in after):
             continue
         inner = list(changed_keys(_section(old), _section(new)))
-        yield from [f"{key}.{name}" for name in inner] or [key]
+        shown = key if is_plain_key(key) else _UNNAMED
+        yield from [f"{shown}.{name}" for name in inner] or [shown]
 
 
 def _section(value: object) -> Mapping[str, object]:
