@@ -231,6 +231,15 @@ def test_what_the_heartbeats_showed_at_the_checks_ends_with_its_repair() -> None
     assert [fact["kind"] for fact in health["facts"]] == ["config_invalid"]
 
 
+def test_a_host_that_the_dcs_needs_is_known_between_the_surveys() -> None:
+    cluster = healthy()
+    hosts = cluster.status["hosts"]
+    surveyed: Any = cluster.status | {"hosts": hosts | {"n1": hosts["n1"] | {"stops_dcs": True}}}
+    cluster = replace(cluster, status=surveyed)
+    result = public_checks(run_checks(cluster), cluster, EPOCH)
+    assert outline(judged(result=result)) == "warning host_critical n1"
+
+
 def test_a_command_judges_agents_of_the_previous_release() -> None:
     old: Any = status_of(primary(), None) | {"switchover": True}
     del old["health"], old["checks"]
