@@ -76,7 +76,7 @@ class ScriptedCluster:
         self.now += POLL_S
         assert self.now < 20_000, "the command does not end"
 
-    async def _fetch_statuses(self, *_: object) -> Statuses:
+    async def _fetch_statuses(self, *_: object, **__: object) -> Statuses:
         return Statuses({name: self.status(name) for name in self.members})
 
     async def _probes(self, agents: Mapping[str, object], *_: object) -> dict[str, Probes]:
