@@ -61,9 +61,10 @@ export function situation({ servedAt, lines, checkedAt }) {
 }
 
 export function situationOf(cluster) {
-  const { health, succession } = cluster;
-  const isSaid = health.facts.some(({ text }) => text === succession);
-  const lines = [commits(cluster), isSaid ? "" : sentence(succession, namesOf(cluster))];
+  const { health } = cluster;
+  const forecast = cluster.succession;
+  const isSaid = health.facts.some(({ text }) => text === forecast);
+  const lines = [commits(cluster), isSaid ? "" : sentence(forecast, namesOf(cluster))];
   return { servedAt: cluster.served_at, lines: acceptsWrites(cluster) ? lines.filter(Boolean) : [], checkedAt: health.checked_at };
 }
 
