@@ -33,7 +33,7 @@ def member(in_s: float, **asked: Any) -> Node:
 async def test_a_scheduled_restart_starts_when_due() -> None:
     posted: asyncio.Queue[Event] = asyncio.Queue()
     began, subject = time.monotonic(), member(0.3)
-    RestartService(subject, posted.put_nowait).start(runner := Runner())
+    RestartService(node=subject, post=posted.put_nowait).start(runner := Runner())
     async with asyncio.timeout(LIMIT_S):
         assert await posted.get() == Restart()
     assert time.monotonic() - began >= 0.25

@@ -41,4 +41,6 @@ def operations(
 ) -> SignedOperations:
     """Return the signed routes of `subject`, with the real services behind them."""
     switchovers = SwitchoverService(subject.state, post, never_forward, later or FakeSchedule())
-    return SignedOperations(subject, KEY, post, RestartService(subject, post), switchovers)
+    return SignedOperations(
+        subject, KEY, post, RestartService(node=subject, post=post), switchovers
+    )

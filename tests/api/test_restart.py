@@ -56,7 +56,7 @@ async def agent(
     ours = node(state)
     for key, value in of_node.items():
         setattr(ours, key, value)
-    async with served(ours, RestartService(ours, made.post).routes()) as port:
+    async with served(ours, RestartService(node=ours, post=made.post).routes()) as port:
         made.port = port
         yield made
 

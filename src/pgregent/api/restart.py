@@ -43,7 +43,7 @@ _ROLES = ("primary", "standby_leader", "replica")
 _FILTERS = ("schedule", "role", "postgres_version", "timeout", "restart_pending")
 
 
-@dataclass(frozen=True, slots=True)
+@dataclass(frozen=True, slots=True, kw_only=True)
 class RestartService:
     """Checks, starts and schedules the operations. `post` sends an event to this member's core.
     `check_return` raises Refused if the member would not come back from a restart. `flush_keys`

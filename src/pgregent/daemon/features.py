@@ -63,7 +63,13 @@ class Features:
         self.patroni_keys = patroni_key_writer(dcs, keys(config), node)
         flush = self.patroni_keys.flush if self.patroni_keys else None
         announce = parts.events.announce
-        self._restarts = RestartService(node, post, self._check_return, flush, announce)
+        self._restarts = RestartService(
+            node=node,
+            post=post,
+            check_return=self._check_return,
+            flush_keys=flush,
+            announce=announce,
+        )
         self._failover = FailoverKey(
             dcs, f"{config.dcs_path}/failover", node, post=post, announce=announce
         )

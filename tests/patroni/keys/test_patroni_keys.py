@@ -237,7 +237,7 @@ async def test_a_scheduled_restart_is_in_the_members_key_before_the_response(wor
     subject = node(standby())
     keeper = patroni_key_writer(await world.connect(), KEYS, subject)
     assert keeper is not None
-    restarts = RestartService(subject, lambda _: None, flush_keys=keeper.flush)
+    restarts = RestartService(node=subject, post=lambda _: None, flush_keys=keeper.flush)
     body = {"role": "replica", "schedule": "2130-01-01T00:00:00+00:00"}
     async with served(subject, restarts.routes()) as port, aiohttp.ClientSession() as session:
         url = f"http://127.0.0.1:{port}/restart"
