@@ -6,9 +6,11 @@ from collections.abc import Iterator
 from dataclasses import replace
 from pathlib import Path
 
+from pgregent.agent.earlier_writes import AGENT_STOPPED
 from pgregent.api import metrics
 from pgregent.core.types.backup_status import BackupStatus
 from pgregent.core.types.check_results import CheckResults, FindingLabels
+from pgregent.history.decisions.entries import CHANGES, DOWNTIME, Length
 from pgregent.stalls.decisions.record import Day, StallRecord
 from pgregent.stalls.recorder import StallRecorder
 from tests.rigs.api.members import PRIMARY, STANDBY, node, primary, standby
@@ -17,6 +19,7 @@ ROOT = Path(__file__).parents[2]
 PAGE = (ROOT / "docs" / "monitoring.md").read_text()
 METRIC = re.compile(r"\b(?:patroni|pgregent)_[a-z_]+\b")
 ANNOUNCING = {"announce", "Announce", "_append", "own_event", "_event", "_connection_event"}
+NAMED_BY_CONSTANTS = {DOWNTIME, AGENT_STOPPED, *CHANGES}
 
 
 def served() -> set[str]:
@@ -37,6 +40,8 @@ def served() -> set[str]:
     )
     watched = StallRecord(days=(Day(at=1.0, watched={"n1": 1.0}),))
     members[0].stalls = StallRecorder(leader, Path(), watched, epoch=lambda: 2.0)
+    members[0].history.last_downtime = 1.0, Length(min_ms=1, max_ms=2)
+    members[0].history.last_change_at = 1.0
     members[0].ignored_kinds = ("paused",)
     found = FindingLabels(kind="no_backup", severity="warning", member="")
     members[0].checks = CheckResults(findings=(found,))
@@ -68,4 +73,4 @@ def announced() -> Iterator[str]:
 def test_the_page_has_the_events_that_are_announced() -> None:
     table = PAGE.partition("| event | when |")[2].partition("\n\n")[0]
     first_cells = " ".join(line.split("|")[1] for line in table.splitlines()[2:])
-    assert set(re.findall("`([a-z_]+)`", first_cells)) == set(announced())
+    assert set(re.findall("`([a-z_]+)`", first_cells)) == {*announced(), *NAMED_BY_CONSTANTS}

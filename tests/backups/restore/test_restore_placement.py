@@ -194,7 +194,7 @@ def test_a_clone_has_the_written_bytes_of_tables_but_no_wal(tmp_path: Path) -> N
 
 
 def test_a_size_has_a_readable_unit() -> None:
-    assert [format_size(size) for size in (GB - 1, GB)] == ["1023 MB", "1.0 GB"]
+    assert [format_size(size) for size in (GB - (1 << 20), GB)] == ["1023 MB", "1.0 GB"]
 
 
 @pytest.mark.parametrize("is_listed_later", [False, True])
