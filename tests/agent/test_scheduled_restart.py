@@ -9,10 +9,12 @@ from datetime import UTC, datetime, timedelta
 from typing import Any
 
 import pytest
+from aiohttp.test_utils import TestClient, TestServer
 
 from pgregent.api.node import Node
-from pgregent.api.restart import RestartService, pop_due_restart
+from pgregent.api.restart import RestartService, is_restart_due
 from pgregent.api.schedule import MAX_OVERDUE_S, ScheduledRestart
+from pgregent.api.server import application
 from pgregent.core.events import Event, Restart
 from pgregent.periodic.runner import Runner
 from tests.rigs.api.members import PRIMARY, node, primary
@@ -41,6 +43,33 @@ async def test_a_scheduled_restart_starts_when_due() -> None:
     assert subject.scheduled_restart is None
 
 
+@pytest.mark.parametrize("change", ["nothing", "flush", "pause", "replace"])
+async def test_a_scheduled_restart_can_be_stopped_during_its_check(change: str) -> None:
+    subject = member(0)
+    posted: list[Event] = []
+    checked = asyncio.Event()
+    answers: list[int] = []
+
+    async def check_return() -> None:
+        if change == "flush":
+            answers.append((await client.delete("/restart")).status)
+        elif change == "pause":
+            subject.state.settings = replace(subject.state.settings, paused=True)
+        elif change == "replace":
+            service.schedule({"schedule": "2130-01-01T00:00:00+00:00"}, replace=True)
+        checked.set()
+
+    service = RestartService(node=subject, post=posted.append, check_return=check_return)
+    async with TestClient(TestServer(application(service.routes()))) as client:
+        service.start(runner := Runner())
+        async with asyncio.timeout(LIMIT_S):
+            await checked.wait()
+        await runner.end()
+    assert posted == ([Restart()] if change == "nothing" else [])
+    assert answers == ([200] if change == "flush" else [])
+    assert (subject.scheduled_restart is not None) == (change in ("pause", "replace"))
+
+
 @pytest.mark.parametrize(
     ("in_s", "asked", "reason"),
     [
@@ -54,23 +83,23 @@ def test_a_scheduled_restart_is_skipped(
 ) -> None:
     subject = member(in_s, **asked)
     with caplog.at_level(logging.INFO):
-        assert not pop_due_restart(subject)
+        assert not is_restart_due(subject)
     assert subject.scheduled_restart is None
     assert "skipped the restart" in caplog.text and reason in caplog.text
 
 
 def test_another_restart_cancels_a_scheduled_one() -> None:
     subject = member(3600)
-    assert not pop_due_restart(subject)
+    assert not is_restart_due(subject)
     assert subject.scheduled_restart is not None
     subject.state.postgres = replace(PRIMARY, started_at=STARTED_AT + 1)
-    assert not pop_due_restart(subject)
+    assert not is_restart_due(subject)
     assert subject.scheduled_restart is None
 
 
 def test_a_scheduled_restart_waits_while_paused() -> None:
     subject = member(0)
     subject.state.settings = replace(subject.state.settings, paused=True)
-    assert not pop_due_restart(subject)
+    assert not is_restart_due(subject)
     subject.state.settings = replace(subject.state.settings, paused=False)
-    assert pop_due_restart(subject)
+    assert is_restart_due(subject)

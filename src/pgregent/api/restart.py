@@ -99,7 +99,7 @@ class RestartService:
 
         async def start_if_due() -> None:
             scheduled = self.node.scheduled_restart
-            if scheduled is not None and pop_due_restart(self.node):
+            if scheduled is not None and is_restart_due(self.node):
                 await self._start_scheduled(scheduled)
 
         async def wait() -> None:
@@ -111,10 +111,18 @@ class RestartService:
         runner.repeat(Plan(name="starting a scheduled restart"), start_if_due, wait)
 
     async def _start_scheduled(self, scheduled: ScheduledRestart) -> None:
+        """The restart stays scheduled during its check, so an operator can still cancel or
+        replace it, or pause the cluster."""
         state = self.node.state
+        refused: Refused | None = None
         try:
             await self._require_return_and(_parse_conditions(scheduled.body))
-        except Refused as refused:
+        except Refused as error:
+            refused = error
+        if self.node.scheduled_restart is not scheduled or state.settings.paused:
+            return
+        self.node.scheduled_restart = None
+        if refused is not None:
             what = f"the restart scheduled for {scheduled.at.isoformat()}"
             log.warning("refused %s: %s", what, refused)
             # Anyone may read events, and the reason may name roles and files.
@@ -122,6 +130,7 @@ class RestartService:
             term = state.register.term if state.register is not None else 0
             self.announce(Announce(event="refused", why=why, term=term))
         else:
+            log.info("starting the restart scheduled for %s", scheduled.at.isoformat())
             self.post(Restart())  # The core announces the reason if it rejects the restart.
 
     async def _require_return_and(self, wanted: "Conditions") -> None:
@@ -193,8 +202,8 @@ class RestartService:
         return text_response(503, f"reinitialize failed: {state.why}", "operation_failed")
 
 
-def pop_due_restart(node: Node) -> bool:
-    """True if the scheduled restart must start now. Removes it once it is due or obsolete."""
+def is_restart_due(node: Node) -> bool:
+    """True if the scheduled restart must be checked now. Removes one that is obsolete."""
     scheduled = node.scheduled_restart
     started_at = node.state.postgres.started_at
     if scheduled is None:
@@ -207,14 +216,13 @@ def pop_due_restart(node: Node) -> bool:
     late = seconds_since(scheduled.at)
     if late < 0 or node.state.settings.paused:
         return False
-    node.scheduled_restart = None
     if late > MAX_OVERDUE_S:
         log.warning("skipped the restart scheduled for %s: %.0f s overdue", at, late)
     elif not _parse_conditions(scheduled.body).are_met(node):
         log.info("skipped the restart scheduled for %s: its conditions are not satisfied", at)
     else:
-        log.info("starting the restart scheduled for %s", at)
         return True
+    node.scheduled_restart = None
     return False
 
 
