@@ -350,7 +350,7 @@ paths:
     get:
       tags: [documents]
       summary: the findings of `pgregent doctor`, except those about open access
-      description: All requests within 10 s get the same answer. `at` is the time of the checks. `resources` is internal to the web page; its format may change.
+      description: All requests within 10 s get the same answer. `health` also counts the omitted findings, without their details. `at` is the time of the checks. `resources` is internal to the web page; its format may change.
       responses:
         "200":
           description: the document of `pgregent doctor --format json`; monitoring.md explains it

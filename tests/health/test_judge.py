@@ -1,7 +1,7 @@
 """Tests the cluster's verdict with a table. n1 is the primary, and n3 is the member that judges."""
 
 from collections.abc import Callable
-from dataclasses import replace
+from dataclasses import asdict, replace
 from datetime import UTC, datetime
 from typing import Any
 
@@ -21,7 +21,8 @@ from pgregent.core.state import State
 from pgregent.core.state.operations import Restarting
 from pgregent.core.types.check_results import CheckResults
 from pgregent.core.types.observation import PgState, Problem
-from pgregent.doctor.public import public_checks
+from pgregent.doctor.facts import AccessFacts
+from pgregent.doctor.public import public_checks, public_report
 from pgregent.doctor.report import run_checks
 from pgregent.health.findings import finding
 from pgregent.messages.health import Checks, Health
@@ -204,6 +205,36 @@ def test_what_the_heartbeats_show(case: str) -> None:
 )
 def test_what_the_checks_add(changes: tuple[Change, ...], result: Checks, expected: str) -> None:
     assert outline(judged(*changes, result=result)) == expected
+
+
+PROTECTED = AccessFacts(
+    rest_host="127.0.0.1",
+    rest_authenticates=True,
+    rest_has_allowlist=True,
+    rest_has_tls=True,
+    key_is_public=False,
+    dcs_hosts=(),
+    dcs_authenticates=True,
+    unverified=(),
+)
+
+
+@pytest.mark.parametrize(("ignored", "level"), [((), "warning"), (("remote_trust",), "ok")])
+def test_the_public_report_counts_a_private_finding_as_the_status_does(
+    ignored: tuple[str, ...], level: str
+) -> None:
+    cluster = healthy()
+    for name in cluster.facts:
+        cluster = with_facts(cluster, name, ignored=ignored, access=PROTECTED)
+    findings = [finding("remote_trust", "n2", "192.0.2.0 needs no password")]
+    report = public_report("demo", findings, cluster)
+    of_status = judged(result=public_checks(findings, cluster, NOW))
+    assert report.health is not None
+    assert report.health["level"] == of_status["level"] == level
+    assert report.health["headline"] == of_status["headline"]
+    assert not report.findings
+    assert "192.0.2.0" not in str(asdict(report))
+    assert not any(word in str(report.health) for word in ("remote_trust", "n2"))
 
 
 def test_missing_and_overdue_checks_are_never_green() -> None:

@@ -7,8 +7,9 @@ from typing import cast
 from pgregent.core.reports.finding_kinds import KINDS, NOTE, PRIVATE
 from pgregent.core.types.check_results import FindingLabels
 from pgregent.doctor.facts import Cluster
-from pgregent.doctor.report import run_checks
+from pgregent.doctor.report import Report, build_report, run_checks
 from pgregent.health.findings import Finding, finding, worst_first
+from pgregent.health.judge import judge
 from pgregent.health.live import live_findings
 from pgregent.health.planned import operations
 from pgregent.messages.health import CheckedFinding, Checks
@@ -57,6 +58,18 @@ def public_checks(findings: list[Finding], cluster: Cluster, at: float) -> Check
         "delayed": delayed,
         "archive_readers": readers,
     }
+
+
+def public_report(scope: str, findings: list[Finding], cluster: Cluster | None) -> Report:
+    """Return the report without the private findings. Its verdict counts them, as that of the
+    status does."""
+    shown = public_findings(findings, cluster)
+    report = build_report(scope, shown, cluster, filter(_is_private, KINDS))
+    if cluster is None:
+        return report
+    ignored = cluster.ignored_kinds()
+    counted = (one if one.kind in ignored else _without_private(one) for one in shown)
+    return replace(report, health=judge(cluster.status, dict.fromkeys(counted), None, ignored))
 
 
 def _is_private(kind: str) -> bool:

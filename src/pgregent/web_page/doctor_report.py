@@ -14,7 +14,6 @@ from pgregent.api.node import Node
 from pgregent.api.responses import json_errors
 from pgregent.api.shared import Shared
 from pgregent.core import codec
-from pgregent.core.reports.finding_kinds import KINDS
 from pgregent.ports.keyring import Key
 
 FRESH_S = 10.0
@@ -32,16 +31,13 @@ def routes(node: Node, key: Key, tls: ssl.SSLContext | None) -> list[web.RouteDe
 
 async def _public_report(node: Node, key: Key, tls: ssl.SSLContext | None) -> dict[str, Any]:
     from pgregent.doctor.examine import examine_regularly
-    from pgregent.doctor.public import public_findings
-    from pgregent.doctor.report import build_report
+    from pgregent.doctor.public import public_report
     from pgregent.web_page.resources import resources
 
     agents = {n: at for n, r in node.records.items() if (at := codec.api_address(r.api_url))}
     findings, cluster = await examine_regularly(agents, key, tls, {})
-    findings = public_findings(findings, cluster)
-    private = (name for name, kind in KINDS.items() if kind.private)
     return {
-        **asdict(build_report(node.scope, findings, cluster, private)),
+        **asdict(public_report(node.scope, findings, cluster)),
         "resources": resources(cluster) if cluster else None,
         "at": round(node.state.epoch, 1),
     }
