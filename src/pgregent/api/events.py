@@ -3,8 +3,8 @@ page."""
 
 import asyncio
 import ssl
-from collections.abc import Iterable, Sequence
-from typing import Protocol, cast
+from collections.abc import Callable, Iterable, Sequence
+from typing import Protocol, TypeVar, cast
 
 from aiohttp import web
 
@@ -16,6 +16,8 @@ from pgregent.api.server import read_routes
 from pgregent.history.decisions.entries import without_copies
 from pgregent.messages.events import Event, EventsDocument, LoggedEvent
 
+T = TypeVar("T")
+
 VERSION = 1
 MAX_LIMIT = 2000
 _PRIVATE_EVENT = "set_aside"
@@ -23,7 +25,7 @@ _PRIVATE_EVENT = "set_aside"
 
 
 class OwnEvents(Protocol):
-    """This member's events, oldest first; see agent/event_log.py."""
+    """This member's events, oldest first; see agent/event_log.py. Any thread may ask."""
 
     def recent(self) -> Sequence[LoggedEvent]: ...
 
@@ -40,7 +42,8 @@ class Events:
         self._own = own
         self._tls = tls
         self._others: dict[str, list[Event]] = {}
-        self._reading = asyncio.Lock()
+        self._working = asyncio.Lock()
+        self._collecting = asyncio.Lock()
 
     def routes(self) -> list[web.RouteDef]:
         return read_routes(EVENTS_PATH, self._serve)
@@ -57,10 +60,17 @@ class Events:
         return self._merged(self._document(self._own.recent()), self._others)
 
     async def older(self, limit: int) -> list[Event]:
-        """Like `all`, but with the last `limit` events of each member that responds."""
-        answers = await query_peers(self._node, self._tls, f"{EVENTS_PATH}?limit={limit}")
-        others = {name: parse_events(name, found) for name, found in answers.items() if found}
-        return self._merged(await self._read(limit), self._others | others)
+        """Like `all`, but with the last `limit` events of each member that responds. Callers take
+        turns, because the answers are large, and are decoded on the loop."""
+        async with self._collecting:
+            answers = await query_peers(self._node, self._tls, f"{EVENTS_PATH}?limit={limit}")
+            cached = dict(self._others)
+
+            def merge() -> list[Event]:
+                others = {name: parse_events(name, one) for name, one in answers.items() if one}
+                return self._merged(self._read(limit), cached | others)
+
+            return await self._in_thread(merge)
 
     def _merged(self, own: EventsDocument, others: dict[str, list[Event]]) -> list[Event]:
         by_member = (parse_events(self._node.state.me.name, own), *others.values())
@@ -68,12 +78,17 @@ class Events:
 
     async def _serve(self, request: web.Request) -> web.Response:
         if "limit" in request.query:
-            return web.json_response(await self._read(requested_limit(request)))
+            limit = requested_limit(request)
+            return web.json_response(await self._in_thread(lambda: self._read(limit)))
         return web.json_response(self._document(self._own.recent()))
 
-    async def _read(self, limit: int) -> EventsDocument:
-        async with self._reading:  # Anybody may ask, and must not occupy the agent's threads.
-            return self._document(await asyncio.to_thread(self._own.read, limit))
+    async def _in_thread(self, work: Callable[[], T]) -> T:
+        """Anybody may ask, and must occupy neither the agent's loop nor all its threads."""
+        async with self._working:
+            return await asyncio.to_thread(work)
+
+    def _read(self, limit: int) -> EventsDocument:
+        return self._document(self._own.read(limit))
 
     def _document(self, events: Iterable[LoggedEvent]) -> EventsDocument:
         return EventsDocument(
