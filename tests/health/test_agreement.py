@@ -56,6 +56,8 @@ def test_faults_and_their_repair(cluster: Cluster) -> None:
     with altered(cluster, primary, default_transaction_read_only="on"):
         all_say(cluster, "critical", "read_only", primary)
     all_say(cluster, "ok")
+    record = json.loads(cluster.cli("history", "--record", "--format", "json").out)
+    assert [row["Cause"] for row in record].count("read_only") == 1
 
 
 def test_a_finding_of_the_probes_begins_and_ends_with_doctor(cluster: Cluster) -> None:

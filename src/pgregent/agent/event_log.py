@@ -16,6 +16,7 @@ from pgregent.core.reports.outdated_state import warning_of_outdated_state
 from pgregent.core.state import State
 from pgregent.history.decisions.changes import Change
 from pgregent.history.decisions.entries import DOWNTIME, HISTORY_EVENTS, length_of
+from pgregent.history.decisions.read_only import ReadOnlyWatch
 from pgregent.history.decisions.stop import DESCRIPTIONS, Cause
 from pgregent.history.decisions.watch import Downtime, DowntimeWatch
 from pgregent.history.event_files import ROTATED_SUFFIX, newest_events
@@ -47,6 +48,7 @@ class EventLog:
         for event in self._history:
             self.totals.add(cast(Event, event), is_new=False)
         self._watch = DowntimeWatch()
+        self._read_only = ReadOnlyWatch()
         self._opening: Downtime | None = None
         """The downtime that the core's next event `primary` ends."""
         self._warning = ""
@@ -65,6 +67,8 @@ class EventLog:
             if warning and warning != self._warning:
                 log.warning("%s: %s", self._member, warning)
             self._warning = warning
+        if (read_only := self._read_only.observe(state)) is not None:
+            self._record_downtime(state, read_only)
         try:
             ended = self._watch.observe(state, event)
         except Exception:
@@ -74,9 +78,12 @@ class EventLog:
         if ended is None or ended.by_opening:
             self._opening = ended
         else:
-            found = self._event(DOWNTIME, DESCRIPTIONS[ended.cause], _term(state))
-            found["ts"] = round(found["ts"] - (state.now - ended.ended_at), 3)
-            self._record(_with_downtime(found, ended))
+            self._record_downtime(state, ended)
+
+    def _record_downtime(self, state: State, ended: Downtime) -> None:
+        found = self._event(DOWNTIME, DESCRIPTIONS[ended.cause], _term(state))
+        found["ts"] = round(found["ts"] - (state.now - ended.ended_at), 3)
+        self._record(_with_downtime(found, ended))
 
     def announce(self, effect: Announce) -> None:
         """Log and append an event of the core."""

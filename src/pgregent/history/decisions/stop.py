@@ -16,6 +16,7 @@ class Cause(StrEnum):
     DISK = "disk"
     SILENCE = "silence"
     COMMITS_BLOCKED = "commits_blocked"
+    READ_ONLY = "read_only"
     SUSPENDED = "suspended"
     STALL = "stall"
     DOWN = "down"
@@ -34,6 +35,7 @@ DESCRIPTIONS: dict[str, str] = {
     Cause.DISK: "the primary's disk did not complete writes",
     Cause.SILENCE: "the primary did not respond",
     Cause.COMMITS_BLOCKED: "commits waited, because too few synchronous standbys confirmed them",
+    Cause.READ_ONLY: "default_transaction_read_only was on in the primary's configuration",
     Cause.SUSPENDED: "the primary's lease expired, so its guard suspended PostgreSQL",
     Cause.STALL: "the primary's agent was frozen, and cannot tell whether PostgreSQL was too",
     Cause.DOWN: "the agent was not running when writes stopped",
