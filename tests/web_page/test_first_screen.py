@@ -2,6 +2,7 @@
 
 import re
 from datetime import UTC, datetime, timedelta
+from functools import partial
 
 import pytest
 from playwright.sync_api import Locator, Page, Route, expect
@@ -10,7 +11,16 @@ from pgregent.adapters.faults import frozen
 from tests.rigs.cluster.cluster import Cluster
 from tests.rigs.cluster.faults import some
 from tests.rigs.waiting import until
-from tests.web_page.browser import PHONE, card, expect_level, log_in, set_hidden, tab_icon, visit
+from tests.web_page.browser import (
+    DESKTOP,
+    PHONE,
+    card,
+    expect_level,
+    log_in,
+    set_hidden,
+    tab_icon,
+    visit,
+)
 
 pytestmark = pytest.mark.needs("chromium")
 
@@ -64,22 +74,24 @@ def test_planned_work_is_shown_as_such_on_a_standbys_page(
     old, (new, other) = cluster.wait_healthy(), cluster.standbys()
     tomorrow = (datetime.now(UTC) + timedelta(days=1)).isoformat()
     assert cluster.cli("switchover", "--scheduled", tomorrow, "--force").code == 0
-    scheduled = phone.locator("#facts .planned[data-kind=switchover]")
+    scheduled = "#facts .planned[data-kind=switchover]"
     for name in cluster.members:
-        visit(phone, cluster, name)
-        expect(scheduled).to_be_in_viewport(ratio=1)
+        for screen in (page, phone):
+            visit(screen, cluster, name)
+            expect(screen.locator(scheduled)).to_be_in_viewport(ratio=1)
     assert cluster.cli("flush", "switchover", "--force").code == 0
-    expect(scheduled).to_have_count(0)
+    for screen in (page, phone):
+        expect(screen.locator(scheduled)).to_have_count(0)
 
-    visit(phone, cluster, other)
-    expect_level(phone, "ok")
-    phone.evaluate("""() => {
-        const top = document.getElementById("verdict");
-        window.seen = [];
-        const note = () => seen.push([top.className, top.innerText]);
-        new MutationObserver(note).observe(top, {attributes: true});
-    }""")
-    visit(page, cluster, other)
+    for screen in (page, phone):
+        visit(screen, cluster, other)
+        expect_level(screen, "ok")
+        screen.evaluate("""() => {
+            const top = document.getElementById("verdict");
+            window.seen = [];
+            const note = () => seen.push([top.className, top.innerText]);
+            new MutationObserver(note).observe(top, {attributes: true});
+        }""")
     card(page, new).get_by_role("button", name="Switch over to it").press("Enter")
     dialog = page.get_by_role("dialog")
     dialog.get_by_role("button", name="Switch over").press("Enter")
@@ -87,82 +99,91 @@ def test_planned_work_is_shown_as_such_on_a_standbys_page(
     dialog.get_by_role("button", name="Switch over").press("Enter")
     expect(dialog).to_be_hidden()
     expect(card(page, new)).to_be_focused()
-    expect(card(phone, old)).to_have_attribute("aria-label", f"{old}, streaming")
-    expect_level(phone, "ok")
-    seen = phone.evaluate("seen")
-    assert "planned" in {look for look, _ in seen}
-    assert not [text for look, text in seen if look == "bad"]
+    for screen in (page, phone):
+        expect(card(screen, old)).to_have_attribute("aria-label", f"{old}, streaming")
+        expect_level(screen, "ok")
+        seen = screen.evaluate("seen")
+        assert "planned" in {look for look, _ in seen}
+        assert not [text for look, text in seen if look == "bad"]
 
 
-def test_the_page_fits_a_phone(cluster: Cluster, phone: Page) -> None:
-    # A day later, every event has a date.
-    phone.clock.set_system_time(datetime.now(UTC) + timedelta(days=1))
-    visit(phone, cluster, cluster.wait_healthy())
-    expect(phone.locator("#findings li").first).to_be_visible()
-    assert phone.evaluate("document.documentElement.scrollWidth") == PHONE["width"]
+def test_the_page_fits_its_screen(cluster: Cluster, page: Page, phone: Page) -> None:
     heights = "all => all.map((one) => one.getBoundingClientRect().height)"
+    for screen, size in ((page, DESKTOP), (phone, PHONE)):
+        # A day later, every event has a date.
+        screen.clock.set_system_time(datetime.now(UTC) + timedelta(days=1))
+        visit(screen, cluster, cluster.wait_healthy())
+        expect(screen.locator("#findings li").first).to_be_visible()
+        assert screen.evaluate("document.documentElement.scrollWidth") == size["width"]
+        one_line = screen.locator("#events time").evaluate_all(heights)[0]
+        assert max(screen.locator("#events .kind").evaluate_all(heights)) == one_line
+        history = screen.locator("#outages-title")
+        assert history.evaluate("one => one.offsetTop") < 3 * size["height"]
+        screen.get_by_role("link", name="History").click()
+        expect(history).to_be_in_viewport()
+
     targets = phone.locator("button:visible, summary:visible, nav a, #glance a")
     assert min(targets.evaluate_all(heights)) >= SMALLEST_TARGET
-    one_line = phone.locator("#events time").evaluate_all(heights)[0]
-    assert max(phone.locator("#events .kind").evaluate_all(heights)) == one_line
-    history = phone.locator("#outages-title")
-    assert history.evaluate("one => one.offsetTop") < 3 * PHONE["height"]
-    phone.get_by_role("link", name="History").click()
-    expect(history).to_be_in_viewport()
 
 
-def test_old_data_never_looks_live(cluster: Cluster, phone: Page) -> None:
+def test_old_data_never_looks_live(cluster: Cluster, page: Page, phone: Page) -> None:
     old, (new, other) = cluster.wait_healthy(), cluster.standbys()
-    visit(phone, cluster, other)
-    expect_level(phone, "ok")
+    for screen in (page, phone):
+        visit(screen, cluster, other)
+        expect_level(screen, "ok")
     green_icon = tab_icon(phone)
 
-    def assert_not_live() -> None:
-        assert phone.title().startswith("Not live")
-        assert old not in phone.title() and tab_icon(phone) != green_icon
-        assert phone.locator("#link").inner_text() == "Not live"
-        assert phone.locator("main").evaluate("one => getComputedStyle(one).filter") != "none"
+    def assert_not_live(screen: Page) -> None:
+        assert screen.title().startswith("Not live")
+        assert old not in screen.title() and tab_icon(screen) != green_icon
+        assert screen.locator("#link").inner_text() == "Not live"
+        assert screen.locator("main").evaluate("one => getComputedStyle(one).filter") != "none"
 
-    set_hidden(phone, True)
-    assert_not_live()
+    for screen in (page, phone):
+        set_hidden(screen, True)
+        assert_not_live(screen)
     assert cluster.cli("switchover", "--candidate", new, "--force").code == 0
     cluster.wait_healthy()
     held: list[Route] = []
-    phone.route("**/ui/stream", lambda route: held.append(route))  # noqa: PLW0108
-    with phone.expect_request("**/ui/stream"):
-        set_hidden(phone, False)
-    assert_not_live()
-    phone.unroute("**/ui/stream")
-    expect(phone).to_have_title(re.compile(f"^{new} accepts writes"))
-    expect(phone.locator("#lost")).to_be_hidden()
+    for screen in (page, phone):
+        screen.route("**/ui/stream", lambda route: held.append(route))  # noqa: PLW0108
+        with screen.expect_request("**/ui/stream"):
+            set_hidden(screen, False)
+        assert_not_live(screen)
+        screen.unroute("**/ui/stream")
+        expect(screen).to_have_title(re.compile(f"^{new} accepts writes"))
+        expect(screen.locator("#lost")).to_be_hidden()
 
     # A computer that sleeps tells the page nothing. Only its clock jumps.
-    phone.evaluate("""() => {
-        window.titles = [];
-        const note = (all) => titles.push(...all.map((one) => one.addedNodes[0]?.data));
-        new MutationObserver(note).observe(document.querySelector("title"), {childList: true});
-        const now = Date.now;
-        Date.now = () => now() + 3600000;
-    }""")
-    titles = until("the title changes", lambda: phone.evaluate("titles"))
-    assert titles[0].startswith("Not live")
-    expect(phone).to_have_title(re.compile(f"^{new} accepts writes"))
+    for screen in (page, phone):
+        screen.evaluate("""() => {
+            window.titles = [];
+            const note = (all) => titles.push(...all.map((one) => one.addedNodes[0]?.data));
+            new MutationObserver(note).observe(document.querySelector("title"), {childList: true});
+            const now = Date.now;
+            Date.now = () => now() + 3600000;
+        }""")
+        titles = until("the title changes", partial(screen.evaluate, "titles"))
+        assert titles[0].startswith("Not live")
+        expect(screen).to_have_title(re.compile(f"^{new} accepts writes"))
 
 
-def test_an_open_edit_keeps_the_page_from_moving(cluster: Cluster, phone: Page) -> None:
+def test_an_open_edit_keeps_the_page_from_moving(cluster: Cluster, page: Page, phone: Page) -> None:
     cluster.wait_healthy()
     name = cluster.standbys()[0]
-    visit(phone, cluster, name)
-    phone.get_by_role("button", name="Change the configuration").click()
-    dialog = phone.get_by_role("dialog")
-    text = dialog.get_by_label("Configuration as JSON")
-    text.fill('{"half typed')
+    for screen in (page, phone):
+        visit(screen, cluster, name)
+        screen.get_by_role("button", name="Change the configuration").click()
+        screen.get_by_label("Configuration as JSON").fill('{"half typed')
     with frozen({some(cluster.node(name).agent, "agent")}):
-        expect(dialog.get_by_role("link", name="Open on").first).to_be_in_viewport()
-        # Without the dialog, the page would move after its first attempt.
-        for _ in range(2):
-            phone.wait_for_event("requestfailed", lambda request: request.url.endswith("/stream"))
-        expect(text).to_have_value('{"half typed')
-        phone.keyboard.press("Escape")
-        expect(phone.locator("#link")).to_contain_text(f"because {name} did not respond")
-    expect(phone.locator("#link")).to_have_text(re.compile(r"^Live from \w+$"))
+        for screen in (page, phone):
+            dialog = screen.get_by_role("dialog")
+            expect(dialog.get_by_role("link", name="Open on").first).to_be_in_viewport()
+            # Without the dialog, the page would move after its first attempt.
+            for _ in range(2):
+                screen.wait_for_event("requestfailed", lambda sent: sent.url.endswith("/stream"))
+            expect(dialog.get_by_label("Configuration as JSON")).to_have_value('{"half typed')
+            screen.keyboard.press("Escape")
+            expect(screen.locator("#link")).to_contain_text(f"because {name} did not respond")
+    for screen in (page, phone):
+        expect(screen.locator("#link")).to_have_text(re.compile(r"^Live from \w+$"))

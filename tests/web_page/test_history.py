@@ -36,7 +36,9 @@ def add_old_events(cluster: Cluster) -> None:
         file.write_text("\n".join(lines) + "\n" + file.read_text())
 
 
-def test_outages_without_a_failover_and_changes_are_recorded(bin_dir: Path, phone: Page) -> None:
+def test_outages_without_a_failover_and_changes_are_recorded(
+    bin_dir: Path, page: Page, phone: Page
+) -> None:
     with Cluster(bin_dir) as cluster:
         primary = cluster.wait_healthy()
         assert cluster.cli("restart", primary, "--force").code == 0
@@ -71,16 +73,21 @@ def test_outages_without_a_failover_and_changes_are_recorded(bin_dir: Path, phon
         with urllib.request.urlopen(f"{cluster.members[primary].api_url}/metrics") as metrics:
             assert b"\npgregent_last_downtime_max_seconds{" in metrics.read()
 
-        visit(phone, cluster, primary)
-        expect(phone.locator("#figures")).to_contain_text("Last downtime")
-        expect(phone.locator(".outage.change").first).to_contain_text("Resumed")
-        expect(phone.locator("#events-end")).to_contain_text("the newest 60 events")
-        oldest = phone.locator("#events .what").get_by_text("old 0", exact=True)
-        expect(oldest).to_have_count(0)
-        for count in (260, 460):
-            phone.get_by_role("button", name="Show older events").click()
-            expect(phone.locator("#events-end")).not_to_contain_text(f"newest {count - 200} ")
-        if phone.get_by_role("button", name="Show older events").count():
-            phone.get_by_role("button", name="Show older events").click()
-        expect(oldest).to_have_count(1)
-        assert phone.evaluate("document.documentElement.scrollWidth <= innerWidth")
+        for screen in (page, phone):
+            visit(screen, cluster, primary)
+            assert_shows_the_whole_record(screen)
+
+
+def assert_shows_the_whole_record(page: Page) -> None:
+    expect(page.locator("#figures")).to_contain_text("Last downtime")
+    expect(page.locator(".outage.change").first).to_contain_text("Resumed")
+    expect(page.locator("#events-end")).to_contain_text("the newest 60 events")
+    oldest = page.locator("#events .what").get_by_text("old 0", exact=True)
+    expect(oldest).to_have_count(0)
+    for count in (260, 460):
+        page.get_by_role("button", name="Show older events").click()
+        expect(page.locator("#events-end")).not_to_contain_text(f"newest {count - 200} ")
+    if page.get_by_role("button", name="Show older events").count():
+        page.get_by_role("button", name="Show older events").click()
+    expect(oldest).to_have_count(1)
+    assert page.evaluate("document.documentElement.scrollWidth <= innerWidth")

@@ -113,13 +113,15 @@ def test_a_failing_archive_has_a_remedy_that_opens_on_every_agent(
         log = page.locator("#facts [data-kind=archive_failing] code").first.inner_text()
         assert "archive command failed" in Path(log).read_text()
 
+        visit(page, cluster, standby)
         cluster.kill(standby)
-        expect(phone.locator("#link")).to_contain_text(f"because {standby} did not respond")
-        assert phone.url.startswith("https://")
-        expect(phone.locator(f"#glance [data-name={standby}]")).to_have_class(
-            re.compile("warn|bad")
-        )
-        follow_remedy(phone)
+        for screen in (page, phone):
+            expect(screen.locator("#link")).to_contain_text(f"because {standby} did not respond")
+            assert screen.url.startswith("https://")
+            expect(screen.locator(f"#glance [data-name={standby}]")).to_have_class(
+                re.compile("warn|bad")
+            )
+            follow_remedy(screen)
 
 
 def follow_remedy(page: Page) -> None:
