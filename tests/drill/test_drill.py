@@ -67,8 +67,11 @@ def test_two_killed_primaries_lose_nothing(cluster: Cluster) -> None:
     assert played["members"][0] == before
     assert len(set(played["members"])) == 2
     assert 0 < played["outage_ms"] < played["whole_s"] * 1000
-    assert 0 <= played["recorded"]["min_ms"] < played["recorded"]["max_ms"]
-    assert "The recorded downtime" in done.out
+    recorded = played["recorded"]
+    assert 0 <= recorded["min_ms"] < recorded["max_ms"]
+    assert recorded["min_ms"] - 500 <= played["outage_ms"] <= recorded["max_ms"] + 500
+    assert recorded["agrees"], played
+    assert "The recorded downtime is within 0.5 s" in done.out
     assert found["rows"]["acknowledged"] > 100
     assert found["rows"]["lost"] == found["rows"]["repeated"] == 0
     assert found["outage_ms"]["worst"] == played["outage_ms"]
