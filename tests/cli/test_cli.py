@@ -344,7 +344,7 @@ def test_top_shows_the_cluster_and_its_last_outage(cluster: Cluster) -> None:
     primary = cluster.wait_healthy()
     shown = cluster.cli("top").out
     assert f"{primary} is primary of term" in shown
-    assert f" ms; {primary} became the primary" in shown
+    assert f"for a switchover; then {primary} accepted writes" in " ".join(shown.split())
     assert "committed " in shown
 
 

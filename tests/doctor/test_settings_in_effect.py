@@ -125,7 +125,7 @@ def test_keys_without_effect_are_named(cluster: Cluster) -> None:
 
 
 def test_a_member_that_cannot_be_asked_is_named(cluster: Cluster) -> None:
-    without_login = replace(find_target(str(cluster.dir), None), has_secret=False)
+    without_login = replace(find_target(str(cluster.dir), None), has_secret=False, login=dict)
     found = find_unapplied(without_login, {"n1": True, "n2": False}, dynamic=True)
     assert [one.kind for one in found] == ["not_checked"] * 2
 

@@ -57,7 +57,7 @@ ROUTES = {
         reinitialize switchover show-config unapplied-settings edit-config reload facts
         unlogged-tables warmup prove-key has-password report regular-facts probes backup restore
         upgrade-check upgrade upgrade-files bin-dir accept-loss remove restore-dcs wal setup
-        original-settings upstream-readiness replacement isolation
+        original-settings upstream-readiness replacement isolation switch-cluster
     """,
 }
 """The routes that each column of the table stands for. The channel has tests of its own below."""

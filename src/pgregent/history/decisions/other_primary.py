@@ -11,6 +11,7 @@ from pgregent.core.fitness.health import last_wal_from_primary
 from pgregent.core.state import State
 from pgregent.core.timing import HEARTBEAT, POLL_EVERY, RESPONSE_GAP, SLOW_HEARTBEAT
 from pgregent.core.types.observation import PgState
+from pgregent.core.types.operation_kinds import SWITCHOVER
 from pgregent.core.types.record import Record
 from pgregent.core.types.register import Register
 from pgregent.history.decisions.stop import Cause, Stop
@@ -135,4 +136,6 @@ def _reported_stop(
 def _why_not_serving(record: Record) -> Cause:
     if record.leaving:
         return Cause.SHUTDOWN
+    if record.operation == SWITCHOVER:
+        return Cause.SWITCHOVER
     return Cause.EXIT if record.state is PgState.STOPPED else Cause.OTHER
