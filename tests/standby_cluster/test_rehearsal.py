@@ -154,7 +154,8 @@ def test_a_replacement_archives_and_subscribes(bin_dir: Path) -> None:
 
         sites.run("promote-cluster", "--replace")
         publisher.sql("p1", "INSERT INTO items VALUES (2)")
-        second.wait_sql(primary, "SELECT i FROM items", [(2,)])
+        # Row 1 comes too if the first site has stopped before it confirmed that to the publisher.
+        second.wait_sql(primary, "SELECT i FROM items WHERE i > 1", [(2,)])
         held = {segment, f"{timeline}.history", "00000002.history"}
         until("the rehearsal's WAL is archived", lambda: held <= sites.offered())
         second.wait_sql(before, "SHOW max_logical_replication_workers", [("4",)])
