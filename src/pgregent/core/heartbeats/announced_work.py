@@ -6,14 +6,10 @@ Changes: heartbeats.
 
 from pgregent.core.effects import Clone
 from pgregent.core.state import State
+from pgregent.core.timing import SETTLES_WITHIN, SITE_SWITCH_WITHIN
 from pgregent.core.types import operation_kinds as kinds
 from pgregent.core.types.durable import Stage
 from pgregent.core.types.problem_kinds import SWITCH_UNFINISHED
-
-SETTLES_WITHIN = 15.0
-"""Seconds after an operation in which the members are expected to serve and stream again."""
-SITE_SWITCH_WITHIN = 120.0
-"""Seconds after which a switch of sites counts as interrupted. Only its command knows better."""
 
 
 def note_operation(state: State) -> None:
