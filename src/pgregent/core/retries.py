@@ -142,6 +142,8 @@ def review_retries(state: State) -> None:
     register = state.register
     election = (register.term, register.round, register.primary) if register else None
     if election != state.retries.election:
+        if _was_replaced(state):
+            state.retries.failed.pop(START, None)
         state.retries.election = election
         reset_pauses(state)
     if not state.retries.failed:
@@ -152,6 +154,13 @@ def review_retries(state: State) -> None:
             retry.wanted_at = state.now
         elif state.now - retry.wanted_at > 2 * COPYING.limit:
             del state.retries.failed[kind]
+
+
+def _was_replaced(state: State) -> bool:
+    """Whether another member has just become the primary in place of this one. A failure as the
+    primary is no reason to delay the first start as a standby."""
+    before = state.retries.election
+    return before is not None and before[2] == state.me and not state.is_primary
 
 
 def _running(state: State) -> set[str]:

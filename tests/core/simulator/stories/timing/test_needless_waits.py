@@ -146,3 +146,17 @@ def test_a_failing_barrier_is_reported_and_not_retried_at_once(
     story["n3"].leave()
     story.run(2.0)
     assert 1 <= story.transcript().count("barrier: ") <= 10
+
+
+def test_a_replaced_primary_starts_as_soon_whether_or_not_it_had_just_started() -> None:
+    def absence(*, age: float) -> float:
+        story = Story()
+        agent = story["n1"].agent
+        assert agent is not None
+        began = agent.state.now
+        agent.state.process.started_at = began - age
+        story["n1"].kill_server()
+        story.until("n1 runs again", lambda: agent.state.process.started_at > began, within=10.0)
+        return agent.state.now - began
+
+    assert absence(age=1.0) == pytest.approx(absence(age=100.0), abs=0.2)
