@@ -9,21 +9,23 @@ import signal
 import subprocess
 import tempfile
 import time
-from collections.abc import Callable, Generator
+from collections.abc import Callable, Generator, Iterator
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager
 from datetime import UTC, datetime
 from functools import partial
+from itertools import count
 from pathlib import Path
 
 import psycopg
 
+from bench.large import timeline
 from bench.large.bare import Bare
 from bench.large.cluster import LargeCluster
 from bench.large.data import DATABASES, GB, Data, ManyBytes, ManyTables
 from bench.large.operations import Operations
 from bench.large.results import Column, Results, Rounds, read
-from bench.large.steps import LIMIT_S, Steps, run_program
+from bench.large.steps import LIMIT_S, Figures, Steps, run_program
 from bench.tables import describe_machine, print_progress, show_logs_on_failure
 from tests.rigs.cluster.servers import bin_dir_of
 from tests.rigs.postgresql import prerelease
@@ -74,6 +76,7 @@ def _parser() -> argparse.ArgumentParser:
     add("--upgrade-to", type=Path, default=bin_dir_of(18), help="default: the embedded version 18")
     add("--pgbackrest", type=Path, help="must know both versions; default: Debian's newest")
     add("--json", type=Path, default=Path("large.json"), help="the results; default: %(default)s")
+    add("--timelines", type=Path, help="a directory for the merged logs of pgregent's rounds")
     return parser
 
 
@@ -121,7 +124,10 @@ def _measure(
             with _announced(f"{column.label}: building"):
                 data.build(cluster.superuser(primary), tenths)
                 operations.settle()
-            _run_steps(f"{column.label}, pgregent", operations.steps, given, column.pgregent, save)
+            steps = operations.steps
+            if given.timelines:
+                steps = _with_timelines(steps, cluster, given.timelines / column.label)
+            _run_steps(f"{column.label}, pgregent", steps, given, column.pgregent, save)
             with _announced(f"{column.label}: verifying both members, and stopping the agents"):
                 _verify(cluster, data, tenths)
                 bare = Bare(cluster, cluster.primary(), new_bin_dir, given.wal_megabytes)
@@ -135,6 +141,14 @@ def _measure(
         column.failure = str(error).partition("\n")[0]
     finally:
         save()
+
+
+def _with_timelines(steps: Steps, cluster: LargeCluster, folder: Path) -> Steps:
+    def run(name: str, rounds: Iterator[int]) -> Figures:
+        with timeline.recorded(cluster.logs(), folder / f"{name}-{next(rounds)}.txt"):
+            return steps[name]()
+
+    return {name: partial(run, name, count(1)) for name in steps}
 
 
 def _run_steps(

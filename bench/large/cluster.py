@@ -27,6 +27,7 @@ class LargeCluster(ManagedCluster):
             content["postgresql"]["parameters"] |= self.archiving(node.name)
             content["postgresql"]["recovery_conf"] = self.restoring(node.name)
             content["postgresql"]["pg_hba"].insert(0, "local all all trust")
+            content["log"] = {"loggers": {"pgregent": "DEBUG"}}  # How long each step takes.
             file.write_text(yaml.safe_dump(content))
 
     def pgbackrest(self, name: str) -> list[str]:

@@ -3,6 +3,7 @@ with timeouts, and with secrets passed only in files."""
 
 import asyncio
 import contextlib
+import logging
 import os
 import re
 import select
@@ -48,6 +49,8 @@ _KILL_WAIT_S = 5.0
 _POLL_MS = 50
 _PIPE_BYTES = 1 << 20
 """More than a pipe's capacity, so that one read drains it."""
+
+log = logging.getLogger("pgregent")
 
 
 class CommandFailed(Refused):
@@ -318,6 +321,7 @@ async def run(
                         counters = found
         return Result(ended.result(), tuple(lines))
     finally:
+        log.debug("%s ran for %.0f ms", Path(argv[0]).name, (loop.time() - started) * 1000)
         if not ended.done():
             is_abandoned = True
             if process is not None:

@@ -1,6 +1,7 @@
 """Decides when the primary surveys its cache, and when a member loads the primary's blocks."""
 
 import asyncio
+import logging
 import time
 from collections.abc import Callable
 from contextlib import suppress
@@ -61,6 +62,8 @@ SELECT sum(pg_stat_get_db_blocks_fetched(oid) - 0.9999 * pg_stat_get_db_blocks_h
            + pg_stat_get_db_tuples_inserted(oid) + pg_stat_get_db_tuples_updated(oid))::int8
 FROM pg_database
 """
+
+log = logging.getLogger("pgregent")
 
 
 def pause_after(pace: Pace, settings: Warmup) -> float:
@@ -366,12 +369,15 @@ class CacheWarmer:
         if not state.is_primary:
             loading.keep_wal = lambda: newest_wal.keep_cached(data_dir / "pg_wal", state.postgres)
         self._loading = loading
+        began = time.monotonic()
         try:
             role.note = await self._in_thread(
                 role, pace, lambda: loading.run(self.map_path, find_room(has_readers=has_readers))
             )
         finally:
             self._loading = None
+        if is_urgent and (seconds := time.monotonic() - began) >= 1:
+            log.info("a planned change of primary has waited %.0f s for a warm cache", seconds)
         role.has_loaded = True
         role.has_spared_readers = has_readers
         role.warm_bytes = loading.done
