@@ -5,7 +5,8 @@ from typing import Any
 
 import pytest
 
-from pgregent.agent.archive_duty import Duty, archive_duty
+from pgregent.agent.archive_duty import Duty, archive_duty, awaits_former_archiver
+from pgregent.core.timing import RESTART_TIME
 from pgregent.core.types.observation import PgState, Postgres
 from tests.rigs.api import members
 
@@ -53,3 +54,15 @@ def test_a_member_waits_until_its_successor_is_promoted_or_has_stopped_for_good(
     state = members.standby()
     state.peers["n1"].record = replace(members.record(members.N1, members.STANDBY), **successor)
     assert archive_duty(state, heard_timeline) is duty
+
+
+def test_a_new_primary_waits_for_the_former_archiver_for_a_limited_time() -> None:
+    state = members.primary()
+    state.dcs.register_seen_at = state.now
+    assert not awaits_former_archiver(state)
+    former = state.peers["n2"]
+    assert former.record is not None
+    former.record = replace(former.record, state=PgState.STOPPED, is_exiting=True)
+    assert awaits_former_archiver(state)
+    state.dcs.register_seen_at -= RESTART_TIME
+    assert not awaits_former_archiver(state)

@@ -1,4 +1,4 @@
-"""Decides who completes the WAL archive when a member exits.
+"""Decides who completes the WAL archive when a member exits or hands over.
 
 A member that has been promoted archives all WAL from before its timeline, at the latest when it
 exits itself. Until then nobody does, so a former primary must not leave before it knows. WAL that
@@ -8,6 +8,7 @@ has diverged from the successor's does not belong in the archive.
 from enum import Enum, auto
 
 from pgregent.core.state import State
+from pgregent.core.timing import RESTART_TIME
 from pgregent.core.types.observation import PgState
 from pgregent.core.wal.timelines import fork_from
 
@@ -36,3 +37,11 @@ def archive_duty(state: State, heard_timeline: int) -> Duty:
     if record is None or (record.leaving and record.state is PgState.STOPPED):
         return Duty.THIS_MEMBER
     return Duty.UNDECIDED
+
+
+def awaits_former_archiver(state: State) -> bool:
+    """Whether this new primary leaves the WAL of earlier timelines to a former primary that may
+    still be archiving. Two commands that write one file at once could damage it. The wait is
+    limited, because that member's command may hang."""
+    is_new = state.now - state.dcs.register_seen_at < RESTART_TIME
+    return is_new and any(record.is_exiting for record in state.recent_records())

@@ -43,8 +43,8 @@ class Stop:
 
     immediate: bool
     hands_over: bool = field(default=False, compare=False)
-    """Whether to report success once the primary has sent all its WAL, even if its postmaster is
-    still exiting. Comparisons ignore this field, so it never interrupts a running Stop."""
+    """Whether to report success once the primary has sent all its WAL, even if it is still
+    archiving or exiting. Comparisons ignore this field, so it never interrupts a running Stop."""
 
 
 @dataclass(frozen=True, slots=True)

@@ -11,6 +11,7 @@ from pgregent.adapters.clock import BoottimeClock
 from pgregent.adapters.peers.channel import PeerChannel
 from pgregent.adapters.peers.introductions import Introducer
 from pgregent.agent import event_log
+from pgregent.agent.archive_duty import awaits_former_archiver
 from pgregent.agent.authentication import build_access
 from pgregent.agent.callbacks import Callbacks
 from pgregent.agent.certificates import watch_certificates
@@ -131,6 +132,7 @@ class ConnectedAgent:
                 self.node, self.forward, user, new
             ),
             awaits_promotion=partial(_awaits_promotion, start.state),
+            awaits_former_archiver=partial(awaits_former_archiver, start.state),
             has_other_libraries=partial(has_other_libraries, start.state),
         )
         lease = start.config.pgregent.lease

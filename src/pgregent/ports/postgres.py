@@ -174,8 +174,8 @@ class PostgresServer(Protocol):
     async def stop(self, immediate: bool, hands_over: bool = False) -> None:
         """Stop until no process is left. A fast shutdown that makes no progress is killed. With
         `hands_over`, return once a primary has shut down and sent its WAL: only later effects wait
-        for the postmaster's exit. After `prepare_exit`, the same holds for a server that waits only
-        for its archiver."""
+        for its archiver and its exit. After `prepare_exit`, the same holds for any server that has
+        long waited only for its archiver."""
         ...
 
     async def run_script(self, command: tuple[str, ...]) -> str:

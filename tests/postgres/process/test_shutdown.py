@@ -13,6 +13,7 @@ import pytest
 from pgregent.core.errors import Unavailable
 from pgregent.core.types.observation import PgState
 from pgregent.postgres.connections import sql
+from pgregent.postgres.process import archiver
 from pgregent.postgres.queries import slots as slot_queries
 from pgregent.postgres.server import LocalServer
 from pgregent.postgres.wal.control_file import controldata, is_shut_down
@@ -52,6 +53,28 @@ async def test_it_does_not_wait_for_an_archive_command_that_hangs(trio: RealTrio
         await n1.stop(False)
     assert controldata(n1.config.bin_dir, n1.config.data_dir).state == "shut down"
     assert len(unarchived(n1.config.data_dir)) >= 1
+
+
+@pytest.mark.every_version
+async def test_a_handover_does_not_wait_for_the_archiver_which_finishes_its_file(
+    trio: RealTrio,
+) -> None:
+    n1, archive = member(trio, "n1"), directory(trio, "archive")
+    command = f"until test -e {archive}/go; do sleep 0.01; done; cp %p {archive}/%f"
+    configure(n1, {"archive_mode": "on", "archive_command": command})
+    n1.config = replace(n1.config, stop_timeout=3600)
+    await trio.make_primary("n1")
+    # The command's shell would be terminated after a second, which a busy machine may need.
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setattr(archiver, "_overdue_commands", lambda *_: [])
+        async with asyncio.timeout(LIMIT_S):
+            await n1.stop(False, hands_over=True)
+        seen = await n1.observe()
+        assert seen.checkpoint_lsn and seen.is_exiting
+        [last] = unarchived(n1.config.data_dir)
+        (archive / "go").touch()
+        await n1.start("", NOBODY, None, True, None)
+    assert (archive / last).exists() and not (await n1.observe()).is_exiting
 
 
 @pytest.mark.every_version

@@ -45,6 +45,7 @@ def server_alone(config: ServerConfig, **hooks: Any) -> LocalServer:
         restart_agent=_nothing,
         find_password_obstacle=_no_peers,
         awaits_promotion=bool,
+        awaits_former_archiver=bool,
         has_other_libraries=bool,
     )
     return LocalServer(config, replace(idle, **hooks), Runner())

@@ -160,6 +160,7 @@ def record_of(state: State) -> Record:
         admits_clients=admits_clients(state),
         site=settings.site,
         is_stopping=isinstance(state.running_effect, Stop),
+        is_exiting=postgres.is_exiting,
         blocked_for=int(max(0.0, state.now - state.server.blocked_since)),
         is_copying=is_copying(state),
         lacks_stream=lacks_stream(state),

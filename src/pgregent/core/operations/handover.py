@@ -165,7 +165,9 @@ def stop_to_hand_over(state: State, operation: Shutdown, doing: Reason) -> None:
     state.why = doing + ": holding new connections at the entry point and stopping PostgreSQL"
     operation.holding = True
     if not isinstance(state.running_effect, Stop):
-        request(state, Stop(immediate=False, hands_over=True), preempt=True)
+        # A successor of release 0.6 would archive the last segment while this server does.
+        will_wait = all(record.release for record in possible_candidates(state))
+        request(state, Stop(immediate=False, hands_over=will_wait), preempt=True)
 
 
 def hand_over(state: State, register: Register, operation: Shutdown) -> bool:

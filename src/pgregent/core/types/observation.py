@@ -163,6 +163,8 @@ class Postgres:
     checkpoint_lsn: int = 0
     """For a cleanly stopped primary, the LSN of its shutdown checkpoint, its last WAL record; else
     0."""
+    is_exiting: bool = False
+    """Whether the postmaster of this stopped server has yet to exit. It may be archiving."""
     answered_at: float = 0.0
     """When the server last answered its agent. For a starting server, when it last made
     progress."""

@@ -273,6 +273,8 @@ class Record:
     or has a replication client that is catching up."""
     is_stopping: bool = field(default=False, metadata=stored_as("stops"))
     """Whether PostgreSQL is shutting down; `serving` or `streaming` may still be set."""
+    is_exiting: bool = False
+    """Whether the sender's PostgreSQL has shut down, but may still be archiving."""
     blocked_for: int = 0
     """For how many whole seconds too few standbys have confirmed this primary's commits."""
     lacks_stream: bool = False

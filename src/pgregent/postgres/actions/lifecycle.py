@@ -71,7 +71,9 @@ class ServerLifecycle:
         self._replacement = Replacement(self._files, hooks.on_set_aside, self.use_bin_dir)
         self._rewinder = Rewinder(self._files)
         self._background = BackgroundTasks(self._observer, runner, self._files)
-        self._archiving = Archiving(self._observer, runner, self._files)
+        self._archiving = Archiving(
+            self._observer, runner, self._files, hooks.awaits_former_archiver
+        )
         self.storage = StorageMonitor(self._observer, hooks.restart_agent)
         self.tuning = WalreceiverTuning(self._observer, runner, self._live, hooks.awaits_promotion)
         self._primary: Upstream | None = None

@@ -141,7 +141,9 @@ class Monitoring(ServerLifecycle):
         present += self._subscription_lag.problems
         steps = observed.promotion_steps + self.upgrade_progress
         supervisor = self._supervisor
-        observed = updated(observed, problems=present, promotion_steps=steps)
+        observed = updated(
+            observed, problems=present, promotion_steps=steps, is_exiting=supervisor.is_exiting
+        )
         watchdog_error = supervisor.watchdog.attempts.report
         observed = self._health.with_findings(observed, watchdog_error, closing=supervisor.closing)
         return updated(observed, problems=(*observed.problems, *past))

@@ -39,8 +39,15 @@ log = logging.getLogger("pgregent")
 class Archiving:
     """Runs the archive maintenance for one member's server."""
 
-    def __init__(self, observer: Observer, runner: Runner, files: FileRunner) -> None:
+    def __init__(
+        self,
+        observer: Observer,
+        runner: Runner,
+        files: FileRunner,
+        awaits_former_archiver: Callable[[], bool],
+    ) -> None:
         self._observer = observer
+        self._awaits_former_archiver = awaits_former_archiver
         self._files = files
         self._loop: PassLoop | None = None
         self._checking = runner.add(
@@ -108,7 +115,9 @@ class Archiving:
         if delay is not None:
             self.stop()
         if self._loop is None:
-            self._loop = PassLoop(self._observer, self._files, config, self._last_run)
+            self._loop = PassLoop(
+                self._observer, self._files, config, self._last_run, self._awaits_former_archiver
+            )
             self._checking.start(self._loop.run, delay or 0.0, self._checking)
         self._loop.config = config
         self._loop.upstream = upstream

@@ -1,6 +1,7 @@
 """Repeats the passes over the archive in a session of their own, as long as one postmaster runs."""
 
 import asyncio
+from collections.abc import Callable
 
 from pgregent.core.errors import Refused, Unavailable
 from pgregent.periodic.work import Work
@@ -20,12 +21,17 @@ class PassLoop:
     """The owner keeps `config` and `upstream` up to date."""
 
     def __init__(
-        self, observer: Observer, files: FileRunner, config: ServerConfig, last_run: LastRun
+        self,
+        observer: Observer,
+        files: FileRunner,
+        config: ServerConfig,
+        last_run: LastRun,
+        awaits_former_archiver: Callable[[], bool],
     ) -> None:
         self._observer = observer
         self.config = config
         self.upstream: Upstream | None = None
-        self.passes = Passes(files, last_run, self._wake_archiver)
+        self.passes = Passes(files, last_run, self._wake_archiver, awaits_former_archiver)
         self._conn: sql.Connection | None = None
 
     async def run(self, delay: float, work: Work) -> None:

@@ -49,11 +49,13 @@ class Passes:
         files: FileRunner,
         last_run: LastRun,
         wake_archiver: Callable[[], None],
+        awaits_former_archiver: Callable[[], bool],
         clock: Callable[[], float] = time.monotonic,
     ) -> None:
         self._files = files
         self._last_run = last_run
         self._wake_archiver = wake_archiver
+        self._awaits_former_archiver = awaits_former_archiver
         self._clock = clock
         self._progress = ArchiverProgress()
         self._archiver_problem: Problem | None = None
@@ -113,6 +115,8 @@ class Passes:
         """Return the new state, and the first segment that the slot must keep."""
         await self._watermark.close()
         if self._inherited is None or self._inherited.timeline != status.timeline:
+            if self._awaits_former_archiver():
+                return notes, notes.watermark
             self._inherited = OldTimelineArchiver(status.timeline, self._files, self._wake_archiver)
             self._last_run.inherited = self._inherited
         notes = await self._inherited.run_pass(config, status, notes)

@@ -41,5 +41,7 @@ class ServerHooks:
     """Returns why this role cannot get this password yet; empty if it can."""
     awaits_promotion: Callable[[], bool]
     """True while an elected member is still a standby, however long that takes."""
+    awaits_former_archiver: Callable[[], bool]
+    """True while a new primary must leave the WAL of earlier timelines to the former one."""
     has_other_libraries: Callable[[], bool]
     """True while another member has other collation versions than this one."""

@@ -27,7 +27,7 @@ from pgregent.postgres.process.guard_client import (
     Started,
     Suspended,
 )
-from pgregent.postgres.process.shutdown import WALSENDER_TIMEOUT, FastShutdown, have_children_ended
+from pgregent.postgres.process.shutdown import WALSENDER_TIMEOUT, FastShutdown, has_sent_all_wal
 from pgregent.postgres.process.watchdog import Watchdog
 from pgregent.postgres.queries import slots as slot_queries
 from pgregent.postgres.saved import slot_files
@@ -299,15 +299,15 @@ class Supervisor:
         task.result()
 
     def _is_only_exiting(self, postmaster: int) -> bool:
-        """True if a primary has written its shutdown checkpoint, and its walsenders and archiver
-        have ended. The postmaster then frees the shared memory, which may take long. Blocks."""
+        """True if a primary has written its shutdown checkpoint, and its walsenders have ended.
+        Clients need not wait while it archives and frees the shared memory. Blocks."""
         config = self._config()
         if not is_shut_down(config.data_dir):
             return False
         # The next observation needs pg_controldata, which can run while the walsenders finish.
         with contextlib.suppress(Refused):
             self._observer.control_file.read(config.bin_dir, config.data_dir)
-        return have_children_ended(postmaster)
+        return has_sent_all_wal(postmaster)
 
     async def _lift_leases(self, guard: Guard) -> None:
         """Let a postmaster that can commit nothing any more exit, although nobody renews its

@@ -119,9 +119,11 @@ def _limit_archiver(config: ServerConfig, postmaster: int, exit_wait: ArchiverWa
         archiver.stop(config, postmaster, grace=math.inf)
 
 
-def have_children_ended(postmaster: int) -> bool:
-    """True if no child has work left. Call this only after the shutdown checkpoint."""
-    return _working_children(postmaster) == []
+def has_sent_all_wal(postmaster: int) -> bool:
+    """True if no child but the archiver has work left. Call this only after the shutdown
+    checkpoint."""
+    titles = _working_children(postmaster)
+    return titles is not None and all(map(_ARCHIVER.match, titles))
 
 
 def _is_archiver_alone(config: ServerConfig, postmaster: int) -> bool:

@@ -40,7 +40,7 @@ class Member(WalFiles):
         self.state = "shut down"
         self.observer: Any = SimpleNamespace(postmaster=1 << 30, connection=None)
         self.runner = Runner()
-        self.archiving = Archiving(self.observer, self.runner, FileRunner("files"))
+        self.archiving = Archiving(self.observer, self.runner, FileRunner("files"), bool)
         self.checking, self.backlog = self.runner.work
 
     def observe(

@@ -30,7 +30,14 @@ class Running(WalFiles):
         self.wakes = 0
         self.last_run = LastRun()
         self.upstream: Upstream | None = None
-        self.passes = Passes(FileRunner("files"), self.last_run, self._wake, lambda: self.now)
+        self.former_primary_archives = False
+        self.passes = Passes(
+            FileRunner("files"),
+            self.last_run,
+            self._wake,
+            lambda: self.former_primary_archives,
+            lambda: self.now,
+        )
 
     def _wake(self) -> None:
         self.wakes += 1
@@ -138,6 +145,22 @@ async def test_a_new_primary_hurries_and_keeps_its_backlog_until_that_is_archive
     assert (await server.run_pass()).keep_from == 0 and server.archived() >= {*backlog}
     assert server.passes.pause == PASS_EVERY and server.remembered().watermark == 9
     assert server.last_run.status == server.status and server.last_run.inherited
+
+
+async def test_a_new_primary_keeps_the_backlog_untouched_while_the_former_one_archives(
+    server: Running,
+) -> None:
+    backlog = server.segments(3, 4)
+    server.promote(2, {1: 5})
+    server.remember(watermark=3)
+    server.former_primary_archives = True
+    assert (await server.run_pass()).keep_from == 3
+    server.run_archiver()
+    assert not server.archived() & {*backlog}
+    server.former_primary_archives = False
+    await server.run_pass()
+    server.run_archiver()
+    assert server.archived() >= {*backlog}
 
 
 async def test_each_timeline_gets_its_history_files_archived(server: Running) -> None:
