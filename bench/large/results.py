@@ -24,6 +24,8 @@ ROWS = {
 }
 TARGET = 1.5
 """The most that pgregent should take, as a multiple of the counterpart's time."""
+ALLOWANCES = {"failover": 0.05, "switchover": 0.05, "rewind": 0.3, "repair": 0.3}
+"""Further seconds for the operations in which the agents have to agree, or to check the data."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -53,11 +55,20 @@ class Column:
         own = _median(self.pgregent, key)
         bare = _median(self.bare, key)
         text = "-" if own is None else _seconds(own)
-        if own is not None and bare is not None and own > TARGET * bare:
+        if own is not None and bare is not None and own > TARGET * bare + ALLOWANCES.get(key, 0):
             text = f"**{text}**"
         if any(figure.note for figure in self.pgregent.get(key, ())):
             text += " †"
         return text if bare is None else f"{text} ({_seconds(bare)})"
+
+    def slow_rounds(self) -> list[str]:
+        """Describe pgregent's rounds that took over twice the median."""
+        return [
+            f"Round {number} of {ROWS[key]} took {_seconds(figure.seconds)} s with {self.label}.\n"
+            for key, rounds in self.pgregent.items()
+            for number, figure in enumerate(rounds, 1)
+            if figure.seconds > 2 * median(one.seconds for one in rounds)
+        ]
 
 
 @dataclass(slots=True)
@@ -78,6 +89,7 @@ class Results:
         for column in columns:
             notes = (one.note for rounds in column.pgregent.values() for one in rounds if one.note)
             parts += [f"† Incomplete with {column.label}: {note}.\n" for note in notes]
+            parts += column.slow_rounds()
             if not column.complete:
                 why = f"failed: {column.failure}" if column.failure else "was interrupted"
                 parts.append(f"The run with {column.label} {why}.\n")

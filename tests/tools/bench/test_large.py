@@ -31,6 +31,7 @@ def test_the_table_shows_what_is_incomplete(tmp_path: Path) -> None:
     assert "| 61 (60) | - |" in table and "| 0.50 † | - |" in table
     assert "| **4.0** (2.0) | - |" in table
     assert "1 GB: no answer" in table and "10 GB failed: no space" in table
+    assert columns[0].slow_rounds() == [f"Round 3 of {ROWS['rewind']} took 9.0 s with 1 GB.\n"]
 
 
 def test_a_repair_follows_changes_in_a_hundredth_of_the_files(tmp_path: Path) -> None:
