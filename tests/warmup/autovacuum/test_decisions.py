@@ -36,7 +36,7 @@ _DEFAULTS = {
 def table(**options: str) -> Table:
     """Return a table with 100 rows on each of 1,000 pages."""
     return Table(
-        oid=1,
+        oid=16384,
         path="",
         name=b"",
         reltuples=100_000,
@@ -57,6 +57,13 @@ def test_a_table_is_due_only_above_its_analyze_threshold() -> None:
     assert not urgency(table(autovacuum_analyze_threshold="100"), changed(101))
     assert urgency(table(autovacuum_analyze_scale_factor="0.01"), changed(11))
     assert not urgency(table(autovacuum_vacuum_scale_factor="0.001"), changed(100))
+
+
+def test_a_catalog_is_due_only_with_many_changed_pages() -> None:
+    small = replace(table(), reltuples=300, relpages=3)
+    assert urgency(small, changed(1, 3))
+    assert not urgency(replace(small, oid=2606), changed(3, 3))
+    assert urgency(replace(table(), oid=1249), changed(128))
 
 
 def test_a_table_with_a_low_threshold_comes_before_one_with_as_many_changes() -> None:

@@ -11,6 +11,10 @@ CATCHING_UP_LAG = 64 << 20
 """A standby catches up while it lacks more than this many bytes of WAL."""
 _ROWS_PER_PAGE = 50
 """A guess for a table that was never analyzed."""
+_FIRST_USER_OID = 16384
+_CATALOG_PAGES_MIN = 128
+"""A system catalog with fewer changed pages is left alone. One CREATE TABLE changes a page in a
+dozen catalogs, and the dead rows of so few pages can wait for the next vacuum."""
 _SESSION_SETTINGS = {
     "vacuum_cost_delay": "autovacuum_vacuum_cost_delay",
     "vacuum_cost_limit": "autovacuum_vacuum_cost_limit",
@@ -79,7 +83,10 @@ def urgency(table: Table, pages: Pages) -> float:
     is_measured = table.reltuples > 0 and table.relpages > 0
     density = table.reltuples / table.relpages if is_measured else _ROWS_PER_PAGE
     resized = abs(pages.total - table.relpages) if table.has_statistics else pages.total
-    rows = density * max(pages.changed, resized)
+    changed = max(pages.changed, resized)
+    if table.oid < _FIRST_USER_OID and changed < _CATALOG_PAGES_MIN:
+        return 0.0
+    rows = density * changed
     scaled = table.option("autovacuum_analyze_scale_factor") * max(0.0, table.reltuples)
     threshold = table.option("autovacuum_analyze_threshold") + scaled
     return rows / max(1.0, threshold) if rows > threshold else 0.0
