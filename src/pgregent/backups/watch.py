@@ -170,6 +170,8 @@ class BackupWatch:
             # The server is stopping, or the data is being replaced. The repository is readable.
             times = (backup.finished_at for backup in stanza.backups_of(system_id))
             return replace(found, last_backup=max(times, default=0.0)), []
+        # Only the primary reports on older backups.
+        self._surveyor.only_newest = not situation.is_primary
         assessments = await self._surveyor.survey(config, stanza, own, max_age=idle_age)
         errors = (f"repo{one.key}: {one.error}" for one in assessments if one.error)
         times = (_last_backup(one) for one in assessments if not one.error)

@@ -421,3 +421,37 @@ async def test_a_survey_does_not_seem_to_hang_while_it_lists_a_large_backup(
     repository.back_up(taken(1))
     await repository.assess(cluster(1))
     assert min(allowed) > survey.TIMEOUT_S
+
+
+async def test_many_backups_are_listed_in_turn_and_the_newest_each_time(
+    repository: Repository, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    listed: list[str] = []
+
+    async def noting(call: Call, stanza: str, backup: ListedBackup) -> completeness.Files:
+        listed.append(backup.stored.label)
+        return await check_files(call, stanza, backup)
+
+    async def survey_again() -> Assessment:
+        listed.clear()
+        return await repository.assess(cluster(8))
+
+    check_files = completeness.check_files
+    monkeypatch.setattr(completeness, "check_files", noting)
+    monkeypatch.setattr(completeness, "IN_TURN", 2)
+    monkeypatch.setattr(completeness, "_CHEAP_S", float("inf"))
+    repository.push(*range(1, 8))
+    *older, newest = (repository.back_up(taken(number)) for number in range(1, 8))
+    await survey_again()
+    assert len(listed) == 7
+    repository.damage(older[-1])
+    for expected in ([], [], ["6"]):
+        assert (await survey_again()).incomplete == expected
+        assert len(listed) == 3 and "7" in listed
+    repository.damage(newest)
+    found = await survey_again()
+    assert found.incomplete == ["6", "7"] and found.usable and found.usable.label == "5"
+    repository.surveyor = Surveyor(before_changes=True)
+    for _ in range(2):
+        await survey_again()
+        assert len(listed) == 7

@@ -7,15 +7,19 @@ read them all.
 
 import time
 from collections.abc import Iterable
+from dataclasses import dataclass
 from enum import Enum, auto
 
 from pgregent.postgres.pgbackrest.calls import Call
 from pgregent.postgres.pgbackrest.decisions.stanzas import ListedBackup
 
 _CHEAP_S = 2.0
-"""A listing that took at most this long is always repeated."""
+"""A listing that took at most this long may be repeated at once."""
 _PAUSE_FACTOR = 200
 """Another one is repeated after this multiple of its duration."""
+IN_TURN = 8
+"""How many of a repository's older complete backups each survey lists again, and how many of those
+that have lacked files."""
 
 
 class Files(Enum):
@@ -32,29 +36,58 @@ async def check_files(call: Call, stanza: str, backup: ListedBackup) -> Files:
     return Files.INCOMPLETE if size < backup.own_bytes else Files.COMPLETE
 
 
+@dataclass(frozen=True, slots=True, kw_only=True)
+class _Result:
+    """The times are monotonic. The listing is not repeated before `serves_until`."""
+
+    files: Files
+    listed_at: float
+    serves_until: float
+
+
 class RepeatedChecks:
-    """Repeats `check_files` for large backups so rarely that it takes little of the time."""
+    """Repeats `check_files` so rarely that large or many backups take little of the time."""
 
     def __init__(self) -> None:
-        self._results: dict[tuple[int, str], tuple[Files, float]] = {}
-        """By repository and label, with the monotonic time until which each result serves."""
+        self._results: dict[tuple[int, str], _Result] = {}
 
     async def check(self, call: Call, stanza: str, backup: ListedBackup, *, afresh: bool) -> Files:
         """Check the backup's files, or reuse a recent result. Raises Refused, Unavailable."""
-        key = (backup.repository, backup.stored.label)
         began = time.monotonic()
-        files, until = self._results.get(key, (Files.GONE, began))
-        if afresh or until <= began:
+        result = self._results.get(_key(backup))
+        if afresh or result is None or result.serves_until <= began:
             files = await check_files(call, stanza, backup)
             took = time.monotonic() - began
-            self._results[key] = files, began + (took * _PAUSE_FACTOR if took > _CHEAP_S else 0)
-        return files
+            until = began + (took * _PAUSE_FACTOR if took > _CHEAP_S else 0)
+            result = _Result(files=files, listed_at=began, serves_until=until)
+            self._results[_key(backup)] = result
+        return result.files
+
+    def not_due(self, backups: Iterable[ListedBackup]) -> dict[str, Files]:
+        """Return, by label, the last results of those backups of a repository whose turn it is not.
+        One that was never listed is always due."""
+        known = {
+            one.stored.label: result for one in backups if (result := self._results.get(_key(one)))
+        }
+        now = time.monotonic()
+        waiting = sorted(
+            (label for label, result in known.items() if result.serves_until <= now),
+            key=lambda label: known[label].listed_at,
+        )
+        complete = [label for label in waiting if known[label].files is Files.COMPLETE]
+        lacking = [label for label in waiting if known[label].files is not Files.COMPLETE]
+        due = {*complete[:IN_TURN], *lacking[:IN_TURN]}
+        return {label: result.files for label, result in known.items() if label not in due}
 
     def keep_only(self, backups: Iterable[ListedBackup]) -> None:
         """Forget the backups that have expired."""
-        kept = {(backup.repository, backup.stored.label) for backup in backups}
+        kept = set(map(_key, backups))
         self._results = {key: result for key, result in self._results.items() if key in kept}
 
     def was_incomplete(self, backup: ListedBackup) -> bool:
-        result = self._results.get((backup.repository, backup.stored.label))
-        return result is not None and result[0] is Files.INCOMPLETE
+        result = self._results.get(_key(backup))
+        return result is not None and result.files is Files.INCOMPLETE
+
+
+def _key(backup: ListedBackup) -> tuple[int, str]:
+    return backup.repository, backup.stored.label

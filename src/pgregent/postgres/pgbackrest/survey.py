@@ -97,11 +97,11 @@ class Surveyor:
     """Lists only the WAL that follows the newest backups. It remembers the directories that were
     complete, because a busy database fills a thousand in a day. Run one survey at a time.
 
-    With `before_changes`, no earlier listing of a backup's files is relied on. With `only_newest`,
-    the files of older full backups are not listed."""
+    With `before_changes`, no earlier listing of a backup's files is relied on. While
+    `only_newest` is set, the files of older full backups are not listed."""
 
     def __init__(self, *, before_changes: bool = False, only_newest: bool = False) -> None:
-        self._only_newest = only_newest
+        self.only_newest = only_newest
         self._before_changes = before_changes
         self._files = RepeatedChecks()
         self._complete: dict[tuple[int, str], list[str]] = {}
@@ -115,7 +115,7 @@ class Surveyor:
     ) -> list[Assessment]:
         """Assess each repository. The last result serves for `max_age` seconds, unless there is a
         new backup or new WAL. Raises Refused unless the member archives with pgBackRest."""
-        facts = (stanza, own.system_id, own.lineage.timeline, own.archived_below)
+        facts = (stanza, own.system_id, own.lineage.timeline, own.archived_below, self.only_newest)
         now = time.monotonic()
         if self._last is None or self._last.facts != facts or now - self._last.at >= max_age:
             found = await self._assess(require_call(config), stanza, own)
@@ -163,11 +163,13 @@ class Surveyor:
     async def _check_backups(
         self, call: Call, stanza: str, backups: Sequence[ListedBackup], own: OwnHistory
     ) -> Contents:
-        """Check the files of the full backups, which the retention counts, of those that have
-        lacked files before, and of all that the newest usable one needs."""
+        """Check the files of all backups that the newest usable one needs. The full backups, which
+        the retention counts, and those that have lacked files before, are checked in turn."""
         ours = [backup for backup in backups if usable.is_in_history(backup, own)]
-        ours = [] if self._only_newest else ours
-        due = [one for one in ours if one.stored.type == "full" or self._files.was_incomplete(one)]
+        ours = [] if self.only_newest else ours
+        watched = [b for b in ours if b.stored.type == "full" or self._files.was_incomplete(b)]
+        earlier = {} if self._before_changes else self._files.not_due(watched)
+        due = [backup for backup in watched if backup.stored.label not in earlier]
         files: dict[str, Files] = {}
         while True:
             for backup in due:
@@ -179,7 +181,7 @@ class Surveyor:
                 finally:
                     self.progress_at = time.monotonic()
                 files[backup.stored.label] = state
-            contents = _with_files(backups, files)
+            contents = _with_files(backups, earlier | files)
             newest = usable.newest_candidate(own, contents)
             unchecked = set(newest.needed_labels if newest else ()) - files.keys()
             if not (due := [backup for backup in backups if backup.stored.label in unchecked]):
