@@ -9,7 +9,7 @@ import asyncio
 import logging
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass, replace
-from itertools import compress
+from itertools import compress, islice
 
 from pgregent.core.backoff import Backoff
 from pgregent.core.errors import Refused, Unavailable
@@ -56,6 +56,7 @@ class OldTimelineArchiver:
         self._files = files
         self._wake = wake_archiver
         self._pending: dict[str, _PendingFile] = {}
+        self._marks = archive_status.ReadyMarks()
         self._segments_queued = self._history_queued = False
         self._history = Attempts(HISTORY_PAUSES)
         self.needs_success = False
@@ -102,10 +103,21 @@ class OldTimelineArchiver:
         if self._history_queued and all(map(archive_status.is_segment, self._pending)):
             notes = replace(notes, history=self.timeline)
             self._history.reset()
-        left = [*self._pending, *await asyncio.to_thread(archive_status.ready_files, config)]
+        left = await asyncio.to_thread(self._oldest_waiting, config)
         size = status.segment_size
         numbers = (segment_number(name, size) for name in left if archive_status.is_segment(name))
         return replace(notes, watermark=min([status.lsn // size, *numbers]), guessed=False)
+
+    def _oldest_waiting(self, config: ServerConfig) -> list[str]:
+        """Return files among which is the oldest segment that is not archived."""
+        marked = self._marks.segments(config)
+        existing = (name for name in marked if (config.data_dir / "pg_wal" / name).exists())
+        return [*islice(existing, 1), *self._pending.keys() - marked]
+
+    def _archived(self, config: ServerConfig) -> list[str]:
+        """Return the pending files that have been archived."""
+        unmarked = self._pending.keys() - self._marks.segments(config)
+        return [name for name in unmarked if archive_status.is_done(config, name)]
 
     async def queue_segments_again(
         self, config: ServerConfig, status: Status, notes: ArchiveState
@@ -176,7 +188,7 @@ class OldTimelineArchiver:
         # Recovery must not find a stub before it can find the real file above.
         own = history_name(self.timeline)
         if not await asyncio.to_thread(archive_status.is_done, config, own):
-            if own not in await asyncio.to_thread(archive_status.ready_files, config):
+            if not await asyncio.to_thread(archive_status.is_ready, config, own):
                 await self._files(_mark_ready_unless_done, config, own)  # Archiving was off then.
                 self._wake()
             return False
@@ -210,7 +222,7 @@ class OldTimelineArchiver:
         name = status.failing_on
         if not name or timeline_of(name) >= self.timeline:
             return
-        if name not in await asyncio.to_thread(archive_status.ready_files, config):
+        if not await asyncio.to_thread(archive_status.is_ready, config, name):
             return
         offer = self._pending.setdefault(name, _PendingFile())
         if await lookup.is_archived_by_cp(config, status.command, name):
@@ -222,10 +234,8 @@ class OldTimelineArchiver:
 
     async def _update_pending(self, config: ServerConfig, status: Status) -> None:
         """Forget archived files, and queue skipped ones again once another file has succeeded."""
-        names = list(self._pending)
         again = list[str]()
-        done = (name for name in names if archive_status.is_done(config, name))
-        for name in await asyncio.to_thread(list, done):
+        for name in await asyncio.to_thread(self._archived, config):
             del self._pending[name]
         for name, offer in list(self._pending.items()):
             if offer.skipped_at_count is None:

@@ -138,4 +138,4 @@ class Passes:
 
 
 async def _has_ready_files(config: ServerConfig) -> bool:
-    return bool(await asyncio.to_thread(archive_status.ready_files, config))
+    return await asyncio.to_thread(archive_status.has_ready_files, config)

@@ -12,6 +12,7 @@ from pgregent.postgres.queries import archive as archive_queries
 from pgregent.postgres.queries import slots as slot_queries
 from pgregent.postgres.queries.archive import Status
 from pgregent.postgres.server_config import ARCHIVE_SLOT, ServerConfig
+from pgregent.utilities.last_listing import LastListing
 from pgregent.utilities.repeated_work import Attempts
 
 MIN_FREE_SLOTS = 4
@@ -30,6 +31,7 @@ class Watermark:
     def __init__(self) -> None:
         self._conn: sql.Connection | None = None
         self._server: sql.Server | None = None
+        self._marks = LastListing[str]()
         self._answered_at = time.monotonic()
         self._attempts = Attempts(PAUSES)
         self._end = 0
@@ -70,12 +72,13 @@ class Watermark:
         if server != self._server:
             await self.close()
             self._server = server
+            self._marks = LastListing[str]()
             self._attempts.reset()
         if self._conn is None:
             role = config.remote_role
             superuser = config.is_remote_superuser
             self._conn = await sql.connect(server, role, timeout=3.0, superuser=superuser)
-        found = await archive_queries.oldest_unarchived_segment(self._conn)
+        found = await archive_queries.oldest_unarchived_segment(self._conn, self._marks)
         if self._conn.info.dbname == sql.FALLBACK_DATABASE:
             await self.close()  # A session in template1 blocks CREATE DATABASE.
         return found

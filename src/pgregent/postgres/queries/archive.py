@@ -7,6 +7,7 @@ from pgregent.postgres.connections import sql
 from pgregent.postgres.queries.status import lsn_of
 from pgregent.postgres.server_config import ARCHIVE_SLOT, ServerConfig
 from pgregent.postgres.wal.segment_files import extra_time
+from pgregent.utilities.last_listing import LastListing
 from pgregent.utilities.wal_names import segment_number
 
 TIMEOUT = 5.0
@@ -67,6 +68,9 @@ SELECT current_setting('archive_mode') <> 'off' AS archives,
        CASE WHEN NOT pg_is_in_recovery() THEN pg_current_wal_flush_lsn() END AS lsn,
        (SELECT restart_lsn FROM pg_replication_slots WHERE slot_name = %s) AS slot
 """
+_MARKS_CHANGED: LiteralString = """
+SELECT extract(epoch FROM modification)::float8 FROM pg_stat_file('pg_wal/archive_status', true)
+"""
 _OLDEST_READY: LiteralString = """
 SELECT min(substr(name, 9, 16) COLLATE "C") AS number
 FROM pg_ls_dir('pg_wal/archive_status', true, false) name WHERE name ~ '^[0-9A-F]{24}[.]ready$'
@@ -101,17 +105,24 @@ async def status(conn: sql.Connection) -> Status:
     )
 
 
-async def oldest_unarchived_segment(conn: sql.Connection) -> int:
+async def oldest_unarchived_segment(conn: sql.Connection, last: LastListing[str]) -> int:
     """Return the number of the oldest segment that the server may not have archived; 0 if it is a
-    standby that does not know. pg_rewind's privileges suffice. Raises Refused, Unavailable."""
+    standby that does not know. pg_rewind's privileges suffice. `last` belongs to this server.
+    Raises Refused, Unavailable."""
     # In this order: a segment is marked .ready before the position or the slot has passed it.
     (row,) = await sql.fetch(conn, _UPSTREAM, (ARCHIVE_SLOT,), timeout=TIMEOUT)
     size: int = row["segment_size"]
     found = [lsn_of(lsn) // size for lsn in (row["lsn"], row["slot"]) if lsn]
     archives = row["lsn"] and row["archives"]
-    if archives and (oldest := await sql.value(conn, _OLDEST_READY, timeout=TIMEOUT)):
+    if archives and (oldest := await _oldest_ready(conn, last)):
         found.append(segment_number("0" * 8 + oldest, size))
     return min(found, default=0)
+
+
+async def _oldest_ready(conn: sql.Connection, last: LastListing[str]) -> str:
+    if (found := last.get(await sql.value(conn, _MARKS_CHANGED, timeout=TIMEOUT))) is not None:
+        return found
+    return last.keep(await sql.value(conn, _OLDEST_READY, timeout=TIMEOUT) or "")
 
 
 async def commit_locally(conn: sql.Connection) -> None:

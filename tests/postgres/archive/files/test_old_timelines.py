@@ -1,8 +1,10 @@
 """What a new primary queues for the archiver, gives up and reports, pass by pass."""
 
+import os
 import shutil
 from dataclasses import replace
 from pathlib import Path
+from typing import Any
 
 import pytest
 
@@ -10,6 +12,7 @@ from pgregent.core.backoff import Backoff
 from pgregent.postgres.archive import archive_status, old_timelines
 from pgregent.postgres.archive.old_timelines import OldTimelineArchiver
 from pgregent.postgres.archive.saved_state import ArchiveState
+from pgregent.utilities import last_listing
 from pgregent.utilities.asyncio_tasks import FileRunner
 from pgregent.utilities.timeline_history import STUB, history_name
 from tests.postgres.archive.files.wal_files import COPY, OPAQUE, SYSTEM_ID, WalFiles
@@ -387,3 +390,40 @@ async def test_an_archiver_that_has_the_history_file_already_is_not_woken(tmp_pa
     await primary.run_pass()
     await primary.run_pass()
     assert not primary.is_woken
+
+
+async def test_an_idle_pass_looks_at_no_more_files_if_more_of_them_wait(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    looks: list[str] = []
+
+    def count(name: str) -> None:
+        real = getattr(os, name)
+
+        def counting(*arguments: Any, **options: Any) -> Any:
+            looks.append(name)
+            return real(*arguments, **options)
+
+        monkeypatch.setattr(os, name, counting)
+
+    async def idle_pass(waiting: int) -> list[str]:
+        (folder := tmp_path / str(waiting)).mkdir()
+        primary = NewPrimary(folder)
+        primary.segments(*range(5, 3 + waiting))
+        primary.promote(2, {1: 3 + waiting})
+        primary.refuse("down")
+        for _ in range(2):
+            await primary.run_pass()
+            primary.run_archiver()
+        looks.clear()
+        await primary.run_pass()
+        assert archive_status.has_ready_files(primary.config)
+        seen = looks.copy()
+        assert primary.notes.watermark == 3 and len(primary.ready()) == waiting + 1
+        return seen
+
+    monkeypatch.setattr(last_listing, "SETTLE_S", 0.0)
+    count("stat")
+    count("listdir")
+    few = await idle_pass(2)
+    assert await idle_pass(12) == few and "listdir" not in few
