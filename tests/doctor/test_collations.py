@@ -36,6 +36,6 @@ async def test_the_first_probe_of_an_agent_reaches_the_affected_database(
                 await stale.record(conn, ["pg_catalog.unicode"])
             else:
                 run(server, older)
-        found = await visit_databases(config, [], rotation.Rotation())
+        found = await visit_databases(config, [], rotation.Rotation(), is_regular=True)
     (text,) = found.stale_indexes if cause == "upgrade" else found.changed_collations
     assert "shop" in text

@@ -145,17 +145,17 @@ class ExaminedMember:
 
     async def renew_probes(self) -> None:
         """Run the regular probes, which spare the server, and keep their results."""
-        self.latest_probes = await self.run_probes(self._rotation)
+        self.latest_probes = await self.run_probes(is_regular=True)
         self._probed_at = time.monotonic()
 
     async def probe_for_command(self) -> Probes:
         """Run all probes. Their results replace the regular ones, so that the agents' verdict
         agrees with what the command has printed."""
-        self.latest_probes = probes = await self.run_probes()
+        self.latest_probes = probes = await self.run_probes(is_regular=False)
         self.node.last_checks.is_outdated = True
         return probes
 
-    async def run_probes(self, rotation: Rotation | None = None) -> Probes:
+    async def run_probes(self, *, is_regular: bool) -> Probes:
         await asyncio.to_thread(importlib.import_module, "pgregent.doctor.probes.run")
         from pgregent.doctor.probes.run import run_probes
 
@@ -168,7 +168,8 @@ class ExaminedMember:
                 self.load_config,
                 post=self.agent.post,
                 find_unapplied=partial(find_unapplied, self.reload, self.server, self.agent.state),
-                rotation=rotation,
+                rotation=self._rotation,
+                is_regular=is_regular,
             )
 
     async def probe_logins(self) -> Probes:

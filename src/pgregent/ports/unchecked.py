@@ -9,3 +9,5 @@ class Unchecked:
 
     what: str
     why: str
+    is_postponed: bool = False
+    """Whether only the time was too short for something unsuspected, which later runs check."""

@@ -8,6 +8,7 @@ from pathlib import Path
 import pytest
 
 from pgregent.doctor.probes.databases import visit_databases
+from pgregent.doctor.probes.rotation import Rotation
 from pgregent.postgres.saved import slot_files
 from pgregent.postgres.server_config import LogicalSlotConfig, ServerConfig
 from pgregent.postgres.slots.member_copies import COPY_PREFIX
@@ -275,13 +276,19 @@ async def test_the_default_collation_of_postgresql_14_is_not_passed_in_silence(
             await conn.execute(b"CREATE TABLE public.names (name text PRIMARY KEY)")
             await conn.execute(b"DELETE FROM pg_collation WHERE collversion <> ''")
             unknown = await checked(config, bin_dir)
-            assert (await visit_databases(config, [])).unversioned == ("shop",)
+            assert (
+                await visit_databases(config, [], Rotation(), is_regular=False)
+            ).unversioned == ("shop",)
             create = f"CREATE COLLATION pg_catalog.older (locale = {locale}, version = '2.1')"
             await conn.execute(create.encode())
-            (changed,) = (await visit_databases(config, [])).changed_collations
+            (changed,) = (
+                await visit_databases(config, [], Rotation(), is_regular=False)
+            ).changed_collations
             report = await checked(config, bin_dir_of(15))
             await conn.execute(b"ALTER COLLATION older REFRESH VERSION")
-        assert not (await visit_databases(config, [])).changed_collations
+        assert not (
+            await visit_databases(config, [], Rotation(), is_regular=False)
+        ).changed_collations
     assert not unknown.blockers
     assert_names(unknown.notes, "not compared")
     assert "shop" in changed and "older" in changed

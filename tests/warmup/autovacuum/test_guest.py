@@ -140,7 +140,7 @@ async def test_only_due_tables_are_analyzed_and_only_the_agents_log_shows_it(
         "postgres", "CREATE EXTENSION pg_stat_statements", "SELECT pg_stat_statements_reset()"
     )
     assert await server.advance(CatchUp(time.time()))
-    await visit_databases(server.config, [], Rotation())
+    await visit_databases(server.config, [], Rotation(), is_regular=True)
     tracked = server.run("postgres", "SELECT query FROM pg_stat_statements")
     assert tracked == ["SELECT pg_stat_statements_reset()"]
     assert await eventually("the counts", lambda: server.run("shop", _ANALYZED)) == ["orders"]
@@ -163,12 +163,13 @@ async def test_a_database_with_a_limit_is_entered_only_on_request_and_with_room(
     unchecked: list[Unchecked] = []
     assert await server.advance(CatchUp(time.time()))
     assert [line for line in caplog.messages if "'shop'" in line and "connection limit" in line]
-    assert not (await visit_databases(server.config, unchecked, Rotation())).login_errors
-    assert [*(await visit_databases(server.config, unchecked)).login_errors] == ["shop"]
+    regular = await visit_databases(server.config, unchecked, Rotation(), is_regular=True)
+    requested = await visit_databases(server.config, unchecked, Rotation(), is_regular=False)
+    assert not regular.login_errors and [*requested.login_errors] == ["shop"]
     assert not unchecked
     server.run("postgres", "ALTER DATABASE shop RESET ALL")
     with server.connect("shop", "tenant"):
-        await visit_databases(server.config, unchecked)
+        await visit_databases(server.config, unchecked, Rotation(), is_regular=False)
     assert unchecked == [Unchecked(what='database "shop"', why=Obstacle.CROWDED.value)]
 
 
@@ -182,7 +183,7 @@ async def test_the_last_connections_are_left_to_the_application(server: Server) 
         await eventually("ANALYZE has ended", lambda: not server.sleepers())
         assert not await result_of(server.advance(work))
         unchecked: list[Unchecked] = []
-        await visit_databases(server.config, unchecked, Rotation())
+        await visit_databases(server.config, unchecked, Rotation(), is_regular=True)
         assert [one.why for one in unchecked] == [Obstacle.CROWDED.value]
 
 
@@ -277,7 +278,9 @@ async def test_databases_come_and_go_by_the_hundred(server: Server) -> None:
     unchecked: list[Unchecked] = []
     try:
         while not churning.done():
-            assert not (await visit_databases(server.config, unchecked, Rotation())).login_errors
+            assert not (
+                await visit_databases(server.config, unchecked, Rotation(), is_regular=True)
+            ).login_errors
             assert not (await find_unlogged_tables(server.config)).failure
     finally:
         await asyncio.gather(churning, catching_up)

@@ -2,6 +2,7 @@
 
 from collections.abc import Iterator
 
+from pgregent.core.reports.finding_kinds import NOTE
 from pgregent.core.types.problem_kinds import CHECKSUM_FAILURE, READ_ONLY, WRAPAROUND
 from pgregent.doctor.facts import Cluster
 from pgregent.health.findings import Finding, finding
@@ -25,4 +26,9 @@ def check_problems(cluster: Cluster) -> Iterator[Finding]:
 def check_completeness(cluster: Cluster) -> Iterator[Finding]:
     for name, facts in (*cluster.facts.items(), *cluster.probes.items()):
         for one in facts.unchecked:
-            yield finding("not_checked", name, f"could not check {one.what}: {one.why}")
+            text = f"could not check {one.what}: {one.why}"
+            if one.is_postponed:
+                remedy = "run `pgregent doctor` again, or leave them to the regular probes"
+                yield finding("not_checked", name, text, NOTE, remedy)
+            else:
+                yield finding("not_checked", name, text)

@@ -36,17 +36,18 @@ _PRELOADED = ("session_preload_libraries", "local_preload_libraries")
 
 
 async def visit_databases(
-    config: ServerConfig, unchecked: list[Unchecked], rotation: Rotation | None = None
+    config: ServerConfig, unchecked: list[Unchecked], rotation: Rotation, *, is_regular: bool
 ) -> Databases:
-    """Visit one database at a time, for at most BUDGET_S. Those with stale indexes come first, and
-    the order is otherwise random, so that repeated runs reach all of them. With a `rotation`, visit
-    only those that it chooses, and leave the others to later runs. Raises Refused, Unavailable."""
+    """Visit one database at a time in the rotation's order, for at most BUDGET_S, so that repeated
+    runs reach all of them. The regular probes visit only those that the rotation chooses. Raises
+    Refused, Unavailable."""
     budget = time_limit(BUDGET_S)
     until = time.monotonic() + budget
     async with config.local_session() as conn:
         visits = _Visits(config, conn, await Libraries.of(conn))
         await visits.check_shared(conn)
-        waiting = deque((await _choose(conn, rotation)).items())
+        chosen, suspects = await _choose(conn, rotation, is_regular=is_regular)
+        waiting = deque(chosen.items())
         postponed: set[str] = set()
         while waiting and time.monotonic() < until:
             name, oid = waiting.popleft()
@@ -55,17 +56,23 @@ async def visit_databases(
                 postponed.add(name)
                 waiting.append((name, oid))
                 await asyncio.sleep(_PAUSE_S)
-            elif rotation:
+            else:
                 rotation.record_visit(name, is_faulty=visits.faults > before)
+        late = f"not reached within {budget:g} s"
+        for_later: list[str] = []
         for name, _ in waiting:
             if name in postponed:
                 visits.skipped["another command keeps it locked"].append(name)
-            elif not rotation:
-                visits.skipped[f"not reached within {budget:g} s"].append(name)
+            elif not is_regular:
+                is_urgent = rotation.is_urgent(name, suspects)
+                (visits.skipped[late] if is_urgent else for_later).append(name)
         remaining = {row["name"] for row in await sql.fetch(conn, _DATABASES, timeout=TIMEOUT_S)}
     for why, names in visits.skipped.items():
-        if quoted := [f'"{name}"' for name in sorted(names) if name in remaining]:
-            unchecked.append(Unchecked(what=f"database {format_list(quoted)}", why=why))
+        if what := _named(remaining.intersection(names)):
+            unchecked.append(Unchecked(what=what, why=why))
+    if what := _named(remaining.intersection(for_later)):
+        why = f"{late}; the next run begins there"
+        unchecked.append(Unchecked(what=what, why=why, is_postponed=True))
     errors = {name: error for name, error in sorted(visits.errors.items()) if name in remaining}
     return Databases(
         login_errors=errors,
@@ -78,19 +85,28 @@ async def visit_databases(
     )
 
 
-async def _choose(conn: sql.Connection, rotation: Rotation | None) -> dict[str, int]:
-    """Return the OIDs of the databases to visit, by name. A session in a template would hold up
-    CREATE DATABASE, so one is visited only if it has had stale indexes. The regular probes take a
-    connection from a database's limit only if its indexes may be wrong."""
+def _named(databases: set[str]) -> str:
+    quoted = [f'"{name}"' for name in sorted(databases)]
+    return f"database {format_list(quoted)}" if quoted else ""
+
+
+async def _choose(
+    conn: sql.Connection, rotation: Rotation, *, is_regular: bool
+) -> tuple[dict[str, int], set[str]]:
+    """Return the OIDs of the databases to visit, by name, and those whose indexes may be wrong. A
+    session in a template would hold up CREATE DATABASE, so one is visited only if it has had stale
+    indexes. The regular probes take a connection from a database's limit only for such a suspect.
+    """
     recorded = await stale.recorded_databases(conn, TIMEOUT_S)
     rows = {row["name"]: row for row in await sql.fetch(conn, _DATABASES, timeout=TIMEOUT_S)}
     usual = (name for name, row in rows.items() if not row["is_template"])
     names = [name for name in dict.fromkeys((*recorded, *usual)) if name in rows]
-    if rotation:
-        suspects = set(names if await has_other_libraries(conn) else recorded)
+    suspects = set(names if await has_other_libraries(conn) else recorded)
+    rotation.keep_only(set(names))
+    if is_regular:
         names = [name for name in names if name in suspects or not rows[name]["is_limited"]]
-        names = rotation.choose(names, suspects)
-    return {name: rows[name]["oid"] for name in names}
+    names = (rotation.choose if is_regular else rotation.order)(names, suspects)
+    return {name: rows[name]["oid"] for name in names}, suspects
 
 
 async def configured_libraries(conn: sql.Connection) -> dict[str, str]:

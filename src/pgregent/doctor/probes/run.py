@@ -58,12 +58,13 @@ async def run_probes(
     *,
     post: Callable[[Event], None],
     find_unapplied: Callable[[], Awaitable[list[Unapplied]]],
-    rotation: Rotation | None = None,
+    rotation: Rotation,
+    is_regular: bool,
 ) -> Probes:
     """Return the results within STEP_S and twice FILES_S. `config` is the one in force.
 
-    The regular probes have a `rotation` of the databases. Nobody waits for them, so they take one
-    step at a time, and hold at most two of the server's connections.
+    Nobody waits for the regular probes, so they take one step at a time, and hold at most two of
+    the server's connections.
     """
     if state.is_kept:
         return Probes()
@@ -77,7 +78,7 @@ async def run_probes(
         )
     unchecked: list[Unchecked] = []
 
-    turn = asyncio.Lock() if rotation else nullcontext()
+    turn = asyncio.Lock() if is_regular else nullcontext()
 
     async def step(what: str, work: Awaitable[T], limit: float = STEP_S) -> T | None:
         async with turn:
@@ -109,7 +110,7 @@ async def run_probes(
         step("whether PostgreSQL would start", in_own_loop(server.data_dir, try_starts)),
         step("logins", try_logins(logins, unchecked)),
         step("roles, checksums, defaults and plugins", read_catalog(server)),
-        step("the databases", visit_databases(server, unchecked, rotation)),
+        step("the databases", visit_databases(server, unchecked, rotation, is_regular=is_regular)),
         _ask_poolers(state, post, unchecked),
         step("the settings in effect", find_unapplied()),
     )
@@ -117,7 +118,7 @@ async def run_probes(
     catalog, archive_command = shared or (None, "")
     scripts = {f"the callback {k}": v for k, v in config.postgresql.callbacks.commands.items()}
     scripts |= {PRE_PROMOTE: state.settings.pre_promote, BEFORE_STOP: state.settings.before_stop}
-    search_s = REGULAR_SEARCH_S if rotation else SEARCH_S
+    search_s = REGULAR_SEARCH_S if is_regular else SEARCH_S
     system_id = state.register.system_id if state.register is not None else ""
     files, small_disks, archive_obstacles = await asyncio.gather(
         read_files(
