@@ -1,7 +1,8 @@
 """Gives an operator's pg_hba.conf or pg_ident.conf other records, and keeps the rest of it."""
 
+from bisect import bisect_left
+from collections import defaultdict
 from collections.abc import Iterable, Iterator, Sequence
-from difflib import SequenceMatcher
 from pathlib import Path
 
 from pgregent.postgres.conf import hba
@@ -47,8 +48,24 @@ def _entries(lines: Iterable[str]) -> Iterator[list[str]]:
 
 def _places(present: Sequence[str], wanted: Sequence[str]) -> list[int]:
     """Return the position of each present record among the wanted ones, or -1 if it has to go."""
-    before, after = ([*map(hba.parse_record, lines)] for lines in (present, wanted))
-    places = [-1] * len(present)
-    for at, place, size in SequenceMatcher(None, before, after, False).get_matching_blocks():
-        places[at : at + size] = range(place, place + size)
-    return places
+    free = defaultdict[hba.Record, list[int]](list)
+    for place in reversed(range(len(wanted))):
+        free[hba.parse_record(wanted[place])].append(place)
+    equal = (free[hba.parse_record(line)] for line in present)
+    return _longest_rising([left.pop() if left else -1 for left in equal])
+
+
+def _longest_rising(places: Sequence[int]) -> list[int]:
+    """Keep the longest rising subsequence of the places, and replace the others with -1."""
+    ends: list[int] = []
+    before: dict[int, int] = {}
+    for place in (one for one in places if one >= 0):
+        length = bisect_left(ends, place)
+        before[place] = ends[length - 1] if length else -1
+        ends[length : length + 1] = [place]
+    kept: set[int] = set()
+    place = ends[-1] if ends else -1
+    while place >= 0:
+        kept.add(place)
+        place = before[place]
+    return [one if one in kept else -1 for one in places]

@@ -43,7 +43,8 @@ def change_own_files(
     static = (*rules.records[: rules.dynamic.start], *rules.records[rules.dynamic.stop :])
     static = static if shared else rules.records
     first = [rule for rule in static if comparison.stays_first(rule)]
-    last = [rule for rule in static if rule not in (*first, *wanted)]
+    placed = {*first, *wanted}
+    last = [rule for rule in static if rule not in placed]
     # `edit-config --add-hba` is meant to add a record before those for other clients.
     if comparison.would_serve(name, [*first, *shared, *wanted, *last]):
         above, below = first, [*wanted, *last]

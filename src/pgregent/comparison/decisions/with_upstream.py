@@ -4,12 +4,12 @@ Unlike a cluster's members, two sites need not be equal. Each has its own archiv
 records for its members, and the standby cluster may offer more than the upstream.
 """
 
-import ipaddress
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass, replace
 from functools import cached_property
 
 from pgregent.comparison.decisions.differences import Difference, compare, compare_rules
+from pgregent.comparison.decisions.hiding import find_hiding
 from pgregent.comparison.decisions.setup import HBA, Rule
 from pgregent.comparison.decisions.wording import Comparison
 from pgregent.utilities.parameter_names import LIMITS, OF_SITE, is_address_or_tls
@@ -17,7 +17,6 @@ from pgregent.utilities.parameter_names import LIMITS, OF_SITE, is_address_or_tl
 UPSTREAM = "the upstream"
 _LOOPBACK = frozenset({"127.0.0.1", "::1", "localhost"})
 _WAL_LEVELS = ("minimal", "replica", "logical")
-_NAME_KEYWORDS = frozenset({"all", "sameuser", "samerole", "samegroup"})
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -48,20 +47,18 @@ class UpstreamComparison(Comparison):
         found = compare_rules(name, self.wanted(name), own, ())
         if found is None:
             return None
-        hiding = tuple(rule for rule in found.extra if self._hides(rule, own))
+        hiding = tuple(find_hiding(found.extra, own, self._wanted_hba))
         return replace(found, extra=hiding) if found.missing or hiding or found.swapped else None
 
-    def _hides(self, extra: Rule, own: Sequence[Rule]) -> bool:
-        """Whether a record that the upstream lacks may take logins from one that it has."""
-        at = own.index(extra)
-        later = {*own[at:]}.difference(own[:at]).intersection(self.wanted(HBA))
-        others = (rule for rule in later if rule.outcome != extra.outcome)
-        return not extra.is_for_agents and any(_may_overlap(extra, rule) for rule in others)
+    @cached_property
+    def _wanted_hba(self) -> frozenset[Rule]:
+        return frozenset(self.wanted(HBA))
 
     def surplus(self, name: str) -> list[Rule]:
         """Return the records for clients that only the member has."""
         own = self._for_clients(self.own.rules(name).records)
-        return [rule for rule in own if rule not in self.wanted(name) and not rule.is_for_agents]
+        wanted = set(self.wanted(name))
+        return [rule for rule in own if rule not in wanted and not rule.is_for_agents]
 
     def wanted(self, name: str) -> list[Rule]:
         """Return the upstream's records, without those for either site's members."""
@@ -88,7 +85,7 @@ class UpstreamComparison(Comparison):
 
     def stays_first(self, rule: Rule) -> bool:
         """Whether the member needs this record of its own before those of the upstream."""
-        is_own = rule.is_for_agents and rule not in self.wanted(HBA)
+        is_own = rule.is_for_agents and rule not in self._wanted_hba
         return is_own or self._is_for_members(rule)
 
     def would_serve(self, name: str, records: Iterable[Rule]) -> bool:
@@ -115,31 +112,3 @@ class UpstreamComparison(Comparison):
     @property
     def _equalize(self) -> tuple[str, ...]:
         return "equalize", "--upstream"
-
-
-def _may_overlap(one: Rule, other: Rule) -> bool:
-    """False if no login can match both records of pg_hba.conf."""
-    first = one.text.split()
-    second = other.text.split()
-    is_local = first[0] == "local"
-    if is_local != (second[0] == "local"):
-        return False
-    if '"' in one.text + other.text or min(len(first), len(second)) < 4:
-        return True
-    has_names = all(_may_share_name(first[at], second[at]) for at in (1, 2))
-    return has_names and (is_local or _may_share_address(first[3], second[3]))
-
-
-def _may_share_name(first: str, second: str) -> bool:
-    names = f"{first},{second}".split(",")
-    is_open = any(name in _NAME_KEYWORDS or name.startswith(("+", "/")) for name in names)
-    return is_open or not set(first.split(",")).isdisjoint(second.split(","))
-
-
-def _may_share_address(first: str, second: str) -> bool:
-    if "/" not in first or "/" not in second:
-        return True
-    try:
-        return ipaddress.ip_network(first, False).overlaps(ipaddress.ip_network(second, False))
-    except ValueError:
-        return True

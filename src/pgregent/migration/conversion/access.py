@@ -2,8 +2,10 @@
 clients: how they reach the server, and how they log in."""
 
 import ipaddress
-from collections.abc import Collection, Iterator, Mapping, Sequence
+import re
+from collections.abc import Collection, Hashable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
+from functools import cached_property
 from itertools import count
 from typing import Self
 
@@ -14,6 +16,7 @@ from pgregent.migration.conversion.changes import Change
 from pgregent.postgres.conf import hba
 from pgregent.postgres.connections.sql import Credentials
 from pgregent.postgres.queries.roles import is_stored_as
+from pgregent.utilities.candidates import Candidates, prefix, prefixes
 
 Network = ipaddress.IPv4Network | ipaddress.IPv6Network
 _REPLICATION = hba.Token("replication")
@@ -21,7 +24,7 @@ _ALL = hba.Token("all")
 _WILDCARDS = {4: ("*", "0.0.0.0"), 6: ("*", "::")}
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@dataclass(frozen=True, kw_only=True)
 class Rule:
     """A record of pg_hba.conf. `head` has its fields up to the method."""
 
@@ -46,7 +49,7 @@ class Rule:
     def method(self) -> str:
         return self.head[-1][0].text
 
-    @property
+    @cached_property
     def clients(self) -> Network | str:
         """The network, or else the keyword or host name; empty for a Unix socket."""
         address = "/".join(field[0].text for field in self.head[3:-1])
@@ -65,6 +68,27 @@ class Rule:
             and (_ALL in users or users.issuperset(other.head[2]))
             and _contains(self.clients, other.clients)
         )
+
+
+class _Lookup:
+    """Finds the first rule that covers another."""
+
+    def __init__(self, rules: Sequence[Rule]) -> None:
+        self._rules = rules
+        self._lengths = {one.clients.prefixlen for one in rules if not isinstance(one.clients, str)}
+        self._candidates = Candidates(map(self._keys, rules))
+
+    @staticmethod
+    def _keys(rule: Rule) -> Iterator[Hashable]:
+        yield from ((at, token) for at in (1, 2) for token in rule.head[at])
+        yield rule.clients if isinstance(rule.clients, str) else prefix(rule.clients)
+
+    def first_covering(self, rule: Rule) -> Rule | None:
+        clients = rule.clients
+        around = [clients] if isinstance(clients, str) else prefixes(clients, self._lengths)
+        names = ([(at, rule.head[at][0]), (at, _ALL)] for at in (1, 2))
+        found = (self._rules[at] for at in self._candidates.meeting(*names, ["all", *around]))
+        return next((one for one in found if one.covers(rule)), None)
 
 
 def _is_in_all(database: hba.Token, databases: Collection[hba.Token]) -> bool:
@@ -89,7 +113,8 @@ def separate_secrets(lines: Sequence[str]) -> tuple[list[str], dict[str, str]]:
     files: dict[str, str] = {}
     # A former member's lines name such files already.
     names = (f"pg_hba.secret-{number}.conf" for number in count(1))
-    unused = (name for name in names if not any(name in line for line in lines))
+    used = set(re.findall(r"pg_hba\.secret-[0-9]+\.conf", "\n".join(lines)))
+    unused = (name for name in names if name not in used)
     for line in lines:
         rule = Rule.parse(line)
         if any(_is_secret(token.text) for field in rule.options for token in field):
@@ -111,10 +136,11 @@ def changed_rules(
 ) -> Iterator[Change]:
     """Yield the server's rules that would no longer decide their logins."""
     old = _rules(before)
-    new = _rules(after)
+    former = _Lookup(old)
+    new = _Lookup(_rules(after))
     for rule in old:
-        was = next(one for one in old if one.covers(rule))
-        now = next((one for one in new if one.covers(rule)), None)
+        was = former.first_covering(rule) or rule
+        now = new.first_covering(rule)
         if now is not None and _admits_alike(was, now):
             continue
         if _is_unused(rule, listen):

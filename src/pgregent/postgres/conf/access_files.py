@@ -230,7 +230,8 @@ def accepts_agent(config: ServerConfig, text: str) -> bool:
 def _append(config: ServerConfig, file: Path) -> None:
     """Add the lines of bootstrap.pg_hba that the file lacks."""
     text = _without_block(config, _read(file))
-    added = [line for line in config.bootstrap_hba if line not in text.splitlines()]
+    present = set(text.splitlines())
+    added = [line for line in config.bootstrap_hba if line not in present]
     if added and not file.is_symlink():
         _replace(file, text.removesuffix("\n") + "\n" + _text(added))
 

@@ -46,6 +46,8 @@ class Token:
 
 Field = tuple[Token, ...]
 Record = tuple[Field, ...]
+_Accepted = set[tuple[str, bool]]
+"""The roles that a record accepts for certain, each with whether that is on the Unix socket."""
 
 
 def quote(text: str) -> str:
@@ -79,6 +81,8 @@ def _tokens(line: str) -> Iterator[str]:
 
 
 def _unquoted(text: str) -> str:
+    if '"' not in text:
+        return text
     return re.sub(r'"((?:[^"]|"")*)("|$)', lambda found: found[1].replace('""', '"'), text)
 
 
@@ -256,7 +260,8 @@ def closing_records(
         others = quote(f"{_ALL_BUT}{ours})$)")
         return [f"local all {others} reject", f"host all {others} all reject"]
     records = [_expand_files(parse_record(line), folder) for line in join_continuations(lines)]
-    narrowed = (_restrict_to_roles(given, roles, records) for given in records)
+    accepted = _accepted_by_name(records, roles)
+    narrowed = (_restrict_to_roles(given, roles, accepted) for given in records)
     admitting = (format_record(fields) for fields in narrowed if fields)
     return [*admitting, "local all all reject", "host all all all reject"]
 
@@ -270,31 +275,34 @@ def is_legacy_closed_file(lines: Sequence[str], roles: Sequence[str]) -> bool:
     return bool(users) and all(t.quoted and t.text in roles for field in users for t in field)
 
 
-def _restrict_to_roles(fields: Record, roles: Sequence[str], records: Sequence[Record]) -> Record:
+def _restrict_to_roles(fields: Record, roles: Sequence[str], accepted: _Accepted) -> Record:
     """Restrict the record to the `roles` that it applies to, without replication; () if nothing is
     left."""
     if len(fields) < 4:
         return ()
     kind, databases, _, *rest = fields
     others = tuple(token for token in databases if not token.is_keyword("replication"))
-    admitted = tuple(Token(role, True) for role in roles if _applies_to(fields, role, records))
+    admitted = tuple(Token(role, True) for role in roles if _applies_to(fields, role, accepted))
     return (kind, others, admitted, *rest) if others and admitted else ()
 
 
-def _applies_to(fields: Record, role: str, records: Sequence[Record]) -> bool:
+def _applies_to(fields: Record, role: str, accepted: _Accepted) -> bool:
     """True if the record applies to the role. Group membership is unknown here, so the role counts
     as a member only if no other record would accept it."""
     found = _match_user(fields[2], role)
     if found is not Match.MAYBE:
         return found is Match.YES
-    return not any(
-        len(other) >= 4
-        and other[1]
-        and (other[0][0].text == "local") == (fields[0][0].text == "local")
-        and _match_user(other[2], role) is Match.YES
-        and _method(other) != "reject"
-        for other in records
-    )
+    return (role, fields[0][0].text == "local") not in accepted
+
+
+def _accepted_by_name(records: Iterable[Record], roles: Sequence[str]) -> _Accepted:
+    return {
+        (role, fields[0][0].text == "local")
+        for fields in records
+        if len(fields) >= 4 and fields[1]
+        for role in roles
+        if _match_user(fields[2], role) is Match.YES and _method(fields) != "reject"
+    }
 
 
 def _expand_files(fields: Record, folder: Path) -> Record:
