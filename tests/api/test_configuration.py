@@ -226,7 +226,7 @@ MANY = {f"unknown_key_{i}": 1 for i in range(15_000)}
         for n in (31, 900, 5000)
     ]
     + [
-        pytest.param({"a": [0] * 20_000}, "more than 20000 values", id="values"),
+        pytest.param({"a": [0] * 25_000}, "more than 25000 values", id="values"),
         pytest.param({"a": "x" * 8193}, "more than 8192 characters", id="text"),
         pytest.param({"a": 10**100}, "more than 100 digits", id="number"),
         pytest.param({"x" * 8193: 1}, "more than 8192 characters", id="key"),
@@ -333,3 +333,14 @@ async def test_a_reader_that_is_not_allowlisted_gets_no_secret(
     assert "MARK" in json.dumps(await there.ask("GET"))
     async with agent(there.dcs, tmp_path, allowlist=["192.0.2.1"]) as guarded:
         assert "MARK" not in json.dumps(await guarded.ask("GET"))
+
+
+async def test_long_lists_are_stored_only_if_the_dcs_has_room(there: Agent) -> None:
+    hba = [f"host t{n} t{n} all scram-sha-256" for n in range(10_000)]
+    lists = {"pg_hba": hba, "pg_ident": [f"map s{n} t{n}" for n in range(10_000)]}
+    assert (await there.ask("PATCH", {"postgresql": lists}))[0] == 200
+    stored = await there.stored()
+    assert lists.items() <= stored["postgresql"].items()
+    status, answer = await there.ask("PATCH", {"postgresql": {"pg_ident": ["m" * 50] * 10_000}})
+    assert status == 422 and "750000" in answer["error"]
+    assert await there.stored() == stored

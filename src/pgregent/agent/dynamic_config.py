@@ -18,7 +18,8 @@ from typing import Any, cast
 from pgregent.agent.log import log_config_warnings
 from pgregent.config.bounded_json import parse_json
 from pgregent.config.dynamic import Dcs as Dynamic
-from pgregent.config.dynamic import document
+from pgregent.config.dynamic import compact, document
+from pgregent.config.dynamic_size import BYTES_MAX, why_too_large
 from pgregent.config.load import LoadedDynamic, parse_dynamic, parse_patroni_dynamic, parse_stored
 from pgregent.config.parse_thread import run_in_parse_thread
 from pgregent.config.redact import HIDDEN
@@ -59,7 +60,7 @@ class DynamicConfig:
     """The current dynamic configuration. `check` validates a new one before it is stored.
     `why_unsuitable` says why the cluster's members would not do what a new one asks for, and
     `on_saved` is called after `document` has changed. Only a running agent needs those two, and
-    `on_stored`."""
+    `on_stored`. `bytes_max` is the size that this DCS can store."""
 
     def __init__(
         self,
@@ -69,6 +70,7 @@ class DynamicConfig:
         bootstrap: Dynamic,
         check: Check = _do_nothing,
         *,
+        bytes_max: int = BYTES_MAX,
         why_unsuitable: Callable[[Dynamic], str] = lambda _: "",
         on_saved: Callable[[], Awaitable[None]] = _do_nothing,
         on_stored: OnStored = _report_nothing,
@@ -77,6 +79,7 @@ class DynamicConfig:
         self._reported: str | None = None
         """The configuration from which the next change is reported."""
         self._dcs = dcs
+        self._bytes_max = bytes_max
         self._check = check
         self._why_unsuitable = why_unsuitable
         self._on_saved = on_saved
@@ -102,6 +105,7 @@ class DynamicConfig:
             self._copy.parent,
             self.current,
             check,
+            bytes_max=self._bytes_max,
             why_unsuitable=why_unsuitable,
             on_saved=on_saved,
             on_stored=on_stored,
@@ -158,8 +162,9 @@ class DynamicConfig:
         """Return the configuration that `patch` would store, without storing it. It is parsed as
         Patroni's, which may have ignored keys. Raises the errors of `patch`."""
         before, _ = await self.read()
-        text = _compact(merge_patch(before, changes))
+        text = compact(merge_patch(before, changes))
         where = f"the DCS key {self._key}"
+        self._require_room(text, where)
         loaded = await run_in_parse_thread(parse_patroni_dynamic, text, where)
         await self._check(loaded.dcs)
         return loaded
@@ -193,12 +198,13 @@ class DynamicConfig:
                 "without ports; give those in standby_cluster.port"
             )
         await self.validate(document)
-        return _compact(document)
+        return compact(document)
 
     async def validate(self, document: Mapping[str, Any]) -> Dynamic:
         """Parse the document. Raises Refused if it is invalid, and Unavailable."""
         stored, _ = await self._read()
-        text = _compact(document)
+        text = compact(document)
+        self._require_room(text, "the new configuration")
         if HIDDEN in text:
             raise Refused(
                 f"the new configuration: {_masked_key(document)}: {HIDDEN} stands for a value that "
@@ -210,6 +216,10 @@ class DynamicConfig:
             raise Refused(why)
         await self._check(parsed.dcs)
         return parsed.dcs
+
+    def _require_room(self, text: str, where: str) -> None:
+        if expected := why_too_large(text, self._bytes_max):
+            raise Refused(f"{where}: expected {expected}")
 
     async def load(self, on_warning: Callable[[str], None], spare: Path | None = None) -> Dynamic:
         """Load the configuration from the DCS, or from the local copy if the DCS is unreachable or
@@ -301,6 +311,7 @@ class DynamicConfig:
         found = (await self._dcs.read(self._key)).get(self._key)
         if found is None:
             await run_in_parse_thread(parse_stored, ours, where)
+            self._require_room(ours, where)
             if isinstance(await self._dcs.cas(self._key, 0, ours.encode()), CasDone):
                 log.info(
                     "the DCS had no dynamic configuration: stored the one from %s; `pgregent "
@@ -392,7 +403,3 @@ def merge_patch(before: Mapping[str, Any], changes: Mapping[str, Any]) -> dict[s
         else:
             after[key] = value
     return after
-
-
-def _compact(document: Mapping[str, Any]) -> str:
-    return json.dumps(document, separators=(",", ":"), ensure_ascii=False)

@@ -196,8 +196,10 @@ def _with_value(section: Mapping[str, Any], keys: Sequence[str], value: object) 
 def _parse_value(key: str, text: str) -> object:
     import yaml
 
+    from pgregent.config.yaml_document import parse_value
+
     try:
-        value: object = yaml.safe_load(text)
+        value: object = parse_value(text)
     except (yaml.YAMLError, ValueError, RecursionError):
         raise Refused(f"{key}: found {text!r}, expected a YAML value") from None
     return _as_json_value(value, key)

@@ -6,7 +6,7 @@ from typing import Any, cast
 
 BYTES_MAX = 1 << 20
 DEPTH_MAX = 30
-VALUES_MAX = 20_000
+VALUES_MAX = 25_000
 TEXT_CHARS_MAX = 8192
 DIGITS_MAX = 100
 

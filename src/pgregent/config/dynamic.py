@@ -13,7 +13,15 @@ from pydantic import AliasChoices, Field, model_validator
 
 from pgregent.config.parameters import Parameters, RecoveryConf
 from pgregent.config.role_keys import WithRoleKeys
-from pgregent.config.sections.base import Flag, Lines, Name, Section, Site, config_error
+from pgregent.config.sections.base import (
+    AccessLines,
+    Flag,
+    Lines,
+    Name,
+    Section,
+    Site,
+    config_error,
+)
 from pgregent.config.sections.basebackup import Options
 from pgregent.config.sections.cluster_switch import ClusterSwitch
 from pgregent.config.sections.slots import SLOTS_KEYS, Ignored, Slots
@@ -42,12 +50,12 @@ class DcsPostgresql(Section):
         " synchronous_node_count is above 1",
     )
     parameters: Parameters = Field(default={}, description="PostgreSQL parameters of all members")
-    pg_hba: Lines = Field(
+    pg_hba: AccessLines = Field(
         default=(),
         description="lines of pg_hba.conf, if postgresql.pg_hba is unset or [includes "
         "them](#who-may-log-in)",
     )
-    pg_ident: Lines = Field(
+    pg_ident: AccessLines = Field(
         default=(), description="lines of pg_ident.conf, unless postgresql.pg_ident is set"
     )
     pg_hosts: Lines = Field(
@@ -278,7 +286,12 @@ def document(dcs: Dcs) -> str:
         content["synchronous_mode"] = {"on": True, "off": False}.get(
             dcs.synchronous_mode, dcs.synchronous_mode
         )
-    return json.dumps(content, indent=2, ensure_ascii=False)
+    return compact(content)
+
+
+def compact(content: Mapping[str, Any]) -> str:
+    """Return JSON without blanks, as the DCS has it."""
+    return json.dumps(content, separators=(",", ":"), ensure_ascii=False)
 
 
 def _given(section: Section) -> list[str]:

@@ -17,7 +17,7 @@ from pgregent.config.closest_name import nearest
 from pgregent.config.patroni_keys import IGNORED_KEYS, UNSUPPORTED_DCS, UNSUPPORTED_KEYS
 from pgregent.config.schema import ANY_OTHER, AgentConfig
 from pgregent.config.sections.base import all_keys, plain_type, section_in, spellings
-from pgregent.config.yaml_document import NO_EFFECT, Document, Finding, Keys
+from pgregent.config.yaml_document import NO_EFFECT, Document, Finding, Keys, parse_value
 from pgregent.ports.time_limits import FACTOR_VARIABLE
 
 PREFIXES = ("PGREGENT_", "PATRONI_")
@@ -207,7 +207,7 @@ def _set(document: Document, variable: str, setting: _Setting, text: str) -> Non
 def _parsed(text: str) -> Any:
     """Parse the text as YAML. Other text (Patroni's `'a:1','b:2'`) is left to the validator."""
     try:
-        return yaml.safe_load(text)
+        return parse_value(text)
     except (yaml.YAMLError, ValueError, RecursionError):
         return text
 

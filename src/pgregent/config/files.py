@@ -7,7 +7,7 @@ from typing import Any, cast
 from pgregent.config.yaml_document import Document, parse_yaml
 from pgregent.core.errors import Refused
 
-_FILE_BYTES_MAX = 1 << 20
+_FILE_BYTES_MAX = 2 << 20
 _SUFFIXES = (".yml", ".yaml")
 
 
@@ -58,7 +58,9 @@ def _merge(below: dict[Any, Any], above: dict[Any, Any]) -> dict[Any, Any]:
 
 def _read_text(path: Path) -> str:
     if path.stat().st_size > _FILE_BYTES_MAX:
-        raise Refused(f"{path} is larger than 1 MB: is it a configuration file?")
+        raise Refused(
+            f"{path} is larger than {_FILE_BYTES_MAX >> 20} MB: is it a configuration file?"
+        )
     content = path.read_bytes()
     try:
         return content.decode()

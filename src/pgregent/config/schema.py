@@ -19,13 +19,15 @@ from pydantic import (
 )
 
 from pgregent.config.closest_name import nearest
-from pgregent.config.dynamic import DYNAMIC_HBA, Dcs
+from pgregent.config.dynamic import DYNAMIC_HBA, Dcs, document
+from pgregent.config.dynamic_size import BYTES_MAX, CONSUL_BYTES_MAX, why_too_large
 from pgregent.config.parameters import Parameters, RecoveryConf, merge
 from pgregent.config.role_keys import WithRoleKeys
 from pgregent.config.sections.backup import BackupSchedule
 from pgregent.config.sections.base import (
     RELOADED,
     AbsolutePath,
+    AccessLines,
     Address,
     Flag,
     Lines,
@@ -194,12 +196,12 @@ class Postgresql(_Listening):
         description="PostgreSQL parameters of this member; they override the dynamic "
         "configuration, except those that must be the same on all members",
     )
-    pg_hba: Annotated[Lines, RELOADED] = Field(
+    pg_hba: Annotated[AccessLines, RELOADED] = Field(
         default=(),
         description="lines of this member's pg_hba.conf; if unset, [you manage the "
         "file](#who-may-log-in)",
     )
-    pg_ident: Annotated[Lines, RELOADED] = Field(
+    pg_ident: Annotated[AccessLines, RELOADED] = Field(
         default=(),
         description="lines of this member's pg_ident.conf; if unset, you manage the file",
     )
@@ -327,7 +329,7 @@ class Bootstrap(Section):
         description="after initdb, create this extension in the database `postgres` for "
         "[the warmup](warmup.md#the-cache), if it is installed",
     )
-    pg_hba: Lines = Field(
+    pg_hba: AccessLines = Field(
         default=(),
         description="lines for a new cluster's pg_hba.conf, unless `postgresql.pg_hba` is set "
         "here or under `dcs`; see [Who may log in](#who-may-log-in)",
@@ -565,6 +567,17 @@ class AgentConfig(WithRoleKeys):
                 "key any user of their hosts could bypass the checks of `restapi`",
             )
         return self
+
+    @model_validator(mode="after")
+    def _check_dynamic_size(self) -> Self:
+        if expected := why_too_large(document(self.bootstrap.dcs), self.dynamic_bytes_max):
+            raise config_error(("bootstrap", "dcs"), expected)
+        return self
+
+    @property
+    def dynamic_bytes_max(self) -> int:
+        """The size of the largest dynamic configuration that the DCS can store."""
+        return BYTES_MAX if self.consul is None else CONSUL_BYTES_MAX
 
     @property
     def secret(self) -> str:

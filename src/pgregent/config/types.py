@@ -22,6 +22,7 @@ _VERSION = re.compile(r"([1-9][0-9])\.([0-9]{1,2})")
 _SECONDS = {"": 1.0, "ms": 0.001, "s": 1.0, "min": 60.0, "h": 3600.0, "d": 86400.0}
 _SITE_MAX = 100
 _ITEMS_MAX = 1000
+_ACCESS_LINES_MAX = 10_000
 _ZOOKEEPER_PORT = 2181
 ETCD_PORT = 2379
 CONSUL_PORT = 8500
@@ -293,18 +294,18 @@ def _permissions(value: object) -> tuple[str, ...]:
     return words
 
 
-def _items(value: object, expected: str) -> list[Any]:
+def _items(value: object, expected: str, most: int = _ITEMS_MAX) -> list[Any]:
     if not isinstance(value, list | tuple):
         raise ValueError(expected)
     items = list(cast(list[Any], value))
-    if len(items) > _ITEMS_MAX:
-        raise ValueError(f"at most {_ITEMS_MAX} entries")
+    if len(items) > most:
+        raise ValueError(f"at most {most} entries")
     return items
 
 
-def _lines(value: object) -> tuple[str, ...]:
+def _lines(value: object, *, most: int = _ITEMS_MAX) -> tuple[str, ...]:
     expected = "a list of strings, each of one line"
-    items = _items(value, expected)
+    items = _items(value, expected, most)
     if not all(isinstance(item, str) and "\n" not in item and "\0" not in item for item in items):
         raise ValueError(expected)
     return tuple(items)
@@ -360,4 +361,5 @@ PARAMETER = BeforeValidator(parameter_text)
 SCALAR = BeforeValidator(_scalar)
 PERMISSIONS = BeforeValidator(_permissions)
 LINES = BeforeValidator(_lines)
+ACCESS_LINES = BeforeValidator(lambda value: _lines(value, most=_ACCESS_LINES_MAX))
 INITDB = BeforeValidator(_initdb)

@@ -17,6 +17,7 @@ from pgregent.core.timing import RECONNECT_TIME, replaced_after
 from pgregent.core.types.settings import site_key
 from pgregent.utilities.parameter_names import RECOVERY_CONF
 
+_MD5_WARNINGS_MAX = 10
 INVALID_HBA = "invalid_hba"
 _LOCAL: Keys = ("postgresql",)
 _BOOTSTRAP: Keys = ("bootstrap",)
@@ -182,9 +183,9 @@ def hba_warnings(document: Document, section: Keys) -> Iterator[Finding]:
     lines = [*map(str, cast(list[object], document.at((*section, "pg_hba")) or []))]
     for i, text in hba_errors(lines):
         yield document.finding((*section, "pg_hba", i), text, INVALID_HBA)
-    for i, line in enumerate(lines):
-        if "md5" in line.split("#")[0].split()[3:]:
-            text = (
-                "md5 also accepts SCRAM passwords, but allows weak md5 hashes; write scram-sha-256"
-            )
-            yield document.finding((*section, "pg_hba", i), text)
+    weak = [i for i, line in enumerate(lines) if "md5" in line.split("#")[0].split()[3:]]
+    for i in weak[:_MD5_WARNINGS_MAX]:
+        text = "md5 also accepts SCRAM passwords, but allows weak md5 hashes; write scram-sha-256"
+        if len(weak) > _MD5_WARNINGS_MAX and i == weak[_MD5_WARNINGS_MAX - 1]:
+            text += f", also in {len(weak) - _MD5_WARNINGS_MAX} later lines"
+        yield document.finding((*section, "pg_hba", i), text)

@@ -15,6 +15,7 @@ HARMLESS = "harmless"
 
 _DEPTH_MAX = 30
 _VALUES_MAX = 100_000
+_CHARS_MAX = 4 << 20
 _NO_BREAK_SPACE = "\xa0"
 
 T = TypeVar("T")
@@ -150,7 +151,7 @@ def parse_yaml(text: str) -> Document:
         line = 0
         why = "the file is empty"
         if node is not None:
-            _record_lines(document, node, ())  # pyright: ignore[reportUnknownArgumentType]
+            _Walk(document, loader).record_lines(node, ())  # pyright: ignore[reportUnknownArgumentType]
             document.value = loader.construct_document(node)  # pyright: ignore
             if isinstance(document.at(()), dict):
                 return document
@@ -169,6 +170,16 @@ def parse_yaml(text: str) -> Document:
     return document
 
 
+def parse_value(text: str) -> Any:
+    """Parse a YAML value of any kind, within the limits of a file. Raises yaml.YAMLError,
+    ValueError, RecursionError."""
+    loader = yaml.SafeLoader(text)
+    if (node := cast(yaml.Node | None, loader.get_single_node())) is None:  # pyright: ignore[reportUnknownMemberType]
+        return None
+    _Walk(Document(), loader).record_lines(node, ())
+    return loader.construct_document(node)  # pyright: ignore
+
+
 def _no_break_space_hint(text: str, line: int) -> str:
     """Return a hint if a line up to `line` has a no-break space, as after pasting from a web
     page."""
@@ -178,32 +189,61 @@ def _no_break_space_hint(text: str, line: int) -> str:
     return f"; line {lines[-1]} has a no-break space: replace it with a normal space"
 
 
-def _record_lines(document: Document, node: yaml.Node, path: Keys) -> None:
-    if len(path) > _DEPTH_MAX:
-        raise RecursionError
-    if len(document.lines) > _VALUES_MAX:
-        raise ValueError(f"more than {_VALUES_MAX} values, counting each use of an alias")
-    if isinstance(node, yaml.ScalarNode) and node.tag.endswith((":int", ":float", ":bool")):
-        is_same = not node.tag.endswith(":bool") and str(yaml.safe_load(node.value)) == node.value
-        document.reinterpreted.update([] if is_same else [path])
-    if isinstance(node, yaml.SequenceNode):
-        for i, item in enumerate(node.value):
-            document.lines[(*path, i)] = item.start_mark.line + 1
-            _record_lines(document, item, (*path, i))
-    if not isinstance(node, yaml.MappingNode):
-        return
-    seen: dict[str, int] = {}
-    for key, value in node.value:
-        name = str(key.value)
-        line = key.start_mark.line + 1
-        if name in seen and name != "<<":
-            text = f"given twice, first in line {seen[name]}"
-            document.duplicates.append(
-                Finding(line=line, key=dotted((*path, name)), text=text, code="duplicate_key")
+@dataclass(slots=True)
+class _Walk:
+    """Visits each use of a node, and so bounds the cost of expanding the aliases later."""
+
+    document: Document
+    loader: yaml.SafeLoader
+    values: int = 0
+    chars: int = 0
+
+    def record_lines(self, node: yaml.Node, path: Keys) -> None:
+        if len(path) > _DEPTH_MAX:
+            raise RecursionError
+        self.values += 1
+        if self.values > _VALUES_MAX:
+            raise ValueError(f"more than {_VALUES_MAX} values, counting each use of an alias")
+        if isinstance(node, yaml.ScalarNode):
+            self._count_text(node)
+            if self._is_reinterpreted(node):
+                self.document.reinterpreted.add(path)
+        elif isinstance(node, yaml.SequenceNode):
+            for i, item in enumerate(node.value):
+                self.document.lines[(*path, i)] = item.start_mark.line + 1
+                self.record_lines(item, (*path, i))
+        else:
+            self._record_keys(node, path)
+
+    def _count_text(self, node: yaml.ScalarNode) -> None:
+        self.chars += len(node.value)
+        if self.chars > _CHARS_MAX:
+            raise ValueError(
+                f"more than {_CHARS_MAX >> 20} MB of text, counting each use of an alias"
             )
-        seen[name] = line
-        document.lines[(*path, name)] = line
-        _record_lines(document, value, (*path, name))
+
+    def _is_reinterpreted(self, node: yaml.ScalarNode) -> bool:
+        if node.tag.endswith((":int", ":float")):
+            return str(self.loader.construct_object(node)) != node.value  # pyright: ignore
+        return node.tag.endswith(":bool")
+
+    def _record_keys(self, node: yaml.Node, path: Keys) -> None:
+        seen: dict[str, int] = {}
+        for key, value in node.value:
+            if not isinstance(key, yaml.ScalarNode):
+                problem = "found a list or a mapping as a key"
+                raise yaml.MarkedYAMLError(problem=problem, problem_mark=key.start_mark)
+            self._count_text(key)
+            name = str(key.value)
+            line = key.start_mark.line + 1
+            if name in seen and name != "<<":
+                text = f"given twice, first in line {seen[name]}"
+                self.document.duplicates.append(
+                    Finding(line=line, key=dotted((*path, name)), text=text, code="duplicate_key")
+                )
+            seen[name] = line
+            self.document.lines[(*path, name)] = line
+            self.record_lines(value, (*path, name))
 
 
 def is_secret(loc: Keys) -> bool:

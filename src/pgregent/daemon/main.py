@@ -132,6 +132,7 @@ async def _run(
             state_dir,
             fallback_dynamic_config(config, known),
             lambda dynamic: check(dynamic, dynamic_config.current),
+            bytes_max=config.dynamic_bytes_max,
         )
         # The data directory of a server that is not running may be another cluster's backup.
         spare = config.postgresql.data_dir / dynamic_copy.COPY_FILE if guarded else None

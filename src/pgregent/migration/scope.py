@@ -72,6 +72,7 @@ class Scope:
             self.state_dir,
             self.config.bootstrap.dcs,
             lambda dynamic: check_configuration(self.server(dynamic)),
+            bytes_max=self.config.dynamic_bytes_max,
         )
 
     def server(self, dynamic: Dynamic) -> ServerConfig:

@@ -13,6 +13,7 @@ from pydantic_core import PydanticCustomError
 
 from pgregent.config.types import (
     ABSOLUTE,
+    ACCESS_LINES,
     FLAG,
     HOST_PORT,
     LINES,
@@ -45,6 +46,7 @@ Site = Annotated[str, SITE]
 Address = Annotated[HostPort, HOST_PORT]
 AbsolutePath = Annotated[Path, ABSOLUTE]
 Lines = Annotated[tuple[str, ...], LINES]
+AccessLines = Annotated[tuple[str, ...], ACCESS_LINES]
 
 
 class Section(BaseModel):

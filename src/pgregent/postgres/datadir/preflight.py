@@ -120,7 +120,7 @@ async def check_configuration(config: ServerConfig, before: ServerConfig | None 
     await check_values(config)
     await check_files(config)
     if before is None or config.pg_hba != before.pg_hba:
-        check_members_login(config)
+        await asyncio.to_thread(check_members_login, config)
     await check_start(config)
 
 
@@ -217,7 +217,7 @@ def _startup_inputs(config: ServerConfig) -> tuple[object, ...]:
 async def check_files(config: ServerConfig) -> None:
     """Raise Refused for an unwritable config_dir, a pg_hba that locks the agent out, or a
     custom_conf that is invalid or names another data directory."""
-    check_own_login(config)
+    await asyncio.to_thread(check_own_login, config)
     folder = config.config_dir
     if folder is not None and not folder.is_dir():
         if not _command_may_create_dirs(config):
