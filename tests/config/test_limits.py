@@ -58,9 +58,9 @@ def test_access_rules_have_a_limit_of_their_own(key: str) -> None:
     def parse(count: int) -> Dcs:
         return parse_dynamic(json.dumps({"postgresql": {key: hba(count)}}), "test").dcs
 
-    assert len(getattr(parse(10_000).postgresql, key)) == 10_000
+    assert len(getattr(parse(12_000).postgresql, key)) == 12_000
     with pytest.raises(Refused, match=key):
-        parse(10_001)
+        parse(12_001)
     assert "n2" in why_unreadable(parse(1001), ["n2"])
     assert not why_unreadable(parse(1001), []) and not why_unreadable(parse(1000), ["n2"])
 

@@ -22,7 +22,8 @@ _VERSION = re.compile(r"([1-9][0-9])\.([0-9]{1,2})")
 _SECONDS = {"": 1.0, "ms": 0.001, "s": 1.0, "min": 60.0, "h": 3600.0, "d": 86400.0}
 _SITE_MAX = 100
 _ITEMS_MAX = 1000
-_ACCESS_LINES_MAX = 10_000
+_ACCESS_LINES_MAX = 12_000
+"""This leaves room for generated lines beside 10,000 of the operator."""
 _ZOOKEEPER_PORT = 2181
 ETCD_PORT = 2379
 CONSUL_PORT = 8500
