@@ -15,6 +15,7 @@ from pgregent.comparison.messages import AccessFile, Originals
 from pgregent.comparison.parameters import Parameter, read_parameters
 from pgregent.config.dynamic import DYNAMIC_HBA
 from pgregent.config.load import Loaded
+from pgregent.config.parse_thread import run_in_parse_thread
 from pgregent.config.shown_values import is_harmless_parameter, without_options
 from pgregent.core.errors import Refused
 from pgregent.ports.keyring import Key, accepted
@@ -69,7 +70,7 @@ class DescribedMember:
             name: AccessFile(records=lines, own_lines=None, is_edited=False)
             for name, lines in records.items()
         }
-        found = self._originals(parameters, files, names)
+        found = await run_in_parse_thread(self._originals, parameters, files, names)
         sources = {name: one.file for name, one in parameters.items() if one.file}
         hosts = await _upstream_hosts(self.server.config)
         return replace(found, setup=replace(found.setup, sources=sources, hosts=hosts))

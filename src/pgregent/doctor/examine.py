@@ -8,6 +8,7 @@ from typing import TypeVar
 
 from pgregent.api.client import fetch_statuses, with_checked_dcs
 from pgregent.api.exchange import Endpoint, NoAnswer
+from pgregent.config.parse_thread import run_in_parse_thread
 from pgregent.core import codec
 from pgregent.core.errors import Refused
 from pgregent.core.reports.finding_kinds import INTERNAL_ERROR
@@ -77,7 +78,7 @@ async def examine_regularly(
     probes = {name: one for name, one in known.items() if name in agents}
     probes |= {name: one.probes for name, one in cluster.facts.items() if one.probes is not None}
     cluster = replace(cluster, probes=probes)
-    return worst_first([*run_checks(cluster), *findings]), cluster
+    return worst_first([*await run_in_parse_thread(run_checks, cluster), *findings]), cluster
 
 
 async def _gather(
@@ -122,7 +123,7 @@ async def _fetch(asked: Request[T], agent: Endpoint, key: Key) -> T:
     try:
         reply = await agent.post(key, asked, limit)
         if reply.status == 200:
-            return codec.decode(cls, reply.body, "its agent's answer")
+            return await run_in_parse_thread(codec.decode, cls, reply.body, "its agent's answer")
         if reply.status == 500:
             raise _AgentDefect(
                 f"could not check {what} because of a bug in pgregent; see its agent's log"

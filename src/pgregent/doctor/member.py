@@ -22,6 +22,7 @@ from pgregent.api.shared import Shared
 from pgregent.backups.watch import BackupWatch
 from pgregent.comparison.member import DescribedMember
 from pgregent.config.load import Loaded
+from pgregent.config.parse_thread import run_in_parse_thread
 from pgregent.config.public_texts import with_masked_sentences
 from pgregent.config.schema import AgentConfig
 from pgregent.config.sections.doctor import Doctor
@@ -91,7 +92,9 @@ class ExaminedMember:
         if time.monotonic() - self._probed_at > pause + OVERDUE_S:
             unchecked.append(Unchecked(what="starts and logins", why="the probes are overdue"))
         facts = replace(facts, probes=self._shared_probes(), unchecked=tuple(unchecked))
-        return with_masked_sentences(self._with_backups(facts, backups), self.node.texts.mask)
+        facts = self._with_backups(facts, backups)
+        # Thousands of access rules would hold up the event loop.
+        return await run_in_parse_thread(with_masked_sentences, facts, self.node.texts.mask)
 
     def _shared_probes(self) -> Probes | None:
         """Return the last probes, without a read-only primary: its heartbeats tell that, and stop

@@ -15,6 +15,7 @@ from contextlib import suppress
 from dataclasses import replace
 
 from pgregent.api.node import Node
+from pgregent.config.parse_thread import run_in_parse_thread
 from pgregent.core import codec
 from pgregent.core.types.check_results import CheckResults
 from pgregent.doctor.facts import Cluster
@@ -106,20 +107,24 @@ class RegularChecks:
         last.result = public_checks(findings, cluster, round(time.time(), 1)) if cluster else None
         if cluster is not None:
             self._known = dict(cluster.probes)
-            self._start_due_probes(cluster)
+            await self._start_due_probes(cluster)
 
-    def _start_due_probes(self, cluster: Cluster) -> None:
+    async def _start_due_probes(self, cluster: Cluster) -> None:
         from pgregent.doctor import probe_schedule
 
         state = self._node.state
         settings = self._member.settings
         is_new = state.now - state.started_at < FIRST_PROBES_AFTER_TURNS * settings.interval
-        if self._probing.is_running or is_new or not probe_schedule.may_probe(state, cluster):
+        if self._probing.is_running or is_new:
             return
         name = state.me.name
         if (own := self._member.latest_probes) is not None:
             cluster = replace(cluster, probes={**cluster.probes, name: own})
-        has_findings = probe_schedule.has_probe_findings(cluster, name, settings.ignore)
+        has_findings = await run_in_parse_thread(
+            probe_schedule.has_probe_findings, cluster, name, settings.ignore
+        )
+        if not probe_schedule.may_probe(self._node.state, cluster):
+            return
         pause = settings.probe_interval
         if has_findings:
             turns = probe_schedule.turns_until_repeat(self._repeats)

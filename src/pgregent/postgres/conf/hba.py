@@ -268,11 +268,16 @@ def closing_records(
 
 def is_legacy_closed_file(lines: Sequence[str], roles: Sequence[str]) -> bool:
     """True if these lines are how 0.1.0 closed a server: by replacing the entire file."""
-    records = [fields for fields in map(parse_record, lines) if len(fields) >= 4]
-    if records and records[0][2][0].text.startswith(_ALL_BUT):
-        return True
-    users = [fields[2] for fields in records if fields[1] != (Token("replication"),)]
-    return bool(users) and all(t.quoted and t.text in roles for field in users for t in field)
+    has_users = False
+    records = (fields for fields in map(parse_record, lines) if len(fields) >= 4)
+    for at, fields in enumerate(records):
+        if at == 0 and fields[2][0].text.startswith(_ALL_BUT):
+            return True
+        if fields[1] != (Token("replication"),):
+            if not all(token.quoted and token.text in roles for token in fields[2]):
+                return False
+            has_users = True
+    return has_users
 
 
 def _restrict_to_roles(fields: Record, roles: Sequence[str], accepted: _Accepted) -> Record:

@@ -18,6 +18,7 @@ from pgregent.postgres.conf import hba
 from pgregent.postgres.formats.conf_format import AUTO_CONF, HBA_CONF, IDENT_CONF, POSTGRESQL_CONF
 from pgregent.utilities.atomic_files import file_errors
 
+_LINES_AT_ONCE = 500
 _INCLUDES = ("include", "include_if_exists", "include_dir")
 _SETTING = re.compile(
     r"\s*(?P<name>[A-Za-z_][\w$.]*)\s*=?\s*"
@@ -173,7 +174,9 @@ class _Reader:
     async def records_in(self, lines: Iterable[str], path: str, depth: int) -> list[str]:
         """A line that names no file keeps its spelling and its comment."""
         found: list[str] = []
-        for line in hba.join_continuations(lines):
+        for number, line in enumerate(hba.join_continuations(lines), 1):
+            if number % _LINES_AT_ONCE == 0:
+                await asyncio.sleep(0)  # An agent reads its upstream's file on its event loop.
             if not (fields := hba.parse_record(line)):
                 continue
             word = fields[0][0].text
