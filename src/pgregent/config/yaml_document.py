@@ -151,7 +151,7 @@ def parse_yaml(text: str) -> Document:
         line = 0
         why = "the file is empty"
         if node is not None:
-            _Walk(document, loader).record_lines(node, ())  # pyright: ignore[reportUnknownArgumentType]
+            _Walk(document=document, loader=loader).record_lines(node, ())  # pyright: ignore[reportUnknownArgumentType]
             document.value = loader.construct_document(node)  # pyright: ignore
             if isinstance(document.at(()), dict):
                 return document
@@ -176,7 +176,7 @@ def parse_value(text: str) -> Any:
     loader = yaml.SafeLoader(text)
     if (node := cast(yaml.Node | None, loader.get_single_node())) is None:  # pyright: ignore[reportUnknownMemberType]
         return None
-    _Walk(Document(), loader).record_lines(node, ())
+    _Walk(document=Document(), loader=loader).record_lines(node, ())
     return loader.construct_document(node)  # pyright: ignore
 
 
@@ -189,7 +189,7 @@ def _no_break_space_hint(text: str, line: int) -> str:
     return f"; line {lines[-1]} has a no-break space: replace it with a normal space"
 
 
-@dataclass(slots=True)
+@dataclass(slots=True, kw_only=True)
 class _Walk:
     """Visits each use of a node, and so bounds the cost of expanding the aliases later."""
 
