@@ -174,7 +174,7 @@ def parse_value(text: str) -> Any:
     """Parse a YAML value of any kind, within the limits of a file. Raises yaml.YAMLError,
     ValueError, RecursionError."""
     loader = yaml.SafeLoader(text)
-    if (node := cast(yaml.Node | None, loader.get_single_node())) is None:  # pyright: ignore[reportUnknownMemberType]
+    if (node := loader.get_single_node()) is None:
         return None
     _Walk(document=Document(), loader=loader).record_lines(node, ())
     return loader.construct_document(node)  # pyright: ignore

@@ -126,7 +126,7 @@ async def _run(
         guarded = is_guard_running(state_dir)
         at_start = await check_dcs(config, dcs, durable, guarded=guarded)
         known = at_start.known
-        dynamic_config = DynamicConfig(
+        dynamic_config: DynamicConfig = DynamicConfig(
             dcs,
             f"{config.dcs_path}/config",
             state_dir,
