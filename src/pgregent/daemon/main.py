@@ -126,12 +126,13 @@ async def _run(
         guarded = is_guard_running(state_dir)
         at_start = await check_dcs(config, dcs, durable, guarded=guarded)
         known = at_start.known
-        dynamic_config = DynamicConfig(
+        dynamic_config: DynamicConfig = DynamicConfig(
             dcs,
             f"{config.dcs_path}/config",
             state_dir,
             fallback_dynamic_config(config, known),
             lambda dynamic: check(dynamic, dynamic_config.current),
+            bytes_max=config.dynamic_bytes_max,
         )
         # The data directory of a server that is not running may be another cluster's backup.
         spare = config.postgresql.data_dir / dynamic_copy.COPY_FILE if guarded else None
