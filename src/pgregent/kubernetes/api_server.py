@@ -186,7 +186,8 @@ class ApiServer:
         if status.get("status") != "Success":
             why = status.get("message") or "the connection was lost, so the result is unknown"
             for cause in status.get("details", {}).get("causes", ()):
-                why = f"exit code {cause['message']}" if cause["reason"] == "ExitCode" else why
+                if cause.get("reason") == "ExitCode":  # An internal error's cause has no reason.
+                    why = f"exit code {cause.get('message')}"
             raise Unavailable(f"pod {pod}", f"`{' '.join(argv)}` failed: {why}")
 
     def _find(self, group: str, path: str) -> Object | None:
