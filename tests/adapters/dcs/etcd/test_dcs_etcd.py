@@ -47,7 +47,7 @@ from tests.adapters.dcs.etcd.dcs_etcd_helpers import (
 )
 from tests.config.etcd_config_helpers import LOCAL
 from tests.config.load_helpers import MINIMAL
-from tests.rigs import timeouts
+from tests.rigs import newest, timeouts
 from tests.rigs.background_work import findings, report_at_once, status_of
 from tests.rigs.dcs import etcd_servers
 from tests.rigs.dcs.etcd_servers import EtcdServer, Peers, delete_below, put, to_base64
@@ -935,6 +935,28 @@ async def test_a_refused_compaction_is_neither_a_success_nor_a_finding(
         await eventually("it fails", lambda: status_of(runner, "compacting").error)
         assert not runner.problems
         await runner.end()
+
+
+@pytest.mark.needs("newest")
+async def test_an_etcd_that_only_root_may_compact_gets_the_right_advice(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    for name in ("FULL", "KEEP_S"):
+        monkeypatch.setattr(compaction, name, 0.0)
+    monkeypatch.setenv("PATH", str(newest.bin_dir()), prepend=":")
+    with etcd_servers.running() as server:
+        for _ in range(4):
+            put(server, KEY, b"x")
+        for user in ("root", "agent"):
+            server.ask("auth/user/add", {"name": user, "password": "secret"})
+        server.ask("auth/role/add", {"name": "root"})
+        server.ask("auth/user/grant", {"user": "root", "role": "root"})
+        server.ask("auth/enable", {})
+        options = EtcdOptions(hosts=(server.host,), login=("agent", "secret"))
+        compactor = compaction.Compactor(options)
+        await compactor.check()
+        with pytest.raises(Refused, match=r"role root.*automatic compaction"):
+            await compactor.check()
 
 
 async def test_a_small_etcd_never_fills(

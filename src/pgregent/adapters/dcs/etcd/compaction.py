@@ -13,7 +13,7 @@ import time
 from dataclasses import dataclass
 
 from pgregent.adapters.dcs.etcd import metrics
-from pgregent.adapters.dcs.etcd.connection import Link
+from pgregent.adapters.dcs.etcd.connection import Link, Rejected
 from pgregent.adapters.dcs.etcd.options import EtcdOptions
 from pgregent.adapters.dcs.network import CALL_TIMEOUT_S, OutcomeUnknown
 from pgregent.core.backoff import Backoff
@@ -29,6 +29,10 @@ FULL = 0.7
 """The share of the quota from which etcd is compacted; `doctor` warns at 0.8."""
 _IN_USE = "etcd_mvcc_db_total_size_in_use_in_bytes"
 _REVISION, _COMPACTED = (f"etcd_debugging_mvcc_{n}_revision" for n in ("current", "compact"))
+_NEEDS_ROOT = (
+    "was not compacted: it allows that only to the role root; turn on its automatic compaction, "
+    "as in docs/troubleshooting.md#the-dcs-refuses-writes"
+)
 
 log = logging.getLogger("pgregent")
 
@@ -118,6 +122,8 @@ class Compactor:
         try:
             await self._request(usage.url, revision)
         except (OutcomeUnknown, Unavailable) as error:
+            if isinstance(error, Rejected) and error.lacks_permission:
+                return _NEEDS_ROOT
             if "has been compacted" not in str(error):
                 return f"was not compacted: {error}"
             self._compacted = revision

@@ -50,6 +50,11 @@ class Rejected(Unavailable):
         self.etcd_error = etcd_error
         self.advice = advice
 
+    @property
+    def lacks_permission(self) -> bool:
+        """Whether etcd knows the user, and does not allow it this request."""
+        return self.etcd_error.startswith(_NO_PERMISSION)
+
 
 @dataclass(slots=True)
 class SharedToken:
@@ -108,7 +113,7 @@ class Link(HttpLink):
         except Rejected as rejected:
             if rejected.etcd_error.startswith((*_INVALID_TOKEN, _WRONG_PASSWORD)):
                 self.retry_s = DENIED_RETRY_S
-            if not rejected.etcd_error.startswith(_NO_PERMISSION):
+            if not rejected.lacks_permission:
                 self.end(rejected.advice)
         except TimeoutError:
             self.end("no answer to a login")
