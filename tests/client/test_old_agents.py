@@ -41,10 +41,15 @@ async def run(place: Path, statuses: list[Any], *words: str) -> tuple[Result, li
     """Run a command against two agents. Return its result, and the paths that it has posted to."""
     changes: list[str] = []
     async with agent(statuses[0], changes) as n1, agent(statuses[1], changes) as n2:
-        own = {"key": "the key", "peers": {"n1": n1, "n2": n2}}
-        document = {"scope": "demo", "local": {"path": str(place / "dcs")}, "pgregent": own}
-        (file := place / "ctl.yml").write_text(json.dumps(document))
-        return await asyncio.to_thread(CliRunner().invoke, main, [*words, "-c", str(file)]), changes
+        return await run_against(place, n1, n2, *words), changes
+
+
+async def run_against(place: Path, n1: str, n2: str, *words: str) -> Result:
+    """Run a command against the agents at these addresses."""
+    own = {"key": "the key", "peers": {"n1": n1, "n2": n2}}
+    document = {"scope": "demo", "local": {"path": str(place / "dcs")}, "pgregent": own}
+    (file := place / "ctl.yml").write_text(json.dumps(document))
+    return await asyncio.to_thread(CliRunner().invoke, main, [*words, "-c", str(file)])
 
 
 @pytest.mark.parametrize(
@@ -53,6 +58,23 @@ async def run(place: Path, statuses: list[Any], *words: str) -> tuple[Result, li
 )
 def test_releases_are_compared_by_their_numbers(version: str, is_supported: bool) -> None:
     assert (not why_unsupported(status_with(version=version))) == is_supported
+
+
+@pytest.mark.parametrize(
+    ("versions", "asked"), [(("0.6.0", "0.10.0"), "n2"), (("0.7.0", "0.6.0"), "n1")]
+)
+async def test_the_newest_agent_gets_a_change_of_the_configuration(
+    tmp_path: Path, versions: tuple[str, str], asked: str
+) -> None:
+    """An older one would refuse a new key."""
+    requests: dict[str, list[str]] = {"n1": [], "n2": []}
+    first, second = (status_with(version=version, dcs={"ok": True}) for version in versions)
+    async with (
+        agent(first, requests["n1"]) as n1,
+        agent({**second, "name": "n2"}, requests["n2"]) as n2,
+    ):
+        await run_against(tmp_path, n1, n2, "edit-config", "-s", "ttl=40", "--force")
+    assert [name for name, paths in requests.items() if paths] == [asked]
 
 
 @pytest.mark.parametrize("old", [OLD, {"name": "n2"}], ids=["0.5", "0.1"])

@@ -111,10 +111,19 @@ def _recency(status: Status) -> tuple[int, int, int, bool, bool]:
     return version, round_, term, status["serving"], status["verdict"]["condition"] == "no_primary"
 
 
+def _version(status: Status) -> str:
+    return str(status.get("version", "0.1.0"))  # Only that release names none.
+
+
+def release_of(status: Status) -> tuple[int, ...]:
+    """Return the major, minor and patch number of the agent that has sent this status."""
+    return tuple(int(number) for number in re.findall(r"\d+", _version(status))[:3])
+
+
 def why_unsupported(status: Status) -> str:
     """Return why the agent that has sent this status is too old to work with; empty if it isn't."""
-    version = str(status.get("version", "0.1.0"))  # Only that release names none.
-    if tuple(int(number) for number in re.findall(r"\d+", version)) >= OLDEST_RELEASE:
+    version = _version(status)
+    if release_of(status) >= OLDEST_RELEASE:
         return ""
     oldest = "{}.{}".format(*OLDEST_RELEASE)
     return (

@@ -8,7 +8,7 @@ from contextlib import suppress
 from dataclasses import dataclass
 from typing import Any
 
-from pgregent.api.client import Statuses
+from pgregent.api.client import Statuses, release_of
 from pgregent.client.agent_requests import TIMEOUT_S, ask_agent
 from pgregent.client.output import as_yaml
 from pgregent.client.rest import call_rest
@@ -35,10 +35,11 @@ class StoredConfig:
 
 
 def read_stored(target: Target, statuses: Statuses | None = None) -> StoredConfig:
-    """Read the configuration via an agent that reaches the DCS. Raises Refused, Unavailable."""
+    """Read the configuration via the newest agent that reaches the DCS. That agent will also check
+    a change, and older ones refuse newer keys. Raises Refused, Unavailable."""
     statuses = statuses or poll_agents_or_fail(target)
-    reaching = (n for n, s in statuses.by_node.items() if s is not None and s["dcs"]["ok"])
-    agent = next(reaching, None) or str(statuses.best_name)
+    reaching = {n: s for n, s in statuses.by_node.items() if s is not None and s["dcs"]["ok"]}
+    agent = max(reaching, key=lambda n: release_of(reaching[n]), default=str(statuses.best_name))
     answer = ask_agent(target, agent, ShowConfig())
     answering = {name: status is not None for name, status in statuses.by_node.items()}
     return StoredConfig(answer.config, answer.version, agent, answering)
