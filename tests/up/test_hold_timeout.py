@@ -1,5 +1,6 @@
 """Tests that pgregent.hold_timeout sets how long both entry points hold a connection."""
 
+import re
 from dataclasses import replace
 from pathlib import Path
 
@@ -71,6 +72,18 @@ def test_only_a_slower_timing_needs_a_new_haproxy_cfg() -> None:
     assert "60 s" in longer_hold_warnings(Dcs(), Dcs(ttl=60))[0]
     assert not longer_hold_warnings(Dcs(ttl=60), Dcs())
     assert not longer_hold_warnings(Dcs(synchronous_mode="quorum"), Dcs(synchronous_mode="off"))
+
+
+@pytest.mark.parametrize(
+    ("change", "figures"),
+    [({"ttl": 120}, [1, 120]), ({"failover_timeout": 3600}, [3600, 3609, 600])],
+)
+def test_the_warning_has_the_usual_and_the_slowest_failover_and_the_limit_of_holding(
+    change: dict[str, int], figures: list[int]
+) -> None:
+    old = Dcs(synchronous_mode="quorum")
+    (warning,) = longer_hold_warnings(old, old.model_copy(update=change))
+    assert [float(n) for n in re.findall(r"([\d.]+) s\b", warning)] == figures
 
 
 def test_files_that_differ_are_refused_unless_the_option_decides(place: Path) -> None:

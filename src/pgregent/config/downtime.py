@@ -16,6 +16,7 @@ from pgregent.core.timing import (
     TAKEOVER_S,
     asynchronous_lease,
     give_up_fault_after,
+    leader_replaced_after,
     replace_hung_server_after,
     replaced_after,
     stop_server_after,
@@ -76,14 +77,20 @@ _STANDBY_AND_DCS = Downtime(
 
 def hold_seconds(own: Pgregent, dcs: Dcs) -> float:
     """Return how long an entry point holds a new connection: `hold_timeout`, or else the time of
-    the slowest failover. That covers both modes, so haproxy.cfg outlasts a change of the mode."""
+    the slowest failover, up to a limit."""
     if own.hold_timeout is not None:
         return own.hold_timeout
+    return float(min(_slowest_failover(own, dcs), HOLD_TIMEOUT_MAX))
+
+
+def _slowest_failover(own: Pgregent, dcs: Dcs) -> int:
+    """Return the seconds of the slowest failover, also after repeated ones. That covers both modes,
+    so haproxy.cfg outlasts a change of the mode."""
     settings = timing_settings(own, dcs)
     detection = max(_disk_given_up_after(settings), stop_server_after(own.suspect_after))
     damped = settings.damped_timeout if settings.damping_period else 0.0
     wait = max(damped, surely_expired(asynchronous_lease(settings)))
-    return float(min(math.ceil(detection + wait + _HOLD_FOR_ELECTION_S), HOLD_TIMEOUT_MAX))
+    return math.ceil(detection + wait + _HOLD_FOR_ELECTION_S)
 
 
 def timing_warnings(old: Dcs, new: Dcs) -> tuple[str, ...]:
@@ -98,14 +105,27 @@ def timing_warnings(old: Dcs, new: Dcs) -> tuple[str, ...]:
 def longer_hold_warnings(old: Dcs, new: Dcs) -> tuple[str, ...]:
     """Warn if a change of the dynamic configuration lengthens failovers. A running HAProxy cannot
     follow it: the number of its retries is fixed."""
-    before, after = (hold_seconds(Pgregent(), dcs) for dcs in (old, new))
-    if after <= before:
+    own = Pgregent()
+    slowest = _slowest_failover(own, new)
+    if slowest <= _slowest_failover(own, old):
         return ()
-    return (
-        f"warning: a failover can now take {after:g} s. If you use HAProxy, set "
-        "pgregent.hold_timeout to at least that, and generate haproxy.cfg again; see "
-        "docs/haproxy.md",
+    silence = round(leader_replaced_after(timing_settings(own, new)), 1)
+    when = "after repeated failovers or in asynchronous mode"
+    if new.synchronous_mode == "off":
+        when = "as after a hung disk"
+    text = (
+        f"warning: a silent primary is replaced after {silence:g} s, and the slowest failover, "
+        f"{when}, can now take {slowest} s"
     )
+    hold = hold_seconds(own, new)
+    if hold < slowest:
+        text += f". New connections are held for at most {hold:g} s"
+    if hold > hold_seconds(own, old):
+        text += (
+            f". If you use HAProxy, set pgregent.hold_timeout to {hold:g}, and generate "
+            "haproxy.cfg again; see docs/haproxy.md"
+        )
+    return (text,)
 
 
 def shorter_timeout_warnings(old: Dcs, new: Dcs) -> tuple[str, ...]:
