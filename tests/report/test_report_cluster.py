@@ -74,6 +74,23 @@ def test_a_failover_can_be_followed_across_the_members(hosts: ConfiguredCluster)
     assert "background work of" in archive.files["doctor.txt"]
 
 
+def test_a_killed_backend_and_a_changed_configuration_can_be_recognized(
+    hosts: ConfiguredCluster,
+) -> None:
+    primary = hosts.wait_healthy()
+    change = ("-s", "failover_timeout=7", "-p", f"archive_command=false {IN_COMMAND} %f")
+    assert hosts.cli_of(primary, "edit-config", "--force", *change).code == 0
+    query = "SELECT pid FROM pg_stat_activity WHERE backend_type = 'walwriter'"
+    ((pid,),) = hosts.sql(primary, query)
+    os.kill(pid, signal.SIGKILL)
+    until("another member is the primary", lambda: hosts.wait_passing("/primary") != primary)
+    hosts.wait_healthy()
+    texts = report(hosts, primary).texts_of(primary)
+    assert any(f"{pid} was terminated by signal 9" in text and "OOM" in text for text in texts)
+    applied = next(text for text in texts if "applied" in text and "failover_timeout" in text)
+    assert "postgresql.parameters.archive_command" in applied and "7.0 s" in applied
+
+
 def test_the_servers_log_is_included_only_on_request(hosts: ConfiguredCluster) -> None:
     primary = hosts.wait_healthy()
     with pytest.raises(psycopg.Error):

@@ -11,9 +11,12 @@ from pgregent.agent.log import log_config_warnings
 from pgregent.config.dynamic import Dcs
 from pgregent.config.load import Loaded, parse_stored
 from pgregent.config.schema import AgentConfig
+from pgregent.config.timers import member_timing
 from pgregent.config.unapplied import unapplied_changes
 from pgregent.core.backoff import Backoff
 from pgregent.core.errors import Refused, Unavailable
+from pgregent.core.timing import leader_replaced_after
+from pgregent.history.decisions.changes import name_changes
 from pgregent.periodic.runner import Runner
 from pgregent.periodic.work import Plan
 from pgregent.ports.time_limits import time_limit
@@ -139,9 +142,14 @@ class Reload:
         async with self._one_at_a_time:
             self._one_at_a_time.notify_all()
             self.failure = None
+            keys = name_changes(self.dynamic.model_dump(), dynamic.model_dump())
             try:
                 await self._apply(self.config, dynamic, files=False)
-                log.info("applied the changed dynamic configuration")
+                log.info(
+                    "applied the changed dynamic configuration (%s); failover timeout: %.1f s",
+                    keys or "no key with an effect",
+                    leader_replaced_after(member_timing(self.config, dynamic)),
+                )
             except (Refused, Unavailable) as error:
                 self.failure = dynamic, str(error)
                 if isinstance(error, Refused):

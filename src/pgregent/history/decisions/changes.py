@@ -37,6 +37,11 @@ def file_changes(before: Mapping[str, object], after: Mapping[str, object]) -> I
         yield Change(event="reload", why=why, keys=keys)
 
 
+def name_changes(before: Mapping[str, object], after: Mapping[str, object]) -> str:
+    """Return the changed keys as text; empty if there are none."""
+    return _named(tuple(changed_keys(before, after)))
+
+
 def changed_keys(before: Mapping[str, object], after: Mapping[str, object]) -> Iterator[str]:
     """Yield the dotted name of each key that was added, removed or changed. A list is one value."""
     for key in sorted({*before, *after}):

@@ -2,6 +2,7 @@
 
 import asyncio
 import contextlib
+import logging
 from collections.abc import Callable
 from typing import Any
 
@@ -35,6 +36,8 @@ from pgregent.postgres.server_config import ServerConfig
 from pgregent.postgres.system.postmaster import save_pid_file
 from pgregent.postgres.wal.control_file import is_shut_down
 from pgregent.utilities.asyncio_tasks import POLL_INTERVAL, now
+
+log = logging.getLogger("pgregent")
 
 EXIT_STARTUP_FAILED = 1
 """The postmaster's exit code if it, or the startup process, aborted the start."""
@@ -74,6 +77,7 @@ class Supervisor:
         """True from a request to start until the guard has said whether the server runs."""
         self._log_mark = server_log.Mark()
         self._failure_report: asyncio.Task[None] | None = None
+        self._crash_report: asyncio.Task[None] | None = None
         self._guard: Guard | None = None
         self._start_number = 0
         self._exited_start_number: int | None = None
@@ -142,6 +146,8 @@ class Supervisor:
                 if not self._stopping and not self.is_exiting:
                     how = f"signal {ended.signal}" if ended.signal else f"exit code {ended.code}"
                     why = f"the postmaster exited ({ended.cause or how})"
+                    if ended.code and not ended.cause:
+                        self._crash_report = asyncio.create_task(self._log_crash())
                     if self._is_starting and ended.code == EXIT_STARTUP_FAILED:
                         self._failure_report = asyncio.create_task(self._report_failed_start(why))
                     elif self.is_standby and ended.code == EXIT_STARTUP_FAILED:
@@ -172,6 +178,13 @@ class Supervisor:
             self._is_suspended = is_suspended
             self.on_suspension(SuspensionChanged(is_suspended, resumed_after))
 
+    async def _log_crash(self) -> None:
+        """Log which process has crashed. A report lacks the server's log, and the postmaster's exit
+        code does not tell. The failover does not wait for this."""
+        log_tail = await asyncio.to_thread(server_log.read_end, self._config())
+        if log_tail.crash:
+            log.warning("PostgreSQL has shut down because %s", log_tail.crash)
+
     async def _report_failed_start(self, why: str) -> None:
         """Report a failed start, and whether the data is at fault, so that recloning would help."""
         log_tail = await asyncio.to_thread(server_log.read_since, self._config(), self._log_mark)
@@ -191,6 +204,8 @@ class Supervisor:
         keep_waiting: Callable[[], bool],
     ) -> None:
         """Start the postmaster and wait until it responds, or `keep_waiting` returns False."""
+        if self._crash_report is not None:
+            await asyncio.wait({self._crash_report})  # It reads the log of the last run.
         # monitor.end_of_wal reads the title of the startup process.
         program = str(config.bin_dir / "postgres")
         argv = [program, *config.path_arguments, "--update_process_title=on"]

@@ -5,6 +5,7 @@ import csv
 import json
 import os
 import re
+import signal
 from dataclasses import dataclass
 from pathlib import Path
 
@@ -17,6 +18,8 @@ _SESSION_MESSAGES = re.compile(
     r"the database system is|terminating |could not (connect|receive|start)"
 )
 """FATAL messages of sessions and of the walreceiver, which do not stop the server."""
+_RUN_BEGINS = "starting PostgreSQL "
+_CRASH = re.compile(r"\(PID (\d+)\) was terminated by signal (\d+)")
 _CURRENT = "current_logfiles"
 _CSV_SEVERITY = 11
 _CSV_MESSAGE = 13
@@ -34,6 +37,19 @@ class LogTail:
         found = (_fatal_message(line) for line in reversed(self.text.splitlines()))
         causes = (text for text in found if text and not _SESSION_MESSAGES.match(text))
         return next(causes, "")[:MAX_MESSAGE_LENGTH]
+
+    @property
+    def crash(self) -> str:
+        """Which signal has ended a child of the last postmaster; empty if none is recognised. The
+        result has only numbers from the log, whose text may have users' data."""
+        found = _CRASH.findall(self.text.rpartition(_RUN_BEGINS)[2])
+        if not found:
+            return ""
+        pid, number = map(int, found[-1])
+        text = f"its process {pid} was terminated by signal {number}"
+        if number == signal.SIGKILL:
+            text += ", as by the OOM killer; see `journalctl -k`"
+        return text
 
 
 @dataclass(frozen=True, slots=True)
@@ -60,6 +76,11 @@ def read_since(config: ServerConfig, start: Mark) -> LogTail:
         if is_of_this_run and (collected := _collected_file(config)):
             text += _tail(collected, 0)
     return LogTail(text)
+
+
+def read_end(config: ServerConfig) -> LogTail:
+    """Return the last messages, also of a server that an earlier agent has started."""
+    return read_since(config, Mark(0, 0.0))
 
 
 def location(config: ServerConfig) -> str:
