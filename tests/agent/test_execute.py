@@ -291,12 +291,12 @@ async def test_only_a_refused_connection_shows_that_a_primary_has_stopped(
 
 
 async def test_a_deadline_counts_from_its_request_once_the_guard_has_it(member: Member) -> None:
-    guard = await member.hang_in(do.Deadline(at=77.0, grace=1.0), "set_deadline")
+    guard = await member.hang_in(do.Deadline(at=77.0, grace=1.0, slack=2.0), "set_deadline")
     member.clock.at += 3
     guard.set_result(None)
     await settle()
-    assert member.posted == [events.DeadlineConfirmed(at=77.0, asked_at=NOW)]
-    assert member.asked == [("set_deadline", {"at": 77.0, "grace": 1.0})]
+    assert member.posted == [events.DeadlineConfirmed(at=77.0, asked_at=NOW, slack=2.0)]
+    assert member.asked == [("set_deadline", {"at": 77.0, "grace": 1.0, "slack": 2.0})]
 
 
 @pytest.mark.parametrize("is_confirmed", [True, False])

@@ -361,8 +361,8 @@ class Executor:
     async def _set_deadline(self, effect: Deadline) -> None:
         asked_at = self._clock.now()
         try:
-            await self._server.set_deadline(effect.at, effect.grace)
-            self._post(DeadlineConfirmed(at=effect.at, asked_at=asked_at))
+            await self._server.set_deadline(effect.at, effect.grace, effect.slack)
+            self._post(DeadlineConfirmed(at=effect.at, asked_at=asked_at, slack=effect.slack))
         except Exception as error:
             _report_if_bug(effect, error)
             self._warn_if_running(

@@ -65,7 +65,7 @@ from pgregent.ports.postgres import BackupBootstrap, ReplicaMethod
 ANY_OTHER = "(any other)"
 _TAG_SIMILARITY = 0.8
 _MIN_WATCHDOG_LEASE = 4
-"""Minimum lease in seconds with a watchdog: the guard stops PostgreSQL 2 s before it expires."""
+"""Minimum lease in seconds with a watchdog: the guard suspends PostgreSQL 2 s before its end."""
 _GENERATED_FILES = ("postgresql.conf", "postgresql.custom.conf", "pgregent.role.conf")
 SSL_MODES = ("disable", "allow", "prefer", "require", "verify-ca", "verify-full")
 HOLD_TIMEOUT_MAX = 600
@@ -430,7 +430,7 @@ class Watchdog(Section):
         description="the watchdog device for `required`; its driver must not use `nowayout`",
     )
     safety_margin: Annotated[int, integer(-1, 86400)] = Field(
-        default=5, description=f"{NO_EFFECT}: the device's timeout is 2 s, or its minimum"
+        default=5, description=f"{NO_EFFECT}: the device's timeout follows the lease"
     )
 
 

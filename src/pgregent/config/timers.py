@@ -62,5 +62,6 @@ def member_timing(config: AgentConfig, dcs: Dcs) -> Settings:
     """Return `timing_settings` for this member. A watchdog protects against a hanging guard, but
     only at the end of the full lease."""
     settings = timing_settings(config.pgregent, dcs)
-    short_lease = settings.short_lease and config.watchdog.mode != "required"
-    return replace(settings, name=config.name, short_lease=short_lease)
+    has_watchdog = config.watchdog.mode == "required"
+    short_lease = settings.short_lease and not has_watchdog
+    return replace(settings, name=config.name, short_lease=short_lease, has_watchdog=has_watchdog)

@@ -136,6 +136,7 @@ def _apply_result(state: State, effect: PostgresEffect, result: Result) -> None:
             _note_stopped(state)
         case Start(term, sync_set, upstream, deadline):
             state.server.confirmed_deadline = deadline
+            state.server.confirmed_slack = 0.0
             state.server.closed_to_clients = sync_set is not None
             state.process.is_own = True
             state.process.started_at = state.now

@@ -375,10 +375,12 @@ class Probe:
 class Deadline:
     """Tell the guard, PostgreSQL's parent process, to suspend the server at time `at` (None:
     never), when its lease to serve as the primary ends. The guard kills the suspended server after
-    `grace` more seconds, or sooner if this agent ends or a watchdog is in use."""
+    `grace` more seconds, or sooner if this agent ends. If the guard hangs, a required watchdog
+    resets the host at most `slack` seconds after `at`."""
 
     at: float | None
     grace: float = 0.0
+    slack: float = 0.0
 
 
 @dataclass(frozen=True, slots=True)

@@ -149,10 +149,12 @@ class Probed:
 @dataclass(frozen=True, slots=True, kw_only=True)
 class DeadlineConfirmed:
     """The guard, PostgreSQL's parent process, confirms that it lets the server run only until time
-    `at` (None: without limit). The agent sent that request at `asked_at`."""
+    `at` (None: without limit). The agent sent that request at `asked_at`. `slack` is as in the
+    effect Deadline."""
 
     at: float | None
     asked_at: float
+    slack: float = 0.0
 
 
 @dataclass(frozen=True, slots=True)

@@ -15,6 +15,7 @@ from pgregent.config.dynamic import Dcs as Dynamic
 from pgregent.config.schema import AgentConfig
 from pgregent.config.timers import default_silence_timeout, member_timing
 from pgregent.core.errors import Refused
+from pgregent.core.fencing.watchdog import watchdog_tolerance
 from pgregent.core.timing import TAKEOVER_S, leader_replaced_after
 
 _EXAMPLE_S = 6
@@ -118,6 +119,11 @@ def describe(
         yield (
             f"if the primary's host is lost, writes stop for about {timeout + TAKEOVER_S:.1f} "
             "s; a crash of PostgreSQL does not wait for the timeout"
+        )
+    if watchdog := watchdog_tolerance(settings):
+        yield (
+            "the required watchdog may reset the primary's host if that is frozen for over "
+            f"{watchdog.freeze:g} s"
         )
     verb = "lower" if timeout > _EXAMPLE_S else "change"
     example = _EXAMPLE_S if round(timeout) != _EXAMPLE_S else _EXAMPLE_S / 2

@@ -331,9 +331,10 @@ class PostgresServer(Protocol):
         when it is idle outside a transaction. Backups and the agents' sessions stay."""
         ...
 
-    async def set_deadline(self, at: float | None, grace: float) -> None:
+    async def set_deadline(self, at: float | None, grace: float, slack: float = 0.0) -> None:
         """Have the guard suspend the server that runs now at `at` (CLOCK_BOOTTIME; None: never),
-        and kill it `grace` seconds later."""
+        and kill it `grace` seconds later. If the guard hangs, a required watchdog resets the host
+        at most `slack` seconds after `at`."""
         ...
 
     async def suspend_at(self, at: float | None) -> bool:

@@ -317,17 +317,17 @@ async def test_suspension_keeps_sessions_and_only_suspend_ends_it(site: Site) ->
     guard, server = await site.guard(), site.server
     started = await server.start(guard)
     writer, session = server.writer(), server.connect()
-    assert await guard.suspend_at(started.start, boottime() + 0.1) == 0
+    await guard.suspend_at(started.start, boottime() + 0.1)
     await suspended(server)
     for deadline in (boottime() + 600, None):
         await guard.set_deadline(started.start, deadline)
         assert is_suspended(server)
-    assert await guard.suspend_at(started.start, boottime()) == 0
+    await guard.suspend_at(started.start, boottime())
     assert is_suspended(server), "a time that has passed resumed it"
     for pid in (started.pid, writer.info.backend_pid):
         os.kill(pid, signal.SIGCONT)
         await suspended(server)
-    assert await guard.suspend_at(started.start, boottime() + 600) > 0
+    await guard.suspend_at(started.start, boottime() + 600)
     assert is_resumed(server)
     assert session.execute("SELECT 1").fetchone() == (1,)
     await guard.close()
@@ -342,9 +342,11 @@ async def test_every_connection_is_told_of_a_suspension_once(site: Site) -> None
     await suspended(server)
     later: list[GuardEvent] = []
     other = await Guard.connect(site.state_dir, later.append)
-    seconds = await other.suspend_at(started.start, None)
+    await other.suspend_at(started.start, None)
     await guard.status()
-    assert site.events == later == [Suspended(started.start), Resumed(started.start, seconds)]
+    resumed = later[-1]
+    assert isinstance(resumed, Resumed) and resumed.seconds > 0
+    assert site.events == later == [Suspended(started.start), resumed]
     await other.close()
     await guard.close()
 
@@ -353,14 +355,14 @@ async def test_a_new_deadline_within_the_grace_period_resumes_the_server(site: S
     guard, server = await site.guard(), site.server
     started = await server.start(guard)
     session = server.connect()
-    assert await guard.set_deadline(started.start, boottime() + 0.1, grace_s=3600) == 0
+    await guard.set_deadline(started.start, boottime() + 0.1, grace_s=3600)
     await suspended(server)
     for short_lease in (boottime() + 600, None):
-        assert await guard.suspend_at(started.start, short_lease) == 0
+        await guard.suspend_at(started.start, short_lease)
         assert is_suspended(server), "the short lease cannot extend the deadline"
-    assert await guard.set_deadline(started.start, boottime(), grace_s=3600) == 0
+    await guard.set_deadline(started.start, boottime(), grace_s=3600)
     assert is_suspended(server), "a time that has passed resumed it"
-    assert await guard.set_deadline(started.start, boottime() + 600, grace_s=3600) > 0
+    await guard.set_deadline(started.start, boottime() + 600, grace_s=3600)
     assert session.execute("SELECT 1").fetchone() == (1,)
     await guard.set_deadline(started.start, boottime(), grace_s=0.2)
     await eventually("no process is left", site.empty)
@@ -387,7 +389,8 @@ async def test_suspension_ends_with_its_server(site: Site) -> None:
     second = await server.start(guard)
     with pytest.raises(Unavailable, match=f"found {first.start}"):
         await guard.suspend_at(first.start, boottime())
-    assert await guard.suspend_at(second.start, None) == 0
+    await guard.suspend_at(second.start, None)
+    assert is_resumed(server) and not any(isinstance(event, Resumed) for event in site.events)
     await guard.close()
 
 

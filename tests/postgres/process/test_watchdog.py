@@ -12,13 +12,15 @@ import pytest
 from pgregent.agent.settings import build_settings, watchdog_error
 from pgregent.config.load import load
 from pgregent.core.errors import Unavailable
-from pgregent.core.types.observation import PgState
+from pgregent.core.types.observation import PgState, WatchdogLimits
 from pgregent.core.types.problem_kinds import MEMBER_UNFIT
 from pgregent.postgres.process import guard_client
+from pgregent.postgres.process.guard_client import Guard, Suspended
 from pgregent.postgres.process.watchdog import Watchdog
 from tests.postgres.process.guard_helpers import Site, boottime, server, site, state_of
 from tests.postgres.storage.clone_helpers import follow, member
 from tests.rigs.postgresql.trio import RealTrio
+from tests.rigs.releases import PREVIOUS, source_of
 from tests.rigs.waiting import eventually
 
 __all__ = ["server", "site"]
@@ -28,9 +30,18 @@ import fcntl, os, runpy, struct, sys
 def ioctl(fd, request, argument):
     assert request == 0xC0045706, request
     name = os.readlink(f"/proc/self/fd/{{fd}}")
-    if name.endswith("iTCO") and struct.unpack("i", argument)[0] < 5:
+    seconds = struct.unpack("i", argument)[0]
+    if (name.endswith("iTCO") and seconds < 5) or (name.endswith("small") and seconds > 30):
         raise OSError(22, "Invalid argument")
-    return struct.pack("i", 60) if name.endswith("slow") else argument
+    if os.path.exists(name + ".broken"):
+        raise OSError(5, "Input/output error")
+    if name.endswith("coarse") and seconds > 2:
+        seconds += -seconds % 60
+    if name.endswith("slow"):
+        seconds = 60
+    with open(name + ".timeouts", "a") as file:
+        print(seconds, file=file)
+    return struct.pack("i", seconds)
 fcntl.ioctl = ioctl
 sys.argv[0] = {guard!r}
 runpy.run_path({guard!r}, run_name="__main__")
@@ -51,6 +62,14 @@ class Device:
             return os.read(self._fd, 65536)
         except BlockingIOError:
             return b""
+
+    def become(self, kind: str) -> None:
+        """Behave like another driver of STAND_IN."""
+        self.path = self.path.rename(self.path.with_name(kind))
+
+    @property
+    def timeout(self) -> int:
+        return int(Path(f"{self.path}.timeouts").read_text().split()[-1])
 
     def close(self) -> None:
         os.close(self._fd)
@@ -93,9 +112,90 @@ async def test_the_device_gets_keepalives_while_the_server_has_a_deadline(
     os.kill(pid, signal.SIGCONT)
     await guard.set_deadline(started.start, None)
     await eventually("the device is disarmed", lambda: device.written().endswith(b"V"))
-    await guard.set_deadline(started.start, boottime() + 0.3, grace_s=3600)
+    await guard.set_deadline(started.start, boottime() + 0.3)
     await eventually("no process is left", site.empty)
     await eventually("the device is disarmed", lambda: device.written().endswith(b"V"))
+    await guard.close()
+
+
+async def armed(site: Site, device: Device) -> tuple[Guard, Watchdog, int]:
+    """Return a guard with the device, the agent's side of it, and the server's start number."""
+    guard = await site.guard()
+    watchdog = Watchdog(lease=10.0)
+    await watchdog.require(guard, device.path)
+    return guard, watchdog, (await site.server.start(guard)).start
+
+
+@pytest.mark.parametrize(
+    ("kind", "longest", "limit"), [("any", 1000, None), ("small", 30, 30), ("coarse", 960, 960)]
+)
+async def test_the_timeout_follows_the_lease_and_never_outlasts_it(
+    site: Site, device: Device, kind: str, longest: int, limit: int | None
+) -> None:
+    device.become(kind)
+    guard, watchdog, start = await armed(site, device)
+    began = boottime()
+    await watchdog.set_deadline(guard, start, began + 10.0, 0.0, 991.0)
+    assert longest - (boottime() - began) <= device.timeout <= longest
+    assert watchdog.limits == (limit and WatchdogLimits(longest=limit))
+    await watchdog.set_deadline(guard, start, boottime() + 20.0, 0.0, 0.0)
+    assert device.timeout < 20, "a shorter lease counts before the guard confirms it"
+    await guard.close()
+
+
+async def test_a_suspended_server_keeps_its_host_and_its_sessions(
+    site: Site, device: Device
+) -> None:
+    guard, watchdog, start = await armed(site, device)
+    session = site.server.connect()
+    await watchdog.set_deadline(guard, start, boottime() + 600.0, 3600.0, 0.0)
+    # No timeout fits into the rest of this lease.
+    await watchdog.set_deadline(guard, start, boottime() + 1.9, 3600.0, 0.0)
+    assert device.timeout == 2 and Suspended(start) in site.events
+    device.written()
+    await eventually("the device gets a keepalive", lambda: b"1" in device.written())
+    await watchdog.set_deadline(guard, start, boottime() + 600.0, 3600.0, 0.0)
+    assert session.execute("SELECT 1").fetchone() == (1,)
+    await guard.close()
+
+
+async def test_a_timeout_that_cannot_be_shortened_gets_no_keepalive_and_is_an_error(
+    site: Site, device: Device
+) -> None:
+    guard, watchdog, start = await armed(site, device)
+    await watchdog.set_deadline(guard, start, boottime() + 600.0, 0.0, 0.0)
+    Path(f"{device.path}.broken").touch()
+    with pytest.raises(Unavailable, match="watchdog device"):
+        await watchdog.set_deadline(guard, start, boottime() + 300.0, 0.0, 0.0)
+    device.written()
+    await guard.status()
+    assert not device.written()
+    await guard.close()
+
+
+async def test_a_new_agent_allows_for_the_shortest_timeout_of_an_armed_device(
+    site: Site, device: Device
+) -> None:
+    device.become("iTCO")
+    guard, watchdog, start = await armed(site, device)
+    await watchdog.set_deadline(guard, start, boottime() + 600.0, 0.0, 0.0)
+    successor = Watchdog(lease=10.0)
+    await successor.require(guard, device.path)
+    assert successor.guard_deadline(100.0) == 95.0
+    await guard.close()
+
+
+@pytest.mark.needs("git")
+async def test_the_previous_releases_guard_keeps_the_shortest_timeout(
+    site: Site, device: Device, tmp_path: Path
+) -> None:
+    script = next(source_of(PREVIOUS, tmp_path).rglob("postgres/**/guard.py"))
+    guard_client.GUARD_SCRIPT.write_text(STAND_IN.format(guard=str(script)))
+    guard, watchdog, start = await armed(site, device)
+    end = boottime() + 600.0
+    await watchdog.set_deadline(guard, start, end, 3600.0, 0.0)
+    assert (await guard.status()).deadline == end - device.timeout
+    assert watchdog.limits == WatchdogLimits(longest=2, kills=True)
     await guard.close()
 
 
@@ -119,7 +219,7 @@ async def test_a_device_that_cannot_be_used_changes_nothing(site: Site, device: 
     slow = device.path.rename(device.path.with_name("slow"))
     for path, why in {
         device.path: "No such file",
-        slow: "slow does not support a timeout as short as 2 s",
+        slow: "slow has no timeout as short as 2 s",
     }.items():
         with pytest.raises(Unavailable, match=why):
             await guard.set_watchdog(path, 2)

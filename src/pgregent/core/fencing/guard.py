@@ -58,7 +58,7 @@ def explain_suspension(state: State) -> None:
     """Begin this member's status text with the reason why PostgreSQL is suspended."""
     if not state.is_primary or state.in_election:
         text = "PostgreSQL is suspended to prevent split brain"
-    elif has_lease(state):
+    elif has_lease(state) and not state.settings.has_watchdog:
         text = "the short lease has expired: PostgreSQL is suspended until all standbys respond, "
         text += "or the DCS accepts a write"
     else:

@@ -11,7 +11,7 @@ Changes: server.
 from pgregent.core.effects import Deadline
 from pgregent.core.events import DeadlineConfirmed
 from pgregent.core.state import State
-from pgregent.core.timing import AGENT_RESTART_LIMIT, RETRY_AFTER, guard_step
+from pgregent.core.timing import AGENT_RESTART_LIMIT, RETRY_AFTER, WATCHDOG_STEP, guard_step
 from pgregent.core.types.observation import PgState
 from pgregent.core.types.register import Incarnation, Register, SyncSet
 
@@ -23,7 +23,7 @@ def grant_for(state: State) -> int:
     return 0 if register is None or state.in_election else register.term
 
 
-def lease_end(state: State) -> float | None:
+def lease_end(state: State, *, stops_early: bool = True) -> float | None:
     """When this primary's lease ends. None: never, since no other member can be elected without
     this primary's vote.
 
@@ -33,6 +33,8 @@ def lease_end(state: State) -> float | None:
     voters that an election needs. In asynchronous mode one standby can elect itself, so all must
     grant. Only the newest sync set counts: a write that drops the older sets may have succeeded
     without a reply (tests/core/models).
+
+    Without `stops_early`, this is the end on which the other members rely.
     """
     register = state.register
     assert register is not None
@@ -44,7 +46,7 @@ def lease_end(state: State) -> float | None:
     sync_set = register.sync_set
     needed = len(sync_set.members) if sync_set.asynchronous else sync_set.k
     end = max(read_at, _granted_at_least(state, register, needed)) + lease_duration(state, register)
-    if not sync_set.asynchronous:
+    if not sync_set.asynchronous or not stops_early:
         return end
     # A primary in the minority will probably be replaced, and lose what it acknowledges. So it
     # stops early. One in the majority needs the rest of its lease for the DCS to elect a leader.
@@ -125,7 +127,9 @@ def is_deadline_confirmed(state: State, sync_set: SyncSet) -> bool:
     the set's lease. In synchronous mode any time will do, and without standbys none is needed."""
     kept = state.server.confirmed_deadline
     if sync_set.asynchronous:
-        return kept is not None and kept <= state.now + sync_set.lease
+        return (
+            kept is not None and kept + state.server.confirmed_slack <= state.now + sync_set.lease
+        )
     return sync_set.k == 0 or kept is not None
 
 
@@ -138,22 +142,36 @@ def renew_deadline(state: State, register: Register) -> None:
             return
         at = state.now
     may_have_sessions = state.postgres.state in (PgState.PRIMARY, PgState.UNKNOWN)
-    send_deadline(state, at, _grace(state, register) if may_have_sessions else 0.0)
+    grace = _grace(state, register) if may_have_sessions else 0.0
+    send_deadline(state, at, grace, _watchdog_slack(state, at))
 
 
-def send_deadline(state: State, at: float | None, grace: float = 0.0) -> None:
+def _watchdog_slack(state: State, at: float | None) -> float:
+    """How long after the guard's deadline `at` a watchdog may reset the host. A primary that stops
+    early to limit its loss must not lose its host to a freeze that the other members tolerate."""
+    end = lease_end(state, stops_early=False) if state.settings.has_watchdog else None
+    return 0.0 if at is None or end is None else max(0.0, end - at)
+
+
+def send_deadline(state: State, at: float | None, grace: float = 0.0, slack: float = 0.0) -> None:
     """Send the deadline `at` (None: no limit) to the guard if it has changed enough, or if it is
     time to repeat it in case the guard missed it. An earlier deadline is sent at once. The step to
     a later one shrinks with the time that is left, so the guard has the true end before it acts."""
     server = state.server
     sent = state.server.deadline
-    moved = at != sent and (
-        at is None or sent is None or at < sent or at - sent >= guard_step(at - state.now)
-    )
+    if at is None or sent is None:
+        moved = at != sent
+    else:
+        step = guard_step(at - state.now)
+        if state.settings.has_watchdog:
+            step = min(step, WATCHDOG_STEP)
+        is_earlier = at < sent or at + slack < sent + server.slack
+        moved = is_earlier or (at != sent and at - sent >= step)
     if moved or state.now >= server.repeat_deadline_at:
         server.repeat_deadline_at = state.now + RETRY_AFTER
         server.deadline = at
-        state.out.append(Deadline(at=at, grace=grace))
+        server.slack = slack
+        state.out.append(Deadline(at=at, grace=grace, slack=slack))
 
 
 def handle_deadline_confirmed(state: State, event: DeadlineConfirmed) -> None:
@@ -161,6 +179,7 @@ def handle_deadline_confirmed(state: State, event: DeadlineConfirmed) -> None:
     PostgreSQL."""
     if event.asked_at >= max(state.process.exited_at, state.process.started_at):
         state.server.confirmed_deadline = event.at
+        state.server.confirmed_slack = event.slack
         if event.at is None and state.server.deadline is None and state.server.is_standby:
             state.server.repeat_deadline_at = float("inf")
 

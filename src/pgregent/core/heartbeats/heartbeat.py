@@ -10,6 +10,7 @@ from pgregent import __version__
 from pgregent.core.effects import Clone, Publish, PutMember, Rewind, Start, Stop
 from pgregent.core.fencing.agent_restart import awaited_term
 from pgregent.core.fencing.lease import grant_for, has_lease
+from pgregent.core.fencing.watchdog import own_watchdog_tolerance
 from pgregent.core.fitness.collations import collation_problems
 from pgregent.core.fitness.health import do_sessions_fail, is_eligible, is_stalled, unresponsive_for
 from pgregent.core.fitness.scripts import script_steps
@@ -154,6 +155,7 @@ def record_of(state: State) -> Record:
         is_relaxed=may_relax(state) and is_settled(state) and not is_stalled(state),
         allows_rest=allows_rest(state),
         failover_timeout=settings.failover_timeout,
+        watchdog=own_watchdog_tolerance(state),
         restored=state.durable.restored,
         # A primary with restored data has to see the election that replaces it.
         allows_early_votes=state.register is None or not is_restored(state, state.register),

@@ -1,6 +1,7 @@
 """Which network faults a cluster rides out, for `why`, `doctor` and the configuration checks."""
 
 from pgregent.core.failover.damping import is_damped
+from pgregent.core.fencing.watchdog import own_watchdog_tolerance, watchdog_tolerance
 from pgregent.core.state import State
 from pgregent.core.synchronous.sites import members_by_site
 from pgregent.core.timing import (
@@ -12,6 +13,7 @@ from pgregent.core.timing import (
     silence_until_replaced,
     suspect_primary_after,
 )
+from pgregent.core.types.record import WatchdogTolerance
 from pgregent.core.types.register import SyncSet
 from pgregent.core.types.settings import Settings
 
@@ -49,10 +51,26 @@ def _timeout_of_voters(state: State, sync_set: SyncSet) -> float:
     return timeouts[sync_set.electors - 1] if sync_set.k else own
 
 
-def describe_tolerance(settings: Settings, timeout: float | None = None) -> str:
-    """One line: the longest fault that causes no failover, and what a longer one can lose.
-    `timeout` is the silence timeout in force, if that may differ from the settings'."""
-    timeout = replaced_after(settings) if timeout is None else timeout
+def describe_tolerance(settings: Settings) -> str:
+    """One line: the longest fault that causes no failover, and what a longer one can lose."""
+    return _describe(settings, replaced_after(settings), watchdog_tolerance(settings))
+
+
+def _describe(settings: Settings, timeout: float, watchdog: WatchdogTolerance | None) -> str:
+    if watchdog is not None and watchdog.killed_after:
+        timeout = min(timeout, watchdog.killed_after)
+    text = _describe_network(settings, timeout)
+    if watchdog is None:
+        return text
+    if watchdog.freeze < timeout - RECONNECT_TIME or watchdog.killed_after:
+        freeze = _seconds(watchdog.freeze)
+        text += f"; the watchdog may reset a host that is frozen for over {freeze}"
+    if watchdog.killed_after:
+        text += "; restart the primary's service to replace its old guard, which tolerates less"
+    return text
+
+
+def _describe_network(settings: Settings, timeout: float) -> str:
     rides_out = f"a network fault of up to {_seconds(timeout - RECONNECT_TIME)} causes no failover"
     if settings.synchronous:
         return f"{rides_out}; a longer one can, but that loses no commit that a standby confirmed"
@@ -74,7 +92,9 @@ def explain_tolerance(state: State) -> str:
     if there is no primary to replace."""
     if state.register is None or state.register.term == 0:
         return ""
-    text = describe_tolerance(state.settings, silence_timeout(state))
+    record = state.last_record(state.register.primary.name)
+    watchdog = own_watchdog_tolerance(state) if state.is_primary else record and record.watchdog
+    text = _describe(state.settings, silence_timeout(state), watchdog)
     if not is_damped(state):
         return text
     left = state.network.damped_until - state.now

@@ -90,11 +90,15 @@ class ServerRun:
     deadline: float | None = float("-inf")
     """When this primary's right to serve (lease) ends, as last sent to the guard, the watchdog
     process that enforces it. None: no limit; -inf: unknown."""
+    slack: float = 0.0
+    """How long after `deadline` a watchdog device may reset the host, as last sent to the guard."""
     repeat_deadline_at: float = float("-inf")
     """When to send the lease's deadline to the guard again, in case the guard has missed it."""
     confirmed_deadline: float | None = None
     """The last time limit for serving as the primary that the guard (the watchdog process) has
     confirmed."""
+    confirmed_slack: float = 0.0
+    """The `slack` that the guard has confirmed with that limit."""
     suspended_at: float = float("inf")
     """When the guard reported that it had suspended PostgreSQL; inf while it is not suspended."""
     resumed_at: float = float("-inf")

@@ -133,6 +133,15 @@ class Divergence:
     removed; inf if restore_command cannot fetch that WAL at all."""
 
 
+@dataclass(frozen=True, slots=True, kw_only=True)
+class WatchdogLimits:
+    """The watchdog device's timeout cannot follow the lease beyond `longest` seconds."""
+
+    longest: int
+    kills: bool = False
+    """Whether the guard, of release 0.6 or earlier, kills the server instead of suspending it."""
+
+
 @large_value
 class Postgres:
     """The latest observation of the local server."""
@@ -214,5 +223,6 @@ class Postgres:
     control_error: str = ""
     """Why pg_controldata fails for the stopped server. If this is set, the other fields are
     unknown."""
+    watchdog_limits: WatchdogLimits | None = None
     collations: Collations = _UNKNOWN_COLLATIONS
     """For a stopped server, those of its last run under this agent."""

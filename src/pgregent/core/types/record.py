@@ -27,6 +27,16 @@ class UpgradeReport:
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
+class WatchdogTolerance:
+    """What a member with a required watchdog survives as the primary, in seconds."""
+
+    freeze: float
+    """The longest standstill after which its host is surely not reset."""
+    killed_after: float = 0.0
+    """How soon its guard may kill PostgreSQL during a network fault; 0 if it only suspends it."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
 class Vote:
     """A member's vote in the election `round`. A vote names no candidate. It reports where the
     member's WAL ends, after the member has stopped receiving WAL from the old primary (sealed)."""
@@ -257,6 +267,8 @@ class Record:
     core/resting.py."""
     failover_timeout: float | None = None
     """The sender's value of this setting; 0 if it is not set. See `is_unsupported` for None."""
+    watchdog: WatchdogTolerance | None = None
+    """None if the sender is not the primary, or needs no watchdog."""
     restored: int = field(default=0, metadata=_ALWAYS_SENT)
     """The id of the last restore of the cluster that the sender has caught up with, so that it uses
     no older data."""

@@ -41,6 +41,8 @@ class Settings:
     suspect_after: float = 1.0
     lease: float = 5.0
     short_lease: bool = True
+    has_watchdog: bool = False
+    """Whether a device resets this host before the lease ends, if the guard does not act."""
     silence_timeout: float = 0.0
     """For how many seconds an asynchronous primary may be silent, with no sign of a crash, before
     it is replaced."""

@@ -209,8 +209,8 @@ class ServerLifecycle:
     async def run_script(self, command: tuple[str, ...]) -> str:
         return await scripts.run_script(command, ends_with_agent=True)
 
-    async def set_deadline(self, at: float | None, grace: float) -> None:
-        await self._supervisor.set_deadline(at, grace)
+    async def set_deadline(self, at: float | None, grace: float, slack: float = 0.0) -> None:
+        await self._supervisor.set_deadline(at, grace, slack)
 
     async def suspend_at(self, at: float | None) -> bool:
         return await self._supervisor.suspend_at(at)

@@ -142,6 +142,7 @@ class Monitoring(ServerLifecycle):
         steps = observed.promotion_steps + self.upgrade_progress
         supervisor = self._supervisor
         observed = updated(observed, problems=present, promotion_steps=steps)
+        observed = updated(observed, watchdog_limits=supervisor.watchdog.limits)
         watchdog_error = supervisor.watchdog.attempts.report
         observed = self._health.with_findings(observed, watchdog_error, closing=supervisor.closing)
         return updated(observed, problems=(*observed.problems, *past))

@@ -340,11 +340,11 @@ class Supervisor:
                     return await slot_queries.consumer_pids(conn)
         return frozenset()
 
-    async def set_deadline(self, at: float | None, grace: float) -> None:
+    async def set_deadline(self, at: float | None, grace: float, slack: float) -> None:
         """See ports.postgres.PostgresServer."""
         guard = await self.connect()
         if self._observer.postmaster is not None:
-            await guard.set_deadline(self._start_number, self.watchdog.guard_deadline(at), grace)
+            await self.watchdog.set_deadline(guard, self._start_number, at, grace, slack)
 
     async def suspend_at(self, at: float | None) -> bool:
         """See ports.postgres.PostgresServer."""

@@ -19,6 +19,7 @@ from __future__ import annotations
 
 import contextlib
 import ctypes
+import errno
 import fcntl
 import json
 import os
@@ -51,6 +52,7 @@ MCL_CURRENT = 1
 MCL_FUTURE = 2
 MCL_ONFAULT = 4
 STOP_SIGNALS = {"smart": signal.SIGTERM, "fast": signal.SIGINT, "immediate": signal.SIGQUIT}
+WATCHDOG_MAX_S = 3600  # the longest failover timeout
 WDIOC_SETTIMEOUT = 0xC0045706  # linux/watchdog.h
 FORWARDED_SIGNALS = {"HUP": signal.SIGHUP, "USR1": signal.SIGUSR1}
 
@@ -281,24 +283,74 @@ def exec_postmaster(
 
 
 class Watchdog:
-    """A device that resets the machine once nobody has written to it for `timeout_s`."""
+    """A device that resets the machine unless it gets a keepalive within its timeout. That is in
+    whole seconds, and setting it is a keepalive too. A driver may refuse a value, or round it."""
 
-    def __init__(self, device: str, timeout_s: int) -> None:
+    def __init__(self, device: str, shortest_s: int) -> None:
+        self.shortest_s = shortest_s
+        self.asked_s = self.timeout_s = 0
+        self.refused: set[int] = set()  # timeouts that the driver has refused or rounded up
+        self.limit_s: int | None = None  # the timeout, while the driver keeps it below the wish
         self.fd = os.open(device, os.O_WRONLY | os.O_CLOEXEC)
         try:
-            set_to = fcntl.ioctl(self.fd, WDIOC_SETTIMEOUT, struct.pack("i", timeout_s))
-            if struct.unpack("i", set_to)[0] > timeout_s:
-                raise RequestError(f"{device} does not support a timeout as short as {timeout_s} s")
+            self.set_timeout(shortest_s)
+            if self.timeout_s > shortest_s:
+                raise RequestError(f"{device} has no timeout as short as {shortest_s} s")
         except BaseException:
             self.close()
             raise
 
-    def feed(self, letter: bytes = b"1") -> None:
+    def set_timeout(self, seconds: int) -> None:
+        try:
+            set_to = fcntl.ioctl(self.fd, WDIOC_SETTIMEOUT, struct.pack("i", seconds))
+        except OSError as error:
+            if error.errno != errno.EINVAL:  # The driver may have either timeout now.
+                self.asked_s = 0
+                self.timeout_s = max(self.timeout_s, seconds)
+            raise
+        self.asked_s = seconds
+        self.timeout_s = struct.unpack("i", set_to)[0]
+
+    def longest_up_to(self, seconds: int) -> int:
+        """Return the longest timeout that is not known to be refused."""
+        while seconds in self.refused:
+            seconds -= 1
+        return seconds
+
+    def fit_timeout(self, at_most_s: int) -> None:
+        """Set the longest timeout that the driver has, up to `at_most_s`. Raises OSError."""
+        seconds = self.longest_up_to(at_most_s)
+        while seconds != self.asked_s or self.timeout_s > seconds:
+            try:
+                self.set_timeout(seconds)
+            except OSError as error:
+                if error.errno != errno.EINVAL:
+                    raise
+            if seconds == self.shortest_s or self.timeout_s <= seconds == self.asked_s:
+                break
+            self.refused.add(seconds)
+            seconds = self.longest_up_to(seconds)
+        # The wish alternates between two values, as the lease runs down and is renewed.
+        is_limited = self.timeout_s < at_most_s or at_most_s - 1 in self.refused
+        limit_s = min(self.timeout_s, self.longest_up_to(at_most_s - 1))
+        self.limit_s = limit_s if is_limited else None
+
+    def postpone_reset(self, seconds: float) -> bool:
+        """Have the reset come within `seconds`, or after the shortest timeout, but as late as
+        possible. If that fails, return False; the previous countdown then goes on."""
+        at_most_s = max(self.shortest_s, int(min(seconds, WATCHDOG_MAX_S)))
         with contextlib.suppress(OSError):  # the guard's own work goes on without the device
-            os.write(self.fd, letter)
+            self.fit_timeout(at_most_s)
+        return self.timeout_s <= at_most_s and self.write(b"1")
+
+    def write(self, letter: bytes) -> bool:
+        try:
+            return os.write(self.fd, letter) > 0
+        except OSError:
+            return False
 
     def close(self) -> None:
-        self.feed(b"V")  # The "magic close": only after it does closing disarm the device.
+        self.write(b"V")  # The "magic close": only after it does closing disarm the device.
         os.close(self.fd)
 
 
@@ -326,6 +378,7 @@ class Guard:
         self.suspended_since: float | None = None
         self.device: tuple[str, int] | None = None  # what Watchdog gets while there is a deadline
         self.watchdog: Watchdog | None = None
+        self.reset_by = 0.0  # see feed_watchdog
         self.stop_by: float | None = None
         self.stopping: list[tuple[Connection, Any]] = []  # requests to answer once all is stopped
         self.starting: tuple[Connection, Any] | None = None  # the request to answer after exec
@@ -373,9 +426,6 @@ class Guard:
     def enforce(self) -> None:
         """Enforce the deadline and the timeouts. This runs before every command."""
         now = boottime()
-        if self.watchdog is not None and (self.deadline is None or now < self.deadline):
-            # After the deadline, the machine is reset unless all processes are gone in time.
-            self.watchdog.feed()
         if self.killing:
             if now >= self.sweep_at:
                 self.sweep()
@@ -386,10 +436,23 @@ class Guard:
             self.kill_all("stop timeout")
         elif (suspend_at := self.next_suspend()) is not None and now >= suspend_at:
             self.suspend()
+        self.feed_watchdog()
         if self.connections or not self.empty:
             self.idle_since = now
         elif now >= self.idle_since + IDLE_QUIT_S:
             self.quitting = True
+
+    def feed_watchdog(self) -> bool:
+        """Have the machine reset by `reset_by`, should the guard hang from now on. The agent leaves
+        the device's shortest timeout between the deadline and that time. After the deadline, only a
+        suspension postpones the reset: a server that is being killed must be gone in time. Return
+        False if the device has failed."""
+        if self.watchdog is None or self.deadline is None:
+            return True
+        now = boottime()
+        if now >= self.deadline and (self.suspended_since is None or self.killing):
+            return True
+        return self.watchdog.postpone_reset(self.reset_by - now)
 
     def on_signals(self) -> None:
         try:
@@ -500,9 +563,8 @@ class Guard:
 
     def kill_at(self) -> float | None:
         """Return when SIGKILL is due. After its deadline, a server stays suspended for the grace
-        period, but only while the agent that could resume it is connected. A watchdog would reset
-        the machine meanwhile."""
-        if self.deadline is None or self.grace is None or self.watchdog is not None:
+        period, but only while the agent that could resume it is connected."""
+        if self.deadline is None or self.grace is None:
             return self.deadline
         agent, seconds = self.grace
         return self.deadline if agent.closed else self.deadline + seconds
@@ -565,7 +627,8 @@ class Guard:
         self.selector.register(sock, selectors.EVENT_READ, connection)
         hello = {"version": VERSION, "min_version": MIN_VERSION, "pid": os.getpid()}
         # Only the agent of release 0.6 reads `can_suspend`, and `suspended_for` in a reply.
-        connection.send(hello | {"can_suspend": True, "reports_suspension": True})
+        abilities = {"can_suspend": True, "reports_suspension": True, "adapts_watchdog": True}
+        connection.send(hello | abilities)
 
     def serve(self, connection: Connection, mask: int) -> None:
         if mask & selectors.EVENT_WRITE:
@@ -651,6 +714,7 @@ class Guard:
                 connection.send(answer)
             case "deadline":
                 suspended_for = self.command_deadline(connection, message)
+                answer["watchdog_limit_s"] = self.watchdog.limit_s if self.watchdog else None
                 connection.send(answer | {"suspended_for": suspended_for})
             case "suspend":
                 connection.send(answer | {"suspended_for": self.command_suspend(message)})
@@ -695,8 +759,14 @@ class Guard:
     def command_deadline(self, connection: Connection, message: dict[str, Any]) -> float:
         self.require_running(message)
         grace_s = field_seconds({"grace_s": 0, **message}, "grace_s", STOP_TIMEOUT_MAX_S)
-        self.set_deadline(self.deadline_of(message))
+        reset_by = field_seconds({"reset_by": 0, **message}, "reset_by", 1e12)
+        self.set_deadline(self.deadline_of(message), reset_by)
         self.grace = (connection, grace_s)
+        if self.watchdog is not None:
+            # The reply confirms the deadline, so a countdown that ends too late is shortened first.
+            self.enforce()
+            if not self.feed_watchdog():
+                raise RequestError("the watchdog device takes no timeout or keepalive")
         return self.resume()
 
     def command_suspend(self, message: dict[str, Any]) -> float:
@@ -710,6 +780,8 @@ class Guard:
         device = (field_text(message, "device"), timeout_s)
         if self.watchdog is None:
             Watchdog(*device).close()
+        elif timeout_s < self.watchdog.shortest_s:  # An earlier agent has tried the shorter ones.
+            raise RequestError(f"the device has no timeout below {self.watchdog.shortest_s} s")
         self.device = device
 
     def require_running(self, message: dict[str, Any]) -> None:
@@ -718,13 +790,14 @@ class Guard:
             running = None if self.empty or self.killing else self.start
             raise RequestError(f"start: found {start!r}, but the running server is {running!r}")
 
-    def set_deadline(self, deadline: float | None) -> None:
+    def set_deadline(self, deadline: float | None, reset_by: float = 0.0) -> None:
         """Set the deadline. The watchdog device, if any, is armed as long as there is one."""
         if deadline is not None and self.device is not None and self.watchdog is None:
             self.watchdog = Watchdog(*self.device)
         elif deadline is None and self.watchdog is not None:
             self.watchdog.close()
             self.watchdog = None
+        self.reset_by = reset_by
         self.deadline = deadline
         self.grace = None
 

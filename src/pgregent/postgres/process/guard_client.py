@@ -157,6 +157,9 @@ class Guard:
         self.pid = 0
         self.why_unsupported = ""
         """Why the guard is too old for this agent; empty if it is not."""
+        self.adapts_watchdog = False
+        """Up to release 0.6, a guard keeps the watchdog's shortest timeout, and kills the server at
+        its deadline."""
         self.closed = asyncio.Event()
         self._reader = reader
         self._writer = writer
@@ -286,21 +289,24 @@ class Guard:
         """Signal the postmaster (HUP: reload, USR1: check for the promote signal file)."""
         await self._request("signal", {"name": name})
 
-    async def set_deadline(self, start: int, boottime: float | None, grace_s: float = 0.0) -> float:
+    async def set_deadline(
+        self, start: int, boottime: float | None, grace_s: float = 0.0, reset_by: float = 0.0
+    ) -> int | None:
         """Make the guard suspend server `start` at `boottime` (None: never), and kill it `grace_s`
-        later, or when this connection ends. Returns like suspend_at(). Raises Unavailable unless
-        that server is running."""
-        fields = {"start": start, "deadline": boottime, "grace_s": grace_s}
-        return (await self._request("deadline", fields)).get("suspended_for", 0.0)
+        later, or when this connection ends. If the guard hangs, its watchdog resets the machine by
+        `reset_by`, or after its shortest timeout. Return the device's timeout if the driver has
+        none that is long enough for that. Raises Unavailable unless that server is running."""
+        fields = {"start": start, "deadline": boottime, "grace_s": grace_s, "reset_by": reset_by}
+        return (await self._request("deadline", fields)).get("watchdog_limit_s")
 
-    async def suspend_at(self, start: int, boottime: float | None) -> float:
-        """Make the guard suspend server `start` from `boottime` on (None: never). If that resumes
-        the server, return the seconds for which it was suspended; else 0."""
-        return (await self._request("suspend", {"start": start, "at": boottime}))["suspended_for"]
+    async def suspend_at(self, start: int, boottime: float | None) -> None:
+        """Make the guard suspend server `start` from `boottime` on (None: never)."""
+        await self._request("suspend", {"start": start, "at": boottime})
 
     async def set_watchdog(self, device: Path, timeout_s: int) -> None:
         """Make the guard feed this watchdog device while the server has a deadline, and reject
-        deadlines if it cannot. Raises Unavailable if the device is unusable now."""
+        deadlines if it cannot. `timeout_s` is the shortest timeout that it may use. Raises
+        Unavailable if the device is unusable now."""
         await self._request("watchdog", {"device": str(device), "timeout_s": timeout_s})
 
     async def quit(self) -> None:
@@ -331,6 +337,7 @@ class Guard:
                 "guard_version",
             )
         self.pid = theirs["pid"]
+        self.adapts_watchdog = bool(theirs.get("adapts_watchdog"))
         if not theirs.get("reports_suspension"):
             self.why_unsupported = (
                 f"the guard (pid {self.pid}) is of a release before 0.4: restart this member's "

@@ -1,27 +1,31 @@
-"""Sets up the guard's watchdog device, if the configuration requires one."""
+"""Sets up the guard's watchdog device, if the configuration requires one, and allows for it in
+the guard's deadlines."""
 
 from pathlib import Path
 
 from pgregent.core.backoff import Backoff
 from pgregent.core.errors import Unavailable
+from pgregent.core.types.observation import WatchdogLimits
 from pgregent.postgres.process.guard_client import Guard
 from pgregent.utilities.repeated_work import Attempts
 
 MIN_TIMEOUT = 2
-"""The preferred watchdog timeout in seconds: a hanging guard's machine is reset after it."""
+"""The shortest watchdog timeout in seconds that the guard can feed reliably."""
 LEASE_RESERVE = 2
 """Seconds of the lease that must remain for renewing the guard's deadline."""
 PAUSES = Backoff(first=2.0, limit=30.0)
 
 
 class Watchdog:
-    """Finds the shortest timeout that the device accepts (Intel's need 3 s or 5 s). The timeout is
-    subtracted from `lease`, which therefore limits it."""
+    """Finds the shortest timeout that the device accepts (Intel's need 3 s or 5 s). The guard uses
+    longer ones while the lease has room, and suspends the server when even the shortest would
+    outlast the lease. So `lease` limits that timeout."""
 
     def __init__(self, lease: float) -> None:
         self._max_timeout = max(MIN_TIMEOUT, int(lease) - LEASE_RESERVE)
         self._guard: Guard | None = None
         self._timeout = 0
+        self._longest: int | None = None
         self.attempts = Attempts(PAUSES)
 
     @property
@@ -29,11 +33,19 @@ class Watchdog:
         """Why the device is unusable; empty if it works or none is required."""
         return self.attempts.error
 
+    @property
+    def limits(self) -> WatchdogLimits | None:
+        """What keeps the device's timeout from following the lease; None if nothing does."""
+        if self._guard is not None and self._timeout and not self._guard.adapts_watchdog:
+            return WatchdogLimits(longest=self._timeout, kills=True)
+        return WatchdogLimits(longest=self._longest) if self._longest else None
+
     async def set_up(self, guard: Guard, device: Path | None, *, at_once: bool = False) -> None:
         """Set up the device for this guard, if needed. Retry after a pause, or `at_once`."""
         if guard is not self._guard:
             self._guard = guard
             self._timeout = 0
+            self._longest = None
             at_once = True
         if device is None or self._timeout or (self.attempts.pause_left and not at_once):
             return
@@ -55,9 +67,22 @@ class Watchdog:
         if self.failure:
             raise Unavailable("watchdog", self.failure)
 
-    def guard_deadline(self, deadline: float | None) -> float | None:
-        """Return the guard's deadline: early enough that a reset would still meet `deadline`."""
-        return max(0.0, deadline - self._timeout) if deadline else deadline
+    def guard_deadline(self, deadline: float | None, slack: float = 0.0) -> float | None:
+        """Return the guard's deadline: early enough that a reset would still come within `slack`
+        seconds after `deadline`."""
+        return max(0.0, deadline - max(0.0, self._timeout - slack)) if deadline else deadline
+
+    async def set_deadline(
+        self, guard: Guard, start: int, at: float | None, grace: float, slack: float
+    ) -> None:
+        """Send a deadline for the server `start`. Raises Unavailable."""
+        deadline = self.guard_deadline(at, slack)
+        if at is None or deadline is None:
+            await guard.set_deadline(start, None)
+            return
+        if grace:  # The sessions last as long as without a watchdog.
+            grace += at - deadline
+        self._longest = await guard.set_deadline(start, deadline, grace, at + slack)
 
 
 def _failure_message(device: Path, reason: str, longest: int) -> str:
