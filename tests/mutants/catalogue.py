@@ -1643,7 +1643,7 @@ state.dcs.read_at = state.now
         new="        if since is None:",
         why="A primary that may have been replaced acknowledges commits.",
         caught_by=GUARD + "test_a_new_deadline_within_the_grace_period_resumes_the_server",
-        says="the short lease cannot extend the deadline",
+        says="the short lease extended the deadline",
     ),
     Mutant(
         name="winner's replay judged by a heartbeat from before the election",

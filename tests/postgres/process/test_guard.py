@@ -359,9 +359,10 @@ async def test_a_new_deadline_within_the_grace_period_resumes_the_server(site: S
     await suspended(server)
     for short_lease in (boottime() + 600, None):
         await guard.suspend_at(started.start, short_lease)
-        assert is_suspended(server), "the short lease cannot extend the deadline"
+        assert site.events == [Suspended(started.start)], "the short lease extended the deadline"
     await guard.set_deadline(started.start, boottime(), grace_s=3600)
-    assert is_suspended(server), "a time that has passed resumed it"
+    assert site.events == [Suspended(started.start)], "a time that has passed resumed it"
+    assert is_suspended(server)
     await guard.set_deadline(started.start, boottime() + 600, grace_s=3600)
     assert session.execute("SELECT 1").fetchone() == (1,)
     await guard.set_deadline(started.start, boottime(), grace_s=0.2)
