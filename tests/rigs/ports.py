@@ -6,11 +6,14 @@ import random
 import socket
 import tempfile
 from functools import cache
+from pathlib import Path
 
 SERVERS = (*range(11_000, 20_000), *range(61_000, 65_000))
 """The ports to choose from. They exclude those that Linux gives to clients, and those from which
 `pgregent up` picks. Neither knows the reservations, so either could take a port before its server
 does."""
+SOCKET_DIRECTORIES = (Path("/var/run/postgresql"), Path("/tmp"))
+"""Where Debian's PostgreSQL and the other builds put their Unix sockets by default."""
 _taken: set[int] = set()
 
 
@@ -21,7 +24,7 @@ def free_ports(count: int) -> list[int]:
     chance = random.SystemRandom()
     while len(found) < count:
         port = chance.choice(SERVERS)
-        if port not in _taken and _reserve(port) and _is_free(port):
+        if port not in _taken and _reserve(port) and _is_free(port) and _free_socket(port):
             _taken.add(port)
             found.append(port)
     return found
@@ -44,6 +47,28 @@ def _reserve(port: int) -> bool:
         fcntl.lockf(descriptor, fcntl.LOCK_EX | fcntl.LOCK_NB, 1, port)
     except BlockingIOError:
         return False
+    return True
+
+
+def _free_socket(port: int) -> bool:
+    """Remove the Unix socket of a server whose data directory is gone, and return whether the port
+    has none now.
+
+    A killed server leaves its socket's lock file. PostgreSQL refuses to start while any process of
+    its user has the pid in that file, and a test run reuses every pid many times.
+    """
+    for directory in SOCKET_DIRECTORIES:
+        lock = directory / f".s.PGSQL.{port}.lock"
+        try:
+            _, data_dir, *_ = lock.read_text().splitlines()
+            if Path(data_dir).exists():
+                return False
+            lock.with_suffix("").unlink(missing_ok=True)
+            lock.unlink()
+        except FileNotFoundError:
+            continue
+        except (OSError, ValueError):
+            return False
     return True
 
 

@@ -2,6 +2,7 @@
 
 import http.client
 import json
+import re
 import shutil
 import subprocess
 import threading
@@ -23,6 +24,8 @@ from tests.rigs.waiting import LIMIT_S, until
 
 # Every standby logs these lines for the writers that connect to it directly.
 _NOISE = ("in a read-only transaction", "STATEMENT:  INSERT INTO written")
+_ERROR = re.compile(r"\b(ERROR|FATAL|PANIC|error):|^(\w+\.)+[A-Z]\w+: |^\w+Error: ")
+"""Matches an error of a server, of a program such as initdb, or at the end of a traceback."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -354,14 +357,21 @@ class Nodes(ABC):
         until(f"{pids} are gone", lambda: not any(map(alive, pids)), timeout=timeout)
 
     def tail(self, lines: int = 25) -> str:
-        """Return the last lines of all logs and the last events, for the report of a failure."""
+        """Return an excerpt of each log and the last events, for the report of a failure."""
         texts: list[str] = []
         for log in filter(Path.is_file, self.logs()):
             text = log.read_text(errors="replace").splitlines()
             output = [line for line in text if not any(noise in line for noise in _NOISE)]
-            texts += [f"--- {log.relative_to(self.base)}", *output[-lines:]]
+            texts += [f"--- {log.relative_to(self.base)}", *log_excerpt(output, lines)]
         events = [json.dumps(e.body) for stream in self._streams for e in stream.since()]
         return "\n".join([*texts, "--- last events", *events[-2 * lines :]])
+
+
+def log_excerpt(log: Sequence[str], lines: int) -> list[str]:
+    """Return the last lines, and the last errors before them. A traceback or a shutdown can fill
+    the end of a log, and would hide their cause."""
+    errors = [line for line in log[:-lines] if _ERROR.search(line)][-lines:]
+    return [*errors, *(["..."] if errors else []), *log[-lines:]]
 
 
 def execute(conninfo: str, query: str) -> list[tuple[Any, ...]]:

@@ -1,9 +1,12 @@
-"""Tests that two test processes are never given the same port for their servers."""
+"""Tests that a test gets only ports on which its servers can start."""
 
 import subprocess
 import sys
 from pathlib import Path
 
+import pytest
+
+from tests.rigs import ports
 from tests.rigs.ports import free_ports
 
 
@@ -15,3 +18,16 @@ def test_two_processes_never_get_the_same_port() -> None:
     output = subprocess.check_output(command, cwd=Path(__file__).resolve().parents[3])
     theirs = set(map(int, output.split()))
     assert len(theirs) == 30 and theirs.isdisjoint(mine)
+
+
+def test_no_port_has_the_lock_file_of_another_servers_socket(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    *in_use, killed = free_ports(20)
+    for port, data_dir in {**dict.fromkeys(in_use, tmp_path), killed: tmp_path / "gone"}.items():
+        (tmp_path / f".s.PGSQL.{port}.lock").write_text(f"1\n{data_dir}\n")
+    monkeypatch.setattr(ports, "SOCKET_DIRECTORIES", [tmp_path])
+    monkeypatch.setattr(ports, "SERVERS", [*in_use, killed])
+    monkeypatch.setattr(ports, "_taken", set[int]())
+    assert free_ports(1) == [killed]
+    assert {int(lock.name.split(".")[3]) for lock in tmp_path.iterdir()} == set(in_use)
