@@ -103,6 +103,7 @@ bench: dev
 race: ROUNDS = 6
 race: dev
 	$(BIN)/python -m bench.race --rounds $(ROUNDS)
+	$(BIN)/python -m bench.race --production --rounds $(ROUNDS)
 	$(BIN)/python -m bench.harm $(HARM)
 
 ROUNDS = 20

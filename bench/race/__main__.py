@@ -14,18 +14,27 @@ from bench.race import results
 from bench.race.competitor import Competitor
 from bench.race.picture import draw
 from bench.race.plan import COMPETITORS, Plan
-from bench.race.rounds import FAULTS, WORKLOADS
+from bench.race.rounds import FAULTS, PRODUCTION, WORKLOADS
 from bench.race.run import run
-from bench.race.table import excerpt, headline, mode_name, text
+from bench.race.table import excerpt, headline, mode_name, production_excerpt, text
 from bench.signals import exit_on_sigterm
 from bench.workloads import DELAYS, EMPTY, SCALE, Workload
 from tests.rigs.page import PAGE, fill
 
 T = TypeVar("T")
 PICTURE = PAGE.parent / "race.svg"
+README = PAGE.parents[1] / "README.md"
 _COMPETITORS = {kind.name: kind for kind in COMPETITORS}
 _MODES = {mode_name(synchronous): synchronous for synchronous in (True, False)}
 _FAULTS = {fault.option: fault for fault in FAULTS}
+_PRODUCTION_DEFAULTS = {
+    "competitors": "floor,pgregent,patroni-fastest,patroni",
+    "rounds": "3",
+    "faults": "postgres,frozen,switchover",
+    "workloads": PRODUCTION,
+    "scale": "64",
+    "json": results.PRODUCTION_FILE,
+}
 
 
 def parse(arguments: Sequence[str]) -> tuple[argparse.Namespace, Plan]:
@@ -41,10 +50,13 @@ def parse(arguments: Sequence[str]) -> tuple[argparse.Namespace, Plan]:
         default=",".join([EMPTY, *DELAYS]),
         help=f"{','.join(WORKLOADS)}; by default %(default)s",
     )
-    add("--scale", default=str(SCALE), help="pgbench's scale of a database in use: %(default)s")
+    add("--scale", default=str(SCALE), help="pgbench's scale of a database with data: %(default)s")
     add("--slices", default="3", help="comparisons of the commit rate per round: %(default)s")
     add("--json", type=Path, default=results.FILE, help="another file for the results")
     add("--report", action="store_true", help="only print the results, and update the manual")
+    add("--production", action="store_true", help="change the defaults to those of README's table")
+    if parser.parse_args(arguments).production:
+        parser.set_defaults(**_PRODUCTION_DEFAULTS)
     options = parser.parse_args(arguments)
     if options.report and not options.json.exists():
         parser.exit(2, f"{options.json} does not exist: `make race` writes it\n")
@@ -90,9 +102,11 @@ def main() -> None:
             run(plan, options.json)
         except RuntimeError as error:
             sys.exit(str(error))
-    if options.report or options.json == results.FILE:
+    updates_manual = options.report or options.json in (results.FILE, results.PRODUCTION_FILE)
+    if updates_manual and options.production:
+        report_production(options.json, PAGE, README)
+    elif updates_manual:
         report(options.json, PAGE, PICTURE)
-        fill(PAGE.parents[1] / "README.md", "race", headline(results.read(options.json)))
     else:
         print(text(results.read(options.json)), end="")
 
@@ -102,6 +116,14 @@ def report(file: Path, page: Path, picture: Path) -> None:
     found = results.read(file)
     picture.write_text(draw(found))
     fill(page, "race", excerpt(found, picture.name))
+    print(text(found), end="")
+
+
+def report_production(file: Path, page: Path, readme: Path) -> None:
+    """Print the table of the production setting, and write it into the page and into README."""
+    found = results.read(file)
+    fill(page, "production race", production_excerpt(found))
+    fill(readme, "race", headline(found))
     print(text(found), end="")
 
 

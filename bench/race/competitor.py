@@ -16,6 +16,7 @@ from bench.hosts.etcd import host_environment
 from bench.hosts.network import SUBNET
 from bench.race.packages import Packages
 from bench.tables import print_progress
+from bench.workloads import Workload
 from tests.rigs.chaos.net import Host
 from tests.rigs.cluster.plain import SUPERUSER, as_servers_user, make_directory, own
 from tests.rigs.cluster.processes import belonging_to, kill_all_of, send, working_in
@@ -55,10 +56,14 @@ class Node:
     port: int
     host: Host | None = field(default=None, compare=False)
     """None for the host of the clients."""
+    local_address: str = HOST
+    """Its address if it is on that host."""
+    secure_login: str = ""
+    """libpq's options for TLS and the password, if its server requires them."""
 
     @property
     def address(self) -> str:
-        return self.host.address if self.host else HOST
+        return self.host.address if self.host else self.local_address
 
     @property
     def data_dir(self) -> Path:
@@ -104,10 +109,15 @@ class Competitor(ABC):
         self.environment = host_environment(PATH=packages.path, **places)
         self._processes: list[subprocess.Popen[bytes]] = []
         self.is_closed = False
-        self.dsn = (
+
+    @property
+    def dsn(self) -> str:
+        """The connection string that leads to the primary."""
+        return (
             f"host={','.join(n.address for n in self.nodes)}"
             f" port={','.join(str(n.port) for n in self.nodes)}"
-            f" {_LOGIN} sslmode=disable target_session_attrs=read-write"
+            f" {_LOGIN} sslmode=disable {self.nodes[0].secure_login}"
+            " target_session_attrs=read-write"
         )
 
     def __enter__(self) -> Self:
@@ -148,6 +158,10 @@ class Competitor(ABC):
         """True once the tool's own view shows a healthy cluster; it may lag behind PostgreSQL."""
         return True
 
+    def fill(self, workload: Workload) -> None:
+        """Give a new cluster its data."""
+        workload.create_tables(self.bin_dir, self.dsn)
+
     def prepare(self, primary: Node) -> None:  # noqa: B027 - most have nothing to do
         """Prepare the cluster for the next fault."""
 
@@ -182,7 +196,7 @@ class Competitor(ABC):
             process: subprocess.Popen[bytes] = subprocess.Popen(
                 self._on_node(command, folder),
                 cwd=folder,
-                env=self.environment,
+                env=self.environment_in(folder),
                 stdin=subprocess.DEVNULL,
                 stdout=log,
                 stderr=log,
@@ -195,7 +209,7 @@ class Competitor(ABC):
         done = subprocess.run(
             self._on_node(command, folder),
             cwd=folder,
-            env=self.environment,
+            env=self.environment_in(folder),
             stdin=subprocess.DEVNULL,
             capture_output=True,
             text=True,
@@ -207,6 +221,10 @@ class Competitor(ABC):
             log.write(f"{' '.join(command)}\n{output}\n")
         if done.returncode:
             raise RuntimeError(f"{Path(command[0]).name} failed: {output.rpartition(chr(10))[2]}")
+
+    def environment_in(self, folder: Path) -> Mapping[str, str]:
+        """Return the environment of a program that works in this folder."""
+        return self.environment
 
     def _on_node(self, command: Sequence[str], folder: Path) -> list[str]:
         """Return the command for PostgreSQL's user, on the host that the folder is named after."""
@@ -294,7 +312,7 @@ STREAMING = (
 
 def conninfo(node: Node, login: str = _LOGIN) -> str:
     """Return the connection string of one server."""
-    return f"host={node.address} port={node.port} sslmode=disable {login}"
+    return f"host={node.address} port={node.port} sslmode=disable {node.secure_login} {login}"
 
 
 def postmaster_of(node: Node) -> int:

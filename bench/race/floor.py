@@ -30,8 +30,12 @@ class Floor(Competitor):
             self.run(["pg_basebackup", "-D", str(node.data_dir), *source], node.folder)
             self._start_standby(node, first)
 
+    def server_options(self, node: Node) -> list[str]:
+        """Return the settings that a clone or a rewind must not copy from another node."""
+        return ["-p", str(node.port)]
+
     def _start_postgres(self, node: Node) -> None:
-        self.spawn(["postgres", "-D", str(node.data_dir), "-p", str(node.port)], node.folder)
+        self.spawn(["postgres", "-D", str(node.data_dir), *self.server_options(node)], node.folder)
         self.wait_for(f"{node.name} answers", lambda: self.run_query(node, "SELECT 1"))
 
     def _start_standby(self, node: Node, primary: Node) -> None:
@@ -80,8 +84,8 @@ class Floor(Competitor):
 
 
 def _write_upstream(node: Node, primary: Node | None) -> None:
-    # With libpq's default for TLS, as the tools' standbys have it.
-    options = f"sslmode=prefer application_name={node.name}"
+    # With libpq's default for TLS unless the servers require it, as the tools' standbys have it.
+    options = f"sslmode=prefer {node.secure_login} application_name={node.name}"
     upstream = f"{conninfo(primary)} {options}" if primary else ""
     write(node.data_dir / "postgresql.auto.conf", f"primary_conninfo = '{upstream}'\n")
 

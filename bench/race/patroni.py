@@ -48,7 +48,8 @@ class OnEtcd(Competitor):
             self.etcd.kill()
         super().close()
 
-    def _start_etcd(self) -> None:
+    def start_etcd(self) -> None:
+        """Start etcd, and wait until it answers."""
         if isinstance(self.etcd, EtcdServer):
             self.etcd.start()
             self.etcd.wait_ready()
@@ -66,7 +67,7 @@ class OnEtcd(Competitor):
             self.etcd.rotate_leader(next(self._rounds), primary.name)
 
     def start(self) -> None:
-        self._start_etcd()
+        self.start_etcd()
         for node in self.nodes:
             write(self.file(node), yaml.safe_dump(self.configuration(node), sort_keys=False))
             self.boot(node)

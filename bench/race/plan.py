@@ -8,8 +8,9 @@ from bench.race.competitor import Competitor
 from bench.race.floor import Floor
 from bench.race.patroni import PatroniAtItsFastest, PatroniByDefault
 from bench.race.pgregent import Pgregent, PgregentAtItsFastest
+from bench.race.production import IN_PRODUCTION
 from bench.race.repmgr import Repmgr
-from bench.race.rounds import Fault
+from bench.race.rounds import PRODUCTION, Fault
 from bench.workloads import Workload
 
 _LEAST_SLICES = 4
@@ -50,11 +51,16 @@ class Plan:
         """Return the clusters in order. Those that are compared follow each other."""
         groups: dict[object, list[Workload]] = {}
         for workload in self.workloads:
-            groups.setdefault(workload.clusters, []).append(workload)
+            groups.setdefault((workload.clusters, workload.name == PRODUCTION), []).append(workload)
         return [
             Entrant(kind, mode, group, rounds, max(_LEAST_SLICES, rounds * self.slices_per_round))
             for group in groups.values()
             for mode in self.modes
-            for kind, rounds in self.rounds.items()
+            for kind, rounds in self._rounds_under(group[0]).items()
             if mode in kind.modes and (kind.runs_on_hosts or not group[0].round_trip_ms)
         ]
+
+    def _rounds_under(self, workload: Workload) -> Mapping[type[Competitor], int]:
+        if workload.name != PRODUCTION:
+            return self.rounds
+        return {IN_PRODUCTION[k]: n for k, n in self.rounds.items() if k in IN_PRODUCTION}

@@ -9,6 +9,7 @@ from bench.race.costs import Cost
 from bench.race.rounds import Round
 
 FILE = Path(__file__).resolve().parents[2] / "docs" / "proof" / "race.json"
+PRODUCTION_FILE = FILE.with_name("race-production.json")
 
 
 @dataclass(frozen=True, slots=True)

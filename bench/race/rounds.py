@@ -20,17 +20,22 @@ from tests.rigs.cluster.processes import send
 from tests.rigs.cluster.writers import CREATE, TABLE
 from tests.rigs.waiting import until
 
+PRODUCTION = "production"
 WORKLOADS = {
     EMPTY: "empty database",
     IN_USE: "database in use",
     BULK_LOAD: "bulk load",
     **{name: f"round trip of {ms} ms" for name, ms in DELAYS.items()},
+    PRODUCTION: "data, TLS and pgBackRest",
 }
 THAWED_S = 0.5
 """How long a frozen node runs again before it is killed."""
 _COMMITS = 15
 """Acknowledged before a fault, and before the repair."""
 _PACE = Pace(connect_timeout=5.0)
+_ALL_ARCHIVED = (
+    "SELECT 1 WHERE NOT EXISTS (SELECT FROM pg_ls_archive_statusdir() WHERE name LIKE '%.ready')"
+)
 _NO_LOG = "options='-c log_min_messages=panic'"
 
 
@@ -173,6 +178,10 @@ def _prepare(competitor: Competitor, workload: Workload) -> Node:
         "both standbys have replayed all WAL",
         lambda: all(competitor.run_query(node, replayed) for node in standbys),
     )
+    if workload.name == PRODUCTION:
+        competitor.wait_for(
+            "the WAL is archived", lambda: competitor.run_query(primary, _ALL_ARCHIVED), every=0.1
+        )
     return primary
 
 

@@ -19,6 +19,7 @@ from bench.race.costs import measure_cost
 from bench.race.floor import Floor
 from bench.race.packages import POSTGRES, Packages
 from bench.race.plan import COMPETITORS, Entrant, Plan
+from bench.race.production import ADDRESSES
 from bench.race.results import Failure, Results
 from bench.race.rounds import Fault, run_round
 from bench.race.slowest import SlowestRounds
@@ -37,7 +38,10 @@ def isolate_network() -> None:
     libc = ctypes.CDLL(None, use_errno=True)
     if libc.unshare(_CLONE_NEWNET):
         raise RuntimeError("could not create a network namespace: run the race as root")
-    subprocess.run(["ip", "link", "set", "lo", "up"], check=True, timeout=10)
+    commands = ["link set lo up", *(f"address add {address} dev lo" for address in ADDRESSES)]
+    subprocess.run(
+        ["ip", "-batch", "-"], input="\n".join(commands) + "\n", text=True, check=True, timeout=10
+    )
 
 
 def fetch(packages: Packages, competitors: Iterable[type[Competitor]]) -> dict[str, str]:
@@ -84,7 +88,7 @@ class Lane:
             with self._step(cluster, database, "start"):
                 cluster.start()
                 cluster.wait_ready()
-                database.create_tables(cluster.bin_dir, cluster.dsn)
+                cluster.fill(database)
             if cluster.is_closed:
                 self.close()
         return None if self._is_out else self._cluster

@@ -9,7 +9,15 @@ from statistics import median, quantiles
 
 from bench.race.floor import Floor
 from bench.race.results import Results
-from bench.race.rounds import FAULTS, NODE_FROZEN, NODE_KILLED, THAWED_S, WORKLOADS, Round
+from bench.race.rounds import (
+    FAULTS,
+    NODE_FROZEN,
+    NODE_KILLED,
+    PRODUCTION,
+    THAWED_S,
+    WORKLOADS,
+    Round,
+)
 from bench.tables import markdown
 from bench.workloads import DELAYS, EMPTY
 
@@ -54,26 +62,39 @@ def excerpt(results: Results, picture: str) -> str:
     raced = _raced(results)
     shown = dict.fromkeys([*raced[:1], *[name for name in raced if name in DELAYS][-1:]])
     tables = [_table(results, workload, _EXCERPT_OMITS) for workload in shown]
-    parts = [
-        f"Measured on {results.date}: {results.machine}.\n",
-        f"![Write downtime of each tool]({picture})\n",
-        *_with_footnote(tables),
-    ]
+    chart = f"![Write downtime of each tool]({picture})\n"
+    return _excerpt(results, [chart, *_with_footnote(tables)])
+
+
+def production_excerpt(results: Results) -> str:
+    """Return the part of the page that a race of the production setting writes."""
+    tables = [_table(results, PRODUCTION, _EXCERPT_OMITS)]
+    return _excerpt(results, _with_footnote(tables))
+
+
+def _excerpt(results: Results, body: Sequence[str]) -> str:
+    parts = [f"Measured on {results.date}: {results.machine}.\n", *body]
     if failed := dict.fromkeys(f.competitor for f in results.failures):
         parts.append(f"Some rounds of {' and '.join(failed)} failed, and are not included.\n")
     return "\n".join([*parts, ""])
 
 
 def headline(results: Results) -> str:
-    """Return README's table: each competitor's write downtime with an empty database."""
+    """Return README's table: each competitor's medians in the production setting."""
+    rounds = [_rounds(results, title, True, PRODUCTION) for title in results.settings]
     rows: list[list[str]] = []
-    for mode in (True, False):
-        figures = [_figures(results, title, mode, EMPTY) for title in results.settings]
-        for fault in FAULTS:
-            if any(found := [row[fault.name] for row in figures]):
-                cells = [_short(one.value) if one else "-" for one in found]
-                rows.append([f"{mode_name(mode)}: {fault.name.replace('node', 'host')}", *cells])
-    return markdown(["seconds without writes", *results.settings], rows) + "\n"
+    for fault in FAULTS:
+        if any(found := [[r for r in own if r.fault == fault.name] for own in rounds]):
+            rows.append([fault.name.replace("node", "host"), *map(_medians, found)])
+    heading = "seconds without writes (then until redundant again)"
+    return markdown([heading, *results.settings], rows) + "\n"
+
+
+def _medians(rounds: Sequence[Round]) -> str:
+    if not rounds:
+        return "-"
+    outage, whole = median(r.outage_s for r in rounds), median(r.whole_s for r in rounds)
+    return f"{_short(outage)} ({_short(whole)})"
 
 
 def _raced(results: Results) -> list[str]:

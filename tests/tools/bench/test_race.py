@@ -8,15 +8,16 @@ from xml.etree import ElementTree
 import pytest
 
 from bench.race import clones
-from bench.race.__main__ import parse, report
+from bench.race.__main__ import parse, report, report_production
 from bench.race.competitor import Competitor, Node
 from bench.race.costs import Cost
 from bench.race.floor import Floor
 from bench.race.packages import Packages
 from bench.race.picture import draw
 from bench.race.plan import Entrant
-from bench.race.results import Failure, Results, read
-from bench.race.rounds import FAULTS, NODE_FROZEN, Fault, Round, count_late
+from bench.race.production import InProduction
+from bench.race.results import PRODUCTION_FILE, Failure, Results, read
+from bench.race.rounds import FAULTS, NODE_FROZEN, PRODUCTION, Fault, Round, count_late
 from bench.race.run import Race
 from bench.race.slowest import SlowestRounds
 from bench.race.table import excerpt, text
@@ -116,6 +117,33 @@ def test_the_delays_share_their_clusters_and_the_page_has_the_longest() -> None:
     rounds = [replace(each, workload=load.name) for load in plan.workloads for each in rounds]
     written = excerpt(Results("", "", 0.0, {QUICK: []}, rounds), "race.svg")
     assert "| empty database |" in written and "of 80 ms |" in written and "30 ms" not in written
+
+
+def test_readme_has_the_medians_of_each_fault_in_the_production_setting(tmp_path: Path) -> None:
+    results = Results("", "", 0.0, {QUICK: [], BROKEN: []})
+    results.rounds += [
+        Round(QUICK, True, workload, NODE_FROZEN.name, outage_s, 10 * outage_s, 900, 0, moved=True)
+        for workload, outage_s in ((PRODUCTION, 1), (PRODUCTION, 2), (PRODUCTION, 9), (EMPTY, 0.1))
+    ]
+    results.failures.append(Failure(BROKEN, True, PRODUCTION, "it does not start"))
+    file, page, readme = (tmp_path / name for name in ("race.json", "page.md", "README.md"))
+    results.save(file)
+    page.write_text("<!-- production race -->\n<!-- end of production race -->\n")
+    readme.write_text("<!-- race -->\n<!-- end of race -->\n")
+    report_production(file, page, readme)
+    rows = [line for line in readme.read_text().splitlines() if line.startswith("|")]
+    assert rows[2:] == ["| host frozen | 2.00 (20) | - |"]
+    assert f"| {QUICK} | 3 | 2.00–9.00 | 20–90 |" in page.read_text()
+    assert BROKEN in page.read_text().rpartition("|")[2]
+
+
+def test_the_production_setting_has_its_own_clusters_and_results() -> None:
+    options, plan = parse(["--production", "--competitors=pgregent,repmgr,patroni=1"])
+    raced = [(e.kind.name, e.synchronous, e.rounds) for e in plan.entrants()]
+    assert raced == [("pgregent", True, 3), ("patroni", True, 1)]
+    assert options.json == PRODUCTION_FILE
+    _, plan = parse(["--competitors=floor", "--modes=synchronous", "--workloads=empty,production"])
+    assert [issubclass(e.kind, InProduction) for e in plan.entrants()] == [False, True]
 
 
 @pytest.mark.parametrize("option", ["--competitors=repmgr=0", "--faults=flood", "--rounds=x"])
