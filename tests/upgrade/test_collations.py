@@ -11,12 +11,13 @@ from tests.rigs.cluster.configured import HOST, ConfiguredCluster
 from tests.rigs.cluster.plain import PlainCluster
 from tests.rigs.cluster.upgrades import ODD_DATABASE, UpgradeCluster
 from tests.rigs.hosts.page import recipe
+from tests.rigs.postgresql import pinned_debian
 from tests.rigs.postgresql.versions import bin_dir_of
 from tests.rigs.releases import source_of
 from tests.rigs.waiting import until
 from tests.upgrade.collations_helpers import ACCEPT, expect, run, run_script, script_of
 
-pytestmark = pytest.mark.needs("micromamba")
+pytestmark = pytest.mark.needs("micromamba", "postgresql-15")
 
 WITH_ICU_75 = ("postgresql=17.6", "icu=75")
 USERS = """
@@ -36,8 +37,8 @@ def upgrade(cluster: ConfiguredCluster, major: int, *options: str, code: int = 0
     return done
 
 
-def test_a_major_upgrade_asks_and_is_reported_until_each_index_is_rebuilt(bin_dir: Path) -> None:
-    with UpgradeCluster(bin_dir) as cluster:
+def test_a_major_upgrade_asks_and_is_reported_until_each_index_is_rebuilt() -> None:
+    with UpgradeCluster(pinned_debian.bin_dir()) as cluster:
         primary = cluster.start().wait_healthy()
         odd = '"{}"'.format(ODD_DATABASE.replace('"', '""'))
         icu = "TEMPLATE template0 LOCALE_PROVIDER icu ICU_LOCALE 'en'"
@@ -68,8 +69,8 @@ def test_a_major_upgrade_asks_and_is_reported_until_each_index_is_rebuilt(bin_di
         expect(cluster, "")
 
 
-def test_a_rollback_ends_the_report_and_a_second_upgrade_keeps_it(bin_dir: Path) -> None:
-    with UpgradeCluster(bin_dir) as cluster:
+def test_a_rollback_ends_the_report_and_a_second_upgrade_keeps_it() -> None:
+    with UpgradeCluster(pinned_debian.bin_dir()) as cluster:
         cluster.start("a").wait_passing("/primary")
         cluster.start("b", "c").wait_healthy()
         run(cluster, "postgres", USERS)
@@ -142,11 +143,9 @@ def test_a_restore_on_hosts_with_another_icu_is_reported() -> None:
 
 
 @pytest.mark.needs("git")
-def test_release_0_6_does_not_pass_a_changed_collation_in_silence(
-    bin_dir: Path, tmp_path: Path
-) -> None:
+def test_release_0_6_does_not_pass_a_changed_collation_in_silence(tmp_path: Path) -> None:
     old = source_of("abccb271", tmp_path)
-    with UpgradeCluster(bin_dir) as cluster:
+    with UpgradeCluster(pinned_debian.bin_dir()) as cluster:
         cluster.start("a", release=old).wait_passing("/primary")
         cluster.start("b", "c").wait_healthy()
         run(cluster, "postgres", USERS)

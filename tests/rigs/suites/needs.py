@@ -116,7 +116,13 @@ NEEDS: Mapping[str, Need] = {
     ),
     "pgbackrest": Need({"pgbackrest": "pgbackrest"}),
     "pgbouncer": Need({"pgbouncer": "pgbouncer"}),
-    "postgresql-15": Need({str(servers.bin_dir_of(servers.DEBIAN) / "postgres"): "postgresql-15"}),
+    "postgresql-15": Need(
+        {
+            str(servers.bin_dir_of(servers.DEBIAN) / "postgres"): "postgresql-15",
+            "apt-get": "apt",
+            "dpkg-deb": "dpkg",
+        }
+    ),
     "prerelease": _UNSTABLE,
     "prometheus": Need({"prometheus": "prometheus", "promtool": "prometheus"}),
     "repmgr": Need(

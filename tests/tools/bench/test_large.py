@@ -9,6 +9,7 @@ import pytest
 from bench.large.rejoining import files_to_change
 from bench.large.results import ROWS, Column, Figure, Results, read
 from tests.rigs.cluster.command import Finished, run_command
+from tests.rigs.postgresql import versions
 from tests.rigs.suites.postgresql import reachable
 
 
@@ -43,9 +44,10 @@ def test_a_repair_follows_changes_in_a_hundredth_of_the_files(tmp_path: Path) ->
 
 
 @pytest.mark.exhaustive
-@pytest.mark.needs("prerelease")
-def test_what_fits_on_the_disk_is_measured_and_verified(bin_dir: Path, tmp_path: Path) -> None:
-    programs = ("--bin-dir", bin_dir, "--upgrade-to", reachable(18))
+@pytest.mark.needs("prerelease", "micromamba")
+def test_what_fits_on_the_disk_is_measured_and_verified(tmp_path: Path) -> None:
+    # A dump of Debian's 15 may be too recent for the new version.
+    programs = ("--bin-dir", versions.bin_dir_of(15), "--upgrade-to", reachable(18))
     done = run(tmp_path, *programs, "--gigabytes", 1e9)
     assert done.code == 2 and "GB free" in done.err and not (tmp_path / "large.json").exists()
 
