@@ -9,9 +9,8 @@ from pathlib import Path
 
 from bench.tables import markdown
 from pgregent.drill.downtime import measure_downtime
-from pgregent.drill.writers import ENTRY
+from pgregent.drill.writers import ENTRY, Writers
 from tests.rigs.cluster import servers
-from tests.rigs.cluster.writers import Writers
 from tests.rigs.waiting import until
 
 TARGET_S = 2.0

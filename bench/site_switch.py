@@ -8,6 +8,7 @@ import sys
 from bench.planned_downtime import parse_options, recording_downtime, report
 from bench.signals import exit_on_sigterm
 from bench.tables import print_progress
+from pgregent.drill import writers as drill
 from pgregent.drill.writers import Pace
 from tests.rigs.cluster.two_sites import SLOT, TwoSites, address_of, through, two_sites
 from tests.rigs.cluster.writers import Writers
@@ -35,7 +36,7 @@ def run_command(sites: TwoSites) -> None:
     print_progress(done.out)
 
 
-def measure(sites: TwoSites, writers: Writers) -> list[float]:
+def measure(sites: TwoSites, writers: drill.Writers) -> list[float]:
     """Return the downtimes of a switch by the script, and then of one by the command."""
     found: list[float] = []
     for switch in (run_script, run_command):

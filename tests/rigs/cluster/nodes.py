@@ -369,7 +369,7 @@ class Nodes(ABC):
 
 def log_excerpt(log: Sequence[str], lines: int) -> list[str]:
     """Return the last lines, and the last errors before them. A traceback or a shutdown can fill
-    the end of a log, and would hide their cause."""
+    those lines, and would hide their cause."""
     errors = [line for line in log[:-lines] if _ERROR.search(line)][-lines:]
     return [*errors, *(["..."] if errors else []), *log[-lines:]]
 
