@@ -43,7 +43,7 @@ def has_other_libraries(state: State) -> bool:
 
 def collation_problems(state: State) -> tuple[Problem, ...]:
     """The problem of a standby that sorts differently, or may do so and is not checked yet."""
-    if not has_other_libraries(state) or state.is_primary:
+    if not has_other_libraries(state) or state.is_primary or _is_kept(state):
         return ()
     own = state.postgres.collations
     for other in _references(state):
@@ -63,6 +63,13 @@ def collation_problems(state: State) -> tuple[Problem, ...]:
 def is_known_to_differ(state: State) -> bool:
     """Whether the check of the databases has confirmed this standby's problem."""
     return state.postgres.collations.mismatches is not None and bool(collation_problems(state))
+
+
+def _is_kept(state: State) -> bool:
+    """Whether an upgrade keeps this member stopped, with the libraries that suit its own data."""
+    register = state.register
+    is_named = register is not None and register.kept_member == state.me.name
+    return is_named and not state.postgres.postmaster_runs
 
 
 def _references(state: State) -> Iterable[tuple[str, ...]]:
