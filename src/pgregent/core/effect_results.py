@@ -230,6 +230,7 @@ def _note_stopped(state: State) -> None:
     if state.operations.upgrade is not None and state.operations.upgrade.holding:
         state.operations.upgrade.stopped = True
     _forget_server(state)
+    state.server.has_no_sessions = True
 
 
 def _note_created(state: State, created: Result) -> None:

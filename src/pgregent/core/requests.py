@@ -75,6 +75,7 @@ def request(state: State, effect: PostgresEffect, *, preempt: bool = False) -> b
             state.durable = replace(state.durable, followed_while_starting=term)
     if isinstance(effect, Start | Follow | CatchUp | CompleteWal):
         state.server.sealed_timeline = 0
+        state.server.has_no_sessions = False
     if isinstance(effect, CatchUp | CompleteWal):
         state.server.catching_up = True
     if isinstance(effect, CatchUp):

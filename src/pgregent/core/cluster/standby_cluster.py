@@ -22,6 +22,7 @@ from pgregent.core.failover.standby_leader import (
     leader_candidates,
     replace_leader,
 )
+from pgregent.core.fencing.sessions import ensure_sessions_ended
 from pgregent.core.fitness.scripts import ensure_before_stop
 from pgregent.core.operations.handover import ensure_checkpointed, is_requested, stop_to_hand_over
 from pgregent.core.operations.reinitialize import plan_reinitialize
@@ -36,7 +37,7 @@ from pgregent.core.state import State
 from pgregent.core.state.operations import Shutdown
 from pgregent.core.state.roles import Standby
 from pgregent.core.synchronous.sync_sets import make_sync_set
-from pgregent.core.timing import DCS_FRESH, HEARD_WITHIN, STEP_TIMEOUT
+from pgregent.core.timing import DCS_FRESH, STEP_TIMEOUT
 from pgregent.core.types.durable import Stage
 from pgregent.core.types.observation import PgState
 from pgregent.core.types.record import Vote
@@ -184,8 +185,9 @@ def plan_demotion(state: State, register: Register) -> bool:
     postgres = state.postgres
     wanted = state.settings.is_standby_cluster and not state.settings.paused
     if wanted and not register.electing and _has_not_served(state):
-        if state.now - state.process.exited_at < HEARD_WITHIN:
-            return True  # This agent took over a running primary, whose sessions may not be gone.
+        if not ensure_sessions_ended(state):
+            state.explain("demoting", "demoting to a standby cluster: ending remaining sessions")
+            return True
         why = (
             f"the cluster was demoted to a standby cluster; {state.me.name} stays read-only and "
             "is its leader"
@@ -238,7 +240,7 @@ def _has_not_served(state: State) -> bool:
         return False
     idle = (
         postgres.state is PgState.STOPPED
-        and state.running_effect is None
+        and isinstance(state.running_effect, Stop | None)
         and not state.operations.demotion
     )
     known = postgres.disk_timeline > 0 and state.durable.stage is Stage.NONE

@@ -106,6 +106,9 @@ class ServerRun:
     seconds for which this agent itself has been frozen since."""
     checkpoint: Checkpoint | None = None
     """The running checkpoint that prepares a planned shutdown."""
+    has_no_sessions: bool = False
+    """Whether a `Stop` has ended the last run, and no start has been requested since; see
+    core/fencing/sessions.py."""
 
     # as a primary
     applied: SyncSet | None = None

@@ -104,6 +104,9 @@ def test_a_lost_site_comes_back_without_taking_writes(stage: Stage) -> None:
     state.postgres = Postgres(PgState.STOPPED, disk_timeline=3)
     state.dcs.read_at = state.now
     assert plan_demotion(state, register) == (stage is Stage.NONE)
+    if state.running_effect is not None:
+        handle_done(state, Done(state.running_effect))
+        assert plan_demotion(state, register)
     written = [effect.register for effect in state.out if isinstance(effect, WriteRegister)]
     assert [(r.is_standby_cluster, r.primary, r.term) for r in written] == [(True, A, 0)] * len(
         written
