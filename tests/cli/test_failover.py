@@ -99,12 +99,12 @@ def agent() -> Iterator[Agent]:
         thread.join()
 
 
-def failover(agent: Agent, place: Path, *statuses: Any) -> Result:
+def failover(agent: Agent, place: Path, *statuses: Any, command: str = "failover") -> Result:
     """Fail over to n3 while the agent reports these statuses."""
     agent.statuses = list(statuses)
     file = place / "agent.yml"
     file.write_text(FILE.format(place=place, port=agent.server_port))
-    return CliRunner().invoke(main, ["failover", "-c", str(file), "--candidate", "n3", "--force"])
+    return CliRunner().invoke(main, [command, "-c", str(file), "--candidate", "n3", "--force"])
 
 
 @pytest.mark.parametrize("status", [ELECTING, {**ELECTING, "primary": None, "register": None}])
@@ -112,6 +112,20 @@ def test_there_is_no_primary(agent: Agent, place: Path, status: Any):
     result = failover(agent, place, status)
     assert (result.exit_code, agent.requests) == (1, 0), result.output
     assert_names(result.stderr, status["why"], status["succession"])
+
+
+@pytest.mark.parametrize("command", ["failover", "switchover"])
+def test_a_silent_primary_is_not_asked_to_hand_over(agent: Agent, place: Path, command: str):
+    silent = {
+        **ELECTING,
+        "verdict": WRITABLE | {"condition": "unknown", "code": "waiting_for_primary"},
+        "register": {"seq": 7, "round": 4, "term": 3},
+        "why": "n2, the primary of term 3, sends no heartbeats",
+        "succession": "a primary is replaced after 600.0 s of silence; lower the timeout",
+    }
+    result = failover(agent, place, silent, command=command)
+    assert (result.exit_code, agent.requests) == (1, 0), result.output
+    assert_names(result.stderr, silent["why"], silent["succession"])
 
 
 def test_the_primary_cancels_the_switchover(agent: Agent, place: Path):

@@ -31,6 +31,10 @@ REINITIALIZE = "tests/core/simulator/stories/operations/test_reinitialize.py::"
 REPAIR = "tests/core/simulator/stories/operations/test_repair_in_place.py::"
 REWINDS = "tests/core/simulator/stories/faults/test_failing_rewinds.py::"
 LOSSES = "tests/core/simulator/stories/failover/test_accepted_loss.py::"
+DECLARED = "tests/core/simulator/stories/failover/test_declared_stopped.py::"
+DEMOTION = "tests/core/simulator/stories/operations/test_demotion.py::"
+FUTILE = "tests/core/simulator/stories/timing/test_futile_failovers.py::"
+BUSY_PRIMARY = "tests/core/simulator/stories/faults/test_busy_primary.py::"
 HEALTH = "tests/core/simulator/stories/reports/test_health.py::"
 SITES = "tests/core/simulator/stories/failover/test_sites.py::"
 RESTORED = "tests/core/simulator/stories/faults/test_restored.py::"
@@ -1578,7 +1582,56 @@ state.dcs.read_at = state.now
         caught_by=ROLLBACK + "test_the_rollback_waits_for_the_new_primary_to_stop[cut off]",
         says="n1 acknowledged a write",
     ),
+    Mutant(
+        name="demotion does not end the remaining sessions",
+        file="core/cluster/standby_cluster.py",
+        old="        if not ensure_sessions_ended(state):",
+        new="        if False:",
+        why="A session commits in a standby cluster.",
+        caught_by=DEMOTION
+        + "test_a_demotion_ends_the_sessions_that_have_outlived_their_postmaster",
+        says="a session can still commit",
+    ),
     # Network faults
+    Mutant(
+        name="declared stop ends the wait at once",
+        file="core/operations/accepted_loss.py",
+        old="max(began + declared_stopped_after(state.settings), operation.since)",
+        new="operation.since",
+        why="A primary that is only cut off still commits beside its successor.",
+        caught_by=DECLARED + "test_a_primary_that_was_only_cut_off_has_stopped_by_then",
+        says="two primaries acknowledge commits",
+    ),
+    Mutant(
+        name="declared stop is believed of a server that responds",
+        file="core/operations/accepted_loss.py",
+        old="[probe_old_primary(state, primary, over) for primary in sorted(primaries)]",
+        new="[]",
+        why="Two nodes acknowledge commits.",
+        caught_by=DECLARED + "test_a_server_that_still_responds_cancels_the_shortened_wait",
+        says="S2",
+    ),
+    Mutant(
+        name="futile failover is not delayed",
+        file="core/failover/suspicion.py",
+        old="    if is_failover_futile(state) or (",
+        new="    if (",
+        why="Each short stall of a strict pair ends all sessions, and prolongs the outage.",
+        caught_by=FUTILE + "test_a_strict_pair_rides_out_a_silence[freeze-3.0]",
+        says="a failover was in vain",
+        breaks_safety=False,
+    ),
+    Mutant(
+        name="late poll of a standby counts as time without WAL",
+        file="core/fitness/health.py",
+        old="    return state.postgres.queried_at - last_wal_from_primary(state, register)",
+        new="    return state.now - last_wal_from_primary(state, register)",
+        why="A busy primary that commits is replaced before its timeout.",
+        caught_by=BUSY_PRIMARY
+        + "test_late_queries_do_not_shorten_the_timeout[excused-repeated-on-3]",
+        says="a primary that commits was replaced",
+        breaks_safety=False,
+    ),
     Mutant(
         name="cut-off primary serves for its whole lease",
         file="core/fencing/lease.py",

@@ -2,6 +2,7 @@
 
 import click
 
+from pgregent.api.client import Statuses
 from pgregent.cli.options import confirm, force_option
 from pgregent.cli.schedule import (
     parse_scheduled,
@@ -17,6 +18,15 @@ from pgregent.client.target import Target, poll_agents_or_fail
 from pgregent.client.unlogged import warn_of_unlogged_tables
 from pgregent.comparison.client import warn_of_differences
 from pgregent.core.errors import Refused, Unavailable
+
+
+def _require_responsive_primary(target: Target, statuses: Statuses) -> None:
+    """Raise Unavailable if the standbys are waiting for a silent primary, since only that member
+    can hand its role over. The message says how to shorten their wait."""
+    status = statuses.judged
+    is_awaited = status["verdict"]["code"] == "waiting_for_primary"
+    if is_awaited and statuses.by_node.get(statuses.primary or "") is None:
+        raise Unavailable(f"cluster {target.scope}", f"{status['why']}; {status['succession']}")
 
 
 @click.command("switchover")
@@ -72,6 +82,7 @@ def switchover(
     primary = status.get("primary") or status.get("standby_leader")
     if primary is None:
         raise Unavailable(f"cluster {target.scope}", f"there is no primary: {status.get('why')}")
+    _require_responsive_primary(target, statuses)
     if leader not in (None, primary):
         raise Refused(f"--leader {leader}: the primary is {primary}", "leader_mismatch")
     if candidate and candidate == primary:
@@ -139,6 +150,7 @@ def failover(target: Target, candidate: str | None, *, accept_loss: bool, force:
     if primary is None or register.get("electing") or is_stuck:
         why = f"{status.get('why')}; {status.get('succession')}"
         raise Unavailable(f"cluster {target.scope}", f"waiting for a primary to be elected: {why}")
+    _require_responsive_primary(target, statuses)
     if candidate is None:
         if force:
             raise Refused("--candidate: missing; `pgregent switchover` chooses a standby itself")

@@ -12,6 +12,7 @@ from pgregent.config.dynamic import DYNAMIC_HBA
 from pgregent.core.errors import Refused, Unavailable
 from pgregent.core.state import State
 from pgregent.core.types.observation import PgState, Postgres
+from pgregent.core.types.record import Record
 from pgregent.core.types.register import SyncSet
 from pgregent.core.types.unapplied import LOCAL, NOT_APPLIED, OVERRIDDEN, UNSUPPORTED, Unapplied
 from pgregent.postgres.conf import in_effect
@@ -100,6 +101,18 @@ async def test_a_primary_says_that_it_is_not_synchronous_yet(member: Member) -> 
     assert not await member.found(with_register(standby(), sync_sets=ASYNCHRONOUS))
     member.server.config.upstream_cluster = "the other cluster"
     assert not await member.found(state)
+
+
+@pytest.mark.parametrize(("lease", "is_silent"), [(571.0, True), (571.0, False), (5.0, True)])
+async def test_a_silent_primary_keeps_its_old_timeout(
+    member: Member, lease: float, is_silent: bool
+) -> None:
+    sync_sets = (SyncSet(primary=N1, k=0, members=(N2,), lease=lease),)
+    state = with_register(standby(), sync_sets=sync_sets)
+    state.peer("n1").heard_at = state.now - 60.0 * is_silent
+    state.peer("n1").record = Record(N1, 1, PgState.PRIMARY)
+    is_outdated = is_silent and lease != state.settings.lease
+    assert ((NOT_APPLIED, "failover_timeout") in await member.found(state)) is is_outdated
 
 
 async def test_short_timers_with_asynchronous_replication_are_reported(member: Member) -> None:

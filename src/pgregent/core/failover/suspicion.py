@@ -1,14 +1,14 @@
 """One member's evidence that the primary has failed."""
 
 from pgregent.core.failover.damping import is_damped
+from pgregent.core.failover.futility import is_failover_futile
 from pgregent.core.fencing.agent_restart import suspicion_timeouts
-from pgregent.core.fitness.health import last_wal_from_primary, slow_limit
+from pgregent.core.fitness.health import is_only_slow, last_wal_from_primary, received_nothing_for
 from pgregent.core.state import State
 from pgregent.core.timing import (
     HEARD_WITHIN,
     HEARTBEAT,
     NEWS_WITHIN,
-    RESPONSE_GAP,
     SETTLE_TIME,
     replace_hung_server_after,
 )
@@ -60,7 +60,7 @@ def suspicion(state: State, register: Register) -> Suspicion | None:
     is_busy = wal_at > heard + 2 * HEARTBEAT
     silent = state.now - max(wal_at if is_busy else heard, peer.probed_ok_at)
     answer_limit, heartbeat_limit = suspicion_timeouts(state, register)
-    if is_damped(state) and not register.sync_set.asynchronous:
+    if is_failover_futile(state) or (is_damped(state) and not register.sync_set.asynchronous):
         answer_limit = max(answer_limit, state.settings.damped_timeout)
         heartbeat_limit = max(heartbeat_limit, state.settings.damped_timeout)
     # A primary that is reachable again may write the register before its heartbeat arrives.
@@ -74,6 +74,11 @@ def suspicion(state: State, register: Register) -> Suspicion | None:
     if state.now - heard >= heartbeat_limit:
         why = f"no heartbeat from the agent of primary {name} for {state.now - heard:.1f} s"
         return Suspicion(term, False, why)
+    hang_limit = replace_hung_server_after(
+        state.settings.suspect_after, state.settings.failover_timeout
+    )
+    if record is not None and _is_busy(state, register, record, hang_limit):
+        return None
     since = max(peer.not_primary_since, state.dcs.register_seen_at, state.started_at)
     restarts = record is not None and record.restarts and not peer.closed
     limit = state.settings.primary_start_timeout if restarts else state.settings.startup_grace
@@ -83,13 +88,23 @@ def suspicion(state: State, register: Register) -> Suspicion | None:
         why = f"{name} has not come up as the primary after {state.now - since:.0f} s"
         return Suspicion(term, reported, why)
     stuck = record.answered_ago if record is not None and record.serving else 0.0
-    limit = replace_hung_server_after(state.settings.suspect_after, state.settings.failover_timeout)
-    if record is not None and record.slow and state.now - wal_at < RESPONSE_GAP:
-        limit = max(limit, slow_limit(record.problems))
-    if stuck >= limit and silent < state.settings.suspect_after:
+    if stuck >= hang_limit and silent < state.settings.suspect_after:
         why = f"PostgreSQL on primary {name} has not responded for {stuck:.1f} s"
         return Suspicion(term, False, why)
     return None
+
+
+def _is_busy(state: State, register: Register, record: Record, hang_limit: float) -> bool:
+    """Whether the primary's heartbeat, `record`, shows a server that answers late but may still
+    commit. After a few seconds its agent reports that server's state as unknown."""
+    is_late = record.slow and record.state in (PgState.PRIMARY, PgState.UNKNOWN)
+    return is_late and is_only_slow(
+        state.settings,
+        record.problems,
+        unanswered_for=record.answered_ago,
+        without_wal_for=received_nothing_for(state, register),
+        hang_limit=hang_limit,
+    )
 
 
 def reports_crash(name: str) -> str:

@@ -5,6 +5,8 @@ a primary steps down if a healthy standby can take over. If all members have the
 storage, the primary stays.
 """
 
+from math import inf
+
 from pgregent.core.fitness.scripts import pre_promote_failure
 from pgregent.core.fitness.sound_preference import unfit_by_comparison
 from pgregent.core.quorum import can_elect, wal_ends
@@ -12,14 +14,15 @@ from pgregent.core.state import State
 from pgregent.core.timing import (
     LONG_WAIT,
     RESPONSE_GAP,
-    SLOW_LIMIT,
     STALL,
     give_up_fault_after,
+    replace_slow_server_after,
     suspect_server_after,
 )
 from pgregent.core.types.observation import Fault, PgState, Postgres, Problem
 from pgregent.core.types.problem_kinds import CPU_THROTTLED, MEMBER_UNFIT
 from pgregent.core.types.register import Register
+from pgregent.core.types.settings import Settings
 
 
 def silent_since(state: State) -> float:
@@ -70,17 +73,53 @@ def last_wal_from_primary(state: State, register: Register) -> float:
     return (state.postgres.wal_received_at if is_direct else 0.0) or float("-inf")
 
 
-def slow_limit(problems: tuple[Problem, ...]) -> float:
-    """Seconds for which a primary with these problems may leave its agent without a response, while
-    its postmaster runs and its WAL still arrives. There is no limit while its CPU is throttled: the
-    agent is as slow as its server, and the next primary would be no faster."""
-    return float("inf") if any(p.kind == CPU_THROTTLED for p in problems) else SLOW_LIMIT
+def is_position_old(state: State) -> bool:
+    """Whether this standby may have received WAL that its agent has not seen for a long time,
+    because its own server answers late."""
+    postgres = state.postgres
+    is_late = postgres.streaming and 0.0 < postgres.queried_at < state.now - RESPONSE_GAP
+    return is_late or (postgres.state is PgState.UNKNOWN and state.server.is_standby)
 
 
-def is_still_committing(state: State) -> bool:
-    """Whether this primary's postmaster runs, and a standby has just reported new WAL."""
-    advances = any(state.now - peer.advanced_at < RESPONSE_GAP for peer in state.peers.values())
-    return advances and state.postgres.postmaster_runs
+def received_nothing_for(state: State, register: Register) -> float:
+    """Seconds for which this standby is known to have received no WAL from the primary. The time
+    since its server's last answer does not count."""
+    if state.postgres.state is PgState.UNKNOWN:
+        return 0.0
+    return state.postgres.queried_at - last_wal_from_primary(state, register)
+
+
+def sent_nothing_for(state: State, register: Register) -> float:
+    """Seconds for which this primary's standbys are known to have received no WAL."""
+    if any(_may_have_unreported_wal(state, member.name) for member in register.sync_set.members):
+        return 0.0
+    return min((state.now - peer.advanced_at for peer in state.peers.values()), default=inf)
+
+
+def _may_have_unreported_wal(state: State, name: str) -> bool:
+    peer = state.peer(name)
+    if peer.record is None or peer.is_down:
+        return False
+    return peer.record.is_position_old or (peer.record.streaming and not state.recent_record(name))
+
+
+def is_only_slow(
+    settings: Settings,
+    problems: tuple[Problem, ...],
+    *,
+    unanswered_for: float,
+    without_wal_for: float,
+    hang_limit: float,
+) -> bool:
+    """Whether a primary whose postmaster runs, but which does not answer its agent, counts as busy
+    and not as hung. The primary's agent and the standbys both judge by this.
+
+    New WAL is as good as an answer, so it has to be missing for the whole `hang_limit` too. That
+    excuse lasts for the failover timeout. It has no limit while the CPU is throttled: the agent is
+    as slow as its server, and the next primary would be no faster."""
+    is_throttled = any(problem.kind == CPU_THROTTLED for problem in problems)
+    is_in_time = is_throttled or unanswered_for < replace_slow_server_after(settings)
+    return is_in_time and without_wal_for < hang_limit
 
 
 def lasting_fault(state: State) -> Fault | None:
@@ -92,7 +131,20 @@ def lasting_fault(state: State) -> Fault | None:
     observed_after = state.server.observed_at - state.agent.awake_since
     if 0.0 <= observed_after < fault.seconds:
         limit += state.agent.frozen_for
+    if fault.of_disk and state.now - _unseen_flush_at(state) < limit:
+        return None
     return fault if fault.seconds >= limit else None
+
+
+def _unseen_flush_at(state: State) -> float:
+    """When a standby last reported WAL that this primary has flushed after its last answer to the
+    agent. Such WAL shows that the disk works, however slowly; -inf if there is none."""
+    own = state.postgres.position
+    if own is None or state.postgres.state is not PgState.PRIMARY:
+        return -inf
+    ends = ((peer, peer.record.position) for peer in state.peers.values() if peer.record)
+    ahead = (p for p, end in ends if end and end.timeline == own.timeline and end.lsn > own.lsn)
+    return max((peer.advanced_at for peer in ahead), default=-inf)
 
 
 def why_unfit(state: State) -> str:

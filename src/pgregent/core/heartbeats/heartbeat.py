@@ -8,10 +8,17 @@ from dataclasses import replace
 
 from pgregent import __version__
 from pgregent.core.effects import Clone, Publish, PutMember, Rewind, Start, Stop
+from pgregent.core.failover.futility import is_failover_futile
 from pgregent.core.fencing.agent_restart import awaited_term
 from pgregent.core.fencing.lease import grant_for, has_lease
 from pgregent.core.fitness.collations import collation_problems
-from pgregent.core.fitness.health import do_sessions_fail, is_eligible, is_stalled, unresponsive_for
+from pgregent.core.fitness.health import (
+    do_sessions_fail,
+    is_eligible,
+    is_position_old,
+    is_stalled,
+    unresponsive_for,
+)
 from pgregent.core.fitness.scripts import script_steps
 from pgregent.core.fitness.sound_preference import unfit_by_comparison
 from pgregent.core.heartbeats.announced_work import (
@@ -172,6 +179,8 @@ def record_of(state: State) -> Record:
         operation=running_operation(state),
         ended_operation=ended_operation(state),
         restart_at=state.heartbeats.restart_at,
+        is_failover_futile=is_failover_futile(state),
+        is_position_old=is_position_old(state),
     )
 
 
@@ -347,6 +356,7 @@ def _is_equivalent(stored: Record | None, record: Record, mark_delegated: bool) 
         stalled=record.stalled,
         sessions_fail=record.sessions_fail,
         slow=record.slow,
+        is_position_old=record.is_position_old,
         is_relaxed=record.is_relaxed,
         allows_rest=record.allows_rest,
         short_lease=record.short_lease,

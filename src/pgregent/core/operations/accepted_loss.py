@@ -12,7 +12,8 @@ that is alive and reaches the DCS cancels:
 1. It begins an election, unless one is under way.
 2. It seals and votes: its WAL is complete from then on, and what it lacks is known.
 3. It leaves the others time to read the DCS and object, waits for an asynchronous primary's lease
-   to expire, and then names itself as the new primary.
+   to expire, and then names itself as the new primary. A lease can last for an hour, so on the
+   operator's word it waits only until a primary that is cut off has suspended itself.
 
 The new register drops the older sync sets, which nobody here can satisfy. In their place it lists
 sync sets that only this member satisfies, since another one may have even fewer commits. It also
@@ -29,7 +30,11 @@ from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, replace
 
 from pgregent.core.events import AcceptLoss
-from pgregent.core.failover.asynchronous import leases_expired_at, required_sync_sets
+from pgregent.core.failover.asynchronous import (
+    leases_expired_at,
+    probe_old_primary,
+    required_sync_sets,
+)
 from pgregent.core.failover.election import (
     choose_winner,
     vote_is_eligible,
@@ -44,7 +49,14 @@ from pgregent.core.requests import why_dcs_unavailable
 from pgregent.core.state import State
 from pgregent.core.state.operations import AcceptingLoss
 from pgregent.core.synchronous.sync_sets import make_sync_set
-from pgregent.core.timing import ALIVE_WITHIN, DCS_FRESH, GONE_AFTER, NEWS_WITHIN, STEP_TIMEOUT
+from pgregent.core.timing import (
+    ALIVE_WITHIN,
+    DCS_FRESH,
+    GONE_AFTER,
+    NEWS_WITHIN,
+    STEP_TIMEOUT,
+    declared_stopped_after,
+)
 from pgregent.core.types.observation import PgState
 from pgregent.core.types.record import Record, Vote
 from pgregent.core.types.register import Incarnation, Position, Register, SyncSet
@@ -292,18 +304,29 @@ def _elect_self(state: State, register: Register, operation: AcceptingLoss) -> N
     if why := _why_not_best(state, register) or _objection(state, register):
         _cancel(state, why)
         return
-    # A cut-off asynchronous primary cannot object, and serves until its lease expires.
-    began = max(state.dcs.register_seen_at, state.server.voted_at)
-    expired_at = leases_expired_at(state, register, register.sync_sets, began)
-    if operation.automatic and register.seq == operation.request.seq:
-        expired_at = 0.0  # It began only after that lease had expired.
-    if max(state.dcs.register_seen_at + DCS_FRESH, expired_at) > state.now:
+    may_serve = _may_old_primary_serve(state, register, operation)
+    if may_serve or state.now < state.dcs.register_seen_at + DCS_FRESH:
         state.explain(
             "accepting_loss",
             "failover with accepted loss: waiting in case a live primary cancels the election",
         )
     elif choose_winner(register, cast := votes(state, register)) is None:
         write_register(state, with_loss_accepted(state, register, cast, _describe_loss(operation)))
+
+
+def _may_old_primary_serve(state: State, register: Register, operation: AcceptingLoss) -> bool:
+    """Whether to wait for an asynchronous primary that may be cut off, and so cannot object. The
+    operator's word ends that wait before the lease does, unless that server still responds."""
+    began = max(state.dcs.register_seen_at, state.server.voted_at)
+    if state.now >= leases_expired_at(state, register, register.sync_sets, began):
+        return False
+    if operation.automatic:
+        # If the election is older than the operation, the lease had expired before that began.
+        return register.seq != operation.request.seq
+    over = max(began + declared_stopped_after(state.settings), operation.since)
+    primaries = {sync_set.primary for sync_set in register.sync_sets if sync_set.lease} - {state.me}
+    doubts = [probe_old_primary(state, primary, over) for primary in sorted(primaries)]
+    return state.now < over or any(doubts)
 
 
 def _why_not_best(state: State, register: Register) -> str:

@@ -17,10 +17,10 @@ from pgregent.core.failover.suspicion import reports_crash
 from pgregent.core.failover.voting import vote_in_election
 from pgregent.core.fitness.health import (
     has_healthy_candidate,
+    is_only_slow,
     is_only_suspended,
-    is_still_committing,
     lasting_fault,
-    slow_limit,
+    sent_nothing_for,
 )
 from pgregent.core.primary.giving_way import others_could_take_over, request_failover
 from pgregent.core.primary.in_place_restore import is_restored, why_not_served
@@ -95,17 +95,23 @@ def _plan_server(state: State, role: Primary, register: Register) -> None:
         case PgState.STARTING:
             state.explain("recovering", "waiting for PostgreSQL to finish recovery")
         case PgState.UNKNOWN:
-            _stop_if_unresponsive(state)
+            _stop_if_unresponsive(state, register)
 
 
-def _stop_if_unresponsive(state: State) -> None:
+def _stop_if_unresponsive(state: State, register: Register) -> None:
     silent = state.now - max(state.postgres.answered_at, state.observing_since)
     state.explain("unresponsive", "waiting for PostgreSQL to respond")
     limit = state.settings.primary_start_timeout
     if state.server.opened:
         limit = stop_server_after(state.settings.suspect_after)
-    if is_still_committing(state):
-        limit = max(limit, slow_limit(state.postgres.problems))
+    if state.postgres.postmaster_runs and is_only_slow(
+        state.settings,
+        state.postgres.problems,
+        unanswered_for=silent,
+        without_wal_for=sent_nothing_for(state, register),
+        hang_limit=stop_server_after(state.settings.suspect_after),
+    ):
+        return
     if silent > limit and state.running_effect is None and not state.settings.paused:
         state.explain(
             "unresponsive",

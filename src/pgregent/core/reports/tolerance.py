@@ -1,6 +1,7 @@
 """Which network faults a cluster rides out, for `why`, `doctor` and the configuration checks."""
 
 from pgregent.core.failover.damping import is_damped
+from pgregent.core.failover.futility import is_failover_futile
 from pgregent.core.state import State
 from pgregent.core.synchronous.sites import members_by_site
 from pgregent.core.timing import (
@@ -12,6 +13,7 @@ from pgregent.core.timing import (
     silence_until_replaced,
     suspect_primary_after,
 )
+from pgregent.core.types.record import Record
 from pgregent.core.types.register import SyncSet
 from pgregent.core.types.settings import Settings
 
@@ -26,8 +28,8 @@ def silence_timeout(state: State) -> float:
     if not register.sync_set.asynchronous:
         sites = members_by_site(state).values()
         faces_one_site = len(sites) == 2 and [register.primary.name] in sites
-        seconds = _timeout_of_voters(state, register.sync_set)
-        return max(seconds + DCS_RECONNECT * faces_one_site, damped)
+        seconds = _timeout_of_voters(state, register.sync_set, DCS_RECONNECT * faces_one_site)
+        return max(seconds, damped)
     seconds = suspect_primary_after(settings, asynchronous=True)
     record = (
         state.heartbeats.published if state.is_primary else state.peer(register.primary.name).record
@@ -37,16 +39,19 @@ def silence_timeout(state: State) -> float:
     return max(silence_until_replaced(seconds, lease=lease, short_lease=short_lease), damped)
 
 
-def _timeout_of_voters(state: State, sync_set: SyncSet) -> float:
-    """After how many seconds enough synchronous standbys suspect a silent primary. A member that
-    lacks `failover_timeout` is assumed to have this member's `suspect_after`."""
+def _timeout_of_voters(state: State, sync_set: SyncSet, for_dcs: float) -> float:
+    """After how many seconds enough synchronous standbys give up a silent primary, if it gets
+    `for_dcs` more seconds to reach the DCS. A member that lacks `failover_timeout` is assumed to
+    have this member's `suspect_after`."""
     own = suspect_primary_after(state.settings, asynchronous=False)
-    records = (state.last_record(member.name) for member in sync_set.members)
-    timeouts = sorted(
-        own if record is None else record.failover_timeout or state.settings.suspect_after
-        for record in records
-    )
-    return timeouts[sync_set.electors - 1] if sync_set.k else own
+
+    def timeout_of(record: Record | None) -> float:
+        chosen = own if record is None else record.failover_timeout or state.settings.suspect_after
+        is_futile = is_failover_futile(state) if record is None else record.is_failover_futile
+        return max(chosen + for_dcs, state.settings.damped_timeout if is_futile else 0.0)
+
+    timeouts = sorted(timeout_of(state.last_record(member.name)) for member in sync_set.members)
+    return timeouts[sync_set.electors - 1] if sync_set.k else own + for_dcs
 
 
 def describe_tolerance(settings: Settings, timeout: float | None = None) -> str:

@@ -10,6 +10,7 @@ from enum import StrEnum
 from pgregent.core.failover.pre_vote import NO_CANDIDATE, pre_vote
 from pgregent.core.quorum import missing_voters, wal_ends
 from pgregent.core.reasons import Reason, code_of
+from pgregent.core.reports.lost_primary import advice_on_silence
 from pgregent.core.reports.outdated_state import (
     how_to_keep_restore,
     how_to_start_anew,
@@ -260,11 +261,12 @@ def _refusal(state: State, register: Register, voters: list[Record]) -> Reason:
     """Why no standby has taken over yet, although enough members are available to vote."""
     if not any(r.eligible for r in voters):
         return NO_CANDIDATE
+    advice = "".join(f"; {one}" for one in advice_on_silence(state, register))
     if state.in_election or state.is_primary:
-        return state.why
+        return state.why + advice if state.why.code == "waiting_for_old_primary" else state.why
     if state.suspicion is None:
         text = f"a primary is replaced after {silence_timeout(state):.1f} s of silence"
-        return Reason("waiting_for_primary", text)
+        return Reason("waiting_for_primary", text + advice)
     found = pre_vote(state, register, state.suspicion)
     return found if isinstance(found, Reason) else Reason("election", "an election is beginning")
 

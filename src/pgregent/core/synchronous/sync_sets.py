@@ -184,14 +184,14 @@ def may_count(state: State, record: Record) -> bool:
 def working_standbys(state: State) -> list[Record]:
     """The running standbys, perhaps including this member, that report no fault which would keep
     them from confirming a new primary's commits."""
-    return [
-        record
-        for record in (state.heartbeats.published, *state.recent_records())
-        if record is not None
-        and record.state is PgState.STANDBY
-        and may_count(state, record)
-        and not (record.nostream or record.stalled or record.damaged_wal)
-    ]
+    records = (state.heartbeats.published, *state.recent_records())
+    return [r for r in records if r is not None and can_confirm_commits(state, r)]
+
+
+def can_confirm_commits(state: State, record: Record) -> bool:
+    """Whether the member is a running standby that could confirm a new primary's commits."""
+    has_obstacle = record.nostream or record.stalled or record.damaged_wal
+    return record.state is PgState.STANDBY and may_count(state, record) and not has_obstacle
 
 
 def awaits_first_standby(state: State, role: Primary, sync_set: SyncSet) -> bool:

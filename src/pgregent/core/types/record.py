@@ -299,6 +299,12 @@ class Record:
     """The planned work that the sender has just ended; else empty."""
     restart_at: str = ""
     """The time of the sender's scheduled restart, in ISO 8601; else empty."""
+    is_failover_futile: bool = False
+    """Whether this standby gives a silent primary the damped timeout, because no successor could
+    commit; see core/failover/futility.py."""
+    is_position_old: bool = False
+    """Whether this standby's server is slow to answer its agent, and so may have received WAL
+    beyond `position`."""
 
     @property
     def is_unsupported(self) -> bool:

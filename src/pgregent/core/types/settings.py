@@ -50,6 +50,7 @@ class Settings:
     """Seconds without contact to the DCS or the standbys after which the guard kills a primary that
     it has suspended."""
     damped_timeout: float = 20.7
+    """The least silence after which a primary is replaced while failovers are damped or futile."""
     damping_period: float = 600.0
     """After two failovers of a merely silent primary within this many seconds, the next such
     failover requires `damped_timeout` seconds of silence. 0 turns this damping off."""

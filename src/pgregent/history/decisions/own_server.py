@@ -5,7 +5,7 @@ from math import inf
 
 from pgregent.core.events import Event, SuspensionChanged
 from pgregent.core.fencing.lease import has_lease
-from pgregent.core.fitness.health import is_still_committing, silent_since
+from pgregent.core.fitness.health import silent_since
 from pgregent.core.heartbeats.heartbeat import serving
 from pgregent.core.state import State
 from pgregent.core.timing import GUARD_TIME, POLL_EVERY, RESPONSE_GAP, RESPONSE_TIMEOUT
@@ -110,7 +110,7 @@ class OwnServer:
         observed_at = state.server.observed_at
         is_unanswered = observed_at - max(last, state.agent.awake_since) >= RESPONSE_TIMEOUT
         is_silent = is_unanswered and observed_at - silent_since(state) >= HUNG_AFTER
-        if is_silent and not is_still_committing(state):
+        if is_silent and not _is_still_committing(state):
             return Stop(earliest=last, latest=last + POLL_EVERY, cause=Cause.HANG)
         fault = state.postgres.fault
         if fault is not None and fault.of_disk and fault.seconds >= RESPONSE_TIMEOUT:
@@ -142,3 +142,9 @@ def _why_not_serving(state: State) -> Cause:
     if state.is_suspended or (state.is_primary and not has_lease(state)):
         return Cause.SUSPENDED
     return Cause.HANG if state.postgres.state is PgState.UNKNOWN else Cause.OTHER
+
+
+def _is_still_committing(state: State) -> bool:
+    """Whether this primary's postmaster runs, and a standby has just reported new WAL."""
+    advances = any(state.now - peer.advanced_at < RESPONSE_GAP for peer in state.peers.values())
+    return advances and state.postgres.postmaster_runs

@@ -43,7 +43,9 @@ def suspected_after(
         step(state, RegisterRead(OFFICE, now), now)
         if (record := heartbeat(late) if late > 0 else PRIMARY) is not None:
             step(state, PeerHeard(replace(record, beat=tick + 101)), now)
-        seen = replace(seen, answered_at=now, wal_received_at=100.0 + min(late, wal_until))
+        seen = replace(
+            seen, answered_at=now, queried_at=now, wal_received_at=100.0 + min(late, wal_until)
+        )
         if late <= polls_until:
             step(state, Observed(seen, state.process.effects_done), now)
         if isinstance(state.running_effect, Follow):
@@ -69,7 +71,7 @@ def test_wal_excuses_missing_heartbeats(wal_until: float, expected: float) -> No
         (replace(PRIMARY, slow=True), 0.0, 3.0),
         (replace(PRIMARY, slow=True), NEVER, 10.0),
         (replace(PRIMARY, slow=True, problems=THROTTLED), NEVER, NEVER),
-        (replace(PRIMARY, slow=True, problems=THROTTLED), 20.0, 22.0),
+        (replace(PRIMARY, slow=True, problems=THROTTLED), 20.0, 23.0),
     ],
     ids=["frozen-postmaster", "no-commits", "slow", "throttled", "throttled-then-hung"],
 )

@@ -1,9 +1,6 @@
 """Tests in the simulator what `failover_timeout` tolerates, what it leaves alone, and that it can
 change at any time."""
 
-from dataclasses import replace
-from typing import Any
-
 import pytest
 
 from pgregent.core.reports.tolerance import silence_timeout
@@ -16,19 +13,11 @@ from tests.core.simulator.stories.faults.network_faults_helpers import (
     sizes,
 )
 from tests.core.simulator.stories.operations.pause_helpers import pause, shut_down
+from tests.core.simulator.stories.timing.failover_timeout_helpers import set_timeout
 from tests.rigs.sim.story import Story
-from tests.rigs.sim.timeouts import with_timeout
+from tests.rigs.sim.why import ask_why
 
 LONG = 20.7
-
-
-def set_timeout(story: Story, seconds: float, *names: str, **of_file: Any) -> None:
-    for name in names or story.cluster.nodes:
-        node = story[name]
-        node.settings = with_timeout(replace(node.settings, lease=5.0, **of_file), seconds)
-        story.checker.longest_lease = max(story.checker.longest_lease, node.settings.lease)
-        if node.agent is not None:
-            node.agent.state.settings = node.settings
 
 
 def tolerant(members: int, mode: str, seconds: float = LONG) -> Story:
@@ -90,6 +79,8 @@ def test_lowering_the_timeout_ends_the_wait_for_a_lost_primary() -> None:
     story["n1"].kill(silently=True)
     story.run(30.0)
     story.silent("election")
+    agent = story["n2"].agent
+    assert agent is not None and "failover_timeout=" in (ask_why(agent).reason or "")
     set_timeout(story, 5.0, "n2", "n3")
     assert failover_time(story) < 1.0
 

@@ -1,0 +1,80 @@
+"""Tests in the simulator how long `failover --accept-loss` waits for an asynchronous primary that
+has a long lease."""
+
+from dataclasses import replace
+
+import pytest
+
+from pgregent.core.reasons import code_of
+from pgregent.core.reports.lost_primary import outdated_timeout
+from tests.core.simulator.stories.failover.accepted_loss_helpers import PATIENCE, ask
+from tests.core.simulator.stories.failover.asynchronous_helpers import state_of
+from tests.core.simulator.stories.faults.network_faults_helpers import cluster
+from tests.core.simulator.stories.timing.failover_timeout_helpers import set_timeout
+from tests.rigs.sim.story import Story
+from tests.rigs.sim.why import ask_why
+
+RETRY_TIMEOUT = 10.0
+
+
+def in_maintenance(seconds: float = 600.0, *, short_lease: bool = True) -> Story:
+    story = cluster(2)
+    for node in story.cluster.nodes.values():
+        node.settings = replace(node.settings, short_lease=short_lease)
+    set_timeout(story, seconds)
+    story.run(7.0)
+    return story
+
+
+@pytest.mark.parametrize("short_lease", [True, False])
+def test_a_dead_primary_is_replaced_without_its_long_lease(short_lease: bool) -> None:
+    story = in_maintenance(short_lease=short_lease)
+    story["n1"].kill(silently=True)
+    story.run(PATIENCE)
+    assert ask(story, "n2") == ""
+    story.run(1.0)
+    began = state_of(story, "n2").dcs.register_seen_at
+    story.primary_is("n2", within=RETRY_TIMEOUT + 5.0)
+    assert story.now - began > RETRY_TIMEOUT * 1.05
+    story.acknowledges("n2")
+
+
+def test_a_primary_that_was_only_cut_off_has_stopped_by_then() -> None:
+    """The operator was wrong, and n1 commits until `retry_timeout` after the cut."""
+    story = in_maintenance()
+    story.isolate("n1")
+    story.run(6.5)
+    assert ask(story, "n2") == ""
+    story.until("n2 is elected", lambda: story.register.primary.name == "n2", 20.0)
+    assert story.is_suspended("n1"), "two primaries acknowledge commits"
+
+
+def test_a_server_that_still_responds_cancels_the_shortened_wait() -> None:
+    story = in_maintenance()
+    story["n1"].freeze()
+    story.run(PATIENCE)
+    assert ask(story, "n2") == ""
+    story.run(5.0)
+    story["n1"].kill_guard()
+    story["n1"].kill_agent(silently=True)
+    story["n1"].thaw()
+    story.run(20.0)
+    assert story.register.primary.name == "n1", "a primary that responds was replaced"
+    assert code_of(state_of(story, "n2").operations.last.accepted_loss_failure) == "still_running"
+
+
+@pytest.mark.parametrize("short_lease", [True, False])
+def test_an_automatic_election_waits_for_the_old_lease_and_says_so(short_lease: bool) -> None:
+    story = in_maintenance(60.0, short_lease=short_lease)
+    assert not outdated_timeout(state_of(story, "n2"))
+    story["n1"].kill(silently=True)
+    story.run(5.0)
+    set_timeout(story, 6.0, "n2")
+    story.run(50.0)
+    assert story.register.term == 1
+    agent = story["n2"].agent
+    assert agent is not None
+    reason = ask_why(agent).reason or ""
+    assert (outdated := outdated_timeout(agent.state)) and outdated in reason
+    assert "--accept-loss" in reason
+    story.primary_is("n2", within=8.0)
