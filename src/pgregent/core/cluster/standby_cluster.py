@@ -22,7 +22,6 @@ from pgregent.core.failover.standby_leader import (
     leader_candidates,
     replace_leader,
 )
-from pgregent.core.fencing.sessions import ensure_sessions_ended
 from pgregent.core.fitness.scripts import ensure_before_stop
 from pgregent.core.operations.handover import ensure_checkpointed, is_requested, stop_to_hand_over
 from pgregent.core.operations.reinitialize import plan_reinitialize
@@ -30,6 +29,7 @@ from pgregent.core.operations.restart import plan_restart
 from pgregent.core.operations.switchover import end_switchover
 from pgregent.core.reasons import CANDIDATE_LOST, Reason
 from pgregent.core.register_writes import write_register
+from pgregent.core.remaining_sessions import ensure_sessions_ended
 from pgregent.core.requests import request, why_dcs_unavailable
 from pgregent.core.standby.plan import run_standby
 from pgregent.core.standby.when_to_clone import reclone_if_promoted_manually

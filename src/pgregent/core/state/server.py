@@ -108,7 +108,7 @@ class ServerRun:
     """The running checkpoint that prepares a planned shutdown."""
     has_no_sessions: bool = False
     """Whether a `Stop` has ended the last run, and no start has been requested since; see
-    core/fencing/sessions.py."""
+    core/remaining_sessions.py."""
 
     # as a primary
     applied: SyncSet | None = None

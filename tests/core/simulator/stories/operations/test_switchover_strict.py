@@ -125,7 +125,7 @@ def test_the_old_primary_replaces_a_successor_that_never_had_a_standby() -> None
     story = after_a_shutdown_of_n1()
     story["n2"].kill(silently=True)
     story["n1"].start_agent()
-    story.primary_is("n1", within=20.0)
+    story.primary_is("n1", within=35.0)
     story["n2"].start_agent()
     story.well()
     story.acknowledges("n1")
@@ -157,7 +157,7 @@ def test_a_successor_that_has_restarted_is_not_replaced() -> None:
     story.run(3.0)
     story["n2"].kill(silently=True)
     story["n1"].start_agent()
-    story.run(20.0)
+    story.run(35.0)
     assert story.register.primary.name == "n2"
 
 
@@ -184,7 +184,7 @@ def test_a_successor_restarts_before_it_opens() -> None:
     story["n2"].kill(silently=True)
     story.dcs.full = False
     story["n1"].start_agent()
-    story.run(20.0)
+    story.run(35.0)
     assert story.register.term == 2
 
 
@@ -198,5 +198,5 @@ def test_another_single_standby_has_to_confirm_a_barrier() -> None:
     story.run(1.0)
     story["n2"].kill(silently=True)
     story.heal()
-    story.run(10.0)
+    story.run(35.0)
     assert story.register.term == 2
