@@ -1618,7 +1618,7 @@ state.dcs.read_at = state.now
         new="    if (",
         why="Each short stall of a strict pair ends all sessions, and prolongs the outage.",
         caught_by=FUTILE + "test_a_strict_pair_rides_out_a_silence[freeze-3.0]",
-        says="a failover was in vain",
+        says="a successor was elected that cannot commit",
         breaks_safety=False,
     ),
     Mutant(

@@ -3,7 +3,6 @@
 import re
 from collections.abc import Iterator
 
-from pgregent.core.failover.futility import is_failover_futile
 from pgregent.core.reports.verdict import Condition, Verdict
 from pgregent.core.state import State
 from tests.rigs.sim.agent import SimAgent
@@ -28,7 +27,7 @@ def agents_to_stop(said: Verdict) -> list[str]:
 
 def _tolerates_silence(checker: Checker, state: State) -> bool:
     """Return whether this standby may still wait for the silent primary, because it was promised a
-    short lease, has a long timeout, has only just started, or failovers are damped or futile.
+    short lease, has a long timeout, has only just started, is strict, or failovers are damped.
     Another standby may suspect the primary sooner."""
     register = state.register
     if register is None or state.suspicion is not None:
@@ -39,7 +38,7 @@ def _tolerates_silence(checker: Checker, state: State) -> bool:
     silent = state.now - heard_at
     promised = checker.promises.get((register.seq, state.me.id), 0.0)
     is_damped = state.settings.damping_period > 0 and checker.silent_failovers >= DAMPED_AFTER
-    damped = state.settings.damped_timeout if is_damped or is_failover_futile(state) else 0.0
+    damped = state.settings.damped_timeout if is_damped or state.settings.minimum_k else 0.0
     return silent < max(promised, damped, state.settings.failover_timeout)
 
 

@@ -1,4 +1,4 @@
-"""Whether a failover would be in vain, because the successor could not commit.
+"""Whether a failover would be futile, because the successor could not commit.
 
 With synchronous_mode_strict, a new primary needs a synchronous standby. If only the old primary can
 be that standby, as with two members, commits wait for its return either way. A failover would only

@@ -71,7 +71,7 @@ def test_a_strict_pair_rides_out_a_silence(fault: str, seconds: float) -> None:
     else:
         story.isolate("n1")
     story.run(seconds)
-    assert story.register.term == 1, "a failover was in vain"
+    assert story.register.term == 1, "a successor was elected that cannot commit"
     story["n1"].thaw()
     story.heal()
     story.run(1.0)
