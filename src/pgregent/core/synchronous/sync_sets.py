@@ -378,16 +378,28 @@ def _starts_new_version(state: State, record: Record) -> bool:
 
 
 def _is_connecting(state: State, member: Incarnation) -> bool:
-    """Whether `member` is probably still connecting to this new primary, which does not serve
-    clients yet. That is assumed of a healthy standby that needs no rewind; connecting takes about
-    ten round trips."""
+    """Whether `member` is probably still connecting to this new primary. That is assumed of a
+    healthy standby that needs no rewind; connecting takes about ten round trips. The primary can
+    open to clients first, because a busy standby confirms commits before its agent says so."""
     record = state.recent_record(member.name)
     register = state.register
-    if state.server.opened or record is None or record.position is None or register is None:
+    if record is None or record.position is None or register is None:
+        return False
+    if state.server.opened and not _confirms_after_promotion(state, member):
         return False
     fork = next((t.start for t in register.terms if t.term == register.term), 0)
     can_follow = record.position.timeline == register.term or record.position.lsn <= fork
     return can_follow and record.state is PgState.STANDBY and not record.stalled
+
+
+def _confirms_after_promotion(state: State, member: Incarnation) -> bool:
+    """Whether this primary has only just been promoted, and no commit has long waited for
+    `member`."""
+    role = state.role
+    is_new = isinstance(role, Primary) and state.now - role.promoted_at < connect_wait(
+        state.settings
+    )
+    return is_new and _unconfirmed_for(state, member) < state.settings.suspect_after
 
 
 def _is_reconnecting(state: State, member: Incarnation, missing: float) -> bool:

@@ -96,3 +96,16 @@ def test_two_members_wait_for_nobody() -> None:
     story = Story(2)
     story["n1"].kill_server()
     story.primary_is("n2", within=1.0)
+
+
+def test_a_standby_that_confirms_commits_stays_although_it_reports_its_stream_late() -> None:
+    story = Story()
+    _tag(story, "n3", nofailover=True)
+    story.run(1.0)
+    story.checker.only_primary_fails()
+    story.observes("n3", upstream_timeline=0)
+    story["n1"].kill_server()
+    story.primary_is("n2", within=2.0)
+    story["n1"].kill()
+    _writes_everywhere(story, 3.0)
+    assert "n3" in story.rule()
