@@ -6,6 +6,7 @@ from dataclasses import replace
 import pytest
 
 from pgregent.postgres.datadir.repair import directory, steps
+from pgregent.postgres.datadir.repair.backup_chooser import BackupChooser
 from pgregent.postgres.pgbackrest import delta_restore
 from pgregent.postgres.pgbackrest.replica_backup import NoUsableBackup
 from pgregent.postgres.process import tools
@@ -43,10 +44,8 @@ async def test_the_files_are_updated_where_this_member_has_them(site: Site) -> N
     assert [path.read_text() for path in data.parent.glob("data.before-repair-*/notes")] == ["mine"]
     await follows(site.members, n2, n1)
 
-    lacking = await delta_restore.prepare(
-        n2.config, site.restore(), upstream(n1), site.root / "new"
-    )
-    assert f"={site.root}/cold/pgregent-copy-" in lacking.command[-1]
+    lacking = await delta_restore.choose(n2.config, site.restore(), upstream(n1))
+    assert f"={site.root}/cold/pgregent-copy-" in lacking.updating(site.root / "new").command[-1]
 
 
 async def test_without_a_backup_all_is_copied_but_an_unreadable_repository_is_refused(
@@ -116,11 +115,23 @@ async def test_a_restore_that_stalls_counts_as_a_failed_attempt(
     assert for_clone is not None and for_clone.replica_methods == (BASEBACKUP,)
 
 
+async def test_only_the_first_attempt_uses_the_backup_that_was_chosen_in_advance(
+    site: Site,
+) -> None:
+    chooser, asked = BackupChooser(), (site.n2.config, site.restore(), upstream(site.n1))
+    await site.back_up()
+    await chooser.choose_in_advance(*asked)
+    (site.root / "repository").chmod(0)
+    await chooser.choose(*asked)
+    with refused("", "could not read its repository"):
+        await chooser.choose(*asked)
+
+
 async def test_a_backup_needs_all_tablespaces_and_room_for_its_wal(
     site: Site, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     async def prepare() -> None:
-        await delta_restore.prepare(site.n2.config, site.restore(), upstream(site.n1), site.root)
+        await delta_restore.choose(site.n2.config, site.restore(), upstream(site.n1))
 
     await site.back_up()
     await site.add_tablespace("later")

@@ -6,13 +6,13 @@ import re
 import shutil
 import uuid
 from collections.abc import Sequence
-from dataclasses import replace
+from dataclasses import dataclass, replace
 from pathlib import Path
 
 from pgregent.ports.postgres import ReplicaMethod, Upstream
 from pgregent.postgres.pgbackrest import replica_backup
 from pgregent.postgres.pgbackrest.command_line import call_in, without
-from pgregent.postgres.pgbackrest.decisions.stanzas import Tablespace
+from pgregent.postgres.pgbackrest.decisions.stanzas import ListedBackup, Tablespace
 from pgregent.postgres.pgbackrest.replica_backup import NoUsableBackup
 from pgregent.postgres.queries import status as status_queries
 from pgregent.postgres.server_config import ServerConfig
@@ -42,11 +42,24 @@ def method_of(command: str) -> ReplicaMethod | None:
     return ReplicaMethod(name="pgBackRest", command=words, gets_parameters=False)
 
 
-async def prepare(
-    config: ServerConfig, method: ReplicaMethod, source: Upstream, place: Path
-) -> ReplicaMethod:
-    """Return the method with the options that update `place` from a usable backup. Raises
-    NoUsableBackup, also if that backup does not suit this member; Refused, Unavailable."""
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Choice:
+    """A backup with which `method` can make this member a standby of `source`."""
+
+    method: ReplicaMethod
+    source: Upstream
+    backup: ListedBackup
+    tablespaces: Sequence[Tablespace]
+
+    def updating(self, place: Path) -> ReplicaMethod:
+        """Return the method with the options that update `place` from this backup."""
+        named = replica_backup.with_backup(self.method, self.backup)
+        return with_delta(named, self.tablespaces, place)
+
+
+async def choose(config: ServerConfig, method: ReplicaMethod, source: Upstream) -> Choice:
+    """Find a usable backup. Raises NoUsableBackup, also if that backup does not suit this member;
+    Refused, Unavailable."""
     stanza = await replica_backup.read_stanza(config, method)
     backup = await replica_backup.choose(config, method, stanza, source)
     assert backup.wal is not None
@@ -62,7 +75,7 @@ async def prepare(
         raise NoUsableBackup(f"the tablespace {newer.name} is newer than the backup {label}")
     if wal > await asyncio.to_thread(_room_for_wal, config):
         raise NoUsableBackup(f"the {format_size(wal)} of WAL since the backup {label} do not fit")
-    return with_delta(replica_backup.with_backup(method, backup), stored, place)
+    return Choice(method=method, source=source, backup=backup, tablespaces=stored)
 
 
 def _room_for_wal(config: ServerConfig) -> float:

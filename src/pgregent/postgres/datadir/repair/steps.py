@@ -15,6 +15,7 @@ from pgregent.postgres.conf.passfile import prepare_tools_login
 from pgregent.postgres.connections import sql
 from pgregent.postgres.datadir import clone, own_files, replica_method, room, swap
 from pgregent.postgres.datadir.repair import directory, own_wal, restored_tablespaces
+from pgregent.postgres.datadir.repair.backup_chooser import BackupChooser
 from pgregent.postgres.datadir.repair.command_lock import command_lock, require_no_command
 from pgregent.postgres.pgbackrest import delta_restore, replica_backup
 from pgregent.postgres.pgbackrest.calls import IS_LOCKED
@@ -45,6 +46,7 @@ class Repair:
 
     def __init__(self, on_saved: Callable[[Path, int], None]) -> None:
         self._on_saved = on_saved
+        self._backups = BackupChooser()
         self._repository_failures = 0
         self._update_failures = 0
 
@@ -67,7 +69,7 @@ class Repair:
             pass
         await own_files.require_startable(config)
         await _try_tablespaces(config, source)
-        can_update = not basebackup and await _can_update(config, source)
+        can_update = not basebackup and await _can_update(config, source, self._backups)
         if not can_update:
             await room.check(config, source, replaced=tablespaces.real_data_dir(config))
         if kept := await own_wal.save_diverged(config, source, may_be_only_copy=may_be_only_copy):
@@ -93,7 +95,7 @@ class Repair:
         method = _updating_method(config)
         others = tuple(other for other in config.replica_methods if other != method)
         if method is not None and record.can_update and not basebackup:
-            if (error := await _update(config, method, source, record)) is None:
+            if (error := await _update(config, method, source, record, self._backups)) is None:
                 await self._report(Path(record.own_files))
                 await asyncio.to_thread(directory.put_back, config)
                 return None
@@ -146,7 +148,7 @@ def _updating_method(config: ServerConfig) -> ReplicaMethod | None:
     return next(listed, None) or delta_restore.method_of(config.restore_command)
 
 
-async def _can_update(config: ServerConfig, source: Upstream) -> bool:
+async def _can_update(config: ServerConfig, source: Upstream, backups: BackupChooser) -> bool:
     """Whether a method can be expected to update the files. Raises Refused if that is unknown."""
     if (method := _updating_method(config)) is None:
         return False
@@ -157,7 +159,7 @@ async def _can_update(config: ServerConfig, source: Upstream) -> bool:
     if not is_restore(method.command):
         return True
     try:
-        await delta_restore.prepare(config, method, source, directory.path(config))
+        await backups.choose_in_advance(config, method, source)
     except replica_backup.NoUsableBackup as why:
         log.warning("the repair copies all files from %s: %s", source.name, why)
         return False
@@ -182,7 +184,11 @@ def _remove_empty_clone(config: ServerConfig) -> None:
 
 
 async def _update(
-    config: ServerConfig, method: ReplicaMethod, source: Upstream, record: directory.Record
+    config: ServerConfig,
+    method: ReplicaMethod,
+    source: Upstream,
+    record: directory.Record,
+    backups: BackupChooser,
 ) -> Refused | None:
     """Update the old files, and return why the method has failed, if it has. Raises Refused for a
     fault that another method would meet too, and Unavailable."""
@@ -194,7 +200,7 @@ async def _update(
         await _copy_own_files_out(config, record)
     await asyncio.to_thread(directory.remove_own_state, config, record)
     try:
-        await room.watched(config, _restore(config, method, source), place)
+        await room.watched(config, _restore(config, method, source, backups), place)
     except Refused as error:
         return error
     await asyncio.to_thread(directory.remove_leftovers, config, record)
@@ -222,11 +228,12 @@ async def _copy_own_files_out(config: ServerConfig, record: directory.Record) ->
             fsync_dir(kept.parent)
 
 
-async def _restore(config: ServerConfig, method: ReplicaMethod, source: Upstream) -> None:
+async def _restore(
+    config: ServerConfig, method: ReplicaMethod, source: Upstream, backups: BackupChooser
+) -> None:
     place = directory.path(config)
     if is_restore(method.command):
-        # There may have been a failover or a new backup since the repair began.
-        method = await delta_restore.prepare(config, method, source, place)
+        method = (await backups.choose(config, method, source)).updating(place)
     elif user := tablespaces.user_of_tablespaces(config):
         raise Refused(f"the command could overwrite the tablespaces of {user}")
     passfile = config.state_dir / "copy.pgpass"
