@@ -6,11 +6,14 @@ from dataclasses import replace
 
 import pytest
 
-from pgregent.core.effects import Probe, Publish, WriteRegister
+from pgregent.core.effects import Probe, Publish, Stop, WriteRegister
 from pgregent.core.errors import Unavailable
 from pgregent.core.events import CasAnswer, Observed, PeerClosed, PostgresExited, Probed
+from pgregent.core.operations.handover import stop_to_hand_over
+from pgregent.core.reasons import Reason
 from pgregent.core.register_writes import write_register
 from pgregent.core.state import State
+from pgregent.core.state.operations import Leaving
 from pgregent.core.step import step
 from pgregent.core.timing import VOTE_WAIT
 from tests.rigs.sim.port import Port
@@ -160,3 +163,16 @@ def test_a_replaced_primary_starts_as_soon_whether_or_not_it_had_just_started() 
         return agent.state.now - began
 
     assert absence(age=1.0) == pytest.approx(absence(age=100.0), abs=0.2)
+
+
+@pytest.mark.parametrize(("release", "is_early"), [("0.7.0", True), ("", False)])
+def test_only_a_successor_that_waits_for_the_archiver_takes_over_before_it_ends(
+    release: str, is_early: bool
+) -> None:
+    state = copy_of_state("n1")
+    peer = state.peers["n2"]
+    assert peer.record is not None
+    peer.record = replace(peer.record, release=release)
+    stop_to_hand_over(state, Leaving(since=state.now, cluster=False), Reason("", ""))
+    assert isinstance(state.running_effect, Stop)
+    assert state.running_effect.hands_over is is_early
