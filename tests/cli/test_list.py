@@ -9,6 +9,7 @@ from click.testing import CliRunner
 from pgregent.api.client import Statuses
 from pgregent.cli.list import NO_ANSWER, columns_of, member_rows
 from pgregent.cli.main import main
+from pgregent.cli.options import print_table
 from pgregent.cli.target import ROLES
 from pgregent.client.members import has_role
 from pgregent.client.target import Target
@@ -105,3 +106,9 @@ def test_roles():
         "any": "abc",
     }
     assert of("leader", None) == ""
+
+
+def test_a_table_shows_an_ipv6_address_as_it_is(capsys: pytest.CaptureFixture[str]):
+    """`:100:` and `:ab:` are also names of emoji."""
+    print_table("Cluster: demo", ["Host"], [{"Host": "[fd00:100:1:ab::1]:5432"}])
+    assert "[fd00:100:1:ab::1]:5432" in capsys.readouterr().out

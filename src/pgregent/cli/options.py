@@ -107,7 +107,7 @@ def print_table(title: str, columns: Sequence[str], rows: Sequence[Mapping[str, 
     for row in rows:
         table.add_row(*(as_printed(_cell(row.get(column))) for column in columns))
     # Let the terminal wrap long lines: rich would truncate the columns until they are unreadable.
-    Console(markup=False, highlight=False, width=_TABLE_WIDTH_MAX).print(table)
+    Console(markup=False, emoji=False, highlight=False, width=_TABLE_WIDTH_MAX).print(table)
 
 
 def _cell(value: object) -> str:

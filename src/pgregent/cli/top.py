@@ -42,7 +42,7 @@ def command(target: Target) -> None:
 
     Press Ctrl-C to quit. If the output is a pipe or a file, the view is printed once.
     """
-    console = Console(highlight=False, markup=False)
+    console = Console(highlight=False, markup=False, emoji=False)
     if not console.is_terminal:
         console.print(_page(target))
         return
