@@ -3,7 +3,6 @@
 from collections.abc import Collection, Iterator, Mapping, Sequence
 
 from pgregent.core.reports.finding_kinds import KINDS, NOTE, WARNING
-from pgregent.core.reports.verdict import Condition
 from pgregent.core.types.problem_kinds import REPLACED
 from pgregent.core.types.register import ANALYZING, UPGRADED
 from pgregent.health.findings import Finding, finding
@@ -55,8 +54,8 @@ def leader_findings(status: Status) -> Iterator[Finding]:
     if status.get("paused"):
         yield finding("paused", None, "automatic failover is paused")
     verdict = status["verdict"]
-    is_blocked = verdict["condition"] == Condition.COMMITS_BLOCKED
-    is_missing = verdict["condition"] in (Condition.NO_PRIMARY, Condition.UNKNOWN)
+    is_blocked = verdict["condition"] == "commits_blocked"
+    is_missing = verdict["condition"] in ("no_primary", "unknown")
     if is_blocked or is_missing:
         text = "; ".join(filter(None, (status["why"], verdict["reason"])))
         kind = "commits_blocked" if is_blocked else "no_primary"

@@ -9,9 +9,8 @@ from pgregent.doctor.facts import Cluster, Facts
 from pgregent.health.findings import Finding, finding, format_duration
 from pgregent.stalls.decisions.absences import has_caused_failover
 from pgregent.stalls.decisions.advice import ENOUGH, advised_timeout, near_misses, watched_for
-from pgregent.stalls.decisions.detector import SHORTEST
 from pgregent.stalls.decisions.evidence import Evidence, combine
-from pgregent.stalls.decisions.record import BUCKETS, FROZEN, ISOLATED, Stall
+from pgregent.stalls.decisions.record import BUCKETS, FROZEN, ISOLATED, SHORTEST, Stall
 
 WARN_FOR = 3600.0
 """For so many seconds a near miss is a warning, which raises an alert. Then it is a note."""

@@ -4,9 +4,8 @@ import math
 from collections.abc import Collection
 
 from pgregent.core.timing import RECONNECT_TIME
-from pgregent.stalls.decisions.detector import SHORTEST
 from pgregent.stalls.decisions.evidence import Evidence
-from pgregent.stalls.decisions.record import DAY, Stall
+from pgregent.stalls.decisions.record import DAY, SHORTEST, Stall
 
 ENOUGH = 7 * DAY
 """For how long each member must have been watched before there is any advice."""

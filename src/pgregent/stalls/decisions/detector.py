@@ -22,10 +22,8 @@ from pgregent.core.timing import (
     replaced_after,
 )
 from pgregent.core.types.record import Record
-from pgregent.stalls.decisions.record import FROZEN, ISOLATED, SILENT, Absence, Stall
+from pgregent.stalls.decisions.record import FROZEN, ISOLATED, SHORTEST, SILENT, Absence, Stall
 
-SHORTEST = 0.4
-"""Shorter silences are the jitter of heartbeats, and cannot reach even the lowest timeout."""
 OUTAGE = 120.0
 """A longer silence is an outage, which deserves a failover, unless the timeout is longer still."""
 STARTING = 5.0

@@ -14,6 +14,8 @@ from pgregent.core.timing import GONE_AFTER
 DAY = 86400.0
 KEPT_DAYS = 60
 """Everything in the record is forgotten after so many days."""
+SHORTEST = 0.4
+"""Shorter silences are the jitter of heartbeats, and cannot reach even the lowest timeout."""
 BUCKETS = (0.5, 1.0, 2.0, 5.0, 10.0, 20.0, 60.0)
 """The upper bounds of the lengths that are counted together. One more bucket has the longer
 ones."""
