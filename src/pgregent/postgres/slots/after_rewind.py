@@ -14,7 +14,7 @@ from pgregent.postgres.saved import slot_files
 from pgregent.postgres.server_config import CLUSTER_PARAMETERS, ServerConfig
 from pgregent.postgres.slots.physical_rules import copies_after_rewind
 from pgregent.postgres.wal.segments import segment_size
-from pgregent.postgres.wal.timelines import newest_segments
+from pgregent.postgres.wal.timelines import oldest_segment
 from pgregent.utilities.asyncio_tasks import FileRunner
 
 log = logging.getLogger("pgregent")
@@ -33,7 +33,7 @@ async def install_copies(config: ServerConfig, source: Upstream, files: FileRunn
 
 
 async def _install(config: ServerConfig, source: Upstream, files: FileRunner) -> None:
-    oldest = min(await files(newest_segments, config.data_dir), default=0)
+    oldest = await files(oldest_segment, config.data_dir) or 0
     oldest *= await files(segment_size, config.data_dir)
     limit = {**CLUSTER_PARAMETERS, **config.parameters}["max_replication_slots"]
     async with config.remote_session(source) as conn:

@@ -31,7 +31,7 @@ from pgregent.postgres.slots import logical_install
 from pgregent.postgres.slots.logical import are_in_use
 from pgregent.postgres.slots.logical_rules import format_names, slots_to_preserve
 from pgregent.postgres.wal.segments import segment_size
-from pgregent.postgres.wal.timelines import newest_history, newest_segments
+from pgregent.postgres.wal.timelines import newest_history, oldest_segment
 from pgregent.utilities.asyncio_tasks import FileRunner
 from pgregent.utilities.postgresql_versions import Since
 from pgregent.utilities.repeated_work import Attempts
@@ -176,7 +176,7 @@ class LogicalCopies:
     ) -> frozenset[str]:
         """Advance or drop each copy. Return the slots that need a restart: those without a copy,
         with an outdated one, or with one that PostgreSQL's own synchronization has created."""
-        oldest = min(await self._files(newest_segments, config.data_dir), default=0)
+        oldest = await self._files(oldest_segment, config.data_dir) or 0
         oldest *= await self._files(segment_size, config.data_dir)
         missing = set(wanted)
         lost_at_start = False

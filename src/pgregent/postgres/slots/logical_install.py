@@ -22,7 +22,7 @@ from pgregent.postgres.queries import slots as slot_queries
 from pgregent.postgres.queries.slots import LogicalSlot
 from pgregent.postgres.saved import slot_files
 from pgregent.postgres.server_config import COPY_PREFIX, ServerConfig
-from pgregent.postgres.wal.timelines import newest_segments
+from pgregent.postgres.wal.timelines import oldest_segment
 from pgregent.utilities.asyncio_tasks import FileRunner
 from pgregent.utilities.atomic_files import write_file
 
@@ -95,7 +95,7 @@ async def plan_copy(config: ServerConfig, primary: Primary, name: str, files: Fi
     displaced = room.displaced_by(name)
     state, snapshot = await _read_slot(primary.conn, name)
     first = slot_files.restart_lsn(state) // primary.segment_size
-    segments = range(first, min(await files(newest_segments, config.data_dir), default=first))
+    segments = range(first, await files(oldest_segment, config.data_dir) or first)
     most = MAX_FETCHED_BYTES // primary.segment_size
     if len(segments) > most:
         raise Refused(

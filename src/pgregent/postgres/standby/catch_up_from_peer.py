@@ -11,7 +11,7 @@ from pgregent.core.errors import Refused
 from pgregent.postgres.server_config import ServerConfig
 from pgregent.postgres.wal.segment_files import MAX_PART, NewSegment, extend_segment
 from pgregent.postgres.wal.segments import segment_size
-from pgregent.postgres.wal.timelines import newest_segments
+from pgregent.postgres.wal.timelines import newest_segment
 from pgregent.utilities.asyncio_tasks import FileRunner
 from pgregent.utilities.atomic_files import file_errors
 from pgregent.utilities.wal_names import segment_name
@@ -25,7 +25,7 @@ def read_part(data_dir: Path, number: int, start: int, end: int) -> tuple[int, b
     """Return the timeline of segment `number` and its bytes `start` to `end`. Raises Refused."""
     if not 0 <= start < end <= min(segment_size(data_dir), start + MAX_PART):
         raise Refused(f"invalid byte range {start} to {end} for a WAL segment")
-    found = newest_segments(data_dir).get(number)
+    found = newest_segment(data_dir, number)
     if found is None:
         raise Refused(f"WAL segment number {number} is not in {data_dir / 'pg_wal'}")
     timeline, path = found

@@ -9,7 +9,7 @@ from pathlib import Path
 
 from pgregent.postgres.wal.segment_files import NewSegment, keep_intact_records
 from pgregent.postgres.wal.segments import segment_size
-from pgregent.postgres.wal.timelines import newest_segments, read_history
+from pgregent.postgres.wal.timelines import newest_segment, read_history
 from pgregent.utilities.atomic_files import Owner, file_errors
 from pgregent.utilities.timeline_history import fork_point
 from pgregent.utilities.wal_names import timeline_of, without_timeline
@@ -20,7 +20,7 @@ _SUFFIX = ".kept"
 def keep(data_dir: Path, end: int, owner: Owner | None) -> None:
     """Copy the WAL in the segment in which the WAL ends at `end`. Raises Refused."""
     number, length = divmod(end, segment_size(data_dir))
-    found = newest_segments(data_dir).get(number)
+    found = newest_segment(data_dir, number)
     if found is None or not length:
         return
     kept = found[1].with_suffix(_SUFFIX)

@@ -1,6 +1,7 @@
 """Reads and writes the timeline history files in pg_wal."""
 
 from contextlib import suppress
+from operator import itemgetter
 from pathlib import Path
 
 from pgregent.core.errors import Bug
@@ -42,11 +43,7 @@ def wal_timeline_at(data_dir: Path, lsn: int) -> int | None:
         raise Bug(f"no WAL ends at {lsn}")
     size = segments.segment_size(data_dir)
     wanted = without_timeline(segment_name(0, (lsn - 1) // size, size))
-    timelines = {
-        timeline_of(name)
-        for name in list_wal(data_dir).segments
-        if without_timeline(name) == wanted
-    }
+    timelines = {timeline_of(name) for name in list_wal(data_dir).segments if name.endswith(wanted)}
     if not timelines:
         return None
     timeline = max(_with_history(timelines, data_dir))
@@ -202,11 +199,30 @@ def set_aside_above(data_dir: Path, timeline: int) -> None:
 def newest_segments(data_dir: Path) -> dict[int, tuple[int, Path]]:
     """Map each segment number to the highest timeline that has the segment, and its file. Abandoned
     timelines are ignored. Raises Refused."""
-    timelines = {name: timeline_of(name) for name in sorted(list_wal(data_dir).segments)}
-    known = _with_history(set(timelines.values()), data_dir)
     size = segments.segment_size(data_dir)
     return {
-        segment_number(name, size): (timeline, data_dir / "pg_wal" / name)
-        for name, timeline in timelines.items()
-        if timeline in known
+        segment_number(name, size): (timeline_of(name), data_dir / "pg_wal" / name)
+        for name in sorted(_live_segments(data_dir))
     }
+
+
+def newest_segment(data_dir: Path, number: int) -> tuple[int, Path] | None:
+    """Return one entry of `newest_segments`, at a fraction of its cost. Raises Refused."""
+    wanted = without_timeline(segment_name(0, number, segments.segment_size(data_dir)))
+    newest = max([name for name in _live_segments(data_dir) if name.endswith(wanted)], default="")
+    return (timeline_of(newest), data_dir / "pg_wal" / newest) if newest else None
+
+
+def oldest_segment(data_dir: Path) -> int | None:
+    """Return the lowest number in `newest_segments`, at a fraction of its cost. Raises Refused."""
+    oldest = min(_live_segments(data_dir), key=itemgetter(slice(8, None)), default="")
+    return segment_number(oldest, segments.segment_size(data_dir)) if oldest else None
+
+
+def _live_segments(data_dir: Path) -> list[str]:
+    """Return the segments' names, except those of abandoned timelines. There can be tens of
+    thousands, so this only compares text."""
+    names = list_wal(data_dir).segments
+    timelines = {start: timeline_of(start) for start in {name[:8] for name in names}}
+    known = _with_history(set(timelines.values()), data_dir)
+    return [name for name in names if timelines[name[:8]] in known]
