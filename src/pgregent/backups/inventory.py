@@ -30,7 +30,7 @@ async def list_backups(
     stanza = await read_stanza(config)
     own = await own_history(config, system_id, is_primary=is_primary)
     contents = {
-        repository.key: await whole_contents(config, stanza, repository, own)
+        repository.key: await whole_contents(config, stanza, repository, own, progress)
         for repository in stanza.repositories
     }
     backups = [

@@ -40,7 +40,8 @@ def command() -> None:
 @format_option("pretty", "json")
 def list_backups(target: Target, form: str) -> None:
     """Show the backups, the spans of time that can be restored, and the last test."""
-    found = _run_job(target, poll_agents_or_fail(target).best_name or "", ListBackups, quiet=True)
+    member = poll_agents_or_fail(target).best_name or ""
+    found = _run_job(target, member, ListBackups, quiet=form == "json")
     if form == "json":
         print_json(write_answer(found))
         return

@@ -5,10 +5,14 @@ import time
 from dataclasses import replace
 from pathlib import Path
 from typing import Any
+from unittest.mock import AsyncMock, Mock
 
 import pytest
 
+from pgregent.backups import runs
+from pgregent.backups.decisions import backup_plan
 from pgregent.core.errors import Refused, Unavailable
+from pgregent.core.types.backup_status import BackupStatus
 from pgregent.ports.postgres import ReplicaMethod
 from pgregent.postgres.archive import saved_state
 from pgregent.postgres.archive.saved_state import ArchiveState
@@ -148,6 +152,51 @@ async def test_only_the_backups_that_count_are_listed(repository: Repository) ->
     assert (await repository.assess(cluster(5))).incomplete == []
 
 
+async def test_the_newest_full_backup_is_listed_even_if_it_is_unusable(
+    repository: Repository,
+) -> None:
+    """pgBackRest would base a differential backup on it."""
+    repository.push(1, 2)
+    repository.back_up(taken(1))
+    repository.damage(repository.back_up(taken(2, damaged=True)))
+    repository.surveyor = Surveyor(only_newest=True)
+    assert backup_plan.effective_type(await repository.assess(cluster(3)), "diff") == "full"
+
+
+async def test_a_new_backup_lists_older_ones_only_for_the_expiry(
+    repository: Repository, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """The repository has only names and sizes, so the backup and the expiry are not real."""
+    check_files = AsyncMock(wraps=completeness.check_files)
+    monkeypatch.setattr(completeness, "check_files", check_files)
+    monkeypatch.setattr(runs, "own_history", AsyncMock(return_value=cluster(5)))
+    take = AsyncMock()
+    take.prepare_stanza.side_effect = lambda *_: repository.stanza
+    take.take_backup.side_effect = lambda *_, **__: (repository.back_up(taken(4)).stored, {})
+    monkeypatch.setattr(runs, "take", take)
+    repository.push(1, 2, 3, 4)
+    oldest, *_ = [repository.back_up(taken(number)) for number in (1, 2, 3)]
+    repository.damage(oldest)
+    node = Mock(backups=BackupStatus())
+    taker = runs.BackupRuns(node, Mock(config=repository.config), AsyncMock(), lambda _: "")
+
+    await taker.take("full", print)
+
+    listed = [call.args[2].stored.label for call in check_files.call_args_list]
+    assert listed == ["3", "1", "2", "3", "4"]
+    assert take.expire.call_args.args[1].broken == [oldest.stored]
+
+
+async def test_judging_all_backups_shows_progress(repository: Repository) -> None:
+    for number in (1, 2):
+        repository.back_up(taken(number))
+    steps: list[str] = []
+    await survey.whole_contents(
+        repository.config, repository.stanza, repository.repository, cluster(3), steps.append
+    )
+    assert len(set(steps)) == 2
+
+
 @pytest.mark.parametrize("before_changes", [True, False])
 async def test_a_slow_listing_is_repeated_only_before_changes(
     repository: Repository, monkeypatch: pytest.MonkeyPatch, before_changes: bool
@@ -194,7 +243,7 @@ async def test_a_whole_listing_lets_each_backup_be_judged(repository: Repository
 
     async def flaws(own: OwnHistory) -> list[str]:
         found = await survey.whole_contents(
-            repository.config, repository.stanza, repository.repository, own
+            repository.config, repository.stanza, repository.repository, own, print
         )
         assert set(found.histories) == {2} and found.names.timelines
         return [usable.flaw_of(backup, own, found) for backup in backups]
@@ -376,7 +425,7 @@ async def test_the_wal_of_a_former_cluster_fills_no_gap(repository: Repository) 
     repository.push(29)
     backup, own = repository.back_up(taken(29)), cluster(31)
     found = await survey.whole_contents(
-        repository.config, repository.stanza, repository.repository, own
+        repository.config, repository.stanza, repository.repository, own, print
     )
     assert usable.flaw_of(backup, own, found) == usable.GAP
 

@@ -1,7 +1,7 @@
 """Reads the facts by which `decisions/usable.py` judges each repository."""
 
 import time
-from collections.abc import Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, replace
 
 from pgregent.core.errors import Refused, Unavailable
@@ -55,13 +55,20 @@ async def own_history(config: ServerConfig, system_id: str, *, is_primary: bool)
 
 
 async def whole_contents(
-    config: ServerConfig, stanza: Stanza, repository: StanzaRepository, own: OwnHistory
+    config: ServerConfig,
+    stanza: Stanza,
+    repository: StanzaRepository,
+    own: OwnHistory,
+    progress: Callable[[str], None],
 ) -> Contents:
     """List all WAL of the stanza's present cluster, so that each of its backups can be judged.
     Raises Refused, Unavailable."""
     call = require_call(config)
     backups = stanza.listed_in(repository.key)
-    files = {one.stored.label: await check_files(call, stanza.name, one) for one in backups}
+    files: dict[str, Files] = {}
+    for number, backup in enumerate(backups, 1):
+        progress(f"checking the files of backup {number} of {len(backups)} in repo{repository.key}")
+        files[backup.stored.label] = await check_files(call, stanza.name, backup)
     clusters = [one for one in repository.clusters if one.system_id == stanza.system_id]
     oldest = next((one for one in backups if usable.is_in_history(one, own)), None)
     histories: dict[int, bytes] = {}
@@ -166,7 +173,7 @@ class Surveyor:
         """Check the files of the full backups, which the retention counts, of those that have
         lacked files before, and of all that the newest usable one needs."""
         ours = [backup for backup in backups if usable.is_in_history(backup, own)]
-        ours = [] if self._only_newest else ours
+        ours = [b for b in ours if b.stored.type == "full"][-1:] if self._only_newest else ours
         due = [one for one in ours if one.stored.type == "full" or self._files.was_incomplete(one)]
         files: dict[str, Files] = {}
         while True:
