@@ -262,6 +262,18 @@ def test_what_the_heartbeats_showed_at_the_checks_ends_with_its_repair() -> None
     assert [fact["kind"] for fact in health["facts"]] == ["config_invalid"]
 
 
+def test_the_status_does_not_grow_with_the_findings_of_one_kind() -> None:
+    def facts(count: int) -> list[tuple[str, list[str], str]]:
+        findings = [finding("slot_retains_wal", "n1", f"slot {n}") for n in range(count)]
+        findings += [finding("slot_retains_wal", "n2", "its own"), finding("disk_space", "n1", "")]
+        health = judged(result=public_checks(findings, healthy(), EPOCH))
+        return [(fact["kind"], fact["members"], fact["text"]) for fact in health["facts"]]
+
+    assert len(facts(5)) == 7
+    assert len(facts(500)) == 8 and all(fact in facts(500) for fact in facts(5))
+    assert [members for _, members, text in facts(500) if "495" in text] == [["n1"]]
+
+
 def test_a_host_that_the_dcs_needs_is_known_between_the_surveys() -> None:
     cluster = healthy()
     hosts = cluster.status["hosts"]

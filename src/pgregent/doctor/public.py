@@ -8,7 +8,7 @@ from pgregent.core.reports.finding_kinds import KINDS, NOTE, PRIVATE
 from pgregent.core.types.check_results import FindingLabels
 from pgregent.doctor.facts import Cluster
 from pgregent.doctor.report import Report, build_report, run_checks
-from pgregent.health.findings import Finding, finding, worst_first
+from pgregent.health.findings import Finding, abridged, finding, worst_first
 from pgregent.health.judge import judge
 from pgregent.health.live import live_findings
 from pgregent.health.planned import operations
@@ -53,7 +53,7 @@ def public_checks(findings: list[Finding], cluster: Cluster, at: float) -> Check
         "at": at,
         "ago": 0.0,
         "is_overdue": False,
-        "findings": [cast(CheckedFinding, asdict(one)) for one in shown],
+        "findings": [cast(CheckedFinding, asdict(one)) for one in abridged(shown)],
         "ignored": sorted(kind for kind in ignored if not _is_private(kind)),
         "delayed": delayed,
         "archive_readers": readers,

@@ -1,7 +1,7 @@
 """A finding of `pgregent doctor`, and the formats of its texts."""
 
-from collections.abc import Iterable, Sequence
-from dataclasses import dataclass
+from collections.abc import Iterable, Iterator, Sequence
+from dataclasses import dataclass, replace
 
 from pgregent.core.reports.finding_kinds import KINDS, SEVERITIES
 
@@ -41,6 +41,19 @@ def finding(
 def worst_first(findings: Iterable[Finding]) -> list[Finding]:
     """Sort the findings by severity, and drop duplicates."""
     return sorted(dict.fromkeys(findings), key=lambda one: SEVERITIES.index(one.severity))
+
+
+def abridged(findings: Iterable[Finding]) -> Iterator[Finding]:
+    """Keep a member's first few findings of each kind and severity, and count the others. There can
+    be one for each slot or database."""
+    groups: dict[tuple[str, str, str | None], list[Finding]] = {}
+    for one in findings:
+        groups.setdefault((one.kind, one.severity, one.member), []).append(one)
+    for group in groups.values():
+        yield from group[:_LISTED]
+        if others := group[_LISTED:]:
+            text = f"`pgregent doctor` shows {len(others)} more of the kind {others[0].kind}"
+            yield replace(others[0], text=text)
 
 
 def format_duration(seconds: float) -> str:
