@@ -16,7 +16,6 @@ time, so that other load on the machine affects them alike.
 import argparse
 import compileall
 import math
-import os
 import statistics
 import sys
 import tempfile
@@ -28,6 +27,7 @@ from pathlib import Path
 from typing import Any
 
 import pgregent
+from bench.cpu_time import cpu_seconds, ended_children_cpu_seconds
 from bench.signals import exit_on_sigterm
 from bench.tables import markdown, print_progress, show_logs_on_failure
 from tests.rigs.cluster import servers
@@ -74,24 +74,18 @@ class Idle:
     ready_s: dict[str, float]
 
 
-def _cpu_seconds(pid: int) -> float:
-    """Read the process's CPU clock: the ticks in /proc are too coarse for Patroni."""
-    return time.clock_gettime(~pid << 3 | 2)
-
-
 def _sessions_cpu_seconds(postmaster: int) -> float:
     """Count the postmaster, which forks the sessions, its ended children, and the open sessions."""
-    fields = Path(f"/proc/{postmaster}/stat").read_text().rpartition(")")[2].split()
-    seconds = (int(fields[13]) + int(fields[14])) / os.sysconf("SC_CLK_TCK")
+    seconds = ended_children_cpu_seconds(postmaster)
     for pid in descendants(postmaster):
         if pid == postmaster or " postgres postgres " in " ".join(command_line(pid)):
             with suppress(OSError):  # The session has just ended.
-                seconds += _cpu_seconds(pid)
+                seconds += cpu_seconds(pid)
     return seconds
 
 
 def _used_by(title: str, pid: int) -> float:
-    return _sessions_cpu_seconds(pid) if title.startswith("postmaster ") else _cpu_seconds(pid)
+    return _sessions_cpu_seconds(pid) if title.startswith("postmaster ") else cpu_seconds(pid)
 
 
 def _wake_ups(pid: int) -> int:

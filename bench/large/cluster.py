@@ -1,5 +1,6 @@
 """Two members of `pgregent up` that archive with pgBackRest, using the options of `init`."""
 
+from collections.abc import Mapping
 from pathlib import Path
 
 import yaml
@@ -9,12 +10,21 @@ from pgregent.hosts import pgbackrest_defaults
 from tests.rigs.cluster.plain import own
 
 PARAMETERS = {"max_slot_wal_keep_size": "-1", "max_wal_size": "512MB"}
-_STANZA = "large"
+STANZA = "large"
 
 
 class LargeCluster(ManagedCluster):
-    def __init__(self, *, bin_dir: Path, pgbackrest: Path) -> None:
-        super().__init__(bin_dir, 2, PARAMETERS)
+    def __init__(
+        self,
+        *,
+        bin_dir: Path,
+        pgbackrest: Path,
+        parameters: Mapping[str, str] = PARAMETERS,
+        segment_mb: int = 16,
+        kept_backups: int = 1,
+    ) -> None:
+        super().__init__(bin_dir, 2, parameters, segment_mb)
+        self._kept_backups = kept_backups
         self._program = str(pgbackrest)
         self.work_dir = self.base / "work"
         """Has the repository and the sockets, and belongs to PostgreSQL's user."""
@@ -31,7 +41,7 @@ class LargeCluster(ManagedCluster):
 
     def pgbackrest(self, name: str) -> list[str]:
         """Return the beginning of this member's commands."""
-        return [self._program, f"--config={self.work_dir / name}.conf", f"--stanza={_STANZA}"]
+        return [self._program, f"--config={self.work_dir / name}.conf", f"--stanza={STANZA}"]
 
     def archiving(self, name: str) -> dict[str, str]:
         """Return this member's parameters for pgBackRest."""
@@ -51,15 +61,15 @@ class LargeCluster(ManagedCluster):
         text = (
             "[global]\n"
             f"repo1-path={self.work_dir}/repository\n"
-            "repo1-retention-full=1\n"
+            f"repo1-retention-full={self._kept_backups}\n"
             "start-fast=y\n"
             f"lock-path={self.work_dir / name}.locks\n"
             f"log-path={self.work_dir}\n"
-            f"[{_STANZA}]\n"
+            f"[{STANZA}]\n"
             f"pg1-path={data_dir}\n"
             f"pg1-port={port}\n"
             f"pg1-socket-path={self.work_dir}\n"
             "pg1-user=postgres\n"
         )
         file = self.work_dir / f"{name}.conf"
-        file.write_text(pgbackrest_defaults.prepend(text, _STANZA, data_dir))
+        file.write_text(pgbackrest_defaults.prepend(text, STANZA, data_dir))
