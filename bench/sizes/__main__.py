@@ -12,7 +12,7 @@ from pathlib import Path
 
 import pgregent
 from bench.signals import exit_on_sigterm
-from bench.sizes.cluster import SizedCluster
+from bench.sizes.cluster import CHECKS_EVERY_S, SizedCluster
 from bench.sizes.meter import Cost
 from bench.sizes.results import FILE, Results, read
 from bench.sizes.run import Run
@@ -42,7 +42,7 @@ def _parser() -> argparse.ArgumentParser:
     parser = argparse.ArgumentParser(prog="python -m bench.sizes", description=__doc__)
     add = parser.add_argument
     add("--rounds", type=int, default=3, help="of what only reads; default: %(default)s")
-    add("--idle-seconds", type=float, default=60, help="default: %(default)s")
+    add("--idle-seconds", type=float, default=CHECKS_EVERY_S, help="default: %(default)s")
     add("--bin-dir", type=Path, default=bin_dir_of(15), help="default: %(default)s")
     add("--upgrade-to", type=Path, help="a newer bin directory; default: Debian's newest")
     add("--pgbackrest", type=Path, help="must know both versions; default: Debian's newest")

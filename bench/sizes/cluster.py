@@ -2,6 +2,7 @@
 
 from pathlib import Path
 
+import yaml
 from psycopg import Error
 from psycopg.conninfo import make_conninfo
 
@@ -13,6 +14,8 @@ from bench.workloads import connect
 from tests.rigs.waiting import until
 
 LIMIT_S = 900.0
+CHECKS_EVERY_S = 30
+"""A quarter of the default, so that a short idle time includes a turn of the regular checks."""
 _SPARE_SLOTS = 20
 
 
@@ -31,6 +34,11 @@ class SizedCluster(LargeCluster):
             segment_mb=1,
             kept_backups=size.backups + 1,
         )
+        for node in self._files.nodes:
+            file = self.agent_file(node.name)
+            content = yaml.safe_load(file.read_text())
+            content["pgregent"]["doctor"] = {"interval": CHECKS_EVERY_S}
+            file.write_text(yaml.safe_dump(content))
         self.size = size
         self._slots: list[str] = []
 
@@ -40,7 +48,9 @@ class SizedCluster(LargeCluster):
     def add_backups(self) -> None:
         """Call this first: the copies have a hard link for each file of the data directory."""
         command = self.pgbackrest(self.wait_healthy())
-        run_program(*command, "stanza-create", cwd=self.work_dir)
+        # The archiver is already trying, and would compete for the usual lock.
+        own_lock = f"--lock-path={self.work_dir}/stanza.locks"
+        run_program(*command, own_lock, "stanza-create", cwd=self.work_dir)
         run_program(*command, "backup", "--type=full", cwd=self.work_dir)
         backups.multiply(self.work_dir / "repository/backup" / STANZA, self.size.backups)
 

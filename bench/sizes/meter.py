@@ -10,6 +10,9 @@ from statistics import median
 from bench.cpu_time import cpu_seconds, ended_children_cpu_seconds
 from tests.rigs.cluster.processes import descendants
 
+_REPEATED_BELOW_MS = 3000
+"""A longer round is exact enough by itself."""
+
 
 @dataclass(frozen=True, slots=True)
 class Cost:
@@ -30,7 +33,9 @@ class Meter:
     def measure(self, work: Callable[[], int], *, rounds: int = 1, calls: int = 1) -> Cost:
         """Return the median over the rounds of the mean cost of one call. `work` returns the size
         of its answer."""
-        costs = [astuple(self._round(work, calls)) for _ in range(rounds)]
+        costs = [astuple(first := self._round(work, calls))]
+        if first.wall_ms * calls < _REPEATED_BELOW_MS:
+            costs += (astuple(self._round(work, calls)) for _ in range(rounds - 1))
         return Cost(*(round(median(values), 3) for values in zip(*costs, strict=True)))
 
     def _round(self, work: Callable[[], int], calls: int) -> Cost:

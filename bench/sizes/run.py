@@ -19,8 +19,6 @@ from tests.rigs.cluster.command import COMMAND, run_command
 _REQUESTS = 200
 """In each round of a route. One request takes less CPU time than the meter can tell."""
 
-Costs = Iterator[tuple[str, Cost]]
-
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Run:
@@ -29,7 +27,7 @@ class Run:
     rounds: int
     idle_seconds: float
 
-    def costs(self) -> Costs:
+    def costs(self) -> Iterator[tuple[str, Cost]]:
         """Build the cluster's size, and yield each cost with its label."""
         cluster = self.cluster
         print_progress(f"building {cluster.size}")
@@ -45,10 +43,12 @@ class Run:
             shutil.rmtree(event.body["path"])
         cluster.wait_archived()
         cluster.add_waiting_wal_files()
+        yield PAGE, self._time_first_view()
         for command in commands.READING:
             yield command.label, self._time_command(command, self.rounds)
         yield IDLE, self._time_idling()
-        yield from self._time_requests()
+        for path in routes.reading_routes():
+            yield f"GET {path}", self._time_route(path)
         for command in commands.CHANGING:
             yield command.label, self._time_command(command, rounds=1)
 
@@ -89,13 +89,11 @@ class Run:
         cpu_ms = cost.cpu_ms / cost.wall_ms * 1000 / len(self.cluster.members)
         return replace(cost, wall_ms=1000, cpu_ms=round(cpu_ms, 3))
 
-    def _time_requests(self) -> Costs:
-        """The page comes first, because the agents then have no report of `doctor` to share."""
+    def _time_first_view(self) -> Cost:
+        """Only once: for a second view, the agent would reuse its report of `doctor`."""
         names = self.cluster.wait_whole()
         primary = self.cluster.members[names["primary"]].api_url
-        yield PAGE, self._meter.measure(partial(routes.view_page, primary))
-        for path in routes.reading_routes():
-            yield f"GET {path}", self._time_route(path)
+        return self._meter.measure(partial(routes.view_page, primary))
 
     def _time_route(self, path: str) -> Cost:
         """Ask the members in turn, as a load balancer does."""
