@@ -44,7 +44,7 @@ def _parser() -> argparse.ArgumentParser:
     add("--rounds", type=int, default=3, help="of what only reads; default: %(default)s")
     add("--idle-seconds", type=float, default=CHECKS_EVERY_S, help="default: %(default)s")
     add("--bin-dir", type=Path, default=bin_dir_of(15), help="default: %(default)s")
-    add("--upgrade-to", type=Path, help="a newer bin directory; default: Debian's newest")
+    add("--upgrade-to", type=Path, default=bin_dir_of(18), help="default: the embedded version 18")
     add("--pgbackrest", type=Path, help="must know both versions; default: Debian's newest")
     add("--json", type=Path, default=FILE, help="default: the manual's results, with its table")
     add("--report", action="store_true", help="only print the stored results")
@@ -60,7 +60,7 @@ def _check(parser: argparse.ArgumentParser, given: argparse.Namespace) -> None:
         parser.error("expected --rounds of at least 1, and --idle-seconds above 0")
     for option, path in (
         ("--bin-dir", given.bin_dir / "postgres"),
-        ("--upgrade-to", given.upgrade_to and given.upgrade_to / "postgres"),
+        ("--upgrade-to", given.upgrade_to / "postgres"),
         ("--pgbackrest", given.pgbackrest),
         ("--json", given.json.parent),
     ):
@@ -90,7 +90,7 @@ def _measure(
     with SizedCluster(bin_dir=given.bin_dir, pgbackrest=pgbackrest.absolute(), size=size) as sized:
         run = Run(
             cluster=sized,
-            new_bin_dir=(given.upgrade_to or prerelease.bin_dir()).absolute(),
+            new_bin_dir=given.upgrade_to.absolute(),
             rounds=given.rounds,
             idle_seconds=given.idle_seconds,
         )

@@ -22,6 +22,7 @@ _SPARE_SLOTS = 20
 class SizedCluster(LargeCluster):
     def __init__(self, *, bin_dir: Path, pgbackrest: Path, size: Size) -> None:
         parameters = {
+            "wal_level": "logical",
             "max_replication_slots": str(size.slots + _SPARE_SLOTS),
             "max_slot_wal_keep_size": "-1",
             # Autovacuum's visits to each database would count as the cost of whatever is timed.
@@ -55,28 +56,23 @@ class SizedCluster(LargeCluster):
         backups.multiply(self.work_dir / "repository/backup" / STANZA, self.size.backups)
 
     def add_tenants(self) -> None:
-        """Create the roles, and the databases, each with a table."""
-        dsn = self.superuser(self.primary())
-        with connect(dsn) as conn:
+        """Create the roles, and empty databases."""
+        with connect(self.superuser(self.primary())) as conn:
             roles = (f"CREATE ROLE tenant{n} LOGIN" for n in range(self.size.roles))
             conn.execute(";".join(roles).encode())
-            conn.execute("CREATE DATABASE tenant0")
-            with connect(make_conninfo(dsn, dbname="tenant0")) as first:
-                first.execute("CREATE TABLE orders (id int PRIMARY KEY, item text UNIQUE)")
-                first.execute("INSERT INTO orders VALUES (1, 'one')")
             strategy = "STRATEGY FILE_COPY" if conn.info.server_version >= 150000 else ""
-            for n in range(1, self.size.databases):
-                conn.execute(f"CREATE DATABASE tenant{n} TEMPLATE tenant0 {strategy}".encode())
+            for n in range(self.size.databases):
+                conn.execute(f"CREATE DATABASE tenant{n} {strategy}".encode())
+
+    def add_tables(self) -> None:
+        dsn = self.superuser(self.primary())
+        for n in range(self.size.databases):
+            with connect(make_conninfo(dsn, dbname=f"tenant{n}")) as conn:
+                conn.execute("CREATE TABLE orders (id int PRIMARY KEY, item text UNIQUE)")
+                conn.execute("INSERT INTO orders VALUES (1, 'one')")
 
     def add_slots(self) -> None:
         """Create logical slots as their consumers do, and list physical ones under `slots`."""
-        # Only now: tables that were created with this level need the newest minor releases for an
-        # upgrade.
-        self.configure(postgresql={"parameters": {"wal_level": "logical"}})
-        for name in self.members:
-            until(f"{name} needs a restart", lambda n=name: self.status(n).get("pending_restart"))
-        restart = self.cli("restart", "--force", timeout=LIMIT_S)
-        assert restart.code == 0, restart.message
         dsn = self.superuser(self.primary())
         self._slots = [f"consumer{n}" for n in range(self.size.slots)]
         for n, slot in enumerate(self._slots[::2]):

@@ -24,7 +24,7 @@ class Command:
 
 
 UPGRADE_CHECK = Command("upgrade", "-c {file} --to {new_bin_dir} --check", "upgrade --check")
-"""This runs before the slots exist: one without a connected consumer prevents an upgrade."""
+"""This runs before the tables and the slots exist, because both can prevent an upgrade."""
 
 WITH_WORKING_ARCHIVE = (
     Command("backup run"),

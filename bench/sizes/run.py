@@ -35,6 +35,7 @@ class Run:
         cluster.add_tenants()
         cluster.wait_archived()
         yield commands.UPGRADE_CHECK.label, self._time_command(commands.UPGRADE_CHECK, rounds=1)
+        cluster.add_tables()
         cluster.add_slots()
         for command in commands.WITH_WORKING_ARCHIVE:
             cluster.wait_archived()

@@ -15,6 +15,7 @@ from bench.sizes.size import USUAL, Size
 from pgregent.cli.main import main
 from tests.rigs.cluster.command import run_command
 from tests.rigs.postgresql import prerelease
+from tests.rigs.suites.postgresql import reachable
 
 LABELS = {
     IDLE,
@@ -76,7 +77,7 @@ def test_everything_is_timed_on_a_cluster_of_the_size(bin_dir: Path) -> None:
     size = Size(databases=2, roles=3, slots=2, backups=3, waiting_wal_files=4)
     pgbackrest = prerelease.bin_dir() / "pgbackrest"
     with SizedCluster(bin_dir=bin_dir, pgbackrest=pgbackrest, size=size) as cluster:
-        run = Run(cluster=cluster, new_bin_dir=prerelease.bin_dir(), rounds=1, idle_seconds=1)
+        run = Run(cluster=cluster, new_bin_dir=reachable(18), rounds=1, idle_seconds=1)
         costs = dict(run.costs())
         [(databases, roles, slots, waiting)] = cluster.sql(
             cluster.primary(),
