@@ -3,6 +3,8 @@
 from dataclasses import replace
 from typing import Any
 
+import pytest
+
 from pgregent.api.node import Node
 from pgregent.core.state import State
 from pgregent.core.types.register import Position, SyncSet, Term
@@ -112,3 +114,14 @@ def test_the_rate_is_that_of_the_last_seconds_and_the_lag_that_of_the_standbys()
     # n2 and n3 have stayed where they were. The smallest distance of the last seconds counts.
     assert reading.lag == {"n2": 512 + 5000, "n3": 512 + 5000}
     assert len(hour.readings) == 2
+
+
+def test_a_reading_has_the_own_lag_without_building_a_heartbeat(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    """Every agent takes a reading each second, and a heartbeat is the costliest thing it builds."""
+    made = standby()
+    made.postgres = replace(made.postgres, replay_lsn=END - 100)
+    subject = node(made)
+    monkeypatch.delattr("pgregent.api.node.record_of")
+    assert LastHour(subject).sample().lag[made.me.name] == 100

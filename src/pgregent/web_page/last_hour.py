@@ -62,10 +62,13 @@ def _lags(node: Node) -> dict[str, int]:
     end = node.primary_lsn
     if end is None or state.register is None:
         return {}
+    heard = (record for record in node.peer_records if not is_silent(state, record))
+    replayed = {
+        record.incarnation.name: (record.incarnation, record.replay_lsn) for record in heard
+    }
+    replayed[state.me.name] = state.me, state.postgres.replay_lsn
     return {
-        name: max(0, end - record.replay_lsn)
-        for name, record in sorted(node.records.items())
-        if record.incarnation != state.register.primary
-        and record.replay_lsn
-        and not is_silent(state, record)
+        name: max(0, end - lsn)
+        for name, (member, lsn) in sorted(replayed.items())
+        if member != state.register.primary and lsn
     }
