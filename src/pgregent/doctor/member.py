@@ -22,6 +22,7 @@ from pgregent.api.shared import Shared
 from pgregent.backups.watch import BackupWatch
 from pgregent.comparison.member import DescribedMember
 from pgregent.config.load import Loaded
+from pgregent.config.parse_thread import run_in_parse_thread
 from pgregent.config.public_texts import with_masked_sentences
 from pgregent.config.schema import AgentConfig
 from pgregent.config.sections.doctor import Doctor
@@ -91,7 +92,9 @@ class ExaminedMember:
         if time.monotonic() - self._probed_at > pause + OVERDUE_S:
             unchecked.append(Unchecked(what="starts and logins", why="the probes are overdue"))
         facts = replace(facts, probes=self._shared_probes(), unchecked=tuple(unchecked))
-        return with_masked_sentences(self._with_backups(facts, backups), self.node.texts.mask)
+        facts = self._with_backups(facts, backups)
+        # Thousands of access rules would hold up the event loop.
+        return await run_in_parse_thread(with_masked_sentences, facts, self.node.texts.mask)
 
     def _shared_probes(self) -> Probes | None:
         """Return the last probes, without a read-only primary: its heartbeats tell that, and stop
@@ -145,17 +148,17 @@ class ExaminedMember:
 
     async def renew_probes(self) -> None:
         """Run the regular probes, which spare the server, and keep their results."""
-        self.latest_probes = await self.run_probes(self._rotation)
+        self.latest_probes = await self.run_probes(is_regular=True)
         self._probed_at = time.monotonic()
 
     async def probe_for_command(self) -> Probes:
         """Run all probes. Their results replace the regular ones, so that the agents' verdict
         agrees with what the command has printed."""
-        self.latest_probes = probes = await self.run_probes()
+        self.latest_probes = probes = await self.run_probes(is_regular=False)
         self.node.last_checks.is_outdated = True
         return probes
 
-    async def run_probes(self, rotation: Rotation | None = None) -> Probes:
+    async def run_probes(self, *, is_regular: bool) -> Probes:
         await asyncio.to_thread(importlib.import_module, "pgregent.doctor.probes.run")
         from pgregent.doctor.probes.run import run_probes
 
@@ -168,7 +171,8 @@ class ExaminedMember:
                 self.load_config,
                 post=self.agent.post,
                 find_unapplied=partial(find_unapplied, self.reload, self.server, self.agent.state),
-                rotation=rotation,
+                rotation=self._rotation,
+                is_regular=is_regular,
             )
 
     async def probe_logins(self) -> Probes:
