@@ -16,7 +16,7 @@ from bench.sizes.results import IDLE, PAGE
 from bench.tables import print_progress
 from tests.rigs.cluster.command import COMMAND, run_command
 
-_REQUESTS = 200
+_REQUESTS = 100
 """In each round of a route. One request takes less CPU time than the meter can tell."""
 
 

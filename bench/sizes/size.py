@@ -23,4 +23,4 @@ class Size:
         )
 
 
-USUAL = Size(databases=10, roles=500, slots=5, backups=10, waiting_wal_files=100)
+USUAL = Size(databases=5, roles=500, slots=5, backups=10, waiting_wal_files=100)
