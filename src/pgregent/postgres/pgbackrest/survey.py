@@ -1,7 +1,7 @@
 """Reads the facts by which `decisions/usable.py` judges each repository."""
 
 import time
-from collections.abc import Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, replace
 
 from pgregent.core.errors import Refused, Unavailable
@@ -55,13 +55,20 @@ async def own_history(config: ServerConfig, system_id: str, *, is_primary: bool)
 
 
 async def whole_contents(
-    config: ServerConfig, stanza: Stanza, repository: StanzaRepository, own: OwnHistory
+    config: ServerConfig,
+    stanza: Stanza,
+    repository: StanzaRepository,
+    own: OwnHistory,
+    progress: Callable[[str], None],
 ) -> Contents:
     """List all WAL of the stanza's present cluster, so that each of its backups can be judged.
     Raises Refused, Unavailable."""
     call = require_call(config)
     backups = stanza.listed_in(repository.key)
-    files = {one.stored.label: await check_files(call, stanza.name, one) for one in backups}
+    files: dict[str, Files] = {}
+    for number, backup in enumerate(backups, 1):
+        progress(f"checking the files of backup {number} of {len(backups)} in repo{repository.key}")
+        files[backup.stored.label] = await check_files(call, stanza.name, backup)
     clusters = [one for one in repository.clusters if one.system_id == stanza.system_id]
     oldest = next((one for one in backups if usable.is_in_history(one, own)), None)
     histories: dict[int, bytes] = {}
@@ -166,7 +173,9 @@ class Surveyor:
         """Check the files of all backups that the newest usable one needs. The full backups, which
         the retention counts, and those that have lacked files before, are checked in turn."""
         ours = [backup for backup in backups if usable.is_in_history(backup, own)]
-        ours = [] if self.only_newest else ours
+        if self.only_newest:
+            # pgBackRest bases the next backup on this one, even if it is unusable.
+            ours = [backup for backup in ours if backup.stored.type == "full"][-1:]
         watched = [b for b in ours if b.stored.type == "full" or self._files.was_incomplete(b)]
         earlier = {} if self._before_changes else self._files.not_due(watched)
         due = [backup for backup in watched if backup.stored.label not in earlier]
