@@ -28,7 +28,7 @@ from bench.large.results import Column, Results, Rounds, read
 from bench.large.steps import LIMIT_S, Figures, Steps, run_program
 from bench.tables import describe_machine, print_progress, show_logs_on_failure
 from tests.rigs.cluster.servers import bin_dir_of
-from tests.rigs.postgresql import prerelease
+from tests.rigs.postgresql import pinned_debian, prerelease
 
 _DATABASES = ("size", "tables")
 _STEPS = ("failover", "switchover", "absence", "clone", "repair", "doctor", "backup", "upgrade")
@@ -44,6 +44,7 @@ _WAL_BYTES, _LEFT_FREE = GB, 5 * GB
 def main() -> None:
     parser = _parser()
     given = parser.parse_args()
+    given.bin_dir = given.bin_dir or pinned_debian.bin_dir()
     databases = _choose_databases(parser, given)
     date = datetime.now(UTC).strftime("%Y-%m-%d")
     earlier = read(given.json).databases if given.json.exists() else {}
@@ -72,7 +73,7 @@ def _parser() -> argparse.ArgumentParser:
     add("--step", choices=_STEPS, action="append", default=[], help="run only these steps")
     add("--only", choices=_DATABASES, help="measure one database, and keep the other's results")
     add("--without", choices=_STEPS, action="append", default=[], help="leave out this step")
-    add("--bin-dir", type=Path, default=bin_dir_of(15), help="default: %(default)s")
+    add("--bin-dir", type=Path, help="default: a PostgreSQL 15 of Debian that can be upgraded")
     add("--upgrade-to", type=Path, default=bin_dir_of(18), help="default: the embedded version 18")
     add("--pgbackrest", type=Path, help="must know both versions; default: Debian's newest")
     add("--json", type=Path, default=Path("large.json"), help="the results; default: %(default)s")
