@@ -12,6 +12,7 @@ from pgregent.core.fitness.sound_preference import unfit_by_comparison
 from pgregent.core.quorum import can_elect, wal_ends
 from pgregent.core.state import State
 from pgregent.core.timing import (
+    ALIVE_WITHIN,
     LONG_WAIT,
     RESPONSE_GAP,
     STALL,
@@ -90,15 +91,25 @@ def received_nothing_for(state: State, register: Register) -> float:
 
 
 def sent_nothing_for(state: State, register: Register) -> float:
-    """Seconds for which this primary's standbys are known to have received no WAL."""
-    if any(_may_have_unreported_wal(state, member.name) for member in register.sync_set.members):
+    """Seconds for which this primary's standbys are known to have received no WAL. Late reports
+    leave that open, unless another standby's are up to date."""
+    names = [member.name for member in register.sync_set.members]
+    is_known = any(_reports_stream(state, name) for name in names)
+    if not is_known and any(_may_have_unreported_wal(state, name) for name in names):
         return 0.0
     return min((state.now - peer.advanced_at for peer in state.peers.values()), default=inf)
 
 
+def _reports_stream(state: State, name: str) -> bool:
+    record = state.recent_record(name)
+    return (
+        record is not None and record.streaming and not (record.is_position_old or record.stalled)
+    )
+
+
 def _may_have_unreported_wal(state: State, name: str) -> bool:
     peer = state.peer(name)
-    if peer.record is None or peer.is_down:
+    if peer.record is None or peer.is_down or state.silent_for(name) >= ALIVE_WITHIN:
         return False
     return peer.record.is_position_old or (peer.record.streaming and not state.recent_record(name))
 

@@ -14,9 +14,12 @@ modes = pytest.mark.parametrize("mode", ["off", "on"])
 TIMERS = ("synchronous", "silence_timeout", "isolation_timeout", "kill_after", "damping_period")
 
 
-def cluster(members: int, mode: str = "off", seed: int = 1, **dcs: Any) -> Story:
+def cluster(
+    members: int, mode: str = "off", seed: int = 1, *, clients: bool = True, **dcs: Any
+) -> Story:
     timing = timing_settings(Pgregent(), Dcs(synchronous_mode=mode, **dcs))
-    return Story(members, seed=seed, **{key: getattr(timing, key) for key in TIMERS})
+    timers = {key: getattr(timing, key) for key in TIMERS}
+    return Story(members, seed=seed, clients=clients, **timers)
 
 
 def failover_time(story: Story, old: str = "n1") -> float:
