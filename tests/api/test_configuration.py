@@ -344,3 +344,11 @@ async def test_long_lists_are_stored_only_if_the_dcs_has_room(there: Agent) -> N
     status, answer = await there.ask("PATCH", {"postgresql": {"pg_ident": ["m" * 50] * 10_000}})
     assert status == 422 and "750000" in answer["error"]
     assert await there.stored() == stored
+
+
+async def test_a_configuration_that_is_too_large_already_can_be_changed(there: Agent) -> None:
+    """Release 0.6 has stored whatever the DCS accepted."""
+    large = {"postgresql": {"pg_ident": ["m" * 760] * 1000}}
+    await there.dcs.put(KEY, json.dumps(large).encode())
+    assert (await there.ask("PATCH", {"pause": True}))[0] == 200
+    assert await there.stored() == {**large, "pause": True}

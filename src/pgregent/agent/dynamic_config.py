@@ -164,7 +164,7 @@ class DynamicConfig:
         before, _ = await self.read()
         text = compact(merge_patch(before, changes))
         where = f"the DCS key {self._key}"
-        self._require_room(text, where)
+        self._require_room(text, where, before)
         loaded = await run_in_parse_thread(parse_patroni_dynamic, text, where)
         await self._check(loaded.dcs)
         return loaded
@@ -204,7 +204,7 @@ class DynamicConfig:
         """Parse the document. Raises Refused if it is invalid, and Unavailable."""
         stored, _ = await self._read()
         text = compact(document)
-        self._require_room(text, "the new configuration")
+        self._require_room(text, "the new configuration", stored)
         if HIDDEN in text:
             raise Refused(
                 f"the new configuration: {_masked_key(document)}: {HIDDEN} stands for a value that "
@@ -217,8 +217,12 @@ class DynamicConfig:
         await self._check(parsed.dcs)
         return parsed.dcs
 
-    def _require_room(self, text: str, where: str) -> None:
-        if expected := why_too_large(text, self._bytes_max):
+    def _require_room(self, text: str, where: str, stored: object = None) -> None:
+        """Raise Refused if `text` exceeds the limit. If the `stored` one does too, the DCS decides,
+        so that such a cluster can still be paused and changed."""
+        expected = why_too_large(text, self._bytes_max)
+        before = cast(dict[str, Any], stored) if isinstance(stored, dict) else {}
+        if expected and not why_too_large(compact(before), self._bytes_max):
             raise Refused(f"{where}: expected {expected}")
 
     async def load(self, on_warning: Callable[[str], None], spare: Path | None = None) -> Dynamic:
