@@ -10,6 +10,7 @@ import pytest
 from psycopg.conninfo import make_conninfo
 
 from pgregent.adapters import faults
+from pgregent.core.timing import RESTART_TIME
 from pgregent.postgres.archive.saved_state import FILE
 from tests.backups.restore.slow_archive import SlowArchive
 from tests.postgres.archive.archive_at_stop_helpers import write
@@ -158,6 +159,21 @@ def test_the_successor_does_not_wait_for_an_archive_that_hangs(cluster: Archivin
     cluster.stop(*others(cluster, primary))
     assert cluster.exit_codes() == {0}
     assert cluster.archive.restored(NEWEST) == last
+
+
+def test_the_next_agent_ends_a_shutdown_that_waits_for_the_archiver(bin_dir: Path) -> None:
+    with Archiving(bin_dir, ("n1", "n2")) as pair:
+        pair.create()
+        primary = pair.resume()
+        with pair.archive.that("hangs"):
+            last = write(pair, primary, 1)
+            pair.signal(signal.SIGTERM, primary)
+            pair.wait_passing("/primary", wait_for_successor(pair, primary))
+            pair.signal(signal.SIGKILL, primary)
+            pair.restart_agent(primary)
+            pair.wait_passing("/replica", primary, timeout=RESTART_TIME * 3)
+        pair.stop(*pair.names)
+        assert pair.archive.restored(NEWEST) == last
 
 
 def test_a_successor_that_is_stopped_before_its_promotion_inherits_nothing(bin_dir: Path) -> None:

@@ -77,6 +77,18 @@ async def test_a_handover_does_not_wait_for_the_archiver_which_finishes_its_file
     assert (archive / last).exists() and not (await n1.observe()).is_exiting
 
 
+async def test_without_slots_a_handover_waits_for_the_archiver(trio: RealTrio) -> None:
+    """The successor has to archive the last segment at once then."""
+    n1 = member(trio, "n1")
+    configure(n1, {"archive_mode": "on", "archive_command": "sleep 3600"})
+    n1.config = replace(n1.config, use_slots=False)
+    await trio.make_primary("n1")
+    postmaster = int((n1.config.data_dir / "postmaster.pid").read_text().split()[0])
+    async with asyncio.timeout(LIMIT_S):
+        await n1.stop(False, hands_over=True)
+    assert not archiver._archivers(postmaster)
+
+
 @pytest.mark.every_version
 @pytest.mark.parametrize("lease_ends", [False, True])
 async def test_a_handover_waits_for_the_walsenders_but_not_for_the_postmasters_exit(

@@ -115,7 +115,8 @@ class Passes:
         """Return the new state, and the first segment that the slot must keep."""
         await self._watermark.close()
         if self._inherited is None or self._inherited.timeline != status.timeline:
-            if self._awaits_former_archiver():
+            # Without the slot, only a .ready mark keeps a checkpoint from removing a segment.
+            if status.slot_lsn and self._awaits_former_archiver():
                 return notes, notes.watermark
             self._inherited = OldTimelineArchiver(status.timeline, self._files, self._wake_archiver)
             self._last_run.inherited = self._inherited

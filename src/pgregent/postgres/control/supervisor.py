@@ -28,7 +28,12 @@ from pgregent.postgres.process.guard_client import (
     Started,
     Suspended,
 )
-from pgregent.postgres.process.shutdown import WALSENDER_TIMEOUT, FastShutdown, has_sent_all_wal
+from pgregent.postgres.process.shutdown import (
+    WALSENDER_TIMEOUT,
+    FastShutdown,
+    is_archiver_alone,
+    may_hand_over,
+)
 from pgregent.postgres.process.watchdog import Watchdog
 from pgregent.postgres.queries import slots as slot_queries
 from pgregent.postgres.saved import slot_files
@@ -127,7 +132,17 @@ class Supervisor:
             with contextlib.suppress(OSError):
                 self._on_found_running(self._config().as_started())
         self._set_postmaster(guard, status.postmaster if status.descendants else None)
+        await self._resume_shutdown(guard)
         return guard
+
+    async def _resume_shutdown(self, guard: Guard) -> None:
+        """Finish a shutdown that the previous agent has left waiting for the archiver. Such a
+        server has no lease any more, so nothing else would end a command that hangs."""
+        config = self._config()
+        postmaster = self._observer.postmaster
+        if postmaster and await asyncio.to_thread(is_archiver_alone, config, postmaster):
+            shutdown = FastShutdown(config, postmaster, frozenset(), self.exit_wait)
+            self._exiting = asyncio.gather(shutdown.run(guard), return_exceptions=True)
 
     def _set_postmaster(self, guard: Guard, pid: int | None) -> None:
         """Pass the pid to the observer, unless the postmaster or the guard has exited."""
@@ -322,7 +337,7 @@ class Supervisor:
         # The next observation needs pg_controldata, which can run while the walsenders finish.
         with contextlib.suppress(Refused):
             self._observer.control_file.read(config.bin_dir, config.data_dir)
-        return has_sent_all_wal(postmaster)
+        return may_hand_over(config, postmaster)
 
     async def _lift_leases(self, guard: Guard) -> None:
         """Let a postmaster that can commit nothing any more exit, although nobody renews its

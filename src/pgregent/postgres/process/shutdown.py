@@ -97,7 +97,7 @@ class FastShutdown:
         while not (await asyncio.wait({stopping}, timeout=ARCHIVER_POLL))[0]:
             await asyncio.to_thread(limit_archiver)
             self._end_consumers(postmaster)
-            if await asyncio.to_thread(_is_archiver_alone, self._config, postmaster):
+            if await asyncio.to_thread(is_archiver_alone, self._config, postmaster):
                 self._archiver_alone_since = time.monotonic()
                 return
 
@@ -119,19 +119,21 @@ def _limit_archiver(config: ServerConfig, postmaster: int, exit_wait: ArchiverWa
         archiver.stop(config, postmaster, grace=math.inf)
 
 
-def has_sent_all_wal(postmaster: int) -> bool:
-    """True if no child but the archiver has work left. Call this only after the shutdown
-    checkpoint."""
+def may_hand_over(config: ServerConfig, postmaster: int) -> bool:
+    """True if no child but the archiver has work left. Without slots, the successor cannot wait for
+    the archiver, so that must have ended too. Call this only after the shutdown checkpoint."""
     titles = _working_children(postmaster)
+    if titles and not config.use_slots:
+        return False
     return titles is not None and all(map(_ARCHIVER.match, titles))
 
 
-def _is_archiver_alone(config: ServerConfig, postmaster: int) -> bool:
+def is_archiver_alone(config: ServerConfig, postmaster: int) -> bool:
     """True if the server has shut down, and waits only for its archiver. Blocks."""
-    if not is_shut_down(config.data_dir, or_in_recovery=True):
-        return False
     titles = _working_children(postmaster)
-    return bool(titles) and all(map(_ARCHIVER.match, titles))
+    is_alone = bool(titles) and all(map(_ARCHIVER.match, titles))
+    # The disk comes last, since it may hang under a running server.
+    return is_alone and is_shut_down(config.data_dir, or_in_recovery=True)
 
 
 def _working_children(postmaster: int) -> list[bytes] | None:

@@ -153,11 +153,24 @@ async def test_a_new_primary_keeps_the_backlog_untouched_while_the_former_one_ar
     backlog = server.segments(3, 4)
     server.promote(2, {1: 5})
     server.remember(watermark=3)
+    server.status = replace(server.status, slot_lsn=3 * server.status.segment_size)
     server.former_primary_archives = True
     assert (await server.run_pass()).keep_from == 3
     server.run_archiver()
     assert not server.archived() & {*backlog}
     server.former_primary_archives = False
+    await server.run_pass()
+    server.run_archiver()
+    assert server.archived() >= {*backlog}
+
+
+async def test_a_backlog_that_no_slot_keeps_is_queued_before_a_checkpoint_removes_it(
+    server: Running,
+) -> None:
+    backlog = server.segments(3, 4)
+    server.promote(2, {1: 5})
+    server.remember(watermark=3)
+    server.former_primary_archives = True
     await server.run_pass()
     server.run_archiver()
     assert server.archived() >= {*backlog}
