@@ -4,6 +4,7 @@ when it becomes a standby."""
 import asyncio
 import os
 import signal
+import socket
 import subprocess
 from dataclasses import replace
 from pathlib import Path
@@ -115,6 +116,8 @@ async def test_a_handover_waits_for_the_walsenders_but_not_for_the_postmasters_e
             "the shutdown checkpoint is written",
             lambda: is_shut_down(n1.config.data_dir),
         )
+        # A connection that is about to be rejected has a process too, and must delay nothing.
+        rejected = socket.create_connection((n1.config.local.host, n1.config.local.port))
         assert not (await asyncio.wait({stopping}, timeout=0.1))[0]
         if lease_ends:
             await n1.set_deadline(now(), 3600.0)
@@ -124,6 +127,7 @@ async def test_a_handover_waits_for_the_walsenders_but_not_for_the_postmasters_e
         os.kill(silent.info.backend_pid, signal.SIGKILL if lease_ends else signal.SIGTERM)
         async with asyncio.timeout(LIMIT_S):
             await stopping
+    rejected.close()
     assert (await n1.observe()).checkpoint_lsn
     starting = asyncio.create_task(n1.start("", NOBODY, None, True, None))
     if not lease_ends:

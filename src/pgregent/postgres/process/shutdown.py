@@ -137,13 +137,24 @@ def is_archiver_alone(config: ServerConfig, postmaster: int) -> bool:
 
 
 def _working_children(postmaster: int) -> list[bytes] | None:
-    """Return the titles of the postmaster's children that have work left; None if unknown."""
+    """Return the titles of the postmaster's children that have work left; None if unknown.
+
+    A child that only rejects a connection gets no title. While clients and standbys keep trying to
+    connect, there is always such a child."""
     try:
         children = Path(f"/proc/{postmaster}/task/{postmaster}/children").read_text().split()
-        titles = [Path(f"/proc/{pid}/cmdline").read_bytes() for pid in children]
+        titles = [_title(pid) for pid in children]
     except OSError:
         return None
-    return [title for title in titles if title and not _LAST_TO_EXIT.match(title)]
+    return [t for t in titles if t.startswith(b"postgres: ") and not _LAST_TO_EXIT.match(t)]
+
+
+def _title(pid: str) -> bytes:
+    """Return a process's title; empty if it has ended. Raises OSError."""
+    try:
+        return Path(f"/proc/{pid}/cmdline").read_bytes()
+    except (FileNotFoundError, ProcessLookupError):
+        return b""
 
 
 def _terminate(pids: frozenset[int], postmaster: int) -> None:
