@@ -263,7 +263,7 @@ def _refusal(state: State, register: Register, voters: list[Record]) -> Reason:
         return NO_CANDIDATE
     advice = "".join(f"; {one}" for one in advice_on_silence(state, register))
     if state.in_election or state.is_primary:
-        return state.why + advice if state.why.code == "waiting_for_old_primary" else state.why
+        return state.why + advice if code_of(state.why) == "waiting_for_old_primary" else state.why
     if state.suspicion is None:
         text = f"a primary is replaced after {silence_timeout(state):.1f} s of silence"
         return Reason("waiting_for_primary", text + advice)
