@@ -4,6 +4,7 @@ import fcntl
 import os
 import random
 import socket
+import struct
 import tempfile
 from functools import cache
 from pathlib import Path
@@ -42,9 +43,11 @@ def _reservations() -> int:
 
 
 def _reserve(port: int) -> bool:
-    descriptor = _reservations()
+    """Take a lock of the open file. One of the process would end when any other descriptor of that
+    file is closed."""
+    lock = struct.pack("hhqqi4x", fcntl.F_WRLCK, os.SEEK_SET, port, 1, 0)
     try:
-        fcntl.lockf(descriptor, fcntl.LOCK_EX | fcntl.LOCK_NB, 1, port)
+        fcntl.fcntl(_reservations(), fcntl.F_OFD_SETLK, lock)
     except BlockingIOError:
         return False
     return True

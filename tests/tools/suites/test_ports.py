@@ -13,6 +13,7 @@ from tests.rigs.ports import free_ports
 def test_two_processes_never_get_the_same_port() -> None:
     """Not even while its server has yet to start, or is restarting."""
     mine = free_ports(30)
+    Path(f"/proc/self/fd/{ports._reservations()}").read_bytes()  # Closing this must free nothing.
     code = f"from tests.rigs import ports as p; p.SERVERS = [*p.SERVERS, *{mine} * 1000]"
     command = [sys.executable, "-c", f"{code}; print(*p.free_ports(30))"]
     output = subprocess.check_output(command, cwd=Path(__file__).resolve().parents[3])
