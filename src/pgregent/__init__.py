@@ -3,4 +3,4 @@
 `cli/main.py` is the command, and `daemon/main.py` the agent. docs/development.md has a map.
 """
 
-__version__ = "0.6.0"
+__version__ = "0.7.0"
