@@ -14,6 +14,10 @@ help:
 	@echo "make bugs           plant bugs in a package, and list those that no test catches (PACKAGE=gate; BUGS=--help)"
 	@echo "make check          check lint, types, import rules, the workflow, and the manual's links, commands and words"
 	@echo "make deb            build the Debian packages into dist/"
+	@echo "make wheel          build the wheel into dist/"
+	@echo "make image          build the container image, and save it in dist/ (BASE=$(BASE) VERSIONS=$(VERSIONS))"
+	@echo "make chart          pack the Helm chart into dist/"
+	@echo "make release        build these four and the manual's site into dist/, with their checksums"
 	@echo "make lock           write the newest versions to requirements.lock (UPGRADE= keeps those that still fit)"
 	@echo "make bench          measure failover times beside those of a script (ROUNDS=10; BENCH=--help)"
 	@echo "make race           compare failover times with Patroni, pg_auto_failover and repmgr, as root (ROUNDS=6),"
@@ -62,6 +66,26 @@ up: install
 
 deb: install
 	$(BIN)/python deploy/debian/build.py
+
+.PHONY: wheel image chart docs-archive checksums check-version release
+wheel: install
+	@$(BIN)/python deploy/release.py wheel
+
+# BASE is a postgres image, or a plain Debian whose archive has these VERSIONS of PostgreSQL.
+BASE = postgres:18-trixie
+VERSIONS = 18
+image:
+	@$(PYTHON) deploy/release.py image --base $(BASE) --versions $(VERSIONS)
+
+docs-archive: docs
+chart docs-archive checksums:
+	@$(PYTHON) deploy/release.py $@
+
+check-version:
+	@$(PYTHON) deploy/release.py check-version $${RELEASE_TAG:+--tag "$$RELEASE_TAG"}
+
+# The targets that need further programs come first, so that a missing one is reported at once.
+release: check-version chart image wheel deb docs-archive checksums
 
 # It does not depend on `install`: a new Python may have no wheels of the locked versions.
 UPGRADE = --upgrade

@@ -1,6 +1,7 @@
 """Builds the Debian packages pgregent and pgregent-patroni: `make deb`. It needs no root.
 
-The packages are for this machine's release of Debian and its architecture.
+The packages are for this machine's release of Debian and its architecture, which their files'
+names state.
 """
 
 import argparse
@@ -106,7 +107,13 @@ def stage_patroni_names(root: Path) -> None:
         (root / "usr/bin" / name).symlink_to(f"/{HOME}/current/libexec/{name}")
 
 
-def pack(root: Path, values: Mapping[str, str], output: Path) -> None:
+def distribution() -> str:
+    """Return a name such as "debian12". Debian's testing and unstable suites have no number."""
+    system = platform.freedesktop_os_release()
+    return system["ID"] + system.get("VERSION_ID", "")
+
+
+def pack(root: Path, values: Mapping[str, str], output: Path) -> Path:
     """Build the package that `root` is named after. `values` replace @NAME@ in control files."""
     write(root / "usr/share/doc" / root.name / "copyright", (ROOT / "LICENSE").read_text())
     files = files_of(root)
@@ -117,7 +124,10 @@ def pack(root: Path, values: Mapping[str, str], output: Path) -> None:
         text = template.read_text().replace("@FUNCTIONS@", (HERE / "functions.sh").read_text())
         write(root / "DEBIAN" / template.name, re.sub("@([A-Z]+)@", lambda m: values[m[1]], text))
     run("chmod", "-R", "u=rwX,go=rX", root)
-    run("dpkg-deb", "--root-owner-group", "-Zzstd", "--build", root, output)
+    [architecture] = re.findall("(?m)^Architecture: (.*)", (root / "DEBIAN/control").read_text())
+    file = output / f"{root.name}_{values['VERSION']}_{distribution()}_{architecture}.deb"
+    run("dpkg-deb", "--root-owner-group", "-Zzstd", "--build", root, file)
+    return file
 
 
 def main() -> None:
@@ -139,9 +149,8 @@ def main() -> None:
             "UNITS": " ".join(unit.name for unit in UNITS),
         }
         stage_patroni_names(names)
-        pack(program, values, output)
-        pack(names, values, output)
-    print(*sorted(output.glob(f"pgregent*_{version}_*.deb")), sep="\n")
+        print(pack(program, values, output))
+        print(pack(names, values, output))
 
 
 if __name__ == "__main__":

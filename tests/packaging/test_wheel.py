@@ -14,6 +14,7 @@ import pytest
 from packaging.requirements import Requirement
 from packaging.specifiers import SpecifierSet
 
+from deploy import release
 from tests.rigs import timeouts
 from tests.rigs.cluster.cluster import Cluster
 from tests.rigs.cluster.faults import kill_postgres
@@ -26,11 +27,6 @@ pytestmark = pytest.mark.slow
 ROOT = Path(__file__).resolve().parents[2]
 _INSTALL_S = 240.0
 
-_BUILD_SDIST = """
-import os, sys, setuptools.build_meta
-os.chdir(sys.argv[1])
-setuptools.build_meta.build_sdist(sys.argv[2])
-"""
 _IMPORT_ALL = """
 import importlib, pkgutil, pgregent
 for found in pkgutil.walk_packages(pgregent.__path__, "pgregent."):
@@ -62,22 +58,9 @@ def succeed(*command: str | Path, timeout: float = LIMIT_S) -> str:
 
 @pytest.fixture(scope="module")
 def wheel(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Path]:
-    """Built from the sdist of a copy: setuptools would take up what an older build left in the
-    checkout."""
+    """That of `make wheel`."""
     folder = tmp_path_factory.mktemp("wheel")
-    source = folder / "source"
-    source.mkdir()
-    for name in ("pyproject.toml", "LICENSE", *(file.name for file in ROOT.glob("*.md"))):
-        shutil.copy(ROOT / name, source)
-    ignored = shutil.ignore_patterns("__pycache__", "*.egg-info")
-    for name in ("src", "docs", "deploy"):
-        shutil.copytree(ROOT / name, source / name, ignore=ignored, symlinks=True)
-    succeed(sys.executable, "-c", _BUILD_SDIST, source, folder)
-    shutil.rmtree(source)
-    pip = (sys.executable, "-m", "pip", "wheel", "--quiet", "--no-deps", "--wheel-dir", folder)
-    succeed(*pip, *folder.glob("*.tar.gz"))
-    [built] = folder.glob("*.whl")
-    yield built
+    yield release.build_wheel(folder)
     shutil.rmtree(folder)
 
 

@@ -7,10 +7,11 @@ import subprocess
 from pathlib import Path
 
 CONSUL = ("consul",)
+HELM = ("kubernetes-helm",)
 SEAWEEDFS = ("seaweedfs=4.18",)
 KUBERNETES = (
     *(f"kubernetes-{part}=1.34" for part in ("server", "node", "client")),
-    *("kubernetes-helm", "etcd", "coredns"),
+    *(*HELM, "etcd", "coredns"),
 )
 ARGO_CD = {version: (f"argocd-cli={version}", "redis-server") for version in ("2.12", "3.4")}
 _CACHE = Path("/var/tmp", f"pgregent-tests-{os.geteuid()}")
