@@ -19,7 +19,7 @@ jobs:
     outputs:
       names: ${{ steps.list.outputs.names }}
     steps:
-      - uses: actions/checkout@v6
+      - uses: actions/checkout@v7
         with:
           persist-credentials: false
       - id: list
@@ -39,7 +39,7 @@ jobs:
     runs-on: ubuntu-24.04
     timeout-minutes: 60
     steps:
-      - uses: actions/checkout@v6
+      - uses: actions/checkout@v7
         with:
           # Tests run members of earlier releases, which they take from the history.
           fetch-depth: 0
@@ -60,15 +60,35 @@ jobs:
       #   /dev             new loop devices appear only there; it also has a large /dev/shm
       #   other volumes    an overlay file system cannot store its changes on another one
       #   cp               git refuses a checkout of another user
-      - name: Run the tests on Debian 12
+      - name: Run the tests on Debian 12, with Python 3.15
         env:
-          COMMAND: >-
-            ${{ matrix.area && format('apt-get update -qq && apt-get install -y -qq python3-venv
-            && make test-all AREA={0}', matrix.area) || '.ci/run' }}
+          COMMAND: ${{ matrix.area && format('make test-all AREA={0}', matrix.area) || '.ci/run' }}
         run: |
           docker run --rm --privileged --cgroupns host --init --env CI --env LANG=C.UTF-8 \
             --volume /dev:/dev --volume /tmp --volume /var/tmp --volume /var/lib/docker \
             --volume "$RUNNER_TEMP/bin/micromamba:/usr/bin/micromamba:ro" \
             --volume "$GITHUB_WORKSPACE:/checkout:ro" \
-            buildpack-deps:bookworm \
+            python:3.15-bookworm \
             sh -c "cp -r /checkout /srv/pgregent && cd /srv/pgregent && $COMMAND"
+
+  # The Debian packages and the image run on the distribution's Python. Debian 12 has the oldest.
+  oldest-python:
+    name: make test with Debian 12's Python
+    runs-on: ubuntu-24.04
+    container:
+      image: debian:12
+      # --init reaps the processes that tests kill.
+      options: --init --shm-size 1g
+      env:
+        LANG: C.UTF-8
+    timeout-minutes: 20
+    steps:
+      - run: apt-get update -qq && apt-get install -y -qq --no-install-recommends ca-certificates git make python3-venv
+      - uses: actions/checkout@v7
+        with:
+          persist-credentials: false
+      - run: |
+          useradd --create-home tester
+          cp -r . /home/tester/pgregent
+          chown -R tester: /home/tester
+          runuser -u tester -- make -C /home/tester/pgregent test
