@@ -5,8 +5,10 @@ PYTHONPATH=RELEASE/src python -P samples.py DIRECTORY
 
 import dataclasses
 import importlib
+import json
 import re
 import sys
+import tempfile
 import types
 import typing
 from collections.abc import Mapping
@@ -26,11 +28,33 @@ STATE_FILES = {
     "logical-slots.json": "Tracked",
     "managed-slots.json": "frozenset[str]",
     "promotion.json": "Promotion",
+    "rehearsal.json": "Participation",
     "repair.json": "Record",
     "replacement.json": "Replacement",
     "suspect-tablespaces.json": "frozenset[str]",
 }
 """Each file's type, as it is called in the module that names the file."""
+_DYNAMIC = {
+    "asynchronous_subscriptions": ["fast"],
+    "former_standby_cluster": {"host": "db1,db2", "port": "5432", "primary_slot_name": "second"},
+    "slots": {"barman": {"type": "physical", "cluster_type": "primary"}},
+}
+"""Dynamic keys that the run does not set."""
+_KEYS_OF_SERVER = {
+    "bootstrap": {"existing_server": {"accept_changes": []}},
+    "postgresql": {
+        "listen": "192.0.2.1,localhost:5432",
+        "connect_address": "192.0.2.1:5432",
+        "parameters": {"unix_socket_directories": "/var/run/postgresql"},
+    },
+}
+"""What `install` records of an existing server."""
+_KEYS_OF_UPSTREAM = {
+    "bootstrap": {"dcs": {"postgresql": {"parameters": {"max_connections": "300"}}}},
+    "postgresql": {"parameters": {"shared_buffers": "1GB"}},
+    "pg_hba": ["host shop shop 192.0.2.0/24 scram-sha-256"],
+}
+"""What `install` records of a second site's upstream."""
 _PACKAGE = Path(pgregent.__file__).parent
 ENUM_VALUES_MAX = 12
 _text_of = cache(Path.read_text)
@@ -100,6 +124,43 @@ def write_samples(directory: Path) -> None:
         (directory / "disk").mkdir()
         marked = module.create(config, dataclasses.replace(part, location=f"{directory}/disk"))
         module.write_list(config, {"pg_wal": dataclasses.replace(marked, location="/disk")})
+    _write_keys(directory)
+    _write_second_site(directory)
+    _write_conversion(directory)
+
+
+def _write_keys(directory: Path) -> None:
+    if module := find_module('"watcher.key"', r"^def save_keys\("):
+        module.save_keys(directory, module.AgentKeys(member=b"m" * 32, watcher=b"w" * 32))
+
+
+def _write_second_site(directory: Path) -> None:
+    """Write what an installation, a rehearsal, a planned switch and a replacement store."""
+    if module := find_module('installed/upstream.json"'):
+        module.RECORD = directory / module.RECORD.name
+        module.record(_KEYS_OF_UPSTREAM)
+    if module := find_module('"alter-system.rehearsal.conf"'):
+        with tempfile.TemporaryDirectory() as data_dir:
+            Path(data_dir, "postgresql.auto.conf").write_text("archive_command = 'cp %p /a/%f'\n")
+            aside = directory / module._ALTERED_FILE
+            module.auto_conf.keep_aside(Path(data_dir), None, aside, {"archive_command"})
+    if module := find_module('^RECORD = "cluster_switch"'):
+        keys = _DYNAMIC | {module.RECORD: dataclasses.asdict(sample(module.Record, 0))}
+        parsed = find_module(r"^def parse_stored\(").parse_stored(json.dumps(keys), "a sample")
+        assert not parsed.warnings, parsed.warnings
+        text = find_module(r"^def document\(dcs").document(parsed.dcs)
+        (directory / "dynamic.json").write_text(text)
+    if module := find_module(r"^def record_text\(record: OwnerRecord"):
+        text = module.record_text(sample(module.OwnerRecord, 0))
+        (directory / "pgregent-owner.json").write_text(text)
+
+
+def _write_conversion(directory: Path) -> None:
+    if module := find_module('"plain-server.json"'):
+        folders = dict.fromkeys(("data_dir", "conf_dir", "state_dir"), directory)
+        module.save(sample(module.Handover, 0), types.SimpleNamespace(owner=None, **folders))
+    if module := find_module('installed/existing-server.json"'):
+        (directory / module.RECORD.name).write_text(json.dumps(_KEYS_OF_SERVER))
 
 
 if __name__ == "__main__":

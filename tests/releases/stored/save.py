@@ -15,6 +15,7 @@ import subprocess
 import sys
 from collections.abc import Iterator
 from contextlib import closing
+from functools import partial
 from pathlib import Path
 
 import yaml
@@ -106,7 +107,8 @@ def _others(base: Path) -> Files:
 
 def _hosts(base: Path, source: Path) -> Files:
     """Return those files of `pgregent init` that pgregent itself reads."""
-    command = [*COMMAND, "init", "--output", str(base / "hosts")]
+    init = (*COMMAND, "init")
+    command = [*init, "--output", str(base / "hosts")]
     environment = clean_environment(PYTHONPATH=str(source))
     asked = subprocess.run([*command, "--help"], env=environment, capture_output=True, check=False)
     if not (usage := asked.stdout):
@@ -114,12 +116,28 @@ def _hosts(base: Path, source: Path) -> Files:
     hosts = [f"db{n}=192.0.2.{n}{f'@site{n}' * (b'@' in usage)}" for n in (1, 2, 3)]
     options = (["--pgbouncer"], ["--virtual-ip", "192.0.2.9"], ["--pgbackrest", "/backup"])
     known = [word for option in options if option[0].encode() in usage for word in option]
-    subprocess.run([*command, *hosts, *known], env=environment, check=True)
+    run = partial(subprocess.run, env=environment, check=True)
+    run([*command, *hosts, *known])
+    if b"--standby-of" in usage:
+        second = ("--output", base / "second-site", "--standby-of", base / "hosts")
+        run([*init, *second, *(f"db{n}=192.0.2.{n}" for n in (4, 5, 6))])
+    if b"--existing-server" in usage:
+        run([*init, "--output", base / "converted", "--existing-server", "db1", *hosts])
     if b"--new-ca" in usage:
-        subprocess.run([*command, "--new-ca"], env=environment, check=True)
-    names = ("cluster.yml", ".ca-change.json", "db1/host.json", "db1/agent.yml")
-    paths = (base / "hosts" / name for name in names)
-    return {f"hosts/{path.name}": path.read_bytes() for path in paths if path.exists()}
+        run([*command, "--new-ca"])
+    names = (
+        "cluster.yml",
+        ".ca-change.json",
+        ".second-sites",
+        "db[14]/host.json",
+        "db[14]/agent.yml",
+    )
+    return {
+        f"{folder}/{path.name}": path.read_bytes()
+        for folder in ("hosts", "second-site", "converted")
+        for name in names
+        for path in (base / folder).glob(name)
+    }
 
 
 def _samples(base: Path, source: Path) -> Files:
@@ -134,7 +152,7 @@ def _shorten(name: str, content: bytes) -> bytes:
     """Remove padding, keys, programs' output, and most entries of long lists."""
     if name.endswith((".log", ".out", ".bundle", "log.jsonl")):
         return b""
-    if name.endswith(("cluster.key", "watcher.key")):
+    if name in ("state/cluster.key", "state/watcher.key"):
         return b"k" * len(content)
     if name.endswith("events.jsonl"):
         lines = content.splitlines(keepends=True)
@@ -148,7 +166,7 @@ def _shorten(name: str, content: bytes) -> bytes:
 def _secrets(base: Path) -> Iterator[bytes]:
     for name in ("superuser", "replication", "restapi", "app"):
         yield (base / "c/secrets" / name).read_bytes().strip()
-    for file in base.glob("hosts/cluster.yml"):
+    for file in base.glob("*/cluster.yml"):
         yield from map(str.encode, yaml.safe_load(file.read_text())["passwords"].values())
 
 

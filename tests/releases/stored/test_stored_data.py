@@ -38,11 +38,13 @@ from pgregent.core.storage.parts import Marker
 from pgregent.core.types.durable import Durable
 from pgregent.core.types.record import Record
 from pgregent.core.types.register import Register
+from pgregent.core.types.replacement import Replacement
 from pgregent.gate.state_file import read_memory
-from pgregent.hosts import authority, cluster_file
+from pgregent.hosts import authority, cluster_file, existing_server, second_site, upstream_keys
 from pgregent.hosts.services import Manifest
+from pgregent.migration.conversion import own_files
 from pgregent.postgres.archive import admission, saved_state
-from pgregent.postgres.conf import access_files, manual_edits, saved_passwords
+from pgregent.postgres.conf import access_files, auto_conf, manual_edits, saved_passwords
 from pgregent.postgres.datadir import buffercache, clone, dynamic_copy, roles, swap
 from pgregent.postgres.datadir.repair import directory as repair
 from pgregent.postgres.formats import conf_format
@@ -51,8 +53,12 @@ from pgregent.postgres.pgbackrest.output import parse_info
 from pgregent.postgres.process import upgraded_bin_dir
 from pgregent.postgres.saved import incidents, slot_files
 from pgregent.postgres.server_config import ServerConfig
+from pgregent.postgres.slots import disk_room, slot_owners
 from pgregent.postgres.storage import inspection, markers, suspects
 from pgregent.stalls import recorder
+from pgregent.standby_cluster import isolation
+from pgregent.standby_cluster.decisions.rehearsal import Participation
+from pgregent.standby_cluster.replacement import notices
 from pgregent.up.cluster_dir import open_cluster, save_cluster
 from pgregent.upgrade.steps import directories
 from pgregent.utilities import state_files
@@ -75,6 +81,13 @@ NOT_READ = {
     "data/pgregent.planned": "only the recovery that has written it reads it",
 }
 """The files whose content no later agent depends on, with the reason."""
+READ_WITH = {
+    "samples/disk/*": "samples/disk/*",
+    "state/watcher.key": "state/cluster.key",
+    "samples/watcher.key": "samples/cluster.key",
+    "hosts/.second-sites": "second-site/cluster.yml",
+}
+"""The other files that a file's reader needs."""
 DCS_PATH = "/service/pgregent"
 
 
@@ -104,11 +117,12 @@ def config_of(release: str) -> ServerConfig:
 
 
 def unpack(fixture: Fixture, name: str, place: Path) -> Stored:
-    """Give a member in `place` one file of the fixture, or all files of a disk's marker."""
+    """Give a member in `place` one file of the fixture, and those of `READ_WITH`."""
     config = dataclasses.replace(config_of(fixture.release), data_dir=place / "data", owner=None)
     folders = {"state": config.state_dir, "data": config.data_dir, "closed": config.data_dir}
     folders["samples"] = config.data_dir if "/global/" in name else config.state_dir
-    neighbours = (one for one in fixture.files if "/disk/" in one and "/disk/" in name)
+    needed = (others for pattern, others in READ_WITH.items() if fnmatchcase(name, pattern))
+    neighbours = (one for others in needed for one in fixture.files if fnmatchcase(one, others))
     for one in (*neighbours, name):
         folder, _, rest = one.partition("/")
         path = folders.get(folder, place / folder) / rest
@@ -228,6 +242,48 @@ def check_cluster_file(file: Stored) -> None:
     assert_whole(yaml.safe_load(file.content), cluster_file.read(file.path.parent))
 
 
+def check_second_sites(file: Stored) -> None:
+    [(directory, _)] = second_site._second_sites(file.path.parent)
+    assert directory.name == "second-site"
+
+
+def keys_of_agent_file(text: str) -> Any:
+    """Return the keys of an agent.yml that an agent accepts without a warning."""
+    assert not load(None, {"PGREGENT_CONFIGURATION": text}).warnings
+    return yaml.safe_load(text)
+
+
+def check_existing_server(file: Stored) -> None:
+    agent = file.fixture.files["converted/agent.yml"].decode()
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setattr(existing_server, "RECORD", file.path)
+        text = existing_server.with_keys(agent, existing_server.recorded_keys())
+    assert_whole(file.json, keys_of_agent_file(text))
+
+
+def check_upstream_keys(file: Stored) -> None:
+    agent = file.fixture.files["second-site/agent.yml"].decode()
+    host = Manifest.parse(file.fixture.files["second-site/host.json"].decode(), file.path)
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setattr(upstream_keys, "RECORD", file.path)
+        found = keys_of_agent_file(upstream_keys.with_keys(agent, host, None))
+    stored = file.json
+    assert set(stored.pop("pg_hba")) <= set(found["postgresql"]["pg_hba"])
+    assert_whole(stored, found)
+
+
+def check_altered_settings(file: Stored) -> None:
+    """The end of a rehearsal must put the lines back into postgresql.auto.conf."""
+    stored, config = file.content, file.config
+    auto_conf.keep_aside(config.data_dir, None, config.state_dir / isolation._ALTERED_FILE, ())
+    assert (config.data_dir / conf_format.AUTO_CONF).read_bytes() == stored
+
+
+def check_managed_slots(file: Stored) -> None:
+    stored = set(file.json)
+    assert slot_owners.record_managed(file.config, managed=set(), existing=stored) == stored
+
+
 def check_gate(file: Stored) -> None:
     stored = file.json
     given = tuple(stored.pop("given", ["http://127.0.0.1:8008"]))
@@ -255,6 +311,12 @@ def check_backup_tests(file: Stored) -> None:
 def check_key(file: Stored) -> None:
     keys = saved_key.load_keys(file.config.state_dir)
     assert keys is not None and keys.member == file.content
+
+
+def check_watcher_key(file: Stored) -> None:
+    keys = saved_key.load_keys(file.config.state_dir)
+    assert keys is not None and not keys.is_weak
+    assert keys.member + keys.watcher == file.content
 
 
 def check_created_slots(file: Stored) -> None:
@@ -331,10 +393,8 @@ READERS: dict[str, Check] = {
     "state/backup-tests.json": check_backup_tests,
     "state/bin_dir.json": json_of(lambda config: upgraded_bin_dir.read(config.data_dir)),
     "state/cached-blocks": check_cached_blocks,
-    "state/cluster.key": check_key,
     "state/copy.begun": has_name(clone.STARTED_FILE),
     "state/copy.json": state_file(clone.INFO_FILE, clone.CloneInfo),
-    "state/dynamic.json": check_dynamic_copy,
     "state/events.jsonl": check_events,
     "state/lost-statistics.json": state_file("lost-statistics.json", Loss),
     "state/passwords.json": json_of(saved_passwords._read),
@@ -346,14 +406,26 @@ READERS: dict[str, Check] = {
     "state/storage.json": state_file(inspection.STATE_FILE, inspection.DataDisk),
     "state/upgrade.json": json_of(directories.read_plan),
     "state/upgrade.moved": json_of(directories._moved),
+    "samples/existing-server.json": check_existing_server,
+    "samples/upstream.json": check_upstream_keys,
+    "*/alter-system.rehearsal.conf": check_altered_settings,
     "*/archive-admission.json": json_of(lambda config: admission.load_admission(config.state_dir)),
     "*/archiving.json": json_of(lambda config: saved_state.read(config.state_dir)),
+    "*/cluster.key": check_key,
+    "*/disconnected-consumers.json": json_of(slot_files.read_disconnections),
+    "*/dropped-slot-copies.json": state_file(disk_room.FILE, dict[str, int]),
+    "*/dynamic.json": check_dynamic_copy,
     "*/etcd-servers.json": state_file(servers.FILE, servers.Learned),
     "*/incidents.json": check_incidents,
     "*/logical-slots.json": json_of(slot_files.read_tracked),
+    "*/managed-slots.json": check_managed_slots,
+    "*/plain-server.json": json_of(lambda config: own_files.load(config.state_dir)),
     "*/promotion.json": json_of(slot_files.read_promotion),
+    "*/rehearsal.json": state_file(isolation.FILE, Participation),
     "*/repair.json": json_of(repair.read_record),
+    "*/replacement.json": state_file(notices.FILE, Replacement),
     "*/suspect-tablespaces.json": json_of(partial(suspects.find, is_first_sight=False)),
+    "*/watcher.key": check_watcher_key,
     "*/global/pgsql_tmp.pgregent-disks.json": json_of(markers.read_list),
     "samples/disk/*": check_marker,
     "data/*.conf": check_conf,
@@ -361,15 +433,16 @@ READERS: dict[str, Check] = {
     "data/pg_buffercache.due": has_name(buffercache._DUE),
     "data/roles.due": has_name(roles._DUE),
     "closed/pg_hba.conf": check_closed_hba,
-    "archive/pgregent-owner.json": check_archive_owner,
+    "*/pgregent-owner.json": check_archive_owner,
     "repository/info.json": check_annotations,
     "repository/main.json": lambda file: assert_whole(file.json, read_repository(file).record),
     "gate/gate.json": check_gate,
     "up/cluster.json": check_cluster_json,
     "up/dcs.sql": check_local_dcs,
     "*/agent.yml": check_agent_file,
-    "hosts/cluster.yml": check_cluster_file,
-    "hosts/host.json": lambda f: assert_whole(f.json, Manifest.parse(f.path.read_text(), f.path)),
+    "*/cluster.yml": check_cluster_file,
+    "hosts/.second-sites": check_second_sites,
+    "*/host.json": lambda f: assert_whole(f.json, Manifest.parse(f.path.read_text(), f.path)),
     "hosts/.ca-change.json": lambda f: assert_whole(f.json, authority._read_change(f.path.parent)),
 }
 """For each pattern of names, the check that today's code reads such a file whole."""
