@@ -69,6 +69,7 @@ def mistakes() -> Iterator[str]:
         yield from words.findings(file)
     yield from outdated_tables()
     yield from undescribed_keys()
+    yield from command_tables.mistakes()
     yield from messages.mistakes()
     yield from recipes.mistakes(ROOT)
     yield from state_parts.mistakes()

@@ -103,7 +103,7 @@ def test_an_edited_segment_size_is_reported(out: Path) -> None:
 
 def test_a_changed_failover_timeout_reaches_the_agents_and_haproxy(out: Path) -> None:
     before = contents(out)
-    assert_names(run("init", "--failover-timeout=6s", code=2), "--failover-timeout")
+    assert_names(run("init", "--failover-timeout=6m", code=2), "--failover-timeout")
     assert contents(out) == before
     assert "edit-config -s failover_timeout=120\n" in run("init", "--failover-timeout=120")
     assert "edit-config" not in run("init")

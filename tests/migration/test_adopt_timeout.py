@@ -116,7 +116,7 @@ async def test_a_standalone_server_gets_a_timeout_only_on_request(
 
 async def test_a_bad_value_is_refused(primary: Host) -> None:
     before = primary.revision()
-    for value in ("0", "-3", "6s", "nan", "", "3601"):
+    for value in ("0", "-3", "6m", "nan", "", "3601"):
         done = await primary.run("adopt", OPTION, value)
         assert done.code == 2 and len(done.err.splitlines()) == 1, done.message
         assert OPTION in done.err and "from 1 to 3600" in done.err

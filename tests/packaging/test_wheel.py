@@ -117,7 +117,7 @@ def test_the_command_runs(venv: Path) -> None:
     command = venv / "bin" / "pgregent"
     assert succeed(command, "--version").startswith("pgregent, version ")
     text = succeed(command, "--help")
-    names = [line.split()[0] for line in text.partition("Commands:\n")[2].splitlines() if line]
+    names = [line.split()[0] for line in text.partition("Try:\n")[2].splitlines() if line]
     assert {"agent", "haproxy", "list", "up"} <= set(names), text
 
 

@@ -283,4 +283,4 @@ def test_commands_and_help() -> None:
     assert 'did you mean "list"?' in wrong.stderr
     helped = run("--help")
     assert "agent-restart" in helped.stdout
-    assert "gate" in helped.stdout.split("Commands:")[1]
+    assert "gate" in helped.stdout.split("Services:")[1]

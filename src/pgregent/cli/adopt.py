@@ -4,12 +4,28 @@ import asyncio
 
 import click
 
+from pgregent.cli.help_text import Command
 from pgregent.cli.options import accept_change_option, failover_timeout_option
 from pgregent.core.errors import Refused
 
 
-@click.command("adopt")
-@click.argument("file", metavar="FILE")
+@click.command(
+    "adopt",
+    cls=Command,
+    examples={
+        "Show what would change, while Patroni still runs.": (
+            "pgregent adopt --check /etc/patroni/config.yml"
+        ),
+        "Migrate this host, once Patroni is paused and stopped everywhere.": (
+            "pgregent adopt /etc/patroni/config.yml"
+        ),
+    },
+)
+@click.argument(
+    "file",
+    metavar="FILE",
+    help="Patroni's configuration file, or with --standalone the file for the new agent.",
+)
 @click.option(
     "--check", is_flag=True, help="Only show what would change. Patroni may keep running."
 )
@@ -60,8 +76,17 @@ def adopt(
         asyncio.run(adopt_host(file, failover_timeout))
 
 
-@click.command("release")
-@click.argument("file", metavar="FILE")
+@click.command(
+    "release",
+    cls=Command,
+    examples={
+        "Return this host to Patroni.": "pgregent release /etc/patroni/config.yml",
+        "Make the primary a plain server.": (
+            "pgregent release --standalone /etc/pgregent/agent.yml"
+        ),
+    },
+)
+@click.argument("file", metavar="FILE", help="The agent's configuration file.")
 @click.option(
     "--standalone",
     is_flag=True,

@@ -9,6 +9,7 @@ from pathlib import Path
 import click
 
 from pgregent import __version__
+from pgregent.cli.help_text import Command
 from pgregent.cli.options import dir_option
 from pgregent.core.errors import Refused, Unavailable
 from pgregent.ports.time_limits import time_limit
@@ -17,8 +18,22 @@ from pgregent.utilities.attempts import attempts
 _TIMEOUT_S = 45.0
 
 
-@click.command("agent")
-@click.argument("config", metavar="[CONFIG]", required=False)
+@click.command(
+    "agent",
+    cls=Command,
+    examples={
+        "Run this host's agent.": "pgregent agent /etc/pgregent/agent.yml",
+        "Check that this release can replace the running agent.": (
+            "pgregent agent --check /etc/pgregent/agent.yml"
+        ),
+    },
+)
+@click.argument(
+    "config",
+    metavar="[CONFIG]",
+    required=False,
+    help="The agent's configuration file, or a directory of such files.",
+)
 @click.option(
     "--check",
     is_flag=True,
@@ -71,8 +86,14 @@ def _check_replacement(path: Path | None) -> None:
         click.echo(f"note: the agent of {name} does not answer, so its release was not checked")
 
 
-@click.command("agent-restart")
-@click.argument("name")
+@click.command(
+    "agent-restart",
+    cls=Command,
+    examples={
+        "Restart n2's agent, while its PostgreSQL keeps running.": "pgregent agent-restart n2"
+    },
+)
+@click.argument("name", help="The member whose agent restarts, such as n2.")
 @dir_option
 def agent_restart(name: str, directory: str | None) -> None:
     """Restart the agent of member NAME in a cluster run by `up`.

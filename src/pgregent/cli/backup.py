@@ -13,6 +13,7 @@ from pgregent.backups.messages import (
     ListBackups,
     VerifyBackup,
 )
+from pgregent.cli.help_text import Group
 from pgregent.cli.options import format_option, print_json, print_table
 from pgregent.cli.target import target_options
 from pgregent.client.members import require_member
@@ -30,12 +31,14 @@ T = TypeVar("T")
 _COLUMNS = ("Backup", "Type", "Finished", "TL", "Database size", "Note")
 
 
-@click.group("backup")
+@click.group("backup", cls=Group)
 def command() -> None:
     """List, take and test backups. The cluster must archive its WAL with pgBackRest."""
 
 
-@command.command("list")
+@command.command(
+    "list", examples={"Show the points in time that can be restored.": "pgregent backup list"}
+)
 @target_options
 @format_option("pretty", "json")
 def list_backups(target: Target, form: str) -> None:
@@ -73,7 +76,7 @@ def list_backups(target: Target, form: str) -> None:
         say("No backup has been tested: run `pgregent backup test`.")
 
 
-@command.command("run")
+@command.command("run", examples={"Take a full backup now.": "pgregent backup run --type full"})
 @target_options
 @click.option(
     "--type",
@@ -81,7 +84,9 @@ def list_backups(target: Target, form: str) -> None:
     type=click.Choice(tuple(TAKE_BACKUP)),
     default="diff",
     show_default=True,
-    help="The first backup is always full. A full backup can make the oldest one expire.",
+    help="The type of backup: `full` copies everything, `diff` the changes since the last "
+    "full backup, and `incr` those since the last backup. The first backup is always "
+    "full. A full backup can make the oldest one expire.",
 )
 def run(target: Target, kind: str) -> None:
     """Back up the primary into each repository now, and create the stanza if there is none."""
@@ -100,7 +105,10 @@ def take_backup(target: Target, kind: str) -> None:
     say(f"The {backup.type} backup {backup.label} is complete.")
 
 
-@command.command("test")
+@command.command(
+    "test",
+    examples={"Restore the newest backup on db3 as a test.": "pgregent backup test --member db3"},
+)
 @target_options
 @click.option("--member", metavar="NAME", help="The member that restores [default: a standby].")
 def test(target: Target, member: str | None) -> None:

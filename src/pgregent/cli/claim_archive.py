@@ -3,6 +3,7 @@
 import click
 
 from pgregent.backups.ownership.messages import ClaimArchive
+from pgregent.cli.help_text import Command
 from pgregent.cli.options import confirm, force_option
 from pgregent.cli.target import target_options
 from pgregent.client.agent_requests import ask_agent
@@ -13,7 +14,15 @@ from pgregent.core.errors import Unavailable
 _CLAIM_S = 120.0
 
 
-@click.command("claim-archive")
+@click.command(
+    "claim-archive",
+    cls=Command,
+    examples={
+        "Archive here again, after the original cluster is permanently gone.": (
+            "pgregent claim-archive"
+        )
+    },
+)
 @target_options
 @force_option
 def command(target: Target, force: bool) -> None:

@@ -5,6 +5,7 @@ from typing import TYPE_CHECKING
 import click
 
 from pgregent.api.client import Statuses
+from pgregent.cli.help_text import Group
 from pgregent.cli.options import confirm, force_option
 from pgregent.cli.target import target_options
 from pgregent.client.lost_register import PrimarySearch, describe_refusals, recreate_register
@@ -20,12 +21,15 @@ if TYPE_CHECKING:
     from pgregent.hosts.step import Step
 
 
-@click.group("dcs")
+@click.group("dcs", cls=Group)
 def command() -> None:
     """Repair the cluster's state in the DCS."""
 
 
-@command.command("rebuild")
+@command.command(
+    "rebuild",
+    examples={"Start a new DCS on the one host that is left, as root.": "pgregent dcs rebuild"},
+)
 @force_option
 def rebuild(force: bool) -> None:
     """Start a new DCS on this host, after most of its servers were lost permanently.
@@ -52,7 +56,9 @@ def rebuild(force: bool) -> None:
     click.echo(f"Successfully rebuilt the DCS, with one server. Next, bring back those on {lost}")
 
 
-@command.command("rejoin")
+@command.command(
+    "rejoin", examples={"Bring this host's DCS server back, as root.": "pgregent dcs rejoin"}
+)
 @force_option
 def rejoin(force: bool) -> None:
     """Make this host's DCS server join the others again.
@@ -79,10 +85,20 @@ def _run(steps: "list[Step]", question: str, force: bool) -> None:
         click.echo(f"{progress.seconds:5.1f} s  done: {step.text}")
 
 
-@command.command("restore")
+@command.command(
+    "restore",
+    examples={
+        "Show what the agents wait for, and what could be lost.": "pgregent dcs restore",
+        "Get a primary, after you have isolated the unreachable members.": (
+            "pgregent dcs restore --accept-loss"
+        ),
+    },
+)
 @target_options
 @click.option(
-    "--member", metavar="NAME", help="Restore from this member [default: the most recent]."
+    "--member",
+    metavar="NAME",
+    help="Restore from this member's copy of the register [default: the most recent copy].",
 )
 @click.option(
     "--accept-loss", is_flag=True, help="Restore and get a primary, even if commits may be lost."

@@ -3,6 +3,7 @@
 import click
 
 from pgregent.api.client import Statuses
+from pgregent.cli.help_text import Command
 from pgregent.cli.options import confirm, force_option
 from pgregent.cli.target import target_options
 from pgregent.client.agent_requests import ask_agent
@@ -25,10 +26,29 @@ _PRIMARY_S = 90.0
 """Seconds to wait for a primary, besides its recovery. An election may wait for a lease."""
 
 
-@click.command("disks")
+@click.command(
+    "disks",
+    cls=Command,
+    examples={
+        "List the missing disks.": "pgregent disks",
+        "Confirm that db2 has the right disk, whose marker file was lost.": (
+            "pgregent disks --trust db2"
+        ),
+    },
+)
 @target_options
-@click.option("--accept-loss", is_flag=True, help="Give up the missing disks, and continue.")
-@click.option("--trust", metavar="MEMBER", help="Declare this member's disks to be the right ones.")
+@click.option(
+    "--accept-loss",
+    is_flag=True,
+    help="Give up the missing disks and the tables on them, and continue. Use it only if no "
+    "member has them any more.",
+)
+@click.option(
+    "--trust",
+    metavar="MEMBER",
+    help="Declare this member's disks to be the right ones, if only the agent's marker file "
+    "on them is lost.",
+)
 @force_option
 def command(target: Target, trust: str | None, *, accept_loss: bool, force: bool) -> None:
     """List the members that lack a disk, or have run without one. The exit code is then 1.

@@ -10,6 +10,7 @@ from typing import Any
 import click
 
 from pgregent.api.client import fetch_statuses
+from pgregent.cli.help_text import Command
 from pgregent.cli.options import format_option, print_json
 from pgregent.cli.target import target_options
 from pgregent.client.health import headline
@@ -32,7 +33,7 @@ from pgregent.periodic.status import WorkStatus
 EXIT_CODES = {OK: 0, WARNING: 1, CRITICAL: 2, UNKNOWN: 3}
 
 
-class _Plugin(click.Command):
+class _Plugin(Command):
     """Exits with code 3 after any error: monitoring would take 1 or 2 for the cluster's state."""
 
     def parse_args(self, ctx: click.Context, args: list[str]) -> list[str]:
@@ -56,14 +57,24 @@ class _Plugin(click.Command):
             ctx.exit(EXIT_CODES[UNKNOWN])
 
 
-@click.command("doctor", cls=_Plugin)
+@click.command(
+    "doctor",
+    cls=_Plugin,
+    examples={
+        "Run all checks.": "pgregent doctor",
+        "Print JSON for monitoring, without one kind of finding.": (
+            "pgregent doctor --format json --ignore no_archive"
+        ),
+    },
+)
 @target_options
 @format_option("pretty", "json")
 @click.option(
     "--ignore",
     multiple=True,
     metavar="KIND",
-    help="Omit the findings of this kind. May be repeated; adds to pgregent.doctor.ignore.",
+    help="Omit the findings of this kind, which `doctor` prints in brackets. It adds to "
+    "pgregent.doctor.ignore. Repeatable.",
 )
 @click.option("--work", is_flag=True, help="Also list each agent's background work.")
 def command(target: Target, form: str, ignore: tuple[str, ...], work: bool) -> None:

@@ -10,6 +10,7 @@ from typing import TYPE_CHECKING
 
 import click
 
+from pgregent.cli.help_text import Command
 from pgregent.cli.options import print_table
 from pgregent.cli.target import target_options
 from pgregent.client.target import Target, poll_agents
@@ -26,7 +27,14 @@ _EXIT_LOST = 3
 _EXIT_INTERRUPTED = 130
 
 
-@click.command("drill")
+@click.command(
+    "drill",
+    cls=Command,
+    examples={
+        "Inject each usual fault once into the cluster of `up`.": "pgregent drill",
+        "Kill the primary's PostgreSQL five times.": "pgregent drill --fault postgres --rounds 5",
+    },
+)
 @target_options
 @click.option(
     "--fault",

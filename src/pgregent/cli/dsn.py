@@ -7,6 +7,7 @@ from pathlib import Path
 import click
 
 from pgregent.api.client import Statuses
+from pgregent.cli.help_text import Command
 from pgregent.cli.target import cluster_argument, role_option, target_options
 from pgregent.client.members import has_role
 from pgregent.client.target import Target, poll_agents_or_fail
@@ -19,7 +20,14 @@ from pgregent.config.connection_strings import (
 from pgregent.core.errors import Refused
 
 
-@click.command("dsn")
+@click.command(
+    "dsn",
+    cls=Command,
+    examples={
+        "Print the string for an application that has a gate on its host.": "pgregent dsn --gate",
+        "Print a string for reading from the standbys.": "pgregent dsn --read-only",
+    },
+)
 @target_options
 @cluster_argument
 @role_option("Connect to the first member with this role.")
@@ -27,7 +35,12 @@ from pgregent.core.errors import Refused
 @click.option("--read-only", "--ro", is_flag=True, help="Connect to a standby if there is one.")
 @click.option("--gate", is_flag=True, help="Connect through a gate on the application's host.")
 @click.option("--show-password", is_flag=True, help="Include the password instead of a passfile.")
-@click.option("--format", "driver", type=click.Choice(DRIVERS), help="Write it for this driver.")
+@click.option(
+    "--format",
+    "driver",
+    type=click.Choice(DRIVERS),
+    help="Write the string in this driver's syntax, with timeouts for a lost host.",
+)
 def command(
     target: Target,
     role: str | None,

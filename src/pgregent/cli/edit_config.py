@@ -8,6 +8,7 @@ from typing import Any, cast
 
 import click
 
+from pgregent.cli.help_text import Command
 from pgregent.cli.options import confirm, force_option
 from pgregent.cli.target import cluster_argument, target_options
 from pgregent.cli.terminal import echo_data
@@ -26,7 +27,11 @@ from pgregent.client.target import Target
 from pgregent.core.errors import Refused
 
 
-@click.command("show-config")
+@click.command(
+    "show-config",
+    cls=Command,
+    examples={"Print the settings that all members share.": "pgregent show-config"},
+)
 @target_options
 @cluster_argument
 def show_config(target: Target) -> None:
@@ -34,7 +39,19 @@ def show_config(target: Target) -> None:
     echo_data(as_yaml(read_stored(target).config), nl=False)
 
 
-@click.command("edit-config")
+@click.command(
+    "edit-config",
+    cls=Command,
+    examples={
+        "Change a PostgreSQL parameter.": "pgregent edit-config --pg work_mem=8MB",
+        "Tolerate a silent primary for six seconds.": (
+            "pgregent edit-config --set failover_timeout=6"
+        ),
+        "Admit an application's host.": (
+            "pgregent edit-config --add-hba 'hostssl app app 192.0.2.21/32 scram-sha-256'"
+        ),
+    },
+)
 @target_options
 @cluster_argument
 @click.option(

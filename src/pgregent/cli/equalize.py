@@ -2,15 +2,30 @@
 
 import click
 
+from pgregent.cli.help_text import Command
 from pgregent.cli.options import confirm, force_option
 from pgregent.cli.target import target_options
 from pgregent.client.output import listed
 from pgregent.client.target import Target
 
 
-@click.command("equalize")
+@click.command(
+    "equalize",
+    cls=Command,
+    examples={
+        "Remove the differences that a failover would bring to light.": "pgregent equalize",
+        "Give this host's standby the primary's access rules.": (
+            "pgregent equalize pg_hba -c /etc/pgregent/agent.yml"
+        ),
+    },
+)
 @target_options
-@click.argument("settings", nargs=-1, metavar="[SETTING]...")
+@click.argument(
+    "settings",
+    nargs=-1,
+    metavar="[SETTING]...",
+    help="A PostgreSQL parameter, pg_hba or pg_ident [default: all that differ, except tuning].",
+)
 @click.option(
     "--upstream",
     is_flag=True,

@@ -3,6 +3,7 @@
 import click
 
 from pgregent.api.client import Statuses
+from pgregent.cli.help_text import Command
 from pgregent.cli.options import confirm, force_option
 from pgregent.cli.target import role_option, target_options
 from pgregent.client.members import select_members
@@ -11,10 +12,27 @@ from pgregent.client.target import Target, poll_agents_or_fail
 from pgregent.core.errors import Refused, Unavailable
 
 
-@click.command("flush")
+@click.command(
+    "flush",
+    cls=Command,
+    examples={
+        "Cancel the scheduled switchover.": "pgregent flush switchover",
+        "Cancel the scheduled restart of db3.": "pgregent flush db3 restart",
+    },
+)
 @target_options
-@click.argument("names", nargs=-1, metavar="[CLUSTER] [MEMBER]...")
-@click.argument("action", type=click.Choice(("restart", "switchover")))
+@click.argument(
+    "names",
+    nargs=-1,
+    metavar="[CLUSTER] [MEMBER]...",
+    help="The cluster's name, which may be omitted, and the members whose restarts are "
+    "cancelled [default: all members].",
+)
+@click.argument(
+    "action",
+    type=click.Choice(("restart", "switchover")),
+    help="Which kind of scheduled operation to cancel.",
+)
 @role_option("Only members with this role.", default="any")
 @force_option
 def command(target: Target, names: tuple[str, ...], action: str, role: str, force: bool) -> None:

@@ -1,6 +1,5 @@
 """`pgregent gate`: the entry point on an application's host, and the one that `up` starts."""
 
-import math
 import re
 from collections.abc import Callable
 from pathlib import Path
@@ -9,6 +8,8 @@ from typing import Any
 import click
 from click.core import ParameterSource
 
+from pgregent.cli.help_text import Command
+from pgregent.cli.values import HOLD_TIMEOUT
 from pgregent.core.errors import Refused
 
 _FILE = click.Path(path_type=Path)
@@ -23,8 +24,25 @@ def _option(name: str, metavar: str, text: str, **more: Any) -> Callable[[Any], 
     return click.option(f"--{name}", metavar=metavar, help=text, **more)
 
 
-@click.command("gate")
-@click.argument("directory", metavar="[DIR]", required=False)
+@click.command(
+    "gate",
+    cls=Command,
+    examples={
+        "Run a gate on localhost:5432 in the foreground.": (
+            "pgregent gate --cacert ca.crt --agent 192.0.2.11 --agent 192.0.2.12"
+        ),
+        "Install it as a service, as root.": (
+            "pgregent gate --install --cacert ca.crt --scope main \\\n"
+            "    --agent 192.0.2.11 --agent 192.0.2.12 --agent 192.0.2.13"
+        ),
+    },
+)
+@click.argument(
+    "directory",
+    metavar="[DIR]",
+    required=False,
+    help="The directory of a cluster of `up`, which starts its own gate this way.",
+)
 @_option(
     "agent",
     "URL",
@@ -33,7 +51,9 @@ def _option(name: str, metavar: str, text: str, **more: Any) -> Callable[[Any], 
     multiple=True,
     envvar="PGREGENT_GATE_AGENTS",
 )
-@_option("cacert", "FILE", "The CA of the agents' certificates.", type=_FILE)
+@_option(
+    "cacert", "FILE", "Use https, and verify the agents' certificates with this CA.", type=_FILE
+)
 @_option("listen", "HOST:PORT", "The address that leads to the primary [default: localhost:5432].")
 @_option(
     "listen-read-only",
@@ -59,13 +79,18 @@ def _option(name: str, metavar: str, text: str, **more: Any) -> Callable[[Any], 
 @_option("site", "NAME", "Prefer this site's standbys for read-only sessions.", default="")
 @_option(
     "hold-timeout",
-    "SECONDS",
+    "DURATION",
     "How long a new connection waits for a primary [default: the agents' pgregent.hold_timeout].",
-    type=click.FloatRange(0, 600),
+    type=HOLD_TIMEOUT,
 )
-@_option("state-file", "FILE", "Remember the cluster and its members across restarts.", type=_FILE)
+@_option(
+    "state-file",
+    "FILE",
+    "Remember the cluster and its members in this file, across restarts.",
+    type=_FILE,
+)
 @_option("cert", "FILE", "A client certificate, if the agents require one.", type=_FILE)
-@_option("key", "FILE", "The key of that certificate.", type=_FILE)
+@_option("key", "FILE", "The private key of --cert.", type=_FILE)
 @click.option(
     "--install",
     is_flag=True,
@@ -101,8 +126,6 @@ def command(
         raise Refused("no agent is given; name the members with --agent or PGREGENT_GATE_AGENTS")
     if options["key"] and not options["cert"]:
         raise Refused("--key is given without its certificate; add --cert")
-    if math.isnan(options["hold_timeout"] or 0):
-        raise Refused("--hold-timeout: found nan, expected 0 to 600 seconds")
     if listen is None:
         listen = "5432"
         listen_read_only = listen_read_only or "5433"

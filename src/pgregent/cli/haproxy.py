@@ -4,7 +4,9 @@ from typing import Any
 
 import click
 
+from pgregent.cli.help_text import Group
 from pgregent.cli.member_files import files_argument, output_option, port_option, write_output
+from pgregent.cli.values import HOLD_TIMEOUT
 from pgregent.core.errors import Refused
 
 _socket_option = click.option(
@@ -16,12 +18,19 @@ _socket_option = click.option(
 )
 
 
-@click.group("haproxy")
+@click.group("haproxy", cls=Group)
 def command() -> None:
     """Use HAProxy as the entry point."""
 
 
-@command.command("config")
+@command.command(
+    "config",
+    examples={
+        "Write the file for three members.": (
+            "pgregent haproxy config db1.yml db2.yml db3.yml -o haproxy.cfg"
+        )
+    },
+)
 @files_argument
 @port_option("--port", 5432, "Port for connections to the primary.")
 @port_option("--ro-port", 5433, "Port for read-only connections to the standbys.")
@@ -30,8 +39,7 @@ def command() -> None:
 @_socket_option
 @click.option(
     "--hold",
-    metavar="SECONDS",
-    type=float,
+    type=HOLD_TIMEOUT,
     help="How long a new connection waits while no server is available [default: "
     "pgregent.hold_timeout, or as long as a failover can take].",
 )
@@ -43,7 +51,7 @@ def config_command(
     output: str | None,
     **listening: Any,
 ) -> None:
-    """Generate haproxy.cfg. FILE.yml... are the configuration files of all the cluster's agents."""
+    """Generate haproxy.cfg."""
     from pgregent.config.downtime import common_hold_timeout
     from pgregent.entry.haproxy import Entry, render
     from pgregent.hosts.haproxy import agents_tls, nodes_of
@@ -56,7 +64,10 @@ def config_command(
     write_output(render(nodes_of(configs), entry, agents_tls(files, configs)), output)
 
 
-@command.command("watch")
+@command.command(
+    "watch",
+    examples={"Run the watcher beside HAProxy.": "pgregent haproxy watch db1.yml db2.yml db3.yml"},
+)
 @files_argument
 @_socket_option
 @click.option(
@@ -78,7 +89,7 @@ def watch_command(
 
     In a failover, the watcher closes the sessions to the old primary, and routes waiting clients to
     the new one as soon as it accepts writes. Without it, HAProxy's health checks do the same, with
-    more write downtime. It runs in the foreground. FILE.yml... are as for `haproxy config`.
+    more write downtime. It runs in the foreground.
     """
     from pgregent.api.tls import client_context
     from pgregent.core.types.settings import site_key

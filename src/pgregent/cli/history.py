@@ -9,6 +9,7 @@ from typing import Any
 import click
 
 from pgregent.api.client import Statuses, fetch_events, fetch_stalls
+from pgregent.cli.help_text import Command
 from pgregent.cli.options import FORMATS, format_option, print_rows, print_table
 from pgregent.cli.target import cluster_argument, target_options
 from pgregent.client.output import warn
@@ -31,7 +32,16 @@ _CAME_BACK = {
 }
 
 
-@click.command("history")
+@click.command(
+    "history",
+    cls=Command,
+    examples={
+        "Show when and why the primary changed.": "pgregent history",
+        "Print the periods without writes, and the changes, as JSON.": (
+            "pgregent history --record --format json"
+        ),
+    },
+)
 @target_options
 @cluster_argument
 @format_option(*FORMATS)

@@ -5,11 +5,30 @@ from typing import Any
 
 import click
 
+from pgregent.cli.help_text import Command
 from pgregent.cli.options import failover_timeout_option, keep_option, wal_segment_size_option
 
 
-@click.command("init")
-@click.argument("hosts", metavar="[NAME=ADDRESS[@SITE]]...", nargs=-1)
+@click.command(
+    "init",
+    cls=Command,
+    examples={
+        "Write the folders for three hosts.": (
+            "pgregent init db1=192.0.2.11 db2=192.0.2.12 db3=192.0.2.13"
+        ),
+        "Make a cluster of the server that already runs on db1.": (
+            "pgregent init --existing-server db1 \\\n"
+            "    db1=192.0.2.11 db2=192.0.2.12 db3=192.0.2.13"
+        ),
+        "Add a host to the cluster.": "pgregent init db4=192.0.2.14",
+    },
+)
+@click.argument(
+    "hosts",
+    metavar="[NAME=ADDRESS[@SITE]]...",
+    nargs=-1,
+    help="A host's name and IP address, and optionally its site.",
+)
 @click.option(
     "-o",
     "--output",
@@ -38,21 +57,36 @@ from pgregent.cli.options import failover_timeout_option, keep_option, wal_segme
 @click.option(
     "--server-ca",
     metavar="FILE",
-    help="The CA of that server's certificate, or the certificate itself if it is self-signed.",
+    help="With --standby-of-server: the CA of that server's certificate, or the certificate "
+    "itself if it is self-signed.",
 )
 @click.option("--scope", metavar="NAME", help="The cluster's name [default: main].")
-@click.option("--dcs", type=click.Choice(["etcd", "zookeeper"]), help="The DCS [default: etcd].")
-@click.option("--witness", metavar="NAME", help="This host runs only a DCS server.")
+@click.option(
+    "--dcs",
+    type=click.Choice(["etcd", "zookeeper"]),
+    help="The distributed configuration store that the first three hosts run [default: etcd].",
+)
+@click.option(
+    "--witness",
+    metavar="NAME",
+    help="Run only a DCS server on this host, without PostgreSQL or HAProxy. Use it for the "
+    "third host of a cluster with two members.",
+)
 @click.option(
     "--local-reads",
     is_flag=True,
     help="Each host's read-only port prefers the standbys in that host's site.",
 )
-@click.option("--pgbouncer", is_flag=True, help="Run PgBouncer in front of each HAProxy.")
+@click.option(
+    "--pgbouncer",
+    is_flag=True,
+    help="Run PgBouncer in front of each HAProxy, so that planned changes fail no transaction.",
+)
 @click.option(
     "--virtual-ip",
     metavar="ADDRESS",
-    help="keepalived moves this unused address to a member whose HAProxy runs.",
+    help="Give clients this one address, which must be unused. keepalived moves it to a "
+    "member whose HAProxy runs.",
 )
 @click.option(
     "--pgbackrest",
@@ -67,7 +101,7 @@ from pgregent.cli.options import failover_timeout_option, keep_option, wal_segme
     help="PostgreSQL's major version [default: the newest installed one].",
 )
 @wal_segment_size_option
-@failover_timeout_option("1")
+@failover_timeout_option("1s")
 @click.option(
     "--layout",
     type=click.Choice(["debian", "rpm"]),
@@ -80,14 +114,28 @@ from pgregent.cli.options import failover_timeout_option, keep_option, wal_segme
     multiple=True,
     help="Another DNS name or IP address that clients use, for the certificates. Repeatable.",
 )
-@click.option("--remove", metavar="NAME", multiple=True, help="Leave this host out. Repeatable.")
-@click.option("--renew", is_flag=True, help="Issue new certificates for all hosts.")
-@click.option("--new-ca", is_flag=True, help="Begin to replace the CA: step 1 of 3.")
+@click.option(
+    "--remove",
+    metavar="NAME",
+    multiple=True,
+    help="Remove this host from the cluster's files. Repeatable.",
+)
+@click.option(
+    "--renew",
+    is_flag=True,
+    help="Issue new certificates for all hosts, as before the present ones expire.",
+)
+@click.option(
+    "--new-ca",
+    is_flag=True,
+    help="Begin to replace the CA. This is step 1 of 3; --ca-step takes the others.",
+)
 @click.option(
     "--ca-step",
     metavar="N",
     type=click.IntRange(1, 3),
-    help="Go on to this step of the CA's replacement, or back to it.",
+    help="Go on to this step of the CA's replacement, or back to it. Install the folders on "
+    "all hosts after each step.",
 )
 @keep_option
 def command(

@@ -5,12 +5,24 @@ from pathlib import Path
 
 import click
 
+from pgregent.cli.help_text import Command
 from pgregent.cli.options import accept_change_option, confirm, force_option, keep_option
 from pgregent.core.errors import Refused, Unavailable
 
 
-@click.command("install")
-@click.argument("folder")
+@click.command(
+    "install",
+    cls=Command,
+    examples={
+        "Show what installing the folder db1 would change.": "pgregent install --check db1",
+        "Install it, as root.": "pgregent install db1",
+    },
+)
+@click.argument(
+    "folder",
+    metavar="FOLDER",
+    help="This host's folder, copied from the output of `pgregent init`.",
+)
 @click.option("--check", is_flag=True, help="Only show what would change.")
 @accept_change_option
 @keep_option

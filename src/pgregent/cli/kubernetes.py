@@ -6,6 +6,8 @@ from pathlib import Path
 
 import click
 
+from pgregent.cli.help_text import Group
+from pgregent.cli.values import HOLD_TIMEOUT, VOLUME_SIZE, duration
 from pgregent.core.errors import Refused
 from pgregent.kubernetes.credentials import Credentials
 
@@ -13,7 +15,7 @@ _CREDENTIALS = "/etc/pgregent-client"
 _WAIT_S = 300.0
 _API_WAIT_S = 60.0
 _FILE = click.Path(exists=True, dir_okay=False, path_type=Path)
-_release = click.argument("release")
+_release = click.argument("release", help="The name of the Helm release.")
 _credentials = click.option(
     "--credentials",
     "directory",
@@ -25,18 +27,20 @@ _credentials = click.option(
 )
 
 
-@click.group("kubernetes")
+@click.group("kubernetes", cls=Group)
 def command() -> None:
     """The programs that the Helm chart runs. They work only in a pod."""
 
 
-@command.command("gate")
+@command.command(
+    "gate",
+    examples={"Run a gate of the release pg.": "pgregent kubernetes gate pg --hold-timeout 1min"},
+)
 @_release
 @_credentials
 @click.option(
     "--hold-timeout",
-    metavar="SECONDS",
-    type=click.FloatRange(0, 600),
+    type=HOLD_TIMEOUT,
     help="How long a new connection waits for a primary [default: the agents' "
     "pgregent.hold_timeout].",
 )
@@ -59,11 +63,24 @@ def gate(release: str, directory: Path, hold_timeout: float | None, site_file: P
     run_gate(release, Credentials(directory), hold_timeout, own_site)
 
 
-@command.command("site")
-@click.argument("file", type=click.Path(dir_okay=False, path_type=Path))
+@command.command(
+    "site",
+    examples={
+        "Write the zone of the node worker-1 to a file.": (
+            "pgregent kubernetes site --node worker-1 \\\n"
+            "    --label topology.kubernetes.io/zone /site/site.yml"
+        )
+    },
+)
+@click.argument("file", type=click.Path(dir_okay=False, path_type=Path), help="The file to write.")
 @click.option("--node", metavar="NAME", required=True, help="The node that runs this pod.")
 @click.option("--label", metavar="KEY", required=True, help="The node's label that names its site.")
-@click.option("--value", default="", help="The label's value, so that the node need not be read.")
+@click.option(
+    "--value",
+    default="",
+    metavar="VALUE",
+    help="The label's value, so that the node need not be read.",
+)
 def site(file: Path, node: str, label: str, value: str) -> None:
     """Write a node's label to FILE, as an agent's `site`.
 
@@ -74,7 +91,15 @@ def site(file: Path, node: str, label: str, value: str) -> None:
     click.echo(f"the site is {save_site(file, node, label, value)}")
 
 
-@command.command("update")
+@command.command(
+    "update",
+    examples={
+        "Update the members, and allow each step half an hour.": (
+            "pgregent kubernetes update pg --timeout 30min \\\n"
+            "    --dynamic-config dynamic.yml --values values.json"
+        )
+    },
+)
 @_release
 @click.option(
     "--dynamic-config",
@@ -89,7 +114,7 @@ def site(file: Path, node: str, label: str, value: str) -> None:
     type=_FILE,
     envvar="CHART_VALUES",
     required=True,
-    help="The chart's other values.",
+    help="A file with the chart's other values.",
 )
 @click.option("--credentials", hidden=True, expose_value=False)  # The Secrets have them.
 # The chart of release 0.6 passes this option.
@@ -97,9 +122,8 @@ def site(file: Path, node: str, label: str, value: str) -> None:
 @click.option("--backups", is_flag=True, help="Also prepare and check pgBackRest's repository.")
 @click.option(
     "--timeout",
-    metavar="SECONDS",
-    type=click.FloatRange(min=0, min_open=True),
-    default=3600,
+    type=duration(may_be_zero=False),
+    default="1h",
     show_default=True,
     help="How long each step may take.",
 )
@@ -128,10 +152,20 @@ def update(
     click.echo(f"{release} is up to date")
 
 
-@command.command("check-image")
+@command.command(
+    "check-image",
+    examples={
+        "Check the change that the chart has described as JSON.": (
+            'pgregent kubernetes check-image pg --change "$CHANGE"'
+        )
+    },
+)
 @_release
 @click.option(
-    "--change", metavar="JSON", required=True, help="The image, and the values that concern it."
+    "--change",
+    metavar="JSON",
+    required=True,
+    help="The new image and the values that concern it, as the chart writes them.",
 )
 def check_image(release: str, change: str) -> None:
     """Check that this pod's image can run the cluster of the Helm release RELEASE.
@@ -148,7 +182,12 @@ def check_image(release: str, change: str) -> None:
     require_fitting_image(Release(release, Credentials(Path(_CREDENTIALS)), _API_WAIT_S), wanted)
 
 
-@command.command("prepare")
+@command.command(
+    "prepare",
+    examples={
+        "Protect the claims and Secrets of the release pg.": "pgregent kubernetes prepare pg"
+    },
+)
 @_release
 @click.option(
     "--stateful-set",
@@ -172,9 +211,16 @@ def prepare(release: str, stateful_set: str | None) -> None:
         found.retry(lambda: keep_immutable_fields(found.api, release, spec))
 
 
-@command.command("grow")
+@command.command(
+    "grow", examples={"Request 50 GB for each member.": "pgregent kubernetes grow pg --size 50Gi"}
+)
 @_release
-@click.option("--size", required=True, help="The least size of a member's claim, such as 20Gi.")
+@click.option(
+    "--size",
+    required=True,
+    type=VOLUME_SIZE,
+    help="The least size of a member's claim, such as 20Gi or 20GB.",
+)
 @click.option("--member", metavar="NAME", help="Enlarge only this member's claim.")
 def grow(release: str, size: str, member: str | None) -> None:
     """Enlarge the claims of the Helm release RELEASE.
@@ -194,7 +240,9 @@ def grow(release: str, size: str, member: str | None) -> None:
         click.echo(note)
 
 
-@command.command("backup")
+@command.command(
+    "backup", examples={"Take a differential backup.": "pgregent kubernetes backup pg --type diff"}
+)
 @_release
 @_credentials
 @click.option(

@@ -7,6 +7,7 @@ from typing import Any
 import click
 
 from pgregent.api.client import TIMEOUT_S, Statuses
+from pgregent.cli.help_text import Command
 from pgregent.cli.options import FORMATS, format_option, print_rows, print_table, watch_options
 from pgregent.cli.target import cluster_argument, target_options
 from pgregent.client.health import fact_lines, headline, health_of, newest_checks
@@ -34,11 +35,27 @@ _OPTIONAL_COLUMNS = ("Pending restart", "Pending restart reason", "Scheduled res
 NO_ANSWER = "its agent does not answer"
 
 
-@click.command("list")
+@click.command(
+    "list",
+    cls=Command,
+    examples={
+        "List the members.": "pgregent list",
+        "Refresh the table every five seconds.": "pgregent list --watch 5s",
+        "Print JSON for a script, from a machine outside the cluster.": (
+            "pgregent list -c db1.yml --format json"
+        ),
+    },
+)
 @target_options
 @cluster_argument
 @click.option("-e", "--extended", is_flag=True, help="Also show columns that are empty.")
-@click.option("-t", "--timestamp", is_flag=True, help="Print the time first (pretty only).")
+@click.option(
+    "-t",
+    "--timestamp",
+    is_flag=True,
+    help="Print the time above the table, as for a log of --watch. Only the format `pretty` "
+    "has it.",
+)
 @format_option(*FORMATS)
 @watch_options
 def list_members(
@@ -184,7 +201,11 @@ def _megabytes(lag: object) -> int | None:
     return round(lag / 1024 / 1024) if isinstance(lag, int) else None
 
 
-@click.command("topology")
+@click.command(
+    "topology",
+    cls=Command,
+    examples={"Show which member replicates from which.": "pgregent topology"},
+)
 @target_options
 @cluster_argument
 @watch_options

@@ -10,6 +10,7 @@ from collections.abc import Mapping
 from typing import Any
 
 import click
+from click.shell_completion import CompletionItem
 
 from pgregent import __version__
 from pgregent.cli.terminal import Program
@@ -18,78 +19,99 @@ from pgregent.core.errors import Refused, Unavailable
 from pgregent.manual.references import ROUTE, folder
 from pgregent.ports.time_limits import timeout_factor
 
-COMMANDS = {
-    "up": ("up", "Run a PostgreSQL cluster on this machine."),
-    "init": ("init", "Write a folder for each host of a new cluster, for `pgregent install`."),
-    "install": (
-        "install",
-        "Install this host's folder from `pgregent init`, and start its services.",
-    ),
-    "list": ("list:list_members", "List the members with their role, state, lag and version."),
-    "topology": ("list:topology", "Show the replication topology as a tree."),
-    "top": ("top", "Show a live view of members, failovers and events."),
-    "why": ("why", "Explain the cluster's state and the effect of a failure."),
-    "doctor": ("doctor", "Find risks to the cluster's data and availability."),
-    "report": ("report", "Write an archive for a bug report, with the members' state and logs."),
-    "ps": ("ps", "Show the process IDs of a cluster run by `up`."),
-    "dsn": ("dsn", "Print a connection string."),
-    "history": ("history", "Show past failovers, write downtime, pauses and changes."),
-    "drill": ("drill", "Inject faults, and measure the write downtime they cause."),
-    "agent": ("agent:agent", "Run the agent of one PostgreSQL server in the foreground."),
-    "agent-restart": (
-        "agent:agent_restart",
-        "Restart the agent of member NAME in a cluster run by `up`.",
-    ),
-    "switchover": (
-        "switchover:switchover",
-        "Switch over to a standby without data loss, now or later.",
-    ),
-    "failover": ("switchover:failover", "Fail over manually to a standby of your choice."),
-    "promote-cluster": (
-        "standby_cluster:promote_cluster",
-        "Promote a standby cluster, so that it accepts writes.",
-    ),
-    "demote-cluster": (
-        "standby_cluster:demote_cluster",
-        "Turn this cluster into a read-only standby cluster, or end a rehearsal.",
-    ),
-    "switch-cluster": (
-        "switch_cluster",
-        "Switch from the upstream cluster to this standby cluster, without data loss.",
-    ),
-    "restart": ("restart", "Restart PostgreSQL on all or some members, now or later."),
-    "upgrade": ("upgrade", "Upgrade PostgreSQL on all members, to a new major or minor version."),
-    "backup": ("backup", "List, take and test backups."),
-    "claim-archive": (
-        "claim_archive",
-        "Declare the WAL archive this cluster's own.",
-    ),
-    "restore": ("restore", "Bring the whole cluster back to an earlier state, from a backup."),
-    "reinit": ("reinit", "Reclone standbys: rebuild them from a new base backup."),
-    "disks": ("disks", "List the members that lack a disk, or have run without one."),
-    "flush": ("flush", "Cancel scheduled restarts, or the scheduled switchover."),
-    "remove": ("remove", "Remove MEMBER from the cluster permanently."),
-    "pause": ("pause:pause", "Turn off automatic failover (maintenance mode)."),
-    "resume": ("pause:resume", "End maintenance mode."),
-    "show-config": ("edit_config:show_config", "Print the dynamic configuration as YAML."),
-    "edit-config": ("edit_config:edit_config", "Change the dynamic configuration of all members."),
-    "equalize": (
-        "equalize",
-        "Give the standbys the primary's parameters and access rules.",
-    ),
-    "reload": ("reload", "Reload the agents' configuration files."),
-    "config": ("config.command", "Check configuration files."),
-    "haproxy": ("haproxy", "Use HAProxy as the entry point."),
-    "pgbouncer": ("pgbouncer", "Use PgBouncer, so that planned changes fail no transaction."),
-    "kubernetes": ("kubernetes", "The programs that the Helm chart runs."),
-    "dcs": ("dcs", "Repair the cluster's state in the DCS."),
-    "adopt": ("adopt:adopt", "Migrate this host's PostgreSQL from Patroni or a plain server."),
-    "release": ("adopt:release", "Return this host's PostgreSQL to Patroni or a plain server."),
-    "wal-archive": ("wal_archive", "Archive WAL in a directory, and restore it from there."),
-    "gate": ("gate", "Run a gate (proxy) on an application's host."),
-}
+Entries = Mapping[str, tuple[str, str]]
 """Each command's module and function (by default `command`), and its summary. A test compares the
 summary with the first sentence of the command's help."""
+
+SECTIONS: Mapping[str, Entries] = {
+    "Try": {
+        "up": ("up", "Run a PostgreSQL cluster on this machine."),
+        "ps": ("ps", "Show the process IDs of a cluster run by `up`."),
+        "agent-restart": (
+            "agent:agent_restart",
+            "Restart the agent of member NAME in a cluster run by `up`.",
+        ),
+        "drill": ("drill", "Inject faults, and measure the write downtime they cause."),
+    },
+    "Set up": {
+        "init": ("init", "Write a folder for each host of a new cluster, for `pgregent install`."),
+        "install": (
+            "install",
+            "Install this host's folder from `pgregent init`, and start its services.",
+        ),
+        "adopt": ("adopt:adopt", "Migrate this host's PostgreSQL from Patroni or a plain server."),
+        "release": ("adopt:release", "Return this host's PostgreSQL to Patroni or a plain server."),
+        "config": ("config.command", "Check configuration files."),
+    },
+    "Look": {
+        "list": ("list:list_members", "List the members with their role, state, lag and version."),
+        "why": ("why", "Explain the cluster's state and the effect of a failure."),
+        "doctor": ("doctor", "Find risks to the cluster's data and availability."),
+        "top": ("top", "Show a live view of members, failovers and events."),
+        "topology": ("list:topology", "Show the replication topology as a tree."),
+        "history": ("history", "Show past failovers, write downtime, pauses and changes."),
+        "dsn": ("dsn", "Print a connection string."),
+        "report": (
+            "report",
+            "Write an archive for a bug report, with the members' state and logs.",
+        ),
+    },
+    "Operate": {
+        "switchover": (
+            "switchover:switchover",
+            "Switch over to a standby without data loss, now or later.",
+        ),
+        "restart": ("restart", "Restart PostgreSQL on all or some members, now or later."),
+        "upgrade": (
+            "upgrade",
+            "Upgrade PostgreSQL on all members, to a new major or minor version.",
+        ),
+        "pause": ("pause:pause", "Turn off automatic failover (maintenance mode)."),
+        "resume": ("pause:resume", "End maintenance mode."),
+        "flush": ("flush", "Cancel scheduled restarts, or the scheduled switchover."),
+        "remove": ("remove", "Remove MEMBER from the cluster permanently."),
+        "reload": ("reload", "Reload the agents' configuration files."),
+        "show-config": ("edit_config:show_config", "Print the dynamic configuration as YAML."),
+        "edit-config": (
+            "edit_config:edit_config",
+            "Change the dynamic configuration of all members.",
+        ),
+        "equalize": ("equalize", "Give the standbys the primary's parameters and access rules."),
+        "switch-cluster": (
+            "switch_cluster",
+            "Switch from the upstream cluster to this standby cluster, without data loss.",
+        ),
+        "promote-cluster": (
+            "standby_cluster:promote_cluster",
+            "Promote a standby cluster, so that it accepts writes.",
+        ),
+        "demote-cluster": (
+            "standby_cluster:demote_cluster",
+            "Turn this cluster into a read-only standby cluster, or end a rehearsal.",
+        ),
+    },
+    "Back up": {
+        "backup": ("backup", "List, take and test backups."),
+        "restore": ("restore", "Bring the whole cluster back to an earlier state, from a backup."),
+        "claim-archive": ("claim_archive", "Declare the WAL archive this cluster's own."),
+    },
+    "Repair": {
+        "failover": ("switchover:failover", "Fail over manually to a standby of your choice."),
+        "reinit": ("reinit", "Reclone standbys: rebuild them from a new base backup."),
+        "disks": ("disks", "List the members that lack a disk, or have run without one."),
+        "dcs": ("dcs", "Repair the cluster's state in the DCS."),
+    },
+    "Services": {
+        "agent": ("agent:agent", "Run the agent of one PostgreSQL server in the foreground."),
+        "gate": ("gate", "Run a gate (proxy) on an application's host."),
+        "haproxy": ("haproxy", "Use HAProxy as the entry point."),
+        "pgbouncer": ("pgbouncer", "Use PgBouncer, so that planned changes fail no transaction."),
+        "wal-archive": ("wal_archive", "Archive WAL in a directory, and restore it from there."),
+        "kubernetes": ("kubernetes", "The programs that the Helm chart runs."),
+    },
+}
+"""The commands, by their heading in `--help` and in the manual."""
+COMMANDS = {name: entry for entries in SECTIONS.values() for name, entry in entries.items()}
 _SELECTS = re.compile(r"-[cd]|--(config|dir)(=|$)")
 _OBJECTS_BETWEEN_COLLECTIONS = 50_000
 _EXIT_BAD_INPUT = 2
@@ -99,7 +121,11 @@ _EXIT_UNAVAILABLE = 1
 class Commands(Program, click.Group):
     """Loads subcommands by name, and turns expected errors into a message and an exit code."""
 
-    modules: Mapping[str, tuple[str, str]] = COMMANDS
+    sections = SECTIONS
+
+    @property
+    def modules(self) -> Entries:
+        return {name: one for entries in self.sections.values() for name, one in entries.items()}
 
     def list_commands(self, ctx: click.Context) -> list[str]:
         return list(self.modules)
@@ -113,22 +139,31 @@ class Commands(Program, click.Group):
         return command
 
     def format_commands(self, ctx: click.Context, formatter: click.HelpFormatter) -> None:
-        """List the commands without importing them."""
-        limit = formatter.width - 6 - max(map(len, self.modules))
-        rows = [
-            (name, click.Command(name, help=summary).get_short_help_str(limit))
+        """List the commands under their headings, without importing them."""
+        width = max(map(len, self.modules))
+        for heading, entries in self.sections.items():
+            with formatter.section(heading):
+                formatter.write_dl([(name.ljust(width), one[1]) for name, one in entries.items()])
+
+    def shell_complete(self, ctx: click.Context, incomplete: str) -> list[CompletionItem]:
+        """Complete a command's name without importing the commands, or else an option."""
+        names = [
+            CompletionItem(name, help=summary)
             for name, (_, summary) in self.modules.items()
+            if name.startswith(incomplete)
         ]
-        with formatter.section("Commands"):
-            formatter.write_dl(rows)
+        return names + click.Command.shell_complete(self, ctx, incomplete)
 
     def format_epilog(self, ctx: click.Context, formatter: click.HelpFormatter) -> None:
-        """Say where the manual is. The path is not wrapped."""
+        """Show the examples, and say where the manual is. The path is not wrapped."""
+        super().format_epilog(ctx, formatter)
         with formatter.section("Manual"):
             formatter.write_text(f"Every agent serves it at {ROUTE}. Its files are in:")
             formatter.write(f"  {folder()}\n")
 
     def resolve_command(self, ctx: click.Context, args: list[str]) -> Any:
+        if ctx.resilient_parsing:  # A shell completes the line, which may have mistakes.
+            return super().resolve_command(ctx, args)
         name = args[0]
         if name not in self.modules and not name.startswith("-"):
             raise Refused(f"unknown command {name!r}{did_you_mean(name, self.modules)}")
@@ -168,7 +203,12 @@ class Commands(Program, click.Group):
 
 
 @click.group(
-    cls=Commands, context_settings={"help_option_names": ["-h", "--help"], "max_content_width": 100}
+    cls=Commands,
+    context_settings={"help_option_names": ["-h", "--help"], "max_content_width": 100},
+    examples={
+        "Try a cluster on this machine.": "pgregent up",
+        "Show a command's options and examples.": "pgregent switchover --help",
+    },
 )
 @click.version_option(__version__, prog_name="pgregent")
 @click.option("-c", "--config", metavar="FILE.yml", help="The same as -c after the command.")

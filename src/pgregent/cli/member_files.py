@@ -7,7 +7,13 @@ import click
 
 from pgregent.core.errors import Refused
 
-files_argument = click.argument("files", metavar="FILE.yml...", nargs=-1, required=True)
+files_argument = click.argument(
+    "files",
+    metavar="FILE.yml...",
+    nargs=-1,
+    required=True,
+    help="The configuration files of all the cluster's agents.",
+)
 output_option = click.option(
     "-o", "--output", metavar="OUT", help="Write to this file instead of standard output."
 )

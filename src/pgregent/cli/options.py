@@ -7,8 +7,8 @@ from typing import Any
 import click
 
 from pgregent.cli.terminal import as_printed, echo_data
+from pgregent.cli.values import FAILOVER_TIMEOUT, WAL_SEGMENT_SIZE, duration
 from pgregent.client.output import as_yaml
-from pgregent.core.errors import Refused
 
 _TABLE_WIDTH_MAX = 500
 FORMATS = ("pretty", "json", "yaml", "yml", "tsv")
@@ -21,7 +21,9 @@ dir_option = click.option(
     help="Directory of a cluster that `up` created [default: $PGREGENT_DIR, else ./pgregent-data].",
 )
 
-force_option = click.option("--force", is_flag=True, help="Do not ask for confirmation.")
+force_option = click.option(
+    "--force", is_flag=True, help="Do not ask for confirmation, as in a script."
+)
 accept_change_option = click.option(
     "--accept-change",
     "accepted",
@@ -53,21 +55,24 @@ def format_option(*formats: str, default: str = "pretty") -> Any:
         type=click.Choice(formats),
         default=default,
         show_default=True,
-        help="Output format.",
+        help="The form of the output: `pretty` is for people, and the others are for programs.",
     )
 
 
 def watch_options(command: Callable[..., Any]) -> Callable[..., Any]:
     """Add the options -w and -W, passed as `every`: seconds, or None."""
+    interval = duration(may_be_zero=False)
     seconds = click.option(
         "-w",
         "--watch",
         "every",
-        type=click.FloatRange(min=0, min_open=True),
-        metavar="SECONDS",
-        help="Refresh every SECONDS until Ctrl-C.",
+        type=interval,
+        help="Refresh at this interval, such as 5s, until Ctrl-C.",
     )
-    two = click.option("-W", "every", flag_value=2.0, help="Refresh every 2 seconds.")
+    # Both options convert the value that they share.
+    two = click.option(
+        "-W", "every", flag_value=2.0, type=interval, help="Refresh every 2 seconds."
+    )
     return seconds(two(command))
 
 
@@ -114,42 +119,19 @@ def _cell(value: object) -> str:
     return "" if value is None else str(value).replace("\t", " ").replace("\n", " ")
 
 
-def _as_number(_context: click.Context, _option: click.Parameter, text: str | None) -> int | None:
-    return None if text is None else int(text)
-
-
 wal_segment_size_option = click.option(
     "--wal-segment-size",
-    metavar="MB",
-    type=click.Choice([str(1 << bits) for bits in range(7)]),
-    callback=_as_number,
-    help="Size of a new cluster's WAL segments, a power of two from 1 to 64. Smaller ones shorten "
-    "a failover, but make more files to archive [default: 16].",
+    type=WAL_SEGMENT_SIZE,
+    help="Size of a new cluster's WAL segments, a power of two from 1MB to 64MB. Smaller "
+    "ones shorten a failover, but make more files to archive [default: 16MB].",
 )
-
-
-def _as_failover_timeout(
-    _context: click.Context, _option: click.Parameter, text: str | None
-) -> float | None:
-    if text is None:
-        return None
-    from pydantic import ValidationError
-
-    from pgregent.config.dynamic import Dcs
-
-    try:
-        return Dcs.model_validate({"failover_timeout": text.strip()}).failover_timeout
-    except ValidationError as error:
-        expected = error.errors()[0].get("ctx", {}).get("error")
-        raise Refused(f"--failover-timeout: found {text!r}, expected {expected}") from None
 
 
 def failover_timeout_option(default: str) -> Any:
     """Return the option for the dynamic setting failover_timeout. `default` is for its help."""
     return click.option(
         "--failover-timeout",
-        metavar="SECONDS",
-        callback=_as_failover_timeout,
+        type=FAILOVER_TIMEOUT,
         help="How long the primary's host may be silent before a standby replaces it. A crash of "
         f"PostgreSQL does not wait for this time [default: {default}].",
     )

@@ -2,6 +2,7 @@
 
 import click
 
+from pgregent.cli.help_text import Command
 from pgregent.cli.target import cluster_argument, target_options
 from pgregent.client.dynamic_config import read_stored, store_config
 from pgregent.client.follow import polls
@@ -18,11 +19,15 @@ _SERVICE_NOTE = (
     "note: to restart only the agent, send it SIGUSR1; see docs/commands.md#signals-to-an-agent"
 )
 _wait_option = click.option(
-    "--wait", is_flag=True, help="Wait until all reachable members apply it."
+    "--wait", is_flag=True, help="Return only when all reachable members have applied the change."
 )
 
 
-@click.command("pause")
+@click.command(
+    "pause",
+    cls=Command,
+    examples={"Turn off automatic failover before maintenance by hand.": "pgregent pause --wait"},
+)
 @target_options
 @cluster_argument
 @_wait_option
@@ -40,7 +45,9 @@ def pause(target: Target, wait: bool) -> None:
     set_paused(target, True, wait)
 
 
-@click.command("resume")
+@click.command(
+    "resume", cls=Command, examples={"Turn automatic failover on again.": "pgregent resume --wait"}
+)
 @target_options
 @cluster_argument
 @_wait_option

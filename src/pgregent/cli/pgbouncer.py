@@ -6,6 +6,7 @@ from typing import Any
 
 import click
 
+from pgregent.cli.help_text import Group
 from pgregent.cli.member_files import files_argument, output_option, port_option, write_output
 from pgregent.core.errors import Refused
 
@@ -29,12 +30,19 @@ _socket_dir_option = click.option(
 )
 
 
-@click.group("pgbouncer")
+@click.group("pgbouncer", cls=Group)
 def command() -> None:
     """Use PgBouncer, so that planned changes fail no transaction."""
 
 
-@command.command("config")
+@command.command(
+    "config",
+    examples={
+        "Write the file for three members.": (
+            "pgregent pgbouncer config db1.yml db2.yml db3.yml -o pgbouncer.ini"
+        )
+    },
+)
 @files_argument
 @_port_option
 @click.option(
@@ -67,7 +75,7 @@ def command() -> None:
 )
 @output_option
 def config_command(files: tuple[str, ...], output: str | None, **settings: Any) -> None:
-    """Generate pgbouncer.ini. FILE.yml... are the configuration files of all the cluster's agents.
+    """Generate pgbouncer.ini.
 
     PgBouncer pools transactions, and connects to the entry point, which finds the primary.
     """
@@ -82,7 +90,12 @@ def config_command(files: tuple[str, ...], output: str | None, **settings: Any) 
     write_output(render(Pooler(**settings, hold_timeout=hold)), output)
 
 
-@command.command("watch")
+@command.command(
+    "watch",
+    examples={
+        "Run the watcher beside PgBouncer.": "pgregent pgbouncer watch db1.yml db2.yml db3.yml"
+    },
+)
 @files_argument
 @_port_option
 @_socket_dir_option
@@ -94,7 +107,7 @@ def watch_command(files: tuple[str, ...], port: int, socket_dir: str, name: str 
 
     Before a switchover, a restart or a shutdown, the primary waits until every watcher has paused
     its PgBouncer. Clients then wait instead of failing. Run one watcher next to each PgBouncer, as
-    PgBouncer's user. It runs in the foreground. FILE.yml... are as for `pgbouncer config`.
+    PgBouncer's user. It runs in the foreground.
     """
     import socket
 

@@ -7,6 +7,7 @@ import click
 
 from pgregent.adapters.processes import descendants
 from pgregent.api.client import fetch_statuses
+from pgregent.cli.help_text import Command
 from pgregent.cli.options import dir_option, format_option, print_json, print_table
 from pgregent.core.errors import Unavailable
 from pgregent.postgres.system.postmaster import postmaster_of
@@ -14,14 +15,22 @@ from pgregent.up import processes
 from pgregent.up.cluster_dir import ClusterDir, open_cluster, resolve_dir
 
 
-@click.command("ps")
+@click.command(
+    "ps",
+    cls=Command,
+    examples={
+        "Show all processes as a table.": "pgregent ps --format pretty",
+        "Print the process IDs of the primary's PostgreSQL.": "pgregent ps -q primary",
+    },
+)
 @dir_option
 @format_option("json", "pretty", default="json")
 @click.option(
     "-q",
     "quiet",
     metavar="primary|NAME",
-    help="Print only the process IDs of that member's PostgreSQL, as for `kill -9 $(…)`.",
+    help="Print only the process IDs of this member's PostgreSQL, or of the primary's, as "
+    "for `kill -9 $(…)`.",
 )
 def command(directory: str | None, form: str, quiet: str | None) -> None:
     """Show the process IDs of a cluster run by `up`.

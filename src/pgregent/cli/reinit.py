@@ -2,6 +2,7 @@
 
 import click
 
+from pgregent.cli.help_text import Command
 from pgregent.cli.options import confirm, force_option
 from pgregent.cli.target import target_options
 from pgregent.client.agent_requests import ask_agent
@@ -17,9 +18,23 @@ _TIMEOUT_S = 7 * 86400.0
 """Seconds to wait for a clone: a large database on a slow disk takes days."""
 
 
-@click.command("reinit")
+@click.command(
+    "reinit",
+    cls=Command,
+    examples={
+        "Rebuild db3, and wait until it replicates.": "pgregent reinit db3 --wait",
+        "Do so on a disk that has no room for a second copy.": (
+            "pgregent reinit db3 --in-place --wait"
+        ),
+    },
+)
 @target_options
-@click.argument("names", nargs=-1, metavar="[CLUSTER] MEMBER...")
+@click.argument(
+    "names",
+    nargs=-1,
+    metavar="[CLUSTER] MEMBER...",
+    help="The cluster's name, which may be omitted, and the standbys to rebuild.",
+)
 @click.option(
     "--from-leader",
     is_flag=True,

@@ -2,6 +2,7 @@
 
 import click
 
+from pgregent.cli.help_text import Command
 from pgregent.cli.options import confirm, force_option
 from pgregent.cli.target import role_option, target_options
 from pgregent.client.agent_requests import ask_agent
@@ -15,9 +16,22 @@ _TIMEOUT_S = 30.0
 """Seconds to wait for the agent, which validates the parameters with PostgreSQL."""
 
 
-@click.command("reload")
+@click.command(
+    "reload",
+    cls=Command,
+    examples={
+        "Have all agents read their files again.": "pgregent reload",
+        "Reload only the agent of db2, without a prompt.": "pgregent reload db2 --force",
+    },
+)
 @target_options
-@click.argument("names", nargs=-1, metavar="[CLUSTER] [MEMBER]...")
+@click.argument(
+    "names",
+    nargs=-1,
+    metavar="[CLUSTER] [MEMBER]...",
+    help="The cluster's name, which may be omitted, and the members whose agents reload "
+    "[default: all members].",
+)
 @role_option("Only members with this role.", default="any")
 @force_option
 def command(target: Target, names: tuple[str, ...], role: str, force: bool) -> None:

@@ -4,6 +4,7 @@ import json
 
 import click
 
+from pgregent.cli.help_text import Command
 from pgregent.cli.options import confirm, force_option
 from pgregent.cli.target import target_options
 from pgregent.client.agent_requests import ask_agent
@@ -19,9 +20,11 @@ from pgregent.messages.status import Status
 _TIMEOUT_S = 30.0
 
 
-@click.command("remove")
+@click.command(
+    "remove", cls=Command, examples={"Remove db4, whose agent is stopped.": "pgregent remove db4"}
+)
 @target_options
-@click.argument("name", metavar="MEMBER")
+@click.argument("name", metavar="MEMBER", help="The member to remove. Its agent must be stopped.")
 @force_option
 def command(target: Target, name: str, *, force: bool) -> None:
     """Remove MEMBER from the cluster permanently. Stop its agent first.

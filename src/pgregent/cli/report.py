@@ -11,12 +11,12 @@ from pathlib import Path
 import click
 
 from pgregent.cli.doctor import finding_lines, work_lines
+from pgregent.cli.help_text import Command
 from pgregent.cli.history import print_history
 from pgregent.cli.options import dir_option
 from pgregent.cli.target import config_option
 from pgregent.cli.why import explanation_lines
 from pgregent.client.output import listed, warn
-from pgregent.config.types import duration
 from pgregent.core.errors import Refused, Unavailable
 from pgregent.doctor.report import build_report
 from pgregent.report import archive
@@ -24,10 +24,21 @@ from pgregent.report.collect import Collected, collect
 from pgregent.report.contents import Contents, file_name
 from pgregent.report.messages import ReadMember
 from pgregent.report.place import find_place
+from pgregent.utilities.durations import parse_duration
 from pgregent.utilities.typed_times import parse_time
 
 
-@click.command("report")
+@click.command(
+    "report",
+    cls=Command,
+    examples={
+        "Collect the last two hours.": "pgregent report --since 2h",
+        "Collect all since an incident began, with PostgreSQL's log.": (
+            "pgregent report --since '2026-12-18 17:52 Europe/Berlin' \\\n"
+            "    --postgresql-log -o incident.tar.gz"
+        ),
+    },
+)
 @dir_option
 @config_option
 @click.option(
@@ -39,7 +50,7 @@ from pgregent.utilities.typed_times import parse_time
 )
 @click.option(
     "--since",
-    metavar="WHEN",
+    metavar="DURATION|TIME",
     default="7d",
     show_default=True,
     help="How far back the events and the agents' logs go: 90min, 12h, 2d, or a time with its "
@@ -101,8 +112,7 @@ def parse_since(text: str, now: float) -> float:
     """Return the Unix time that the value of --since stands for. Raises Refused."""
     text = text.strip()
     with suppress(ValueError):
-        if not text.isdigit():
-            return max(0.0, now - duration(text))
+        return max(0.0, now - parse_duration(text, needs_unit=True))
     named = parse_time(text, "--since", otherwise="a duration as in 90min, 12h or 2d")
     since = max(0.0, named.timestamp())
     if since > now:

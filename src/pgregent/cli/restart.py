@@ -1,10 +1,10 @@
 """`pgregent restart`: restart PostgreSQL through its agent."""
 
 import random
-from collections.abc import Callable
 
 import click
 
+from pgregent.cli.help_text import Command
 from pgregent.cli.options import confirm, force_option
 from pgregent.cli.schedule import (
     parse_scheduled,
@@ -13,34 +13,63 @@ from pgregent.cli.schedule import (
     terminate_option,
 )
 from pgregent.cli.target import role_option, target_options
+from pgregent.cli.values import duration
 from pgregent.client.members import select_members, with_roles
 from pgregent.client.output import warn
 from pgregent.client.target import Target, poll_agents_or_fail
-from pgregent.config.types import duration, version_number
+from pgregent.config.types import version_number
 from pgregent.core.errors import Refused
 from pgregent.messages.status import Status
 from pgregent.rolling.restart import Pending, fetch_pending_restart, restart_members
 
-_TIMEOUT = "86400"
 
-
-@click.command("restart")
+@click.command(
+    "restart",
+    cls=Command,
+    examples={
+        "Apply the parameters that need a restart.": "pgregent restart --pending",
+        "Restart one member, and wait for at most ten minutes.": (
+            "pgregent restart db3 --timeout 10min"
+        ),
+        "Restart one member at night.": (
+            "pgregent restart db3 --scheduled '2030-01-05 03:00 Europe/Berlin'"
+        ),
+    },
+)
 @target_options
-@click.argument("names", nargs=-1, metavar="[CLUSTER] [MEMBER]...")
+@click.argument(
+    "names",
+    nargs=-1,
+    metavar="[CLUSTER] [MEMBER]...",
+    help="The cluster's name, which may be omitted, and the members to restart [default: all "
+    "members].",
+)
 @role_option("Only members with this role.", default="any")
 @click.option("--any", "one", is_flag=True, help="Restart only one member, chosen at random.")
-@click.option("--pending", is_flag=True, help="Only members with a pending restart.")
 @click.option(
-    "--pg-version", metavar="15.4", help="Only members whose PostgreSQL is older than this."
+    "--pending", is_flag=True, help="Only members with a changed parameter that needs a restart."
+)
+@click.option(
+    "--pg-version",
+    metavar="VERSION",
+    help="Only members whose running PostgreSQL is older than this version, such as 15.4. "
+    "Use it after you have installed a minor release.",
 )
 @scheduled_option("restart")
 @click.option(
     "--timeout",
-    metavar="SECONDS",
-    default=_TIMEOUT,
-    help=f"Seconds to wait for each member [default: {_TIMEOUT}].",
+    default="1d",
+    type=duration(),
+    show_default=True,
+    help="The longest time to wait for each member. The command waits that long only while "
+    "the member makes progress, as in a checkpoint or in recovery.",
 )
-@click.option("--no-trial", is_flag=True, help="Do not try a start and the logins first.")
+@click.option(
+    "--no-trial",
+    is_flag=True,
+    help="Skip the trial of whether each member would start and log in again. Use it only if "
+    "that trial fails for a reason that you know to be harmless.",
+)
 @terminate_option
 @force_option
 def command(
@@ -52,7 +81,7 @@ def command(
     pending: bool,
     pg_version: str | None,
     scheduled: str | None,
-    timeout: str,
+    timeout: float,
     no_trial: bool,
     terminate: bool,
     force: bool,
@@ -77,8 +106,7 @@ def command(
     --pg-version are evaluated then. A member can have one scheduled restart; --force replaces it.
     """
     at = parse_scheduled(scheduled, terminate)
-    limit = _parse("--timeout", timeout, duration)
-    below = None if pg_version is None else _parse("--pg-version", pg_version, version_number)
+    below = None if pg_version is None else _parse_version(pg_version)
     statuses = poll_agents_or_fail(target)
     members = select_members(target, statuses, names, role)
     status_of = {name: statuses.by_node.get(name) for name in members}
@@ -110,18 +138,18 @@ def command(
         statuses,
         members,
         waiting,
-        limit,
+        timeout,
         terminate=terminate,
         trial=not no_trial,
         is_filtered=has_condition and members[0] not in names,
     )
 
 
-def _parse(option: str, text: str, parser: Callable[[str], float]) -> float:
+def _parse_version(text: str) -> int:
     try:
-        return parser(text)
+        return version_number(text)
     except ValueError as error:
-        raise Refused(f"{option} {text}: expected {error}") from None
+        raise Refused(f"--pg-version {text}: expected {error}") from None
 
 
 def _is_older(status: Status | None, below: float | None) -> bool:

@@ -7,6 +7,7 @@ import click
 from pgregent.backups.restore.client import Restore, choose_member, standbys_to_prefer
 from pgregent.backups.restore.request import RestoreRequest
 from pgregent.cli import restore_report
+from pgregent.cli.help_text import Command
 from pgregent.cli.options import confirm, force_option
 from pgregent.cli.target import target_options
 from pgregent.client.target import Target, poll_agents_or_fail
@@ -21,46 +22,77 @@ def _not_empty(context: click.Context, option: click.Parameter, value: str | Non
     return value or ""
 
 
-@click.command("restore")
+@click.command(
+    "restore",
+    cls=Command,
+    examples={
+        "Say which backup a recovery to this time would use.": (
+            "pgregent restore --time '2026-12-18 17:52 Europe/Berlin' --check"
+        ),
+        "Bring the whole cluster back to that time.": (
+            "pgregent restore --time '2026-12-18 17:52 Europe/Berlin'"
+        ),
+        "Start a separate server with that state, to get one table back.": (
+            "pgregent restore --time '2026-12-18 17:52 Europe/Berlin' \\\n"
+            "    --copy /var/lib/postgresql/copy"
+        ),
+    },
+)
 @target_options
 @click.option(
     "--time",
     metavar="TIME",
     callback=_not_empty,
-    help="Recover the commits up to this time, as in '2026-12-18 16:52:00+00'.",
-)
-@click.option("--lsn", metavar="LSN", callback=_not_empty, help="Recover up to this LSN.")
-@click.option(
-    "--name", metavar="POINT", callback=_not_empty, help="Recover up to this restore point."
+    help="Recover the commits up to this time, which needs its zone, as in '2026-12-18 "
+    "16:52:00+00' or '2026-12-18 17:52 Europe/Berlin'.",
 )
 @click.option(
-    "--stanza", metavar="NAME", callback=_not_empty, help="Restore this stanza of pgBackRest."
+    "--lsn",
+    metavar="LSN",
+    callback=_not_empty,
+    help="Recover up to this position in the WAL, such as 0/5000148.",
+)
+@click.option(
+    "--name",
+    metavar="POINT",
+    callback=_not_empty,
+    help="Recover up to this restore point, which pg_create_restore_point() has made.",
+)
+@click.option(
+    "--stanza",
+    metavar="NAME",
+    callback=_not_empty,
+    help="Restore this stanza of pgBackRest, as for a copy of another cluster [default: the "
+    "one that the member archives to].",
 )
 @click.option(
     "--backup",
     "backups",
     metavar="DIR",
     multiple=True,
-    help="A directory of pg_basebackup on the member, or one that contains several. Repeatable.",
+    help="Restore from this directory of pg_basebackup on the member, or from one that "
+    "contains several. Repeatable.",
 )
 @click.option(
     "--archive",
     metavar="DIR",
     callback=_not_empty,
-    help="The directory of `wal-archive` on the member.",
+    help="Read the WAL from this directory of `wal-archive` on the member.",
 )
 @click.option(
     "--method",
     metavar="NAME",
     callback=_not_empty,
-    help="Restore with this bootstrap method of the member's file.",
+    help="Restore with this bootstrap method of the member's file, for backup tools other "
+    "than pgBackRest and pg_basebackup.",
 )
 @click.option(
     "--set",
     "label",
     metavar="LABEL",
     callback=_not_empty,
-    help="Restore this backup [default: the newest one before the target].",
+    help="Restore the backup with this label, as `backup list` shows it [default: the newest "
+    "one before the target].",
 )
 @click.option(
     "--repo",
@@ -86,7 +118,8 @@ def _not_empty(context: click.Context, option: click.Parameter, value: str | Non
     "--stopped",
     metavar="NAME",
     multiple=True,
-    help="Confirm that PostgreSQL is stopped on this unreachable member. Repeatable.",
+    help="Confirm that PostgreSQL is stopped on this unreachable member, and restore without "
+    "it. If it still runs as a primary, its commits are lost. Repeatable.",
 )
 @click.option(
     "--copy",
@@ -104,9 +137,13 @@ def _not_empty(context: click.Context, option: click.Parameter, value: str | Non
     "ignored_databases",
     metavar="NAME",
     multiple=True,
-    help="Go on although this database accepts no connection after the recovery. Repeatable.",
+    help="Go on although this database accepts no connection after the recovery, as when it "
+    "was being dropped at the target. Use it only if you can do without that database. "
+    "Repeatable.",
 )
-@click.option("--check", is_flag=True, help="Only say which backup would be used.")
+@click.option(
+    "--check", is_flag=True, help="Only say which backup would be used, and change nothing."
+)
 @click.option("--undo", is_flag=True, help="Go back to the data that the last restore set aside.")
 @force_option
 def command(

@@ -36,7 +36,7 @@ terminate_option = click.option(
 
 def parse_scheduled(scheduled: str | None, terminate: bool) -> datetime | None:
     """Parse --scheduled; None means now. A time without a zone is local time. Raises Refused."""
-    if not scheduled or scheduled == "now":
+    if not scheduled or scheduled.strip().lower() == "now":
         return None
     otherwise = "now, a local time as in 2030-01-01T03:00"
     at = parse_time(scheduled, "--scheduled", otherwise=otherwise, may_be_local=True)

@@ -3,6 +3,7 @@
 import click
 
 from pgregent.api.client import Statuses
+from pgregent.cli.help_text import Command
 from pgregent.cli.options import confirm, force_option
 from pgregent.cli.target import cluster_argument, target_options
 from pgregent.client.dynamic_config import read_stored
@@ -15,7 +16,14 @@ from pgregent.messages.operations import PromotionKind
 from pgregent.standby_cluster import promotion, rehearsal
 
 
-@click.command("promote-cluster")
+@click.command(
+    "promote-cluster",
+    cls=Command,
+    examples={
+        "Take over, after the upstream cluster was lost or stopped.": "pgregent promote-cluster",
+        "Practice that, while production keeps running.": "pgregent promote-cluster --rehearsal",
+    },
+)
 @target_options
 @cluster_argument
 @click.option(
@@ -131,14 +139,33 @@ def _explain(recorded: PromotionKind | None) -> None:
         )
 
 
-@click.command("demote-cluster")
+@click.command(
+    "demote-cluster",
+    cls=Command,
+    examples={
+        "Follow the cluster with these members.": (
+            "pgregent demote-cluster --host 192.0.2.14,192.0.2.15,192.0.2.16"
+        ),
+        "End a rehearsal.": "pgregent demote-cluster",
+    },
+)
 @target_options
 @cluster_argument
-@click.option("--host", help="The upstream cluster's primary, or all its members: db1,db2.")
-@click.option("--port", help="The upstream port, or one for each host [default: 5432].")
-@click.option("--restore-command", help="Command that fetches WAL from the upstream archive.")
 @click.option(
-    "--primary-slot-name", help="Physical replication slot to use on the upstream cluster."
+    "--host", metavar="HOST", help="The upstream cluster's primary, or all its members: db1,db2."
+)
+@click.option(
+    "--port", metavar="PORT", help="The upstream port, or one for each host [default: 5432]."
+)
+@click.option(
+    "--restore-command",
+    metavar="COMMAND",
+    help="Command that fetches WAL from the upstream archive.",
+)
+@click.option(
+    "--primary-slot-name",
+    metavar="NAME",
+    help="Physical replication slot to use on the upstream cluster.",
 )
 @force_option
 def demote_cluster(target: Target, force: bool, **options: object) -> None:

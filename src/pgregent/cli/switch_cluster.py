@@ -2,6 +2,7 @@
 
 import click
 
+from pgregent.cli.help_text import Command
 from pgregent.cli.options import confirm, force_option
 from pgregent.cli.target import cluster_argument, target_options
 from pgregent.client.output import listed, say, warn
@@ -25,7 +26,16 @@ The upstream has no agents, so stop it yourself now, cleanly and permanently:
   2. Stop it in the fast mode, as with `pg_ctl stop` or `systemctl stop`. Leave its host running."""
 
 
-@click.command("switch-cluster")
+@click.command(
+    "switch-cluster",
+    cls=Command,
+    examples={
+        "On the standby cluster, check whether a switch would work.": (
+            "pgregent switch-cluster --check"
+        ),
+        "Move production to this cluster.": "pgregent switch-cluster",
+    },
+)
 @target_options
 @cluster_argument
 @click.option("--check", is_flag=True, help="Only check both sites, and change nothing.")

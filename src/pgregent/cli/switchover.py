@@ -3,6 +3,7 @@
 import click
 
 from pgregent.api.client import Statuses
+from pgregent.cli.help_text import Command
 from pgregent.cli.options import confirm, force_option
 from pgregent.cli.schedule import (
     parse_scheduled,
@@ -29,16 +30,36 @@ def _require_responsive_primary(target: Target, statuses: Statuses) -> None:
         raise Unavailable(f"cluster {target.scope}", f"{status['why']}; {status['succession']}")
 
 
-@click.command("switchover")
+@click.command(
+    "switchover",
+    cls=Command,
+    examples={
+        "Make db2 the primary now.": "pgregent switchover --candidate db2",
+        "Switch over to the best standby at night.": (
+            "pgregent switchover --scheduled '2030-01-05 03:00 Europe/Berlin'"
+        ),
+    },
+)
 @target_options
 @cluster_argument
 @click.option(
     "--candidate", metavar="NAME", default="", help="The new primary [default: the best standby]."
 )
 @click.option("--site", metavar="NAME", default="", help="Choose the new primary in this site.")
-@click.option("--leader", "--primary", metavar="NAME", help="Fail unless this is the primary.")
+@click.option(
+    "--leader",
+    "--primary",
+    metavar="NAME",
+    help="Fail unless this member is the primary. In a script, this prevents a second "
+    "switchover by mistake.",
+)
 @scheduled_option("switchover")
-@click.option("--skip-warmup", is_flag=True, help="Do not wait for the candidate's cache.")
+@click.option(
+    "--skip-warmup",
+    is_flag=True,
+    help="Do not wait until the candidate has read what the primary has in memory. The "
+    "switchover begins sooner, but queries can be slow after it.",
+)
 @terminate_option
 @force_option
 def switchover(
@@ -110,13 +131,25 @@ def switchover(
         schedule_switchover(target, statuses, at, candidate, site)
 
 
-@click.command("failover")
+@click.command(
+    "failover",
+    cls=Command,
+    examples={
+        "Promote db2, after the members with all commits were lost and isolated.": (
+            "pgregent failover --candidate db2 --accept-loss"
+        )
+    },
+)
 @target_options
 @cluster_argument
 @click.option(
     "--candidate", metavar="NAME", help="The new primary. If omitted, the command prompts for it."
 )
-@click.option("--accept-loss", is_flag=True, help="Promote even if commits are lost.")
+@click.option(
+    "--accept-loss",
+    is_flag=True,
+    help="Promote the candidate even if it lacks acknowledged commits, which are then lost.",
+)
 @force_option
 def failover(target: Target, candidate: str | None, *, accept_loss: bool, force: bool) -> None:
     """Fail over manually to a standby of your choice.

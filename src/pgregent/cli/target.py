@@ -52,11 +52,17 @@ def cluster_argument(command: Callable[..., Any]) -> Callable[..., Any]:
             )
         return command(target, **others)
 
-    return click.argument("cluster", required=False)(checked)
+    return click.argument(
+        "cluster",
+        required=False,
+        help="The cluster's name (`scope`). It is needed only if the configuration file has none.",
+    )(checked)
 
 
 ROLES = ("leader", "primary", "standby-leader", "replica", "standby", "any")
 
 
 def role_option(help_text: str, default: str | None = None) -> Any:
-    return click.option("-r", "--role", type=click.Choice(ROLES), default=default, help=help_text)
+    return click.option(
+        "-r", "--role", type=click.Choice(ROLES), default=default, show_default=True, help=help_text
+    )

@@ -9,6 +9,7 @@ from typing import Any, TextIO, cast
 
 import click
 
+from pgregent.cli.help_text import Command
 from pgregent.manual.references import with_addresses
 
 _FRESH_S = 10.0
@@ -80,7 +81,7 @@ def echo_data(text: str, nl: bool = True) -> None:
         click.echo(text, nl=nl)
 
 
-class Program(click.Command):
+class Program(Command):
     """A command with which a program starts."""
 
     def main(self, *args: Any, **options: Any) -> Any:

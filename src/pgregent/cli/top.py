@@ -13,6 +13,7 @@ from rich.table import Table
 from rich.text import Text
 
 from pgregent.api.client import Statuses, fetch_events
+from pgregent.cli.help_text import Command
 from pgregent.cli.list import member_rows
 from pgregent.cli.target import target_options
 from pgregent.cli.terminal import as_printed
@@ -35,7 +36,11 @@ _LEVEL_COLOURS = {"critical": "red", "warning": "yellow", "planned": "blue", "ok
 _MEMBERS = ("Member", "Role", "State", "TL", "Replay Lag", "Version", "Why")
 
 
-@click.command("top")
+@click.command(
+    "top",
+    cls=Command,
+    examples={"Watch the cluster, for example during a switchover.": "pgregent top"},
+)
 @target_options
 def command(target: Target) -> None:
     """Show a live view of members, failovers and events.

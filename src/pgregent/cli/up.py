@@ -5,11 +5,26 @@ from typing import Any
 
 import click
 
+from pgregent.cli.help_text import Command
 from pgregent.cli.options import dir_option, failover_timeout_option, wal_segment_size_option
 
 
-@click.command("up")
-@click.argument("directory_argument", metavar="[DIR]", required=False)
+@click.command(
+    "up",
+    cls=Command,
+    examples={
+        "Create or start a cluster of three members in ./pgregent-data.": "pgregent up",
+        "Run five members in three sites, on free ports.": (
+            "pgregent up --nodes 5 --sites a,a,b,b,c \\\n    --entry-port 0 --port-base 0 demo"
+        ),
+    },
+)
+@click.argument(
+    "directory_argument",
+    metavar="[DIR]",
+    required=False,
+    help="The cluster's directory; the same as -d.",
+)
 @dir_option
 @click.option("--nodes", type=int, metavar="N", help="Number of members, 1 to 7 [default: 3].")
 @click.option(
@@ -50,7 +65,7 @@ from pgregent.cli.options import dir_option, failover_timeout_option, wal_segmen
     "transaction. Not remembered for the next start.",
 )
 @wal_segment_size_option
-@failover_timeout_option("1")
+@failover_timeout_option("1s")
 @click.option("--json", "as_json", is_flag=True, help="Print events as JSON, one object per line.")
 def command(
     directory_argument: str | None, directory: str | None, as_json: bool, **wished: Any

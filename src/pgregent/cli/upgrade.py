@@ -6,6 +6,7 @@ from pathlib import Path
 
 import click
 
+from pgregent.cli.help_text import Command
 from pgregent.cli.options import confirm, force_option
 from pgregent.cli.target import cluster_argument, target_options
 from pgregent.client.target import Target
@@ -14,16 +15,37 @@ from pgregent.upgrade.client import major, minor, rebuild, rollback, sort_orders
 from pgregent.upgrade.client.checks import check_members, print_notes
 
 
-@click.command("upgrade")
+@click.command(
+    "upgrade",
+    cls=Command,
+    examples={
+        "Check an upgrade to PostgreSQL 18, and estimate its downtime.": (
+            "pgregent upgrade --to /usr/lib/postgresql/18/bin --check"
+        ),
+        "Upgrade, and keep db3 on the old version as a way back.": (
+            "pgregent upgrade --to /usr/lib/postgresql/18/bin --keep db3"
+        ),
+        "Give up the way back, once you trust the new version.": "pgregent upgrade --finish",
+    },
+)
 @target_options
 @cluster_argument
-@click.option("--to", metavar="BIN_DIR", help="The new version's bin directory, on every host.")
+@click.option(
+    "--to",
+    metavar="BIN_DIR",
+    help="The directory with the new version's programs. It must exist on every host.",
+)
 @click.option("--check", is_flag=True, help="Only check, and estimate the downtime.")
 @click.option(
-    "--abort", is_flag=True, help="Go back to the old version, if that is still possible."
+    "--abort",
+    is_flag=True,
+    help="Cancel the upgrade in progress, and go back to the old version, if that is still "
+    "possible.",
 )
 @click.option(
-    "--keep", metavar="MEMBER", help="Leave this standby on the old version until --finish."
+    "--keep",
+    metavar="MEMBER",
+    help="Leave this standby on the old version until --finish, so that --rollback is possible.",
 )
 @click.option(
     "--rollback",
@@ -31,8 +53,16 @@ from pgregent.upgrade.client.checks import check_members, print_notes
     is_flag=True,
     help="Make the kept member the primary, and give up all commits since the upgrade.",
 )
-@click.option("--finish", is_flag=True, help="Remove the old version's data directories.")
-@click.option("--terminate", is_flag=True, help="End sessions that keep a pooler from pausing.")
+@click.option(
+    "--finish",
+    is_flag=True,
+    help="Remove the old version's data directories. After that, there is no way back.",
+)
+@click.option(
+    "--terminate",
+    is_flag=True,
+    help="End the sessions that keep a pooler from pausing, instead of giving up.",
+)
 @click.option(
     sort_orders.ACCEPT,
     "accepts_collations",

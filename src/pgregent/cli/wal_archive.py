@@ -5,6 +5,7 @@ from typing import Any
 
 import click
 
+from pgregent.cli.help_text import Command, Group
 from pgregent.core.errors import Refused
 
 _EXIT_FAILED = 1
@@ -14,7 +15,7 @@ _EXIT_ABSENT = 1
 _EXIT_STOP_RECOVERY = 200
 
 
-class _Archive(click.Group):
+class _Archive(Group):
     def resolve_command(self, ctx: click.Context, args: list[str]) -> Any:
         try:
             return super().resolve_command(ctx, args)
@@ -23,7 +24,7 @@ class _Archive(click.Group):
             raise SystemExit(_EXIT_STOP_RECOVERY) from None
 
 
-class _Fetch(click.Command):
+class _Fetch(Command):
     def make_context(self, *args: Any, **kwargs: Any) -> click.Context:
         try:
             return super().make_context(*args, **kwargs)
@@ -52,10 +53,17 @@ def command() -> None:
     """Archive WAL in a directory, and restore it from there."""
 
 
-@command.command("push")
+@command.command(
+    "push",
+    examples={
+        "As archive_command, in which PostgreSQL replaces %p.": (
+            "pgregent wal-archive push --archive /mnt/archive %p"
+        )
+    },
+)
 @_archive
 @_system_id
-@click.argument("path", metavar="%p")
+@click.argument("path", metavar="%p", help="The path of the file to archive.")
 def push(archive: str, system_id: int | None, path: str) -> None:
     """Archive a WAL file: archive_command = 'pgregent wal-archive push --archive DIR %p'.
 
@@ -73,11 +81,19 @@ def push(archive: str, system_id: int | None, path: str) -> None:
         _print_error(note)
 
 
-@command.command("fetch", cls=_Fetch)
+@command.command(
+    "fetch",
+    cls=_Fetch,
+    examples={
+        "As restore_command, in which PostgreSQL replaces %f and %p.": (
+            "pgregent wal-archive fetch --archive /mnt/archive %f %p"
+        )
+    },
+)
 @_archive
 @_system_id
-@click.argument("name", metavar="%f")
-@click.argument("path", metavar="%p")
+@click.argument("name", metavar="%f", help="The name of the file that PostgreSQL asks for.")
+@click.argument("path", metavar="%p", help="The path that the file is copied to.")
 def fetch(archive: str, system_id: int | None, name: str, path: str) -> None:
     """Restore a WAL file: restore_command = 'pgregent wal-archive fetch --archive DIR %f %p'.
 

@@ -6,6 +6,7 @@ import click
 
 from pgregent.api.client import Statuses
 from pgregent.api.last_checks import RENEW_AFTER_S
+from pgregent.cli.help_text import Command
 from pgregent.cli.options import format_option, print_json
 from pgregent.cli.target import target_options
 from pgregent.client.health import fact_lines, headline, health_of, newest_checks
@@ -18,7 +19,9 @@ _CHECKS_S = 1.0
 _POLL_S = 0.1
 
 
-@click.command("why")
+@click.command(
+    "why", cls=Command, examples={"Ask what would happen if a member failed now.": "pgregent why"}
+)
 @target_options
 @format_option("pretty", "json")
 def command(target: Target, form: str) -> None:

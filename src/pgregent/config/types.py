@@ -10,6 +10,7 @@ from urllib.parse import SplitResult, urlsplit
 from pydantic import BeforeValidator, PlainValidator
 
 from pgregent.core.types.settings import site_key
+from pgregent.utilities.durations import parse_duration
 
 Scalar = str | int | float | bool
 
@@ -17,9 +18,9 @@ _BOOLEANS = {"on": True, "yes": True, "true": True, "off": False, "no": False, "
 _NAME = re.compile(r"[A-Za-z0-9_][A-Za-z0-9_.-]{0,62}")
 _SIZE = re.compile(r"([0-9]{1,15}) *(|B|kB|MB|GB|TB)")
 _UNITS = {"": 1, "B": 1, "kB": 1 << 10, "MB": 1 << 20, "GB": 1 << 30, "TB": 1 << 40}
-_DURATION = re.compile(r"([0-9]{1,9}) *(|ms|s|min|h|d)")
+_DURATION = re.compile(r"[0-9]{1,9} *(|ms|s|min|h|d)")
+"""Stricter than the commands' options: agents of an earlier release read the configuration too."""
 _VERSION = re.compile(r"([1-9][0-9])\.([0-9]{1,2})")
-_SECONDS = {"": 1.0, "ms": 0.001, "s": 1.0, "min": 60.0, "h": 3600.0, "d": 86400.0}
 _SITE_MAX = 100
 _ITEMS_MAX = 1000
 _ACCESS_LINES_MAX = 12_000
@@ -181,7 +182,7 @@ def duration(value: object) -> float:
     found = _DURATION.fullmatch(str(value)) if type(value) in (str, int) else None
     if found is None:
         raise ValueError("a number of seconds, or with a unit as in 30min")
-    return int(found[1]) * _SECONDS[found[2]]
+    return parse_duration(found[0])
 
 
 def version_number(value: object) -> int:

@@ -2,27 +2,21 @@
 of the installation. The StatefulSet is never deleted to change that: Argo CD would take its claims
 for leftovers, and prune them."""
 
-import re
 from collections.abc import Collection
 from fractions import Fraction
 
 from pgregent.core.errors import Refused, Unavailable
 from pgregent.kubernetes import protection
 from pgregent.kubernetes.api_server import ApiServer, Object
-
-_QUANTITY = re.compile(r"(\d+(?:\.\d+)?)(m|[kKMGTPE]i?|)")
+from pgregent.utilities import sizes
 
 
 def parse_size(quantity: str) -> Fraction:
     """Return the bytes of a quantity such as 1.5Gi, which Kubernetes stores as 1536Mi. Raises
     Refused."""
-    if not (match := _QUANTITY.fullmatch(quantity)):
+    if not sizes.QUANTITY.fullmatch(quantity):
         raise Refused(f"storage.size: found {quantity!r}, expected a size such as 10Gi")
-    number = Fraction(match[1])
-    unit = match[2]
-    if unit in ("", "m"):
-        return number / 1000 if unit else number
-    return number * (1024 if unit.endswith("i") else 1000) ** ("KMGTPE".index(unit[0].upper()) + 1)
+    return sizes.parse_size(quantity)
 
 
 def _requested(claim: Object) -> str:

@@ -24,10 +24,13 @@ def parse_time(
         if match is None or not (match[3] or match[4] or may_be_local):
             raise ValueError(text)
         found = datetime.fromisoformat(f"{match[1]} {match[2] or '00'}{match[3] or ''}")
-        readings = _in_zone(found, match[4]) if match[4] else [found]
+        if match[4]:
+            readings = _in_zone(found, match[4])
+        else:
+            readings = [found] if found.tzinfo else _on_this_machine(found)
         if len(readings) == 1:
             readings[0].astimezone(UTC)  # This overflows at the ends of the calendar.
-            return readings[0] if readings[0].tzinfo else readings[0].astimezone()
+            return readings[0]
     except (ValueError, OverflowError):
         raise Refused(
             f"{option}: found {text!r}, expected {otherwise and f'{otherwise}, or '}a date and a "
@@ -35,8 +38,20 @@ def parse_time(
             "'2026-12-18 17:52:00 Europe/Berlin'"
         ) from None
     choices = " or ".join(f"'{reading}'" for reading in readings)
-    why = f"can mean {choices}" if readings else "names no time zone that is known for that date"
+    if readings:
+        why = f"can mean {choices}"
+    elif match[4]:
+        why = "names no time zone that is known for that date"
+    else:
+        why = "does not exist in this machine's time zone, whose clocks skip it"
     raise Refused(f"{option}: {text!r} {why}: give the time with its offset from UTC")
+
+
+def _on_this_machine(local: datetime) -> list[datetime]:
+    """Return what a time without a zone can mean. A change of daylight saving time repeats or skips
+    an hour."""
+    times = {local.replace(fold=fold).astimezone() for fold in (0, 1)}
+    return sorted(time for time in times if time.replace(tzinfo=None) == local)
 
 
 def _in_zone(local: datetime, zone: str) -> list[datetime]:

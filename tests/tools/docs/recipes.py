@@ -14,7 +14,7 @@ from pathlib import Path
 from tests.rigs.hosts.page import RUN, Block, all_blocks
 
 OTHER_PAGES = {
-    "commands.md": "cli/test_examples.py runs its examples; the other blocks are synopses",
+    "commands.md": "cli/test_examples.py runs its examples, and cli/test_help.py parses the rest",
     "development.md": "its commands run the tests",
     "tutorial.md": "up/test_tutorial.py runs every block, and fails for a new one",
 }

@@ -5,6 +5,7 @@ from typing import TYPE_CHECKING
 
 import click
 
+from pgregent.cli.help_text import Group
 from pgregent.core.errors import Refused
 
 if TYPE_CHECKING:
@@ -12,13 +13,29 @@ if TYPE_CHECKING:
     from pgregent.config.schema import AgentConfig
 
 
-@click.group("config")
+@click.group("config", cls=Group)
 def command() -> None:
     """Check configuration files."""
 
 
-@command.command("check")
-@click.argument("files", metavar="FILE...", nargs=-1, required=True)
+@command.command(
+    "check",
+    examples={
+        "Check the files of all members together.": (
+            "pgregent config check db1.yml db2.yml db3.yml"
+        ),
+        "Show where each setting of this host comes from.": (
+            "pgregent config check --explain /etc/pgregent/agent.yml"
+        ),
+    },
+)
+@click.argument(
+    "files",
+    metavar="FILE...",
+    nargs=-1,
+    required=True,
+    help="An agent's configuration file or directory. Name those of all members to compare them.",
+)
 @click.option("--explain", is_flag=True, help="Show each effective setting and its source.")
 def check(files: tuple[str, ...], explain: bool) -> None:
     """Check agent configuration files, and estimate write downtime.

@@ -9,6 +9,7 @@ import click
 import yaml
 
 from pgregent.api.client import Statuses
+from pgregent.cli.help_text import Command
 from pgregent.cli.list import format_scheduled_restart, format_scheduled_switchover, patroni_columns
 from pgregent.cli.options import FORMATS, format_option, watch_options
 from pgregent.cli.patroni_names.output import print_documents, print_separated, print_table
@@ -23,8 +24,15 @@ _RIGHT = ("TL", "Receive LSN", "Replay LSN", "Lag")
 _PORT = 5432
 
 
-@click.command("list")
-@click.argument("clusters", nargs=-1, metavar="[CLUSTER]...")
+@click.command(
+    "list", cls=Command, examples={"List the members of the cluster main.": "patronictl list main"}
+)
+@click.argument(
+    "clusters",
+    nargs=-1,
+    metavar="[CLUSTER]...",
+    help="The clusters to list [default: the `scope` of the configuration file].",
+)
 @click.option("-e", "--extended", is_flag=True, help="Also show columns that are empty.")
 @click.option("-t", "--timestamp", is_flag=True, help="Print the time first.")
 @format_option(*FORMATS)

@@ -20,8 +20,20 @@ _CONNECT_S = 2.0
 _LOOPBACK = {"*": "localhost", "0.0.0.0": "127.0.0.1", "::": "::1"}
 
 
-@click.command(cls=Program, context_settings={"help_option_names": ["-h", "--help"]})
-@click.argument("configfile", required=False)
+@click.command(
+    cls=Program,
+    context_settings={"help_option_names": ["-h", "--help"]},
+    examples={
+        "Run the agent.": "patroni /etc/patroni/config.yml",
+        "Only check the file.": "patroni --validate-config /etc/patroni/config.yml",
+    },
+)
+@click.argument(
+    "configfile",
+    required=False,
+    metavar="[CONFIGFILE]",
+    help="The agent's configuration file, or a directory of such files.",
+)
 @click.option("--version", is_flag=True, help="Show the Patroni version that pgregent emulates.")
 @click.option("--validate-config", is_flag=True, help="Check the file; exit code 1 for errors.")
 @click.option(

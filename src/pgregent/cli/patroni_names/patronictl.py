@@ -12,27 +12,29 @@ from typing import Any
 
 import click
 
+from pgregent.cli.help_text import Command
 from pgregent.cli.main import COMMANDS, Commands
 from pgregent.cli.options import confirm
 from pgregent.client.variables import PATRONICTL_VARIABLE
 
-_SHARED = (
-    "topology",
-    "dsn",
-    "history",
-    "switchover",
-    "failover",
-    "restart",
-    "reinit",
-    "reload",
-    "flush",
-    "pause",
-    "resume",
-    "show-config",
-    "edit-config",
-    "promote-cluster",
-    "demote-cluster",
-)
+_SHARED = {
+    "topology": ("Show the replication topology.", "main"),
+    "dsn": ("Print the primary's host and port.", "main"),
+    "history": ("Show the past failovers.", "main"),
+    "switchover": ("Make db2 the primary.", "main --candidate db2 --force"),
+    "failover": ("Fail over to db2.", "main --candidate db2"),
+    "restart": ("Apply the parameters that need a restart.", "main --pending --force"),
+    "reinit": ("Rebuild db3.", "main db3 --wait"),
+    "reload": ("Reload all agents.", "main"),
+    "flush": ("Cancel the scheduled restarts.", "main restart"),
+    "pause": ("Turn off automatic failover.", "main --wait"),
+    "resume": ("Turn on automatic failover.", "main --wait"),
+    "show-config": ("Print the dynamic configuration.", "main"),
+    "edit-config": ("Change a PostgreSQL parameter.", "main --pg work_mem=8MB"),
+    "promote-cluster": ("Promote the standby cluster.", "main"),
+    "demote-cluster": ("Follow another cluster.", "main --host 192.0.2.14"),
+}
+"""The commands that are pgregent's own, each with the purpose and the arguments of an example."""
 _OWN = {
     "list": ("patroni_names.members", "List the members."),
     "query": ("patroni_names.query", "Run SQL on a member, and print the last result."),
@@ -42,6 +44,7 @@ _OWN = {
         "Show the Patroni version that pgregent emulates, and with CLUSTER the members' versions.",
     ),
 }
+_SECTIONS = {"Commands": _OWN | {name: COMMANDS[name] for name in _SHARED}}
 Options = dict[str, Any]
 
 
@@ -85,12 +88,15 @@ _COMPLETE: Mapping[str, Callable[[Options], None]] = {
 class PatronictlCommands(Commands):
     """The commands of patronictl, with its format and exit code for errors."""
 
-    modules = _OWN | {name: COMMANDS[name] for name in _SHARED}
+    sections = _SECTIONS
 
     def get_command(self, ctx: click.Context, cmd_name: str) -> click.Command | None:
         command = copy.copy(super().get_command(ctx, cmd_name))
         if command is None or (run := command.callback) is None:
             return command
+        if isinstance(command, Command) and cmd_name in _SHARED:
+            purpose, arguments = _SHARED[cmd_name]
+            command.examples = {purpose: f"patronictl {cmd_name} {arguments}"}
 
         def complete_and_run(**options: Any) -> None:
             if options.get("names") == ():
@@ -106,7 +112,11 @@ class PatronictlCommands(Commands):
         raise click.ClickException(text)
 
 
-@click.group(cls=PatronictlCommands, context_settings={"max_content_width": 100})
+@click.group(
+    cls=PatronictlCommands,
+    context_settings={"max_content_width": 100},
+    examples={"List the members.": "patronictl -c /etc/patroni/config.yml list"},
+)
 @click.option(
     "-c",
     "--config-file",

@@ -7,6 +7,7 @@ from typing import IO, Any
 import click
 import psycopg
 
+from pgregent.cli.help_text import Command
 from pgregent.cli.options import FORMATS, watch_options
 from pgregent.cli.patroni_names.output import Rows, print_documents, print_separated, print_table
 from pgregent.cli.target import role_option
@@ -17,17 +18,34 @@ from pgregent.core.errors import Refused
 _IN_RECOVERY = {"primary": False, "replica": True, "standby": True, "standby-leader": True}
 
 
-@click.command("query")
-@click.argument("cluster", required=False)
+@click.command(
+    "query",
+    cls=Command,
+    examples={
+        "Run a statement on the primary.": "patronictl query main -U postgres -c 'SELECT now()'"
+    },
+)
+@click.argument(
+    "cluster",
+    required=False,
+    help="The cluster's name (`scope`). It is needed only if the configuration file has none.",
+)
 @click.option("-c", "--command", "sql", metavar="SQL", help="The statements to run.")
 @click.option("-f", "--file", type=click.File("rb"), help="Run this file's statements.")
 @role_option("Connect to the first member with this role [default: leader].")
 @click.option("-m", "--member", metavar="NAME", help="Connect to this member.")
-@click.option("-U", "--username", metavar="USER", help="The database user.")
-@click.option("-d", "--dbname", metavar="DATABASE", help="The database.")
+@click.option("-U", "--username", metavar="USER", help="Connect as this database user.")
+@click.option("-d", "--dbname", metavar="DATABASE", help="Connect to this database.")
 @click.option("--password", is_flag=True, help="Prompt for the password.")
-@click.option("--format", "form", type=click.Choice(FORMATS), default="tsv", show_default=True)
-@click.option("--delimiter", default="\t", help="The separator of tsv's columns.")
+@click.option(
+    "--format",
+    "form",
+    type=click.Choice(FORMATS),
+    default="tsv",
+    show_default=True,
+    help="The form of the output.",
+)
+@click.option("--delimiter", default="\t", help="The separator of tsv's columns [default: a tab].")
 @watch_options
 @click.pass_obj
 def command(source: Source, cluster: str | None, **options: Any) -> None:

@@ -12,6 +12,7 @@ import click
 
 from pgregent.agent.open_dcs import keys
 from pgregent.api.client import Statuses
+from pgregent.cli.help_text import Command
 from pgregent.cli.options import FORMATS, format_option
 from pgregent.cli.patroni_names.members import print_members
 from pgregent.client.target import Source, opened_dcs, poll_agents, target_from
@@ -22,8 +23,12 @@ from pgregent.core.errors import Refused
 _AWARE = "Yes I am aware"
 
 
-@click.command("remove")
-@click.argument("cluster")
+@click.command(
+    "remove",
+    cls=Command,
+    examples={"Delete the keys of the cluster main.": "patronictl remove main"},
+)
+@click.argument("cluster", help="The name of the cluster whose keys are deleted.")
 @format_option(*FORMATS)
 @click.pass_obj
 def command(source: Source, cluster: str, form: str) -> None:

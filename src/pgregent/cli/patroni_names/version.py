@@ -6,6 +6,7 @@ import click
 
 from pgregent import __version__
 from pgregent.api.patroni_documents import COMPATIBLE_VERSION
+from pgregent.cli.help_text import Command
 from pgregent.client.rest import call_rest
 from pgregent.client.target import Source, target_from
 from pgregent.core.errors import Refused, Unavailable
@@ -18,9 +19,18 @@ def print_version(label: str) -> None:
     click.echo(f"provided by pgregent {__version__}", err=True)
 
 
-@click.command("version")
-@click.argument("cluster", required=False)
-@click.argument("members", nargs=-1, metavar="[MEMBER]...")
+@click.command(
+    "version",
+    cls=Command,
+    examples={"Show the versions of all members.": "patronictl version main"},
+)
+@click.argument("cluster", required=False, help="Also show the versions of this cluster's members.")
+@click.argument(
+    "members",
+    nargs=-1,
+    metavar="[MEMBER]...",
+    help="Show only these members [default: all members].",
+)
 @click.pass_obj
 def command(source: Source, cluster: str | None, members: tuple[str, ...]) -> None:
     """Show the Patroni version that pgregent emulates, and with CLUSTER the members' versions."""
