@@ -39,7 +39,7 @@ from pgregent.core.errors import Refused
     "--format",
     "driver",
     type=click.Choice(DRIVERS),
-    help="Write the string in this driver's syntax, with timeouts for a lost host.",
+    help="Write the string in this driver's syntax [default: libpq's].",
 )
 def command(
     target: Target,

@@ -135,7 +135,7 @@ from pgregent.cli.options import failover_timeout_option, keep_option, wal_segme
     metavar="N",
     type=click.IntRange(1, 3),
     help="Go on to this step of the CA's replacement, or back to it. Install the folders on "
-    "all hosts after each step.",
+    "all hosts after each step, and give clients the new ca.crt before step 2.",
 )
 @keep_option
 def command(
