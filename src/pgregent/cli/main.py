@@ -7,10 +7,9 @@ import os
 import re
 import sys
 from collections.abc import Mapping
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
 import click
-from click.shell_completion import CompletionItem
 
 from pgregent import __version__
 from pgregent.cli.terminal import Program
@@ -18,6 +17,9 @@ from pgregent.config.closest_name import did_you_mean
 from pgregent.core.errors import Refused, Unavailable
 from pgregent.manual.references import ROUTE, folder
 from pgregent.ports.time_limits import timeout_factor
+
+if TYPE_CHECKING:
+    from click.shell_completion import CompletionItem
 
 Entries = Mapping[str, tuple[str, str]]
 """Each command's module and function (by default `command`), and its summary. A test compares the
@@ -145,8 +147,10 @@ class Commands(Program, click.Group):
             with formatter.section(heading):
                 formatter.write_dl([(name.ljust(width), one[1]) for name, one in entries.items()])
 
-    def shell_complete(self, ctx: click.Context, incomplete: str) -> list[CompletionItem]:
+    def shell_complete(self, ctx: click.Context, incomplete: str) -> "list[CompletionItem]":
         """Complete a command's name without importing the commands, or else an option."""
+        from click.shell_completion import CompletionItem
+
         names = [
             CompletionItem(name, help=summary)
             for name, (_, summary) in self.modules.items()

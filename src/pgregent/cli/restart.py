@@ -61,8 +61,8 @@ from pgregent.rolling.restart import Pending, fetch_pending_restart, restart_mem
     default="1d",
     type=duration(),
     show_default=True,
-    help="The longest time to wait for each member. The command waits that long only while "
-    "the member makes progress, as in a checkpoint or in recovery.",
+    help="The longest time to wait for each member. After that, the command fails, and "
+    "restarts no further member.",
 )
 @click.option(
     "--no-trial",
