@@ -2,7 +2,7 @@ PYTHON = python3
 VENV = .venv
 BIN = $(VENV)/bin
 
-.PHONY: help install dev up test test-all test-changed bugs check deb lock bench race sim chaos soak scenario
+.PHONY: help install dev up test test-all test-changed bugs check docs deb lock bench race sim chaos soak scenario
 .NOTPARALLEL:
 
 help:
@@ -13,6 +13,7 @@ help:
 	@echo "make test-changed   run the tests of the packages that have changed, the quickest first (SINCE=origin/main)"
 	@echo "make bugs           plant bugs in a package, and list those that no test catches (PACKAGE=gate; BUGS=--help)"
 	@echo "make check          check lint, types, import rules, the workflow, and the manual's links, commands and words"
+	@echo "make docs           build the manual as a site with a search; open dist/site/index.html"
 	@echo "make deb            build the Debian packages into dist/"
 	@echo "make lock           write the newest versions to requirements.lock (UPGRADE= keeps those that still fit)"
 	@echo "make bench          measure failover times beside those of a script (ROUNDS=10; BENCH=--help)"
@@ -46,10 +47,14 @@ $(VENV)/.installed-test: pyproject.toml requirements.lock | $(BIN)/pip
 	$(call install,runtime embedded test)
 	touch $(VENV)/.installed $@
 
+$(VENV)/.installed-docs: pyproject.toml requirements.lock | $(BIN)/pip
+	$(call install,runtime docs)
+	touch $@
+
 dev: $(VENV)/.installed-dev $(BIN)/pgregent-sim
 $(VENV)/.installed-dev: pyproject.toml requirements.lock | $(BIN)/pip
-	$(call install,runtime embedded test dev)
-	touch $(VENV)/.installed $(VENV)/.installed-test $@
+	$(call install,runtime docs embedded test dev)
+	touch $(VENV)/.installed $(VENV)/.installed-test $(VENV)/.installed-docs $@
 
 # The simulator is of the tests, and no part of the package: its command is made for this checkout.
 $(BIN)/pgregent-sim: $(VENV)/.installed-dev Makefile
@@ -59,6 +64,9 @@ $(BIN)/pgregent-sim: $(VENV)/.installed-dev Makefile
 
 up: install
 	@exec $(BIN)/pgregent up
+
+docs: $(VENV)/.installed-docs
+	$(BIN)/python -m deploy.site.build
 
 deb: install
 	$(BIN)/python deploy/debian/build.py

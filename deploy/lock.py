@@ -18,6 +18,8 @@ _HEADER = (
 )
 _ENTRY = re.compile(r"^\w.*\n(?: .*\n)*", re.MULTILINE)
 _MARKER = re.compile(r"; [^\\]+")
+_OPTIONAL = ("build", "docs")
+"""The Debian package has `runtime` without `build`, and `make test` has `test` without `docs`."""
 
 
 def wanted() -> dict[str, list[str]]:
@@ -27,14 +29,15 @@ def wanted() -> dict[str, list[str]]:
     return {
         "build": file["build-system"]["requires"],
         "runtime": [*file["project"]["dependencies"], *extras["zookeeper"]],
+        "docs": extras["docs"],
         "embedded": extras["embedded"],
         "test": extras["test"],
-        "dev": [one for one in extras["dev"] if one != "pgregent[test]"],
+        "dev": [one for one in extras["dev"] if not one.startswith("pgregent[")],
     }
 
 
 def sections() -> dict[str, str]:
-    """Return the text of each section. Those after `runtime` only add to the ones from there on."""
+    """Return the text of each section. It omits what earlier ones have, except `_OPTIONAL` ones."""
     _, *parts = re.split(r"^# \[(\w+)\]\n", LOCK.read_text(), flags=re.MULTILINE)
     return dict(zip(parts[::2], parts[1::2], strict=True))
 
@@ -76,8 +79,7 @@ def write(options: list[str]) -> None:
             entries = _ENTRY.findall(_resolve(requirements, folder, "--constraint", versions))
             added = (one for one in entries if not earlier & {one, _MARKER.sub("", one)})
             text += f"\n# [{name}]\n" + "".join(added)
-            # The Debian package has `runtime` without `build`.
-            earlier.update(entries if name != "build" else ())
+            earlier.update(entries if name not in _OPTIONAL else ())
     LOCK.write_text(text)
 
 

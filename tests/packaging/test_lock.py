@@ -16,7 +16,9 @@ INSTALLED_TOGETHER = (
     "runtime",
     "runtime embedded",
     "runtime embedded test",
-    pytest.param("runtime embedded test dev", marks=pytest.mark.slow),  # `make test` lacks `dev`.
+    # `make test` lacks `docs` and `dev`.
+    pytest.param("runtime docs", marks=pytest.mark.slow),
+    pytest.param("runtime docs embedded test dev", marks=pytest.mark.slow),
 )
 
 

@@ -162,6 +162,7 @@ IN_CI = (
     "patroni/keys/test_key_ownership.py::test_a_plain_key_is_replaced_by_its_version",
     "web_page/test_browser.py::test_page_switches_to_another_agent_and_shows_the_failover",
     "health/test_agreement.py::test_faults_and_their_repair",
+    "manual/test_site.py",
     "manual/test_following.py::test_the_addresses_of_a_command_and_of_the_alerts_open",
     "tools/suites/test_plugins.py::test_a_failed_test_leaves_nothing_for_the_next",
 )

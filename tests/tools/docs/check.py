@@ -1,6 +1,6 @@
 """Finds broken links and wrong commands in the manual: `python -m tests.tools.docs.check`.
 
-Every link and its anchor lead somewhere, every page under docs/ can be reached from README.md, and
+Every link and its anchor lead somewhere, README.md's table lists every page of the manual, and
 every command and option of pgregent that a page shows exists. What README.md tells a new operator
 to read stays within a limit of words.
 """
@@ -15,13 +15,15 @@ from urllib.parse import unquote
 import click
 from markdown_it.token import Token
 
+from deploy.site import navigation
 from pgregent.cli.main import main as pgregent
-from pgregent.manual.render import MARKDOWN, anchor_of
+from pgregent.manual.markdown import HTML_ADDRESS, MARKDOWN, anchor_of
 
 ROOT = Path(__file__).parents[3]
 MOST_WORDS_BEFORE_PRODUCTION = 6_000
 """For README.md, and the pages and sections that it links to under BEFORE_PRODUCTION."""
 BEFORE_PRODUCTION = "before-production"
+_PAGES = ("*.md", "docs/**/*.md", "bench/**/README*.md", "tests/**/README*.md")
 _USE = re.compile(r"(?<![\w.-])(?<!etc/)pgregent(?= )")
 _OPTION = re.compile(r"(?<![\w-])--?[A-Za-z][\w-]*")
 
@@ -49,6 +51,8 @@ def read(text: str) -> Page:
         line = token.map[0] + 1 if token.map else line
         if token.type in ("fence", "code_block"):
             page.code += _commands(token.content, line + (token.type == "fence"))
+        elif token.type == "html_block":
+            page.links += _html_links(token.content, line)
         elif token.type == "inline":
             _read_inline(page, token, line)
             if level:
@@ -64,20 +68,26 @@ def _commands(code: str, line: int) -> Iterator[tuple[int, str]]:
         line += command.count("\n")
 
 
+def _html_links(html: str, line: int) -> Iterator[tuple[int, str]]:
+    for found in HTML_ADDRESS.finditer(html):
+        yield line + html.count("\n", 0, found.start()), found[0]
+
+
 def _read_inline(page: Page, token: Token, line: int) -> None:
     for part in token.children or ():
         line += part.type == "softbreak"
         if part.type == "code_inline":
             page.code.append((line, part.content))
+        elif part.type == "html_inline":
+            page.links += _html_links(part.content, line)
         elif target := part.attrGet("href") or part.attrGet("src"):
             page.links.append((line, str(target)))
 
 
 def mistakes(root: Path) -> Iterator[str]:
     """One line for each mistake in the manual of the repository `root`."""
-    files = [*root.glob("*.md"), *root.glob("docs/**/*.md"), *root.glob("tests/**/README*.md")]
+    files = [file for pattern in _PAGES for file in root.glob(pattern)]
     pages = {file.resolve(): read(file.read_text(encoding="utf-8")) for file in sorted(files)}
-    reached = _reached((root / "README.md").resolve(), pages)
     for file, page in pages.items():
         name = file.relative_to(root.resolve())
         for line, target in page.links:
@@ -85,8 +95,7 @@ def mistakes(root: Path) -> Iterator[str]:
                 yield f"{name}:{line}: the link {target}: {why}"
         for line, text in page.code:
             yield from (f"{name}:{line}: {why}" for why in wrong_uses(text))
-        if name.parts[0] == "docs" and file not in reached:
-            yield f"{name}: no page that README.md leads to has a link to it"
+    yield from navigation.mistakes(root)
     yield from _too_long((root / "README.md").resolve(), pages)
 
 
@@ -130,17 +139,6 @@ def _broken(file: Path, link: str, pages: dict[Path, Page]) -> str:
     if anchor and path in pages and anchor not in pages[path].anchors:
         return "that page has no such heading"
     return ""
-
-
-def _reached(start: Path, pages: dict[Path, Page]) -> set[Path]:
-    found, todo = {start}, [start]
-    while todo:
-        file = todo.pop()
-        links = (link for _, link in pages[file].links if not _is_elsewhere(link))
-        new = {_target(file, link)[0] for link in links} & pages.keys() - found
-        found |= new
-        todo += new
-    return found
 
 
 def wrong_uses(text: str) -> Iterator[str]:

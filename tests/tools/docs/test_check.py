@@ -6,7 +6,9 @@ import pytest
 
 from tests.tools.docs.check import MOST_WORDS_BEFORE_PRODUCTION, mistakes
 
-README = "# Demo\n\n## Before production\n\nSee [the page](docs/page.md#two-words).\n"
+READING = "## Before production\n\nSee [the page](docs/page.md#two-words).\n"
+TABLE = "## Manual\n\n| to | read |\n|---|---|\n| learn it | [Page](docs/page.md) |\n"
+README = f"# Demo\n\n{READING}\n{TABLE}"
 PAGE = """\
 # A page
 
@@ -40,6 +42,8 @@ def test_a_right_manual_has_none(tmp_path: Path) -> None:
     [
         ("[x](gone.md)", 1, "the link gone.md: there is no such file"),
         ("| a |\n|---|\n| [x](gone.md) |", 3, "the link gone.md: there is no such file"),
+        ('<p>\n<img src="gone.png">', 2, "the link gone.png: there is no such file"),
+        ('a <a href="gone.md">x</a>', 1, "the link gone.md: there is no such file"),
         ("[x](#gone)", 1, "the link #gone: that page has no such heading"),
         ("a\n[x](../README.md#no)", 2, "the link ../README.md#no: that page has no such heading"),
         ("`pgregent lst`", 1, "`pgregent lst`: there is no such command"),
@@ -56,9 +60,21 @@ def test_each_mistake_is_named_with_its_line(
     assert found(tmp_path, f"{PAGE}\n{text}\n") == [f"docs/page.md:{line}: {mistake}"]
 
 
-def test_a_page_that_no_link_leads_to(tmp_path: Path) -> None:
-    (mistake,) = found(tmp_path, PAGE, readme="## Before production\n")
-    assert mistake == "docs/page.md: no page that README.md leads to has a link to it"
+def test_anchors_in_the_readme_of_a_benchmark_are_checked(tmp_path: Path) -> None:
+    (tmp_path / "bench").mkdir()
+    (tmp_path / "bench/README.md").write_text("# Method\n")
+    (mistake,) = found(
+        tmp_path, f"{PAGE}\n[a](../bench/README.md#method) [b](../bench/README.md#no)"
+    )
+    assert "README.md#no" in mistake
+
+
+@pytest.mark.parametrize("name", ["docs/other.md", "OTHER.md"])
+def test_a_link_does_not_put_a_page_into_the_navigation(tmp_path: Path, name: str) -> None:
+    found(tmp_path, PAGE, readme=f"[other]({name})\n\n{README}")
+    (tmp_path / name).write_text("# Other\n")
+    (mistake,) = mistakes(tmp_path)
+    assert mistake.startswith(f"{name}: ")
 
 
 @pytest.mark.parametrize(("heading", "counts"), [("### Within", True), ("## Beside", False)])
@@ -71,5 +87,5 @@ def test_only_the_listed_sections_count_as_required_reading(
 
 
 def test_the_readme_has_to_list_the_required_reading(tmp_path: Path) -> None:
-    (mistake,) = found(tmp_path, PAGE, readme="[page](docs/page.md)\n")
+    (mistake,) = found(tmp_path, PAGE, readme=TABLE)
     assert "#before-production" in mistake
