@@ -34,6 +34,8 @@ def do_jobs(demo: Demo) -> None:
     by_name = {job.__name__: job for job in JOBS}
     demo.wait_healthy()
     backup.back_up(demo)
+    backup.restore_one_table(demo)
+    backup.repair_a_standby(demo)
     for name in os.environ.get("JOBS", ",".join(by_name)).split(","):
         began = time.monotonic()
         with checked_writes(demo) as applications:
