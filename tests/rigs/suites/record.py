@@ -62,7 +62,7 @@ def read(root: Path, variant: str) -> dict[str, Entry]:
 def _connect(root: Path) -> sqlite3.Connection:
     folder = folder_in(root)
     folder.mkdir(exist_ok=True)
-    database = sqlite3.connect(folder / "results.sqlite", _BUSY_S, isolation_level=None)
+    database = sqlite3.connect(folder / "results.sqlite", timeout=_BUSY_S, isolation_level=None)
     database.execute("PRAGMA synchronous = OFF")
     database.execute(_TABLE)
     return database
