@@ -610,7 +610,7 @@ groups:
         labels: {severity: warning, kind: slow_failover}
         annotations:
           summary: "{{ $labels.scope }}{{ with $labels.member }}, {{ . }}{{ end }}: a failover would be slow, because the short lease is not in force"
-          remedy: "check pgregent.short_lease, watchdog.mode and the round trips to the standbys"
+          remedy: "check the round trips to the standbys, and whether a member's file turns the short lease off"
           runbook: '{{ with printf "pgregent_manual_info{scope=%q} or pgregent_manual_info" $labels.scope | query }}{{ (first .).Labels.url }}/design#the-short-lease{{ else }}design.md (section: the short lease) in the folder that `pgregent --help` names{{ end }}'
 
       - alert: PgregentSiteUnknown

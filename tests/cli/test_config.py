@@ -44,6 +44,12 @@ def test_downtime_is_estimated_from_the_settings(tmp_path: Path) -> None:
     assert_names(line, "4.1 s", "suspect_after 4 s")
 
 
+def test_the_default_timing_names_the_timer_that_the_manual_teaches() -> None:
+    lines = check(REPORT / "postgres0.yml").stdout.splitlines()
+    (line,) = [text for text in lines if "host freezes" in text]
+    assert_names(line, "1.1 s", "failover_timeout 1 s")
+
+
 def test_all_errors_of_all_files_are_reported(tmp_path: Path) -> None:
     file = variant(tmp_path, "data_dir: /var", "data_dri: /var")
     missing = tmp_path / "absent.yml"

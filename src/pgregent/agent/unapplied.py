@@ -67,7 +67,10 @@ async def check_change(
     if is_fast and replaced_after(timing) < timing.damped_timeout:
         # `config check` has this warning too, but knows only the mode in bootstrap.dcs.
         text = "suspect_after or lease in the member's file lets short network faults lose commits"
-        remedy = "set failover_timeout with `pgregent edit-config`"
+        remedy = (
+            "set failover_timeout with `pgregent edit-config`; see "
+            "docs/timeout.md#timers-for-experts"
+        )
         found.append(Unapplied(kind=LOCAL, setting="synchronous_mode", text=text, remedy=remedy))
     if reload.file_is_rejected and not is_dynamic:
         text = "the agent could not reload its file"

@@ -34,6 +34,8 @@ from pgregent.core.types.settings import CrossSite
 DYNAMIC_HBA = "# include the dynamic pg_hba"
 """The entry of a member's pg_hba after which the dynamic configuration's lines go. It is a comment,
 so that Patroni accepts the file."""
+EXPERT_TIMER = "a [timer for experts](timeout.md#timers-for-experts)"
+"""Begins the description of each key that this one table of the manual explains."""
 _INTEGER = re.compile(r"0|[1-9][0-9]{0,17}")
 
 
@@ -109,37 +111,29 @@ class Dcs(WithRoleKeys):
     failover_timeout: FailoverTimeout | None = Field(
         default=None,
         description="seconds for which standbys wait for [a silent primary](timeout.md) before "
-        "they replace it; default: 1 in synchronous mode, and ttl − loop_wait + 0.7 in "
-        "asynchronous mode, where a failover can lose commits and takes at least 1.3 s. A crash of "
-        "PostgreSQL causes a failover without this wait",
+        "they replace it; default: 1 in synchronous mode, and normally 20.7 in asynchronous mode, "
+        "where a failover can lose commits. A crash of PostgreSQL causes a failover without this "
+        "wait",
     )
     ttl: Annotated[float, seconds(1, 3600)] = Field(
         default=30,
-        description="seconds after which a silent member is no longer listed, and the least time "
-        "after which a cut-off, suspended primary is killed. To change when a failover begins, set "
-        "`failover_timeout`",
+        description=f"{EXPERT_TIMER}: when a silent member is no longer listed",
     )
     loop_wait: Annotated[float, seconds(0.1, 3600)] = Field(
         default=10,
-        description="part of the formulas for `failover_timeout` and `failover_damping_period`; "
-        "agents have no such loop",
+        description=f"{EXPERT_TIMER}: part of the asynchronous default of `failover_timeout`",
     )
     retry_timeout: Annotated[float, seconds(0.1, 3600)] = Field(
         default=10,
-        description="seconds for which an asynchronous primary serves its clients while it reaches "
-        "neither the DCS nor a majority of the members; a failover loses these commits",
+        description=f"{EXPERT_TIMER}: when an asynchronous primary that is cut off is suspended",
     )
     primary_silence_timeout: Annotated[float, seconds(1.3, 3600)] | None = Field(
         default=None,
-        description="an older form of `failover_timeout`, for asynchronous mode only, and ignored "
-        "if that key is set. A value below `pgregent.suspect_after` counts as that",
+        description=f"{EXPERT_TIMER}; set `failover_timeout` instead",
     )
     failover_damping_period: Annotated[float, seconds(0, 86400)] = Field(
         default=600,
-        description="limits repeated failovers on an unstable network. If silent primaries were "
-        "replaced twice within this many seconds, the next failover needs at least ttl − loop_wait "
-        "+ 0.7 seconds of silence, until the network has been stable for this period; 0: no "
-        "damping",
+        description=f"{EXPERT_TIMER}: limits repeated failovers on an unstable network",
     )
     maximum_lag_on_failover: Annotated[int, integer(0, 2**62)] = Field(
         default=1048576,
@@ -190,9 +184,8 @@ class Dcs(WithRoleKeys):
     primary_start_timeout: Annotated[float, seconds(0, 86400)] = Field(
         default=300,
         validation_alias=AliasChoices("primary_start_timeout", "master_start_timeout"),
-        description="seconds that a starting PostgreSQL may go without progress, and that "
-        "standbys wait for the primary's planned restart. After a crash, a standby "
-        "that can be promoted takes over without this wait",
+        description=f"{EXPERT_TIMER}: how long a start of PostgreSQL may take. After a crash, a "
+        "standby that can be promoted takes over without this wait",
     )
     primary_stop_timeout: Annotated[float, seconds(0, 3600)] = Field(
         default=0,

@@ -19,7 +19,7 @@ from pydantic import (
 )
 
 from pgregent.config.closest_name import nearest
-from pgregent.config.dynamic import DYNAMIC_HBA, Dcs, document
+from pgregent.config.dynamic import DYNAMIC_HBA, EXPERT_TIMER, Dcs, document
 from pgregent.config.dynamic_size import BYTES_MAX, CONSUL_BYTES_MAX, why_too_large
 from pgregent.config.parameters import Parameters, RecoveryConf, merge
 from pgregent.config.role_keys import WithRoleKeys
@@ -117,8 +117,9 @@ class Credentials(Section):
     username: Text = Field(description="the role's name")
     password: Annotated[Secret | None, RELOADED] = Field(
         default=None,
-        description="the role's password; optional if pg_hba does not ask for one. The "
-        "`replication` password is also [the agents' key](security.md#the-agents-key)",
+        description="the role's password; optional if pg_hba does not ask for one. Without "
+        "`pgregent.key`, [the agents' key](security.md#the-agents-key) comes from the passwords of "
+        "`superuser` and `replication`",
     )
     sslmode: Annotated[str | None, choice(*SSL_MODES), RELOADED] = Field(
         default=None, description="whether to use TLS and verify the server, as in libpq"
@@ -447,29 +448,21 @@ class Pgregent(Section):
 
     suspect_after: Annotated[float, seconds(0.2, 60), RELOADED] = Field(
         default=1.0,
-        description="seconds for which commits wait for a silent standby. PostgreSQL counts as "
-        "hung after 3 times this, and a disk after 4 times, but never before 3 and 4 s. If "
-        "`failover_timeout` is not set, this is also how long a silent primary is tolerated: "
-        "always in synchronous mode, and in asynchronous mode if you set this key or `lease` but "
-        "not `primary_silence_timeout`",
+        description=f"{EXPERT_TIMER}: when a standby, PostgreSQL or a disk counts as hung. Set "
+        "`failover_timeout` before you set this key",
     )
     lease: Annotated[float, seconds(1, 300), RELOADED] = Field(
         default=5.0,
-        description="seconds that a primary may keep serving without contact to its standbys or "
-        "the DCS (prevents split brain); must exceed suspect_after. A long `failover_timeout` "
-        "lengthens it",
+        description=f"{EXPERT_TIMER}: how long a primary may serve without its standbys and the "
+        "DCS. Set `failover_timeout` before you set this key",
     )
     short_lease: Annotated[Flag, RELOADED] = Field(
         default=True,
-        description="speeds up asynchronous failovers: standbys count the old primary's lease "
-        "from its last heartbeat, not from the start of the election. `false` on any "
-        "member, or a required watchdog, turns this off for the whole cluster",
+        description=f"{EXPERT_TIMER}: `false` slows down asynchronous failovers",
     )
     standby_grace: Annotated[float, seconds(0, 86400), RELOADED] = Field(
         default=5.0,
-        description="seconds that an absent standby stays in synchronous_standby_names while "
-        "others can confirm commits. Meanwhile a failover may need its vote. A new primary that "
-        "cannot commit without the standby waits this long too, but at most 5 s",
+        description=f"{EXPERT_TIMER}: how long an absent standby stays synchronous",
     )
     hold_timeout: Annotated[
         Annotated[float, seconds(0, HOLD_TIMEOUT_MAX)] | None, RELOADED, _IN_ENTRY_POINTS

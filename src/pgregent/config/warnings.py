@@ -137,7 +137,8 @@ def _fast_timing(document: Document, config: AgentConfig) -> Iterator[Finding]:
             "without `synchronous_mode: on`, this selects the fast timing: a network fault of more "
             f"than {timeout - RECONNECT_TIME:.1f} s can cause a failover{loss}, "
             f"instead of {default - RECONNECT_TIME:.1f} s; set `failover_timeout` in the "
-            f"dynamic configuration and in bootstrap.dcs: {default:g} keeps the default"
+            f"dynamic configuration and in bootstrap.dcs: {default:g} keeps the default; see "
+            "docs/timeout.md#timers-for-experts"
         )
         yield document.finding(("pgregent", keys[0]), text)
 

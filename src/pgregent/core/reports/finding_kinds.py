@@ -149,8 +149,8 @@ BY_SUBJECT = {
         "slow_failover": Kind(
             severity=WARNING,
             summary="a failover would be slow, because the short lease is not in force",
-            remedy="check pgregent.short_lease, watchdog.mode and the round trips to the "
-            "standbys; see docs/design.md#the-short-lease",
+            remedy="check the round trips to the standbys, and whether a member's file turns the "
+            "short lease off; see docs/design.md#the-short-lease",
         ),
         "host_critical": Kind(
             severity=WARNING,

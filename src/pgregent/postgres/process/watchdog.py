@@ -88,5 +88,5 @@ class Watchdog:
 def _failure_message(device: Path, reason: str, longest: int) -> str:
     return (
         f"could not use watchdog {device} ({reason}); repair it, or raise pgregent.lease if "
-        f"it needs a timeout above {longest} s"
+        f"it needs a timeout above {longest} s; see docs/timeout.md#timers-for-experts"
     )
