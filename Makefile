@@ -30,8 +30,9 @@ help:
 	@echo "                    (POSTGRESQL=15,16,17,18 MODE=sync DCS=etcd SEED=1 OPERATIONS=100)"
 
 # Only once: repeated with another Python, this would leave a mix of the two that cannot run.
+# Under root, servers run as another user, who cannot follow a link to Python in root's home.
 $(BIN)/pip:
-	$(PYTHON) -m venv $(VENV)
+	"$$($(PYTHON) -c 'import os, sys; print(os.path.realpath(sys.executable))')" -m venv $(VENV)
 
 QUIET = --quiet --disable-pip-version-check
 # Installs these sections of the lock file, and this checkout.
