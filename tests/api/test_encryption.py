@@ -11,8 +11,8 @@ from pgregent.api.signed import wal
 from pgregent.comparison.messages import ReadOriginals
 from pgregent.core.errors import Unavailable
 from pgregent.messages.configuration import ShowConfig
+from pgregent.messages.report import ReadMember
 from pgregent.messages.signing import ASKS_FOR_ENCRYPTION
-from pgregent.report.messages import ReadMember
 from pgregent.upgrade.messages import FetchCatalogs
 from tests.rigs.api.members import LOOPBACK, node, primary, served
 

@@ -31,11 +31,11 @@ from pgregent.cli.main import main
 from pgregent.cli.report import parse_since
 from pgregent.core.codec import encode
 from pgregent.core.errors import Refused
+from pgregent.messages.report import ClockReading, MemberPart, ReadClock, ReadMember
 from pgregent.messages.signing import REPORT
 from pgregent.report import archive as archives
 from pgregent.report import collect, endpoints, place
 from pgregent.report.logs import format_time
-from pgregent.report.messages import ClockReading, MemberPart, ReadClock, ReadMember
 from pgregent.up.cluster_dir import ClusterDir, Node, Server, save_cluster
 from tests.report.agents import BEGAN, KEY, NAMES, Agents
 from tests.rigs.api.members import N2, REGISTER, STANDBY, record

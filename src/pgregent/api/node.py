@@ -62,6 +62,8 @@ class Node:
     dcs_survey: DcsSurvey = field(default_factory=DcsSurvey)
     drill: bool = False
     """Whether `pgregent drill` may kill and freeze this member."""
+    has_own_hba: bool = False
+    """Whether the member's file sets postgresql.pg_hba."""
     pending_restart: Mapping[str, tuple[str, str]] = field(
         default_factory=dict[str, tuple[str, str]]
     )

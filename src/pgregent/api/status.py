@@ -142,6 +142,7 @@ def status(node: Node, processes: Processes) -> Status:
         "server_version": node.server_version(),
         "tags": node.visible_tags,
         "drill": node.drill,
+        "has_own_hba": node.has_own_hba,
         "pending_restart": node.current_pending_restart,
         "scheduled_restart": restart.document if restart is not None else None,
         "scheduled_switchover": switchover.document if switchover is not None else None,

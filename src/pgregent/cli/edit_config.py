@@ -12,6 +12,7 @@ from pgregent.cli.help_text import Command
 from pgregent.cli.options import confirm, force_option
 from pgregent.cli.target import cluster_argument, target_options
 from pgregent.cli.terminal import echo_data
+from pgregent.client.added_hba import require_hba_addable
 from pgregent.client.dynamic_config import (
     STORE_S,
     as_patch,
@@ -74,8 +75,8 @@ def show_config(target: Target) -> None:
     "--add-hba",
     multiple=True,
     metavar="LINE",
-    help="Put this line at the top of postgresql.pg_hba, whose lines replace a pg_hba.conf that "
-    "you edit by hand. Repeatable.",
+    help="Put this line at the top of postgresql.pg_hba. Refused if you edit a member's "
+    "pg_hba.conf by hand. Repeatable.",
 )
 @click.option(
     "--remove-hba",
@@ -128,7 +129,9 @@ def edit_config(
         after = merge_patch(after, read_mapping(apply_file))
     after = with_settings(after, pairs)
     if add_hba or remove_hba:
-        after = _with_hba(after, add_hba, remove_hba)
+        edited = _with_hba(after, add_hba, remove_hba)
+        require_hba_addable(target, after)
+        after = edited
     elif not pairs and apply_file is None and replace_file is None:
         after = merge_patch({}, _open_editor(after))
     if after == stored.config:

@@ -19,10 +19,10 @@ from pgregent.cli.why import explanation_lines
 from pgregent.client.output import listed, warn
 from pgregent.core.errors import Refused, Unavailable
 from pgregent.doctor.report import build_report
+from pgregent.messages.report import ReadMember
 from pgregent.report import archive
 from pgregent.report.collect import Collected, collect
 from pgregent.report.contents import Contents, file_name
-from pgregent.report.messages import ReadMember
 from pgregent.report.place import find_place
 from pgregent.utilities.durations import parse_duration
 from pgregent.utilities.typed_times import parse_time

@@ -12,6 +12,7 @@ from typing import Any
 
 from pgregent.agent.dynamic_config import merge_patch
 from pgregent.api.client import Statuses
+from pgregent.client.added_hba import require_hba_addable
 from pgregent.client.agent_requests import ask_agent
 from pgregent.client.dynamic_config import (
     StoredConfig,
@@ -123,6 +124,8 @@ def make_plan(target: Target, names: Collection[str], *, of_upstream: bool = Fal
             own = ask_agent(target, comparison.member, ReadOriginals(names=[found.name]))
             step = _plan_access(comparison, found.name, theirs, own, files)
             plan.steps.append(f"{step}; its {comparison.describe(found)}")
+    if HBA in plan.lists:
+        require_hba_addable(target, plan.stored.config)
     plan.own_files = local if local and local.is_concerned else None
     return plan
 

@@ -69,6 +69,7 @@ class RunningMember:
         self.node.tags = config.tags.all
         self.node.proxy = str(config.postgresql.proxy_address or "")
         self.node.drill = config.pgregent.drill
+        self.node.has_own_hba = bool(config.postgresql.pg_hba)
         self.node.ignored_kinds = config.pgregent.doctor.ignore
         changed = {key: getattr(config.restapi, key) for key in _RELOADABLE_REST_KEYS}
         self.access.rest = self.access.rest.model_copy(update=changed)

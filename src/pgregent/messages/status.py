@@ -214,6 +214,8 @@ class Status(VerdictFields):
     tags: Mapping[str, Any]
     """The tags from the member's configuration file, where users may add their own."""
     drill: bool
+    has_own_hba: NotRequired[bool]
+    """Whether the member's file sets postgresql.pg_hba. Release 0.6 does not say."""
     pending_restart: Mapping[str, Sequence[str]]
     scheduled_restart: ScheduledRestartDocument | None
     scheduled_switchover: ScheduledSwitchoverDocument | None

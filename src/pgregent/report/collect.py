@@ -32,6 +32,7 @@ from pgregent.doctor.dcs_health import DcsHealth
 from pgregent.doctor.examine import examine
 from pgregent.doctor.facts import Cluster
 from pgregent.health.findings import Finding
+from pgregent.messages.report import FindSecrets, MemberPart, ReadClock, ReadMember
 from pgregent.messages.request import Request
 from pgregent.messages.status import Status
 from pgregent.ports.health import DcsFacts, DcsServer
@@ -39,7 +40,6 @@ from pgregent.ports.time_limits import time_limit
 from pgregent.report.endpoints import READ_S
 from pgregent.report.logs import EVENT, event_entry
 from pgregent.report.member import Member, all_secrets, read_member
-from pgregent.report.messages import FindSecrets, MemberPart, ReadClock, ReadMember
 from pgregent.report.place import Place, is_dcs_file_missing
 from pgregent.stalls.decisions.record import Summary
 from pgregent.utilities.json_objects import parse_object

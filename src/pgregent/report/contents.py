@@ -9,11 +9,11 @@ from pgregent.client.output import as_yaml
 from pgregent.config.masking import KnownSecrets, map_texts
 from pgregent.config.redact import HIDDEN
 from pgregent.config.shown_values import is_harmless_parameter, redact_dynamic, redact_member
+from pgregent.messages.report import Entry, MemberPart
 from pgregent.messages.status import Status
 from pgregent.report.collect import Collected
 from pgregent.report.logs import EVENT, format_time
 from pgregent.report.member import STATE
-from pgregent.report.messages import Entry, MemberPart
 from pgregent.report.summary import summary
 
 SUMMARY = "README.txt"

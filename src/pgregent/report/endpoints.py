@@ -14,9 +14,7 @@ from pgregent.config.masking import KnownSecrets
 from pgregent.config.schema import AgentConfig
 from pgregent.core.errors import Unavailable
 from pgregent.messages.json_format import write_answer
-from pgregent.ports.keyring import Key
-from pgregent.ports.time_limits import time_limit
-from pgregent.report.messages import (
+from pgregent.messages.report import (
     ClockReading,
     FindSecrets,
     ReadClock,
@@ -24,6 +22,8 @@ from pgregent.report.messages import (
     SecretsFound,
     Span,
 )
+from pgregent.ports.keyring import Key
+from pgregent.ports.time_limits import time_limit
 from pgregent.utilities.threads import start_thread
 
 READ_S = 8.0

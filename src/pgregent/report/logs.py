@@ -16,7 +16,7 @@ from pgregent.agent import event_log, log_copy
 from pgregent.agent.log import unwritten_lines
 from pgregent.config.masking import KnownSecrets
 from pgregent.history.event_files import ROTATED_SUFFIX
-from pgregent.report.messages import Entry
+from pgregent.messages.report import Entry
 
 EVENT = "event"
 GUARD = "guard"

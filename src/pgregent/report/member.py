@@ -27,9 +27,9 @@ from pgregent.config.shown_values import (
 from pgregent.config.yaml_document import Finding
 from pgregent.core.codec import plain
 from pgregent.core.errors import Refused
+from pgregent.messages.report import Entry, MemberPart, ReadMember
 from pgregent.postgres.saved import incidents
 from pgregent.report import logs
-from pgregent.report.messages import Entry, MemberPart, ReadMember
 from pgregent.stalls import recorder
 from pgregent.utilities.json_objects import parse_object
 

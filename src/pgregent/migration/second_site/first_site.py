@@ -9,6 +9,7 @@ from typing import Any
 from pgregent.adapters.peers.keys import derive_keys
 from pgregent.agent.dynamic_config import merge_patch
 from pgregent.api.tls import client_context
+from pgregent.client.added_hba import require_hba_addable
 from pgregent.client.dynamic_config import (
     find_unapplied,
     format_unapplied,
@@ -96,6 +97,7 @@ class FirstSite:
             )
 
     def _admitting(self, config: Document) -> Document:
+        require_hba_addable(self._target, config)
         roles = self._site.config.postgresql.authentication
         logins = hba_lines.of_agents(roles.superuser.username, roles.replication.username)
         lines = hba_lines.admit(self._site.addresses, *logins)
