@@ -12,12 +12,11 @@ from bench.hosts.network import why_unavailable
 from bench.orphans import continue_under_reaper
 from bench.signals import exit_on_sigterm
 from bench.tables import describe_machine
-from bench.targets import overview, plan, results, table
+from bench.targets import plan, results, table
 from bench.targets.cases import CASES
 from bench.targets.run import Run
 from bench.warmup import run as warmup
 from tests.rigs.cluster import servers
-from tests.rigs.page import PAGE, fill
 
 PARTS = ("targets", "idle", "warmup")
 _ROUNDS = 10
@@ -60,16 +59,17 @@ def _parser() -> argparse.ArgumentParser:
         help="rounds per fault, such as 10 or 10,bulk-load=5")  # fmt: skip
     add("--bin-dir", type=Path, default=servers.preferred())
     add = parser.add_argument_group(
-        "the part `targets`", "Without --workloads and --cases, it measures what the manual shows."
+        "the part `targets`",
+        "Without --workloads and --cases, it measures each case with a target.",
     ).add_argument
     for option, known in (("--workloads", workloads.ALL), ("--cases", [c.name for c in CASES])):
         add(option, type=_any_of(known), help=f"any of {', '.join(known)}")
     add("--minutes", type=_positive, default=math.inf, help="begin no round after this time")
     add("--scale", type=_positive, default=_SCALE, help="pgbench's scale")
-    add("--json", type=Path, default=results.FILE, help="where the results are stored")
+    add("--json", type=Path, default=Path("bench.json"), help="the results; default: %(default)s")
     add("--logs", type=Path, help="keep the logs of agents and servers in this directory")
     add("--resume", action="store_true", help="add only the rounds that the stored results lack")
-    add("--report", action="store_true", help="print the stored results, and update the manual")
+    add("--report", action="store_true", help="only print the stored results")
     return parser
 
 
@@ -81,11 +81,7 @@ def main() -> None:
     if not options.json.parent.is_dir():
         parser.exit(2, f"directory {options.json.parent} does not exist\n")
     if options.report:
-        stored = results.read(options.json)
-        fill(PAGE, "targets", table.excerpt(stored))
-        fill(Path(table.__file__).with_name("README.md"), "profile", table.profile(stored))
-        fill(PAGE, "downtime", overview.table(stored))
-        emit(table.text(stored))
+        emit(table.text(results.read(options.json)))
         return
     bin_dir, wanted = options.bin_dir, options.parts
     command = " ".join(["python -m bench", *sys.argv[1:]])

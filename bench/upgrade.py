@@ -21,6 +21,7 @@ from bench.tables import describe_machine, show_logs_on_failure
 from tests.rigs.cluster.cluster import Cluster
 from tests.rigs.cluster.command import clean_environment
 from tests.rigs.cluster.plain import as_servers_user, own
+from tests.rigs.postgresql import versions
 from tests.rigs.waiting import until
 
 _ROW_BYTES = 1170
@@ -147,12 +148,17 @@ def _verify(cluster: Cluster, new: Path, before: list[object], count: int) -> No
 
 def main() -> None:
     parser = argparse.ArgumentParser(prog="python -m bench.upgrade", description=__doc__)
-    parser.add_argument("old", type=Path, help="the old version's bin directory")
-    parser.add_argument("new", type=Path, help="the new version's; both need amcheck")
+    parser.add_argument(
+        "old", type=Path, nargs="?", help="the old version's bin directory; default: 15"
+    )
+    parser.add_argument(
+        "new", type=Path, nargs="?", help="the new version's, by default 18; both need amcheck"
+    )
     parser.add_argument("--tables", type=int, default=1000)
     parser.add_argument("--gigabytes", type=float, default=5.0)
     given = parser.parse_args()
-    old, new = given.old.absolute(), given.new.absolute()
+    old = (given.old or versions.bin_dir_of(15)).absolute()
+    new = (given.new or versions.bin_dir_of(18)).absolute()
     with Cluster(old, 3, ["--pooler"]) as cluster, show_logs_on_failure(cluster):
         unlimited = ("--pg", "max_slot_wal_keep_size=-1", "--force")
         assert cluster.cli("edit-config", *unlimited).code == 0

@@ -78,7 +78,7 @@ def excerpt(results: Results) -> str:
         seen = [(fault, e) for fault, e in seen if e.way == way and e.client in DRIVERS]
         cells = [cell([e for name, e in seen if name == fault]) for fault in FAULTS]
         rows.append([f"{_TOOLS[tool]}, {way}", *cells, str(sum(e.lost for _, e in seen))])
-    return _with_setup_and_targets(results, rows)
+    return f"{_times(rows)}\n"
 
 
 def _setup(results: Results, tool: str) -> str:
@@ -96,14 +96,13 @@ def _setup(results: Results, tool: str) -> str:
 
 def text(results: Results) -> str:
     rows = [row for tool, way in _WAYS for row in _rows(results.cases, tool, way)]
-    return _with_setup_and_targets(results, rows)
-
-
-def _with_setup_and_targets(results: Results, rows: list[list[str]]) -> str:
     setups = "".join(_setup(results, tool) for tool in results.setups)
-    times = markdown(["seconds, worst round", *FAULTS.values(), "lost rows"], rows)
     targets = list(zip(_TARGETS, verdicts(results.cases), strict=True))
     targets.append(
         ("No error for a reader whose standby keeps running", _readers_verdict(results.cases))
     )
-    return "\n".join([setups, times, markdown(["pgregent's target", "result"], targets), ""])
+    return "\n".join([setups, _times(rows), markdown(["pgregent's target", "result"], targets), ""])
+
+
+def _times(rows: list[list[str]]) -> str:
+    return markdown(["seconds without writes", *FAULTS.values(), "lost rows"], rows)

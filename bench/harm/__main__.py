@@ -17,7 +17,7 @@ from bench.orphans import continue_under_reaper
 from bench.signals import exit_on_sigterm
 from bench.tables import describe_machine, version_of
 from tests.rigs.cluster import servers
-from tests.rigs.page import fill
+from tests.rigs.page import PAGE, fill
 
 _PROGRAMS = ("etcd", "ip", "mount", "nsenter", "setpriv", "unshare")
 
@@ -96,7 +96,7 @@ def main() -> None:
         _measure(options)
     found = results.read(options.json)
     if options.report or options.json == results.FILE:
-        fill(Path(__file__).with_name("README.md"), "harm", table.excerpt(found))
+        fill(PAGE, "harm", table.excerpt(found))
     print(table.text(found), end="")
 
 

@@ -20,17 +20,6 @@ from bench.tables import markdown
 
 TITLES = {PGREGENT: "pgregent", PATRONI: "Patroni"}
 _PLACES = tuple((mode, members, fault) for mode, members in LAYOUTS for fault in faults_of(mode))
-_EXCERPT = (
-    "primary-0.5",
-    "primary-2",
-    "primary-9",
-    "primary-15",
-    "everything-60",
-    "lossy",
-    "flapping",
-    "dead",
-)
-"""The manual's rows, if they were measured with three members."""
 
 
 def summary(cell: Cell | None) -> str:
@@ -57,16 +46,28 @@ def text(results: Results) -> str:
 
 
 def excerpt(results: Results) -> str:
-    """Return the part of the page that a run writes: some rows, and the verdict on all cells."""
-    header = ["3 members", *(f"{TITLES[name]}, {mode}" for mode in MODES for name in COMPETITORS)]
+    """Return the manual's table: the cells with three members, in words and without a verdict."""
+    header = ["fault", *(f"{TITLES[name]}, {mode}" for mode in MODES for name in COMPETITORS)]
     rows = [
-        [fault.title, *(cell for mode in MODES for cell in _cells(results, mode, 3, fault))]
+        [fault.title, *(_in_words(c) for mode in MODES for c in _pair(results, mode, 3, fault))]
         for fault in FAULTS
-        if fault.name in _EXCERPT
     ]
-    tables = [_measured_part(header, rows), _table(results, SITES)]
-    parts = [_setup(results), *tables, verdict(results), _failures(results)]
-    return "".join(f"{part}\n" for part in parts if part)
+    return f"{_measured_part(header, rows)}\n"
+
+
+def _in_words(cell: Cell | None) -> str:
+    if cell is None:
+        return "-"
+    words: list[str] = []
+    if harm := cell.harm:
+        words.append(f"{harm.downtime_s:.1f} s" if harm.downtime_s else "0 s")
+        counts = {
+            "failover": harm.failovers,
+            "lost row": harm.lost,
+            "cut session": harm.sessions_cut,
+        }
+        words += [f"{n} {noun}{'s' * (n > 1)}" for noun, n in counts.items() if n]
+    return ", ".join([*words, "failed"] if cell.failure else words)
 
 
 def _measured_part(header: list[str], rows: list[list[str]]) -> str:

@@ -16,7 +16,7 @@ from bench.race.picture import draw
 from bench.race.plan import COMPETITORS, Plan
 from bench.race.rounds import FAULTS, PRODUCTION, WORKLOADS
 from bench.race.run import run
-from bench.race.table import excerpt, headline, mode_name, production_excerpt, text
+from bench.race.table import headline, mode_name, text
 from bench.signals import exit_on_sigterm
 from bench.workloads import DELAYS, EMPTY, SCALE, Workload
 from tests.rigs.page import PAGE, fill
@@ -52,8 +52,8 @@ def parse(arguments: Sequence[str]) -> tuple[argparse.Namespace, Plan]:
     )
     add("--scale", default=str(SCALE), help="pgbench's scale of a database with data: %(default)s")
     add("--slices", default="3", help="comparisons of the commit rate per round: %(default)s")
-    add("--json", type=Path, default=results.FILE, help="another file for the results")
-    add("--report", action="store_true", help="only print the results, and update the manual")
+    add("--json", type=Path, default=Path("race.json"), help="the results; default: %(default)s")
+    add("--report", action="store_true", help="only print the stored results")
     add("--production", action="store_true", help="change the defaults to those of README's table")
     if parser.parse_args(arguments).production:
         parser.set_defaults(**_PRODUCTION_DEFAULTS)
@@ -102,29 +102,17 @@ def main() -> None:
             run(plan, options.json)
         except RuntimeError as error:
             sys.exit(str(error))
-    updates_manual = options.report or options.json in (results.FILE, results.PRODUCTION_FILE)
-    if updates_manual and options.production:
-        report_production(options.json, PAGE, README)
-    elif updates_manual:
-        report(options.json, PAGE, PICTURE)
-    else:
-        print(text(results.read(options.json)), end="")
+    found = results.read(options.json)
+    if options.json == results.PRODUCTION_FILE:
+        update_manual(found, PAGE, README, PICTURE)
+    print(text(found), end="")
 
 
-def report(file: Path, page: Path, picture: Path) -> None:
-    """Print all tables, write an excerpt into the page, and draw the chart."""
-    found = results.read(file)
+def update_manual(found: results.Results, page: Path, readme: Path, picture: Path) -> None:
+    """Write the production setting's table into the page and into README, and draw its chart."""
     picture.write_text(draw(found))
-    fill(page, "race", excerpt(found, picture.name))
-    print(text(found), end="")
-
-
-def report_production(file: Path, page: Path, readme: Path) -> None:
-    """Print the table of the production setting, and write it into the page and into README."""
-    found = results.read(file)
-    fill(page, "production race", production_excerpt(found))
-    fill(readme, "race", headline(found))
-    print(text(found), end="")
+    for file in (page, readme):
+        fill(file, "race", headline(found))
 
 
 if __name__ == "__main__":

@@ -8,8 +8,7 @@ from bench import json_file
 from bench.race.costs import Cost
 from bench.race.rounds import Round
 
-FILE = Path(__file__).resolve().parents[2] / "docs" / "proof" / "race.json"
-PRODUCTION_FILE = FILE.with_name("race-production.json")
+PRODUCTION_FILE = Path(__file__).resolve().parents[2] / "docs" / "proof" / "race-production.json"
 
 
 @dataclass(frozen=True, slots=True)

@@ -1,5 +1,4 @@
-"""The results as a Markdown table for each workload. The best figures of each mode are bold.
-The manual gets an excerpt."""
+"""The results as a Markdown table for each workload. The best figures of each mode are bold."""
 
 from collections import Counter
 from collections.abc import Sequence
@@ -19,11 +18,10 @@ from bench.race.rounds import (
     Round,
 )
 from bench.tables import markdown
-from bench.workloads import DELAYS, EMPTY
+from bench.workloads import EMPTY
 
 _COLUMNS = (*(fault.name for fault in FAULTS), "redundant again", "late commits", "lost rows")
 _COST_COLUMNS = ("memory, MB", "CPU, %", "commits, %")
-_EXCERPT_OMITS = ("late commits", "commits, %")
 _UNFENCED = (
     "† Without fencing: a frozen primary was still acknowledging commits, beside the new primary,"
     f" {THAWED_S:g} s after it was thawed."
@@ -56,38 +54,19 @@ def text(results: Results) -> str:
     return "\n".join([*parts, ""])
 
 
-def excerpt(results: Results, picture: str) -> str:
-    """Return the part of the page that a race writes: the lightest workload, as in the chart, and
-    the longest delay."""
-    raced = _raced(results)
-    shown = dict.fromkeys([*raced[:1], *[name for name in raced if name in DELAYS][-1:]])
-    tables = [_table(results, workload, _EXCERPT_OMITS) for workload in shown]
-    chart = f"![Write downtime of each tool]({picture})\n"
-    return _excerpt(results, [chart, *_with_footnote(tables)])
-
-
-def production_excerpt(results: Results) -> str:
-    """Return the part of the page that a race of the production setting writes."""
-    tables = [_table(results, PRODUCTION, _EXCERPT_OMITS)]
-    return _excerpt(results, _with_footnote(tables))
-
-
-def _excerpt(results: Results, body: Sequence[str]) -> str:
-    parts = [f"Measured on {results.date}: {results.machine}.\n", *body]
-    if failed := dict.fromkeys(f.competitor for f in results.failures):
-        parts.append(f"Some rounds of {' and '.join(failed)} failed, and are not included.\n")
-    return "\n".join([*parts, ""])
-
-
 def headline(results: Results) -> str:
-    """Return README's table: each competitor's medians in the production setting."""
+    """Return the table for README and the manual: each competitor's medians in the production
+    setting."""
     rounds = [_rounds(results, title, True, PRODUCTION) for title in results.settings]
     rows: list[list[str]] = []
     for fault in FAULTS:
         if any(found := [[r for r in own if r.fault == fault.name] for own in rounds]):
             rows.append([fault.name.replace("node", "host"), *map(_medians, found)])
     heading = "seconds without writes (then until redundant again)"
-    return markdown([heading, *results.settings], rows) + "\n"
+    table = markdown([heading, *results.settings], rows) + "\n"
+    if failed := dict.fromkeys(failure.competitor for failure in results.failures):
+        table += f"Some rounds of {' and '.join(failed)} failed, and are not included.\n\n"
+    return table
 
 
 def _medians(rounds: Sequence[Round]) -> str:
@@ -106,12 +85,12 @@ def _with_footnote(tables: list[str]) -> list[str]:
     return [*tables, f"{_UNFENCED}\n"] if any("†" in table for table in tables) else tables
 
 
-def _table(results: Results, workload: str, omitted: Sequence[str] = ()) -> str:
+def _table(results: Results, workload: str) -> str:
     """Return a row for every competitor that began the workload, even without measurements, and
     name the cells that were won without fencing."""
     measured = (*_COLUMNS, *(_COST_COLUMNS if workload == EMPTY else ()))
     not_raced = {fault.name for fault in FAULTS} - {each.fault for each in results.rounds}
-    columns = [name for name in measured if name not in (*omitted, *not_raced)]
+    columns = [name for name in measured if name not in not_raced]
     entries = (*results.rounds, *results.failures)
     begun = {(e.competitor, e.synchronous) for e in entries if e.workload == workload}
     rows: list[list[str]] = []

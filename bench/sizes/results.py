@@ -63,13 +63,13 @@ class Results:
         ]
         bound = _ratio(self.usual[rest[0]], self.large[rest[0]])
         closing = f"The other {len(rest)} commands and routes have a ratio of {bound:.1f} or less."
-        return f"{self._heading()}\n{markdown(_HEADER, rows)}\n{closing}\n"
+        return f"{self._sizes()}\n{markdown(_HEADER, rows)}\n{closing}\n"
 
     def _heading(self) -> str:
-        return (
-            f"Measured on {self.date}: {self.machine}.\n"
-            f"The usual size is {self.size}.\nTen times that is {self.size.times(FACTOR)}.\n"
-        )
+        return f"Measured on {self.date}: {self.machine}.\n{self._sizes()}"
+
+    def _sizes(self) -> str:
+        return f"The usual size is {self.size}.\nTen times that is {self.size.times(FACTOR)}.\n"
 
     def _row(self, label: str) -> list[str]:
         title = label if label in (IDLE, PAGE) else f"`{label}`"

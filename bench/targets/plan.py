@@ -40,7 +40,7 @@ DEFAULT = (
     *(Series([name], _cases("switchover"), 3) for name in SEGMENTS),
     Series([EMPTY], _cases("async-postgres", "async-node", "async-frozen", "async-switchover"), 2),
 )
-"""What the manual shows. The clusters of the cases that have a target come first."""
+"""The clusters of the cases that have a target come first."""
 
 
 def select(workloads: Sequence[str], cases: Sequence[Case]) -> list[Series]:

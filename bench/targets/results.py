@@ -3,12 +3,9 @@
 import json
 from dataclasses import asdict, dataclass, field
 from pathlib import Path
-from statistics import median
 
 from bench import json_file
 from bench.measurement import Measurement
-
-FILE = Path(__file__).resolve().parents[2] / "docs" / "proof" / "bench.json"
 
 
 @dataclass(frozen=True, slots=True)
@@ -41,18 +38,9 @@ class Results:
         """Return the measurements of one case, or of one script of the floor."""
         return [r.measured for r in self.rounds if (r.workload, r.case) == (workload, case)]
 
-    def median_ms(self, workload: str, case: str) -> float | None:
-        """Return the median downtime of the same; None if nothing was measured."""
-        times = [each.downtime_ms for each in self.of(workload, case)]
-        return median(times) if times else None
-
     def save(self, path: Path) -> None:
         """Write everything that was measured so far."""
-        stored = asdict(self)
-        for each in stored["rounds"] if path == FILE else ():
-            # The times of day are of use only with logs or traces, which are not published.
-            del each["measured"]["fault_at"], each["measured"]["resumed_at"]
-        json_file.save(stored, path)
+        json_file.save(asdict(self), path)
 
 
 def read(path: Path) -> Results:

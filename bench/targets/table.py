@@ -1,5 +1,4 @@
-"""The results as Markdown: each case beside its floor and its target, and the phases. The manual
-gets an excerpt."""
+"""The results as Markdown: each case beside its floor and its target, and the phases."""
 
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass
@@ -59,27 +58,6 @@ def text(results: Results) -> str:
         _table(_LEADERS, _by_leader, [row for row in rows if row.workload in DELAYS]),
         *(f"**A round of `{f.case}` failed ({f.workload}):** {f.why}\n" for f in results.failures),
     )
-
-
-def excerpt(results: Results) -> str:
-    """Return the manual's part: the cases that have a target."""
-    rows = _rows(results)
-    failed = "; ".join(f"`{each.case}`, {each.workload}" for each in results.failures)
-    return _join(
-        *_summary(results, _with_target(rows)),
-        failed and f"Rounds that failed, and are not included: {failed}.\n",
-    )
-
-
-def profile(results: Results) -> str:
-    """Return the README's part: where the time of those cases goes, and the sizes of segments."""
-    rows = _rows(results)
-    segments = [row for row in rows if row.workload in SEGMENTS]
-    return _join(*_profile(_with_target(rows)), _table(_LOAD, _load, segments))
-
-
-def _with_target(rows: Sequence[_Row]) -> list[_Row]:
-    return [row for row in rows if (row.workload, row.case.name) in TARGETS]
 
 
 def _join(*paragraphs: str) -> str:

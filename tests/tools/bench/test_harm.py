@@ -92,8 +92,8 @@ def test_the_page_lists_misses_and_failures_and_counts_no_unknown_cell_as_met() 
     assert "- asynchronous, 3 members, 5 % packet loss, 30 s: failed\n" in page
     assert "**Patroni, asynchronous, 3 members, primary loses power, failed:** no primary" in page
     assert "median load of 2.0 and at most 9.0" in page
-    assert "| primary loses power | 0 | failed |" in short
-    assert "primary cut off, 5 s: lost rows 15 against 0" in short, "a miss outside its rows"
+    assert "| primary loses power | 0 s | failed |" in short
+    assert "| primary cut off, 5 s | 0.8 s, 1 failover, 15 lost rows | 0 s |" in short
 
 
 def test_cells_with_sites_have_a_table_of_their_own() -> None:
@@ -105,9 +105,9 @@ def test_cells_with_sites_have_a_table_of_their_own() -> None:
     ]
     results = Results("two cores", cells)
 
-    for shown in (text(results), excerpt(results)):
-        assert "| primary's site loses power | 0 F1 | 0 |" in shown
-        assert "- sites, link cut, 15 s: downtime 1.5 s against 0.0 s\n" in shown
+    shown = text(results)
+    assert "| primary's site loses power | 0 F1 | 0 |" in shown
+    assert "- sites, link cut, 15 s: downtime 1.5 s against 0.0 s\n" in shown
 
 
 def test_a_name_selects_all_lengths_of_a_fault() -> None:

@@ -8,7 +8,7 @@ from xml.etree import ElementTree
 import pytest
 
 from bench.race import clones
-from bench.race.__main__ import parse, report, report_production
+from bench.race.__main__ import parse, update_manual
 from bench.race.competitor import Competitor, Node
 from bench.race.costs import Cost
 from bench.race.floor import Floor
@@ -20,7 +20,7 @@ from bench.race.results import PRODUCTION_FILE, Failure, Results, read
 from bench.race.rounds import FAULTS, NODE_FROZEN, PRODUCTION, Fault, Round, count_late
 from bench.race.run import Race
 from bench.race.slowest import SlowestRounds
-from bench.race.table import excerpt, text
+from bench.race.table import text
 from bench.workloads import BULK_LOAD, EMPTY, Workload
 from pgregent.drill.history import Attempt
 
@@ -51,22 +51,16 @@ def stored(tmp_path: Path) -> Path:
     return tmp_path / "race.json"
 
 
-def test_the_page_and_the_picture_come_from_stored_results(stored: Path) -> None:
-    page, picture = stored.with_name("page.md"), stored.with_name("race.svg")
-    page.write_text("before\n<!-- race -->\nold\n<!-- end of race -->\nafter\n")
-    report(stored, page, picture)
-    written = page.read_text()
+def test_the_table_and_the_picture_come_from_stored_results(stored: Path) -> None:
+    written = text(read(stored))
     table = [line.strip("| ").split(" | ") for line in written.splitlines() if line.startswith("|")]
     rows = {title: cells for title, *cells in table}
-    assert written.startswith("before\n") and written.endswith("after\n") and "old" not in written
-    assert f"]({picture.name})" in written
     assert [title for title, *_ in table].count(QUICK) == 2, "synchronous and asynchronous"
     assert (rows[QUICK][:2], rows[SLOW][:2]) == (["1", "**0.25**"], ["1", "25"])
     assert set(rows[BROKEN][1:]) == {"-"}
     assert BROKEN in written.rpartition("|")[2], "the failure is noted below the table"
-    everything = text(read(stored))
-    assert "| 97 ± 2 |" in everything and "its monitor does not start" in everything
-    drawn = ElementTree.parse(picture).getroot()
+    assert "| 97 ± 2 |" in written and "its monitor does not start" in written
+    drawn = ElementTree.fromstring(draw(read(stored)))
     words = {found.text for found in drawn.iter(f"{SVG}text")}
     assert {QUICK, SLOW, "a 1", BROKEN, "not measured"} <= words
     dots = 2 * 2 * len(FAULTS)
@@ -80,7 +74,7 @@ def test_the_table_says_who_wins_by_not_fencing() -> None:
             replace(each, workload=BULK_LOAD, unfenced=title == QUICK)
             for each in make_rounds(title, False, outage_s)
         ]
-    written = excerpt(results, "race.svg")
+    written = text(results)
     assert f"| {QUICK} | 1 | **0.25** | **0.25** † | **0.25** † | **0.25** |" in written
     assert f'{QUICK} wins "node killed" in asynchronous mode by not fencing.' in written
     assert "| bulk load |" in written and "| floor | 1 | 0.10 |" in written
@@ -98,7 +92,7 @@ def test_late_commits_are_those_after_the_new_primarys_first() -> None:
 def test_a_fault_that_was_not_raced_is_neither_in_the_table_nor_in_the_picture() -> None:
     raced, *others = make_rounds(QUICK, True, 0.25)
     results = Results("", "", 0.0, {QUICK: []}, [raced])
-    for shown in (excerpt(results, "race.svg"), draw(results)):
+    for shown in (text(results), draw(results)):
         assert raced.fault in shown and not any(each.fault in shown for each in others)
 
 
@@ -108,15 +102,11 @@ def test_the_fastest_timing_of_pgregent_is_raced_only_where_it_matters() -> None
     assert raced == [("pgregent", True), ("pgregent", False), ("pgregent-fastest", False)]
 
 
-def test_the_delays_share_their_clusters_and_the_page_has_the_longest() -> None:
+def test_the_delays_share_their_clusters() -> None:
     _, plan = parse(["--competitors=pgregent,pg_auto_failover", "--modes=synchronous"])
     (entrant,) = (each for each in plan.entrants() if each.workloads[0].round_trip_ms)
     assert entrant.kind.name == "pgregent"
     assert [workload.round_trip_ms for workload in entrant.workloads] == [2, 30, 80]
-    rounds = make_rounds(QUICK, True, 0.25)
-    rounds = [replace(each, workload=load.name) for load in plan.workloads for each in rounds]
-    written = excerpt(Results("", "", 0.0, {QUICK: []}, rounds), "race.svg")
-    assert "| empty database |" in written and "of 80 ms |" in written and "30 ms" not in written
 
 
 def test_readme_has_the_medians_of_each_fault_in_the_production_setting(tmp_path: Path) -> None:
@@ -126,14 +116,15 @@ def test_readme_has_the_medians_of_each_fault_in_the_production_setting(tmp_path
         for workload, outage_s in ((PRODUCTION, 1), (PRODUCTION, 2), (PRODUCTION, 9), (EMPTY, 0.1))
     ]
     results.failures.append(Failure(BROKEN, True, PRODUCTION, "it does not start"))
-    file, page, readme = (tmp_path / name for name in ("race.json", "page.md", "README.md"))
-    results.save(file)
-    page.write_text("<!-- production race -->\n<!-- end of production race -->\n")
-    readme.write_text("<!-- race -->\n<!-- end of race -->\n")
-    report_production(file, page, readme)
+    picture, page, readme = (tmp_path / name for name in ("race.svg", "page.md", "README.md"))
+    for file in (page, readme):
+        file.write_text("before\n<!-- race -->\nold\n<!-- end of race -->\nafter\n")
+    update_manual(results, page, readme, picture)
     rows = [line for line in readme.read_text().splitlines() if line.startswith("|")]
     assert rows[2:] == ["| host frozen | 2.00 (20) | - |"]
-    assert f"| {QUICK} | 3 | 2.00–9.00 | 20–90 |" in page.read_text()
+    assert page.read_text() == readme.read_text() and QUICK in picture.read_text().replace(
+        "amp;", ""
+    )
     assert BROKEN in page.read_text().rpartition("|")[2]
 
 

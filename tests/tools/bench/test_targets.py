@@ -7,12 +7,11 @@ import pytest
 
 from bench.floor import Script
 from bench.measurement import ETCD_LEADERS, Measurement, Window
-from bench.targets import overview
 from bench.targets.cases import CASES, TARGETS
 from bench.targets.plan import DEFAULT, schedule, select
 from bench.targets.results import Failure, Results, Round, read
 from bench.targets.run import Run
-from bench.targets.table import excerpt, profile, text
+from bench.targets.table import text
 from bench.workloads import ALL, ARCHIVING, BULK_LOAD, EMPTY, IN_USE
 
 CASE = {case.name: case for case in CASES}
@@ -43,7 +42,7 @@ def test_a_target_is_met_below_its_limit_without_a_loss(
 
     def is_met(ms: float, lost: int) -> bool:
         own = Round(workload, case, Measurement(ms, 500, lost))
-        return "| met |" in excerpt(Results("", "", 50, [*floors, own]))
+        return "| met |" in text(Results("", "", 50, [*floors, own]))
 
     assert [is_met(limit - 1, 0), is_met(limit, 0), is_met(limit - 1, 1)] == [True, False, False]
 
@@ -59,12 +58,12 @@ def test_stored_results_show_both_sides_and_the_failures(tmp_path: Path) -> None
 
     stored = read(tmp_path / "bench.json")
 
-    for page in (text(stored), excerpt(stored) + profile(stored)):
-        assert "| node killed | 3 | 210 | 900 | - | - | - |" in page
-        assert "| node killed | 7 | - | - | - | 80 | - | - |" in page
-        assert "| switchover | 450 (210) | 7.0 (7.0) |" in page
-        assert "| 300 (200) | 640 (700) | 8 (8) |" in page
-        assert "`clean shutdown`" in page
+    page = text(stored)
+    assert "| node killed | 3 | 210 | 900 | - | - | - |" in page
+    assert "| node killed | 7 | - | - | - | 80 | - | - |" in page
+    assert "| switchover | 450 (210) | 7.0 (7.0) |" in page
+    assert "| 300 (200) | 640 (700) | 8 (8) |" in page
+    assert "`clean shutdown`" in page
 
 
 def test_a_stall_before_the_outage_is_a_pause_but_a_round_trip_is_not() -> None:
@@ -73,7 +72,7 @@ def test_a_stall_before_the_outage_is_a_pause_but_a_round_trip_is_not() -> None:
     assert window.pauses_ms([9, 9.95, 10.05, 10.45, 10.55, 11.55, 11.65, 13], 80) == 1400
 
 
-def test_the_default_run_has_all_rounds_of_each_target_and_fills_the_overview() -> None:
+def test_the_default_run_has_all_rounds_of_each_target() -> None:
     results, rounds = Results("", "", 10), dict.fromkeys(ALL, 10)
 
     for workload, subject in schedule(results, rounds, DEFAULT):
@@ -81,7 +80,6 @@ def test_the_default_run_has_all_rounds_of_each_target_and_fills_the_overview() 
         results.rounds += make_rounds(workload.name, name, 290)
 
     assert {len(results.of(*target)) for target in TARGETS} == {10}
-    assert overview.table(results).count("0.29") == 12
     assert schedule(results, rounds, DEFAULT) == []
 
 
@@ -109,17 +107,6 @@ def test_each_timing_has_its_own_turns_and_long_waits_have_few_rounds() -> None:
 
     cases = [subject for _, subject in steps if not isinstance(subject, Script)]
     assert cases == [fastest] * 5 + [default] * 2
-
-
-def test_the_overview_has_one_figure_in_each_cell() -> None:
-    times = {EMPTY: 290, BULK_LOAD: 996, "delay-2": 310, "delay-30": 640, "delay-80": 1240}
-    rounds = [each for name, ms in times.items() for each in make_rounds(name, "sync-node", ms)]
-    rounds += make_rounds(EMPTY, "async-node", 20_800)
-
-    written = overview.table(Results("", "", 50, rounds))
-
-    assert "killed | 0.29 | 1.2 | 21 |" in written
-    assert "| planned switchover | - | - | - |" in written
 
 
 def test_the_delays_take_turns() -> None:
