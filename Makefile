@@ -2,7 +2,7 @@ PYTHON = python3
 VENV = .venv
 BIN = $(VENV)/bin
 
-.PHONY: help install dev up test test-all test-changed bugs check docs deb lock bench race sim chaos soak scenario
+.PHONY: help install dev up test test-all test-changed bugs check docs deb lock bench figures race sim chaos soak scenario
 .NOTPARALLEL:
 
 help:
@@ -21,6 +21,7 @@ help:
 	@echo "make release        build these four and the manual's site into dist/, with their checksums"
 	@echo "make lock           write the newest versions to requirements.lock (UPGRADE= keeps those that still fit)"
 	@echo "make bench          measure failover times beside those of a script (ROUNDS=10; BENCH=--help)"
+	@echo "make figures        measure all figures of docs/benchmarks.md, as root (ONLY=race)"
 	@echo "make race           compare failover times with Patroni, pg_auto_failover and repmgr, as root (ROUNDS=6),"
 	@echo "                    and the harm of network faults with Patroni (HARM=--help)"
 	@echo "make sim            run the failover logic in the simulator, with random faults (SEEDS=1-500)"
@@ -132,6 +133,9 @@ sim: dev
 bench: ROUNDS = 10
 bench: dev
 	$(BIN)/python -m bench --rounds $(ROUNDS) $(BENCH)
+
+figures: dev
+	$(BIN)/python -m bench.figures $(ONLY)
 
 race: ROUNDS = 6
 race: dev
