@@ -112,6 +112,8 @@ class Facts:
     certificates: tuple[CertificateFile, ...] = ()
     installed_version: int = 0
     """The version of the installed PostgreSQL binaries, such as 150004; 0 if it is unknown."""
+    purge_risks: tuple[str, ...] = ()
+    """How purging the package of another version of PostgreSQL would delete the member's data."""
     commands: Mapping[str, str] = field(default_factory=dict[str, str])
     """Maps each setting that holds a command to a hash of its value, or to an empty string if it is
     unset. Members are compared by hashes because a command may contain a secret."""

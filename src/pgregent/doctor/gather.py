@@ -29,6 +29,8 @@ from pgregent.doctor.queries import server_facts
 from pgregent.messages.signing import SIGNED
 from pgregent.ports.time_limits import time_limit
 from pgregent.ports.unchecked import Unchecked
+from pgregent.postgres.datadir import debian_clusters
+from pgregent.postgres.datadir.matching_programs import major_of
 from pgregent.postgres.monitor.disk_space import disk_space
 from pgregent.postgres.process.installation import postgres_version
 from pgregent.postgres.server_config import ServerConfig
@@ -246,6 +248,8 @@ def _read_files(
         facts = replace(facts, installed_version=_installed_version(server))
     except Refused as error:
         unchecked.append(Unchecked(what="the installed PostgreSQL", why=str(error)))
+    if (major := major_of(server.data_dir)) is not None:
+        facts = replace(facts, purge_risks=tuple(debian_clusters.purge_risks(server, major)))
     certificates: list[CertificateFile] = []
     parameters: Mapping[str, str] = (
         running.settings if running and running.settings["ssl"] == "on" else {}

@@ -15,9 +15,9 @@ from click.testing import CliRunner
 from pgregent.cli.main import main
 from pgregent.core.errors import Refused
 from pgregent.hosts import systemd
-from pgregent.migration.conversion import own_files
 from pgregent.migration.decisions.release import _released
 from pgregent.migration.scope import Scope, load_member_config, open_scope
+from pgregent.postgres.datadir import debian_clusters
 from pgregent.utilities.atomic_files import make_dir
 from tests.rigs.postgresql import pg
 from tests.rigs.postgresql.plain_server import RULES, PlainServer, plain_servers
@@ -57,7 +57,7 @@ def debian(servers: pg.Servers, monkeypatch: pytest.MonkeyPatch) -> PlainServer:
     folder = servers.root / "etc" / major / "main"
     for one in (folder.parent.parent, folder.parent, folder):
         make_dir(one, servers.owner)
-    monkeypatch.setattr(own_files, "DEBIAN_CLUSTERS", servers.root / "etc")
+    monkeypatch.setattr(debian_clusters, "ROOT", servers.root / "etc")
     monkeypatch.setattr(systemd, "has_control", lambda: False)
     made = PlainServer(servers, "a", folder)
     made.write("start.conf", "auto\n")

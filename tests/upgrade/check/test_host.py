@@ -7,6 +7,7 @@ from types import SimpleNamespace
 
 import pytest
 
+from pgregent.postgres.datadir import debian_clusters
 from pgregent.upgrade.check import host
 from pgregent.upgrade.check.report import Remark
 from tests.upgrade.check.examples import cluster, config, database, expect
@@ -23,7 +24,7 @@ def place(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
     (tmp_path / "data/pg_xact/0000").write_bytes(bytes(MB))
     for name in PROGRAMS.split():
         (tmp_path / "bin" / name).touch(0o755)
-    monkeypatch.setattr(host, "DEBIAN_CLUSTERS", tmp_path / "etc")
+    monkeypatch.setattr(debian_clusters, "ROOT", tmp_path / "etc")
     leave_free(monkeypatch, wal=1000, data=1000)
     return tmp_path
 
@@ -54,19 +55,26 @@ def test_each_disk_needs_room(place: Path, monkeypatch: pytest.MonkeyPatch) -> N
     expect(remarks(place), blockers=["needs 32 MB", "needs 220 MB"])
 
 
-def test_each_debian_cluster_whose_purge_would_delete_the_data_is_named(place: Path) -> None:
-    for folder in ("15/linked", "15/naming", "15/other", "15/broken", "14/older"):
+def test_each_debian_cluster_whose_purge_would_delete_the_data_is_an_obstacle(place: Path) -> None:
+    files = {
+        "15/naming": f"data_directory = '{place}/data/'\t\t# use data in another directory",
+        "14/older": f"data_directory = '{place}/link'",
+        "18/target": f"data_directory = '{place}/data'",
+        "15/other": f"#data_directory = '{place}/data'\ndata_directory = '{place}/data2'",
+    }
+    for folder in (*files, "15/linked", "15/broken"):
         (place / "etc" / folder).mkdir(parents=True)
+    for folder, text in files.items():
+        (place / "etc" / folder / "postgresql.conf").write_text(text)
     (place / "data/postgresql.conf").touch()
     (place / "link").symlink_to(place / "data")
     (place / "etc/15/linked/postgresql.conf").symlink_to(place / "data/postgresql.conf")
     (place / "etc/15/broken/postgresql.conf").mkdir()
-    (place / "etc/15/other/postgresql.conf").write_text("data_directory = '/elsewhere'")
-    for folder in ("15/naming", "14/older"):
-        (place / "etc" / folder / "postgresql.conf").write_text(f"data_directory = '{place}/data'")
+    (place / "etc/15/whole").symlink_to(place / "data")
+    link = f"remove the link {place}/etc/15/whole"
     for name in ("data", "link"):
         found = host.remarks(config(data_dir=place / name), place / "bin", 18, cluster(), ())
-        expect(found, notes=["15/linked", "15/naming"])
+        expect(found, blockers=["15/linked", "15/naming", "14/older", link])
 
 
 def test_a_debian_directory_that_the_member_uses_is_copied_and_not_moved(place: Path) -> None:
@@ -79,4 +87,6 @@ def test_a_debian_directory_that_the_member_uses_is_copied_and_not_moved(place: 
         (replace(member, config_dir=folder), "change config_dir to the copy"),
         (replace(member, custom_conf_path=folder / "postgresql.conf"), "change custom_conf"),
     ):
-        expect(host.remarks(changed, place / "bin", 18, cluster(), ()), notes=[remedy])
+        expect(host.remarks(changed, place / "bin", 18, cluster(), ()), blockers=[remedy])
+    (folder / "postgresql.conf").rename(folder / "postgresql.conf.unused")
+    expect(remarks(place))

@@ -631,6 +631,12 @@ BY_SUBJECT = {
             remedy="take a base backup, then run `pgregent upgrade --finish`; "
             "see docs/upgrade.md#afterwards",
         ),
+        "purge_deletes_data": Kind(
+            severity=WARNING,
+            summary="purging the package of another version of PostgreSQL would delete the data",
+            remedy="keep that package until you have taken its configuration out of use; "
+            "see docs/upgrade.md#before",
+        ),
     },
     "settings": {
         "command_differs": Kind(

@@ -132,3 +132,9 @@ def check_upgrade(cluster: Cluster) -> Iterator[Finding]:
         yield finding("upgrade_unfinished", None, f"{text}: {upgrade.why}", WARNING)
     else:
         yield finding("upgrade_unfinished", None, f"{text}, so the old files take disk space")
+
+
+def check_old_packages(cluster: Cluster) -> Iterator[Finding]:
+    for name, facts in cluster.facts.items():
+        for text in facts.purge_risks:
+            yield finding("purge_deletes_data", name, text)

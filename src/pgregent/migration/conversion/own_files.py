@@ -12,8 +12,9 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from pgregent.core.codec import decode, encode
-from pgregent.postgres.conf.auto_conf import parse_settings, strip_auto_conf
-from pgregent.postgres.formats.conf_format import AUTO_CONF, BASE_CONF, POSTGRESQL_CONF
+from pgregent.postgres.conf.auto_conf import strip_auto_conf
+from pgregent.postgres.datadir import debian_clusters
+from pgregent.postgres.formats.conf_format import AUTO_CONF, BASE_CONF
 from pgregent.postgres.server_config import ServerConfig
 from pgregent.utilities.atomic_files import (
     file_errors,
@@ -24,7 +25,6 @@ from pgregent.utilities.atomic_files import (
 )
 from pgregent.utilities.root_safety import acting_as
 
-DEBIAN_CLUSTERS = Path("/etc/postgresql")
 SUFFIX = ".before-pgregent"
 BASE_HEADER = "# The settings of the original server that are secrets, or name a host's files.\n"
 _RECORD = "plain-server.json"
@@ -49,7 +49,7 @@ class Handover:
     def debian_unit(self) -> str:
         """The unit of the Debian cluster; empty if the server is none."""
         folder = Path(self.config_file).parent
-        is_debians = folder.parent.parent == DEBIAN_CLUSTERS
+        is_debians = folder.parent.parent == debian_clusters.ROOT
         return f"postgresql@{folder.parent.name}-{folder.name}" if is_debians else ""
 
 
@@ -70,16 +70,6 @@ def load(state_dir: Path) -> Handover | None:
     file = state_dir / _RECORD
     with file_errors(f"could not read {file}"):
         return decode(Handover, file.read_bytes(), str(file)) if file.exists() else None
-
-
-def debian_config_file(data_dir: Path) -> Path | None:
-    """Return the postgresql.conf of the Debian cluster with this data directory, if any."""
-    with file_errors("could not read", name_file=True):
-        for file in sorted(DEBIAN_CLUSTERS.glob(f"*/*/{POSTGRESQL_CONF}")):
-            named = parse_settings(file.read_text(errors="replace")).get("data_directory")
-            if named and Path(named).resolve() == data_dir.resolve():
-                return file
-    return None
 
 
 def has_variables(config_file: Path) -> bool:

@@ -27,6 +27,7 @@ from pgregent.postgres.conf import plain_files
 from pgregent.postgres.conf.auto_conf import parse_settings
 from pgregent.postgres.conf.plain_files import Setup, Start
 from pgregent.postgres.control import unmanaged
+from pgregent.postgres.datadir import debian_clusters
 from pgregent.postgres.formats import conf_format
 from pgregent.postgres.server_config import ServerConfig, cluster_defaults, cluster_wide_parameters
 from pgregent.postgres.system.plain_server import RunningServer, running_server
@@ -158,10 +159,9 @@ async def _read_setup(
         if running is not None:
             start = plain_files.parse_start(running.opts, data_dir)
         else:
-            debian = (
-                None if server.conf_file.exists() else own_files.debian_config_file(server.data_dir)
-            )
-            start = Start(data_dir=data_dir, directory=str((debian or server.conf_file).parent))
+            debian = debian_clusters.config_files(server.data_dir)
+            own = debian[0] if debian and not server.conf_file.exists() else server.conf_file
+            start = Start(data_dir=data_dir, directory=str(own.parent))
         file = Path(start.config_file)
         if not file.exists() and server.custom_conf is None:
             raise Refused(
