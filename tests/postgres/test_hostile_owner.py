@@ -146,7 +146,8 @@ async def test_an_upgrades_script_calls_only_postgresqls_functions(
         await conn.execute("CREATE TABLE public.users (id int PRIMARY KEY)")
         query = "SELECT concat_ws('/', oid, relfilenode, 0) FROM pg_class WHERE relname = %s"
         entry = await sql.value(conn, query, "users_pkey")
-        await conn.execute(f"""COMMENT ON COLLATION "default" IS '{entry}'""".encode())
+        text = f"pgregent: these indexes have to be rebuilt after an upgrade: {entry}"
+        await conn.execute(f"""COMMENT ON COLLATION "default" IS '{text}'""".encode())
         assert (await stale.stale_indexes(conn, 5.0)).count == 1
     conninfo = make_conninfo(host="127.0.0.1", port=server.config.port, dbname=DATABASE)
     await asyncio.to_thread(

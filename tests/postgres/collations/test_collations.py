@@ -3,10 +3,13 @@
 from typing import LiteralString
 
 import pytest
+from psycopg.sql import SQL, Literal
 
+from pgregent.core.errors import Refused
 from pgregent.postgres.collations import in_use, stale, trial
 from pgregent.postgres.collations.model import BUILTIN, ICU, LIBC, Definition
-from tests.rigs.postgresql.pg import Servers
+from pgregent.postgres.connections import sql
+from tests.rigs.postgresql.pg import ADMIN, Servers
 
 SCHEMA = """
 CREATE COLLATION blind (provider = icu, locale = 'und-u-ks-level2', deterministic = false);
@@ -102,3 +105,37 @@ async def test_an_index_is_stale_until_it_is_rebuilt_or_gone(servers: Servers) -
         await stale.record(conn, ["no_such_collation"])
         assert (await stale.stale_indexes(conn, 5)).names == left
         assert await stale.recorded_databases(conn, 5) == ["postgres"]
+
+
+async def test_the_record_keeps_the_operators_comments(servers: Servers) -> None:
+    pg = await servers.primary("a")
+    await pg.execute("CREATE TABLE names (name text PRIMARY KEY, n int UNIQUE)")
+    entry = "SELECT concat_ws('/', oid, relfilenode, 0) FROM pg_class WHERE relname = 'names_n_key'"
+    async with pg.session() as conn:
+        text = f"It's 100% mine,\n\nnot 1 or {await sql.value(conn, entry)} \\"
+        for target, read in (
+            ("TABLESPACE pg_global", "SELECT shobj_description(1664, 'pg_tablespace')"),
+            ('COLLATION "default"', "SELECT obj_description(100, 'pg_collation')"),
+        ):
+            write = SQL("COMMENT ON {} IS {}").format
+            await conn.execute(write(SQL(target), Literal(text)))
+            await stale.record(conn, [""])
+            first = await sql.value(conn, read)
+            await conn.execute(write(SQL(target), Literal(f"{first}\nLater")))
+            assert await stale.recorded_databases(conn, 5) == ["postgres"]
+            assert (await stale.stale_indexes(conn, 5)).names == ("public.names_pkey",)
+            await stale.record(conn, [""])
+            assert (await sql.value(conn, read)).rpartition("\n")[0] == f"{text}\nLater"
+
+
+async def test_a_comment_in_another_encoding_is_not_overwritten(servers: Servers) -> None:
+    pg = await servers.primary("a")
+    await pg.execute("CREATE TABLE names (name text PRIMARY KEY)")
+    await pg.execute("CREATE DATABASE old ENCODING LATIN1 LOCALE 'C' TEMPLATE template0")
+    async with sql.session(pg.server, ADMIN, timeout=5, dbname="old") as old, pg.session() as conn:
+        await old.execute("COMMENT ON TABLESPACE pg_global IS 'Gr\u00fc\u00dfe'")
+        with pytest.raises(Refused, match="pg_global"):
+            await stale.record(conn, [""])
+        assert (await stale.stale_indexes(conn, 5)).count == 1
+        read = "SELECT shobj_description(1664, 'pg_tablespace')"
+        assert await sql.value(old, read) == "Gr\u00fc\u00dfe"

@@ -5,29 +5,60 @@ PostgreSQL's recorded versions cannot say this: pg_upgrade resets those of initd
 REFRESH VERSION does not look at any index. But a rebuild gives an index a new file, so the record
 lists each index as OID/file/tablespace, and never has to be updated.
 
-The record is a comment on a built-in object. So it reaches standbys, clones, backups and copies of
-the database, but no logical dump, whose indexes are built again. A table was rejected, because
-publications of all tables would include it; a file, because a minor update could not replicate it.
+The record is a line of the comment on a built-in object. So it reaches standbys, clones, backups
+and copies of the database, but no logical dump, whose indexes are built again. A table was
+rejected, because publications of all tables would include it; a file, because a minor update could
+not replicate it.
 """
 
 from collections.abc import Sequence
+from dataclasses import dataclass
 from typing import LiteralString
 
+from psycopg import errors
 from psycopg.sql import SQL, Literal
 
+from pgregent.core.errors import Refused
 from pgregent.postgres.collations import computed
 from pgregent.postgres.collations.dependents import DEPENDENTS
 from pgregent.postgres.collations.in_use import NAMED, TIMEOUT_S
 from pgregent.postgres.collations.model import Objects
 from pgregent.postgres.connections import sql
+from pgregent.postgres.connections.text_loaders import REPLACEMENT
+from pgregent.postgres.formats import comment_records
 from pgregent.postgres.process.installation import Version
 
-_STALE: LiteralString = r"""
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class _Place:
+    """The object whose comment has a record, and the SQL expression for that comment."""
+
+    target: LiteralString
+    comment: LiteralString
+    label: LiteralString
+
+    @property
+    def record(self) -> LiteralString:
+        """The SQL expression for the record's words, as in `comment_records.words_of`."""
+        return f"split_part(split_part({self.comment}, '{self.label}', 2), chr(10), 1)"
+
+
+_OF_DATABASE = _Place(
+    target='COLLATION pg_catalog."default"',
+    comment="obj_description(100, 'pg_collation')",
+    label="pgregent: these indexes have to be rebuilt after an upgrade:",
+)
+_SHARED = _Place(
+    target="TABLESPACE pg_global",
+    comment="shobj_description(1664, 'pg_tablespace')",
+    label="pgregent: these databases have had indexes to rebuild:",
+)
+_STALE: LiteralString = f"""
 WITH listed AS MATERIALIZED (
     SELECT split_part(entry, '/', 1)::int8 AS id, split_part(entry, '/', 2)::int8 AS file,
            split_part(entry, '/', 3)::int8 AS place
-    FROM string_to_table(obj_description(100, 'pg_collation'), ' ') entry
-    WHERE entry COLLATE "C" ~ '^[0-9]{1,10}/[0-9]{1,10}/[0-9]{1,10}$'
+    FROM string_to_table({_OF_DATABASE.record}, ' ') entry
+    WHERE entry COLLATE "C" ~ '^[0-9]{{1,10}}/[0-9]{{1,10}}/[0-9]{{1,10}}$'
 ), stale AS (
     -- ALTER TABLE can give an index a new OID, and SET TABLESPACE a new file, without a rebuild.
     SELECT c.oid FROM listed JOIN pg_class c ON relfilenode::int8 = file
@@ -36,7 +67,7 @@ WITH listed AS MATERIALIZED (
     WHERE relkind = 'i' AND reltablespace::int8 <> place
 )
 """
-_HAS_RECORD: LiteralString = "SELECT strpos(obj_description(100, 'pg_collation'), '/') > 0"
+_HAS_RECORD: LiteralString = f"SELECT strpos({_OF_DATABASE.record}, '/') > 0"
 _NAMES: LiteralString = f"""{_STALE}
 SELECT count(*) OVER () AS total, format('%%I.%%I', nspname, relname) AS name
 FROM stale JOIN pg_class c USING (oid) JOIN pg_namespace n ON n.oid = relnamespace
@@ -49,9 +80,9 @@ WHERE relkind = 'i' AND oid IN (
     WHERE coll IN (SELECT to_regcollation(unnest(%s::text[]))))
 """
 # A shared catalog tells which databases have a record, so that those can be visited first.
-_DATABASES: LiteralString = """
+_DATABASES: LiteralString = f"""
 SELECT oid::text, datname AS name FROM pg_database
-WHERE oid::text = ANY(string_to_array(shobj_description(1664, 'pg_tablespace'), ' '))
+WHERE oid::text = ANY(string_to_array({_SHARED.record}, ' '))
   AND datallowconn AND datconnlimit <> -2 ORDER BY random()
 """
 _OWN_OID: LiteralString = "SELECT oid::text FROM pg_database WHERE datname = current_database()"
@@ -95,10 +126,20 @@ async def record(
         return
     databases = {row["oid"] for row in await sql.fetch(conn, _DATABASES, timeout=TIMEOUT_S)}
     databases.add(await sql.value(conn, _OWN_OID, timeout=TIMEOUT_S))
-    shared = f"pgregent: these databases have had indexes to rebuild: {' '.join(sorted(databases))}"
-    own = f"pgregent: these indexes have to be rebuilt after an upgrade: {entries}"
-    for statement, text in (
-        (SQL("COMMENT ON TABLESPACE pg_global IS {}"), shared),
-        (SQL('COMMENT ON COLLATION pg_catalog."default" IS {}'), own),
-    ):
-        await sql.fetch(conn, statement.format(Literal(text)), timeout=TIMEOUT_S)
+    await _write(conn, _OF_DATABASE, entries.split())
+    await _write(conn, _SHARED, sorted(databases))
+
+
+async def _write(conn: sql.Connection, place: _Place, words: list[str]) -> None:
+    """Replace the record, unless that would damage the operator's text. In a shared catalog, that
+    text has the encoding of the database in which it was written."""
+    unreadable = Refused(f"the comment on {place.target} is not in UTF-8: write it in ASCII")
+    try:
+        comment = await sql.value(conn, f"SELECT {place.comment}", timeout=TIMEOUT_S)
+    except errors.DataError:
+        raise unreadable from None
+    text = comment_records.with_record(comment, place.label, words)
+    if REPLACEMENT in text:
+        raise unreadable
+    statement = SQL("COMMENT ON {} IS {}").format(SQL(place.target), Literal(text))
+    await sql.fetch(conn, statement, timeout=TIMEOUT_S)

@@ -11,6 +11,7 @@ from collections.abc import Set
 from psycopg.sql import SQL, Literal
 
 from pgregent.postgres.connections import sql
+from pgregent.postgres.formats import comment_records
 
 _LABEL = "Logical slots that pgregent does not create again:"
 _READ = "SELECT shobj_description('pg_database_owner'::regrole, 'pg_authid')"
@@ -18,16 +19,13 @@ _READ = "SELECT shobj_description('pg_database_owner'::regrole, 'pg_authid')"
 
 async def read(conn: sql.Connection) -> frozenset[str]:
     """Raises Refused, Unavailable."""
-    comment = await sql.value(conn, _READ) or ""
-    return frozenset(comment.partition(_LABEL)[2].split())
+    return frozenset(comment_records.words_of(await sql.value(conn, _READ), _LABEL))
 
 
 async def write(conn: sql.Connection, names: Set[str]) -> None:
     """Replace the record. The session's commits no longer wait for standbys, which a new primary
     lacks. Raises Refused, Unavailable."""
-    of_users = (await sql.value(conn, _READ) or "").partition(_LABEL)[0].removesuffix("\n")
-    own = " ".join((_LABEL, *sorted(names))) if names else ""
-    comment = "\n".join(filter(None, (of_users, own)))
+    comment = comment_records.with_record(await sql.value(conn, _READ), _LABEL, sorted(names))
     await sql.fetch(conn, "SET synchronous_commit = local")
     statement = SQL("COMMENT ON ROLE pg_database_owner IS {}").format(Literal(comment))
     await sql.fetch(conn, statement, timeout=5.0)
