@@ -5,12 +5,20 @@ A marker file in the data directory shows that this is still to be done.
 
 import logging
 from pathlib import Path
+from typing import LiteralString
 
 from pgregent.core.errors import Bug, Refused, Unavailable
 from pgregent.postgres.connections import sql
 from pgregent.postgres.server_config import ServerConfig
 from pgregent.utilities.atomic_files import Owner, remove_file, write_file
 
+MARK = "pgregent has created this extension, and drops it if a major upgrade lacks it"
+"""The comment on the extension, which pg_upgrade keeps."""
+_CREATE: LiteralString = f"""
+CREATE EXTENSION pg_buffercache SCHEMA public;
+COMMENT ON EXTENSION pg_buffercache IS '{MARK}'
+"""
+_EXISTS: LiteralString = "SELECT count(*) > 0 FROM pg_extension WHERE extname = 'pg_buffercache'"
 _DUE = "pg_buffercache.due"
 
 log = logging.getLogger("pgregent")
@@ -28,9 +36,8 @@ async def create_if_requested(config: ServerConfig) -> None:
     try:
         async with config.local_session() as conn:
             await sql.fetch(conn, "SET synchronous_commit = local")  # No standby exists yet.
-            # bootstrap.post_bootstrap may have created it.
-            create = "CREATE EXTENSION IF NOT EXISTS pg_buffercache SCHEMA public"
-            await sql.fetch(conn, create, timeout=10.0)
+            if not await sql.value(conn, _EXISTS):  # bootstrap.post_bootstrap may have created it.
+                await sql.fetch(conn, _CREATE, timeout=10.0)
     except (Refused, Unavailable, Bug) as error:
         log.info("the new cluster does not get the extension pg_buffercache: %s", error)
     remove_file(due)

@@ -174,7 +174,7 @@ class _Check:
                 )
 
     async def _must_drop_buffercache(self, programs: Programs, server: _Server) -> bool:
-        if not (self.report.is_major and buffercache.is_in(server.databases)):
+        if not (self.report.is_major and buffercache.is_own(server.databases)):
             return False
         async with programs.session() as conn:
             if await buffercache.is_installed(conn):

@@ -1,21 +1,23 @@
 """Keeps pg_buffercache in the database `postgres` from preventing a major upgrade.
 
 New clusters get that extension without asking, and it holds no data. So it is dropped if the new
-programs lack it.
+programs lack it. One that the operator has created is an obstacle, like any missing extension.
 """
 
 from collections.abc import Sequence
 from dataclasses import replace
 
 from pgregent.postgres.connections import sql
+from pgregent.postgres.datadir.buffercache import MARK
 from pgregent.upgrade.steps import facts
 
 _NAME = "pg_buffercache"
 DATABASE = "postgres"
 
 
-def is_in(databases: Sequence[facts.Database]) -> bool:
-    return any(one.name == DATABASE and _NAME in one.extensions for one in databases)
+def is_own(databases: Sequence[facts.Database]) -> bool:
+    """Whether the database `postgres` has a pg_buffercache that an agent has created."""
+    return any(one.name == DATABASE and one.buffercache_comment == MARK for one in databases)
 
 
 async def is_installed(conn: sql.Connection) -> bool:

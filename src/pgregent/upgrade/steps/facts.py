@@ -118,7 +118,8 @@ class Cluster:
 class Database:
     """`extensions` has the installed version of each. `catalog_size` is in bytes. `undumped` are
     users' objects in the system's schemas, which pg_dump leaves out. `stale_indexes` are the OIDs
-    of those that an earlier upgrade has left with an old sort order."""
+    of those that an earlier upgrade has left with an old sort order. `buffercache_comment` is
+    the comment on the extension pg_buffercache."""
 
     name: str
     libraries: list[str]
@@ -128,6 +129,7 @@ class Database:
     large_objects: int
     undumped: list[str]
     stale_indexes: Sequence[int] = ()
+    buffercache_comment: str | None = None
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -196,6 +198,8 @@ async def database(config: ServerConfig, name: str) -> Database:
         "  WHERE prolang = 13 AND probin IS NOT NULL AND oid >= 16384) AS libraries,"
         " (SELECT coalesce(jsonb_object_agg(extname, extversion), '{}') FROM pg_extension)"
         "  AS extensions,"
+        " (SELECT obj_description(oid, 'pg_extension') FROM pg_extension"
+        "  WHERE extname = 'pg_buffercache') AS buffercache_comment,"
         " (SELECT sum(pg_total_relation_size(oid))::bigint FROM pg_class WHERE oid < 16384"
         "  AND relkind = 'r' AND NOT relisshared AND relname <> 'pg_largeobject') AS catalog_size,"
         " (SELECT count(*) FROM pg_class WHERE oid >= 16384 AND relkind IN ('r', 'p')"

@@ -109,7 +109,7 @@ class Upgrader:
             await run.initdb(new, upgrade.major, *options)
             await run.allow_plugins(new, config)
             self._outdated = await sort_orders.find(config, self._databases, run, new)
-            if buffercache.is_in(self._databases):
+            if buffercache.is_own(self._databases):
                 await _drop_buffercache_if_missing(config, run, new)
             # pg_upgrade asks pg_resetwal for timeline 1, but that never lowers a timeline.
             first = segment_name(upgrade.term, 1, run.cluster.segment_size)
