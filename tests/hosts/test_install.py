@@ -11,6 +11,7 @@ import pytest
 
 from pgregent.core.errors import Refused
 from pgregent.hosts import certificates, keepalived, system_files
+from pgregent.postgres.storage import mounts
 from tests.hosts.init_helpers import FOURTH, HOSTS, edit, share
 from tests.hosts.sandbox_helpers import (
     AGENT,
@@ -445,6 +446,17 @@ def test_a_local_repository_must_be_mounted(
     host.pgregent("init")
     (host.root / "repository").rmdir()
     assert ("mount pgBackRest's" in host.install(code=2 if is_local else 0)) == is_local
+
+
+def test_a_writable_mount_point_does_not_pass_for_the_repository(
+    with_backups: Host, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    host = with_backups
+    repository = host.root / "repository"
+    monkeypatch.setattr(mounts, "FSTAB", host.write("/etc/fstab", f"nas:/b {repository} nfs\n"))
+    assert f"mounted at {repository}" in host.refuses()
+    monkeypatch.setattr(mounts, "mount_points", lambda: {repository})
+    host.install()
 
 
 def test_the_virtual_ip_gets_the_interface_of_its_subnet(

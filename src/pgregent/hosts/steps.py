@@ -46,6 +46,7 @@ from pgregent.hosts.services import (
     Service,
 )
 from pgregent.hosts.step import Step
+from pgregent.postgres.pgbackrest.mounts import missing_mount
 from pgregent.postgres.process import upgraded_bin_dir
 from pgregent.postgres.process.installation import postgres_version
 from pgregent.utilities.atomic_files import file_errors
@@ -348,6 +349,8 @@ def _check_backups(host: Manifest, file: Update) -> None:
     repository = pgbackrest.local_repository(file.text)
     if repository is None:
         return
+    if why := missing_mount(repository):
+        raise Refused(why)
     if ownership.as_postgres("test", "-d", repository, "-a", "-w", repository).returncode:
         raise Refused(
             f"{repository} is not a directory that postgres can write to: mount pgBackRest's "

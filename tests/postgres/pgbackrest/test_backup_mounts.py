@@ -5,9 +5,14 @@ from typing import Any
 
 import pytest
 
+from pgregent.core.errors import Refused
+from pgregent.postgres.pgbackrest.mounts import require_new
+from pgregent.postgres.pgbackrest.stanza import read_stanza
+from pgregent.postgres.storage import mounts
 from tests.backups.backup_commands_helpers import WithBackups
 from tests.rigs.cluster.plain import own
 from tests.rigs.waiting import until
+from tests.upgrade.check.examples import config
 
 pytestmark = [pytest.mark.postgresql(15), pytest.mark.needs("pgbackrest")]
 
@@ -57,3 +62,24 @@ def test_no_backup_goes_into_an_empty_mount_point(bin_dir: Path) -> None:
         cluster.reload()
         cluster.run("backup", "run")
         assert (other / "backup/main/latest").exists()
+
+
+async def test_the_first_stanza_waits_for_the_mount_that_fstab_lists(
+    bin_dir: Path, place: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    mount_point = place / "backup"
+    (file := place / "pgbackrest.conf").write_text(f"[global]\nrepo1-path={mount_point}/cluster\n")
+    command = f"pgbackrest --config={file} --stanza=main archive-push %p"
+    member = config(
+        data_dir=place / "data", bin_dir=bin_dir, parameters={"archive_command": command}
+    )
+    (mount_point / "cluster").mkdir(parents=True)
+    member.state_dir.mkdir()
+    stanza = await read_stanza(member)
+    monkeypatch.setattr(mounts, "FSTAB", place / "fstab")
+    await require_new(member, stanza)
+    mounts.FSTAB.write_text(f"nas:/backup {mount_point} nfs\n")
+    with pytest.raises(Refused, match=f"mounted at {mount_point},"):
+        await require_new(member, stanza)
+    monkeypatch.setattr(mounts, "mount_points", lambda: {mount_point})
+    await require_new(member, stanza)

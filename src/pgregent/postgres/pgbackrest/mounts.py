@@ -3,6 +3,7 @@
 To pgBackRest, both are an empty directory. A stanza in an empty mount point would put backups and
 WAL on the primary's own disk, and leave a gap in the real archive. So each member saves the
 directories in which any member has seen the stanza, and does not create the stanza there again.
+Before the first stanza, only fstab can tell.
 """
 
 import threading
@@ -14,6 +15,7 @@ from pgregent.core.errors import Refused, Unavailable
 from pgregent.postgres.pgbackrest.decisions.stanzas import Stanza
 from pgregent.postgres.pgbackrest.stanza import require_call
 from pgregent.postgres.server_config import ServerConfig
+from pgregent.postgres.storage import mounts
 from pgregent.utilities import state_files
 from pgregent.utilities.atomic_files import exists
 from pgregent.utilities.failure_log import warn_once
@@ -41,14 +43,27 @@ async def remember_directory(config: ServerConfig, stanza: Stanza) -> None:
         add_directories(config, [await _directory(config, stanza)])
 
 
+def missing_mount(directory: Path) -> str:
+    """Say why a repository in this directory would be on the wrong disk; empty if nothing suggests
+    that. Blocks. Raises OSError."""
+    if (place := mounts.unmounted_above(directory)) is None:
+        return ""
+    return (
+        f"nothing is mounted at {place}, although {mounts.FSTAB} lists it: mount pgBackRest's "
+        "repository there, or remove that entry"
+    )
+
+
 async def require_new(config: ServerConfig, stanza: Stanza) -> None:
-    """Refuse a missing stanza that a member may have seen. Blocks. Raises Refused, Unavailable,
-    OSError."""
+    """Refuse a missing stanza that a member may have seen, or whose file system is not mounted.
+    Blocks. Raises Refused, Unavailable, OSError."""
+    if (directory := await _directory(config, stanza)) and (why := missing_mount(Path(directory))):
+        raise Refused(f"on {config.name}, {why}")
     if not exists(path := config.state_dir / _FILE):
         return
     if not (seen := seen_directories(config)):
         problem = f"finds no stanza, and cannot read in {path} whether there was one"
-    elif (directory := await _directory(config, stanza)) in seen:
+    elif directory in seen:
         problem = f"does not find the stanza that was in {directory}"
     else:
         return
