@@ -98,6 +98,7 @@ def stage_pgregent(root: Path, version: str) -> str:
     write(root / "etc/needrestart/conf.d/pgregent.conf", (HERE / "needrestart.conf").read_text())
     write(root / "etc/logrotate.d/pgregent", (SYSTEM / "logrotate.conf").read_text())
     shutil.copytree(ROOT / "docs", root / "usr/share/doc/pgregent")
+    shutil.copy(ROOT / "CHANGELOG.md", root / "usr/share/doc/pgregent")
     return release
 
 
