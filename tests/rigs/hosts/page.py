@@ -25,6 +25,7 @@ RUN = ("file", "on", "application")
 _ANY_LINES = "…"
 # What differs from run to run: LSNs, member names, numbers and column widths.
 _VARIES = (
+    (r"\S+/manual/", "…/manual/"),
     *((r"\b[0-9A-F]+/[0-9A-F]+\b", "LSN"), (r"\b(db|n|postgresql)\d\b", "MEMBER")),
     *((r"\d+", "N"), (r"--+", "-"), (r"\s+", " ")),
 )
