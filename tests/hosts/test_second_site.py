@@ -31,6 +31,12 @@ PLAIN = "Move from a plain server"
 NEW_HOSTS = {"db4": 14, "db5": 15, "db6": 16}
 _PACE = Pace(rate=2.0, connect_timeout=2 * LIMIT_S, query_timeout=2 * LIMIT_S)
 _ALTER_SYSTEM = "ALTER SYSTEM SET lock_timeout = '7min'; SELECT pg_reload_conf();"
+_SECRET_LINE = "host all staff 192.0.2.99/32 ldap @pg_hba.secret-1.conf"
+"""The conversion of an existing server leaves such a line, and its file in the data directory."""
+_SECRET_FILE = """
+cd /var/lib/postgresql/pgregent/main
+su postgres -c 'echo ldapserver=localhost ldapbasedn=a ldapbindpasswd=hush > pg_hba.secret-1.conf'
+"""
 _DATA = """
 CREATE ROLE app LOGIN PASSWORD 'app';
 CREATE DATABASE app OWNER app;
@@ -87,6 +93,8 @@ def install_first_site(demo: Demo, built: packages.Packages) -> None:
     demo.wait_healthy()
     db1.sh(". /etc/pgregent/env; psql -v ON_ERROR_STOP=1", _DATA)
     demo.on_each(lambda host: sql(host, _ALTER_SYSTEM))
+    demo.on_each(lambda host: host.sh(_SECRET_FILE))
+    db1.sh(f"pgregent edit-config --add-hba '{_SECRET_LINE}' --force")
     db1.sh(recipe("gate.md", "Admit the host", "--add-hba"))
     db1.sh(
         "pgregent edit-config --pg statement_timeout=9min --pg max_slot_wal_keep_size=3GB --force"
@@ -142,6 +150,7 @@ def check_second_site(demo: Demo) -> None:
     ):
         query = "SELECT current_setting('statement_timeout'), current_setting('lock_timeout')"
         assert conn.execute(query).fetchone() == ("9min", "7min")
+    assert "hush" in sql(db4, "SELECT options FROM pg_hba_file_rules WHERE auth_method = 'ldap'")
     assert "second_site" in yaml.safe_load(db4.sh("pgregent show-config"))["slots"]
 
 

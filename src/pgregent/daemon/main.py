@@ -39,7 +39,7 @@ from pgregent.ports.postgres import ArchiveIncomplete
 from pgregent.postgres.conf.saved_passwords import with_saved_passwords
 from pgregent.postgres.control.start_failure import correct_mode
 from pgregent.postgres.datadir import dynamic_copy
-from pgregent.postgres.datadir.preflight import check_configuration
+from pgregent.postgres.datadir.preflight import check_configuration, check_no_new_files
 from pgregent.postgres.process import upgraded_bin_dir
 from pgregent.postgres.process.guard_client import is_guard_running
 from pgregent.postgres.server_config import ServerConfig
@@ -118,6 +118,7 @@ async def _run(
 
     async def check(dynamic: Dcs, current: Dcs) -> None:
         await check_configuration(in_use(dynamic), in_use(current))
+        await check_no_new_files(in_use(dynamic), in_use(current))
 
     store = StateFile(state_dir)
     durable = store.load(config.name)

@@ -19,7 +19,7 @@ from pgregent.core.upgrade.member import has_unsettled_files
 from pgregent.daemon.identity_checks import check_name_unused, check_scope, check_slot_name_unused
 from pgregent.migration.patroni_state import read_patroni_state
 from pgregent.ports import dcs as port
-from pgregent.postgres.conf import dry_run
+from pgregent.postgres.conf import awaited_files
 from pgregent.postgres.control.unmanaged import foreign_postmaster
 from pgregent.postgres.datadir.preflight import (
     check_data_dir,
@@ -155,13 +155,13 @@ async def _check_start(config: ServerConfig, dynamic: Dcs, *, is_new: bool) -> N
         check_members_login(config)
     except Refused as refused:
         log.warning("%s", refused)
-    error = await dry_run.find_start_error(config)
+    error = await awaited_files.find_start_error(config, is_new=is_new)
     if not error:
         return
     text = f"PostgreSQL would not start with this configuration: {error}"
     given = dynamic.postgresql.parameters.items()
     parameters = {name: value for name, value in given if name in config.parameters}
     shared = replace(config, parameters=parameters, custom_conf=b"")
-    if is_new or not await dry_run.find_start_error(shared):
+    if is_new or not await awaited_files.find_start_error(shared):
         raise Refused(text, "would_not_start")
     log.error("%s; correct the dynamic configuration", text)

@@ -1,7 +1,7 @@
 """Checks a member's settings for restored data of another major version."""
 
 from pgregent.core.errors import Refused
-from pgregent.postgres.conf import dry_run
+from pgregent.postgres.conf import awaited_files
 from pgregent.postgres.datadir import matching_programs
 from pgregent.postgres.formats.conf_format import BASE_CONF
 from pgregent.postgres.server_config import ServerConfig
@@ -12,7 +12,7 @@ async def check(config: ServerConfig, major: int) -> None:
     a restore keeps. Those in the data directory are replaced by the backup's."""
     matching = await matching_programs.config_for(config, major, "the restored data")
     kept = config.custom_conf_path or (config.config_dir and config.config_dir / BASE_CONF)
-    if kept and (error := await dry_run.find_start_error(matching)):
+    if kept and (error := await awaited_files.find_start_error(matching)):
         raise Refused(
             f"PostgreSQL {major} would not start: {error}; correct {kept} or the parameters",
             "would_not_start",

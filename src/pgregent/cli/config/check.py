@@ -73,7 +73,10 @@ def check_file(
                     why = "no such directory; create it before the agent starts"
                     warnings.append(parsed.document.finding(("postgresql", "config_dir"), why))
                     server = replace(server, config_dir=None)
-            messages = asyncio.run(preflight.collect_errors(server, on_member_host=on_its_host))
+            is_new = config.bootstrap.existing_server is None and not _has_cluster(server)
+            messages = asyncio.run(
+                preflight.collect_errors(server, on_member_host=on_its_host, is_new=is_new)
+            )
             unknown = asyncio.run(preflight.unknown_parameters(server))
             with suppress(Refused):  # The file may be for another host.
                 major = postgres_version(server.bin_dir).major
@@ -123,16 +126,22 @@ def _server_to_test(config: AgentConfig) -> tuple[ServerConfig, bool, str]:
     return server, True, WOULD_START
 
 
-def _state_warnings(document: Document, server: ServerConfig) -> Iterator[Finding]:
-    """Warn if a member without data still belongs to a cluster, and so will not create one."""
+def _has_cluster(server: ServerConfig) -> bool:
+    """Whether the member's saved state belongs to a cluster."""
     with suppress(Refused, OSError):  # The agent reports a state that it cannot read.
         register = StateFile(server.state_dir).load(server.name).register
-        if register is not None and register.term:
-            text = (
-                f"it is empty, but {server.state_dir} belongs to a cluster, so the agent will wait "
-                f"for that cluster's data; {how_to_start_anew(str(server.state_dir))}"
-            )
-            yield document.finding(("postgresql", "data_dir"), text)
+        return register is not None and register.term > 0
+    return False
+
+
+def _state_warnings(document: Document, server: ServerConfig) -> Iterator[Finding]:
+    """Warn if a member without data still belongs to a cluster, and so will not create one."""
+    if _has_cluster(server):
+        text = (
+            f"it is empty, but {server.state_dir} belongs to a cluster, so the agent will wait "
+            f"for that cluster's data; {how_to_start_anew(str(server.state_dir))}"
+        )
+        yield document.finding(("postgresql", "data_dir"), text)
 
 
 def _hba_warnings(document: Document, server: ServerConfig) -> Iterator[Finding]:

@@ -71,6 +71,7 @@ _NOISE = re.compile(
 _FILE_LINE = re.compile(
     r'line (\d+) of configuration file "[^"]*/(pg_hba|pg_ident|pg_hosts)\.conf"'
 )
+_NAMED_IN_HBA = r'(could not open (?:secondary authentication file "[^"]*" as|file|directory) ")'
 
 
 async def find_start_error(config: ServerConfig, *, server_stopped: bool = False) -> str:
@@ -286,6 +287,8 @@ def _name_real_files(error: str, config: ServerConfig, folder: Path) -> str:
 
     base = config.custom_conf_path or config.conf_dir / conf_format.BASE_CONF
     error = _FILE_LINE.sub(place, error).replace(str(folder / conf_format.CUSTOM_CONF), str(base))
+    beside_hba = _NAMED_IN_HBA + re.escape(str(folder.absolute()))
+    error = re.sub(beside_hba, lambda found: f"{found[1]}{config.conf_dir.absolute()}", error)
     return error.replace(folder.name, config.data_dir.name)
 
 

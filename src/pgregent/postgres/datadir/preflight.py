@@ -12,7 +12,7 @@ from pathlib import Path
 
 from pgregent.adapters.dns import is_address
 from pgregent.core.errors import Refused, Unavailable
-from pgregent.postgres.conf import dry_run, first_hba, hba
+from pgregent.postgres.conf import awaited_files, first_hba, hba
 from pgregent.postgres.conf.unreadable_values import unreadable_values
 from pgregent.postgres.formats import conf_format
 from pgregent.postgres.process import installation
@@ -138,9 +138,9 @@ async def current_custom_conf(config: ServerConfig) -> bytes | None:
     return content
 
 
-async def collect_errors(config: ServerConfig, *, on_member_host: bool) -> list[str]:
+async def collect_errors(config: ServerConfig, *, on_member_host: bool, is_new: bool) -> list[str]:
     """Return all errors that would stop an agent from starting. With `on_member_host`, also check
-    the configured directories on this machine."""
+    the configured directories on this machine. `is_new`: the cluster does not exist yet."""
     config = without_parameters(config, await unknown_parameters(config))
     found: list[str] = []
     with _collect_refusal(found):
@@ -155,7 +155,7 @@ async def collect_errors(config: ServerConfig, *, on_member_host: bool) -> list[
     with _collect_refusal(found):
         await check_values(config)
         if on_member_host:
-            await check_start(config)
+            await check_start(config, is_new=is_new)
     return found
 
 
@@ -202,11 +202,25 @@ async def check_values(config: ServerConfig) -> None:
         )
 
 
-async def check_start(config: ServerConfig) -> None:
+async def check_start(config: ServerConfig, *, is_new: bool = False) -> None:
     """Raise Refused if a trial start in a temporary data directory fails."""
-    if found := await dry_run.find_start_error(config):
+    if found := await awaited_files.find_start_error(config, is_new=is_new):
         raise Refused(
             f"PostgreSQL would not start with this configuration: {found}", "would_not_start"
+        )
+
+
+async def check_no_new_files(config: ServerConfig, before: ServerConfig) -> None:
+    """Raise Refused if a change names a further file in a data directory that is still empty. This
+    member cannot tell whether the others have that file, without which they would not start."""
+    if awaited_files.has_data(config) or _startup_inputs(config) == _startup_inputs(before):
+        return
+    awaited = (await awaited_files.try_start(config)).awaited
+    if awaited and (added := awaited - (await awaited_files.try_start(before)).awaited):
+        raise Refused(
+            f"{config.name} has no data yet, so it cannot check {min(added)}; repeat the change "
+            "when it has, or send it to another member",
+            "would_not_start",
         )
 
 
@@ -229,14 +243,17 @@ async def check_files(config: ServerConfig) -> None:
     if config.custom_conf is None:
         return
     result = await _parse(config, config.custom_conf)
-    if result.code:
+    error = result.text if result.code else ""
+    if not awaited_files.has_data(config):
+        error = awaited_files.separate(error, config.data_dir).error
+    if error:
         # PostgreSQL quotes the text near an error, which may be a secret.
-        shown = re.sub(r", near [^;]*", "", result.text)
+        shown = re.sub(r", near [^;]*", "", error)
         raise Refused(
             f"postgresql.custom_conf: PostgreSQL would not start: {shown}", "would_not_start"
         )
     # pg_rewind would run recovery in the directory that this parameter names.
-    if result.data_directory not in ("", os.path.realpath(config.data_dir)):
+    if not result.code and result.data_directory not in ("", os.path.realpath(config.data_dir)):
         raise Refused(
             f"postgresql.custom_conf: found data_directory {result.data_directory}, expected none, "
             f"or postgresql.data_dir, which is {config.data_dir}: remove it from that file"
@@ -246,7 +263,7 @@ async def check_files(config: ServerConfig) -> None:
 def _command_may_create_dirs(config: ServerConfig) -> bool:
     """True if a command such as pg_createcluster may still create data_dir and config_dir."""
     commands = config.restoration is not None or any(m.command for m in config.replica_methods)
-    return commands and not os.path.exists(config.data_dir / "PG_VERSION")
+    return commands and not awaited_files.has_data(config)
 
 
 def check_own_login(config: ServerConfig) -> None:
