@@ -26,6 +26,7 @@ import pgregent.hosts
 from pgregent.cli import install as install_command
 from pgregent.cli.main import main
 from pgregent.hosts import (
+    agent_start,
     certificates,
     dcs_rebuild,
     debian_defaults,
@@ -352,6 +353,7 @@ def host(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Host:
     patch(ownership, "as_postgres", made.as_postgres)
     patch(other_hosts, "connect", network.connect)
     patch(other_hosts, "accepts", lambda address, _: address in network.peers)
+    patch(agent_start, "accepts", lambda *_: made.unit("pgregent").is_running)
     patch(steps, "bind_error", made.bind_error)
     patch(steps, "upgraded_bin_dir", SimpleNamespace(find=lambda *_: made.root))
     patch(steps, "postgres_version", lambda _: SimpleNamespace(major=made.major))
@@ -359,6 +361,6 @@ def host(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Host:
     patch(install_command, "check_reload", lambda _, name: made.reload_checks.append(name))
     patch(systemd, "_SETTLE_S", 0.0)
     patch(gate_service, "_START_S", 0.0)
-    for module in (dcs_rebuild, etcd_join, other_hosts):
+    for module in (agent_start, dcs_rebuild, etcd_join, other_hosts):
         patch(module, "attempts", lambda *_, **__: range(3))
     return made

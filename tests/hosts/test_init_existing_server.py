@@ -186,7 +186,7 @@ def test_the_plan_uses_the_servers_data_and_the_folders_certificates(agent: str)
     assert pending.config.restapi.cafile == Path("/root/db1/ca.crt")
     assert pending.as_installed.restapi.cafile == Path("/etc/pgregent/ca.crt")
     assert pending.as_installed.postgresql.data_dir == SERVER.data_dir
-    assert pending.log_file.is_relative_to("/var/lib/postgresql/pgregent")
+    assert pending.member.postgresql.log_file.is_relative_to("/var/lib/postgresql/pgregent")
     assert replace(pending, server=None).as_installed == parsed(agent)
 
 

@@ -10,7 +10,7 @@ from types import SimpleNamespace
 import pytest
 
 from pgregent.core.errors import Refused
-from pgregent.hosts import certificates, keepalived, system_files
+from pgregent.hosts import agent_start, certificates, keepalived, system_files
 from pgregent.postgres.storage import mounts
 from tests.hosts.init_helpers import FOURTH, HOSTS, edit, share
 from tests.hosts.sandbox_helpers import (
@@ -147,6 +147,13 @@ def test_a_service_that_dies_of_its_new_file_is_reloaded_again(installed: Host) 
 def test_a_service_that_keeps_exiting_is_no_success(new: Host) -> None:
     new.unit("pgregent-haproxy-watch").crashes = True
     assert "pgregent-haproxy-watch" in new.install(code=1).splitlines()[-1]
+
+
+def test_an_agent_that_runs_but_does_not_start_is_no_success(
+    new: Host, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(agent_start, "accepts", lambda *_: False)
+    assert "journalctl -u pgregent`" in new.install(code=1).splitlines()[-1]
 
 
 def test_a_stopped_or_disabled_service_is_started_again(installed: Host) -> None:

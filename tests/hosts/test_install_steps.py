@@ -11,7 +11,14 @@ from pathlib import Path
 import pytest
 import yaml
 
-from pgregent.hosts import debian_defaults, existing_server, steps, system_files, systemd
+from pgregent.hosts import (
+    agent_start,
+    debian_defaults,
+    existing_server,
+    steps,
+    system_files,
+    systemd,
+)
 from pgregent.postgres.system.plain_server import running_server
 from tests.hosts.init_helpers import FOURTH, HOSTS, contents, edit, out, run, share
 from tests.rigs.postgresql import pg
@@ -84,6 +91,7 @@ def host(tmp_path: Path, servers: pg.Servers, monkeypatch: pytest.MonkeyPatch) -
 
     (tmp_path / "units").mkdir()
     monkeypatch.setattr(socket, "create_connection", nobody_there)
+    monkeypatch.setattr(agent_start, "accepts", lambda *_: "pgregent" in made.running)
     monkeypatch.setattr(steps, "ETC", made.etc)
     monkeypatch.setattr(steps, "_BASES", tmp_path / "bases")
     monkeypatch.setattr(steps, "bind_error", lambda _, port=0: port in made.used_ports)

@@ -43,8 +43,8 @@ def command(
 
     Run it again with a newer folder, on one host at a time. It keeps your changes to the installed
     files, and reloads the services whose files have changed. It never restarts a member's
-    PostgreSQL or HAProxy. It fails if the agent rejects its new file, and warns of PostgreSQL's
-    settings that are not in effect.
+    PostgreSQL or HAProxy. It fails if the agent does not start or rejects its new file, and warns
+    of PostgreSQL's settings that are not in effect.
     """
     from pgregent.hosts.steps import check_result, plan
     from pgregent.migration.conversion import installation
@@ -67,7 +67,7 @@ def command(
             step.run()
         for step in plan_host(link.copy()).steps if link.copy else found.steps:
             step.run()
-    click.echo(f"All services of {host.name} run. {check_result(host)}")
+    click.echo(f"All services of {host.name} run. {check_result(found)}")
     if found.pending is not None:
         installation.finish(found.pending)
         return

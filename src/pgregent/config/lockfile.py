@@ -18,6 +18,8 @@ from pgregent.ports.time_limits import time_limit
 from pgregent.utilities.attempts import attempts
 from pgregent.utilities.file_locks import try_flock
 
+WAITING_LOCK = "waiting.lock"
+"""In the state directory. An agent holds it while it waits for an existing server's conversion."""
 _TIMEOUT_S = 0.5
 _POLL_S = 0.02
 

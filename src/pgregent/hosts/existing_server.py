@@ -59,8 +59,9 @@ class Pending:
         return before_installation(self._with_data_dir, self.folder)
 
     @property
-    def log_file(self) -> Path:
-        return _parse(self.agent).postgresql.log_file
+    def member(self) -> AgentConfig:
+        """The configuration as the agent reads it."""
+        return _parse(self.agent)
 
     @property
     def _with_data_dir(self) -> str:

@@ -13,6 +13,7 @@ from pgregent.config.load import load_config
 from pgregent.config.schema import AgentConfig
 from pgregent.core.errors import Refused
 from pgregent.hosts import (
+    agent_start,
     etcd_join,
     existing_server,
     keepalived,
@@ -123,7 +124,7 @@ def plan(
     steps += after_start
     affected = [s.unit for s in services if s not in stopped and _actions(s, touched)]
     if affected:
-        steps.append(Step("", partial(systemd.check_running, affected)))
+        steps.append(Step("", partial(_check_running, affected, member, pending)))
     if SERVICES["agent"].unit in affected and pending is None:
         steps.append(Step("", partial(check_reload, ETC / _AGENT, host.name)))
     # Last, so that a repeated command also repeats a reload that has failed.
@@ -132,9 +133,19 @@ def plan(
     return Plan(host=host, steps=steps, member=member, pending=pending)
 
 
-def check_result(host: Manifest) -> str:
+def _check_running(
+    units: Collection[str], member: AgentConfig | None, pending: Pending | None
+) -> None:
+    if member is not None and agent_start.UNIT in units:
+        agent_start.wait_started(member, may_wait=pending is not None)
+    systemd.check_running(units)
+
+
+def check_result(installed: Plan) -> str:
     """Return the state of the DCS. Raises Unavailable if a service of this host does not work."""
-    systemd.check_running([SERVICES[name].unit for name in host.services])
+    host = installed.host
+    units = [SERVICES[name].unit for name in host.services]
+    _check_running(units, installed.member, installed.pending)
     servers = [s for s in other_hosts.find_servers(host, ETC) if s.service != other_hosts.AGENT]
     own = other_hosts.Server(service=other_hosts.ETCD, address=host.address, port=ETCD_PORT)
     # A ZooKeeper server that has moved joins only when the other hosts have their new files.

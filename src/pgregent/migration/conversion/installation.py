@@ -9,7 +9,7 @@ from pgregent.client.output import listed, say
 from pgregent.client.target import opened_dcs
 from pgregent.config.schema import AgentConfig
 from pgregent.core.errors import Refused, Unavailable
-from pgregent.hosts import other_hosts
+from pgregent.hosts import agent_start, other_hosts
 from pgregent.hosts.existing_server import Pending
 from pgregent.hosts.second_site import gate_command
 from pgregent.hosts.services import ETC, READ_WRITE_PORT, REST_PORT
@@ -44,7 +44,8 @@ async def _show_conversion(pending: Pending, *, can_ask: bool) -> None:
     postgresql = config.postgresql
     bin_dir = upgraded_bin_dir.find(postgresql.bin_dir, postgresql.data_dir)
     accepted = standalone.accepted_in(config)
-    plan = await plan_conversion(pending.as_installed, bin_dir, accepted, pending.log_file)
+    log_file = pending.member.postgresql.log_file
+    plan = await plan_conversion(pending.as_installed, bin_dir, accepted, log_file)
     say(f"The server in {postgresql.data_dir} becomes the primary, and its data stays there.")
     say(plan.describe())
     lacks = await _ask_hosts(config, plan.needs) if can_ask else None
@@ -88,6 +89,7 @@ def finish(pending: Pending) -> None:
     say(f"All hosts are installed. Checking them, and the server on {pending.host}.")
     asyncio.run(_request(config, pending.host))
     _wait_until_it_serves(config, pending.host)
+    agent_start.wait_started(pending.member)
     say("\n".join(_last_lines(config, pending.host)))
 
 

@@ -8,10 +8,12 @@ import asyncio
 import logging
 import signal
 from collections.abc import Callable, Iterable
-from contextlib import suppress
+from contextlib import ExitStack, suppress
 
+from pgregent.agent.settings import make_dir
 from pgregent.agent.state_file import StateFile
 from pgregent.client.target import opened_dcs
+from pgregent.config.lockfile import WAITING_LOCK, hold_lock
 from pgregent.config.public_texts import PublicTexts, secrets_of
 from pgregent.config.schema import AgentConfig
 from pgregent.core.errors import Refused, Unavailable
@@ -28,10 +30,11 @@ def wait_for_cluster(config: AgentConfig, reload: Callable[[], AgentConfig]) -> 
         return config
     # The file is read again for each question, so a reload has nothing to do.
     handler = signal.signal(signal.SIGHUP, signal.SIG_IGN)
-    try:
+    with ExitStack() as stack:
+        stack.callback(signal.signal, signal.SIGHUP, handler)
+        make_dir(config.state_dir)
+        stack.callback(hold_lock(config.state_dir / WAITING_LOCK).release)
         asyncio.run(_wait(config, reload))
-    finally:
-        signal.signal(signal.SIGHUP, handler)
     return reload()
 
 
