@@ -139,9 +139,8 @@ def lower_bounds() -> list[str]:
     for text in (*project["dependencies"], *extras["embedded"], *extras["zookeeper"]):
         wanted = Requirement(text)
         [bound] = (part.version for part in wanted.specifier if part.operator == ">=")
-        if wanted.marker is None or wanted.marker.evaluate():
-            wanted.specifier, wanted.marker = SpecifierSet(f"=={bound}"), None
-            found.append(str(wanted))
+        wanted.specifier = SpecifierSet(f"=={bound}")
+        found.append(str(wanted))
     return found
 
 
@@ -163,15 +162,21 @@ def fails_over(environment: Path, wheel: Path, *versions: str) -> None:
             assert "Traceback" not in text, text
 
 
+def conda_environment(place: Path, python: str) -> None:
+    create = ("micromamba", "create", "--quiet", "--yes", "--prefix", place)
+    channel = ("--override-channels", "--channel", "conda-forge")
+    succeed(*create, *channel, "--no-pyc", python, "pip", timeout=_INSTALL_S)
+
+
+@pytest.mark.needs("micromamba")
 def test_a_failover_with_the_lower_bounds(wheel: Path, place: Path) -> None:
-    succeed(sys.executable, "-m", "venv", place)
+    """The oldest libraries have builds only for the oldest Python."""
+    conda_environment(place, "python=3.11")
     fails_over(place, wheel, *lower_bounds())
 
 
 @pytest.mark.needs("micromamba")
 def test_a_failover_on_the_newest_python(wheel: Path, place: Path) -> None:
     """conda-forge builds for an old C library, so its Python also lacks some functions of `os`."""
-    create = ("micromamba", "create", "--quiet", "--yes", "--prefix", place)
-    channel = ("--override-channels", "--channel", "conda-forge")
-    succeed(*create, *channel, "--no-pyc", "python", "pip", timeout=_INSTALL_S)
+    conda_environment(place, "python")
     fails_over(place, wheel)
