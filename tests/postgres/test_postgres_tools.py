@@ -129,6 +129,25 @@ def test_controldata_of_what_is_no_data_directory(servers: Servers) -> None:
         controldata(servers.bin_dir, broken)
 
 
+@pytest.mark.parametrize("damage", ["changed", "truncated", "missing"])
+def test_a_damaged_control_file_is_told_from_one_of_another_version(
+    servers: Servers, damage: str
+) -> None:
+    data = servers.root / "damaged"
+    (data / "global").mkdir(parents=True)
+    shutil.copy(servers.template / "PG_VERSION", data)
+    content = bytearray((servers.template / "global" / "pg_control").read_bytes())
+    content[40] ^= 1
+    if damage != "missing":
+        (data / "global" / "pg_control").write_bytes(content if damage == "changed" else b"")
+    with refused("bad_control_file", "damaged:", "pgregent reinit", "docs/repair.md"):
+        controldata(servers.bin_dir, data)
+    (data / "PG_VERSION").write_text("12\n")
+    with pytest.raises(Refused) as caught:
+        controldata(servers.bin_dir, data)
+    assert "reinit" not in str(caught.value)
+
+
 async def test_basebackup_and_its_failures(servers: Servers) -> None:
     primary = await servers.primary("a", cluster_name="it's\\a")
     assert await primary.execute("SHOW cluster_name") == [("it's\\a",)]
@@ -177,7 +196,7 @@ async def test_basebackup_of_a_frozen_server_is_bounded(servers: Servers) -> Non
 CLONE = """
 import asyncio, sys
 from pathlib import Path
-from pgregent.postgres import conf_format
+from pgregent.postgres.formats import conf_format
 from pgregent.postgres.process import tools
 from pgregent.utilities import atomic_files
 bin_dir, target, port, user, passfile, uid, gid = sys.argv[1:]

@@ -17,6 +17,8 @@ from pgregent.utilities.wal_names import parse_lsn
 
 PAUSES = Backoff(first=0.2, limit=8.0)
 """After pg_controldata has failed, while neither the program's path nor the file changes."""
+_LOST = re.compile(r'pg_control"(: read \d+ of| for reading: No such file)')
+"""Matches pg_controldata's error about a control file that is truncated or missing."""
 _DB_SHUTDOWNED = 1
 _DB_SHUTDOWNED_IN_RECOVERY = 2
 
@@ -61,14 +63,29 @@ def controldata(bin_dir: Path, data_dir: Path) -> ControlData:
     done = capture(bin_dir / "pg_controldata", "-D", str(data_dir.absolute()), timeout=10.0)
     # With a wrong checksum, pg_controldata only warns (on stdout in PostgreSQL 15), prints garbage
     # and exits with 0.
-    if done.returncode != 0 or "CRC" in done.stdout + done.stderr:
-        raise Refused(
-            f"pg_controldata could not read {data_dir}: "
-            f"{done.stderr.strip() or 'wrong CRC checksum'}; check that it is a data directory of "
-            "this PostgreSQL version",
-            "bad_control_file",
+    has_wrong_checksum = "CRC" in done.stdout + done.stderr
+    if done.returncode == 0 and not has_wrong_checksum:
+        return parse_controldata(done.stdout)
+    error = "wrong CRC checksum" if has_wrong_checksum else done.stderr.strip()
+    if (has_wrong_checksum or _LOST.search(error)) and _has_same_version(bin_dir, data_dir):
+        advice = (
+            "the data is damaged: give a standby a fresh copy with `pgregent reinit`; "
+            "see docs/repair.md"
         )
-    return parse_controldata(done.stdout)
+    else:
+        advice = "check that it is a data directory of this PostgreSQL version"
+    message = f"pg_controldata could not read {data_dir}: {error}; {advice}"
+    raise Refused(message, "bad_control_file")
+
+
+def _has_same_version(bin_dir: Path, data_dir: Path) -> bool:
+    """Whether the data is of the programs' major version. If not, a sound checksum seems wrong."""
+    try:
+        major = (data_dir / "PG_VERSION").read_text(errors="replace").strip()
+    except OSError:
+        return False
+    printed = capture(bin_dir / "pg_controldata", "--version", timeout=10.0).stdout
+    return re.findall(r"\(PostgreSQL\) (\d+)", printed) == [major]
 
 
 class ControlFile:
