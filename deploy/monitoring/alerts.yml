@@ -492,7 +492,7 @@ groups:
         labels: {severity: "{{ $labels.severity }}", kind: no_primary}
         annotations:
           summary: "{{ $labels.scope }}{{ with $labels.member }}, {{ . }}{{ end }}: no primary accepts writes"
-          remedy: "run `pgregent why`"
+          remedy: "run `pgregent why` for the details; start the members that are down"
           runbook: '{{ with printf "pgregent_manual_info{scope=%q} or pgregent_manual_info" $labels.scope | query }}{{ (first .).Labels.url }}/troubleshooting#no-primary{{ else }}troubleshooting.md (section: no primary) in the folder that `pgregent --help` names{{ end }}'
 
       - alert: PgregentCommitsWait
@@ -513,7 +513,7 @@ groups:
         labels: {severity: "{{ $labels.severity }}", kind: replaced}
         annotations:
           summary: "{{ $labels.scope }}{{ with $labels.member }}, {{ . }}{{ end }}: a promoted standby cluster has replaced this cluster"
-          remedy: "demote this cluster with the command that `pgregent why` shows; until then, it archives no WAL and takes no backups"
+          remedy: "run `pgregent why` for the details; demote this cluster with the command that the finding names; until then, it archives no WAL and takes no backups"
           runbook: '{{ with printf "pgregent_manual_info{scope=%q} or pgregent_manual_info" $labels.scope | query }}{{ (first .).Labels.url }}/second-site#come-back{{ else }}second-site.md (section: come back) in the folder that `pgregent --help` names{{ end }}'
 
       - alert: PgregentPaused
@@ -557,7 +557,7 @@ groups:
         labels: {severity: warning, kind: postgres_down}
         annotations:
           summary: "{{ $labels.scope }}{{ with $labels.member }}, {{ . }}{{ end }}: PostgreSQL is not running"
-          remedy: "run `pgregent why` for the cause, and check the member's disks"
+          remedy: "run `pgregent why` for the details; remove the cause that the finding names, and check the member's disks"
           runbook: '{{ with printf "pgregent_manual_info{scope=%q} or pgregent_manual_info" $labels.scope | query }}{{ (first .).Labels.url }}/troubleshooting#a-standby-does-not-come-back{{ else }}troubleshooting.md (section: a standby does not come back) in the folder that `pgregent --help` names{{ end }}'
 
       - alert: PgregentMemberUnfit
@@ -568,7 +568,7 @@ groups:
         labels: {severity: warning, kind: member_unfit}
         annotations:
           summary: "{{ $labels.scope }}{{ with $labels.member }}, {{ . }}{{ end }}: a disk, watchdog or file problem would prevent promotion"
-          remedy: "repair the fault that `pgregent why` names"
+          remedy: "run `pgregent why` for the details; repair the fault that the finding names"
           runbook: '{{ with printf "pgregent_manual_info{scope=%q} or pgregent_manual_info" $labels.scope | query }}{{ (first .).Labels.url }}/troubleshooting#a-member-is-unfit{{ else }}troubleshooting.md (section: a member is unfit) in the folder that `pgregent --help` names{{ end }}'
 
       - alert: PgregentStandbyStuck
@@ -579,7 +579,7 @@ groups:
         labels: {severity: warning, kind: standby_stuck}
         annotations:
           summary: "{{ $labels.scope }}{{ with $labels.member }}, {{ . }}{{ end }}: a standby has stopped receiving WAL"
-          remedy: "run `pgregent why` for the cause, and read the standby's PostgreSQL log"
+          remedy: "run `pgregent why` for the details; fix the cause that the finding names, and read the standby's PostgreSQL log"
           runbook: '{{ with printf "pgregent_manual_info{scope=%q} or pgregent_manual_info" $labels.scope | query }}{{ (first .).Labels.url }}/troubleshooting#a-standby-gets-no-wal{{ else }}troubleshooting.md (section: a standby gets no wal) in the folder that `pgregent --help` names{{ end }}'
 
       - alert: PgregentWorkFailing
@@ -590,7 +590,7 @@ groups:
         labels: {severity: warning, kind: work_failing}
         annotations:
           summary: "{{ $labels.scope }}{{ with $labels.member }}, {{ . }}{{ end }}: a clone, a start or other work of the agent keeps failing"
-          remedy: "fix the cause that `pgregent why` shows, then run `pgregent reload`"
+          remedy: "run `pgregent why` for the details; fix the cause that the finding names, then run `pgregent reload`"
           runbook: '{{ with printf "pgregent_manual_info{scope=%q} or pgregent_manual_info" $labels.scope | query }}{{ (first .).Labels.url }}/troubleshooting#work-keeps-failing{{ else }}troubleshooting.md (section: work keeps failing) in the folder that `pgregent --help` names{{ end }}'
 
       - alert: PgregentScriptRunsLong
@@ -673,7 +673,7 @@ groups:
         labels: {severity: warning, kind: warmup_failing}
         annotations:
           summary: "{{ $labels.scope }}{{ with $labels.member }}, {{ . }}{{ end }}: a cache cannot be warmed, or tables miss their vacuum after a failover"
-          remedy: "remove the cause that `pgregent doctor` names"
+          remedy: "run `pgregent doctor` for the details; remove the cause that the finding names"
           runbook: '{{ with printf "pgregent_manual_info{scope=%q} or pgregent_manual_info" $labels.scope | query }}{{ (first .).Labels.url }}/warmup{{ else }}warmup.md in the folder that `pgregent --help` names{{ end }}'
 
       - alert: PgregentCacheCold
@@ -683,7 +683,7 @@ groups:
         labels: {severity: warning, kind: cache_cold}
         annotations:
           summary: "{{ $labels.scope }}{{ with $labels.member }}, {{ . }}{{ end }}: a new primary would be slow at first"
-          remedy: "remove the cause that `pgregent doctor` names"
+          remedy: "run `pgregent doctor` for the details; remove the cause that the finding names"
           runbook: '{{ with printf "pgregent_manual_info{scope=%q} or pgregent_manual_info" $labels.scope | query }}{{ (first .).Labels.url }}/warmup{{ else }}warmup.md in the folder that `pgregent --help` names{{ end }}'
 
       - alert: PgregentFailoverLag
@@ -736,7 +736,7 @@ groups:
         labels: {severity: warning, kind: timeout_advice}
         annotations:
           summary: "{{ $labels.scope }}{{ with $labels.member }}, {{ . }}{{ end }}: the recorded stalls suggest another failover timeout"
-          remedy: "compare the stalls that `pgregent doctor` shows with failover_timeout"
+          remedy: "run `pgregent doctor` for the details; compare the recorded stalls with failover_timeout"
           runbook: '{{ with printf "pgregent_manual_info{scope=%q} or pgregent_manual_info" $labels.scope | query }}{{ (first .).Labels.url }}/timeout#choose-it-from-evidence{{ else }}timeout.md (section: choose it from evidence) in the folder that `pgregent --help` names{{ end }}'
 
       - alert: PgregentArchiveGap
@@ -1375,7 +1375,7 @@ groups:
         labels: {severity: warning, kind: upstream_lag}
         annotations:
           summary: "{{ $labels.scope }}{{ with $labels.member }}, {{ . }}{{ end }}: a standby cluster may lack many commits of its upstream"
-          remedy: "run `pgregent why`, and check the way to the upstream and to its archive"
+          remedy: "run `pgregent why` for the details; check the way to the upstream and to its archive"
           runbook: '{{ with printf "pgregent_manual_info{scope=%q} or pgregent_manual_info" $labels.scope | query }}{{ (first .).Labels.url }}/second-site#keep-it-ready{{ else }}second-site.md (section: keep it ready) in the folder that `pgregent --help` names{{ end }}'
 
       - alert: PgregentUpstreamNotChecked
@@ -1620,7 +1620,7 @@ groups:
         labels: {severity: warning, kind: not_streaming}
         annotations:
           summary: "{{ $labels.scope }}{{ with $labels.member }}, {{ . }}{{ end }}: a standby does not stream"
-          remedy: "run `pgregent why`, and read the end of the standby's PostgreSQL log"
+          remedy: "run `pgregent why` for the details; read the end of the standby's PostgreSQL log"
           runbook: '{{ with printf "pgregent_manual_info{scope=%q} or pgregent_manual_info" $labels.scope | query }}{{ (first .).Labels.url }}/troubleshooting#a-standby-does-not-come-back{{ else }}troubleshooting.md (section: a standby does not come back) in the folder that `pgregent --help` names{{ end }}'
 
       - alert: PgregentStandbyBehind
@@ -1777,7 +1777,7 @@ groups:
         labels: {severity: warning, kind: archive_would_fail}
         annotations:
           summary: "{{ $labels.scope }}{{ with $labels.member }}, {{ . }}{{ end }}: a member could not archive WAL as the primary"
-          remedy: "correct the path or the access that `pgregent doctor` names"
+          remedy: "run `pgregent doctor` for the details; correct the path or the access that the finding names"
           runbook: '{{ with printf "pgregent_manual_info{scope=%q} or pgregent_manual_info" $labels.scope | query }}{{ (first .).Labels.url }}/troubleshooting#a-member-could-not-archive{{ else }}troubleshooting.md (section: a member could not archive) in the folder that `pgregent --help` names{{ end }}'
 
       - alert: PgregentHostCritical
@@ -1803,7 +1803,7 @@ groups:
         labels: {severity: warning, kind: file_not_loaded}
         annotations:
           summary: "{{ $labels.scope }}{{ with $labels.member }}, {{ . }}{{ end }}: a changed file takes effect at the next reload or failover"
-          remedy: "run `pgregent reload`, then `pgregent doctor` again"
+          remedy: "run `pgregent reload`"
           runbook: '{{ with printf "pgregent_manual_info{scope=%q} or pgregent_manual_info" $labels.scope | query }}{{ (first .).Labels.url }}/monitoring#probes{{ else }}monitoring.md (section: probes) in the folder that `pgregent --help` names{{ end }}'
 
       - alert: PgregentNoCandidate

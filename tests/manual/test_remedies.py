@@ -49,6 +49,19 @@ def test_each_kind_of_finding_has_a_first_step_and_a_section() -> None:
     assert not [name for name, kind in KINDS.items() if not leads_to_a_section(kind.remedy)]
 
 
+def test_no_remedy_sends_the_reader_back_to_the_command_that_prints_it() -> None:
+    """Where `doctor` prints a remedy of its own for each finding, the kind's may refer to that."""
+    circular = re.compile(r"`pgregent (why`|doctor`(?! prints))")
+    assert not [name for name, kind in KINDS.items() if circular.search(kind.remedy)]
+
+
+def test_an_alert_names_the_command_that_shows_the_finding() -> None:
+    (group,) = yaml.safe_load(ALERTS.read_text())["groups"]
+    for rule in group["rules"]:
+        if "the finding names" in (remedy := rule["annotations"]["remedy"]):
+            assert re.search("`pgregent (why|doctor)`", remedy), rule["alert"]
+
+
 def test_the_remedy_of_one_finding_keeps_the_section_of_its_kind() -> None:
     for kind in KINDS:
         remedy = finding(kind, None, "a fault", remedy="do this").remedy

@@ -91,6 +91,8 @@ def _rules(written: Mapping[str, Any]) -> Iterator[str]:
     for name, kind in sorted(public.items(), key=lambda item: len(item[1].explained_by)):
         alert = alert_name(name)
         step, _, runbook = kind.remedy.rpartition("; see ")
+        if kind.details_from:
+            step = f"run `pgregent {kind.details_from}` for the details; {step}"
         yield _rule(
             alert,
             _conditions(name, kind, delays, has_namesake=alert in written),

@@ -30,7 +30,10 @@ class Kind:
     summary: str
     """What is wrong, for the alert."""
     remedy: str
-    """The first step in words, and then "; see" with a reference to the manual."""
+    """The first step in words, and then "; see" with a reference to the manual. `why` and `doctor`
+    print it below the finding, so it must not send their reader back to them."""
+    details_from: str = ""
+    """The command that the alert's reader needs first: an alert lacks the finding's text."""
     detail: str = ""
     """What the manual's table adds to the name, such as a threshold."""
     private: bool = False
@@ -63,7 +66,8 @@ BY_SUBJECT = {
         "no_primary": Kind(
             severity=CRITICAL,
             summary="no primary accepts writes",
-            remedy="run `pgregent why`; see docs/troubleshooting.md#no-primary",
+            details_from="why",
+            remedy="start the members that are down; see docs/troubleshooting.md#no-primary",
         ),
         "commits_blocked": Kind(
             severity=CRITICAL,
@@ -74,7 +78,8 @@ BY_SUBJECT = {
         kinds.REPLACED: Kind(
             severity=CRITICAL,
             summary="a promoted standby cluster has replaced this cluster",
-            remedy="demote this cluster with the command that `pgregent why` shows; until then, it "
+            details_from="why",
+            remedy="demote this cluster with the command that the finding names; until then, it "
             "archives no WAL and takes no backups; see docs/second-site.md#come-back",
             minutes=1,
         ),
@@ -107,13 +112,15 @@ BY_SUBJECT = {
         "postgres_down": Kind(
             severity=WARNING,
             summary="PostgreSQL is not running",
-            remedy="run `pgregent why` for the cause, and check the member's disks; "
+            details_from="why",
+            remedy="remove the cause that the finding names, and check the member's disks; "
             "see docs/troubleshooting.md#a-standby-does-not-come-back",
         ),
         "not_streaming": Kind(
             severity=WARNING,
             summary="a standby does not stream",
-            remedy="run `pgregent why`, and read the end of the standby's PostgreSQL log; "
+            details_from="why",
+            remedy="read the end of the standby's PostgreSQL log; "
             "see docs/troubleshooting.md#a-standby-does-not-come-back",
             alert="StandbyDoesNotStream",
             explained_by=("StandbyStuck",),
@@ -121,21 +128,24 @@ BY_SUBJECT = {
         kinds.MEMBER_UNFIT: Kind(
             severity=WARNING,
             summary="a disk, watchdog or file problem would prevent promotion",
-            remedy="repair the fault that `pgregent why` names; "
+            details_from="why",
+            remedy="repair the fault that the finding names; "
             "see docs/troubleshooting.md#a-member-is-unfit",
             has_gauge=True,
         ),
         kinds.STANDBY_STUCK: Kind(
             severity=WARNING,
             summary="a standby has stopped receiving WAL",
-            remedy="run `pgregent why` for the cause, and read the standby's PostgreSQL log; "
+            details_from="why",
+            remedy="fix the cause that the finding names, and read the standby's PostgreSQL log; "
             "see docs/troubleshooting.md#a-standby-gets-no-wal",
             has_gauge=True,
         ),
         kinds.WORK_FAILING: Kind(
             severity=WARNING,
             summary="a clone, a start or other work of the agent keeps failing",
-            remedy="fix the cause that `pgregent why` shows, then run `pgregent reload`; "
+            details_from="why",
+            remedy="fix the cause that the finding names, then run `pgregent reload`; "
             "see docs/troubleshooting.md#work-keeps-failing",
             has_gauge=True,
         ),
@@ -210,14 +220,16 @@ BY_SUBJECT = {
         "warmup_failing": Kind(
             severity=WARNING,
             summary="a cache cannot be warmed, or tables miss their vacuum after a failover",
-            remedy="remove the cause that `pgregent doctor` names; see docs/warmup.md",
+            details_from="doctor",
+            remedy="remove the cause that the finding names; see docs/warmup.md",
             quotes_errors=True,
             minutes=30,
         ),
         "cache_cold": Kind(
             severity=NOTE,
             summary="a new primary would be slow at first",
-            remedy="remove the cause that `pgregent doctor` names; see docs/warmup.md",
+            details_from="doctor",
+            remedy="remove the cause that the finding names; see docs/warmup.md",
         ),
         kinds.FAILOVER_LAG: Kind(
             severity=WARNING,
@@ -252,7 +264,8 @@ BY_SUBJECT = {
         "timeout_advice": Kind(
             severity=NOTE,
             summary="the recorded stalls suggest another failover timeout",
-            remedy="compare the stalls that `pgregent doctor` shows with failover_timeout; "
+            details_from="doctor",
+            remedy="compare the recorded stalls with failover_timeout; "
             "see docs/timeout.md#choose-it-from-evidence",
         ),
     },
@@ -736,7 +749,8 @@ BY_SUBJECT = {
         "upstream_lag": Kind(
             severity=WARNING,
             summary="a standby cluster may lack many commits of its upstream",
-            remedy="run `pgregent why`, and check the way to the upstream and to its archive; "
+            details_from="why",
+            remedy="check the way to the upstream and to its archive; "
             "see docs/second-site.md#keep-it-ready",
             detail="over 5 min beyond the apply delay; over 1 h with only an archive",
         ),
@@ -805,8 +819,7 @@ BY_SUBJECT = {
         "file_not_loaded": Kind(
             severity=WARNING,
             summary="a changed file takes effect at the next reload or failover",
-            remedy="run `pgregent reload`, then `pgregent doctor` again; "
-            "see docs/monitoring.md#probes",
+            remedy="run `pgregent reload`; see docs/monitoring.md#probes",
             explained_by=("StartWouldFail", "HbaInvalid", "ReloadWouldFail"),
         ),
     },
@@ -882,7 +895,8 @@ BY_SUBJECT = {
         "archive_would_fail": Kind(
             severity=WARNING,
             summary="a member could not archive WAL as the primary",
-            remedy="correct the path or the access that `pgregent doctor` names; "
+            details_from="doctor",
+            remedy="correct the path or the access that the finding names; "
             "see docs/troubleshooting.md#a-member-could-not-archive",
             explained_by=("ArchiveFailing", "RepositoryUnreadable"),
         ),
