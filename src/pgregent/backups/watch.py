@@ -17,12 +17,13 @@ from pgregent.core.types.backup_status import (
     RepositoryStatus,
     RepositoryView,
 )
+from pgregent.core.types.observation import PgState
 from pgregent.periodic.runner import Runner
 from pgregent.periodic.work import Plan
 from pgregent.ports.time_limits import time_limit
 from pgregent.postgres.pgbackrest.decisions.stanzas import TYPES, Stanza
-from pgregent.postgres.pgbackrest.decisions.usable import Assessment
-from pgregent.postgres.pgbackrest.mounts import remember_directory
+from pgregent.postgres.pgbackrest.decisions.usable import Assessment, OwnHistory
+from pgregent.postgres.pgbackrest.mounts import remember_directory, require_new
 from pgregent.postgres.pgbackrest.stanza import read_stanza, uses_pgbackrest
 from pgregent.postgres.pgbackrest.survey import TIMEOUT_S, Surveyor, own_history
 from pgregent.postgres.queries.archive import last_archived_time
@@ -48,6 +49,8 @@ class _Situation:
     system_id: str
     archive_command: str
     is_primary: bool
+    is_running: bool
+    may_create_stanza: bool
     started_at: float | None
     backup_ended_at: float
 
@@ -97,6 +100,8 @@ class BackupWatch:
             system_id=state.register.system_id if state.register else "",
             archive_command=self._server.config.parameters.get("archive_command", ""),
             is_primary=self._node.serving and self._server.config.rehearsal is None,
+            is_running=state.postgres.state in (PgState.PRIMARY, PgState.STANDBY),
+            may_create_stanza=not state.settings.is_standby_cluster,
             started_at=state.process.started_at,
             backup_ended_at=self._node.backups.work.ended_at,
         )
@@ -164,12 +169,17 @@ class BackupWatch:
         configured = tuple(one.key for one in stanza.repositories)
         views = _views(stanza, system_id, began)
         found = replace(found, configured=configured, views=views, warnings=stanza.warnings)
-        try:
-            own = await own_history(config, system_id, is_primary=situation.is_primary)
-        except (Refused, Unavailable):
-            # The server is stopping, or the data is being replaced. The repository is readable.
+        if situation.may_create_stanza and await _is_yet_to_be_created(config, stanza):
+            # The views show whether the primary has a backup that this member does not see.
+            empty = (RepositoryView(key=k, listed_at=began, newest_backup=0.0) for k in configured)
+            found = replace(found, last_backup=0.0, views=tuple(empty))
+            return found, [Assessment(key=key) for key in configured]
+        if (own := await _known_history(config, situation)) is None:
             times = (backup.finished_at for backup in stanza.backups_of(system_id))
-            return replace(found, last_backup=max(times, default=0.0)), []
+            faults = ((one.key, stanza.fault_of(one)) for one in stanza.repositories)
+            error = "; ".join(f"repo{key}: {fault}" for key, fault in faults if fault)
+            last_backup = max(times, default=0.0 if system_id and not error else None)
+            return replace(found, last_backup=last_backup, error=error), []
         # Only the primary reports on older backups.
         self._surveyor.only_newest = not situation.is_primary
         assessments = await self._surveyor.survey(config, stanza, own, max_age=idle_age)
@@ -177,6 +187,26 @@ class BackupWatch:
         times = (_last_backup(one) for one in assessments if not one.error)
         found = replace(found, last_backup=min(times, default=None), error="; ".join(errors))
         return found, assessments
+
+
+async def _is_yet_to_be_created(config: ServerConfig, stanza: Stanza) -> bool:
+    """Whether the stanza is missing only because the first backup has not created it yet."""
+    if stanza.system_id:
+        return False
+    try:
+        await require_new(config, stanza)
+    except Refused:
+        return False
+    return True
+
+
+async def _known_history(config: ServerConfig, situation: _Situation) -> OwnHistory | None:
+    """Return None unless the server runs. During a clone, the data directory has no history files,
+    so all backups of later timelines would seem to be another cluster's."""
+    if situation.is_running and situation.system_id:
+        with contextlib.suppress(Refused, Unavailable):
+            return await own_history(config, situation.system_id, is_primary=situation.is_primary)
+    return None
 
 
 def _unreadable(found: BackupStatus, error: str) -> BackupStatus:

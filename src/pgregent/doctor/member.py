@@ -116,6 +116,8 @@ class ExaminedMember:
 
     async def _recent_backups(self) -> BackupStatus:
         """Return the state of the backups, and read it again unless the watch's is recent."""
+        if self.node.backups.awaits_backup:
+            return await self.backups.refresh()
         interval = self.settings.interval
         if 0 <= time.time() - self.node.backups.at < interval * 0.75:
             return self.node.backups

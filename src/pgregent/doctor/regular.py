@@ -3,7 +3,7 @@
 Every agent examines the whole cluster, so no finding depends on one agent or on the primary. All
 agents of a cluster begin at the same time of day, and so share each member's facts. Each agent
 probes only its own member, and passes the results on with its facts. While somebody looks at
-the verdict, the checks are repeated early.
+the verdict, or a new cluster awaits its first backup, the checks are repeated early.
 """
 
 import asyncio
@@ -14,6 +14,7 @@ import zlib
 from contextlib import suppress
 from dataclasses import replace
 
+from pgregent.api.last_checks import RENEW_AFTER_S
 from pgregent.api.node import Node
 from pgregent.config.parse_thread import run_in_parse_thread
 from pgregent.core import codec
@@ -32,6 +33,8 @@ EARLIEST_S = 3.0
 """Seconds after its start from which an agent runs the checks for somebody who looks."""
 FIRST_PROBES_AFTER_TURNS = 2
 """A member that has just started is still busy with recovery, and its start needs no trial."""
+FIRST_BACKUP_TURNS = 5
+"""For this many intervals after its start, an agent looks out for the first backup."""
 CHECKS_S = 30.0
 """More seconds than the time limits of one examination add up to."""
 PROBES_S = 1800.0
@@ -60,6 +63,7 @@ class RegularChecks:
         self._probed_term = -1
         self._probed_at = float("-inf")
         self._has_begun = False
+        self._awaits_backup = False
         self._repeats = 0
         """How many probes in a row have followed one that had findings."""
 
@@ -74,7 +78,12 @@ class RegularChecks:
         interval = self._member.settings.interval
         shift = zlib.crc32(self._node.scope.encode())
         pause = (shift - time.time()) % interval
-        await self._sleep_unless_wanted(pause if pause > interval / 4 else pause + interval)
+        if pause <= interval / 4:
+            pause += interval
+        state = self._node.state
+        if self._awaits_backup and state.now - state.started_at < FIRST_BACKUP_TURNS * interval:
+            pause = min(pause, RENEW_AFTER_S)
+        await self._sleep_unless_wanted(pause)
 
     async def _sleep_unless_wanted(self, seconds: float) -> None:
         with suppress(TimeoutError):
@@ -107,6 +116,7 @@ class RegularChecks:
         last.result = public_checks(findings, cluster, round(time.time(), 1)) if cluster else None
         if cluster is not None:
             self._known = dict(cluster.probes)
+            self._awaits_backup = any(one.backups.awaits_backup for one in cluster.facts.values())
             await self._start_due_probes(cluster)
 
     async def _start_due_probes(self, cluster: Cluster) -> None:

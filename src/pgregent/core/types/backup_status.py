@@ -85,3 +85,9 @@ class BackupStatus:
     views: tuple[RepositoryView, ...] = ()
     """One for each repository in which this member finds the stanza."""
     work: BackupWork = field(default_factory=BackupWork)
+
+    @property
+    def awaits_backup(self) -> bool:
+        """Whether this member has seen no backup yet, and knows of no fault in reading."""
+        has_seen = self.last_backup or any(view.newest_backup for view in self.views)
+        return self.uses_pgbackrest and not self.error and not has_seen
