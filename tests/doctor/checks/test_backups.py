@@ -20,6 +20,7 @@ from tests.doctor.checks.clusters import (
     MINUTE,
     found,
     healthy,
+    standby_cluster,
     with_facts,
     with_server,
     with_settings,
@@ -87,6 +88,17 @@ def test_a_scheduled_test_gets_a_day_for_its_first_result() -> None:
     assert found(cluster) == ["note backup_untested"]
     late = with_facts(cluster, "n2", test_awaited_for=DAY + 1)
     assert found(late) == ["warning backup_untested"], "a restart of one agent hides nothing"
+
+
+def test_a_standby_cluster_leaves_the_tests_to_its_upstream() -> None:
+    untested = replace(TESTED, **NEVER_TESTED)
+    cluster = with_facts(standby_cluster(), "n1 n2 n3", backups=untested, test_awaited_for=0.0)
+    assert found(cluster) == []
+    summary = build_report("demo", (), cluster).backups
+    assert (summary.last_backup, summary.last_successful_test) == (YESTERDAY, None)
+    assert found(with_backups(cluster, "n2", error="denied")) == [
+        "warning repository_unreadable n2"
+    ]
 
 
 def test_a_playground_needs_neither_known_backups_nor_tests() -> None:

@@ -55,13 +55,16 @@ def _newest(cluster: Cluster, field: str) -> tuple[float | None, float]:
 
 def summarize(cluster: Cluster | None) -> BackupSummary:
     found = {field: _newest(cluster, field) if cluster else (None, 0) for field in _SHOWN}
-    ages = (
-        f"{_SHOWN[field]}: "
-        + (f"{format_duration(age)} ago" if at else "unknown" if at is None else "none")
-        for field, (at, age) in found.items()
-    )
     times = {field: at for field, (at, _) in found.items()}
-    return BackupSummary(**times, text="; ".join(ages))
+    ages = {
+        field: f"{format_duration(age)} ago" if at else "unknown" if at is None else "none"
+        for field, (at, age) in found.items()
+    }
+    if cluster and _relies_on_upstream(cluster):
+        times["last_successful_test"] = None
+        ages["last_successful_test"] = "known only to the upstream cluster"
+    text = "; ".join(f"{_SHOWN[field]}: {age}" for field, age in ages.items())
+    return BackupSummary(**times, text=text)
 
 
 def check_backups(cluster: Cluster) -> Iterator[Finding]:
@@ -95,7 +98,8 @@ def check_backups(cluster: Cluster) -> Iterator[Finding]:
     elif not readers and any(map(_archives, cluster.facts.values())):
         text = "backups were not checked, because archive_command is no plain call of pgBackRest"
         yield finding("backup_unknown", None, text, "" if _needs_backups(cluster) else NOTE)
-    yield from _check_tests(cluster, has_backup=bool(last))
+    if not _relies_on_upstream(cluster):
+        yield from _check_tests(cluster, has_backup=bool(last))
 
 
 def _archives(facts: Facts) -> bool:
@@ -105,11 +109,17 @@ def _archives(facts: Facts) -> bool:
     return facts.server.settings["archive_mode"] != "off" and not facts.server.discards_wal
 
 
+def _relies_on_upstream(cluster: Cluster) -> bool:
+    """Whether this is a standby cluster or a rehearsal. Its upstream takes and tests the backups,
+    and does not tell it the results."""
+    if cluster.register is not None and cluster.register.is_standby_cluster:
+        return True
+    return isolated_promotion(cluster.register) is not None
+
+
 def _needs_backups(cluster: Cluster) -> bool:
     """Whether the cluster is no playground, whose DCS is a file, standby cluster or rehearsal."""
-    if cluster.register is not None and cluster.register.is_standby_cluster:
-        return False
-    if isolated_promotion(cluster.register):
+    if _relies_on_upstream(cluster):
         return False
     return not any(one.dcs and one.dcs.product == "local" for one in cluster.facts.values())
 
