@@ -331,3 +331,11 @@ def test_a_switch_of_sites_that_lasts_is_no_longer_planned() -> None:
     state.postgres = replace(state.postgres, problems=(Problem(kind="switch_unfinished", text=""),))
     seen = [announced(state, SITE_SWITCH_WITHIN / 20)[0] for _ in range(40)]
     assert set(seen[:20]) == {"site_switch"} and set(seen[22:]) == {""}
+
+
+def test_only_agents_of_the_previous_release_are_said_to_be_of_it() -> None:
+    new: Any = status_of(primary(), None)
+    old: Any = {key: value for key, value in new.items() if key not in ("health", "checks")}
+    for answer, is_old in ((new, False), (old, True)):
+        (fact,) = health_of(Statuses({"n1": answer}))["facts"]
+        assert (fact["kind"], "0.6" in fact["text"]) == ("no_checks", is_old)

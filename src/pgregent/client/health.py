@@ -19,7 +19,13 @@ def newest_checks(statuses: Statuses) -> Checks | None:
 
 def health_of(statuses: Statuses) -> Health:
     """Judge the cluster, of which at least one agent has answered."""
-    return judge_status(with_own_work(statuses), statuses.problems, newest_checks(statuses))
+    is_previous_release = not any("checks" in one for one in statuses.by_node.values() if one)
+    return judge_status(
+        with_own_work(statuses),
+        statuses.problems,
+        newest_checks(statuses),
+        is_previous_release=is_previous_release,
+    )
 
 
 def with_own_work(statuses: Statuses) -> Status:
