@@ -17,7 +17,6 @@ from pgregent.core.types.backup_status import (
     RepositoryStatus,
     RepositoryView,
 )
-from pgregent.core.types.observation import PgState
 from pgregent.periodic.runner import Runner
 from pgregent.periodic.work import Plan
 from pgregent.ports.time_limits import time_limit
@@ -49,7 +48,6 @@ class _Situation:
     system_id: str
     archive_command: str
     is_primary: bool
-    is_running: bool
     may_create_stanza: bool
     started_at: float | None
     backup_ended_at: float
@@ -100,7 +98,6 @@ class BackupWatch:
             system_id=state.register.system_id if state.register else "",
             archive_command=self._server.config.parameters.get("archive_command", ""),
             is_primary=self._node.serving and self._server.config.rehearsal is None,
-            is_running=state.postgres.state in (PgState.PRIMARY, PgState.STANDBY),
             may_create_stanza=not state.settings.is_standby_cluster,
             started_at=state.process.started_at,
             backup_ended_at=self._node.backups.work.ended_at,
@@ -201,9 +198,9 @@ async def _is_yet_to_be_created(config: ServerConfig, stanza: Stanza) -> bool:
 
 
 async def _known_history(config: ServerConfig, situation: _Situation) -> OwnHistory | None:
-    """Return None unless the server runs. During a clone, the data directory has no history files,
-    so all backups of later timelines would seem to be another cluster's."""
-    if situation.is_running and situation.system_id:
+    """Return None if the server is stopping, or its data is being replaced. A standby cluster also
+    lacks its system identifier before its first clone, and so cannot tell which backups it has."""
+    if situation.system_id:
         with contextlib.suppress(Refused, Unavailable):
             return await own_history(config, situation.system_id, is_primary=situation.is_primary)
     return None
