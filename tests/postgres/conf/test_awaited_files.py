@@ -35,7 +35,8 @@ def naming_files(config: ServerConfig) -> list[dict[str, Any]]:
     ]
     if postgres_version(config.bin_dir).major == 15:  # The embedded server has no TLS.
         tls = {"ssl": "on", "ssl_cert_file": f"{data}/tls/own.crt"}
-        return [*changes, {"parameters": {"ssl": "on"}}, {"parameters": tls}]
+        encrypted = (*NAMES, "hostssl all all all scram-sha-256")
+        return [*changes, {"parameters": {"ssl": "on"}, "pg_hba": encrypted}, {"parameters": tls}]
     return [*changes, *({"pg_hba": (*OWN, line)} for line in ("include more", "include_dir d"))]
 
 
@@ -62,8 +63,6 @@ async def test_other_errors_are_still_found(empty: ServerConfig) -> None:
         ({"pg_hba": NAMES, "parameters": {"shared_preload_libraries": "absent"}}, "absent"),
         ({"custom_conf": f"include '{folder}/more.conf'\n".encode()}, "more.conf"),
     ]
-    if postgres_version(empty.bin_dir).major == 15:
-        errors.append(({"pg_hba": wrong, "parameters": {"ssl": "on"}}, "entry 4 of pg_hba"))
     for changes, said in errors:
         with refused("would_not_start", said):
             await check_configuration(replace(empty, **changes))

@@ -2,11 +2,12 @@
 
 The configuration may name files in the data directory, such as a certificate or an `@file` of
 pg_hba.conf. A clone or a restore brings them, so their absence is no error until then.
+PostgreSQL stops at a missing certificate or include, so later errors show only with the data.
 """
 
 import os
 import re
-from dataclasses import dataclass, replace
+from dataclasses import dataclass
 from pathlib import Path
 
 from pgregent.postgres.conf import dry_run
@@ -54,15 +55,7 @@ async def try_start(config: ServerConfig) -> Outcome:
     """Make a trial start. A member that has data awaits no files."""
     had_data = has_data(config)
     error = await dry_run.find_start_error(config)
-    if had_data:
-        return Outcome(error=error)
-    first = separate(error, config.data_dir)
-    if first.error or not first.awaited:
-        return first
-    # Without its certificate, PostgreSQL exits before it reads pg_hba.conf.
-    without_tls = replace(config, parameters={**config.parameters, "ssl": "off"})
-    second = separate(await dry_run.find_start_error(without_tls), config.data_dir)
-    return replace(second, awaited=first.awaited | second.awaited)
+    return Outcome(error=error) if had_data else separate(error, config.data_dir)
 
 
 async def find_start_error(config: ServerConfig, *, is_new: bool = False) -> str:
