@@ -24,6 +24,7 @@ from tests.rigs.chaos.net import Host
 from tests.rigs.cluster.command import COMMAND
 from tests.rigs.cluster.plain import SUPERUSER
 from tests.rigs.cluster.processes import all_processes, environment, send, titled
+from tests.rigs.waiting import until
 
 ADDRESSES = ("192.0.2.1", "192.0.2.2", "192.0.2.3")
 _SET_BY_PGREGENT = ("wal_log_hints", "wal_retrieve_retry_interval")
@@ -90,7 +91,13 @@ class InProduction(Competitor):
         os.sync()
 
     def create_stanza(self, primary: Node) -> None:
-        self.run(["pgbackrest", f"--stanza={SCOPE}", "stanza-create"], primary.folder)
+        """The server's `archive_command` fails until then, but holds the lock for a moment."""
+
+        def create() -> bool:
+            self.run(["pgbackrest", f"--stanza={SCOPE}", "stanza-create"], primary.folder)
+            return True
+
+        until("the stanza is created", create, ignoring=RuntimeError)
 
     def back_up(self, primary: Node) -> None:
         self.run(["pgbackrest", f"--stanza={SCOPE}", "--type=full", "backup"], primary.folder)
