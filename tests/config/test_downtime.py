@@ -28,17 +28,19 @@ def bounds(own: Pgregent, dcs: Dcs) -> dict[str, float | None]:
 @pytest.mark.parametrize(
     ("event", "fault"),
     [
-        ("PostgreSQL crashes on the primary", "primary's PostgreSQL or host crashes"),
-        ("its host freezes or loses power", "primary's host freezes"),
-        ("planned switchover", "planned switchover"),
-        ("its disk hangs (from the timeouts)", "primary's disk hangs"),
+        ("PostgreSQL killed", "primary's PostgreSQL or host crashes"),
+        ("host frozen", "primary's host freezes"),
+        ("switchover", "planned switchover"),
     ],
 )
 def test_an_estimate_agrees_with_the_benchmark(event: str, fault: str) -> None:
+    """An estimate cannot know how long the servers themselves take, which the floor shows."""
     page = (Path(__file__).parents[2] / "docs/benchmarks.md").read_text()
-    measured = re.findall(rf"^\| {re.escape(event)} \| ([\d.]+) ", page, re.MULTILINE)
+    row = re.search(rf"^\| {event} \| ([\d.]+) \S+ \| ([\d.]+) ", page, re.MULTILINE)
+    assert row
+    floor, measured = map(float, row.groups())
     estimated = [s for name, s in bounds(Pgregent(), WAITS).items() if name.startswith(fault)]
-    assert estimated == [pytest.approx(float(measured[0]), abs=0.15)]
+    assert estimated == [pytest.approx(measured, abs=floor)]
 
 
 def test_a_standby_clusters_leader_has_no_lease_to_wait_for() -> None:

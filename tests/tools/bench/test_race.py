@@ -122,9 +122,8 @@ def test_readme_has_the_medians_of_each_fault_in_the_production_setting(tmp_path
     update_manual(results, page, readme, picture)
     rows = [line for line in readme.read_text().splitlines() if line.startswith("|")]
     assert rows[2:] == ["| host frozen | 2.00 (20) | - |"]
-    assert page.read_text() == readme.read_text() and QUICK in picture.read_text().replace(
-        "amp;", ""
-    )
+    assert page.read_text() == readme.read_text()
+    assert QUICK in {found.text for found in ElementTree.parse(picture).iter(f"{SVG}text")}
     assert BROKEN in page.read_text().rpartition("|")[2]
 
 
