@@ -3,6 +3,7 @@
 import cProfile
 from collections.abc import Callable
 from pathlib import Path
+from types import CodeType
 
 import pytest
 
@@ -30,9 +31,10 @@ def test_no_function_is_called_for_each_segment(tmp_path: Path, look: str) -> No
     data_dir = fake_data_dir(tmp_path)
     add_segments(data_dir, 1, range(FIRST, FIRST + count))
     function, expected = LOOKS[look]
-    with cProfile.Profile(builtins=False) as profile:
+    with cProfile.Profile() as profile:
         assert function(data_dir) == expected
-    assert sum(entry.callcount for entry in profile.getstats()) < count / 4
+    in_python = (entry for entry in profile.getstats() if isinstance(entry.code, CodeType))
+    assert sum(entry.callcount for entry in in_python) < count / 4
 
 
 def test_only_the_timelines_of_the_history_count(tmp_path: Path) -> None:
