@@ -230,10 +230,11 @@ def test_a_plain_upstream(bin_dir: Path) -> None:
         configure(second, "--set", "standby_cluster.primary_slot_name=other")
         second.wait_sql("b1", "SELECT 1 FROM pg_stat_wal_receiver WHERE status = 'streaming'", [])
         on_upstream("CHECKPOINT")
-        idle = summary(second)
-        assert idle.seconds_behind == 0 < idle.bytes_behind
+        # An agent gives the same facts to all who ask within a moment.
+        until("it lacks the checkpoint", lambda: summary(second).bytes_behind > 0)
+        assert summary(second).seconds_behind == 0
         on_upstream("INSERT INTO rows VALUES (1)")
-        assert summary(second).seconds_behind > 0
+        until("it lacks the commit", lambda: summary(second).seconds_behind > 0)
         follow_there()
         until("it has caught up", lambda: summary(second).seconds_behind == 0)
 
