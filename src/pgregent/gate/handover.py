@@ -24,6 +24,7 @@ from pgregent.core.routing.routes import Address, Routes
 from pgregent.entry.route_table import Port
 from pgregent.gate.proxy.server import Session
 from pgregent.ports.time_limits import time_limit
+from pgregent.utilities.memory_files import create_memory_file
 
 log = logging.getLogger("pgregent")
 
@@ -157,7 +158,8 @@ def replace_process(
     for descriptor in descriptors:
         os.set_inheritable(descriptor, True)
     # A list would exceed the limit for one variable.
-    listing = os.memfd_create("descriptors", 0)
+    listing = create_memory_file("descriptors")
+    os.set_inheritable(listing, True)
     os.write(listing, " ".join(map(str, descriptors)).encode())
     argv = _own_command()
     os.execve(argv[0], argv, {**os.environ, _VARIABLE: str(listing)})
@@ -190,7 +192,7 @@ def _descriptors(sessions: Sequence[Session], routes: Routes, state: bytes) -> l
         )
         for one in sessions
     ]
-    with open(os.memfd_create("sessions"), "wb", closefd=False) as file:
+    with open(create_memory_file("sessions"), "wb", closefd=False) as file:
         file.write(
             TypeAdapter(_Saved).dump_json(_Saved(routes=routes, sessions=saved, state=state))
         )

@@ -20,6 +20,7 @@ from pgregent.ports.time_limits import time_limit
 from pgregent.postgres.process.environment import user_environment
 from pgregent.utilities.atomic_files import Owner, file_error
 from pgregent.utilities.capture import tool_environment
+from pgregent.utilities.memory_files import create_memory_file
 from pgregent.utilities.postgresql_versions import MAJORS, SUPPORTED
 from pgregent.utilities.root_safety import run_as
 
@@ -32,7 +33,6 @@ REQUIRED = frozenset(
 )
 _VERSION = re.compile(r"\(PostgreSQL\) (\d+)(?:\.(\d+))?")
 _PR_SET_PDEATHSIG = 1
-_MFD_CLOEXEC = 1
 _libc = ctypes.CDLL(None, use_errno=True)
 
 
@@ -306,11 +306,9 @@ def spawn(
 
 
 def _in_memory(content: bytes) -> int:
-    """Return an in-memory file: `content` may be secret, and too long for a pipe. A Python built
-    for an old glibc has no os.memfd_create. Raises OSError."""
-    fd: int = _libc.memfd_create(b"stdin", _MFD_CLOEXEC)
-    if fd < 0:
-        raise OSError(ctypes.get_errno(), os.strerror(ctypes.get_errno()))
+    """Return an in-memory file: `content` may be secret, and too long for a pipe. Raises
+    OSError."""
+    fd = create_memory_file("stdin")
     os.pwrite(fd, content, 0)
     return fd
 
