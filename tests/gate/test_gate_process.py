@@ -40,10 +40,10 @@ if stored := os.environ.pop("STORED", "").split():  # Number them as systemd doe
 
 from pgregent.gate.main import GateOptions, run_gate
 
-async def fail(_):
+async def fail():
     raise RuntimeError("a job has failed")
 
-async def finish(_):
+async def finish():
     pass
 
 run_gate({options!r}, [{job}])
