@@ -15,6 +15,8 @@ SERVERS = (*range(11_000, 20_000), *range(61_000, 65_000))
 does."""
 SOCKET_DIRECTORIES = (Path("/var/run/postgresql"), Path("/tmp"))
 """Where Debian's PostgreSQL and the other builds put their Unix sockets by default."""
+_RESERVATIONS = Path(tempfile.gettempdir(), f"pgregent-test-ports-{os.geteuid()}")
+"""It is named at import, because the first test that takes a port may pretend to be root."""
 _taken: set[int] = set()
 
 
@@ -38,8 +40,7 @@ def free_port() -> int:
 @cache
 def _reservations() -> int:
     """Open the empty file that this user's processes share. A lock on byte N reserves port N."""
-    path = os.path.join(tempfile.gettempdir(), f"pgregent-test-ports-{os.geteuid()}")
-    return os.open(path, os.O_RDWR | os.O_CREAT | os.O_NOFOLLOW, 0o600)
+    return os.open(_RESERVATIONS, os.O_RDWR | os.O_CREAT | os.O_NOFOLLOW, 0o600)
 
 
 def _reserve(port: int) -> bool:

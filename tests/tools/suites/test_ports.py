@@ -10,12 +10,24 @@ from tests.rigs import ports
 from tests.rigs.ports import free_ports
 
 
-def test_two_processes_never_get_the_same_port() -> None:
-    """Not even while its server has yet to start, or is restarting."""
+@pytest.mark.parametrize(
+    "pretence",
+    ["pass", "os.geteuid = lambda: 4711", "tempfile.tempdir = sys.argv[1]"],
+    ids=["plain", "another-user", "another-directory"],
+)
+def test_two_processes_never_get_the_same_port(pretence: str, tmp_path: Path) -> None:
+    """Not even while its server has yet to start, or is restarting, and whatever the first test
+    that takes a port has patched."""
     mine = free_ports(30)
     Path(f"/proc/self/fd/{ports._reservations()}").read_bytes()  # Closing this must free nothing.
-    code = f"from tests.rigs import ports as p; p.SERVERS = [*p.SERVERS, *{mine} * 1000]"
-    command = [sys.executable, "-c", f"{code}; print(*p.free_ports(30))"]
+    code = (
+        "import os, sys, tempfile",
+        "from tests.rigs import ports",
+        f"ports.SERVERS = [*ports.SERVERS, *{mine} * 1000]",
+        pretence,
+        "print(*ports.free_ports(30))",
+    )
+    command = [sys.executable, "-c", "\n".join(code), tmp_path]
     output = subprocess.check_output(command, cwd=Path(__file__).resolve().parents[3])
     theirs = set(map(int, output.split()))
     assert len(theirs) == 30 and theirs.isdisjoint(mine)
