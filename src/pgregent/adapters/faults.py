@@ -33,8 +33,11 @@ def victims(what: str, processes: ProcessIds) -> list[int]:
 
 
 def kill_at_once(pids: Iterable[int]) -> float:
-    """SIGKILL the processes in this order; returns the moment before the first signal."""
+    """Kill the processes, and return the moment before the first signal. They are frozen first, so
+    that, as in a power cut, none reacts to the end of another. This process must not be one."""
+    pids = list(pids)
     moment = time.monotonic()
+    _send(pids, signal.SIGSTOP)
     _send(pids, signal.SIGKILL)
     return moment
 

@@ -86,6 +86,25 @@ async def test_killed_postmaster_takes_its_backends_along(site: Site) -> None:
     await guard.close()
 
 
+async def test_no_process_sees_the_postmaster_die_when_the_guard_kills(site: Site) -> None:
+    """A subscription's worker would confirm its waiting rows. Shells stand in for it, because they
+    notice their parent's death as PostgreSQL's processes do: at the end of a pipe."""
+    folder = site.server.base / "s"
+    script = (
+        "mkfifo alive; exec 3<> alive; for _ in $(seq 200); do"
+        " (exec 4< alive 3>&-; echo >> ready; read -r _ <&4; : > reacted) & done; wait"
+    )
+    guard = await site.guard()
+    await guard.start(
+        ["/bin/sh", "-c", script], env=ENVIRONMENT, cwd=folder, log_file=folder / "sh.log"
+    )
+    ready = folder / "ready"
+    await eventually("all wait", lambda: ready.exists() and ready.stat().st_size == 200)
+    await guard.kill()
+    assert not (folder / "reacted").exists()
+    await guard.close()
+
+
 @contextlib.contextmanager
 def unrelated_process(site: Site, cwd: Path) -> Iterator[int]:
     """Yield the pid of an unrelated process of PostgreSQL's user."""

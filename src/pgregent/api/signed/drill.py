@@ -3,6 +3,7 @@ host from the other members."""
 
 import asyncio
 import os
+import signal
 
 from aiohttp import web
 
@@ -62,5 +63,5 @@ def _inject(request: InjectFault, node: Node, processes: Processes) -> None:
     own = os.getpid()
     kill_at_once(pid for pid in pids if pid != own)
     if own in pids:
-        kill_at_once([own])
+        os.kill(own, signal.SIGKILL)
         os._exit(137)  # Process 1 of a container ignores its own SIGKILL.

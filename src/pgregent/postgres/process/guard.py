@@ -554,6 +554,10 @@ class Guard:
             self.cause = cause
         self.killing = True
         self.sweep_delay_s = SWEEP_FIRST_S
+        if self.postmaster is not None:
+            # A subscription's worker that saw the postmaster die would stop waiting for the
+            # standbys, and confirm its rows to the publisher.
+            signal_descendants(signal.SIGSTOP)
         self.sweep()
 
     def sweep(self) -> None:

@@ -48,8 +48,10 @@ def _kill_until_gone(data_dir: Path, timeout_s: float) -> int:
     clean = 0
     while clean < 2:  # one scan can miss a process that is forked meanwhile
         victims = _find_processes(data_dir, directory)
-        for pid, seen in victims.items():
-            _kill(pid, seen)
+        # No process may react to the postmaster's death; see core/failover/subscriptions.py.
+        for number in (signal.SIGSTOP, signal.SIGKILL):
+            for pid, seen in victims.items():
+                _send(pid, seen, number)
         killed |= victims.keys()
         for pid in killed:
             with contextlib.suppress(OSError):  # a child if this process is init or a subreaper
@@ -62,11 +64,11 @@ def _kill_until_gone(data_dir: Path, timeout_s: float) -> int:
     return len(killed)
 
 
-def _kill(pid: int, seen: ProcessStat) -> None:
+def _send(pid: int, seen: ProcessStat, number: signal.Signals) -> None:
     process = process_stat(pid)
     if process and process.start_ticks == seen.start_ticks:  # else a new process has this pid
         with contextlib.suppress(OSError):
-            os.kill(pid, signal.SIGKILL)
+            os.kill(pid, number)
 
 
 def _why_still_in_use(data_dir: Path, victims: Mapping[int, ProcessStat]) -> str | None:
