@@ -41,6 +41,7 @@ FROM_N1, FROM_N3 = (Upstream(name=name, host=LOOPBACK, port=5432) for name in ("
 OTHER_CLUSTER = Upstream(name="the other cluster", host="far", port=5432)
 VOTE = Sealed(round=2, position=Position(3, 100), newest_history=3)
 PROMOTED = events.Promoted(timeline=4, parent=3, start=100)
+INCIDENT: Any = "an incident"
 UPGRADE: Any = "an upgrade"
 RESTORE: Any = "a restore"
 BARRIER = do.Barrier(sync_set=SYNC_SET, term=3, number=1)
@@ -152,6 +153,12 @@ FETCHING = {**SEALING, "source": FROM_N3, "until": 100}
             do.Promote(term=4, standbys=("n3",), sent_lsn=9, accepts_loss=True),
             "promote",
             {"term": 4, "names": NOBODY, "standbys": ("n3",), "sent": 9, "accepts_loss": True},
+            PROMOTED,
+        ),
+        (
+            do.Promote(term=4, standbys=(), incident=INCIDENT),
+            "promote",
+            {"term": 4, "names": NOBODY, "incident": INCIDENT},
             PROMOTED,
         ),
         (

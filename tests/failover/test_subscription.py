@@ -1,6 +1,7 @@
 """Tests on a real cluster that a subscription with PostgreSQL's defaults loses no rows."""
 
-from collections.abc import Iterator
+from collections.abc import Generator, Iterator
+from contextlib import contextmanager
 from pathlib import Path
 
 import pytest
@@ -51,8 +52,10 @@ def configure(cluster: ConfiguredCluster, setting: str) -> None:
     assert done.code == 0, done.message
 
 
-@pytest.mark.every_version
-def test_no_row_is_lost_in_a_failover(cluster: ConfiguredCluster, publisher: str) -> None:
+@contextmanager
+def rows_that_wait(cluster: ConfiguredCluster, publisher: str) -> Generator[str]:
+    """Publish ten rows, of which the standby gets none, and yield the primary once its worker waits
+    for that standby. Afterwards the standby must take over, with all rows."""
     primary = cluster.wait_passing("/primary")
     (standby,) = set(cluster.names) - {primary}
     configure(cluster, "synchronous_mode=true")
@@ -67,10 +70,34 @@ def test_no_row_is_lost_in_a_failover(cluster: ConfiguredCluster, publisher: str
             execute(publisher, f"INSERT INTO orders VALUES ({key})")
         waits = "SELECT wait_event FROM pg_stat_subscription JOIN pg_stat_activity USING (pid)"
         cluster.wait_sql(primary, waits, [("SyncRep",)])
-        cluster.kill(primary)
-    cluster.start(primary)
+        yield primary
     cluster.wait_passing("/primary", standby)
-    cluster.wait_sql(standby, COUNT, [(10,)])
+    execute(publisher, "INSERT INTO orders VALUES (10)")
+    cluster.wait_sql(standby, "SELECT max(key) FROM orders", [(10,)])
+    assert cluster.sql(standby, COUNT) == [(11,)]
+
+
+@pytest.mark.every_version
+def test_no_row_is_lost_in_a_failover(cluster: ConfiguredCluster, publisher: str) -> None:
+    with rows_that_wait(cluster, publisher) as primary:
+        cluster.kill(primary)
+        cluster.start(primary)
+
+
+@pytest.mark.every_version
+def test_no_row_is_lost_when_only_the_postmaster_dies(
+    cluster: ConfiguredCluster, publisher: str
+) -> None:
+    """The worker stops waiting, and confirms the rows, unless the guard kills it first."""
+    with rows_that_wait(cluster, publisher) as primary:
+        ((end,),) = execute(publisher, "SELECT pg_current_wal_lsn()::text")
+        sent = f"SELECT 1 FROM pg_stat_replication WHERE sent_lsn >= '{end}'"
+        until("the rows are sent", lambda: execute(publisher, sent))
+        node = cluster.node(primary)
+        with faults.frozen([node.guard]):
+            faults.kill_at_once([node.postmaster])
+            confirmed = f"SELECT 1 FROM pg_replication_slots WHERE confirmed_flush_lsn >= '{end}'"
+            until("the worker has confirmed the rows", lambda: execute(publisher, confirmed))
 
 
 def test_the_mode_and_the_exemption_apply_at_once_also_in_a_pause(

@@ -24,6 +24,7 @@ LOOP = "tests/agent/test_loop.py::"
 REAL = "tests/mutants/test_real_postgres.py::"
 GUARD = "tests/postgres/process/test_guard.py::"
 FAILOVER = "tests/core/simulator/stories/failover/test_failover.py::"
+SUBSCRIPTIONS = "tests/core/simulator/stories/failover/test_subscriptions.py::"
 PAUSE = "tests/core/simulator/stories/operations/test_pause.py::"
 ROLLBACK = "tests/core/simulator/stories/operations/test_rollback.py::"
 NO_CONNECTIONS = "tests/core/simulator/stories/faults/test_not_accepting_connections.py::"
@@ -1464,10 +1465,29 @@ state.dcs.read_at = state.now
         breaks_safety=False,
     ),
     Mutant(
+        name="offered WAL is not fetched",
+        file="core/failover/voting.py",
+        old="        is_worth = is_worth or is_offering_wal(state, found[0])\n",
+        new="",
+        why="A subscription misses the rows that its worker confirmed when the postmaster died.",
+        caught_by=SUBSCRIPTIONS + "test_the_successor_has_all_wal_of_a_crashed_subscriber[3-1]",
+        says="confirmed rows are missing",
+    ),
+    Mutant(
+        name="vote from disk replaces a standby's",
+        file="core/failover/subscriptions.py",
+        old="if standbys <= cast.keys() or satisfies_all(register, ends):",
+        new="if True:",
+        why="A commit is lost if the end of the crashed primary's WAL is damaged.",
+        caught_by=SUBSCRIPTIONS
+        + "test_the_crashed_primarys_vote_does_not_replace_that_of_a_standby",
+        says="a commit is missing",
+    ),
+    Mutant(
         name="guard does not suspend",
         file="postgres/process/guard.py",
-        old="        signal_descendants(signal.SIGSTOP)\n",
-        new="",
+        old="        signal_descendants(signal.SIGSTOP)\n        self.sweep_at",
+        new="        self.sweep_at",
         why="The old primary acknowledges commits after an asynchronous failover.",
         caught_by=GUARD + "test_suspension_keeps_sessions_and_only_suspend_ends_it",
         says="the server is suspended",

@@ -45,6 +45,9 @@ _TIMEOUTS_S = (None, 4, 8, 15)
 _STALL_MARGIN_S = 2.5
 """How much shorter than `failover_timeout` a stall is that must be tolerated."""
 _FAILBACK_AFTER_S, _FAILBACK_EVERY_S = 2, 3600
+_WORKER_WAITS = """
+SELECT bool_or(wait_event = 'SyncRep') FROM pg_stat_subscription JOIN pg_stat_activity USING (pid)
+"""
 
 
 class Operations:
@@ -215,6 +218,20 @@ class Operations:
         self._kill(cluster, name)
         self._wait_for_successor(cluster, name)
         cluster.start(name)
+
+    def crash(self) -> None:
+        """Kill only the postmaster, while the subscription's worker waits for the standbys."""
+        self._start_absent()
+        system, cluster = self._system, self._system.active
+        self._wait_until_redundant(self._candidates(cluster))
+        name = system.primary()
+        say(f"    the postmaster of {name}")
+        senders = [pid for (pid,) in cluster.sql(name, "SELECT pid FROM pg_stat_replication")]
+        with faults.frozen(senders):
+            if system.synchronous:
+                cluster.wait_sql(name, _WORKER_WAITS, [(True,)])
+            faults.kill_at_once([cluster.postmaster(name)])
+        self._wait_for_successor(cluster, name)
 
     def missing_disk(self) -> None:
         self._start_absent()
@@ -771,6 +788,7 @@ OPERATIONS: dict[str, tuple[Callable[[Operations], None], int]] = {
     "lose-successor": (Operations.lose_successor, 1),
     "agent-without-dcs": (Operations.agent_without_dcs, 1),
     "kill": (Operations.kill, 5),
+    "crash": (Operations.crash, 2),
     "missing-disk": (Operations.missing_disk, 2),
     "freeze": (Operations.freeze, 2),
     "stall": (Operations.stall, 2),

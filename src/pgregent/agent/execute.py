@@ -233,7 +233,13 @@ class Executor:
             case Promote(term=term, standbys=standbys, sent_lsn=sent, accepts_loss=accepts_loss):
                 names = placeholder_names()
                 return await server.promote(
-                    term, names, standbys, sent, accepts_loss, logical_slots=effect.logical_slots
+                    term,
+                    names,
+                    standbys,
+                    sent,
+                    accepts_loss,
+                    logical_slots=effect.logical_slots,
+                    incident=effect.incident,
                 )
             case AdmitClients():
                 await server.admit()

@@ -31,6 +31,7 @@ from pgregent.core.effects import (
 )
 from pgregent.core.events import Created, Done, Failed, Promoted, Result, Sealed
 from pgregent.core.failover.election import vote_is_eligible
+from pgregent.core.failover.subscriptions import note_crash
 from pgregent.core.fitness.health import was_suspended_during
 from pgregent.core.operations.restart import end_restart
 from pgregent.core.operations.restore import note_set_aside
@@ -55,6 +56,7 @@ def handle_server_exit(state: State, why: str, *, data_at_fault: bool = True) ->
     as a failed start. Does nothing while the agent is stopping the server itself."""
     if isinstance(state.running_effect, Stop):
         return
+    note_crash(state)
     if state.running or state.running_effect is not None:
         state.announce("postgres_exited", why)
         end_restart(state, why)

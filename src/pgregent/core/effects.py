@@ -2,6 +2,7 @@
 
 from dataclasses import dataclass, field
 
+from pgregent.core.types.observation import Problem
 from pgregent.core.types.record import Record
 from pgregent.core.types.register import Incarnation, Position, Register, Restore, SyncSet, Upgrade
 
@@ -128,6 +129,8 @@ class Promote:
     """Whether the operator has accepted the loss of commits, which consumers may have received."""
     logical_slots: frozenset[str] = field(default=frozenset(), compare=False)
     """The logical slots of earlier primaries. Those that this server lacks are reported as lost."""
+    incident: Problem | None = field(default=None, compare=False)
+    """Damage that the promotion causes, and that the agent must report for a day."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

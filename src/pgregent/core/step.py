@@ -81,6 +81,7 @@ from pgregent.core.events import (
     UpgradeEnded,
 )
 from pgregent.core.failover.damping import note_failovers, reset_damping
+from pgregent.core.failover.subscriptions import note_subscriptions
 from pgregent.core.fencing.agent_restart import plan_agent_restart
 from pgregent.core.fencing.guard import explain_suspension, handle_suspension, instruct_guard
 from pgregent.core.fencing.lease import handle_deadline_confirmed
@@ -374,6 +375,7 @@ def _apply_observation(state: State, postgres: Postgres, effects_done: int) -> N
     state.postgres = postgres
     state.server.observed_at = state.now
     note_walsenders(state)
+    note_subscriptions(state)
     check_standby_names(state)
     note_problems(state)
 

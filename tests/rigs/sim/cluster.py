@@ -103,6 +103,8 @@ class Cluster:
         """The checkpoint before a planned shutdown takes a time between these two values."""
         self.k2 = 0.0
         """With this probability, the fault "change k" may ask for two synchronous standbys."""
+        self.subscribes = False
+        """If true, every primary runs a subscription's worker."""
         self.changes_mode = False
         """If true, the operator also switches between synchronous and asynchronous replication."""
         self.settings, self.layout = settings, layout

@@ -503,6 +503,7 @@ class Server:
                 disk.end,
                 standby_names=self.names_text,
                 commit_waits=self._has_waiting_commit(),
+                runs_subscriptions=self.node.cluster_.subscribes,
                 walsenders=tuple(
                     Walsender(
                         application_name=s.label, streaming=True, flush_lsn=s.flush, pid=s.pid

@@ -295,6 +295,7 @@ class Schedule:
         self.pounces = self.draws.choice((0.0, 0.2, 0.5))
         self.pace: float = tape.choose("pace", 1.0, 0.2)
         self.cluster.k2 = tape.choose("operator's k = 2", 0.0, 0.0, 0.5)
+        self.cluster.subscribes = tape.choose("subscription", False, False, True)
         self.cluster.changes_mode = tape.choose("operator's mode", False, False, False, True)
         if self.theme in _SLOW:
             self.chaos.longest, self.pace = 8.0, 0.1

@@ -14,6 +14,7 @@ from collections.abc import Iterable, Mapping
 from dataclasses import replace
 
 from pgregent.core.failover.damping import earliest_replacement
+from pgregent.core.failover.subscriptions import offers_wal
 from pgregent.core.fencing.short_lease import promised_suspension
 from pgregent.core.quorum import unsatisfied
 from pgregent.core.reasons import Reason
@@ -50,14 +51,12 @@ def note_reported_wal_ends(state: State, record: Record) -> None:
 
 
 def votes_from_disk(state: State, register: Register) -> bool:
-    """Whether this former asynchronous primary should vote by reading its WAL files, while
-    PostgreSQL stays stopped. A standby then fetches the missing WAL from this member's disk, and is
-    promoted. If the election takes too long, this member starts its server to be a candidate
-    itself."""
-    if (
-        not _is_asynchronous_primary(state, register.sync_sets)
-        or state.postgres.state is not PgState.STOPPED
-    ):
+    """Whether this former primary, which was asynchronous or has subscriptions, should vote by
+    reading its WAL files, while PostgreSQL stays stopped. A standby then fetches the missing WAL
+    from this member's disk, and is promoted. If the election takes too long, this member starts its
+    server to be a candidate itself."""
+    is_needed = _is_asynchronous_primary(state, register.sync_sets) or offers_wal(state)
+    if not is_needed or state.postgres.state is not PgState.STOPPED:
         return False
     early = state.now - state.dcs.register_seen_at < STEP_TIMEOUT
     vote = state.server.vote

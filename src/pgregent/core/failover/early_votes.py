@@ -61,7 +61,7 @@ def _can_vote_early(register: Register, record: Record) -> bool:
     if record.leaving and not has_voted_early(record, register):
         return False
     if record.incarnation == register.primary:
-        return register.sync_set.asynchronous and _has_stopped(record)
+        return (register.sync_set.asynchronous or record.offers_wal) and _has_stopped(record)
     return record.state is PgState.STANDBY
 
 

@@ -28,6 +28,7 @@ from pgregent.core.failover.lost_voters import winner_or_substitute
 from pgregent.core.failover.replay_lag import prefer_replayed
 from pgregent.core.failover.site_preference import prefer_site
 from pgregent.core.failover.slot_preference import prefer_slots
+from pgregent.core.failover.subscriptions import is_offering_wal, why_wait_for_offered_wal
 from pgregent.core.quorum import missing_voters
 from pgregent.core.reasons import Reason
 from pgregent.core.register_writes import write_register
@@ -144,6 +145,10 @@ def elect_winner(state: State, register: Register) -> Register | None:
     The winner normally writes at once. The other voters wait their turns, in case the winner does
     not. If this member first needs WAL from another voter, that transfer is requested instead."""
     cast = without_silent_primaries(state, register, votes(state, register))
+    if (why := why_wait_for_offered_wal(state, register, cast)) is not None:
+        if state.server.vote is not None and not state.postgres.damaged_wal:
+            state.why = why
+        return None
     cast = prefer_slots(state, register, cast)
     cast = _prefer_responsive(state, cast)
     cast = prefer_replayed(state, register, cast)
@@ -157,6 +162,7 @@ def elect_winner(state: State, register: Register) -> Register | None:
         # Fetch the WAL of a voter that is passed over only for its site, so that it needs no
         # rewind.
         is_worth = counted != register or anywhere[found[0]].eligible
+        is_worth = is_worth or is_offering_wal(state, found[0])
         if winner is not None and not is_worth:
             first = with_winner(state, register, winner, cast, register.why).sync_set
             is_worth = needs_as_standby(state, first, found[0])

@@ -9,6 +9,7 @@ from dataclasses import replace
 from pgregent import __version__
 from pgregent.core.effects import Clone, Publish, PutMember, Rewind, Start, Stop
 from pgregent.core.failover.futility import is_failover_futile
+from pgregent.core.failover.subscriptions import offers_wal
 from pgregent.core.fencing.agent_restart import awaited_term
 from pgregent.core.fencing.lease import grant_for, has_lease
 from pgregent.core.fencing.watchdog import own_watchdog_tolerance
@@ -184,6 +185,7 @@ def record_of(state: State) -> Record:
         restart_at=state.heartbeats.restart_at,
         is_failover_futile=is_failover_futile(state),
         is_position_old=is_position_old(state),
+        offers_wal=offers_wal(state),
     )
 
 

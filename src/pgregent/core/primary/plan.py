@@ -198,9 +198,9 @@ def _plan_during_election(state: State, role: Primary, register: Register) -> No
 
 
 def _plan_early_vote(state: State, role: Primary, register: Register) -> bool:
-    """Let an asynchronous primary whose PostgreSQL has crashed vote before the register shows an
-    election; returns whether it is voting in that way. It reports the crash to the standbys first,
-    because voting needs a disk write, which may hang."""
+    """Let a crashed primary whose WAL the standbys need vote before the register shows an election;
+    returns whether it is voting in that way. It reports the crash to the standbys first, because
+    voting needs a disk write, which may hang."""
     is_expected = role.requests_failover and expects_early_votes(state, register)
     if is_expected:
         begin_early_vote(state, register)

@@ -424,6 +424,12 @@ BY_SUBJECT = {
             "see docs/troubleshooting.md#a-logical-slot-was-lost",
             has_gauge=True,
         ),
+        kinds.SUBSCRIPTION_GAP: Kind(
+            severity=CRITICAL,
+            summary="a subscription may have missed rows in a failover",
+            remedy="compare the subscribed tables with the publisher's, and copy them again if "
+            "they differ; see docs/troubleshooting.md#a-subscription-may-lack-rows",
+        ),
         kinds.SUBSCRIPTION_DISABLED: Kind(
             severity=WARNING,
             summary="a cluster that was created from a backup does not run its subscriptions",

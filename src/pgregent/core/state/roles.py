@@ -64,6 +64,10 @@ class Primary:
     promoted_at: float = float("-inf")
     restarted: bool = False
     """Whether this agent has tried to start PostgreSQL as the primary during the current term."""
+    has_run_subscriptions: bool = False
+    """Whether a subscription's worker was seen during the current term."""
+    has_crashed_as_subscriber: bool = False
+    """Whether the server has crashed since then, and has not run as the primary again."""
     fenced_on: int = -1
     """The timeline on which this primary's server was found running instead of its term's timeline,
     so that the agent stopped the server; -1: none."""

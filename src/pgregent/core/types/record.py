@@ -319,6 +319,9 @@ class Record:
     is_position_old: bool = False
     """Whether this standby's server is slow to answer its agent, and so may have received WAL
     beyond `position`."""
+    offers_wal: bool = False
+    """Whether this primary is down, and its successor should fetch all its WAL first; see
+    core/failover/subscriptions.py."""
 
     @property
     def is_unsupported(self) -> bool:

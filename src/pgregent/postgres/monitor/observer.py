@@ -551,6 +551,7 @@ class Observer:
             replay_lsn=status.flush_lsn,
             walsenders=status.walsenders,
             commit_waits=0 < waited == status.waiting_xid,
+            runs_subscriptions=status.runs_subscriptions,
             standby_names=status.synchronous_standby_names,
             system_id=str(status.system_identifier),
             started_at=status.started_at,

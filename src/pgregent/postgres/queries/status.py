@@ -56,6 +56,7 @@ class PgStatus:
     """The Unix time of the last configuration reload."""
     waiting_xid: int = 0
     """The lowest ID of the transactions whose commits wait for a standby; 0: none."""
+    runs_subscriptions: bool = False
 
     @property
     def end_lsn(self) -> int:
@@ -103,7 +104,8 @@ SELECT r.in_recovery,
             FROM pg_stat_get_activity(NULL) a JOIN pg_stat_get_wal_senders() w USING (pid)) s)
        AS walsenders,
        CASE WHEN NOT r.in_recovery THEN (SELECT min(backend_xid::text::bigint)
-            FROM pg_stat_get_activity(NULL) WHERE wait_event = 'SyncRep') END AS waiting_xid
+            FROM pg_stat_get_activity(NULL) WHERE wait_event = 'SyncRep') END AS waiting_xid,
+       EXISTS (SELECT FROM pg_stat_get_subscription(NULL)) AS runs_subscriptions
 FROM (SELECT pg_is_in_recovery() AS in_recovery OFFSET 0) r
 """
 
@@ -137,6 +139,7 @@ def _status(row: Mapping[str, Any]) -> PgStatus:
         walreceiver=walreceiver,
         walsenders=tuple(_walsender(sender) for sender in senders),
         waiting_xid=row["waiting_xid"] or 0,
+        runs_subscriptions=row["runs_subscriptions"],
         replayed_at=row["replayed_at"] or 0.0,
         wal_segment_size=row["wal_segment_size"],
         loaded_at=row["loaded_at"],

@@ -1,0 +1,97 @@
+"""Lets a standby fetch all WAL of a crashed primary that subscribes to another server.
+
+When the postmaster dies, PostgreSQL ends the commits' waits for the standbys. A client is then
+disconnected, but a subscription's worker goes on, and confirms its rows to the publisher, which
+never sends them again. So such a primary offers its WAL, and votes from its disk as an asynchronous
+one does. The election waits a limited time for that vote, and the winner fetches the WAL first.
+A winner that goes without it reports that rows may be missing.
+
+If the whole host dies or is cut off, the worker confirms nothing, and no election waits.
+
+Changes: role.
+"""
+
+from collections.abc import Mapping
+
+from pgregent.core.quorum import satisfies_all
+from pgregent.core.reasons import Reason
+from pgregent.core.state import State
+from pgregent.core.state.roles import Primary
+from pgregent.core.timing import STEP_TIMEOUT
+from pgregent.core.types.durable import Stage
+from pgregent.core.types.observation import PgState, Problem
+from pgregent.core.types.problem_kinds import SUBSCRIPTION_GAP
+from pgregent.core.types.record import Vote
+from pgregent.core.types.register import Incarnation, Position, Register
+
+
+def note_subscriptions(state: State) -> None:
+    """Record what the latest observation shows. A worker counts for the rest of the term, because
+    one that restarts may not be seen before the crash."""
+    if isinstance(state.role, Primary) and state.postgres.state is PgState.PRIMARY:
+        state.role.has_run_subscriptions |= state.postgres.runs_subscriptions
+        state.role.has_crashed_as_subscriber = False
+
+
+def note_crash(state: State) -> None:
+    """Record that the server has exited unasked. Call this while its last observation stands."""
+    if isinstance(state.role, Primary) and state.postgres.state is not PgState.STOPPED:
+        state.role.has_crashed_as_subscriber = state.role.has_run_subscriptions
+
+
+def offers_wal(state: State) -> bool:
+    """Whether this is a primary that has crashed as a subscriber, and still has its WAL."""
+    if not (isinstance(state.role, Primary) and state.role.has_crashed_as_subscriber):
+        return False
+    storage = state.postgres.storage
+    has_wal = state.durable.stage is Stage.NONE and (storage is None or storage.has_wal)
+    is_down = state.postgres.state not in (PgState.PRIMARY, PgState.ABSENT)
+    return is_down and has_wal
+
+
+def is_offering_wal(state: State, member: Incarnation) -> bool:
+    """Whether `member`, which may be this one, offers its WAL, and can be expected to send it."""
+    record = state.heartbeats.published if member == state.me else state.recent_record(member.name)
+    if record is None or record.incarnation != member:
+        return False
+    return record.offers_wal and not record.stalled
+
+
+def why_wait_for_offered_wal(
+    state: State, register: Register, cast: Mapping[Incarnation, Vote]
+) -> Reason | None:
+    """Why an election with the votes `cast` has to wait because of the old primary's offer.
+
+    That primary's vote would be enough for the election. But its WAL has not been through recovery,
+    and may be damaged, so the votes of the synchronous standbys are awaited as without it.
+    """
+    primary = register.primary
+    is_late = state.now - state.dcs.register_seen_at >= STEP_TIMEOUT
+    if is_late or register.sync_set.asynchronous or not is_offering_wal(state, primary):
+        return None
+    if primary not in cast:
+        return Reason(
+            "waiting_for_old_primary",
+            f"waiting for the vote of {primary.name}, which may have rows of a subscription that "
+            "no standby has",
+        )
+    ends = {member: vote.position for member, vote in cast.items() if member != primary}
+    records = (state.heartbeats.published, *state.recent_records())
+    standbys = {r.incarnation for r in records if r is not None and r.state is PgState.STANDBY}
+    if standbys <= cast.keys() or satisfies_all(register, ends):
+        return None
+    return Reason("waiting_for_votes", "election is waiting for the votes of further standbys")
+
+
+def missed_offer(state: State, end: Position) -> Problem | None:
+    """The report of a new primary whose WAL, which ends at `end`, may lack some that its
+    predecessor has offered."""
+    for name, peer in state.peers.items():
+        is_complete = peer.offered_end is not None and peer.offered_end <= end
+        if peer.offered_term == end.timeline and not is_complete:
+            text = (
+                f"PostgreSQL crashed on {name}, and {state.me.name} could not fetch its last WAL, "
+                "so subscriptions may lack rows that their publishers do not send again"
+            )
+            return Problem(kind=SUBSCRIPTION_GAP, text=text)
+    return None

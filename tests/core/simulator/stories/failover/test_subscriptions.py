@@ -1,0 +1,135 @@
+"""Uses the simulator to test that the successor of a crashed primary with subscriptions gets all
+its WAL, or reports that it has not."""
+
+from typing import Any
+
+import pytest
+
+from pgregent.core.effects import Promote
+from pgregent.core.errors import Unavailable
+from pgregent.core.timing import EARLY_VOTES_LAST, STEP_TIMEOUT
+from pgregent.core.types.problem_kinds import SUBSCRIPTION_GAP
+from tests.core.simulator.stories.operations.switchover_helpers import ask
+from tests.rigs.sim.fake_wal import extends
+from tests.rigs.sim.port import Port
+from tests.rigs.sim.story import Story
+from tests.rigs.sim.world import Work
+
+
+def subscriber(nodes: int = 3, seed: int = 1) -> Story:
+    story = Story(nodes, seed=seed)
+    story.cluster.subscribes = True
+    story.run(1.0)
+    return story
+
+
+def leave_wal_unsent(story: Story) -> None:
+    for name in story.cluster.nodes.keys() - {"n1"}:
+        story.block("sql", "n1", name)
+    for _ in range(5):
+        story.cluster.write("n1", lambda: None)
+    story.run(0.2)
+    assert story["n1"].disk.end > story["n2"].disk.end
+
+
+def promotion(story: Story, within: float) -> tuple[str, Promote]:
+    """Wait until a standby is being promoted, and return its name and that effect."""
+
+    def find() -> list[tuple[str, Promote]]:
+        agents = ((name, node.agent) for name, node in story.cluster.nodes.items() if node.agent)
+        effects = ((name, agent.state.running_effect) for name, agent in agents)
+        return [(name, effect) for name, effect in effects if isinstance(effect, Promote)]
+
+    story.until("a promotion", lambda: bool(find()), within)
+    return find()[0]
+
+
+def reports_gap(effect: Promote) -> bool:
+    return effect.incident is not None and effect.incident.kind == SUBSCRIPTION_GAP
+
+
+@pytest.mark.parametrize("seed", range(1, 7))
+@pytest.mark.parametrize("nodes", [2, 3, 4])
+def test_the_successor_has_all_wal_of_a_crashed_subscriber(nodes: int, seed: int) -> None:
+    story = subscriber(nodes, seed)
+    leave_wal_unsent(story)
+    story["n1"].kill_server()
+    heir, effect = promotion(story, 2.0)
+    assert extends(story["n1"].disk.log, story[heir].disk.log), "confirmed rows are missing"
+    assert effect.incident is None
+    story.heal()
+    story.well()
+
+
+def test_without_a_subscription_no_wal_is_fetched() -> None:
+    story = Story()
+    leave_wal_unsent(story)
+    story["n1"].kill_server()
+    heir, effect = promotion(story, 0.5)
+    assert story[heir].disk.end < story["n1"].disk.end
+    assert effect.incident is None
+
+
+def test_a_lost_host_is_neither_awaited_nor_reported() -> None:
+    story = subscriber()
+    leave_wal_unsent(story)
+    story["n1"].kill(silently=True)
+    assert promotion(story, 1.5)[1].incident is None
+
+
+def test_a_switchover_is_not_reported() -> None:
+    story = subscriber()
+    assert not ask(story, "n1", "n2")
+    assert promotion(story, 20.0)[1].incident is None
+
+
+def test_a_host_that_is_lost_after_the_crash_is_reported() -> None:
+    story = subscriber()
+    leave_wal_unsent(story)
+    story["n1"].kill_server()
+    standby: Any = story["n2"].agent
+    other: Any = story["n3"].agent
+    peers = (standby.state.peer("n1"), other.state.peer("n1"))
+    story.until("the offer arrives", lambda: all(peer.record.offers_wal for peer in peers), 0.5)
+    story["n1"].kill(silently=True)
+    assert reports_gap(promotion(story, 3.0)[1])
+    story.heal()
+    story["n1"].start_agent()
+    story.well()
+
+
+def test_unreadable_wal_delays_the_failover_for_a_limited_time(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    def fail(port: Port, round_: int) -> Work:
+        yield 0.01
+        raise Unavailable("postgres", "could not read the WAL")
+
+    story = subscriber()
+    monkeypatch.setattr(Port, "read_wal_end", fail)
+    leave_wal_unsent(story)
+    story["n1"].kill_server()
+    heir, effect = promotion(story, EARLY_VOTES_LAST + STEP_TIMEOUT + 1.0)
+    assert reports_gap(effect) == (not extends(story["n1"].disk.log, story[heir].disk.log))
+
+
+def test_the_crashed_primarys_vote_does_not_replace_that_of_a_standby(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    """Only n3 has the last commits, because the end of n1's WAL is damaged. n3 is slow to vote."""
+    seal = Port.seal
+
+    def slow_seal(port: Port, round_: int, names: str) -> Work:
+        yield 0.7 * (port.node.name == "n3")
+        return (yield from seal(port, round_, names))
+
+    story = subscriber()
+    monkeypatch.setattr(Port, "seal", slow_seal)
+    log = story["n1"].disk.log
+    intact = len(log)
+    story.block("sql", "n1", "n2")
+    story.acknowledges("n1")
+    story["n1"].server.die("killed")
+    del log[intact:]
+    heir, _ = promotion(story, 3.0)
+    assert extends(story["n3"].disk.log, story[heir].disk.log), "a commit is missing"
