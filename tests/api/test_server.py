@@ -14,7 +14,6 @@ from collections.abc import AsyncIterator, Iterator
 
 import aiohttp
 import pytest
-import uvloop
 from aiohttp import web
 from yarl import URL
 
@@ -27,17 +26,11 @@ from tests.api.server_helpers import closed, connected
 from tests.rigs.api.members import LOOPBACK, node, primary, served, standby
 from tests.rigs.waiting import LIMIT_S, eventually
 
-pytestmark = pytest.mark.filterwarnings("ignore:Overriding the .event_loop_policy. fixture")
+pytestmark = pytest.mark.event_loops("asyncio", "uvloop")
 
 DOCUMENTS = {"/patroni", "/cluster", "/history", "/metrics", "/pgregent/status"}
 PATHS = sorted(health.PATHS | DOCUMENTS | {"/liveness", "/readiness"})
 IDLE_S = 0.2
-
-
-@pytest.fixture(params=["asyncio", "uvloop"])
-def event_loop_policy(request: pytest.FixtureRequest) -> asyncio.AbstractEventLoopPolicy:
-    policies = {"asyncio": asyncio.DefaultEventLoopPolicy, "uvloop": uvloop.EventLoopPolicy}
-    return policies[request.param]()
 
 
 def own_routes(subject: Node) -> list[web.RouteDef]:

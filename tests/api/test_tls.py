@@ -10,7 +10,6 @@ from typing import Any
 
 import aiohttp
 import pytest
-import uvloop
 from aiohttp import web
 
 from pgregent.adapters import http
@@ -27,18 +26,12 @@ from tests.rigs.certificates import Authority
 from tests.rigs.waiting import LIMIT_S, eventually
 
 pytestmark = [
-    pytest.mark.filterwarnings("ignore:Overriding the .event_loop_policy. fixture"),
+    pytest.mark.event_loops("asyncio", "uvloop"),
     pytest.mark.needs("openssl"),
 ]
 
 CHANGE = "/change"
 KEY = auth.derive_key("a secret of the tests", "demo")
-
-
-@pytest.fixture(params=["asyncio", "uvloop"])
-def event_loop_policy(request: pytest.FixtureRequest) -> asyncio.AbstractEventLoopPolicy:
-    policies = {"asyncio": asyncio.DefaultEventLoopPolicy, "uvloop": uvloop.EventLoopPolicy}
-    return policies[request.param]()
 
 
 @pytest.fixture(scope="module")

@@ -19,7 +19,6 @@ from typing import Any, cast
 
 import psycopg
 import pytest
-import uvloop
 from psycopg.conninfo import make_conninfo
 
 from pgregent.core.errors import Refused
@@ -46,16 +45,9 @@ from tests.rigs.waiting import LIMIT_S, eventually, until
 BULK_BYTES = 50_000_000
 
 pytestmark = [
-    pytest.mark.filterwarnings("ignore:Overriding the .event_loop_policy"),
+    pytest.mark.event_loops("asyncio", "uvloop"),
     pytest.mark.postgresql(18),
 ]
-
-
-@pytest.fixture(params=["asyncio", "uvloop"])
-def event_loop_policy(request: pytest.FixtureRequest) -> asyncio.AbstractEventLoopPolicy:
-    return (
-        uvloop.EventLoopPolicy() if request.param == "uvloop" else asyncio.DefaultEventLoopPolicy()
-    )
 
 
 # --- servers -----------------------------------------------------------------------------------

@@ -9,7 +9,6 @@ from dataclasses import replace
 from typing import cast
 
 import pytest
-import uvloop
 
 from pgregent.core.errors import Refused
 from pgregent.core.routing.routes import Routes
@@ -32,16 +31,11 @@ from tests.gate.stage import (
 from tests.rigs.ports import free_port
 from tests.rigs.waiting import LIMIT_S, eventually
 
-pytestmark = pytest.mark.filterwarnings("ignore:Overriding the .event_loop_policy")
+pytestmark = pytest.mark.event_loops("uvloop")
 
 NEVER = 10 * LIMIT_S
 FLOOD = 16_000_000
 """More than the kernel buffers for a connection."""
-
-
-@pytest.fixture
-def event_loop_policy() -> asyncio.AbstractEventLoopPolicy:
-    return uvloop.EventLoopPolicy()
 
 
 async def with_session(s: Stage) -> tuple[Fake, Raw]:

@@ -7,23 +7,15 @@ from collections.abc import AsyncGenerator
 from contextlib import ExitStack, asynccontextmanager, suppress
 
 import pytest
-import uvloop
 
 from pgregent.gate.proxy.splice import Splice
 from tests.gate.stage import LOOPBACK, message, within
 
-pytestmark = pytest.mark.filterwarnings("ignore:Overriding the .event_loop_policy")
+pytestmark = pytest.mark.event_loops("asyncio", "uvloop")
 
 GREETING = message("K", b"key")
 MOMENTS = range(8)
 """Opening a session takes fewer turns of the event loop than this."""
-
-
-@pytest.fixture(params=["asyncio", "uvloop"])
-def event_loop_policy(request: pytest.FixtureRequest) -> asyncio.AbstractEventLoopPolicy:
-    return (
-        uvloop.EventLoopPolicy() if request.param == "uvloop" else asyncio.DefaultEventLoopPolicy()
-    )
 
 
 class Session:

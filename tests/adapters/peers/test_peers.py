@@ -36,17 +36,11 @@ from pgregent.ports.peers import (
 from tests.adapters.peers.peers_helpers import KEY, Node, open_sockets
 from tests.rigs.waiting import LIMIT_S, eventually
 
-pytestmark = pytest.mark.filterwarnings("ignore:Overriding the .event_loop_policy. fixture")
+pytestmark = pytest.mark.event_loops("asyncio", "uvloop")
 
 OTHER_KEY = auth.derive_key("another secret", "demo")
 ENDLESS = ("STUCK_AFTER_S", "HANDSHAKE_S", "STALLED_S", "PEER_SILENCE_S", "SUBSCRIBER_SILENCE_S")
 """The channel's timers that no test here runs into, unless it sets them."""
-
-
-@pytest.fixture(params=["asyncio", "uvloop"])
-def event_loop_policy(request: pytest.FixtureRequest):
-    policies = {"asyncio": asyncio.DefaultEventLoopPolicy, "uvloop": uvloop.EventLoopPolicy}
-    return policies[request.param]()
 
 
 @pytest.fixture(autouse=True)
