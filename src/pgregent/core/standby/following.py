@@ -67,10 +67,10 @@ def follow(state: State, role: Standby, register: Register) -> None:
         )
     if state.running:
         maintain_slots(state, role)
+    if (clone := state.rejoining.clone_in_progress) is not None:
+        state.why += f"; taking a base backup of {(clone.donor or clone.source).name}"
     if not register.is_standby_cluster:
         clone_if_stuck(state, role, register)
-    elif state.rejoining.clone_in_progress is not None:
-        state.why += f"; taking a base backup of {state.rejoining.clone_in_progress.source.name}"
 
 
 def _may_follow_primary(state: State, role: Standby, register: Register) -> bool:

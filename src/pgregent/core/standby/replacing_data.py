@@ -88,6 +88,7 @@ def replace_data(state: State, register: Register, how: Rejoin, because: str) ->
     if how is Rejoin.CLONE and repairs_in_place(state, register):
         begin_repair(state, register, cause)
         return
+    is_copied = how is Rejoin.CLONE and state.rejoining.clone_ready is not None
     if how is Rejoin.REWIND:
         donor = begin_rewind(state, register, cause)
     else:
@@ -98,6 +99,8 @@ def replace_data(state: State, register: Register, how: Rejoin, because: str) ->
     state.rejoining.clone_failure = ""
     origin = f"a backup or {donor.name}" if state.rejoining.is_repairing else donor.name
     state.why = cause + f"; {cause.code} from {origin}"
+    if is_copied:
+        state.why += " is complete: switching to that copy"
     state.announce("rejoin", state.why, how=how.value)
 
 

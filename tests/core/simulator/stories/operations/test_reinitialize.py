@@ -45,6 +45,18 @@ def test_the_standby_leaves_the_sync_set_and_is_then_cloned() -> None:
     assert "clone" in story.checker.ways and "rewind" not in story.checker.ways
 
 
+def test_a_standby_that_streams_during_its_clone_shows_the_clone() -> None:
+    """`pgregent reinit --wait` prints each new state, and a clone can take hours."""
+    story = Story()
+    agent = story["n2"].agent
+    assert agent is not None
+    before = agent.state.why
+    assert ask(story, "n2") == ""
+    story.until("the copy begins", lambda: agent.state.rejoining.clone_in_progress is not None, 1.0)
+    assert code_of(agent.state.why) == code_of(before) == "streaming"
+    assert agent.state.why != before
+
+
 def test_the_only_standby_is_reinitialized_in_strict_mode() -> None:
     """The standby stays in the sync set during the clone, so commits wait, as they must."""
     story = Story(nodes=2, minimum_k=1)
