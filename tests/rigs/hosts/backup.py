@@ -106,6 +106,7 @@ def repair_a_standby(demo: Demo) -> None:
     clone = recipe("repair.md", "", "reinit")
     in_place = recipe("repair.md", "Repair in place", "pgregent reinit")
     read = recipe("repair.md", "", "pg_dump").replace("192.0.2.13", host.address)
+    host.sh(recipe("repair.md", "", "pg_amcheck").replace("192.0.2.13", host.address))
     for command, kept in ((clone, "aside"), (in_place, "before-repair")):
         demo.primary().sh(command.replace("db3", host.name), "y\n")
         demo.wait_healthy()
