@@ -1467,7 +1467,7 @@ state.dcs.read_at = state.now
     Mutant(
         name="offered WAL is not fetched",
         file="core/failover/voting.py",
-        old="        is_worth = is_worth or is_offering_wal(state, found[0])\n",
+        old="        is_worth = is_worth or is_wal_offered(state, register)\n",
         new="",
         why="A subscription misses the rows that its worker confirmed when the postmaster died.",
         caught_by=SUBSCRIPTIONS + "test_the_successor_has_all_wal_of_a_crashed_subscriber[3-1]",
@@ -1476,11 +1476,11 @@ state.dcs.read_at = state.now
     Mutant(
         name="vote from disk replaces a standby's",
         file="core/failover/subscriptions.py",
-        old="if standbys <= cast.keys() or satisfies_all(register, ends):",
+        old="if satisfies_all(register, ends):",
         new="if True:",
         why="A commit is lost if the end of the crashed primary's WAL is damaged.",
         caught_by=SUBSCRIPTIONS
-        + "test_the_crashed_primarys_vote_does_not_replace_that_of_a_standby",
+        + "test_a_vote_from_disk_does_not_replace_that_of_a_standby[slow-1]",
         says="a commit is missing",
     ),
     Mutant(

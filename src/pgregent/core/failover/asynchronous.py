@@ -14,7 +14,7 @@ from collections.abc import Iterable, Mapping
 from dataclasses import replace
 
 from pgregent.core.failover.damping import earliest_replacement
-from pgregent.core.failover.subscriptions import offers_wal
+from pgregent.core.failover.subscriptions import is_sending_wal, offers_wal
 from pgregent.core.fencing.short_lease import promised_suspension
 from pgregent.core.quorum import unsatisfied
 from pgregent.core.reasons import Reason
@@ -63,7 +63,9 @@ def votes_from_disk(state: State, register: Register) -> bool:
     # A failed start resets the vote and `wal_end_unreadable`: then the member votes once more.
     voted = vote is not None and vote.round == register.round
     able = not voted and not state.server.wal_end_unreadable
-    return (early or able) and state.durable.stage is Stage.NONE
+    return (
+        early or able or (voted and is_sending_wal(state))
+    ) and state.durable.stage is Stage.NONE
 
 
 def _is_asynchronous_primary(state: State, sync_sets: tuple[SyncSet, ...]) -> bool:

@@ -17,7 +17,7 @@ from pgregent.core.quorum import satisfies_all
 from pgregent.core.reasons import Reason
 from pgregent.core.state import State
 from pgregent.core.state.roles import Primary
-from pgregent.core.timing import STEP_TIMEOUT
+from pgregent.core.timing import CATCH_UP_LIMIT, STEP_TIMEOUT
 from pgregent.core.types.durable import Stage
 from pgregent.core.types.observation import PgState, Problem
 from pgregent.core.types.problem_kinds import SUBSCRIPTION_GAP
@@ -49,10 +49,18 @@ def offers_wal(state: State) -> bool:
     return is_down and has_wal
 
 
-def is_offering_wal(state: State, member: Incarnation) -> bool:
-    """Whether `member`, which may be this one, offers its WAL, and can be expected to send it."""
-    record = state.heartbeats.published if member == state.me else state.recent_record(member.name)
-    if record is None or record.incarnation != member:
+def is_sending_wal(state: State) -> bool:
+    """Whether a candidate may be fetching this member's offered WAL, which a start would end."""
+    is_in_time = state.now - state.dcs.register_seen_at < CATCH_UP_LIMIT
+    has_candidate = any(r.vote is not None and r.vote.eligible for r in state.recent_records())
+    return offers_wal(state) and is_in_time and has_candidate
+
+
+def is_wal_offered(state: State, register: Register) -> bool:
+    """Whether the old primary, which may be this member, offers its WAL, and can send it."""
+    primary = register.primary
+    record = state.heartbeats.published if state.is_primary else state.recent_record(primary.name)
+    if record is None or record.incarnation != primary:
         return False
     return record.offers_wal and not record.stalled
 
@@ -67,7 +75,7 @@ def why_wait_for_offered_wal(
     """
     primary = register.primary
     is_late = state.now - state.dcs.register_seen_at >= STEP_TIMEOUT
-    if is_late or register.sync_set.asynchronous or not is_offering_wal(state, primary):
+    if is_late or register.sync_set.asynchronous or not is_wal_offered(state, register):
         return None
     if primary not in cast:
         return Reason(
@@ -76,9 +84,7 @@ def why_wait_for_offered_wal(
             "no standby has",
         )
     ends = {member: vote.position for member, vote in cast.items() if member != primary}
-    records = (state.heartbeats.published, *state.recent_records())
-    standbys = {r.incarnation for r in records if r is not None and r.state is PgState.STANDBY}
-    if standbys <= cast.keys() or satisfies_all(register, ends):
+    if satisfies_all(register, ends):
         return None
     return Reason("waiting_for_votes", "election is waiting for the votes of further standbys")
 

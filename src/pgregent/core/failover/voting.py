@@ -28,7 +28,7 @@ from pgregent.core.failover.lost_voters import winner_or_substitute
 from pgregent.core.failover.replay_lag import prefer_replayed
 from pgregent.core.failover.site_preference import prefer_site
 from pgregent.core.failover.slot_preference import prefer_slots
-from pgregent.core.failover.subscriptions import is_offering_wal, why_wait_for_offered_wal
+from pgregent.core.failover.subscriptions import is_wal_offered, why_wait_for_offered_wal
 from pgregent.core.quorum import missing_voters
 from pgregent.core.reasons import Reason
 from pgregent.core.register_writes import write_register
@@ -162,7 +162,7 @@ def elect_winner(state: State, register: Register) -> Register | None:
         # Fetch the WAL of a voter that is passed over only for its site, so that it needs no
         # rewind.
         is_worth = counted != register or anywhere[found[0]].eligible
-        is_worth = is_worth or is_offering_wal(state, found[0])
+        is_worth = is_worth or is_wal_offered(state, register)
         if winner is not None and not is_worth:
             first = with_winner(state, register, winner, cast, register.why).sync_set
             is_worth = needs_as_standby(state, first, found[0])

@@ -75,7 +75,7 @@ class Peer:
     primary_slots: tuple[str, ...] = ()
     """The logical slots that the peer last reported as the primary."""
     offered_term: int = 0
-    """The term whose WAL the peer has offered after a crash; 0 once it is the primary again."""
+    """The term whose WAL the peer has offered after a crash; 0 once it serves again."""
     offered_end: Position | None = None
     """The end of that WAL; None until the peer has voted."""
     waiting_since: float = float("inf")
@@ -109,8 +109,9 @@ class Peer:
 
     def _note_offer(self, record: Record, term: int) -> None:
         if record.state is PgState.PRIMARY:
-            self.offered_term = 0
             self.offered_end = None
+        if record.serving:
+            self.offered_term = 0  # A restarted primary serves once a standby has all its WAL.
         elif record.offers_wal:
             self.offered_term = term
         if record.vote is not None and record.vote.position.timeline == self.offered_term:

@@ -1,13 +1,15 @@
 """Uses the simulator to test that the successor of a crashed primary with subscriptions gets all
 its WAL, or reports that it has not."""
 
+from dataclasses import replace
 from typing import Any
 
 import pytest
 
 from pgregent.core.effects import Promote
 from pgregent.core.errors import Unavailable
-from pgregent.core.timing import EARLY_VOTES_LAST, STEP_TIMEOUT
+from pgregent.core.timing import CATCH_UP_LIMIT, EARLY_VOTES_LAST, STEP_TIMEOUT
+from pgregent.core.types.observation import PgState
 from pgregent.core.types.problem_kinds import SUBSCRIPTION_GAP
 from tests.core.simulator.stories.operations.switchover_helpers import ask
 from tests.rigs.sim.fake_wal import extends
@@ -113,18 +115,73 @@ def test_unreadable_wal_delays_the_failover_for_a_limited_time(
     assert reports_gap(effect) == (not extends(story["n1"].disk.log, story[heir].disk.log))
 
 
-def test_the_crashed_primarys_vote_does_not_replace_that_of_a_standby(
-    monkeypatch: pytest.MonkeyPatch,
+def test_a_slow_fetch_is_not_cut_off(monkeypatch: pytest.MonkeyPatch) -> None:
+    """An agent sends no WAL files while its server runs."""
+    complete_wal = Port.complete_wal
+
+    def slow_fetch(port: Port, round_: int, names: str, source: str, until: int) -> Work:
+        yield 2 * STEP_TIMEOUT
+        return (yield from complete_wal(port, round_, names, source, until))
+
+    story = subscriber(nodes=2)
+    monkeypatch.setattr(Port, "complete_wal", slow_fetch)
+    leave_wal_unsent(story)
+    story["n1"].server.die("killed")
+    heir, effect = promotion(story, CATCH_UP_LIMIT)
+    assert (heir, effect.incident, story["n1"].server) == ("n2", None, None)
+
+
+def test_the_wal_is_also_fetched_from_a_standby_that_has_as_much() -> None:
+    story = subscriber()
+    assert not ask(story, "n1", "n3")
+    story.primary_is("n3", 20.0)
+    story.well()
+    agent: Any = story["n1"].agent
+    tagged = replace(story["n1"].settings, nofailover=True, nosync=True)
+    story["n1"].settings = agent.state.settings = tagged
+    story.run(5.0)
+    story.block("sql", "n3", "n2")
+    story.cluster.write("n3", lambda: None)
+    story.run(0.2)
+    story["n3"].server.die("killed")
+    heir, effect = promotion(story, 2.0)
+    assert (heir, effect.incident) == ("n2", None)
+
+
+def test_a_restart_ends_the_offer_only_once_the_primary_serves() -> None:
+    """n1 restarts, because n3 cannot vote. It is lost before a standby has its WAL."""
+    story = subscriber()
+    story["n3"].kill_agent()
+    leave_wal_unsent(story)
+    story["n1"].server.die("killed")
+    standby: Any = story["n2"].agent
+    peer = standby.state.peer("n1")
+    story.until("the offer arrives", lambda: peer.record.offers_wal, 2.0)
+    story.until("n1 runs again", lambda: peer.record.state is PgState.PRIMARY, 20.0)
+    story["n1"].kill(silently=True)
+    story["n3"].start_agent()
+    heir, effect = promotion(story, 30.0)
+    assert heir == "n2" and reports_gap(effect)
+
+
+@pytest.mark.parametrize("seed", [1, 2, 3])
+@pytest.mark.parametrize("obstacle", ["slow", "unheard"])
+def test_a_vote_from_disk_does_not_replace_that_of_a_standby(
+    obstacle: str, seed: int, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """Only n3 has the last commits, because the end of n1's WAL is damaged. n3 is slow to vote."""
+    """Only n3 has the last commits, because the end of n1's WAL is damaged."""
     seal = Port.seal
 
     def slow_seal(port: Port, round_: int, names: str) -> Work:
         yield 0.7 * (port.node.name == "n3")
         return (yield from seal(port, round_, names))
 
-    story = subscriber()
-    monkeypatch.setattr(Port, "seal", slow_seal)
+    story = subscriber(seed=seed)
+    if obstacle == "slow":
+        monkeypatch.setattr(Port, "seal", slow_seal)
+    else:
+        story.block("peers", "n2", "n3")
+        story.run(2.0)
     log = story["n1"].disk.log
     intact = len(log)
     story.block("sql", "n1", "n2")
