@@ -12,6 +12,7 @@ import pytest
 
 from tests.rigs.cluster.upgrades import THIRD_PARTY, UpgradeCluster
 from tests.rigs.postgresql.versions import bin_dir_of
+from tests.upgrade.collations_helpers import ACCEPT
 
 pytestmark = pytest.mark.postgresql(17)
 
@@ -74,7 +75,8 @@ def test_nothing_is_cloned_and_nothing_is_kept_from_the_operator(bin_dir: Path) 
             cluster.wait_sql(standby, _REPLAY_WAITS, [("Lock",)])
 
             with _consumer(cluster, primary):
-                done = cluster.cli("upgrade", "--to", str(bin_dir_of(18)), "--force", timeout=200)
+                options = ("--to", str(bin_dir_of(18)), "--force", ACCEPT)
+                done = cluster.cli("upgrade", *options, timeout=200)
         finally:
             report.close()
 

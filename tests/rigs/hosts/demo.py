@@ -136,7 +136,10 @@ class Demo:
 
     @property
     def _tls(self) -> ssl.SSLContext:
-        return ssl.create_default_context(cafile=self.folders / "ca.crt")
+        context = ssl.create_default_context(cafile=self.folders / "ca.crt")
+        # Like curl and libpq, accept an operator's CA that has no keyUsage.
+        context.verify_flags &= ~ssl.VERIFY_X509_STRICT
+        return context
 
     def password(self, of: str) -> str:
         """Return a password of cluster.yml."""
