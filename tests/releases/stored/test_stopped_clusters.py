@@ -15,11 +15,21 @@ from tests.rigs.waiting import until
 pytestmark = pytest.mark.needs("git")
 
 TODAY = Path(__file__).resolve().parents[3] / "src"
+_LINUX_CALLS = """
+import ctypes, os, signal
+import subprocess  # If it found os.pidfd_open at its import, it would expect further functions.
+libc = ctypes.CDLL(None)
+os.memfd_create = lambda name: libc.memfd_create(name.encode(), 1)
+os.pidfd_open = lambda pid, flags=0: libc.syscall(434, pid, flags)
+signal.pidfd_send_signal = lambda pidfd, number: libc.syscall(424, pidfd, number, None, 0)
+"""
+"""The first releases need these functions, which some builds of Python lack."""
 
 
 @pytest.mark.parametrize("release", FIXTURES)
 def test_a_stopped_cluster_is_upgraded(release: str, bin_dir: Path, tmp_path: Path) -> None:
     old = source_of(FIXTURES[release].commit, tmp_path)
+    (old / "sitecustomize.py").write_text(_LINUX_CALLS)
     check_replacement(old, TODAY, bin_dir, tmp_path / "installed")
 
 
