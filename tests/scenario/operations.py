@@ -231,7 +231,7 @@ class Operations:
             if system.synchronous:
                 cluster.wait_sql(name, _WORKER_WAITS, [(True,)])
             faults.kill_at_once([cluster.postmaster(name)])
-        self._wait_for_successor(cluster, name)
+            self._wait_for_successor(cluster, name)
 
     def missing_disk(self) -> None:
         self._start_absent()

@@ -35,6 +35,7 @@ class TermDocument(TypedDict):
     lossy: NotRequired[bool]
     after_silence: NotRequired[bool]
     by_vote: NotRequired[bool]
+    has_all_wal: NotRequired[bool]
     by_choice: NotRequired[bool]
     by_failback: NotRequired[bool]
     acknowledged_end: NotRequired[PositionDocument]

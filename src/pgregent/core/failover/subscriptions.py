@@ -22,7 +22,7 @@ from pgregent.core.types.durable import Stage
 from pgregent.core.types.observation import PgState, Problem
 from pgregent.core.types.problem_kinds import SUBSCRIPTION_GAP
 from pgregent.core.types.record import Vote
-from pgregent.core.types.register import Incarnation, Position, Register
+from pgregent.core.types.register import Incarnation, Register
 
 
 def note_subscriptions(state: State) -> None:
@@ -89,12 +89,12 @@ def why_wait_for_offered_wal(
     return Reason("waiting_for_votes", "election is waiting for the votes of further standbys")
 
 
-def missed_offer(state: State, end: Position) -> Problem | None:
-    """The report of a new primary whose WAL, which ends at `end`, may lack some that its
-    predecessor has offered."""
+def missed_offer(state: State, register: Register) -> Problem | None:
+    """The report of an election's winner that may lack WAL which its predecessor has offered. Only
+    the register can rule that out, because the winner need not have heard every vote."""
+    cut_short = {t.parent for t in register.terms if t.term == register.term and not t.has_all_wal}
     for name, peer in state.peers.items():
-        is_complete = peer.offered_end is not None and peer.offered_end <= end
-        if peer.offered_term == end.timeline and not is_complete:
+        if peer.offered_term in cut_short:
             text = (
                 f"PostgreSQL crashed on {name}, and {state.me.name} could not fetch its last WAL, "
                 "so subscriptions may lack rows that their publishers do not send again"

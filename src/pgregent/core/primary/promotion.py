@@ -89,7 +89,7 @@ def promote(state: State, role: Primary, register: Register) -> None:
         sent_lsn=sent,
         accepts_loss=loss_accepted_after(register, timeline),
         logical_slots=state.needed_slots,
-        incident=missed_offer(state, postgres.position),
+        incident=missed_offer(state, register),
     )
     request(state, effect)
 

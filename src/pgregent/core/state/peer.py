@@ -74,10 +74,8 @@ class Peer:
     """The end of WAL that the peer reported in its last term as the primary."""
     primary_slots: tuple[str, ...] = ()
     """The logical slots that the peer last reported as the primary."""
-    offered_term: int = 0
-    """The term whose WAL the peer has offered after a crash; 0 once it serves again."""
-    offered_end: Position | None = None
-    """The end of that WAL; None until the peer has voted."""
+    offered_term: int | None = None
+    """The term whose WAL the peer has offered after a crash; None once it serves again."""
     waiting_since: float = float("inf")
     """Since when the peer has been waiting for a clone or a disk, and so cannot use WAL."""
 
@@ -105,17 +103,10 @@ class Peer:
             self.primary_slots = record.logical_slots
         elif wrote and record.vote and record.vote.position.timeline == wrote.timeline:
             self.primary_wal_end = max(wrote, record.vote.position)
-        self._note_offer(record, term)
-
-    def _note_offer(self, record: Record, term: int) -> None:
-        if record.state is PgState.PRIMARY:
-            self.offered_end = None
         if record.serving:
-            self.offered_term = 0  # A restarted primary serves once a standby has all its WAL.
+            self.offered_term = None  # A restarted primary serves once a standby has all its WAL.
         elif record.offers_wal:
             self.offered_term = term
-        if record.vote is not None and record.vote.position.timeline == self.offered_term:
-            self.offered_end = record.vote.position
 
     @property
     def seen_at(self) -> float:

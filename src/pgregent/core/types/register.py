@@ -152,6 +152,8 @@ class Term(Stored):
     by_vote: bool = False
     """Whether this term's primary replaced another member in an election. Its vote then reported
     WAL up to `start`."""
+    has_all_wal: bool = False
+    """Whether the writer of timeline `parent` voted too, with no WAL beyond `start`."""
     by_choice: bool = False
     """Whether an operator chose this term's primary, or its site, in a switchover."""
     by_failback: bool = False

@@ -115,6 +115,20 @@ def test_unreadable_wal_delays_the_failover_for_a_limited_time(
     assert reports_gap(effect) == (not extends(story["n1"].disk.log, story[heir].disk.log))
 
 
+def test_a_vote_that_misses_the_winner_causes_no_report() -> None:
+    """n2 has all WAL, and is elected by n3 without having heard n1's vote."""
+    story = Story(clients=False)
+    story.cluster.subscribes = True
+    story.run(1.0)
+    story["n1"].server.die("killed")
+    standby: Any = story["n2"].agent
+    peer = standby.state.peer("n1")
+    story.until("the offer arrives", lambda: peer.record.offers_wal, 1.0)
+    story.block("peers", "n1", "n2")
+    heir, effect = promotion(story, 1.0)
+    assert (heir, peer.record.vote, effect.incident) == ("n2", None, None)
+
+
 def test_a_slow_fetch_is_not_cut_off(monkeypatch: pytest.MonkeyPatch) -> None:
     """An agent sends no WAL files while its server runs."""
     complete_wal = Port.complete_wal
