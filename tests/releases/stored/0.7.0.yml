@@ -1,8 +1,8 @@
 # What release 0.7.0 stores. Written by save.py; do not edit it.
-commit: f9415e49
+commit: a522a490
 files:
   archive/pgregent-owner.json: |-
-    {"scope": "pgregent", "system_id": "7728382060119681569", "identity": "b409130c7a7daf1c7c46e624d7ab72ee", "members": ["5b013c7a41c1ebf5", "aa81b1623c8a427d", "bffb0ffced3fc55a"], "is_released": false, "takeover": "3a2a1ca1", "first_term": 63, "notice": {"system_id": "7728382060119681569", "parent": 1, "term": 50, "servers": [["127.0.0.1", "23452"], ["127.0.0.1", "30532"], ["127.0.0.1", "31079"]], "slot": "", "is_confirmed": false, "is_withdrawn": false, "seq": 34}}
+    {"scope": "pgregent", "system_id": "7728453110334127481", "identity": "dd914cb78b50d6cd027effc700a2099b", "members": ["6d0ead0f54e84b0c", "9e9cbc83b28ea4b0", "b00cc256876bfeaa"], "is_released": false, "takeover": "34a14289", "first_term": 63, "notice": {"system_id": "7728453110334127481", "parent": 1, "term": 50, "servers": [["127.0.0.1", "21526"], ["127.0.0.1", "26356"], ["127.0.0.1", "30864"]], "slot": "", "is_confirmed": false, "is_withdrawn": false, "seq": 33}}
   closed/pg_hba.conf: |
     # Written by pgregent; edits are overwritten.
     # pgregent: closed to clients until this primary serves. Edit only behind this block.
@@ -108,7 +108,7 @@ files:
     # connections for a minute:
     #   agent: {pgregent: {hold_timeout: 60}}
     scope: main
-    id: pgregent-542511ec2d64
+    id: pgregent-c7bf0d32a087
     hosts:
       db1: 192.0.2.1
       db2: 192.0.2.2
@@ -136,7 +136,7 @@ files:
   converted/host.json: |
     {
       "scope": "main",
-      "cluster_id": "pgregent-542511ec2d64",
+      "cluster_id": "pgregent-c7bf0d32a087",
       "name": "db1",
       "address": "192.0.2.1",
       "services": [
@@ -181,7 +181,7 @@ files:
      "standby_cluster": {},
      "former_standby_cluster": {
       "host": "127.0.0.1",
-      "port": "19723"
+      "port": "64024"
      },
      "maximum_lag_on_failover": 5000000,
      "slots": {
@@ -196,9 +196,8 @@ files:
      }
     }
   data/pgregent.fetched: |
-    000000320000000000000005
     000000320000000000000006
-    000000330000000000000007
+    000000320000000000000007
     000000330000000000000008
     000000330000000000000009
     00000033000000000000000A
@@ -213,9 +212,8 @@ files:
   data/pgregent.missed: |
     000000340000000000000012
   data/pgregent.planned: |
-    000000320000000000000005
     000000320000000000000006
-    000000330000000000000007
+    000000320000000000000007
     000000330000000000000008
     000000330000000000000009
     00000033000000000000000A
@@ -228,12 +226,12 @@ files:
     000000340000000000000011
   data/pgregent.role.conf: |
     # Written by pgregent; edits are overwritten.
-    primary_conninfo = ''
-    primary_slot_name = ''
+    primary_conninfo = 'host=''127.0.0.1'' port=''30864'' user=''replicator'' passfile=''/var/tmp/pgregent-a522a490/c/nodes/n1/data.pgregent/upstream.pgpass'' dbname=''postgres'' application_name=''n1@be31adce.24'' connect_timeout=''3'' keepalives=''1'' keepalives_idle=''2'' keepalives_interval=''1'' keepalives_count=''3'' tcp_user_timeout=''5000'' sslmode=''prefer'' password='''' hostaddr='''' options='''' target_session_attrs=''any'''
+    primary_slot_name = 'n1'
     restore_command = ''
     recovery_target_timeline = 'latest'
-    synchronous_standby_names = 'ANY 1 ("n2@bb216fe4.29", "n3@d3884e02.31")'
-    # pgregent: checksum 7e64b65a
+    synchronous_standby_names = 'ANY 1 ("pgregent_placeholder")'
+    # pgregent: checksum fd68f3f6
   data/postgresql.conf: |
     # Written by pgregent; edits are overwritten.
     log_line_prefix = '%m [%p] %q%u@%d '
@@ -246,7 +244,7 @@ files:
     wal_receiver_timeout = '10s'
     wal_sender_timeout = '10s'
     include 'postgresql.base.conf'
-    archive_command = '/var/tmp/pgregent-f9415e49/pgregent wal-archive push --archive /var/tmp/pgregent-f9415e49/archive %p'
+    archive_command = '/var/tmp/pgregent-a522a490/pgregent wal-archive push --archive /var/tmp/pgregent-a522a490/archive %p'
     archive_mode = 'on'
     cluster_name = 'n1'
     fsync = 'on'
@@ -260,7 +258,7 @@ files:
     max_slot_wal_keep_size = '1GB'
     max_wal_senders = '20'
     max_worker_processes = 8
-    port = 30532
+    port = 26356
     recovery_end_command = ''
     recovery_target = ''
     recovery_target_lsn = ''
@@ -270,28 +268,28 @@ files:
     restart_after_crash = 'off'
     synchronous_commit = 'on'
     track_commit_timestamp = 'off'
-    unix_socket_directories = '/var/tmp/pgregent-f9415e49/archive'
+    unix_socket_directories = '/var/tmp/pgregent-a522a490/archive'
     wal_keep_size = '128MB'
     wal_level = 'logical'
     wal_log_hints = 'on'
     wal_retrieve_retry_interval = '20ms'
     include 'pgregent.role.conf'
-    # pgregent: checksum e1bafe67
+    # pgregent: checksum 7164be3f
   data/roles.due: ""
   dcs/config: |-
-    {"synchronous_mode":"quorum","synchronous_node_count":1,"postgresql":{"use_pg_rewind":true,"use_slots":true,"parameters":{"max_slot_wal_keep_size":"1GB","max_connections":200,"max_wal_senders":20,"max_replication_slots":20,"wal_keep_size":"128MB","wal_level":"logical"}},"standby_cluster":{},"former_standby_cluster":{"host":"127.0.0.1","port":"19723"},"maximum_lag_on_failover":5000000,"slots":{"barman":{"type":"physical"}}}
+    {"synchronous_mode":"quorum","synchronous_node_count":1,"postgresql":{"use_pg_rewind":true,"use_slots":true,"parameters":{"max_slot_wal_keep_size":"1GB","max_connections":200,"max_wal_senders":20,"max_replication_slots":20,"wal_keep_size":"128MB","wal_level":"logical"}},"standby_cluster":{},"former_standby_cluster":{"host":"127.0.0.1","port":"64024"},"maximum_lag_on_failover":5000000,"slots":{"barman":{"type":"physical"}}}
   dcs/failover: |-
-    {"leader": "n1", "scheduled_at": "2100-01-01T00:00:00+00:00"}
+    {"leader": "n2", "scheduled_at": "2100-01-01T00:00:00+00:00"}
   dcs/pgregent-archive: |-
-    {"archive": "6b06a84c06824f69", "displaced": [], "promotion": 50}
+    {"archive": "8ee74d8bb0451c61", "displaced": [], "promotion": 50}
   dcs/pgregent-identity: |-
-    b409130c7a7daf1c7c46e624d7ab72ee
+    dd914cb78b50d6cd027effc700a2099b
   dcs/pgregent/members/n1: |-
-    {"v":1,"incarnation":{"name":"n1","id":"60200b0e.32"},"beat":1807994102425,"state":"primary","position":{"timeline":66,"lsn":522866888},"replay_lsn":522866888,"register":{"seq":43,"round":3,"term":66,"primary":{"name":"n1","id":"60200b0e.32"},"rules":[{"writer":{"name":"n1","id":"60200b0e.32"},"k":1,"members":[{"name":"n2","id":"bb216fe4.29"},{"name":"n3","id":"d3884e02.31"}]},{"writer":{"name":"n1","id":"60200b0e.32"},"k":1,"members":[{"name":"n2","id":"bb216fe4.29"}]}],"electing":false,"system_id":"7728383534839257378","terms":[{"term":63,"writer":{"name":"n2","id":"bb216fe4.29"},"parent":0,"start":0,"why":"n2 starts the cluster from a restored backup","at":1799404417.0845892},{"term":64,"writer":{"name":"n1","id":"60200b0e.32"},"parent":63,"start":436207776,"why":"switchover from n2 to n1","at":1799404472.7696545,"acknowledged_end":{"timeline":63,"lsn":436207656}},{"term":66,"writer":{"name":"n1","id":"60200b0e.32"},"parent":0,"start":0,"why":"upgraded to PostgreSQL 16","at":1799404536.196484}],"why":"n3 is unavailable; now commits wait for ANY 1 (n2)","plain_slots":true,"upgrade":{"id":39,"phase":"upgraded","bin_dir":"/var/tmp/pgregent-f9415e49/postgresql/16/bin","major":16,"term":66,"from_term":64,"round":3,"old_system_id":"7728382060119681569","checkpoint_lsn":486539304,"start_lsn":520094008,"members":[{"name":"n1","id":"60200b0e.32"},{"name":"n2","id":"bb216fe4.29"},{"name":"n3","id":"d3884e02.31"}],"committed_at":1799404536.196484},"restore":{"id":30,"member":{"name":"n2","id":"bb216fe4.29"},"term":63,"at":1799404417.0845892,"old_primary":{"name":"n1","id":"60200b0e"},"old_system_id":"7728382060119681569","old_until":1799404417.0845892,"former_system_ids":["7728382060119681569"]},"promotion":{"kind":"replacement","upstream_host":"127.0.0.1","upstream_port":"19723","system_id":"7728382060119681569","parent":1,"term":50}},"grant":66,"heard":{},"serving":true,"leaving":true,"answered_ago":1.7,"host":"127.0.0.1","port":30532,"api_url":"http://127.0.0.1:23960/patroni","why":"shutting down: stopping PostgreSQL","agent_pid":8189,"proved":{"d3884e02.31":{"timeline":66,"lsn":522866888},"bb216fe4.29":{"timeline":66,"lsn":522866888},"60200b0e.32":{"timeline":66,"lsn":522866888}},"told":{},"knows_leases":true,"logical_slots":[],"problems":[{"kind":"slot_lost","text":"logical slots cdc were missing on the primary of timeline 64: their consumers have lost unread changes, even if a slot of that name exists again; resynchronize the consumers"}],"stalled":false,"knows_short_lease":true,"poolers":[],"slow_beats":true,"accepts_relaxed":true,"allows_rest":true,"failover_timeout":0.0,"restored":30,"knows_early_votes":true,"site":"","stops":true,"collation_versions":["libc 2.36"],"release":"0.7.0","operation":"shutdown"}
+    {"v":1,"incarnation":{"name":"n1","id":"be31adce.24"},"beat":1808010645642,"state":"standby","position":{"timeline":66,"lsn":506086848},"replay_lsn":506086848,"streaming":true,"upstream_timeline":66,"register":{"seq":41,"round":3,"term":66,"primary":{"name":"n2","id":"8376dd3c.27"},"rules":[{"writer":{"name":"n2","id":"8376dd3c.27"},"k":1,"members":[{"name":"n1","id":"be31adce.24"},{"name":"n3","id":"7290f5ed.26"}]}],"electing":false,"system_id":"7728453891746275922","terms":[{"term":63,"writer":{"name":"n1","id":"be31adce.24"},"parent":0,"start":0,"why":"n1 starts the cluster from a restored backup","at":1799420857.937493},{"term":64,"writer":{"name":"n2","id":"8376dd3c.27"},"parent":63,"start":419430560,"why":"switchover from n1 to n2","at":1799420872.2156727,"acknowledged_end":{"timeline":63,"lsn":419430440}},{"term":66,"writer":{"name":"n2","id":"8376dd3c.27"},"parent":0,"start":0,"why":"upgraded to PostgreSQL 16","at":1799420902.182734}],"why":"the upgrade to PostgreSQL 16 is complete","plain_slots":true,"upgrade":{"id":38,"phase":"upgraded","bin_dir":"/var/tmp/pgregent-a522a490/postgresql/16/bin","major":16,"term":66,"from_term":64,"round":3,"old_system_id":"7728453110334127481","checkpoint_lsn":469762088,"start_lsn":503316888,"members":[{"name":"n2","id":"8376dd3c.27"},{"name":"n1","id":"be31adce.24"},{"name":"n3","id":"7290f5ed.26"}],"committed_at":1799420902.182734},"restore":{"id":25,"member":{"name":"n1","id":"be31adce.24"},"term":63,"at":1799420857.937493,"old_primary":{"name":"n3","id":"7290f5ed.2"},"old_system_id":"7728453110334127481","old_until":1799420857.937493,"former_system_ids":["7728453110334127481"]},"promotion":{"kind":"replacement","upstream_host":"127.0.0.1","upstream_port":"64024","system_id":"7728453110334127481","parent":1,"term":50}},"grant":66,"heard":{"n2":1808010645693,"n3":1808010645720},"answered_ago":0.7,"host":"127.0.0.1","port":26356,"api_url":"http://127.0.0.1:24555/patroni","why":"streaming from n2 in term 66","agent_pid":15866,"proved":{"8376dd3c.27":{"timeline":66,"lsn":506086848},"be31adce.24":{"timeline":66,"lsn":506086848},"7290f5ed.26":{"timeline":66,"lsn":506086848}},"told":{},"knows_leases":true,"upstream":"n2","logical_slots":[],"problems":[{"kind":"slot_lost","text":"logical slots cdc were missing on the primary of timeline 63: their consumers have lost unread changes, even if a slot of that name exists again; resynchronize the consumers"}],"stalled":false,"promotion_steps":1310,"knows_short_lease":true,"poolers":[],"slow_beats":true,"accepts_relaxed":true,"failover_timeout":0.0,"restored":25,"knows_early_votes":true,"site":"","collation_versions":["libc 2.36"],"release":"0.7.0","ended_operation":"upgrade"}
   dcs/pgregent/register: |-
-    {"v":1,"seq":43,"round":3,"term":66,"primary":{"name":"n1","id":"60200b0e.32"},"rules":[{"writer":{"name":"n1","id":"60200b0e.32"},"k":1,"members":[{"name":"n2","id":"bb216fe4.29"},{"name":"n3","id":"d3884e02.31"}]},{"writer":{"name":"n1","id":"60200b0e.32"},"k":1,"members":[{"name":"n2","id":"bb216fe4.29"}]}],"electing":false,"system_id":"7728383534839257378","terms":[{"term":63,"writer":{"name":"n2","id":"bb216fe4.29"},"parent":0,"start":0,"why":"n2 starts the cluster from a restored backup","at":1799404417.0845892},{"term":64,"writer":{"name":"n1","id":"60200b0e.32"},"parent":63,"start":436207776,"why":"switchover from n2 to n1","at":1799404472.7696545,"acknowledged_end":{"timeline":63,"lsn":436207656}},{"term":66,"writer":{"name":"n1","id":"60200b0e.32"},"parent":0,"start":0,"why":"upgraded to PostgreSQL 16","at":1799404536.196484}],"why":"n3 is unavailable; now commits wait for ANY 1 (n2)","plain_slots":true,"upgrade":{"id":39,"phase":"upgraded","bin_dir":"/var/tmp/pgregent-f9415e49/postgresql/16/bin","major":16,"term":66,"from_term":64,"round":3,"old_system_id":"7728382060119681569","checkpoint_lsn":486539304,"start_lsn":520094008,"members":[{"name":"n1","id":"60200b0e.32"},{"name":"n2","id":"bb216fe4.29"},{"name":"n3","id":"d3884e02.31"}],"committed_at":1799404536.196484},"restore":{"id":30,"member":{"name":"n2","id":"bb216fe4.29"},"term":63,"at":1799404417.0845892,"old_primary":{"name":"n1","id":"60200b0e"},"old_system_id":"7728382060119681569","old_until":1799404417.0845892,"former_system_ids":["7728382060119681569"]},"promotion":{"kind":"replacement","upstream_host":"127.0.0.1","upstream_port":"19723","system_id":"7728382060119681569","parent":1,"term":50}}
+    {"v":1,"seq":41,"round":3,"term":66,"primary":{"name":"n2","id":"8376dd3c.27"},"rules":[{"writer":{"name":"n2","id":"8376dd3c.27"},"k":1,"members":[{"name":"n1","id":"be31adce.24"},{"name":"n3","id":"7290f5ed.26"}]}],"electing":false,"system_id":"7728453891746275922","terms":[{"term":63,"writer":{"name":"n1","id":"be31adce.24"},"parent":0,"start":0,"why":"n1 starts the cluster from a restored backup","at":1799420857.937493},{"term":64,"writer":{"name":"n2","id":"8376dd3c.27"},"parent":63,"start":419430560,"why":"switchover from n1 to n2","at":1799420872.2156727,"acknowledged_end":{"timeline":63,"lsn":419430440}},{"term":66,"writer":{"name":"n2","id":"8376dd3c.27"},"parent":0,"start":0,"why":"upgraded to PostgreSQL 16","at":1799420902.182734}],"why":"the upgrade to PostgreSQL 16 is complete","plain_slots":true,"upgrade":{"id":38,"phase":"upgraded","bin_dir":"/var/tmp/pgregent-a522a490/postgresql/16/bin","major":16,"term":66,"from_term":64,"round":3,"old_system_id":"7728453110334127481","checkpoint_lsn":469762088,"start_lsn":503316888,"members":[{"name":"n2","id":"8376dd3c.27"},{"name":"n1","id":"be31adce.24"},{"name":"n3","id":"7290f5ed.26"}],"committed_at":1799420902.182734},"restore":{"id":25,"member":{"name":"n1","id":"be31adce.24"},"term":63,"at":1799420857.937493,"old_primary":{"name":"n3","id":"7290f5ed.2"},"old_system_id":"7728453110334127481","old_until":1799420857.937493,"former_system_ids":["7728453110334127481"]},"promotion":{"kind":"replacement","upstream_host":"127.0.0.1","upstream_port":"64024","system_id":"7728453110334127481","parent":1,"term":50}}
   gate/gate.json: |-
-    {"v": 1, "scope": "pgregent", "register": {"seq": 29, "round": 2, "term": 52, "primary": {"name": "n1", "id": "60200b0e"}, "rules": [{"writer": {"name": "n1", "id": "60200b0e"}, "k": 1, "members": [{"name": "n2", "id": "bb216fe4.27"}, {"name": "n3", "id": "d3884e02.2"}]}], "electing": false, "system_id": "7728382060119681569", "terms": [{"term": 52, "writer": {"name": "n1", "id": "60200b0e"}, "parent": 0, "start": 0, "at": 1799404327.8421621}, {"term": 51, "writer": {"name": "n3", "id": "d3884e02.2"}, "parent": 0, "start": 0, "at": 1799404313.2030873}], "why": "the change of synchronous standbys is complete: commits wait for ANY 1 (n2, n3)", "plain_slots": true, "promotion": {"kind": "replacement", "upstream_host": "127.0.0.1", "upstream_port": "19723", "system_id": "7728382060119681569", "parent": 1, "term": 50}}, "member": {"incarnation": {"name": "n2", "id": "bb216fe4.27"}, "beat": 0, "state": "standby", "streaming": true, "heard": {}, "host": "127.0.0.1", "port": 31079, "proved": {}, "told": {}, "knows_leases": true, "logical_slots": [], "stalled": false, "poolers": [], "restored": 0, "site": ""}, "api_urls": {"n1": "http://127.0.0.1:23960/patroni", "n3": "http://127.0.0.1:23084/patroni", "n2": "http://127.0.0.1:20273/patroni"}, "hold_timeout": 55.0, "primary": {"incarnation": {"name": "n1", "id": "60200b0e"}, "beat": 0, "state": "primary", "heard": {}, "serving": true, "host": "127.0.0.1", "port": 30532, "proved": {}, "told": {}, "knows_leases": true, "logical_slots": [], "stalled": false, "poolers": [], "restored": 0, "site": ""}, "identities": ["60200b0e", "bb216fe4", "d3884e02"], "memory": {"clusters": [{"report": {"scope": "pgregent", "register": {"seq": 29, "round": 2, "term": 52, "primary": {"name": "n1", "id": "60200b0e"}, "rules": [{"writer": {"name": "n1", "id": "60200b0e"}, "k": 1, "members": [{"name": "n2", "id": "bb216fe4.27"}, {"name": "n3", "id": "d3884e02.2"}]}], "electing": false, "system_id": "7728382060119681569", "terms": [{"term": 52, "writer": {"name": "n1", "id": "60200b0e"}, "parent": 0, "start": 0, "at": 1799404327.8421621}, {"term": 51, "writer": {"name": "n3", "id": "d3884e02.2"}, "parent": 0, "start": 0, "at": 1799404313.2030873}], "why": "the change of synchronous standbys is complete: commits wait for ANY 1 (n2, n3)", "plain_slots": true, "promotion": {"kind": "replacement", "upstream_host": "127.0.0.1", "upstream_port": "19723", "system_id": "7728382060119681569", "parent": 1, "term": 50}}, "member": {"incarnation": {"name": "n2", "id": "bb216fe4.27"}, "beat": 0, "state": "standby", "streaming": true, "heard": {}, "host": "127.0.0.1", "port": 31079, "proved": {}, "told": {}, "knows_leases": true, "logical_slots": [], "stalled": false, "poolers": [], "restored": 0, "site": ""}, "api_urls": {"n1": "http://127.0.0.1:23960/patroni", "n3": "http://127.0.0.1:23084/patroni", "n2": "http://127.0.0.1:20273/patroni"}, "hold_timeout": 55.0, "primary": {"incarnation": {"name": "n1", "id": "60200b0e"}, "beat": 0, "state": "primary", "heard": {}, "serving": true, "host": "127.0.0.1", "port": 30532, "proved": {}, "told": {}, "knows_leases": true, "logical_slots": [], "stalled": false, "poolers": [], "restored": 0, "site": ""}, "identities": ["60200b0e", "bb216fe4", "d3884e02"]}, "given": ["http://127.0.0.1:23960"]}], "is_following": true}}
+    {"v": 1, "scope": "pgregent", "register": {"seq": 24, "round": 2, "term": 52, "primary": {"name": "n3", "id": "7290f5ed.2"}, "rules": [{"writer": {"name": "n3", "id": "7290f5ed.2"}, "k": 1, "members": [{"name": "n1", "id": "be31adce.22"}, {"name": "n2", "id": "8376dd3c.2"}]}], "electing": false, "system_id": "7728453110334127481", "terms": [{"term": 50, "writer": {"name": "n1", "id": "be31adce"}, "parent": 0, "start": 0, "at": 1799420750.3839607}, {"term": 51, "writer": {"name": "n2", "id": "8376dd3c.2"}, "parent": 0, "start": 0, "at": 1799420805.2977142}, {"term": 52, "writer": {"name": "n3", "id": "7290f5ed.2"}, "parent": 0, "start": 0, "at": 1799420821.185842}], "why": "the change of synchronous standbys is complete: commits wait for ANY 1 (n1, n2)", "plain_slots": true, "promotion": {"kind": "replacement", "upstream_host": "127.0.0.1", "upstream_port": "64024", "system_id": "7728453110334127481", "parent": 1, "term": 50}}, "member": {"incarnation": {"name": "n3", "id": "7290f5ed.2"}, "beat": 0, "state": "primary", "heard": {}, "serving": true, "host": "127.0.0.1", "port": 21526, "proved": {}, "told": {}, "knows_leases": true, "logical_slots": [], "stalled": false, "poolers": [], "restored": 0, "site": ""}, "api_urls": {"n1": "http://127.0.0.1:24555/patroni", "n2": "http://127.0.0.1:26273/patroni", "n3": "http://127.0.0.1:21687/patroni"}, "hold_timeout": 55.0, "identities": ["7290f5ed", "8376dd3c", "be31adce"], "memory": {"clusters": [{"report": {"scope": "pgregent", "register": {"seq": 24, "round": 2, "term": 52, "primary": {"name": "n3", "id": "7290f5ed.2"}, "rules": [{"writer": {"name": "n3", "id": "7290f5ed.2"}, "k": 1, "members": [{"name": "n1", "id": "be31adce.22"}, {"name": "n2", "id": "8376dd3c.2"}]}], "electing": false, "system_id": "7728453110334127481", "terms": [{"term": 50, "writer": {"name": "n1", "id": "be31adce"}, "parent": 0, "start": 0, "at": 1799420750.3839607}, {"term": 51, "writer": {"name": "n2", "id": "8376dd3c.2"}, "parent": 0, "start": 0, "at": 1799420805.2977142}, {"term": 52, "writer": {"name": "n3", "id": "7290f5ed.2"}, "parent": 0, "start": 0, "at": 1799420821.185842}], "why": "the change of synchronous standbys is complete: commits wait for ANY 1 (n1, n2)", "plain_slots": true, "promotion": {"kind": "replacement", "upstream_host": "127.0.0.1", "upstream_port": "64024", "system_id": "7728453110334127481", "parent": 1, "term": 50}}, "member": {"incarnation": {"name": "n3", "id": "7290f5ed.2"}, "beat": 0, "state": "primary", "heard": {}, "serving": true, "host": "127.0.0.1", "port": 21526, "proved": {}, "told": {}, "knows_leases": true, "logical_slots": [], "stalled": false, "poolers": [], "restored": 0, "site": ""}, "api_urls": {"n1": "http://127.0.0.1:24555/patroni", "n2": "http://127.0.0.1:26273/patroni", "n3": "http://127.0.0.1:21687/patroni"}, "hold_timeout": 55.0, "identities": ["7290f5ed", "8376dd3c", "be31adce"]}, "given": ["http://127.0.0.1:24555"]}], "is_following": true}}
   hosts/.ca-change.json: |-
     {"old": {"certificates": "-----BEGIN CERTIFICATE----------END CERTIFICATE-----\n", "key": "-----BEGIN PRIVATE KEY----------END PRIVATE KEY-----\n"}, "new": {"certificates": "-----BEGIN CERTIFICATE----------END CERTIFICATE-----\n", "key": "-----BEGIN PRIVATE KEY----------END PRIVATE KEY-----\n"}, "step": 1}
   hosts/.second-sites: |
@@ -395,7 +393,7 @@ files:
     # connections for a minute:
     #   agent: {pgregent: {hold_timeout: 60}}
     scope: main
-    id: pgregent-cfae023f2f59
+    id: pgregent-f4da0889ce2a
     hosts:
       db1: 192.0.2.1
       db2: 192.0.2.2
@@ -430,7 +428,7 @@ files:
   hosts/host.json: |
     {
       "scope": "main",
-      "cluster_id": "pgregent-cfae023f2f59",
+      "cluster_id": "pgregent-f4da0889ce2a",
       "name": "db1",
       "address": "192.0.2.1",
       "services": [
@@ -452,9 +450,9 @@ files:
       "virtual_ip": "192.0.2.9"
     }
   promoted/register: |-
-    {"v":1,"seq":13,"round":1,"term":50,"primary":{"name":"n1","id":"60200b0e"},"rules":[{"writer":{"name":"n1","id":"60200b0e"},"k":1,"members":[{"name":"n2","id":"bb216fe4.2"},{"name":"n3","id":"d3884e02.2"}]}],"electing":false,"system_id":"7728382060119681569","terms":[{"term":50,"writer":{"name":"n1","id":"60200b0e"},"parent":1,"start":67109600,"why":"the standby cluster was promoted, with its leader n1 as the primary","at":1799404222.4922512}],"why":"the change of synchronous standbys is complete: commits wait for ANY 1 (n2, n3)","plain_slots":true,"promotion":{"kind":"replacement","upstream_host":"127.0.0.1","upstream_port":"19723","system_id":"7728382060119681569","parent":1,"term":50}}
+    {"v":1,"seq":11,"round":1,"term":50,"primary":{"name":"n1","id":"be31adce"},"rules":[{"writer":{"name":"n1","id":"be31adce"},"k":1,"members":[{"name":"n2","id":"8376dd3c.2"},{"name":"n3","id":"7290f5ed.2"}]}],"electing":false,"system_id":"7728453110334127481","terms":[{"term":50,"writer":{"name":"n1","id":"be31adce"},"parent":1,"start":83886704,"why":"the standby cluster was promoted, with its leader n1 as the primary","at":1799420750.3839607}],"why":"the change of synchronous standbys is complete: commits wait for ANY 1 (n2, n3)","plain_slots":true,"promotion":{"kind":"replacement","upstream_host":"127.0.0.1","upstream_port":"64024","system_id":"7728453110334127481","parent":1,"term":50}}
   repository/info.json: |-
-    [{"archive":[{"database":{"id":1,"repo-key":1},"id":"15-1","max":"0000003F0000000000000016","min":"000000010000000000000001"}],"backup":[{"annotation":{"pgregent-owner":"{\"scope\": \"pgregent\", \"system_id\": \"7728382060119681569\", \"identity\": \"b409130c7a7daf1c7c46e624d7ab72ee\", \"members\": [\"5b013c7a41c1ebf5\", \"aa81b1623c8a427d\", \"bffb0ffced3fc55a\"], \"is_released\": false, \"takeover\": \"a1f80a54\", \"first_term\": 63, \"notice\": {\"system_id\": \"7728382060119681569\", \"parent\": 1, \"term\": 50, \"servers\": [[\"127.0.0.1\", \"23452\"], [\"127.0.0.1\", \"30532\"], [\"127.0.0.1\", \"31079\"]], \"slot\": \"\", \"is_confirmed\": false, \"is_withdrawn\": false, \"seq\": 31}}"},"archive":{"start":"000000320000000000000005","stop":"000000320000000000000005"},"backrest":{"format":5,"version":"2.45"},"database":{"id":1,"repo-key":1},"error":false,"info":{"delta":30486151,"repository":{"delta":6038287,"size":6038287},"size":30486151},"label":"20270108-103058F","lsn":{"start":"0/5000028","stop":"0/50125F8"},"prior":null,"reference":null,"timestamp":{"start":1799404258,"stop":1799404260},"type":"full"}],"cipher":"none","db":[{"id":1,"repo-key":1,"system-id":7728382060119681569,"version":"15"}],"name":"main","repo":[{"cipher":"none","key":1,"status":{"code":0,"message":"ok"}}],"status":{"code":0,"lock":{"backup":{"held":false}},"message":"ok"}}]
+    [{"archive":[{"database":{"id":1,"repo-key":1},"id":"15-1","max":"0000003F0000000000000015","min":"000000010000000000000004"}],"backup":[{"annotation":{"pgregent-owner":"{\"scope\": \"pgregent\", \"system_id\": \"7728453110334127481\", \"identity\": \"dd914cb78b50d6cd027effc700a2099b\", \"members\": [\"6d0ead0f54e84b0c\", \"9e9cbc83b28ea4b0\", \"b00cc256876bfeaa\"], \"is_released\": false, \"takeover\": \"27ed7af0\", \"first_term\": 50, \"notice\": {\"system_id\": \"7728453110334127481\", \"parent\": 1, \"term\": 50, \"servers\": [[\"127.0.0.1\", \"21526\"], [\"127.0.0.1\", \"26356\"], [\"127.0.0.1\", \"30864\"]], \"slot\": \"\", \"is_confirmed\": false, \"is_withdrawn\": false, \"seq\": 12}}"},"archive":{"start":"000000320000000000000006","stop":"000000320000000000000006"},"backrest":{"format":5,"version":"2.45"},"database":{"id":1,"repo-key":1},"error":false,"info":{"delta":30576263,"repository":{"delta":6067489,"size":6067489},"size":30576263},"label":"20270108-150622F","lsn":{"start":"0/6000028","stop":"0/6000100"},"prior":null,"reference":null,"timestamp":{"start":1799420782,"stop":1799420784},"type":"full"}],"cipher":"none","db":[{"id":1,"repo-key":1,"system-id":7728453110334127481,"version":"15"}],"name":"main","repo":[{"cipher":"none","key":1,"status":{"code":0,"message":"ok"}}],"status":{"code":0,"lock":{"backup":{"held":false}},"message":"ok"}}]
   samples/alter-system.rehearsal.conf: |
     archive_command = 'cp %p /a/%f'
   samples/archive-admission.json: |
@@ -487,7 +485,7 @@ files:
   samples/global/pgsql_tmp.pgregent-disks.json: |-
     {"pg_wal": {"location": "/disk", "has_data": true, "marker": "pgsql_tmp.pgregent-7", "counter": 8, "wal_counter": 7, "doubt": "text", "written_at": 7}}
   samples/incidents.json: |
-    [{"kind": "archive_gap", "text": "text", "at": 1799404584.7118888}]
+    [{"kind": "archive_gap", "text": "text", "at": 1799420918.010414}]
   samples/logical-slots.json: |
     {"names": ["text"], "timeline": 7, "foreign": ["text"], "lost": ["text"], "unprotected": ["text"]}
   samples/managed-slots.json: |
@@ -499,7 +497,7 @@ files:
   samples/promotion.json: |
     {"timeline": 7, "sent": 7, "accepts_loss": true, "unusable": ["text"], "unprotected": ["text"]}
   samples/record.jsonl: |
-    {"v":1,"incarnation":{"name":"text","id":"text"},"beat":7,"state":"unknown","position":{"timeline":7,"lsn":7},"replay_lsn":7,"streaming":true,"upstream_timeline":7,"vote":{"round":7,"position":{"timeline":7,"lsn":7},"newest_history":7,"eligible":true,"reason":"text","system_id":"text","priority":7},"suspicion":{"term":7,"positive":true,"why":"text"},"grant":7,"heard":{"key":7},"down":true,"serving":true,"leaving":true,"dcs_lost":true,"priority":7,"answered_ago":7.5,"host":"text","port":7,"api_url":"text","why":"text","agent_pid":7,"agent_restarts":7,"awaits":7,"proved":{"key":{"timeline":7,"lsn":7}},"told":{"key":{"timeline":7,"lsn":7}},"knows_leases":true,"plain_names":true,"upstream":"text","relayed":true,"relay":"text","clone_source":true,"nostream":true,"sync_priority":7,"logical_slots":["text"],"problems":[{"kind":"text","text":"text"}],"stalled":true,"sessions_fail":true,"slow":true,"flushed_lsn":7,"promotion_steps":7,"restarts":true,"knows_short_lease":true,"short_lease":7.5,"short_lease_for":["text"],"suspended":true,"poolers":["text"],"pause":{"number":7,"limit":7.5},"pooler_check":7,"upgrade":{"id":7,"failure":"text"},"lagging":["text"],"damaged_wal":true,"slow_beats":true,"accepts_relaxed":true,"is_relaxed":true,"allows_rest":true,"failover_timeout":7.5,"watchdog":{"freeze":7.5,"killed_after":7.5},"restored":7,"knows_early_votes":true,"admits":true,"site":"text","copies":true,"stops":true,"is_exiting":true,"blocked_for":7,"lacks_stream":true,"awaits_clone":true,"collation_versions":["text"],"has_restored_data":true,"release":"text","needs_weak_key":true,"replay_paused":true,"operation":"text","ended_operation":"text","restart_at":"text","is_failover_futile":true,"is_position_old":true}
+    {"v":1,"incarnation":{"name":"text","id":"text"},"beat":7,"state":"unknown","position":{"timeline":7,"lsn":7},"replay_lsn":7,"streaming":true,"upstream_timeline":7,"vote":{"round":7,"position":{"timeline":7,"lsn":7},"newest_history":7,"eligible":true,"reason":"text","system_id":"text","priority":7},"suspicion":{"term":7,"positive":true,"why":"text"},"grant":7,"heard":{"key":7},"down":true,"serving":true,"leaving":true,"dcs_lost":true,"priority":7,"answered_ago":7.5,"host":"text","port":7,"api_url":"text","why":"text","agent_pid":7,"agent_restarts":7,"awaits":7,"proved":{"key":{"timeline":7,"lsn":7}},"told":{"key":{"timeline":7,"lsn":7}},"knows_leases":true,"plain_names":true,"upstream":"text","relayed":true,"relay":"text","clone_source":true,"nostream":true,"sync_priority":7,"logical_slots":["text"],"problems":[{"kind":"text","text":"text"}],"stalled":true,"sessions_fail":true,"slow":true,"flushed_lsn":7,"promotion_steps":7,"restarts":true,"knows_short_lease":true,"short_lease":7.5,"short_lease_for":["text"],"suspended":true,"poolers":["text"],"pause":{"number":7,"limit":7.5},"pooler_check":7,"upgrade":{"id":7,"failure":"text"},"lagging":["text"],"damaged_wal":true,"slow_beats":true,"accepts_relaxed":true,"is_relaxed":true,"allows_rest":true,"failover_timeout":7.5,"watchdog":{"freeze":7.5,"killed_after":7.5},"restored":7,"knows_early_votes":true,"admits":true,"site":"text","copies":true,"stops":true,"is_exiting":true,"blocked_for":7,"lacks_stream":true,"awaits_clone":true,"collation_versions":["text"],"has_restored_data":true,"release":"text","needs_weak_key":true,"replay_paused":true,"operation":"text","ended_operation":"text","restart_at":"text","is_failover_futile":true,"is_position_old":true,"offers_wal":true}
     {"v":1,"incarnation":{"name":"text","id":"text"},"beat":7,"state":"absent","position":{"timeline":7,"lsn":7},"replay_lsn":7,"upstream_timeline":7,"vote":{"round":7,"position":{"timeline":7,"lsn":7},"newest_history":7,"eligible":false,"reason":"text","system_id":"text","priority":7},"suspicion":{"term":7,"positive":false,"why":"text"},"grant":7,"heard":{"key":7},"dcs_ok":false,"eligible":false,"sync":false,"priority":7,"balanced":false,"answered_ago":7.5,"host":"text","port":7,"api_url":"text","why":"text","agent_pid":7,"agent_restarts":7,"awaits":7,"proved":{"key":{"timeline":7,"lsn":7}},"told":{"key":{"timeline":7,"lsn":7}},"knows_leases":false,"upstream":"text","relay":"text","sync_priority":7,"logical_slots":["text"],"problems":[{"kind":"text","text":"text"}],"stalled":false,"flushed_lsn":7,"promotion_steps":7,"short_lease":7.5,"short_lease_for":["text"],"poolers":["text"],"pause":{"number":7,"limit":7.5},"pooler_check":7,"upgrade":{"id":7,"failure":"text"},"lagging":["text"],"failover_timeout":7.5,"watchdog":{"freeze":7.5,"killed_after":7.5},"restored":7,"site":"text","blocked_for":7,"collation_versions":["text"],"release":"text","operation":"text","ended_operation":"text","restart_at":"text"}
     {"v":1,"incarnation":{"name":"text","id":"text"},"beat":7,"state":"stopped","heard":{},"proved":{},"told":{},"knows_leases":true,"logical_slots":[],"stalled":false,"poolers":[],"restored":0,"site":""}
     {"v":1,"incarnation":{"name":"text","id":"text"},"beat":7,"state":"starting","heard":{},"proved":{},"told":{},"knows_leases":true,"logical_slots":[],"stalled":false,"poolers":[],"restored":0,"site":""}
@@ -508,7 +506,7 @@ files:
     {"v":1,"incarnation":{"name":"text","id":"text"},"beat":7,"state":"unknown","heard":{},"proved":{},"told":{},"knows_leases":true,"logical_slots":[],"stalled":false,"poolers":[],"restored":0,"site":""}
     {"v":1,"incarnation":{"name":"text","id":"text"},"beat":7,"state":"absent","heard":{},"proved":{},"told":{},"knows_leases":true,"logical_slots":[],"stalled":false,"poolers":[],"restored":0,"site":""}
   samples/register.jsonl: |
-    {"v":1,"seq":7,"round":7,"term":7,"primary":{"name":"text","id":"text"},"rules":[{"writer":{"name":"text","id":"text"},"k":7,"members":[{"name":"text","id":"text"}],"strict":true,"lease":7.5,"retired":true}],"electing":true,"system_id":"text","terms":[{"term":7,"writer":{"name":"text","id":"text"},"parent":7,"start":7,"why":"text","at":7.5,"lossy":true,"after_silence":true,"by_vote":true,"by_choice":true,"by_failback":true,"acknowledged_end":{"timeline":7,"lsn":7}}],"why":"text","released":true,"follows":true,"plain_slots":true,"last_term":7,"upgrade":{"id":7,"phase":"text","bin_dir":"text","major":7,"term":7,"from_term":7,"round":7,"old_system_id":"text","checkpoint_lsn":7,"start_lsn":7,"members":[{"name":"text","id":"text"}],"why":"text","kept":"text","committed_at":7.5,"is_rollback":true},"restore":{"id":7,"member":{"name":"text","id":"text"},"term":7,"at":7.5,"old_primary":{"name":"text","id":"text"},"old_system_id":"text","old_until":7.5,"former_system_ids":["text"],"unfenced":[{"writer":{"name":"text","id":"text"},"k":7,"members":[{"name":"text","id":"text"}],"strict":true,"lease":7.5,"retired":true}],"stopped":["text"],"is_undo":true},"promotion":{"kind":"text","is_confirmed":true,"has_subscriptions":true,"upstream_host":"text","upstream_port":"text","upstream_slot":"text","system_id":"text","parent":7,"term":7},"demotion":{"primary":{"name":"text","id":"text"},"timeline":7,"checkpoint_lsn":7}}
+    {"v":1,"seq":7,"round":7,"term":7,"primary":{"name":"text","id":"text"},"rules":[{"writer":{"name":"text","id":"text"},"k":7,"members":[{"name":"text","id":"text"}],"strict":true,"lease":7.5,"retired":true}],"electing":true,"system_id":"text","terms":[{"term":7,"writer":{"name":"text","id":"text"},"parent":7,"start":7,"why":"text","at":7.5,"lossy":true,"after_silence":true,"by_vote":true,"has_all_wal":true,"by_choice":true,"by_failback":true,"acknowledged_end":{"timeline":7,"lsn":7}}],"why":"text","released":true,"follows":true,"plain_slots":true,"last_term":7,"upgrade":{"id":7,"phase":"text","bin_dir":"text","major":7,"term":7,"from_term":7,"round":7,"old_system_id":"text","checkpoint_lsn":7,"start_lsn":7,"members":[{"name":"text","id":"text"}],"why":"text","kept":"text","committed_at":7.5,"is_rollback":true},"restore":{"id":7,"member":{"name":"text","id":"text"},"term":7,"at":7.5,"old_primary":{"name":"text","id":"text"},"old_system_id":"text","old_until":7.5,"former_system_ids":["text"],"unfenced":[{"writer":{"name":"text","id":"text"},"k":7,"members":[{"name":"text","id":"text"}],"strict":true,"lease":7.5,"retired":true}],"stopped":["text"],"is_undo":true},"promotion":{"kind":"text","is_confirmed":true,"has_subscriptions":true,"upstream_host":"text","upstream_port":"text","upstream_slot":"text","system_id":"text","parent":7,"term":7},"demotion":{"primary":{"name":"text","id":"text"},"timeline":7,"checkpoint_lsn":7}}
     {"v":1,"seq":7,"round":7,"term":7,"primary":{"name":"text","id":"text"},"rules":[{"writer":{"name":"text","id":"text"},"k":7,"members":[{"name":"text","id":"text"}],"lease":7.5}],"electing":false,"system_id":"text","terms":[{"term":7,"writer":{"name":"text","id":"text"},"parent":7,"start":7,"why":"text","at":7.5,"acknowledged_end":{"timeline":7,"lsn":7}}],"why":"text","last_term":7,"upgrade":{"id":7,"phase":"text","bin_dir":"text","major":7,"term":7,"from_term":7,"round":7,"old_system_id":"text","checkpoint_lsn":7,"start_lsn":7,"members":[{"name":"text","id":"text"}],"why":"text","kept":"text","committed_at":7.5},"restore":{"id":7,"member":{"name":"text","id":"text"},"term":7,"at":7.5,"old_primary":{"name":"text","id":"text"},"old_system_id":"text","old_until":7.5,"former_system_ids":["text"],"unfenced":[{"writer":{"name":"text","id":"text"},"k":7,"members":[{"name":"text","id":"text"}],"lease":7.5}],"stopped":["text"]},"promotion":{"kind":"text","upstream_host":"text","upstream_port":"text","upstream_slot":"text","system_id":"text","parent":7,"term":7},"demotion":{"primary":{"name":"text","id":"text"},"timeline":7,"checkpoint_lsn":7}}
     {"v":1,"seq":7,"round":7,"term":7,"primary":{"name":"text","id":"text"},"rules":[{"writer":{"name":"text","id":"text"},"k":7,"members":[{"name":"text","id":"text"}]}],"electing":true,"system_id":"text","terms":[{"term":7,"writer":{"name":"text","id":"text"},"parent":7,"start":7}]}
   samples/rehearsal.json: |
@@ -622,7 +620,7 @@ files:
     # connections for a minute:
     #   agent: {pgregent: {hold_timeout: 60}}
     scope: main
-    id: pgregent-6d3bfe267699
+    id: pgregent-27c3ac260f8e
     hosts:
       db4: 192.0.2.4
       db5: 192.0.2.5
@@ -660,7 +658,7 @@ files:
   second-site/host.json: |
     {
       "scope": "main",
-      "cluster_id": "pgregent-6d3bfe267699",
+      "cluster_id": "pgregent-27c3ac260f8e",
       "name": "db4",
       "address": "192.0.2.4",
       "services": [
@@ -692,18 +690,18 @@ files:
     }
   state/agent.lock: ""
   state/archive-admission.json: |
-    {"key": "2345d3410daf69ec", "original_is_gone": false, "owner_at": "aa81b1623c8a427d", "foreign_key": ""}
+    {"key": "842a832185034786", "original_is_gone": false, "owner_at": "6d0ead0f54e84b0c", "foreign_key": ""}
   state/archive_probe.out: ""
   state/archiving.json: |
-    {"system_id": 7728383534839257378, "watermark": 31, "history": 66, "guessed": false}
+    {"system_id": 7728453891746275922, "watermark": 30, "history": 66, "guessed": false}
   state/aside.kept: |-
-    data.aside-20270108T103219201956
+    data.aside-20270108T150708346550
   state/backup-begun-repo1.json: |
-    "7728382060119681569/50"
+    "7728453110334127481/50"
   state/backup-tests.json: |
-    {"last": {"system_id": "7728382060119681569", "member": "n3", "finished_at": 1799404310.0980248, "failure": "", "backup": "20270108-103058F", "last_commit": "2027-01-08 10:31:16.948321+00", "restore_seconds": 28.1}, "last_success": {"system_id": "7728382060119681569", "member": "n3", "finished_at": 1799404310.0980248, "failure": "", "backup": "20270108-103058F", "last_commit": "2027-01-08 10:31:16.948321+00", "restore_seconds": 28.1}}
+    {"last": {"system_id": "7728453110334127481", "member": "n3", "finished_at": 1799420804.7902794, "failure": "", "backup": "20270108-150622F", "last_commit": "2027-01-08 15:06:27.686238+00", "restore_seconds": 13.6}, "last_success": {"system_id": "7728453110334127481", "member": "n3", "finished_at": 1799420804.7902794, "failure": "", "backup": "20270108-150622F", "last_commit": "2027-01-08 15:06:27.686238+00", "restore_seconds": 13.6}}
   state/bin_dir.json: |
-    {"bin_dir": "/var/tmp/pgregent-f9415e49/postgresql/16/bin", "major": 16, "configured": "/usr/lib/postgresql/15/bin", "earlier": []}
+    {"bin_dir": "/var/tmp/pgregent-a522a490/postgresql/16/bin", "major": 16, "configured": "/usr/lib/postgresql/15/bin", "earlier": []}
   state/cached-blocks: !!binary |
     AQsBAAAACQAAAGJhc2UvNS82MTEzGBljBAAAAgACAQsBAAAACQAAAGJhc2UvNS8zNTk5GBljBAAA
     AgACAQ4BAAAACQAAAGJhc2UvNS8yNjAzX3ZtGBljBAAAAgACAAsEAAAACQAAAGJhc2UvNS8yNjg4
@@ -712,70 +710,73 @@ files:
     kkkkkkkkkkkkkkkkkkkkkkkkkkkkkkkk
   state/copy.begun: ""
   state/copy.json: |
-    {"source": "n2", "system_id": "7728382060119681569", "timeline": 63, "end_lsn": 369098856, "label": "START WAL LOCATION: 0/13000028 (file 0000003F0000000000000013)\nCHECKPOINT LOCATION: 0/13000060\nBACKUP METHOD: streamed\nBACKUP FROM: primary\nSTART TIME: 2027-01-08 10:33:44 UTC\nLABEL: pg_basebackup base backup\nSTART TIMELINE: 63\n"}
+    {"source": "n1", "system_id": "7728453110334127481", "timeline": 63, "end_lsn": 335544424, "label": "START WAL LOCATION: 0/13000028 (file 0000003F0000000000000013)\nCHECKPOINT LOCATION: 0/13000060\nBACKUP METHOD: streamed\nBACKUP FROM: primary\nSTART TIME: 2027-01-08 15:07:39 UTC\nLABEL: pg_basebackup base backup\nSTART TIMELINE: 63\n"}
   state/copy.pgpass: |
-    127.0.0.1:31079:*:replicator:password
+    127.0.0.1:26356:*:replicator:password
   state/dynamic.json: |-
-    {"synchronous_mode":"quorum","synchronous_node_count":1,"postgresql":{"use_pg_rewind":true,"use_slots":true,"parameters":{"max_slot_wal_keep_size":"1GB","max_connections":200,"max_wal_senders":20,"max_replication_slots":20,"wal_keep_size":"128MB","wal_level":"logical"}},"standby_cluster":{},"former_standby_cluster":{"host":"127.0.0.1","port":"19723"},"maximum_lag_on_failover":5000000,"slots":{"barman":{"type":"physical"},"cdc":{"type":"logical","database":"app","plugin":"pgoutput"}}}
+    {"synchronous_mode":"quorum","synchronous_node_count":1,"postgresql":{"use_pg_rewind":true,"use_slots":true,"parameters":{"max_slot_wal_keep_size":"1GB","max_connections":200,"max_wal_senders":20,"max_replication_slots":20,"wal_keep_size":"128MB","wal_level":"logical"}},"standby_cluster":{},"former_standby_cluster":{"host":"127.0.0.1","port":"64024"},"maximum_lag_on_failover":5000000,"slots":{"barman":{"type":"physical"},"cdc":{"type":"logical","database":"app","plugin":"pgoutput"}}}
   state/events.jsonl: |
-    {"v": 1, "ts": 1799404536.218, "event": "register", "member": "n1", "why": "upgraded to PostgreSQL 16", "term": 66}
-    {"v": 1, "ts": 1799404538.786, "event": "primary", "member": "n1", "why": "accepting writes as the primary of term 66", "term": 66, "outage_ms": 23140, "outage_min_ms": 23123, "cause": "upgrade", "parts_ms": {"stopped": 1294, "appointed": 19274, "committed": 2242, "opened": 330}}
-    {"v": 1, "ts": 1799404549.2, "event": "rule", "member": "n1", "why": "n3 is unavailable; now commits wait for ANY 1 (n2)", "term": 66}
-    {"v": 1, "ts": 1799404483.822, "event": "config", "member": "n1", "why": "the dynamic configuration has changed: slots.cdc.database, slots.cdc.plugin, slots.cdc.type", "term": 64, "keys": ["slots.cdc.database", "slots.cdc.plugin", "slots.cdc.type"], "config_version": 206}
-    {"v": 1, "ts": 1799404463.129, "event": "follow", "member": "n1", "why": "following n2 in term 63", "term": 63, "how": "follow"}
-    {"v": 1, "ts": 1799404550.607, "event": "agent_stopped", "member": "n1", "why": "the agent exits", "term": 66, "writable_at": 1799404550.299, "cause": "shutdown", "unwritable_at": 1799404550.313}
-    {"v": 1, "ts": 1799404478.81, "event": "problem", "member": "n1", "why": "logical slots cdc were missing on the primary of timeline 64: their consumers have lost unread changes, even if a slot of that name exists again; resynchronize the consumers", "term": 64}
-    {"v": 1, "ts": 1799404268.592, "event": "downtime", "member": "n1", "why": "PostgreSQL did not respond on the primary", "term": 50, "outage_ms": 6209, "outage_min_ms": 5341, "cause": "hang"}
-    {"v": 1, "ts": 1799404312.849, "event": "postgres_exited", "member": "n1", "why": "the postmaster exited (signal 9)", "term": 50}
-    {"v": 1, "ts": 1799404418.167, "event": "set_aside", "member": "n1", "why": "moved the old data directory to /var/tmp/pgregent-f9415e49/c/nodes/n1/data.before-restore-20270108T103337Z", "path": "/var/tmp/pgregent-f9415e49/c/nodes/n1/data.before-restore-20270108T103337Z", "bytes": 366659802}
-    {"v": 1, "ts": 1799404422.922, "event": "rejoin", "member": "n1", "why": "the data directory is empty; cloning from n2", "term": 63, "how": "clone"}
+    {"v": 1, "ts": 1799420902.2, "event": "register", "member": "n1", "why": "upgraded to PostgreSQL 16", "term": 66}
+    {"v": 1, "ts": 1799420869.798, "event": "primary", "member": "n1", "why": "restarted as the primary, because no standby had taken over", "term": 63, "outage_ms": 5932, "outage_min_ms": 5907, "cause": "shutdown", "parts_ms": {"committed": 5736, "opened": 196}}
+    {"v": 1, "ts": 1799420869.629, "event": "rule", "member": "n1", "why": "n3 is streaming; now commits wait for ANY 1 (n2, n3)", "term": 63}
+    {"v": 1, "ts": 1799420875.831, "event": "config", "member": "n1", "why": "the dynamic configuration has changed: slots.cdc.database, slots.cdc.plugin, slots.cdc.type", "term": 64, "keys": ["slots.cdc.database", "slots.cdc.plugin", "slots.cdc.type"], "config_version": 125}
+    {"v": 1, "ts": 1799420902.99, "event": "follow", "member": "n1", "why": "following n2 in term 66", "term": 66, "how": "follow"}
+    {"v": 1, "ts": 1799420907.578, "event": "agent_stopped", "member": "n1", "why": "the agent exits", "term": 66, "writable_at": 1799420907.396, "cause": "shutdown"}
+    {"v": 1, "ts": 1799420869.771, "event": "problem", "member": "n1", "why": "the listed logical slots cdc are lost, and are not created again, because their consumers would skip changes: create them with pg_create_logical_replication_slot() or CREATE SUBSCRIPTION and resynchronize the consumers, or remove them from `slots`", "term": 63}
+    {"v": 1, "ts": 1799420805.242, "event": "postgres_exited", "member": "n1", "why": "the postmaster exited (signal 9)", "term": 50}
+    {"v": 1, "ts": 1799420828.202, "event": "rejoin", "member": "n1", "why": "reinitialization was requested; cloning from n3 is complete: switching to that copy", "term": 52, "how": "clone"}
+    {"v": 1, "ts": 1799420823.89, "event": "reinitialize", "member": "n1", "why": "reinitialization requested by the operator: cloning the primary", "term": 52}
+    {"v": 1, "ts": 1799420858.291, "event": "set_aside", "member": "n1", "why": "moved the old data directory to /var/tmp/pgregent-a522a490/c/nodes/n1/data.before-restore-20270108T150737Z", "path": "/var/tmp/pgregent-a522a490/c/nodes/n1/data.before-restore-20270108T150737Z", "bytes": 282793654}
+    {"v": 1, "ts": 1799420871.821, "event": "switchover", "member": "n1", "why": "switchover to the best standby requested by the operator", "term": 63}
   state/guard.lock: |
-    8540
+    15958
   state/guard.log: ""
   state/incidents.json: |
-    [{"kind": "slot_lost", "text": "logical slots cdc were missing on the primary of timeline 63: their consumers have lost unread changes, even if a slot of that name exists again; resynchronize the consumers", "at": 1799404425.3047142}]
+    [{"kind": "slot_lost", "text": "logical slots cdc were missing on the primary of timeline 64: their consumers have lost unread changes, even if a slot of that name exists again; resynchronize the consumers", "at": 1799420873.1327462}]
   state/initdb.pw: |
     password
   state/log.jsonl: ""
   state/logical-slots.json: |
-    {"names": ["cdc"], "timeline": 51, "foreign": [], "lost": [], "unprotected": ["cdc"]}
+    {"names": ["cdc"], "timeline": 52, "foreign": [], "lost": [], "unprotected": ["cdc"]}
   state/lost-statistics.json: |
-    {"term": 51, "reset_at": 1799404186.115327, "at": 1799404313.2030873, "is_made_up": false}
+    {"term": 66, "reset_at": 1799420894.078096, "at": 1799420906.7830336, "is_made_up": false}
   state/managed-slots.json: |
     ["barman", "n1", "n2"]
   state/passwords.json: |
     {"postgres": "password", "replicator": "password"}
   state/postmaster.pid: |
-    11955
-    /var/tmp/pgregent-f9415e49/c/nodes/n3/data
-    1799404537
+    17857
+    /var/tmp/pgregent-a522a490/c/nodes/n3/data
+    1799420902
   state/promotion.json: |
-    {"timeline": 51, "sent": 134217728, "accepts_loss": false, "unusable": [], "unprotected": ["cdc"]}
+    {"timeline": 52, "sent": 184549536, "accepts_loss": false, "unusable": [], "unprotected": ["cdc"]}
   state/restore.places: |
-    /var/tmp/pgregent-f9415e49/c/nodes/n2/data.restoring-20270108T103310876687
+    /var/tmp/pgregent-a522a490/c/nodes/n1/data.restoring-20270108T150725199275
   state/restore.prepared.json: |
-    {"path": "/var/tmp/pgregent-f9415e49/c/nodes/n2/data.restoring-20270108T103310876687", "system_id": "7728382060119681569", "timeline": 63, "end_lsn": 251658736, "last_commit": "2027-01-08 10:32:40.696481+00", "dynamic_config": "{\n \"synchronous_mode\": \"quorum\",\n \"synchronous_node_count\": 1,\n \"postgresql\": {\n  \"use_pg_rewind\": true,\n  \"use_slots\": true,\n  \"parameters\": {\n   \"max_slot_wal_keep_size\": \"1GB\",\n   \"max_connections\": 200,\n   \"max_wal_senders\": 20,\n   \"max_replication_slots\": 20,\n   \"wal_keep_size\": \"128MB\",\n   \"wal_level\": \"logical\"\n  }\n },\n \"standby_cluster\": {},\n \"former_standby_cluster\": {\n  \"host\": \"127.0.0.1\",\n  \"port\": \"19723\"\n },\n \"maximum_lag_on_failover\": 5000000,\n \"slots\": {\n  \"barman\": {\n   \"type\": \"physical\"\n  },\n  \"cdc\": {\n   \"type\": \"logical\",\n   \"database\": \"app\",\n   \"plugin\": \"pgoutput\"\n  }\n }\n}\n", "warnings": [], "made_for": "(RestoreRequest(time='', lsn='', name='point', stanza='', backups=(), archive='', method='', timeline=0, label='', repository=0, ignored_databases=()), '20270108-103058F', 52, {'recovery_target_lsn': '0/F000188', 'recovery_target_inclusive': 'on'})", "original_is_gone": false, "own_archive_lines": null}
+    {"path": "/var/tmp/pgregent-a522a490/c/nodes/n1/data.restoring-20270108T150725199275", "system_id": "7728453110334127481", "timeline": 63, "end_lsn": 251658680, "last_commit": "2027-01-08 15:07:16.272235+00", "dynamic_config": "{\n \"synchronous_mode\": \"quorum\",\n \"synchronous_node_count\": 1,\n \"postgresql\": {\n  \"use_pg_rewind\": true,\n  \"use_slots\": true,\n  \"parameters\": {\n   \"max_slot_wal_keep_size\": \"1GB\",\n   \"max_connections\": 200,\n   \"max_wal_senders\": 20,\n   \"max_replication_slots\": 20,\n   \"wal_keep_size\": \"128MB\",\n   \"wal_level\": \"logical\"\n  }\n },\n \"standby_cluster\": {},\n \"former_standby_cluster\": {\n  \"host\": \"127.0.0.1\",\n  \"port\": \"64024\"\n },\n \"maximum_lag_on_failover\": 5000000,\n \"slots\": {\n  \"barman\": {\n   \"type\": \"physical\"\n  },\n  \"cdc\": {\n   \"type\": \"logical\",\n   \"database\": \"app\",\n   \"plugin\": \"pgoutput\"\n  }\n }\n}\n", "warnings": [], "made_for": "(RestoreRequest(time='', lsn='', name='point', stanza='', backups=(), archive='', method='', timeline=0, label='', repository=0, ignored_databases=()), '20270108-150622F', 52, {'recovery_target_lsn': '0/F000150', 'recovery_target_inclusive': 'on'})", "original_is_gone": false, "own_archive_lines": null}
   state/slots: |
     barman
   state/stalls.json: |
-    {"days": [{"at": 1799404168.7276373, "watched": {"n2": 335.366, "n1": 335.133, "n3": 336.486}, "counts": {"n1": [1, 3, 0, 0, 0, 0, 0, 0], "n3": [1, 2, 0, 0, 0, 0, 0, 0], "n2": [8, 12, 1, 0, 0, 0, 0, 0]}, "longest": [{"member": "n2", "at": 1799404425.66, "seconds": 1.46, "kind": "silent"}, {"member": "n2", "at": 1799404433.27, "seconds": 0.97, "kind": "silent"}, {"member": "n1", "at": 1799404267.54, "seconds": 0.73, "kind": "silent"}, {"member": "n2", "at": 1799404356.73, "seconds": 0.72, "kind": "silent"}, {"member": "n1", "at": 1799404262.88, "seconds": 0.64, "kind": "silent"}, {"member": "n3", "at": 1799404319.71, "seconds": 0.59, "kind": "frozen"}, {"member": "n1", "at": 1799404266.66, "seconds": 0.57, "kind": "silent"}, {"member": "n3", "at": 1799404317.9, "seconds": 0.56, "kind": "frozen"}, {"member": "n3", "at": 1799404316.18, "seconds": 0.5, "kind": "frozen"}]}], "absences": [{"member": "n1", "term": 50, "at": 1799404267.54, "seconds": 0.73, "has_resumed": true}, {"member": "n2", "term": 63, "at": 1799404425.66, "seconds": 1.46, "has_resumed": true}, {"member": "n1", "term": 64, "at": 1799404531.7, "seconds": 0.43, "has_resumed": true}], "boots": [1799401619.0]}
+    {"days": [{"at": 1799420711.1383293, "watched": {"n1": 186.666, "n2": 186.586, "n3": 187.175}, "counts": {}, "longest": []}], "absences": [], "boots": [1799413269.8]}
   state/stanza-directories.json: |
-    ["/var/tmp/pgregent-f9415e49/repository/backup/main"]
+    ["/var/tmp/pgregent-a522a490/repository/backup/main"]
   state/state.0.json: |
-    72 1985 cdede80ea475432bdba32838ea2cd6c96a70ece6c6b133c69a8b888f72e78f4f
-    {"v":1,"incarnation":{"name":"n1","id":"60200b0e.32"},"register":{"seq":43,"round":3,"term":66,"primary":{"name":"n1","id":"60200b0e.32"},"rules":[{"writer":{"name":"n1","id":"60200b0e.32"},"k":1,"members":[{"name":"n2","id":"bb216fe4.29"},{"name":"n3","id":"d3884e02.31"}]},{"writer":{"name":"n1","id":"60200b0e.32"},"k":1,"members":[{"name":"n2","id":"bb216fe4.29"}]}],"electing":false,"system_id":"7728383534839257378","terms":[{"term":63,"writer":{"name":"n2","id":"bb216fe4.29"},"parent":0,"start":0,"why":"n2 starts the cluster from a restored backup","at":1799404417.0845892},{"term":64,"writer":{"name":"n1","id":"60200b0e.32"},"parent":63,"start":436207776,"why":"switchover from n2 to n1","at":1799404472.7696545,"acknowledged_end":{"timeline":63,"lsn":436207656}},{"term":66,"writer":{"name":"n1","id":"60200b0e.32"},"parent":0,"start":0,"why":"upgraded to PostgreSQL 16","at":1799404536.196484}],"why":"n3 is unavailable; now commits wait for ANY 1 (n2)","plain_slots":true,"upgrade":{"id":39,"phase":"upgraded","bin_dir":"/var/tmp/pgregent-f9415e49/postgresql/16/bin","major":16,"term":66,"from_term":64,"round":3,"old_system_id":"7728382060119681569","checkpoint_lsn":486539304,"start_lsn":520094008,"members":[{"name":"n1","id":"60200b0e.32"},{"name":"n2","id":"bb216fe4.29"},{"name":"n3","id":"d3884e02.31"}],"committed_at":1799404536.196484},"restore":{"id":30,"member":{"name":"n2","id":"bb216fe4.29"},"term":63,"at":1799404417.0845892,"old_primary":{"name":"n1","id":"60200b0e"},"old_system_id":"7728382060119681569","old_until":1799404417.0845892,"former_system_ids":["7728382060119681569"]},"promotion":{"kind":"replacement","upstream_host":"127.0.0.1","upstream_port":"19723","system_id":"7728382060119681569","parent":1,"term":50}},"promoted":66,"handing":40,"remade":32,"beats":1812289069149,"upgraded":39,"restored":30,"api_urls":{"n2":"http://127.0.0.1:20273/patroni","n3":"http://127.0.0.1:23084/patroni","n1":"http://127.0.0.1:23960/patroni"},"absences":{}}
+    76 1967 04e20db324988f25627306fdb0e3851d6f2dcdd6fd3331b56331fca792d40533
+    {"v":1,"incarnation":{"name":"n1","id":"be31adce.24"},"register":{"seq":41,"round":3,"term":66,"primary":{"name":"n2","id":"8376dd3c.27"},"rules":[{"writer":{"name":"n2","id":"8376dd3c.27"},"k":1,"members":[{"name":"n1","id":"be31adce.24"},{"name":"n3","id":"7290f5ed.26"}]}],"electing":false,"system_id":"7728453891746275922","terms":[{"term":63,"writer":{"name":"n1","id":"be31adce.24"},"parent":0,"start":0,"why":"n1 starts the cluster from a restored backup","at":1799420857.937493},{"term":64,"writer":{"name":"n2","id":"8376dd3c.27"},"parent":63,"start":419430560,"why":"switchover from n1 to n2","at":1799420872.2156727,"acknowledged_end":{"timeline":63,"lsn":419430440}},{"term":66,"writer":{"name":"n2","id":"8376dd3c.27"},"parent":0,"start":0,"why":"upgraded to PostgreSQL 16","at":1799420902.182734}],"why":"the upgrade to PostgreSQL 16 is complete","plain_slots":true,"upgrade":{"id":38,"phase":"upgraded","bin_dir":"/var/tmp/pgregent-a522a490/postgresql/16/bin","major":16,"term":66,"from_term":64,"round":3,"old_system_id":"7728453110334127481","checkpoint_lsn":469762088,"start_lsn":503316888,"members":[{"name":"n2","id":"8376dd3c.27"},{"name":"n1","id":"be31adce.24"},{"name":"n3","id":"7290f5ed.26"}],"committed_at":1799420902.182734},"restore":{"id":25,"member":{"name":"n1","id":"be31adce.24"},"term":63,"at":1799420857.937493,"old_primary":{"name":"n3","id":"7290f5ed.2"},"old_system_id":"7728453110334127481","old_until":1799420857.937493,"former_system_ids":["7728453110334127481"]},"promotion":{"kind":"replacement","upstream_host":"127.0.0.1","upstream_port":"64024","system_id":"7728453110334127481","parent":1,"term":50}},"promoted":63,"rewound":51,"consistent_at":{"timeline":51,"lsn":167772672},"handing":33,"remade":26,"beats":1812305612670,"may_start":true,"told":66,"upgraded":38,"restored":25,"api_urls":{"n1":"http://127.0.0.1:24555/patroni","n2":"http://127.0.0.1:26273/patroni","n3":"http://127.0.0.1:21687/patroni"},"absences":{}}
   state/state.1.json: |
-    73 2002 77b3c1e56a7b47a3f6eeda3c6cff29153f5f81fb4b7f16789f1472a86f1dfe69
-    {"v":1,"incarnation":{"name":"n1","id":"60200b0e.32"},"register":{"seq":43,"round":3,"term":66,"primary":{"name":"n1","id":"60200b0e.32"},"rules":[{"writer":{"name":"n1","id":"60200b0e.32"},"k":1,"members":[{"name":"n2","id":"bb216fe4.29"},{"name":"n3","id":"d3884e02.31"}]},{"writer":{"name":"n1","id":"60200b0e.32"},"k":1,"members":[{"name":"n2","id":"bb216fe4.29"}]}],"electing":false,"system_id":"7728383534839257378","terms":[{"term":63,"writer":{"name":"n2","id":"bb216fe4.29"},"parent":0,"start":0,"why":"n2 starts the cluster from a restored backup","at":1799404417.0845892},{"term":64,"writer":{"name":"n1","id":"60200b0e.32"},"parent":63,"start":436207776,"why":"switchover from n2 to n1","at":1799404472.7696545,"acknowledged_end":{"timeline":63,"lsn":436207656}},{"term":66,"writer":{"name":"n1","id":"60200b0e.32"},"parent":0,"start":0,"why":"upgraded to PostgreSQL 16","at":1799404536.196484}],"why":"n3 is unavailable; now commits wait for ANY 1 (n2)","plain_slots":true,"upgrade":{"id":39,"phase":"upgraded","bin_dir":"/var/tmp/pgregent-f9415e49/postgresql/16/bin","major":16,"term":66,"from_term":64,"round":3,"old_system_id":"7728382060119681569","checkpoint_lsn":486539304,"start_lsn":520094008,"members":[{"name":"n1","id":"60200b0e.32"},{"name":"n2","id":"bb216fe4.29"},{"name":"n3","id":"d3884e02.31"}],"committed_at":1799404536.196484},"restore":{"id":30,"member":{"name":"n2","id":"bb216fe4.29"},"term":63,"at":1799404417.0845892,"old_primary":{"name":"n1","id":"60200b0e"},"old_system_id":"7728382060119681569","old_until":1799404417.0845892,"former_system_ids":["7728382060119681569"]},"promotion":{"kind":"replacement","upstream_host":"127.0.0.1","upstream_port":"19723","system_id":"7728382060119681569","parent":1,"term":50}},"promoted":66,"handing":40,"remade":32,"beats":1812289069149,"may_start":true,"upgraded":39,"restored":30,"api_urls":{"n2":"http://127.0.0.1:20273/patroni","n3":"http://127.0.0.1:23084/patroni","n1":"http://127.0.0.1:23960/patroni"},"absences":{}}
+    75 1950 e11e3d4416ba0757d4ca3969dc5a26f26eace9887847fd715dc5e5721e2552b1
+    {"v":1,"incarnation":{"name":"n1","id":"be31adce.24"},"register":{"seq":41,"round":3,"term":66,"primary":{"name":"n2","id":"8376dd3c.27"},"rules":[{"writer":{"name":"n2","id":"8376dd3c.27"},"k":1,"members":[{"name":"n1","id":"be31adce.24"},{"name":"n3","id":"7290f5ed.26"}]}],"electing":false,"system_id":"7728453891746275922","terms":[{"term":63,"writer":{"name":"n1","id":"be31adce.24"},"parent":0,"start":0,"why":"n1 starts the cluster from a restored backup","at":1799420857.937493},{"term":64,"writer":{"name":"n2","id":"8376dd3c.27"},"parent":63,"start":419430560,"why":"switchover from n1 to n2","at":1799420872.2156727,"acknowledged_end":{"timeline":63,"lsn":419430440}},{"term":66,"writer":{"name":"n2","id":"8376dd3c.27"},"parent":0,"start":0,"why":"upgraded to PostgreSQL 16","at":1799420902.182734}],"why":"the upgrade to PostgreSQL 16 is complete","plain_slots":true,"upgrade":{"id":38,"phase":"upgraded","bin_dir":"/var/tmp/pgregent-a522a490/postgresql/16/bin","major":16,"term":66,"from_term":64,"round":3,"old_system_id":"7728453110334127481","checkpoint_lsn":469762088,"start_lsn":503316888,"members":[{"name":"n2","id":"8376dd3c.27"},{"name":"n1","id":"be31adce.24"},{"name":"n3","id":"7290f5ed.26"}],"committed_at":1799420902.182734},"restore":{"id":25,"member":{"name":"n1","id":"be31adce.24"},"term":63,"at":1799420857.937493,"old_primary":{"name":"n3","id":"7290f5ed.2"},"old_system_id":"7728453110334127481","old_until":1799420857.937493,"former_system_ids":["7728453110334127481"]},"promotion":{"kind":"replacement","upstream_host":"127.0.0.1","upstream_port":"64024","system_id":"7728453110334127481","parent":1,"term":50}},"promoted":63,"rewound":51,"consistent_at":{"timeline":51,"lsn":167772672},"handing":33,"remade":26,"beats":1812305612670,"told":66,"upgraded":38,"restored":25,"api_urls":{"n1":"http://127.0.0.1:24555/patroni","n2":"http://127.0.0.1:26273/patroni","n3":"http://127.0.0.1:21687/patroni"},"absences":{}}
   state/storage.json: |
     {"mount_point": "/"}
+  state/tools.pgpass: |
+    127.0.0.1:30864:*:postgres:password
   state/upgrade.bundle: ""
   state/upgrade.json: |
-    {"id": 39, "major": 16, "tablespaces": [], "wal_dir": "", "complete": false}
+    {"id": 38, "major": 16, "tablespaces": [], "wal_dir": "", "complete": false}
   state/upgrade.moved: |
     ["pgregent.dynamic.json", "postgresql.conf", "pg_hba.conf", "pg_ident.conf", "pgregent.role.conf", "postgresql.auto.conf", "postgresql.base.conf"]
   state/upstream.pgpass: |
-    127.0.0.1:30532:*:replicator:password
+    127.0.0.1:30864:*:replicator:password
   state/watcher.key: |-
     kkkkkkkkkkkkkkkkkkkkkkkkkkkkkkkkkkkkkkkkkkkkkkkkkkkkkkkkkkkkkkkk
   up/agent.yml: |
@@ -798,13 +799,13 @@ files:
       - data-checksums
       pg_buffercache: true
     local:
-      path: /var/tmp/pgregent-f9415e49/c/dcs.sqlite
+      path: /var/tmp/pgregent-a522a490/c/dcs.sqlite
     name: n1
     pgregent:
       lease: 25.0
       peers:
-        n2: 127.0.0.1:20273
-        n3: 127.0.0.1:23084
+        n2: 127.0.0.1:26273
+        n3: 127.0.0.1:21687
       suspect_after: 5.0
     postgresql:
       authentication:
@@ -815,14 +816,14 @@ files:
           password: password
           username: postgres
       bin_dir: /usr/lib/postgresql/15/bin
-      connect_address: 127.0.0.1:30532
-      data_dir: /var/tmp/pgregent-f9415e49/c/nodes/n1/data
-      listen: 127.0.0.1:30532
+      connect_address: 127.0.0.1:26356
+      data_dir: /var/tmp/pgregent-a522a490/c/nodes/n1/data
+      listen: 127.0.0.1:26356
       parameters:
-        archive_command: /var/tmp/pgregent-f9415e49/pgregent wal-archive push --archive
-          /var/tmp/pgregent-f9415e49/archive %p
+        archive_command: /var/tmp/pgregent-a522a490/pgregent wal-archive push --archive
+          /var/tmp/pgregent-a522a490/archive %p
         archive_mode: 'on'
-        unix_socket_directories: /var/tmp/pgregent-f9415e49/archive
+        unix_socket_directories: /var/tmp/pgregent-a522a490/archive
       pg_hba:
       - host replication replicator 127.0.0.1/32 scram-sha-256
       - '# include the dynamic pg_hba'
@@ -832,8 +833,8 @@ files:
       authentication:
         password: password
         username: admin
-      connect_address: 127.0.0.1:23960
-      listen: 127.0.0.1:23960
+      connect_address: 127.0.0.1:24555
+      listen: 127.0.0.1:24555
     scope: pgregent
   up/cluster.json: |
     {
@@ -842,23 +843,23 @@ files:
       "nodes": [
         {
           "name": "n1",
-          "port": 30532,
-          "rest_port": 23960
+          "port": 26356,
+          "rest_port": 24555
         },
         {
           "name": "n2",
-          "port": 31079,
-          "rest_port": 20273
+          "port": 30864,
+          "rest_port": 26273
         },
         {
           "name": "n3",
-          "port": 23452,
-          "rest_port": 23084
+          "port": 21526,
+          "rest_port": 21687
         }
       ],
       "entry": {
-        "port": 25823,
-        "port_ro": 24554
+        "port": 31051,
+        "port_ro": 20678
       },
       "postgresql": {
         "source": "explicit",
@@ -867,7 +868,7 @@ files:
         "run_dir": "/usr/lib/postgresql/15/bin"
       },
       "hold_timeout": 55.0,
-      "created": 1799404151.7908795
+      "created": 1799420706.307037
     }
   up/dcs.sql: |
     CREATE TABLE entries (
