@@ -13,6 +13,7 @@ def pytest_configure(config: pytest.Config) -> None:
     config.addinivalue_line("markers", "event_loops(*names): run on these of asyncio and uvloop")
 
 
+@pytest.hookimpl(optionalhook=True)  # The tests of these plugins run without pytest-asyncio.
 def pytest_asyncio_loop_factories(
     item: pytest.Item,
 ) -> dict[str, Callable[[], asyncio.AbstractEventLoop]]:
