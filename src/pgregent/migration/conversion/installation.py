@@ -130,9 +130,7 @@ def _wait_until_it_serves(config: AgentConfig, host: str) -> None:
         if other_hosts.is_primary(agent, ETC):
             return
         if time.monotonic() > reported + _REPORT_EVERY_S:
-            say(
-                f"PostgreSQL is still restarting; to follow, see `journalctl -u pgregent` on {host}"
-            )
+            say(f"waiting for PostgreSQL's restart; see `journalctl -u pgregent` on {host}")
             reported = time.monotonic()
     why = "its PostgreSQL does not serve yet: see `journalctl -u pgregent` there"
     raise Unavailable(f"agent {host}", f"{why}. {standalone.way_back(ETC / 'agent.yml')}")
