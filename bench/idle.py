@@ -30,6 +30,8 @@ import pgregent
 from bench.cpu_time import cpu_seconds, ended_children_cpu_seconds
 from bench.signals import exit_on_sigterm
 from bench.tables import markdown, print_progress, show_logs_on_failure
+from bench.timeout import SHORT_TIMEOUT
+from pgregent.core.timing import DEFAULT_TIMEOUT
 from tests.rigs.cluster import servers
 from tests.rigs.cluster.cluster import Cluster
 from tests.rigs.cluster.configured import ConfiguredCluster
@@ -50,7 +52,7 @@ UP = "local-sync"
 """The case that `pgregent up` runs."""
 PATRONI, LIKE_PATRONI = "patroni", "etcd-sync"
 PATIENT = "etcd-sync-patient"
-"""The case in which a silent synchronous primary is replaced only after 5 s."""
+"""The synchronous case with the default failover timeout. The others have one of 1 s."""
 CASES = (UP, "local-async", LIKE_PATRONI, PATIENT, "etcd-async", PATRONI)
 _KINDS = ("agent", "guard", "postmaster")
 _NAMES = ("n1", "n2", "n3")
@@ -117,7 +119,8 @@ def _of_members(members: Mapping[str, Mapping[str, int]]) -> dict[str, int]:
 
 
 def _measure_up(bin_dir: Path, seconds: float, idle: Idle) -> None:
-    with Cluster(bin_dir) as cluster, show_logs_on_failure(cluster):
+    timeout = [f"--failover-timeout={SHORT_TIMEOUT['failover_timeout']}"]
+    with Cluster(bin_dir, arguments=timeout) as cluster, show_logs_on_failure(cluster):
         idle.ready_s["new cluster"] = cluster.ready_after
         cluster.wait_healthy()
         cluster.stop()
@@ -129,20 +132,16 @@ def _measure_up(bin_dir: Path, seconds: float, idle: Idle) -> None:
         idle.costs[UP] = measure(pids, seconds)
 
 
-class _PatientCluster(ConfiguredCluster):
-    def write_file(self, name: str, **sections: Any) -> None:
-        super().write_file(name, pgregent={"suspect_after": 5, "lease": 10}, **sections)
-
-
 def _start_agents(
     stack: ExitStack, bin_dir: Path, case: str, release: Path | None = None
 ) -> dict[str, int]:
     """Start a cluster that runs until `stack` is closed, and return its processes."""
     store, mode = case.split("-")[:2]
-    dynamic = {"synchronous_mode": "quorum" if mode == "sync" else False}
+    dynamic: dict[str, Any] = {"synchronous_mode": "quorum" if mode == "sync" else False}
+    if mode == "sync":
+        dynamic |= {"failover_timeout": DEFAULT_TIMEOUT} if case == PATIENT else SHORT_TIMEOUT
     dcs = "etcd" if store == "etcd" else "local"
-    kind = _PatientCluster if case == PATIENT else ConfiguredCluster
-    cluster = stack.enter_context(kind(bin_dir, _NAMES, dynamic, dcs=dcs))
+    cluster = stack.enter_context(ConfiguredCluster(bin_dir, _NAMES, dynamic, dcs=dcs))
     cluster.start(release=release)
     until("two standbys", lambda: len(cluster.passes("/replica")) == 2, timeout=60)
     members = {name: cluster.get(name, "/pgregent/status")[1]["processes"] for name in _NAMES}
@@ -183,7 +182,8 @@ def compare(bin_dir: Path, seconds: float, cases: Sequence[str], commit: str) ->
 
 
 def _measure_patroni(bin_dir: Path, seconds: float) -> dict[str, Cost]:
-    with ConfiguredCluster(bin_dir, _NAMES, {"synchronous_mode": True}, dcs="etcd") as cluster:
+    dynamic = {"synchronous_mode": True, **SHORT_TIMEOUT}
+    with ConfiguredCluster(bin_dir, _NAMES, dynamic, dcs="etcd") as cluster:
         cluster.start_patroni(*_NAMES)
         until("two standbys", lambda: len(cluster.passes("/replica")) == 2, timeout=90)
         until("a synchronous standby", lambda: cluster.passes("/sync"), timeout=60)

@@ -17,6 +17,7 @@ from typing import Any
 import yaml
 
 from bench.damping import NO_DAMPING
+from bench.timeout import SHORT_TIMEOUT
 from bench.workloads import create_archive
 from pgregent.adapters.faults import frozen
 from pgregent.up.agent_file import REST_USER
@@ -46,7 +47,7 @@ class ManagedCluster(Cluster):
             file = self._files.agent_file(node.name)
             content = yaml.safe_load(file.read_text())
             content["bootstrap"]["dcs"]["postgresql"]["parameters"].update(parameters)
-            content["bootstrap"]["dcs"].update(NO_DAMPING)
+            content["bootstrap"]["dcs"].update(NO_DAMPING | SHORT_TIMEOUT)
             content["bootstrap"]["initdb"].append({"wal-segsize": str(segment_mb)})
             file.write_text(yaml.safe_dump(content))
 

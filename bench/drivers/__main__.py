@@ -1,8 +1,9 @@
 """Measure how long real applications cannot write after a fault, on pgregent and on Patroni.
 
-The three members are synchronous, with default timers, no delay for repeated failovers, and their
-data in memory. Their hosts are network namespaces, with a round trip of 2 ms. A host that is off
-drops all packets until the case ends; etcd's leader survives. Patroni's HAProxy has the usual
+The three members are synchronous, with their data in memory. Patroni has its default timers, and
+pgregent a failover timeout of 1 s and no delay for repeated failovers. The hosts are network
+namespaces, with a round trip of 2 ms. A host that is off drops all packets until the case ends;
+etcd's leader survives. Patroni's HAProxy has the usual
 `inter 3s fall 3 rise 2 on-marked-down shutdown-sessions`. Logins need no password.
 """
 

@@ -20,6 +20,7 @@ from bench.harm.results import ASYNCHRONOUS, PATRONI, PGREGENT, Entrant
 from bench.hosts.etcd import Etcd, host_environment, request
 from bench.hosts.switch import Switch
 from bench.race.competitor import STREAMING, write
+from bench.timeout import SHORT_TIMEOUT
 from tests.rigs.chaos.net import Host, on, processes_in, run
 from tests.rigs.cluster.command import COMMAND
 from tests.rigs.cluster.plain import as_servers_user, own
@@ -119,6 +120,7 @@ class Cluster:
             "bootstrap": {
                 "dcs": {
                     **TIMERS,
+                    **({} if self.entrant.mode == ASYNCHRONOUS else SHORT_TIMEOUT),
                     "synchronous_mode": False if self.entrant.mode == ASYNCHRONOUS else "quorum",
                     **({"synchronous_cross_site": "prefer_remote"} if site else {}),
                     "postgresql": {"use_pg_rewind": True, "parameters": parameters},

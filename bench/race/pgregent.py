@@ -1,5 +1,5 @@
-"""pgregent with etcd, and the configuration file that Patroni gets: once with its default timing,
-and once with the fastest."""
+"""pgregent with etcd, and the configuration file that Patroni gets: once with its usual timing,
+and once with the fastest of asynchronous mode."""
 
 import re
 import urllib.request
@@ -9,6 +9,7 @@ from bench.damping import NO_DAMPING
 from bench.race.competitor import Node
 from bench.race.patroni import OnEtcd
 from bench.targets.cases import FASTEST_SILENCE_TIMEOUT_S
+from bench.timeout import SHORT_TIMEOUT
 from tests.rigs.cluster.command import COMMAND
 
 _SHORT_LEASE = re.compile(r"^pgregent_short_lease_standbys\S* (\S+)", re.MULTILINE)
@@ -17,7 +18,7 @@ _NO_PROXY = urllib.request.build_opener(urllib.request.ProxyHandler({}))
 
 class Pgregent(OnEtcd):
     name = title = "pgregent"
-    settings = ("default timing, no damping",)
+    settings = ("failover_timeout 1 if synchronous, no damping",)
     timers: ClassVar = NO_DAMPING
 
     def boot(self, node: Node) -> None:
@@ -41,7 +42,10 @@ class Pgregent(OnEtcd):
 
     def configuration(self, node: Node) -> dict[str, Any]:
         peers = {n.name: self.rest_address(n) for n in self.nodes}
-        return {**super().configuration(node), "pgregent": {"peers": peers}}
+        file = {**super().configuration(node), "pgregent": {"peers": peers}}
+        if self.synchronous:
+            file["bootstrap"]["dcs"].update(SHORT_TIMEOUT)
+        return file
 
     def file_parameters(self) -> dict[str, str]:
         of_the_agent = ("wal_log_hints", "wal_retrieve_retry_interval")

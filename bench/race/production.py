@@ -16,6 +16,7 @@ from bench.race.floor import Floor
 from bench.race.packages import Packages
 from bench.race.patroni import SCOPE, OnEtcd, PatroniAtItsFastest, PatroniByDefault
 from bench.race.pgregent import Pgregent
+from bench.timeout import SHORT_TIMEOUT
 from bench.workloads import IN_USE, Workload
 from pgregent.hosts.layouts import LAYOUTS
 from pgregent.hosts.pgbackrest import parse_options
@@ -175,6 +176,11 @@ class OnEtcdInProduction(InProduction, OnEtcd):
 
 
 class PgregentInProduction(OnEtcdInProduction, Pgregent):
+    def configuration(self, node: Node) -> dict[str, Any]:
+        file = super().configuration(node)
+        file["bootstrap"]["dcs"].update(SHORT_TIMEOUT)
+        return file
+
     def create_stanza(self, primary: Node) -> None:
         """The schedule begins with a backup and its test, which must not run during a round."""
         self.wait_for(

@@ -25,6 +25,7 @@ from bench.measurement import (
 )
 from bench.tables import print_progress
 from bench.targets.cases import FASTEST_SILENCE_TIMEOUT_S, Case, Fault
+from bench.timeout import SHORT_TIMEOUT
 from bench.wal_position import position_for_fault, position_of_fork
 from bench.workloads import BULK_LOAD, Workload
 from pgregent.adapters.faults import frozen, kill_at_once, victims
@@ -129,6 +130,7 @@ class Failovers:
             "synchronous_mode": "quorum" if case.synchronous else False,
             "maximum_lag_on_failover": _BULK_LOAD_LAG if workload.name == BULK_LOAD else None,
             "primary_silence_timeout": FASTEST_SILENCE_TIMEOUT_S if case.fastest else None,
+            **(SHORT_TIMEOUT if case.synchronous else dict.fromkeys(SHORT_TIMEOUT)),
         }
         if wanted != self._configured:
             self._cluster.configure(**wanted)

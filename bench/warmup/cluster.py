@@ -6,6 +6,7 @@ from collections.abc import Mapping, Sequence
 from pathlib import Path
 
 from bench.damping import NO_DAMPING
+from bench.timeout import SHORT_TIMEOUT
 from pgregent.utilities.control_groups import directories
 from tests.rigs.cluster.configured import ConfiguredCluster
 from tests.rigs.places import DISK
@@ -32,6 +33,7 @@ class LimitedCluster(ConfiguredCluster):
         parameters = {"shared_buffers": "128MB", "max_slot_wal_keep_size": "-1"}
         postgresql = {"parameters": parameters, "use_pg_rewind": True}
         dynamic = {"synchronous_mode": True, "postgresql": postgresql, **NO_DAMPING}
+        dynamic |= SHORT_TIMEOUT
         super().__init__(bin_dir, ("n1", "n2"), dynamic, dcs="etcd", parent=DISK)
         self.tool = tool
 
