@@ -47,7 +47,7 @@ def test_downtime_is_estimated_from_the_settings(tmp_path: Path) -> None:
 def test_the_default_timing_names_the_timer_that_the_manual_teaches() -> None:
     lines = check(REPORT / "postgres0.yml").stdout.splitlines()
     (line,) = [text for text in lines if "host freezes" in text]
-    assert_names(line, "1.1 s", "failover_timeout 1 s")
+    assert_names(line, "6.1 s", "failover_timeout 6 s")
 
 
 def test_all_errors_of_all_files_are_reported(tmp_path: Path) -> None:

@@ -5,6 +5,7 @@ from pathlib import Path
 
 import pytest
 
+from bench.timeout import SHORT_TIMEOUT
 from pgregent.config.downtime import (
     estimate_downtime,
     hold_seconds,
@@ -15,9 +16,10 @@ from pgregent.config.dynamic import Dcs
 from pgregent.config.schema import Pgregent
 from pgregent.config.timers import timing_settings
 from pgregent.core.reports.tolerance import describe_tolerance
-from pgregent.core.timing import leader_replaced_after
+from pgregent.core.timing import leader_replaced_after, short_lease_seconds
 
 WAITS = Dcs(synchronous_mode="on")
+QUICK = Dcs(synchronous_mode="on", **SHORT_TIMEOUT)
 
 
 def bounds(own: Pgregent, dcs: Dcs) -> dict[str, float | None]:
@@ -39,19 +41,32 @@ def test_an_estimate_agrees_with_the_benchmark(event: str, fault: str) -> None:
     row = re.search(rf"^\| {event} \| ([\d.]+) \S+ \| ([\d.]+) ", page, re.MULTILINE)
     assert row
     floor, measured = map(float, row.groups())
-    estimated = [s for name, s in bounds(Pgregent(), WAITS).items() if name.startswith(fault)]
+    estimated = [s for name, s in bounds(Pgregent(), QUICK).items() if name.startswith(fault)]
     assert estimated == [pytest.approx(measured, abs=floor)]
 
 
 def test_a_standby_clusters_leader_has_no_lease_to_wait_for() -> None:
     follows = Dcs.model_validate({"standby_cluster": {"host": "upstream"}})
     waits = [leader_replaced_after(timing_settings(Pgregent(), dcs)) for dcs in (follows, Dcs())]
-    assert waits == pytest.approx([1.0, 20.7], abs=0.01)
+    assert waits == pytest.approx([6.0, 20.7], abs=0.01)
+
+
+@pytest.mark.parametrize(
+    ("own", "timeout"),
+    [(Pgregent(), 6), (Pgregent(lease=9), 6), (Pgregent(suspect_after=8, lease=9), 8)],
+)
+def test_the_default_timeout_yields_only_to_suspect_after(own: Pgregent, timeout: float) -> None:
+    assert leader_replaced_after(timing_settings(own, WAITS)) == timeout
+
+
+def test_a_primary_that_is_still_asynchronous_keeps_its_longer_default() -> None:
+    leases = {short_lease_seconds(timing_settings(Pgregent(), dcs)) for dcs in (WAITS, Dcs())}
+    assert len(leases) == 1
 
 
 def test_silence_costs_suspect_after_and_a_kill_does_not() -> None:
     slow = bounds(Pgregent(suspect_after=4, lease=9), WAITS)
-    fast = bounds(Pgregent(), WAITS)
+    fast = bounds(Pgregent(), QUICK)
     changed = {fault: (fast[fault], slow[fault]) for fault in fast if fast[fault] != slow[fault]}
     assert changed == {
         "primary's host freezes, loses power or is cut off": (1.1, 4.1),
@@ -65,7 +80,7 @@ def test_silence_costs_suspect_after_and_a_kill_does_not() -> None:
 def test_failover_timeout_lengthens_only_the_wait_for_a_silent_primary() -> None:
     patient = Dcs(synchronous_mode="on", failover_timeout=60)
     slow = bounds(Pgregent(), patient)
-    fast = bounds(Pgregent(), WAITS)
+    fast = bounds(Pgregent(), QUICK)
     changed = {fault: slow[fault] for fault in fast if fast[fault] != slow[fault]}
     assert changed == {
         "primary's host freezes, loses power or is cut off": 60.1,

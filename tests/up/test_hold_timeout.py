@@ -76,7 +76,7 @@ def test_only_a_slower_timing_needs_a_new_haproxy_cfg() -> None:
 
 @pytest.mark.parametrize(
     ("change", "figures"),
-    [({"ttl": 120}, [1, 120]), ({"failover_timeout": 3600}, [3600, 3609, 600])],
+    [({"ttl": 120}, [6, 120]), ({"failover_timeout": 3600}, [3600, 3609, 600])],
 )
 def test_the_warning_has_the_usual_and_the_slowest_failover_and_the_limit_of_holding(
     change: dict[str, int], figures: list[int]

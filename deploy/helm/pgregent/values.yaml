@@ -39,9 +39,9 @@ storage:
 # Its keys as under bootstrap.dcs in /manual/configuration:
 settings:
   synchronous_mode: quorum
-  # Seconds for which a silent primary is tolerated; by default 1. See /manual/timeout. A change
+  # Seconds for which a silent primary is tolerated; by default 6. See /manual/timeout. A change
   # takes effect with `helm upgrade`, and restarts nothing.
-  # failover_timeout: 6
+  # failover_timeout: 9
 # PostgreSQL's parameters:
 parameters:
   max_slot_wal_keep_size: 4GB

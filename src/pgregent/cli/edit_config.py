@@ -46,7 +46,7 @@ def show_config(target: Target) -> None:
     examples={
         "Change a PostgreSQL parameter.": "pgregent edit-config --pg work_mem=8MB",
         "Tolerate a silent primary for six seconds.": (
-            "pgregent edit-config --set failover_timeout=6"
+            "pgregent edit-config --set failover_timeout=9"
         ),
         "Admit an application's host.": (
             "pgregent edit-config --add-hba 'hostssl app app 192.0.2.21/32 scram-sha-256'"
@@ -61,7 +61,7 @@ def show_config(target: Target) -> None:
     "settings",
     multiple=True,
     metavar="KEY=VALUE",
-    help="Set a key, such as failover_timeout=6. Repeatable.",
+    help="Set a key, such as failover_timeout=9. Repeatable.",
 )
 @click.option(
     "-p",
@@ -195,7 +195,7 @@ def with_settings(config: Mapping[str, Any], pairs: Iterable[str]) -> dict[str, 
             # The parameter names of extensions contain dots.
             keys[2:] = [".".join(keys[2:])]
         if not equals or not all(keys):
-            raise Refused(f"{pair!r}: expected KEY=VALUE, as in failover_timeout=6")
+            raise Refused(f"{pair!r}: expected KEY=VALUE, as in failover_timeout=9")
         changed = _with_value(changed, keys, _parse_value(key, text))
     return changed
 

@@ -101,7 +101,7 @@ from pgregent.cli.options import failover_timeout_option, keep_option, wal_segme
     help="PostgreSQL's major version [default: the newest installed one].",
 )
 @wal_segment_size_option
-@failover_timeout_option("1s")
+@failover_timeout_option("6s")
 @click.option(
     "--layout",
     type=click.Choice(["debian", "rpm"]),

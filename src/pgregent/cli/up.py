@@ -65,7 +65,7 @@ from pgregent.cli.options import dir_option, failover_timeout_option, wal_segmen
     "transaction. Not remembered for the next start.",
 )
 @wal_segment_size_option
-@failover_timeout_option("1s")
+@failover_timeout_option("6s")
 @click.option("--json", "as_json", is_flag=True, help="Print events as JSON, one object per line.")
 def command(
     directory_argument: str | None, directory: str | None, as_json: bool, **wished: Any

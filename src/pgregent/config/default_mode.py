@@ -20,7 +20,7 @@ def with_default_mode(config: AgentConfig) -> Dcs:
     """Return `bootstrap.dcs`, with quorum commit if the file leaves the mode open.
 
     The failover timeout is then the one that the file gives in asynchronous mode. Its author has
-    not chosen the much shorter default of synchronous mode, with which more stalls cause failovers.
+    not chosen the shorter default of synchronous mode, with which more stalls cause failovers.
     """
     dcs = config.bootstrap.dcs
     if not uses_default_mode(config):

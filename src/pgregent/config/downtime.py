@@ -180,8 +180,7 @@ def estimate_downtime(settings: Settings, dcs: Dcs) -> tuple[Downtime, ...]:
         return _asynchronous(settings, dcs)
     hung = replace_hung_server_after(settings.suspect_after, settings.failover_timeout)
     silence = replaced_after(settings)
-    is_from_file = not dcs.failover_timeout and silence != Pgregent().suspect_after
-    timer = "suspect_after" if is_from_file else "failover_timeout"
+    timer = "failover_timeout" if settings.failover_timeout else "suspect_after"
     return (
         Downtime(
             fault="primary's PostgreSQL or host crashes, and its connections are closed",

@@ -111,7 +111,7 @@ class Dcs(WithRoleKeys):
     failover_timeout: FailoverTimeout | None = Field(
         default=None,
         description="seconds for which standbys wait for [a silent primary](timeout.md) before "
-        "they replace it; default: 1 in synchronous mode, and normally 20.7 in asynchronous mode, "
+        "they replace it; default: 6 in synchronous mode, and normally 20.7 in asynchronous mode, "
         "where a failover can lose commits. A crash of PostgreSQL causes a failover without this "
         "wait",
     )

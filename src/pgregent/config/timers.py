@@ -4,7 +4,7 @@ from dataclasses import replace
 
 from pgregent.config.dynamic import Dcs
 from pgregent.config.schema import AgentConfig, Pgregent
-from pgregent.core.timing import RECONNECT_TIME, with_failover_timeout
+from pgregent.core.timing import RECONNECT_TIME, with_default_timeout, with_failover_timeout
 from pgregent.core.types.settings import Settings
 
 PATRONI_MIN_TTL = 20.0
@@ -46,6 +46,8 @@ def timing_settings(own: Pgregent, dcs: Dcs) -> Settings:
     )
     if dcs.failover_timeout is not None:
         settings = with_failover_timeout(settings, dcs.failover_timeout)
+    elif _has_default_timeout(own, settings):
+        settings = with_default_timeout(settings)
     chosen = dcs.failover_timeout or dcs.primary_silence_timeout
     if chosen is None and own.model_fields_set & {"suspect_after", "lease"}:
         return settings
@@ -56,6 +58,13 @@ def timing_settings(own: Pgregent, dcs: Dcs) -> Settings:
         isolation_timeout=retry_timeout,
         kill_after=max(ttl, timeout + loop_wait - RECONNECT_TIME),
     )
+
+
+def _has_default_timeout(own: Pgregent, settings: Settings) -> bool:
+    """Whether DEFAULT_TIMEOUT applies if `failover_timeout` is not set. An asynchronous primary has
+    a longer default, and a file that sets `suspect_after` has chosen that as its timeout."""
+    is_asynchronous = not settings.synchronous and not settings.is_standby_cluster
+    return not is_asynchronous and "suspect_after" not in own.model_fields_set
 
 
 def member_timing(config: AgentConfig, dcs: Dcs) -> Settings:

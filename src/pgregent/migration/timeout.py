@@ -16,10 +16,7 @@ from pgregent.config.schema import AgentConfig
 from pgregent.config.timers import default_silence_timeout, member_timing
 from pgregent.core.errors import Refused
 from pgregent.core.fencing.watchdog import watchdog_tolerance
-from pgregent.core.timing import TAKEOVER_S, leader_replaced_after
-
-_EXAMPLE_S = 6
-"""The timeout that the advice proposes. It rides out the live migration of a cloud's host."""
+from pgregent.core.timing import DEFAULT_TIMEOUT, TAKEOVER_S, leader_replaced_after
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -125,8 +122,8 @@ def describe(
             "the required watchdog may reset the primary's host if that is frozen for over "
             f"{watchdog.freeze:g} s"
         )
-    verb = "lower" if timeout > _EXAMPLE_S else "change"
-    example = _EXAMPLE_S if round(timeout) != _EXAMPLE_S else _EXAMPLE_S / 2
+    verb = "lower" if timeout > DEFAULT_TIMEOUT else "change"
+    example = DEFAULT_TIMEOUT if round(timeout) != DEFAULT_TIMEOUT else DEFAULT_TIMEOUT / 2
     risk = "" if settings.synchronous else "an asynchronous failover can lose commits; "
     yield f"{risk}to {verb} the timeout once the agents run, for example to {example:g} s:"
     yield f"  {_edit_command(file, example)}"

@@ -6,6 +6,9 @@ either. Once k synchronous standbys have confirmed, the guard lets the server ru
 agent (lease.py). Commits stay safe, because standbys stop confirming them before they vote. An
 asynchronous primary writes a longer lease into the register instead.
 
+If the failover timeout outlasts the ordinary lease, the standbys also wait out this longer one.
+Otherwise a primary that is cut off just then would answer queries beside its successor.
+
 Changes: agent.
 """
 
@@ -18,6 +21,7 @@ from pgregent.core.timing import (
     DCS_FRESH,
     FAILOVER_TIME,
     STEP_TIMEOUT,
+    surely_expired,
     suspect_primary_after,
 )
 from pgregent.core.types.register import Register
@@ -34,8 +38,8 @@ def awaited_term(state: State) -> int:
     if record is None or record.incarnation != register.primary:
         return 0
     since = max(peer.heard_at, state.started_at)
-    awaited = peer.agent_restarts == register.term and state.now - since < AGENT_RESTART_LIMIT
-    return register.term if awaited else 0
+    may_serve = state.now - since < surely_expired(AGENT_RESTART_LIMIT)
+    return register.term if peer.agent_restarts == register.term and may_serve else 0
 
 
 def may_be_suspended(state: State) -> bool:
@@ -59,6 +63,9 @@ def suspicion_timeouts(state: State, register: Register) -> tuple[float, float]:
     settings = state.settings
     timeout = suspect_primary_after(settings, asynchronous=register.sync_set.asynchronous)
     lease = max(settings.lease, register.sync_set.lease, timeout)
+    if awaited_term(state) and timeout > settings.lease and not register.sync_set.asynchronous:
+        suspended_after = max(surely_expired(AGENT_RESTART_LIMIT), timeout)
+        return suspended_after, suspended_after
     if awaited_term(state):
         # A busy machine, on which a restart is slow, also answers late.
         return max(STEP_TIMEOUT, timeout), max(AGENT_RESTART_LIMIT, timeout)

@@ -127,9 +127,7 @@ def _with_primary(
             stops_writes=True,
             text=f"{text}; commits could be lost" if loses else text,
         )
-    text = f"{' or '.join(able)} would take over, "
-    if register.sync_set.asynchronous or state.settings.failover_timeout:
-        text += f"after {silence_timeout(state):.1f} s, "
+    text = f"{' or '.join(able)} would take over, after {silence_timeout(state):.1f} s, "
     if loses:
         text += "and the last commits could be lost"
     elif _is_durability_reduced(state, own):

@@ -83,11 +83,9 @@ def _describe_network(settings: Settings, timeout: float) -> str:
     first = _seconds(lease)
     if settings.isolation_timeout < lease:
         first = f"{settings.isolation_timeout:g}-{first}"
-    synchronous_timeout = suspect_primary_after(settings, asynchronous=False)
     return (
         f"{rides_out}; a longer one can lose the commits of its first "
-        f"{first}, and what had not been replicated; "
-        f"`synchronous_mode: on` loses none, and fails over after {synchronous_timeout:g} s"
+        f"{first}, and what had not been replicated; `synchronous_mode: on` loses none"
     )
 
 

@@ -36,8 +36,8 @@ class Settings:
 
     name: str
     failover_timeout: float = 0.0
-    """The operator's choice of how long a silent primary is tolerated, in both modes; 0 if there is
-    none. `lease` and `silence_timeout` follow from it; see `with_failover_timeout`."""
+    """How long a silent primary is tolerated; 0 if that follows from the other timers. `lease` and
+    `silence_timeout` follow from it; see `with_failover_timeout` and `with_default_timeout`."""
     suspect_after: float = 1.0
     lease: float = 5.0
     short_lease: bool = True

@@ -104,5 +104,5 @@ def test_every_member_reports_the_primarys_tolerance(
 
 
 def test_a_watchdog_that_outlasts_the_timeout_is_not_mentioned() -> None:
-    settings = with_watchdog(Dcs(synchronous_mode="quorum"))
+    settings = with_watchdog(Dcs(synchronous_mode="quorum", failover_timeout=1))
     assert describe_tolerance(settings) == describe_tolerance(replace(settings, has_watchdog=False))
