@@ -1236,6 +1236,16 @@ groups:
           remedy: "install the same version on all members, then run `pgregent upgrade --to`"
           runbook: '{{ with printf "pgregent_manual_info{scope=%q} or pgregent_manual_info" $labels.scope | query }}{{ (first .).Labels.url }}/operations#patch-postgresql{{ else }}operations.md (section: patch postgresql) in the folder that `pgregent --help` names{{ end }}'
 
+      - alert: PgregentPostgresTooOld
+        expr: >-
+          max by (scope, member, severity) (pgregent_finding{kind="postgres_too_old",severity!="note"})
+        for: 5m
+        labels: {severity: "{{ $labels.severity }}", kind: postgres_too_old}
+        annotations:
+          summary: "{{ $labels.scope }}{{ with $labels.member }}, {{ . }}{{ end }}: a member's PostgreSQL writes rows that the cluster's newer one cannot read"
+          remedy: "install the current minor release there, then run `pgregent upgrade --to`"
+          runbook: '{{ with printf "pgregent_manual_info{scope=%q} or pgregent_manual_info" $labels.scope | query }}{{ (first .).Labels.url }}/upgrade#minor-releases-that-store-data-differently{{ else }}upgrade.md (section: minor releases that store data differently) in the folder that `pgregent --help` names{{ end }}'
+
       - alert: PgregentUpgradeUnfinished
         expr: >-
           max by (scope, member) (pgregent_finding{kind="upgrade_unfinished",severity!="note"})
@@ -1846,7 +1856,7 @@ groups:
 
       - alert: PgregentFinding
         expr: >-
-          max by (scope, member, kind) (pgregent_finding{severity!="note",kind!~"no_agent|no_primary|commits_blocked|replaced|no_candidate|paused|rehearsal|agent_unreachable|postgres_down|not_streaming|member_unfit|standby_stuck|work_failing|script_runs_long|slow_failover|host_critical|site_critical|site_unknown|site_unprotected|replication_limit|asynchronous|replay_lag|replay_paused|warmup_failing|cache_cold|failover_lag|catalog_locked|cpu_throttled|near_miss|timeout_advice|archive_gap|switch_unfinished|foreign_archive|foreign_timeline|archive_failing|archive_backlog|archive_discarded|no_archive|backup_damaged|backup_incomplete|backups_never_expire|pgbackrest_warning|backup_failing|backup_test_overdue|no_backup|backup_old|backup_test_failed|repository_unreadable|repository_not_shared|backup_untested|backup_unknown|slot_lost|subscription_gap|subscription_disabled|subscription_lag|slot_invalidated|slot_copy_dropped|slot_retains_wal|slot_missing|consumer_gone|slot_unprotected|storage_missing|checksum_failure|storage_incomplete|disk_space|no_room_for_clone|tablespace_stalled|storage_suspect|stale_tablespace|wraparound|certificate_expiry|certificate_not_loaded|dcs_unreachable|dcs_lost|dcs_alarm|dcs_quota|dcs_server_down|dcs_not_redundant|dcs_majority_unknown|old_release|agent_version_skew|postgres_version_skew|postgres_outdated|member_kept|upgrade_unfinished|purge_deletes_data|command_differs|setting_differs|access_differs|tuning_differs|pending_restart|config_invalid|hba_invalid|unsafe_setting|durability_reduced|drill_enabled|upstream_access_missing|upstream_setting_differs|upstream_slot_not_copied|upstream_slot_unsafe|upstream_lag|upstream_not_checked|upstream_differs|setting_not_applied|setting_overridden|setting_unsupported|setting_local|start_would_fail|tablespace_missing|reload_would_fail|file_not_loaded|login_failed|database_unusable|gate_blocked|gate_lacks_ca|gate_has_rival|pooler_blocked|role_expiry|read_only|library_missing|locale_missing|program_missing|archive_would_fail|slot_plugin_refused|file_unreadable|collation_mismatch|indexes_misordered|not_checked|internal_error|private"})
+          max by (scope, member, kind) (pgregent_finding{severity!="note",kind!~"no_agent|no_primary|commits_blocked|replaced|no_candidate|paused|rehearsal|agent_unreachable|postgres_down|not_streaming|member_unfit|standby_stuck|work_failing|script_runs_long|slow_failover|host_critical|site_critical|site_unknown|site_unprotected|replication_limit|asynchronous|replay_lag|replay_paused|warmup_failing|cache_cold|failover_lag|catalog_locked|cpu_throttled|near_miss|timeout_advice|archive_gap|switch_unfinished|foreign_archive|foreign_timeline|archive_failing|archive_backlog|archive_discarded|no_archive|backup_damaged|backup_incomplete|backups_never_expire|pgbackrest_warning|backup_failing|backup_test_overdue|no_backup|backup_old|backup_test_failed|repository_unreadable|repository_not_shared|backup_untested|backup_unknown|slot_lost|subscription_gap|subscription_disabled|subscription_lag|slot_invalidated|slot_copy_dropped|slot_retains_wal|slot_missing|consumer_gone|slot_unprotected|storage_missing|checksum_failure|storage_incomplete|disk_space|no_room_for_clone|tablespace_stalled|storage_suspect|stale_tablespace|wraparound|certificate_expiry|certificate_not_loaded|dcs_unreachable|dcs_lost|dcs_alarm|dcs_quota|dcs_server_down|dcs_not_redundant|dcs_majority_unknown|old_release|agent_version_skew|postgres_version_skew|postgres_too_old|postgres_outdated|member_kept|upgrade_unfinished|purge_deletes_data|command_differs|setting_differs|access_differs|tuning_differs|pending_restart|config_invalid|hba_invalid|unsafe_setting|durability_reduced|drill_enabled|upstream_access_missing|upstream_setting_differs|upstream_slot_not_copied|upstream_slot_unsafe|upstream_lag|upstream_not_checked|upstream_differs|setting_not_applied|setting_overridden|setting_unsupported|setting_local|start_would_fail|tablespace_missing|reload_would_fail|file_not_loaded|login_failed|database_unusable|gate_blocked|gate_lacks_ca|gate_has_rival|pooler_blocked|role_expiry|read_only|library_missing|locale_missing|program_missing|archive_would_fail|slot_plugin_refused|file_unreadable|collation_mismatch|indexes_misordered|not_checked|internal_error|private"})
         for: 5m
         labels: {severity: warning}
         annotations:
@@ -1856,7 +1866,7 @@ groups:
 
       - alert: PgregentFindingCritical
         expr: >-
-          max by (scope, member, kind) (pgregent_finding{severity="critical",kind!~"no_agent|no_primary|commits_blocked|replaced|no_candidate|archive_gap|switch_unfinished|foreign_archive|foreign_timeline|backup_damaged|slot_lost|subscription_gap|subscription_lag|storage_missing|checksum_failure|storage_incomplete|dcs_unreachable|dcs_lost|dcs_alarm|old_release|start_would_fail|tablespace_missing|login_failed|database_unusable|pooler_blocked|read_only|indexes_misordered"})
+          max by (scope, member, kind) (pgregent_finding{severity="critical",kind!~"no_agent|no_primary|commits_blocked|replaced|no_candidate|archive_gap|switch_unfinished|foreign_archive|foreign_timeline|backup_damaged|slot_lost|subscription_gap|subscription_lag|storage_missing|checksum_failure|storage_incomplete|dcs_unreachable|dcs_lost|dcs_alarm|old_release|postgres_too_old|start_would_fail|tablespace_missing|login_failed|database_unusable|pooler_blocked|read_only|indexes_misordered"})
         for: 5m
         labels: {severity: critical}
         annotations:

@@ -76,7 +76,13 @@ def handle_server_exit(state: State, why: str, *, data_at_fault: bool = True) ->
         )
     if not isinstance(state.running_effect, DataEffect):
         state.running_effect = None
-    state.postgres = Postgres(PgState.STOPPED, system_id=state.postgres.system_id)
+    last = state.postgres
+    state.postgres = Postgres(
+        PgState.STOPPED,
+        system_id=last.system_id,
+        version=last.version,
+        installed_version=last.installed_version,
+    )
     _forget_server(state)
 
 

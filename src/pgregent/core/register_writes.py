@@ -6,6 +6,7 @@ Changes: dcs, durable.
 from dataclasses import replace
 
 from pgregent.core.effects import WriteRegister
+from pgregent.core.minor_releases import with_primary_version
 from pgregent.core.state import State
 from pgregent.core.timing import TICK
 from pgregent.core.types.register import Register
@@ -13,13 +14,14 @@ from pgregent.core.types.register import Register
 
 def write_register(state: State, register: Register) -> None:
     """Ask the DCS to replace the newest known register by `register`, with a compare-and-swap. Does
-    nothing while another write is pending or has just failed, or the DCS has wrong data."""
+    nothing while another write is pending or has just failed, or the DCS has wrong data. The
+    write also records the primary's release, so that no path to a new primary can omit it."""
     if state.dcs.cas is not None or state.dcs.lost or state.dcs.foreign:
         return
     expected = state.register.seq if state.register is not None else 0
     if state.now - state.dcs.cas_failed_at < TICK and expected == state.dcs.cas_expected:
         return
-    state.dcs.cas = WriteRegister(expected, register)
+    state.dcs.cas = WriteRegister(expected, with_primary_version(state, register))
     state.dcs.cas_expected = expected
     state.out.append(state.dcs.cas)
 

@@ -6,8 +6,6 @@ import threading
 import time
 from collections.abc import Awaitable, Callable, Mapping
 from dataclasses import replace
-from functools import lru_cache
-from pathlib import Path
 from typing import TypeVar
 
 from pgregent.adapters.certificates import expiry_times
@@ -32,10 +30,9 @@ from pgregent.ports.unchecked import Unchecked
 from pgregent.postgres.datadir import debian_clusters
 from pgregent.postgres.datadir.matching_programs import major_of
 from pgregent.postgres.monitor.disk_space import disk_space
-from pgregent.postgres.process.installation import postgres_version
+from pgregent.postgres.process.installation import installed_version
 from pgregent.postgres.server_config import ServerConfig
 from pgregent.standby_cluster.decisions.readiness import UpstreamFacts
-from pgregent.utilities.atomic_files import Owner
 from pgregent.utilities.parameter_names import ARCHIVER
 from pgregent.utilities.threads import start_thread
 
@@ -211,22 +208,6 @@ async def in_own_thread(work: Callable[[], T], name: str) -> T:
     return await start_thread(work, name)
 
 
-def _installed_version(server: ServerConfig) -> int:
-    """Return the version of the installed PostgreSQL. Blocks. Raises Refused."""
-    try:
-        file = (server.bin_dir / "postgres").stat()
-    except OSError as error:
-        raise Refused(f"{error.filename}: {error.strerror}") from error
-    return _version_number(server.bin_dir, server.owner, (file.st_ino, file.st_ctime_ns))
-
-
-@lru_cache(maxsize=1)
-def _version_number(bin_dir: Path, owner: Owner | None, _file: tuple[int, int]) -> int:
-    """Ask the program only once for each `_file`: that takes more CPU time than any other fact."""
-    version = postgres_version(bin_dir, owner)
-    return version.major * 10000 + version.minor
-
-
 def _read_files(
     config: AgentConfig,
     server: ServerConfig,
@@ -245,7 +226,7 @@ def _read_files(
     except OSError as error:
         unchecked.append(Unchecked(what="disk space", why=f"{error.filename}: {error.strerror}"))
     try:
-        facts = replace(facts, installed_version=_installed_version(server))
+        facts = replace(facts, installed_version=installed_version(server.bin_dir, server.owner))
     except Refused as error:
         unchecked.append(Unchecked(what="the installed PostgreSQL", why=str(error)))
     if (major := major_of(server.data_dir)) is not None:

@@ -1,4 +1,7 @@
-"""All that depends on PostgreSQL's major version. docs/development.md says how to add one."""
+"""All that depends on PostgreSQL's major version. docs/development.md says how to add one.
+
+core/minor_releases.py lists the minor releases that store data differently.
+"""
 
 from dataclasses import dataclass
 

@@ -122,6 +122,8 @@ class Node:
         """pg_upgrade takes this many seconds, or a short random time if this is 0."""
         self.linking_takes = 0.0
         """A standby needs this many additional seconds to build its upgraded cluster."""
+        self.version = self.installed_version = 0
+        """These are the releases that the server last ran, and would run next; 0 is unknown."""
         self.strangers = 0
         self.store = self.stranger()
         self.guard: Guard | None = None
@@ -225,6 +227,7 @@ class Node:
         self.checker.uses_data(self)
         self.checker.needs_storage(self, "starts PostgreSQL")
         self.starts += 1
+        self.version = self.installed_version
         self.server = Server(self, self.starts)
         self.server.paused = self.paused
         self.server.proc.frozen = int(self.frozen)

@@ -12,6 +12,7 @@ from pgregent.core.errors import Refused, Unavailable
 from pgregent.core.events import LossesFound, Promoted, Sealed
 from pgregent.core.fitness.responsiveness import is_state_unknown
 from pgregent.core.reasons import CANNOT_REWIND, REWIND_NOT_BEGUN, UNCLEAN_SHUTDOWN
+from pgregent.core.types.large_value import updated
 from pgregent.core.types.observation import (
     NEEDS_CLONE,
     Divergence,
@@ -54,6 +55,7 @@ class Port:
     def __init__(self, node: "Node") -> None:
         self.node, self.world = node, node.world
         self.stopping = self.knows_suspension = self.is_resting = False
+        self._version = 0
         self._made_at = self._answered_at = 0.0
         self._closed_since = float("inf")
         """Since this time, the agent has seen its server reject connections after replaying its
@@ -76,7 +78,11 @@ class Port:
             self.node.new_guard()
 
     def look(self) -> Postgres:
-        return with_storage(self.node, self._look_at_server())
+        node = self.node
+        seen = with_storage(node, self._look_at_server())
+        if seen.state in (PgState.PRIMARY, PgState.STANDBY):
+            self._version = node.version
+        return updated(seen, version=self._version, installed_version=node.installed_version)
 
     def _look_at_server(self) -> Postgres:
         """Return the server's state as postgres/monitor/observer.py would see it."""

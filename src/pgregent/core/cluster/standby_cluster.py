@@ -173,6 +173,7 @@ def _with_promotion(state: State, register: Register, vote: Vote, newest: int) -
         terms=(entry,),
         why=why,
         plain_slots=register.plain_slots,
+        newest_server_version=register.newest_server_version,
         promotion=replace(
             declared, system_id=register.system_id, parent=parent.timeline, term=term
         ),

@@ -10,6 +10,7 @@ from pgregent.core.failover.early_votes import (
     withdraw_early_votes,
 )
 from pgregent.core.failover.election import rank, with_election
+from pgregent.core.failover.newer_primary import await_newer_primary
 from pgregent.core.failover.paused import note_withheld_failover
 from pgregent.core.failover.pre_vote import pre_vote
 from pgregent.core.failover.suspicion import suspicion, wants_probe
@@ -57,7 +58,7 @@ def _update_suspicion(state: State, role: Standby, register: Register) -> Suspic
     if wants_probe(state, register):
         probe(state, register.primary.name)
     before = role.suspicion
-    found = suspicion(state, register)
+    found = None if await_newer_primary(state, role, register) else suspicion(state, register)
     if found is None:
         role.suspicion = None
         return None

@@ -21,7 +21,12 @@ def as_standby_cluster(state: State, register: Register | None, why: str) -> Reg
     if register is None:
         return led_by(state.me, 1, 0, "", why)
     led = led_by(state.me, register.seq + 1, register.round, register.system_id, why)
-    return replace(led, plain_slots=register.plain_slots, last_term=register.newest_term)
+    return replace(
+        led,
+        plain_slots=register.plain_slots,
+        last_term=register.newest_term,
+        newest_server_version=register.newest_server_version,
+    )
 
 
 def led_by(leader: Incarnation, seq: int, election: int, system_id: str, why: str) -> Register:

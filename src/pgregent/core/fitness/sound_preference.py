@@ -9,6 +9,7 @@ from collections.abc import Iterable
 
 from pgregent.core.fitness.collations import collation_problems
 from pgregent.core.fitness.preference import can_wait_for_better
+from pgregent.core.minor_releases import minor_release_problems
 from pgregent.core.state import State
 from pgregent.core.types import problem_kinds as kinds
 from pgregent.core.types.observation import PgState, Problem
@@ -19,6 +20,7 @@ _PARTIAL_FAULTS = {
     kinds.TABLESPACE_STALLED: "the disk of a tablespace completes no writes here",
     kinds.LOCALE_MISSING: "a database's locale is missing here",
     kinds.COLLATION_MISMATCH: "text may sort differently here",
+    kinds.POSTGRES_TOO_OLD: "an older version of PostgreSQL stores data differently here",
 }
 
 
@@ -27,7 +29,8 @@ def unfit_by_comparison(state: State) -> tuple[Problem, ...]:
     standby has none. The problem is dropped if an election takes too long, so that this standby can
     still win."""
     register = state.register
-    fault = _partial_fault((*state.postgres.problems, *collation_problems(state)))
+    compared = (*collation_problems(state), *minor_release_problems(state))
+    fault = _partial_fault((*state.postgres.problems, *compared))
     if not fault or not register or register.primary == state.me:
         return ()
     if register.electing and not can_wait_for_better(state, register):

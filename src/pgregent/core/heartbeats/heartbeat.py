@@ -30,6 +30,7 @@ from pgregent.core.heartbeats.announced_work import (
 )
 from pgregent.core.heartbeats.audience import accepts_slow_beats, slow_heartbeat_peers
 from pgregent.core.heartbeats.problems import problems, release_problems
+from pgregent.core.minor_releases import minor_release_problems
 from pgregent.core.pace import is_settled
 from pgregent.core.primary.admission import admits_clients
 from pgregent.core.primary.in_place_restore import has_restored_data, is_restored
@@ -139,6 +140,7 @@ def record_of(state: State) -> Record:
             *problems(state),
             *failing_work(state),
             *collation_problems(state),
+            *minor_release_problems(state),
             *unfit_by_comparison(state),
             *site_problems(state),
             *release_problems(state),
@@ -177,6 +179,7 @@ def record_of(state: State) -> Record:
         awaits_clone=awaits_clone(state),
         collation_versions=postgres.collations.versions,
         has_restored_data=has_restored_data(state),
+        server_version=postgres.version,
         release=__version__,
         needs_weak_key=state.agent.needs_weak_key,
         replay_paused=postgres.replay_paused,
@@ -434,6 +437,7 @@ def _has_changed(state: State, last: Record, serves: bool) -> bool:
         last.serving != serves
         or last.admits_clients != admits_clients(state)
         or last.state is not state.postgres.state
+        or last.is_exiting != state.postgres.is_exiting
         or last.incarnation != state.me
         or bool(state.server.short_lease.holders and not last.short_lease_for)
         or last.requests_failover != state.requests_failover

@@ -8,6 +8,7 @@ from dataclasses import replace
 from pgregent.core.backoff import without_next_attempt
 from pgregent.core.fitness.collations import collation_problems, is_known_to_differ
 from pgregent.core.fitness.health import lasting_fault
+from pgregent.core.minor_releases import minor_release_problems
 from pgregent.core.state import State
 from pgregent.core.synchronous.site_problems import site_problems
 from pgregent.core.synchronous.sync_sets import synchronous_standby_names
@@ -106,7 +107,8 @@ def note_problems(state: State) -> None:
         p: at for p, at in state.agent.problems_seen.items() if state.now - at < REMEMBERED_FOR
     }
     of_collations = collation_problems(state) if is_known_to_differ(state) else ()
-    for found in (*postgres.problems, *of_collations, *release_problems(state)):
+    of_releases = (*release_problems(state), *minor_release_problems(state))
+    for found in (*postgres.problems, *of_collations, *of_releases):
         problem = Problem(kind=found.kind, text=without_next_attempt(found.text))
         if problem not in known:
             state.announce("problem", problem.text)

@@ -12,6 +12,7 @@ from pgregent.core.failover.replay_lag import is_behind
 from pgregent.core.failover.slot_preference import missing_slots
 from pgregent.core.fitness.scripts import ensure_before_stop
 from pgregent.core.heartbeats.heartbeat import record_of, serving
+from pgregent.core.minor_releases import may_get_role
 from pgregent.core.quorum import retire_sync_sets
 from pgregent.core.reasons import Reason
 from pgregent.core.register_writes import write_new_term
@@ -70,6 +71,7 @@ def possible_candidates(state: State) -> list[Record]:
         for record in state.recent_records()
         if (record.incarnation in members or _is_async_cascading(state, register, record))
         and record.eligible
+        and may_get_role(state, record)
         and record.state is PgState.STANDBY
         and not record.leaving
     ]

@@ -8,6 +8,7 @@ Changes: durable, heartbeats, operations, role.
 
 from pgregent.core.effects import Clone, Rewind, Stop
 from pgregent.core.events import Restart
+from pgregent.core.minor_releases import downgrade_refusal
 from pgregent.core.operations.handover import ensure_ready_to_stop
 from pgregent.core.reasons import (
     ELECTED,
@@ -46,6 +47,8 @@ def restart_refusal(state: State) -> str:
         return Reason("election", "an election is in progress")
     if (storage := state.postgres.storage) is not None and not storage.allows_start:
         return Reason("storage_missing", f"PostgreSQL would not start: {storage.text}")
+    if why := downgrade_refusal(state):
+        return why
     unusable = state.durable.stage is not Stage.NONE or isinstance(
         state.running_effect, Clone | Rewind
     )

@@ -8,6 +8,7 @@ from pgregent.core.events import Switchover
 from pgregent.core.failover.slot_preference import slots_refusal
 from pgregent.core.failover.standby_leader import leader_candidates
 from pgregent.core.fitness.scripts import has_before_stop_begun
+from pgregent.core.minor_releases import candidates_refusal
 from pgregent.core.operations.failback_losses import ensure_losses_checked, losses_refusal
 from pgregent.core.operations.handover import (
     candidate,
@@ -66,7 +67,8 @@ def switchover_refusal(state: State, asked: Switchover) -> str:
         )
     if why := why_dcs_unavailable(state):
         return why
-    if why := site_refusal(state, asked.site):
+    wanted = (r for r in state.recent_records() if is_requested(state, asked, r.incarnation.name))
+    if why := site_refusal(state, asked.site) or candidates_refusal(register, wanted):
         return why
     possible = possible_candidates(state)
     able = [record.incarnation.name for record in possible]

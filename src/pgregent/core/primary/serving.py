@@ -10,6 +10,7 @@ from dataclasses import replace
 from pgregent.core.effects import AdmitClients, ApplySyncSet
 from pgregent.core.failover.early_votes import release_stranded_voters
 from pgregent.core.fencing.lease import has_lease, is_deadline_confirmed
+from pgregent.core.minor_releases import with_primary_version
 from pgregent.core.primary.giving_way import others_could_take_over
 from pgregent.core.reasons import Reason
 from pgregent.core.register_writes import write_register
@@ -95,9 +96,16 @@ def serve(state: State, role: Primary, register: Register) -> None:
         if state.peer(member.name).closed:
             probe(state, member.name)
     _update_sync_set(state, role, register)
+    _record_version(state, register)
     release_stranded_voters(state, register)
     maintain_slots(state, role)
     end_stale_walsenders(state)
+
+
+def _record_version(state: State, register: Register) -> None:
+    """Record this primary's release if no other write has, as after an adoption."""
+    if state.server.opened and state.dcs.ok and with_primary_version(state, register) != register:
+        write_register(state, replace(register, seq=register.seq + 1))
 
 
 def _needs_no_barrier(state: State, register: Register) -> bool:

@@ -630,6 +630,12 @@ BY_SUBJECT = {
             "see docs/operations.md#patch-postgresql",
             minutes=60,
         ),
+        kinds.POSTGRES_TOO_OLD: Kind(
+            severity=CRITICAL,
+            summary="a member's PostgreSQL writes rows that the cluster's newer one cannot read",
+            remedy="install the current minor release there, then run `pgregent upgrade --to`; "
+            "see docs/upgrade.md#minor-releases-that-store-data-differently",
+        ),
         "postgres_outdated": Kind(
             severity=WARNING,
             summary="another version of PostgreSQL is installed than is running",

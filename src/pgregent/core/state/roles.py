@@ -111,6 +111,9 @@ class Standby:
     suspected_at: float = float("-inf")
     withholds_failover: bool = False
     """Whether this standby has announced that only the pause prevents a failover."""
+    primary_stopped_at: float = float("inf")
+    """When a primary was shut down that this standby is too old to replace; see
+    core/failover/newer_primary.py."""
     detached_in_term: int | None = None
     """The term in which this standby was restarted because it was stuck while the primary was gone.
     It runs without an upstream until that primary is back, or a new term begins."""

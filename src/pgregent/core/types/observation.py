@@ -228,5 +228,9 @@ class Postgres:
     """Why pg_controldata fails for the stopped server. If this is set, the other fields are
     unknown."""
     watchdog_limits: WatchdogLimits | None = None
+    version: int = 0
+    """The server_version_num of the server's last run under this agent; 0 if unknown."""
+    installed_version: int = 0
+    """The version of the programs that the next start would run; 0 if unknown."""
     collations: Collations = _UNKNOWN_COLLATIONS
     """For a stopped server, those of its last run under this agent."""

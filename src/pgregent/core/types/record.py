@@ -300,6 +300,8 @@ class Record:
     has_restored_data: bool = False
     """Whether the sender seems to have a backup that was restored without pgregent; see
     core/reports/outdated_state.py."""
+    server_version: int = 0
+    """The server_version_num that the sender's PostgreSQL has last run with; 0 if unknown."""
     release: str = ""
     """The sender's version of pgregent; empty up to release 0.6."""
     needs_weak_key: bool = False

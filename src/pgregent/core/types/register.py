@@ -304,6 +304,9 @@ class Register(Stored):
     """A demotion removes it."""
     demotion: Demotion | None = None
     """A promotion removes it."""
+    newest_server_version: int = 0
+    """The highest server_version_num of the current major version that has been the primary; 0 if
+    unknown. See core/minor_releases.py."""
 
     @property
     def pending_upgrade(self) -> Upgrade | None:

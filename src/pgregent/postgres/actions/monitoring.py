@@ -19,6 +19,7 @@ from pgregent.postgres.control.hooks import ServerHooks
 from pgregent.postgres.control.passwords import PasswordChange
 from pgregent.postgres.monitor.collations import CollationMonitor
 from pgregent.postgres.monitor.health import HealthChecks
+from pgregent.postgres.monitor.installed_version import InstalledVersion
 from pgregent.postgres.monitor.probe import probe
 from pgregent.postgres.monitor.server_certificates import ServerCertificates
 from pgregent.postgres.monitor.stuck_standby import StuckStandbyMonitor
@@ -46,6 +47,7 @@ class Monitoring(ServerLifecycle):
         self._stuck = StuckStandbyMonitor(self._observer)
         self._health = HealthChecks(self._observer, runner, self._files, self._supervisor.reload)
         self._collations = CollationMonitor(self._observer, runner, hooks.has_other_libraries)
+        self._installed = InstalledVersion(runner)
         self._idle_readers = IdleReaders(self._observer, runner)
         self.certificates = ServerCertificates(self._observer, runner, self._supervisor.reload)
         self.passwords = PasswordChange(
@@ -67,6 +69,7 @@ class Monitoring(ServerLifecycle):
         super()._cancel_tasks()
         self._health.close()
         self._collations.cancel()
+        self._installed.cancel()
         self._idle_readers.cancel()
         self.certificates.cancel()
         self.passwords.cancel()
@@ -90,7 +93,13 @@ class Monitoring(ServerLifecycle):
             await self._correct_history(observed.position.timeline)
         self._health.start_due_tasks(observed, self._live.role.names)
         await self._collations.start_due_tasks(observed)
-        observed = updated(observed, collations=self._collations.found)
+        self._installed.start_due_task(self.config)
+        observed = updated(
+            observed,
+            collations=self._collations.found,
+            version=self._observer.version or 0,
+            installed_version=self._installed.number,
+        )
         self._idle_readers.withdraw_if_unwanted()
         self.certificates.start_due_task(self.config, observed)
         self.passwords.start_due_task(observed)

@@ -12,7 +12,7 @@ import stat
 import subprocess
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
-from functools import partial
+from functools import lru_cache, partial
 from pathlib import Path
 
 from pgregent.core.errors import Refused
@@ -45,6 +45,11 @@ class Version:
 
     def __str__(self) -> str:
         return f"{self.major}.{self.minor}"
+
+    @property
+    def number(self) -> int:
+        """The value of server_version_num."""
+        return self.major * 10000 + self.minor
 
 
 def service_owner(user: str | None = None) -> Owner | None:
@@ -188,6 +193,21 @@ def check_new_bin_dir(bin_dir: Path, owner: Owner | None) -> Version:
 def postgres_version(bin_dir: Path, owner: Owner | None = None) -> Version:
     """Run `postgres --version`. Blocks for some milliseconds. Raises Refused."""
     return _version_of(bin_dir / "postgres", owner)
+
+
+def installed_version(bin_dir: Path, owner: Owner | None) -> int:
+    """Return the server_version_num of these programs. Only the first call for each installed file
+    runs it. Blocks. Raises Refused."""
+    try:
+        file = (bin_dir / "postgres").stat()
+    except OSError as error:
+        raise Refused(f"{error.filename}: {error.strerror}") from error
+    return _version_number(bin_dir, owner, (file.st_ino, file.st_ctime_ns))
+
+
+@lru_cache(maxsize=8)
+def _version_number(bin_dir: Path, owner: Owner | None, _file: tuple[int, int]) -> int:
+    return postgres_version(bin_dir, owner).number
 
 
 def _version_of(program: Path, owner: Owner | None) -> Version:
