@@ -231,11 +231,9 @@ MUTANTS: tuple[Mutant, ...] = (
         name="minimum ignored by a new primary",
         file="core/synchronous/sync_sets.py",
         old="""\
-< state.settings.minimum_k:
-        return SyncSet(primary=primary, k=0, members=(), strict=True)""",
+k < state.settings.minimum_k and (k or""",
         new="""\
-< 0:
-        return SyncSet(primary=primary, k=0, members=(), strict=True)""",
+k < 0 and (k or""",
         why="The primary acknowledges alone, although the operator requires a standby.",
         caught_by=SYNC_SETS + "test_a_new_primary_keeps_the_minimum_of_synchronous_standbys",
         says="n2 acknowledged a write",

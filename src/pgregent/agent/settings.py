@@ -162,6 +162,7 @@ def build_settings(config: AgentConfig, dynamic: Dcs) -> Settings:
         standby_grace=own.standby_grace,
         synchronous_node_count=count,
         minimum_k=1 if dynamic.synchronous_mode_strict and synchronous else 0,
+        strict_after_first_standby=dynamic.strict_after_first_standby,
         site=config.site or "",
         sites=dynamic.sites,
         cross_site=CrossSite(dynamic.synchronous_cross_site),

@@ -160,6 +160,12 @@ class Dcs(WithRoleKeys):
         description="block commits while there is no synchronous standby; `false`: the primary "
         "then acknowledges them alone",
     )
+    strict_after_first_standby: Flag = Field(
+        default=False,
+        description="with `synchronous_mode_strict`: after a command that leaves one server, such "
+        "as a restore, [commits wait](install.md#commits-need-a-standby) only once a standby has "
+        "caught up",
+    )
     synchronous_node_count: Annotated[int, integer(1, 100)] = Field(
         default=1,
         description="how many standbys must confirm a commit; the number is lowered while fewer "

@@ -175,6 +175,13 @@ def _register_change(state: State, old: Register, new: Register) -> Rules:
     )
     if not (old.term and new.term):
         return
+    if state.settings.minimum_k and new.sync_set.is_alone and new.sync_set != old.sync_set:
+        is_requested = new.restore != old.restore or records_loss(new, after=old.newest_term)
+        yield (
+            is_requested and state.settings.strict_after_first_standby,
+            "In strict mode, only an operator's command lets a primary commit alone, and only with "
+            "strict_after_first_standby, because those commits are lost with one disk.",
+        )
     drops_sets = any(sync_set not in new.sync_sets for sync_set in old.sync_sets)
     if new.term != old.term:
         yield (

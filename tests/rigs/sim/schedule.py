@@ -358,6 +358,8 @@ class Schedule:
             "suspect_after": tape.choose("suspect_after", 1.0, 0.7),
             "use_pg_rewind": tape.choose("use_pg_rewind", True, True, False),
         }
+        if tape.choose("strict_after_first_standby", False, True, True):
+            settings["strict_after_first_standby"] = True
         settings["short_lease"] = tape.choose("short_lease", True, True, True, False)
         if tape.choose("Patroni's timers", *[False] * 7, True):
             defaults = timing_settings(Pgregent(), Dcs())

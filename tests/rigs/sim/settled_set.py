@@ -26,7 +26,8 @@ def is_settled_set(sync_set: SyncSet, primary: Settings, standbys: Sequence[Sett
         return sync_set.k == len(names) == k and names > {one.name for one in first}
     chosen = first or rest
     if len(chosen) < primary.minimum_k:
-        return sync_set.strict
+        may_be_alone = primary.strict_after_first_standby and not chosen
+        return sync_set.strict or (may_be_alone and sync_set.is_alone)
     ranks = sorted(one.sync_priority for one in chosen if not one.nofailover)
     least = ranks[-k] if len(ranks) >= k else 0
     wanted = {one.name for one in chosen if one.sync_priority >= least}

@@ -14,6 +14,7 @@ from pgregent.core.reasons import Reason
 from pgregent.core.register_writes import write_register
 from pgregent.core.requests import request
 from pgregent.core.state import State
+from pgregent.core.synchronous.sync_sets import make_sync_set, single_server_set
 from pgregent.core.timing import FIRST_BY_NAME, GONE_AFTER, NEWS_WITHIN, SETTLE_TIME
 from pgregent.core.types.durable import Stage
 from pgregent.core.types.observation import PgState
@@ -159,11 +160,14 @@ def _create(state: State, register: Register) -> None:
 def _register_new_cluster(state: State, register: Register, term: int) -> None:
     why = f"{state.me.name} created the cluster"
     state.durable = replace(state.durable, promoted=term)
+    first = make_sync_set(state, state.me, ())
+    if term > 1:  # The data was restored from a backup.
+        first = single_server_set(state, state.me)
     created = replace(
         register,
         seq=register.seq + 1,
         term=term,
-        sync_sets=(SyncSet(primary=state.me, k=0, members=()),),
+        sync_sets=(first,),
         system_id=state.postgres.system_id,
         terms=(Term(term=term, primary=state.me, parent=0, start=0, why=why, at=state.epoch),),
         why=why,

@@ -22,8 +22,10 @@ from pgregent.core.failover.early_votes import has_voted_early
 from pgregent.core.primary.in_place_restore import is_restored, others_have_no_data, serving_backup
 from pgregent.core.state import State
 from pgregent.core.state.dcs import RegisterLoss
+from pgregent.core.synchronous.sync_sets import single_server_set, with_sync_set, working_standbys
 from pgregent.core.timing import TICK
-from pgregent.core.types.observation import Postgres
+from pgregent.core.types.durable import Stage
+from pgregent.core.types.observation import PgState, Postgres
 from pgregent.core.types.register import NOBODY, Incarnation, Register, Term
 from pgregent.core.wal import skipped_timelines
 
@@ -83,7 +85,18 @@ def recreate_register_on_request(state: State, seq: int) -> None:
         why=why,
         at=state.epoch,
     )
-    _write(state, loss, replace(register, terms=(*register.terms, skipped)), why)
+    restored = replace(register, terms=(*register.terms, skipped))
+    if _is_left_alone(state, register) and (alone := single_server_set(state, state.me)).is_alone:
+        restored = replace(restored, sync_sets=with_sync_set(register, alone))
+    _write(state, loss, restored, why)
+
+
+def _is_left_alone(state: State, register: Register) -> bool:
+    """Whether this is a primary in strict mode that has its data, and no standby left."""
+    if not (state.settings.minimum_k and state.is_primary and register.term):
+        return False
+    has_data = state.postgres.state is not PgState.ABSENT and state.durable.stage is Stage.NONE
+    return has_data and state.durable.promoted == register.term and not working_standbys(state)
 
 
 def _write(state: State, loss: RegisterLoss, register: Register, why: str) -> None:

@@ -36,7 +36,7 @@ from pgregent.core.standby.when_to_clone import reclone_if_promoted_manually
 from pgregent.core.state import State
 from pgregent.core.state.operations import Shutdown
 from pgregent.core.state.roles import Standby
-from pgregent.core.synchronous.sync_sets import make_sync_set
+from pgregent.core.synchronous.sync_sets import single_server_set
 from pgregent.core.timing import DCS_FRESH, STEP_TIMEOUT
 from pgregent.core.types.durable import Stage
 from pgregent.core.types.observation import PgState
@@ -167,7 +167,7 @@ def _with_promotion(state: State, register: Register, vote: Vote, newest: int) -
         round=register.round + 1,
         term=term,
         primary=state.me,
-        sync_sets=(make_sync_set(state, state.me, ()),),
+        sync_sets=(single_server_set(state, state.me),),
         electing=False,
         system_id=register.system_id,
         terms=(entry,),

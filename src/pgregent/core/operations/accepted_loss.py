@@ -48,7 +48,7 @@ from pgregent.core.register_writes import write_register
 from pgregent.core.requests import why_dcs_unavailable
 from pgregent.core.state import State
 from pgregent.core.state.operations import AcceptingLoss
-from pgregent.core.synchronous.sync_sets import make_sync_set
+from pgregent.core.synchronous.sync_sets import make_sync_set, single_server_set
 from pgregent.core.timing import (
     ALIVE_WITHIN,
     DCS_FRESH,
@@ -361,6 +361,8 @@ def with_loss_accepted(
     unused = f"this timeline was left unused to mark a loss: {why}"
     mark = accepted_loss(skipped, cast[state.me].position.lsn, unused, state.epoch)
     marked = replace(register, terms=(*register.terms, mark))
-    alone = make_sync_set(state, state.me, ())
+    alone = single_server_set(state, state.me)
+    if (operation := state.operations.accepted_loss) is not None and operation.automatic:
+        alone = make_sync_set(state, state.me, ())
     sync_sets = (replace(alone, strict=not alone.strict), alone)
     return replace(with_winner(state, marked, state.me, cast, why), sync_sets=sync_sets)

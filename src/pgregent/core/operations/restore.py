@@ -31,7 +31,7 @@ from pgregent.core.replication.upstream import primary_serves
 from pgregent.core.requests import new_incarnation, request, why_dcs_unavailable
 from pgregent.core.state import State
 from pgregent.core.state.operations import CuttingOver
-from pgregent.core.synchronous.sync_sets import make_sync_set
+from pgregent.core.synchronous.sync_sets import single_server_set
 from pgregent.core.timing import GONE_AFTER, surely_expired
 from pgregent.core.types.durable import Durable, Stage
 from pgregent.core.types.observation import PgState, Postgres
@@ -190,7 +190,7 @@ def _with_restore(state: State, register: Register, operation: CuttingOver) -> R
         round=register.round + 1,
         term=asked.timeline,
         primary=member,
-        sync_sets=(make_sync_set(state, member, ()),),
+        sync_sets=(single_server_set(state, member),),
         electing=False,
         system_id=asked.system_id,
         terms=(

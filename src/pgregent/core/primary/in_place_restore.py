@@ -11,7 +11,7 @@ from dataclasses import replace
 from pgregent.core.reasons import Reason
 from pgregent.core.state import State
 from pgregent.core.state.roles import Primary
-from pgregent.core.synchronous.sync_sets import make_sync_set
+from pgregent.core.synchronous.sync_sets import single_server_set
 from pgregent.core.types.durable import Stage
 from pgregent.core.types.observation import PgState
 from pgregent.core.types.register import Register, Term
@@ -87,7 +87,7 @@ def serving_backup(state: State, register: Register) -> Register:
     return replace(
         register,
         term=term,
-        sync_sets=(make_sync_set(state, state.me, ()),),
+        sync_sets=(single_server_set(state, state.me),),
         terms=(Term(term=term, primary=state.me, parent=0, start=0, why=why, at=state.epoch),),
         why=why,
     )

@@ -28,6 +28,11 @@ from pgregent.core.wal.damaged_wal import replayable_end
 
 Records = dict[str, Record]
 
+RELEASE_COMMAND = "pgregent edit-config --force --set synchronous_mode_strict=false"
+_BRING_BACK_DCS = (
+    "bring back the DCS (if its hosts are lost, see "
+    "docs/troubleshooting.md#two-of-three-hosts-are-lost)"
+)
 _RUNNING = (PgState.STANDBY, PgState.PRIMARY)
 _REMEDIES = {
     "paused": "run `pgregent resume`",
@@ -152,7 +157,8 @@ def _with_primary(state: State, register: Register, heard: Records) -> Verdict:
     summary = f"{name} is primary of term {register.term}"
     blocked = Verdict(condition=Condition.COMMITS_BLOCKED, primary=name, summary=summary)
     if record.suspended:
-        return replace(blocked, reason=Reason("suspended", record.why))
+        remedy = "" if record.dcs_ok else f"bring back a standby's host, or {_BRING_BACK_DCS}"
+        return replace(blocked, reason=Reason("suspended", record.why), remedy=remedy)
     if record.stalled and (faults := [p.text for p in record.problems if p.kind == MEMBER_UNFIT]):
         return replace(blocked, reason=Reason("unfit", faults[-1]), remedy=f"repair {name}")
     if not (record.blocked_for or sync_set.strict):
@@ -165,12 +171,14 @@ def _with_primary(state: State, register: Register, heard: Records) -> Verdict:
     wanted = members or sorted(n for n, r in running.items() if r.sync and not r.nostream)
     detached = [n for n in wanted if n in running and not running[n].streaming]
     steps = [f"see why {n} runs but does not stream ({running[n].why})" for n in detached]
+    stalled = [n for n in members if n in running and running[n].stalled and n not in detached]
+    steps += [f"repair {n}" for n in stalled]
     if needed or not members:
         steps.append(f"bring back {' or '.join(needed) or 'a standby that may be synchronous'}")
     remedy = ", or ".join(steps)
     if not steps:
         remedy = f"check the network, the disk and the WAL replay of {', '.join(members)}"
-    elif not (members or sync_set.strict):
+    elif sync_set.is_alone:
         remedy = f"wait for the checkpoint on {name}: until it ends, PostgreSQL holds these commits"
     elif other_way := _how_to_do_without(state, record, running):
         remedy += f", or {other_way}"
@@ -182,10 +190,10 @@ def _with_primary(state: State, register: Register, heard: Records) -> Verdict:
 def _how_to_do_without(state: State, primary: Record, standbys: Records) -> str:
     """What lets the primary stop waiting for its missing standbys; empty if it needs no help."""
     lacks_dcs = not primary.dcs_ok or primary.dcs_lost
-    usable = sum(r.streaming and r.sync for r in standbys.values())
-    steps = ["bring back the DCS"] if lacks_dcs else []
+    usable = sum(r.streaming and r.sync and not r.stalled for r in standbys.values())
+    steps = [_BRING_BACK_DCS] if lacks_dcs else []
     if state.settings.minimum_k and (not lacks_dcs or usable < state.settings.minimum_k):
-        steps.append("run `pgregent edit-config --set synchronous_mode_strict=false`")
+        steps.append(f"run `{RELEASE_COMMAND}`, after which new commits exist only on the primary")
     return " and ".join(steps)
 
 

@@ -61,9 +61,25 @@ def make_sync_set(state: State, primary: Incarnation, members: tuple[Incarnation
     ranked = sorted(members, key=lambda m: (-_sync_priority(state, m), m not in present, m))
     chosen = select_by_site(state, primary.name, ranked)
     k = _wanted_k(state, len(chosen))
-    if k < state.settings.minimum_k:
+    if k < state.settings.minimum_k and (k or not _may_stay_alone(state, primary)):
         return SyncSet(primary=primary, k=0, members=(), strict=True)
     return SyncSet(primary=primary, k=k, members=tuple(sorted(chosen)) if k else ())
+
+
+def single_server_set(state: State, primary: Incarnation) -> SyncSet:
+    """The set of a primary that an operator's command knowingly leaves as the only server."""
+    if state.settings.strict_after_first_standby:
+        return SyncSet(primary=primary, k=0, members=())
+    return make_sync_set(state, primary, ())
+
+
+def _may_stay_alone(state: State, primary: Incarnation) -> bool:
+    """Whether `primary` may go on committing alone in strict mode. No agent begins that by itself,
+    so the register's set is the record of the operator's decision, until a standby replaces it."""
+    register = state.register
+    if not state.settings.strict_after_first_standby or register is None or not register.sync_sets:
+        return False
+    return register.sync_set.is_alone and register.sync_set.primary == primary
 
 
 def _asynchronous_set(

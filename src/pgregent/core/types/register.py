@@ -89,6 +89,11 @@ class SyncSet(Stored):
         return self.k == 0 and bool(self.members)
 
     @property
+    def is_alone(self) -> bool:
+        """Whether the primary acknowledges commits alone, and no standby may take over."""
+        return not (self.members or self.strict)
+
+    @property
     def electors(self) -> int:
         """How many standbys of this set must vote to elect a new primary without the old one's
         vote."""

@@ -59,6 +59,9 @@ class Settings:
     standby_grace: float = 5.0
     synchronous_node_count: int = 1
     minimum_k: int = 0
+    strict_after_first_standby: bool = False
+    """Whether `minimum_k` spares a primary that an operator has left alone, until a standby
+    streams."""
     synchronous: bool = True
     site: str = ""
     sites: tuple[str, ...] = ()

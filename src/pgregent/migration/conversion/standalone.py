@@ -152,7 +152,7 @@ async def _check(
         read_patroni_state(scope.entries, scope.base),
         scope.register,
         now=time.time(),
-        strict=dynamic.synchronous_mode_strict,
+        strict=dynamic.synchronous_mode_strict and not dynamic.strict_after_first_standby,
     )
     server = scope.server(dynamic)
     await check_start(with_base(server, plan))

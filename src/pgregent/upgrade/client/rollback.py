@@ -81,7 +81,8 @@ def _print_loss(name: str, upgrade: UpgradeStatus, unreachable: Sequence[str]) -
         "  - logical consumers have received commits that are given up, and may skip new ones: "
         "resynchronize them",
         "  - subscriptions in this cluster do not get those changes again: resynchronize them",
-        "  - with synchronous_mode_strict, commits wait until a standby is cloned",
+        "  - until a standby is cloned, new commits are on one server; with "
+        "synchronous_mode_strict, they wait instead, unless strict_after_first_standby is set",
         "  - the other hosts need the old version's programs",
     ]
     if unreachable:

@@ -6,37 +6,14 @@ from typing import Any
 
 import pytest
 
-from pgregent.core.events import CutOver
 from pgregent.core.operations.restore import cut_over_refusal
 from pgregent.core.reasons import code_of
 from pgregent.core.types.observation import PgState
+from tests.core.simulator.stories.operations.restore_helpers import prepare, restore
 from tests.core.simulator.stories.operations.upgrade_helpers import state
-from tests.rigs.sim.restores import recovered
 from tests.rigs.sim.story import Story
 
 MODES = [{}, {"synchronous": False}]
-
-
-def prepare(
-    story: Story, name: str, *, other: str = "", undo: bool = False, **more: Any
-) -> CutOver:
-    """Recover the first records of n1, or the data that `name` has set aside, on a new timeline."""
-    register, node = story.register, story[name]
-    timeline = register.newest_term + 10
-    source = node.set_aside.pop() if undo else next(iter(story["n1"].set_aside), story["n1"].disk)
-    log = source.log if undo else source.log[:3]
-    node.prepared = recovered(log, timeline, other or source.system_id)
-    after = register.restore.id if register.restore else 0
-    return CutOver(
-        after=after, system_id=node.prepared.system_id, timeline=timeline, is_undo=undo, **more
-    )
-
-
-def restore(story: Story, name: str, **options: Any) -> int:
-    asked, agent = prepare(story, name, **options), story[name].agent
-    assert agent is not None
-    agent.post(asked)
-    return asked.timeline
 
 
 def ends_on(story: Story, timeline: int) -> None:
