@@ -1,9 +1,12 @@
 """After a restore, a new cluster has the backup's dynamic configuration, except for its own
 addresses, state and archive."""
 
+from typing import Any
+
 import pytest
 
 from pgregent.config.restored import with_backup
+from pgregent.config.strict_mode import AFTER_FIRST_STANDBY, NEW_CLUSTER, STRICT
 
 
 def test_the_backup_wins_except_for_addresses_state_and_a_configured_archive() -> None:
@@ -40,3 +43,18 @@ def test_the_backup_wins_except_for_addresses_state_and_a_configured_archive() -
 def test_only_a_hosts_parameters_are_left_in_the_backup(name: str, is_taken: bool) -> None:
     restored = with_backup({}, {"postgresql": {"parameters": {name: "old"}}})
     assert (name in restored["postgresql"]["parameters"]) == is_taken
+
+
+@pytest.mark.parametrize(
+    ("present", "backup", "expected"),
+    [
+        ({}, NEW_CLUSTER, {}),
+        (NEW_CLUSTER, {STRICT: False}, NEW_CLUSTER),
+        ({}, {STRICT: "on"}, {STRICT: True}),
+        (NEW_CLUSTER, {STRICT: True}, {STRICT: True, AFTER_FIRST_STANDBY: False}),
+    ],
+)
+def test_only_a_strict_mode_that_an_operator_has_set_is_restored(
+    present: dict[str, Any], backup: dict[str, Any], expected: dict[str, Any]
+) -> None:
+    assert with_backup(present, backup) == {**expected, "postgresql": {"parameters": {}}}

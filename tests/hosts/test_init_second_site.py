@@ -13,6 +13,7 @@ import pytest
 
 from pgregent.config.load import check_config
 from pgregent.config.schema import AgentConfig
+from pgregent.config.strict_mode import NEW_CLUSTER
 from pgregent.hosts import certificates, firewall, other_hosts, upstream_keys
 from pgregent.hosts.services import Manifest
 from tests.hosts.init_helpers import HOSTS, contents, edit, out, run, share
@@ -53,7 +54,8 @@ def test_the_second_site_follows_the_first_with_its_secrets(out: Path) -> None:
         "second_site",
     )
     assert section.restore_command and "--stanza=shop" in section.restore_command
-    assert second.bootstrap.dcs.model_fields_set == {"standby_cluster"}, "`install` adds the rest"
+    written = second.bootstrap.dcs.model_fields_set
+    assert written == {"standby_cluster", *NEW_CLUSTER}, "`install` adds the rest"
     assert {*first.postgresql.pg_hba} < {*second.postgresql.pg_hba}
     assert (SECOND / "db4/pgbouncer.ini").exists()
     assert re.findall(r"--agent 192.0.2.(\d+)", said) == ["11", "12", "13", "14", "15", "16"]

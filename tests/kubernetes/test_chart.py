@@ -15,6 +15,7 @@ from click.testing import CliRunner, Result
 from pgregent import __version__
 from pgregent.cli.main import main
 from pgregent.config.load import load
+from pgregent.config.strict_mode import NEW_CLUSTER, STRICT
 from pgregent.hosts import pgbackrest_defaults
 from pgregent.kubernetes import api_server
 from pgregent.kubernetes.chart_values import ChartValues
@@ -313,6 +314,50 @@ def test_only_backups_that_begin_with_this_chart_get_a_weekly_test(cluster: Clus
     cluster.output(*patch, json.dumps({"data": {"default-test-schedule": None}}))
     assert not is_tested("upgrade", "weekly", *BACKUP)
     assert "test" not in rendered(cluster, *BACKUP)["ConfigMap/pg-files"]["data"]["schedule.yml"]
+
+
+def _is_created_strict(files: Any) -> bool:
+    return (
+        NEW_CLUSTER.items()
+        <= yaml.safe_load(files["data"]["bootstrap.yml"])["bootstrap"]["dcs"].items()
+    )
+
+
+@pytest.mark.parametrize(
+    ("values", "is_strict"),
+    [
+        ({}, True),
+        ({"replicas": 2}, False),
+        ({"settings": {STRICT: False}}, False),
+        ({"settings": {"synchronous_mode": False}}, False),
+        ({"sites": {"enabled": True}, "settings": {"synchronous_cross_site": "local_only"}}, False),
+    ],
+)
+def test_which_new_cluster_is_strict(cluster: Cluster, values: Any, is_strict: bool) -> None:
+    objects = rendered(cluster, **values)
+    assert _is_created_strict(objects["ConfigMap/pg-files"]) == is_strict
+    wanted = objects["Job/pg-update"]["spec"]["template"]["metadata"]["annotations"]
+    assert not json.loads(wanted["dynamic-config"]).get(STRICT), "an update would store it"
+
+
+def test_an_update_keeps_the_mode_and_asks_before_it_leaves_two_members(cluster: Cluster) -> None:
+    def is_strict_after(verb: str, namespace: str, *options: str) -> bool:
+        done = helm(cluster, verb, namespace, *options)
+        assert done.returncode == 0, done.stderr
+        get = ("kubectl", "get", "configmap", "pg-files", "-n", namespace, "-o", "json")
+        return _is_created_strict(json.loads(cluster.output(*get)))
+
+    cluster.create_namespace("grown")
+    assert not is_strict_after("install", "grown", "--set", "replicas=2")
+    assert not is_strict_after("upgrade", "grown", "--set", "replicas=3")
+
+    cluster.create_namespace("shrunk")
+    assert is_strict_after("install", "shrunk") and is_strict_after("upgrade", "shrunk")
+    hooks = cluster.output("helm", "get", "hooks", "pg", "-n", "shrunk")
+    assert STRICT not in hooks, "the Job would take the key for its own, and remove it"
+    assert f"settings.{STRICT}" in helm(cluster, "upgrade", "shrunk", "--set", "replicas=2").stderr
+    decided = helm(cluster, "upgrade", "shrunk", "--set", f"replicas=2,settings.{STRICT}=false")
+    assert "pg-0 is not ready" in decided.stderr, "only the next check is left"
 
 
 def test_members_are_on_different_nodes_by_default(cluster: Cluster) -> None:

@@ -9,6 +9,7 @@ import yaml
 
 from pgregent.client.dynamic_config import read_stored, store_config
 from pgregent.client.target import find_target, poll_agents
+from pgregent.config.strict_mode import NEW_CLUSTER, STRICT
 from pgregent.core.errors import Refused
 from pgregent.kubernetes import written_keys
 from pgregent.kubernetes.configuration import Configuration
@@ -72,3 +73,19 @@ def test_updates_leave_what_an_operator_has_set(cluster: Cluster) -> None:
         update(member_slots_ttl="soon")
     own.pop("maximum_lag_on_failover", None)
     assert update() == own
+
+
+@pytest.mark.slow
+def test_the_job_keeps_strict_mode_and_asks_below_three_replicas(cluster: Cluster) -> None:
+    primary = cluster.wait_healthy()
+    target = find_target(str(cluster.dir), None)
+    members = Members({}, target, poll_agents(target).by_node, primary)
+    stored = read_stored(target)
+    store_config(target, stored, {**stored.config, **NEW_CLUSTER})
+    undecided = Configuration({}, frozenset(), lambda _: None)
+    undecided.store_all(members)
+    undecided.require_strict_choice(3, members)
+    with pytest.raises(Refused) as refusal:
+        undecided.require_strict_choice(2, members)
+    assert refusal.value.code == "strict_mode_undecided"
+    Configuration({STRICT: True}, frozenset(), lambda _: None).require_strict_choice(2, members)

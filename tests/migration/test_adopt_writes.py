@@ -9,6 +9,7 @@ from typing import Any
 import pytest
 
 from pgregent.agent.state_file import StateFile
+from pgregent.config.strict_mode import NEW_CLUSTER
 from pgregent.core.codec import encode
 from pgregent.migration.scope import Scope
 from pgregent.utilities.atomic_files import make_dir, write_file
@@ -225,6 +226,17 @@ async def test_the_state_stays_roots_where_only_root_can_write(primary: Host) ->
         os.chown(parent, before.st_uid, -1)
         parent.chmod(before.st_mode)
     assert owners_in(primary.state_dir) == {0}
+
+
+async def test_a_converted_server_commits_before_it_has_a_standby(
+    etcd: EtcdServer, servers: pg.Servers
+) -> None:
+    host = stopped_host(etcd, servers, "a")
+    host.write(bootstrap={"dcs": {"synchronous_mode": True, **NEW_CLUSTER}})
+    await succeed(host, "adopt", *STANDALONE)
+    register = host.register()
+    assert register is not None and register.sync_set.is_alone
+    assert NEW_CLUSTER.items() <= json_key(host, "config").items()
 
 
 async def test_a_standalone_server(etcd: EtcdServer, servers: pg.Servers) -> None:

@@ -1,5 +1,6 @@
 """The dynamic configurations with which `install` connects two sites."""
 
+from pgregent.config.strict_mode import AFTER_FIRST_STANDBY, NEW_CLUSTER, STRICT
 from pgregent.migration.second_site import documents
 
 APP = "hostssl app app 192.0.2.21/32 scram-sha-256"
@@ -48,3 +49,14 @@ def test_the_second_site_gets_all_but_what_describes_the_first() -> None:
         "slots": {"barman": SLOT, "cdc": cdc, "second": SLOT},
         "postgresql": {"pg_hba": [APP], "parameters": {"work_mem": "1MB", "jit": "off"}},
     }
+
+
+def test_strict_mode_follows_the_second_sites_own_size_unless_an_operator_has_set_it() -> None:
+    def keys(first: documents.Document, own: documents.Document) -> documents.Document:
+        found = documents.of_second_site(first, own, "second", {})
+        return {key: found[key] for key in NEW_CLUSTER if key in found}
+
+    assert keys(NEW_CLUSTER, {}) == {}
+    assert keys({STRICT: False}, NEW_CLUSTER) == NEW_CLUSTER
+    assert keys({STRICT: True}, NEW_CLUSTER) == {STRICT: True, AFTER_FIRST_STANDBY: False}
+    assert keys({STRICT: True}, {STRICT: False}) == {}

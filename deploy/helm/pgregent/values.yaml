@@ -39,6 +39,9 @@ storage:
 # Its keys as under bootstrap.dcs in /manual/configuration:
 settings:
   synchronous_mode: quorum
+  # A cluster that is created with three replicas or more never commits without a standby. false
+  # lets its primary commit alone. See /manual/kubernetes.
+  # synchronous_mode_strict: false
   # Seconds for which a silent primary is tolerated; by default 6. See /manual/timeout. A change
   # takes effect with `helm upgrade`, and restarts nothing.
   # failover_timeout: 9

@@ -258,6 +258,7 @@ def _member(state: State, record: Record, register: Register | None, end: int) -
         "problems": [] if silent else [{"kind": p.kind, "text": p.text} for p in record.problems],
         "heard_ms_ago": int(ago * 1000) if ago < float("inf") else None,
         "eligible": record.eligible,
+        "may_be_synchronous": record.sync and not record.nostream,
         "replay_paused": record.replay_paused,
         "dcs_ok": record.dcs_ok,
         "dcs_lost": record.dcs_lost,

@@ -8,12 +8,14 @@ from pgregent.cli.help_text import Command
 from pgregent.cli.options import confirm, force_option
 from pgregent.cli.target import target_options
 from pgregent.client.agent_requests import ask_agent
-from pgregent.client.dynamic_config import read_stored
+from pgregent.client.dynamic_config import read_stored, store_config
 from pgregent.client.follow import Operation
 from pgregent.client.members import find_member, state_message
 from pgregent.client.output import warn
 from pgregent.client.target import Target, poll_agents_or_fail
+from pgregent.config import strict_mode
 from pgregent.core.errors import Refused, Unavailable
+from pgregent.core.reports.verdict import RELEASE_COMMAND
 from pgregent.messages.operations import RemoveMember
 from pgregent.messages.status import Status
 
@@ -21,17 +23,34 @@ _TIMEOUT_S = 30.0
 
 
 @click.command(
-    "remove", cls=Command, examples={"Remove db4, whose agent is stopped.": "pgregent remove db4"}
+    "remove",
+    cls=Command,
+    examples={
+        "Remove db4, whose agent is stopped.": "pgregent remove db4",
+        "Go on with two members, and let the primary commit alone if the other one fails.": (
+            "pgregent remove db3 --no-strict"
+        ),
+    },
 )
 @target_options
 @click.argument("name", metavar="MEMBER", help="The member to remove. Its agent must be stopped.")
+@click.option(
+    "--strict/--no-strict",
+    default=None,
+    help="If fewer than three members are left that can be synchronous: keep "
+    "synchronous_mode_strict, or turn it off. --force does not answer this question.",
+)
 @force_option
-def command(target: Target, name: str, *, force: bool) -> None:
+def command(target: Target, name: str, *, strict: bool | None, force: bool) -> None:
     """Remove MEMBER from the cluster permanently. Stop its agent first.
 
     Commits and elections no longer wait for the member, the primary drops its replication slot, and
     it is no longer listed. Its data directory is not touched. If its agent is started again, it
     joins as a new member. The command warns if `slots` or `ignore_slots` keeps the slot.
+
+    A cluster that `init` or the chart has created with three members or more never commits without
+    a standby. With two, each stop of the standby would block commits, so the command asks whether
+    to keep that mode.
     """
     statuses = poll_agents_or_fail(target)
     primary = statuses.primary
@@ -47,9 +66,12 @@ def command(target: Target, name: str, *, force: bool) -> None:
     if not member:
         known = ", ".join(m["name"] for m in status["members"])
         raise Refused(f"no member {name!r}; {target.scope} has {known}", "unknown_member")
+    ends_strict_mode = _ends_strict_mode(target, status, name, answer=strict, force=force)
     confirm(f"{target.scope}: remove {name} permanently?", force)
     ask_agent(target, primary, RemoveMember(name=name, beat=member["beat"]))
     click.echo(f"{name}: removal requested from the primary, {primary}")
+    if ends_strict_mode:
+        _end_strict_mode(target)
     removal = Operation(target, primary, limit=_TIMEOUT_S)
     for status in removal:
         if not find_member(status, name):
@@ -61,6 +83,46 @@ def command(target: Target, name: str, *, force: bool) -> None:
         _warn_of_kept_slot(target, name, status)
     except (Refused, Unavailable) as error:
         warn(f"warning: could not check whether the slot of {name} is kept: {error}")
+
+
+def _ends_strict_mode(
+    target: Target, status: Status, name: str, *, answer: bool | None, force: bool
+) -> bool:
+    """Return whether to turn strict mode off with the removal, and ask if that is open. Raises
+    Refused, Unavailable."""
+    able = {m["name"] for m in status["members"] if m.get("may_be_synchronous", True)}
+    if name not in able or len(able - {name}) >= strict_mode.MEMBERS_MIN:
+        return False
+    if answer is not None:
+        return not answer
+    if not strict_mode.depends_on_members(read_stored(target).config):
+        return False
+    effect = (
+        f"without {name}, fewer than three members can be synchronous, so "
+        "synchronous_mode_strict blocks commits whenever a standby is down"
+    )
+    if force:
+        raise Refused(
+            f"{effect}; add --strict to accept that, as when you replace {name}, or --no-strict "
+            "to let the primary commit alone then, which can lose commits",
+            "strict_mode_undecided",
+        )
+    click.echo(f"{effect}; without that mode, the primary commits alone then")
+    return not click.confirm("Keep synchronous_mode_strict?", default=None)
+
+
+def _end_strict_mode(target: Target) -> None:
+    """Raises Unavailable."""
+    try:
+        stored = read_stored(target)
+        store_config(target, stored, {**stored.config, strict_mode.STRICT: False})
+    except (Refused, Unavailable) as error:
+        raise Unavailable(
+            "dynamic configuration",
+            f"the removal goes on, but strict mode may still be on: {error}; run "
+            f"`{RELEASE_COMMAND}`",
+        ) from None
+    click.echo(f"{target.scope}: synchronous_mode_strict is off")
 
 
 def _warn_of_kept_slot(target: Target, name: str, status: Status) -> None:

@@ -163,7 +163,7 @@ class Dcs(WithRoleKeys):
     strict_after_first_standby: Flag = Field(
         default=False,
         description="with `synchronous_mode_strict`: after a command that leaves one server, such "
-        "as a restore, [commits wait](install.md#commits-need-a-standby) only once a standby has "
+        "as a restore, [commits wait](#strict-mode) only once a standby has "
         "caught up",
     )
     synchronous_node_count: Annotated[int, integer(1, 100)] = Field(

@@ -3,6 +3,7 @@
 from collections.abc import Mapping
 from typing import Any, cast
 
+from pgregent.config import strict_mode
 from pgregent.config.role_keys import ROLE_KEYS
 from pgregent.utilities.booleans import is_off
 from pgregent.utilities.parameter_names import is_address_or_tls
@@ -33,7 +34,8 @@ def with_backup(present: Mapping[str, Any], backup: Mapping[str, Any]) -> dict[s
     postgresql = {**ours, **_without(theirs, *_OWN_POSTGRESQL), "parameters": parameters | taken}
     if recovery := _section(theirs, "recovery_conf") | _section(ours, "recovery_conf"):
         postgresql["recovery_conf"] = recovery
-    return {**present, **_without(backup, *CLUSTER_STATE), "postgresql": postgresql}
+    copied = _without(backup, *CLUSTER_STATE, *strict_mode.NEW_CLUSTER)
+    return {**present, **copied, **strict_mode.of_copy(backup, present), "postgresql": postgresql}
 
 
 def only_archiving(backup: Mapping[str, Any]) -> dict[str, Any]:

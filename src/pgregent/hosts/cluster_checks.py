@@ -4,6 +4,7 @@ import re
 from collections.abc import Iterator
 from pathlib import Path
 
+from pgregent.config import strict_mode
 from pgregent.config.files import read_document
 from pgregent.config.load import check_config, read, refusal
 from pgregent.config.warnings import INVALID_HBA, hba_warnings, number_warnings
@@ -110,3 +111,20 @@ def check_folders(directory: Path, cluster: Cluster) -> Iterator[str]:
         for keys in shared:
             if not isinstance(generated.at(keys), dict) and own.at(keys) != generated.at(keys):
                 yield own.finding(keys, "your edit here overrides cluster.yml").format(str(file))
+    yield from _check_strict_mode(directory, cluster)
+
+
+def _check_strict_mode(directory: Path, cluster: Cluster) -> Iterator[str]:
+    """Warn if removed hosts or tags leave too few members for the strict mode of a new cluster."""
+    files = (directory / name / "agent.yml" for name in cluster.members)
+    configs = [config for file in files if (config := check_config(read_text(file) or "")[0])]
+    if len(configs) < len(cluster.members):
+        return
+    able = [config for config in configs if not (config.tags.nosync or config.tags.nostream)]
+    is_strict = strict_mode.depends_on_members(configs[0].bootstrap.dcs.model_dump())
+    if is_strict and len(able) < strict_mode.MEMBERS_MIN:
+        yield (
+            f"only {len(able)} members can be synchronous, so commits wait whenever one of them is "
+            "down; to let the primary commit alone instead, set synchronous_mode_strict to false "
+            f"in {directory / cluster_file.NAME}, and run `pgregent init` again"
+        )

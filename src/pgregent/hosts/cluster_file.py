@@ -11,6 +11,7 @@ from typing import Annotated, Any, Literal, cast, get_args
 import yaml
 from pydantic import AfterValidator, BaseModel, ConfigDict, Field, PlainValidator, ValidationError
 
+from pgregent.config import strict_mode
 from pgregent.config.closest_name import did_you_mean
 from pgregent.config.dynamic import FailoverTimeout
 from pgregent.config.files import read_document
@@ -172,6 +173,8 @@ class Cluster(BaseModel):
     pg_version: Annotated[int, Field(ge=min(MAJORS), le=max(MAJORS))] | None = None
     wal_segment_size: Annotated[int, PlainValidator(_segment_size)] = DEFAULT_SEGMENT_MB
     failover_timeout: FailoverTimeout | None = None
+    synchronous_mode_strict: bool = False
+    """`init` sets this only when it creates the file, so that a cluster keeps its mode."""
     virtual_ip: Annotated[str, AfterValidator(_address)] | None = None
     host_sites: dict[HostName, Annotated[str, PlainValidator(_site)]] = {}
     """The site of every host, or of none."""
@@ -411,6 +414,7 @@ def _new(request: Request, hosts: dict[str, str], sites: Mapping[str, str]) -> d
         "host_sites": {},
         "local_reads": False,
         "dynamic_pg_hba": True,
+        "synchronous_mode_strict": len(hosts.keys() - {request.witness}) >= strict_mode.MEMBERS_MIN,
         "existing_server": request.existing_server,
         "own_roles": request.existing_server is not None,
         "pgbouncer": False,

@@ -30,6 +30,8 @@ def _bootstrap_keys(agent: str) -> Mapping[str, str]:
     dcs = config.bootstrap.dcs
     return {
         "synchronous_cross_site": dcs.synchronous_cross_site,
+        "synchronous_mode_strict": json.dumps(dcs.synchronous_mode_strict),
+        "strict_after_first_standby": json.dumps(dcs.strict_after_first_standby),
         "sites": json.dumps(dcs.sites) if dcs.sites else "null",
         "failover_timeout": f"{dcs.failover_timeout:g}" if dcs.failover_timeout else "null",
     }

@@ -6,6 +6,7 @@ from collections.abc import Iterable, Mapping
 from pathlib import Path
 from typing import Any
 
+from pgregent.config import strict_mode
 from pgregent.config.downtime import hold_seconds
 from pgregent.config.dynamic import DYNAMIC_HBA
 from pgregent.config.load import check_config, format_errors
@@ -92,7 +93,7 @@ def host_files(cluster: Cluster, name: str, tls: Mapping[str, str]) -> dict[str,
     return {file: texts[file] for file in manifest.files()}
 
 
-def _quoted(value: str | list[str] | HostPort) -> str:
+def _quoted(value: str | bool | list[str] | HostPort) -> str:
     """Return the value as YAML."""
     return json.dumps(value, ensure_ascii=False, default=str)
 
@@ -172,7 +173,8 @@ def _keys(values: Mapping[str, Any], indent: str) -> str:
 def _dynamic(cluster: Cluster) -> str:
     """Return the lines of bootstrap.dcs. For a second site, `install` adds the upstream's."""
     upstream = cluster.standby_of
-    own = _keys(sites.dynamic_keys(cluster), "    ")
+    strict = strict_mode.NEW_CLUSTER if cluster.synchronous_mode_strict else {}
+    own = _keys({**strict, **sites.dynamic_keys(cluster)}, "    ")
     if upstream is not None:
         own += "    standby_cluster:\n" + _keys(_standby_cluster(cluster, upstream), "      ")
     if upstream is not None and not upstream.is_plain_server:

@@ -15,6 +15,7 @@ from dataclasses import replace
 from pgregent.client.dynamic_config import StoredConfig, difference, read_stored, store_config
 from pgregent.client.members import state_message
 from pgregent.client.output import say
+from pgregent.config import strict_mode
 from pgregent.core.errors import Refused, Unavailable
 from pgregent.kubernetes import cross_site, written_keys
 from pgregent.kubernetes.release import Members, require_no_site_failure
@@ -88,10 +89,24 @@ class Configuration:
         stored = read_from_agents(members)
         config = self._store(self.wanted, stored, members)
         others = keys_of(config) - keys_of(self.wanted)
-        if kept := sorted(".".join(key) for key in others if key[0] not in _SET_BY_COMMANDS):
+        expected = (*_SET_BY_COMMANDS, *strict_mode.NEW_CLUSTER)
+        if kept := sorted(".".join(key) for key in others if key[0] not in expected):
             say(
                 f"the values lack {', '.join(kept)}, but the chart is not known to have set these "
                 "keys, so they stay; `pgregent edit-config` can remove them"
+            )
+
+    def require_strict_choice(self, replicas: int, members: Members) -> None:
+        """Raise Refused if the cluster has become too small for the strict mode that it was created
+        with, and the values do not say what to do. Helm asks this before it changes anything."""
+        if replicas >= strict_mode.MEMBERS_MIN or strict_mode.STRICT in self.wanted:
+            return
+        if strict_mode.depends_on_members(read_from_agents(members).config):
+            raise Refused(
+                f"replicas: with {replicas}, commits wait whenever a standby is down; set "
+                "settings.synchronous_mode_strict to true to accept that, or to false to let the "
+                "primary commit alone then",
+                "strict_mode_undecided",
             )
 
     def _store_fitting(self, wanted: Config, stored: StoredConfig, members: Members) -> None:

@@ -93,6 +93,7 @@ def _update_members(
 
     release.wait_for(store_early)
     _wait_for_leader(release, goal)
+    release.wait_for(partial(configuration.require_strict_choice, len(goal.names)))
     release.wait_for(partial(_remove_surplus, goal))
     _replace_pods(release, goal, store_early)
     release.wait_for(configuration.store_all)

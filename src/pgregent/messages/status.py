@@ -49,6 +49,8 @@ class MemberStatus(TypedDict):
     heard_ms_ago: int | None
     eligible: bool
     """Whether it may become the primary."""
+    may_be_synchronous: NotRequired[bool]
+    """Whether its tags let it confirm commits. Release 0.7 leaves this out."""
     replay_paused: bool
     dcs_ok: bool
     dcs_lost: bool

@@ -97,11 +97,36 @@ postgresql:
 {{- toPrettyJson (set $config "postgresql" $postgresql) }}
 {{- end }}
 
+{{/* The installed release's bootstrap.dcs, as JSON. Only Helm can look it up. */}}
+{{- define "pgregent.earlierBootstrap" -}}
+{{- $files := lookup "v1" "ConfigMap" .Release.Namespace (print .Release.Name "-files") }}
+{{- dig "data" "bootstrap.yml" "" $files | fromYaml | dig "bootstrap" "dcs" dict | toJson }}
+{{- end }}
+
+{{/*
+Not empty if the cluster is created in strict mode, although the values do not say so. The update Job
+never stores that, so an existing cluster keeps its mode.
+*/}}
+{{- define "pgregent.isCreatedStrict" -}}
+{{- $earlier := include "pgregent.earlierBootstrap" . | fromJson }}
+{{- $isAsynchronous := has (.Values.settings.synchronous_mode | toString | lower) (list "off" "false" "no") }}
+{{- $excludesSites := include "pgregent.crossSite" . | lower | hasSuffix "_only" }}
+{{- if hasKey .Values.settings "synchronous_mode_strict" }}
+{{- else if $earlier }}
+{{- if $earlier.strict_after_first_standby }}true{{ end }}
+{{- else if and (ge (int .Values.replicas) 3) (not $isAsynchronous) (not $excludesSites) }}true
+{{- end }}
+{{- end }}
+
 {{/* How a new cluster is created. A change replaces no pod. */}}
 {{- define "pgregent.bootstrapFile" -}}
+{{- $config := include "pgregent.dynamicConfig" . | fromJson }}
+{{- if include "pgregent.isCreatedStrict" . }}
+{{- $config = mergeOverwrite (dict "synchronous_mode_strict" true "strict_after_first_standby" true) $config }}
+{{- end -}}
 bootstrap:
   pg_buffercache: true
-  dcs: {{ include "pgregent.dynamicConfig" . | nindent 4 }}
+  dcs: {{ toPrettyJson $config | nindent 4 }}
   {{- if .Values.backup.restore.from }}
   method: pgbackrest
   pgbackrest:

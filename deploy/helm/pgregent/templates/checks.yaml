@@ -150,6 +150,9 @@
 {{- if gt $surplus 1 }}
 {{- fail (printf "replicas: remove one member at a time; set it to %d first" (sub $members 1)) }}
 {{- end }}
+{{- if and (lt (int $.Values.replicas) 3) (include "pgregent.isCreatedStrict" $) }}
+{{- fail (printf "replicas: with %d, commits wait whenever a standby is down; set settings.synchronous_mode_strict to true to accept that, or to false to let the primary commit alone then" (int $.Values.replicas)) }}
+{{- end }}
 {{- range until (eq $surplus 1 | ternary (int $.Values.replicas) 0) }}
 {{- $pod := printf "%s-%d" $name . }}
 {{- $ready := false }}

@@ -29,8 +29,10 @@
   "argocd.argoproj.io/hook-delete-policy" "BeforeHookCreation" }}
 {{- $claim := include "pgregent.claimTemplate" . | fromJson }}
 {{- /* For a release whose Jobs have not recorded which keys they wrote. Only Helm can look it up. */}}
-{{- $files := lookup "v1" "ConfigMap" .Release.Namespace (print .Release.Name "-files") }}
-{{- $earlier := dig "data" "bootstrap.yml" "" $files | fromYaml | dig "bootstrap" "dcs" dict }}
+{{- $earlier := include "pgregent.earlierBootstrap" . | fromJson }}
+{{- if $earlier.strict_after_first_standby }}
+{{- $earlier = omit $earlier "synchronous_mode_strict" "strict_after_first_standby" }}
+{{- end }}
 {{- $chart := dict
   "passwords" (.Values.passwords.existingSecret | default "")
   "ca" (.Values.tls.existingSecret | default "")

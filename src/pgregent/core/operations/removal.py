@@ -81,7 +81,7 @@ def _why_needed(state: State, register: Register, name: str) -> str:
         return Reason(
             "still_needed",
             f"synchronous_mode_strict needs {least} streaming standby(s), and too few are left "
-            f"without {name}",
+            f"without {name}: start another standby, or turn that mode off first",
         )
     return ""
 

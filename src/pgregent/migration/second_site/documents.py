@@ -4,6 +4,7 @@ from collections.abc import Collection, Iterable, Mapping, Sequence
 from typing import Any
 
 from pgregent.agent.dynamic_config import merge_patch
+from pgregent.config import strict_mode
 from pgregent.config.restored import CLUSTER_STATE
 from pgregent.config.sections.slots import SLOTS_KEYS
 
@@ -61,4 +62,8 @@ def of_second_site(first: Document, own: Document, slot: str, logical: Document)
     copied = merge_patch({"slots": logical}, with_slot(admitting(first, slot, ()), slot))
     # The copied lines are appended to those that the file has.
     merged = merge_patch(copied, merge_patch(own, {"postgresql": {"pg_hba": None}}))
-    return {key: value for key, value in merged.items() if key not in _OF_ONE_SITE}
+    left_out = (*_OF_ONE_SITE, *strict_mode.NEW_CLUSTER)
+    shared = {key: value for key, value in merged.items() if key not in left_out}
+    if own.get(strict_mode.STRICT) is False:
+        return shared
+    return shared | strict_mode.of_copy(first, own)
