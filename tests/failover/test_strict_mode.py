@@ -5,6 +5,7 @@ import shlex
 from collections.abc import Iterator
 from concurrent.futures import Future, ThreadPoolExecutor
 from pathlib import Path
+from typing import Any
 
 import pytest
 
@@ -116,14 +117,20 @@ def test_a_removal_that_leaves_two_members_asks(cluster: ConfiguredCluster) -> N
     cluster.sql("n1", "INSERT INTO t VALUES (1)")
 
 
+class _WithScript(ConfiguredCluster):
+    def _document(self, name: str, place: Path) -> dict[str, Any]:
+        document = super()._document(name, place)
+        script = f"{self.bin_dir}/psql -c 'CREATE TABLE t (n int)'"
+        document["bootstrap"]["post_bootstrap"] = script
+        return document
+
+
 @pytest.mark.needs("etcd")
 def test_the_first_member_is_set_up_alone_and_survives_the_other_two_and_the_dcs(
     bin_dir: Path,
 ) -> None:
     dynamic = {"synchronous_mode": "quorum", **NEW_CLUSTER}
-    with ConfiguredCluster(bin_dir, ("n1", "n2", "n3"), dynamic, dcs="etcd") as cluster:
-        script = f"{bin_dir}/psql -c 'CREATE TABLE t (n int)'"
-        cluster.write_file("n1", bootstrap={"dcs": dynamic, "post_bootstrap": script})
+    with _WithScript(bin_dir, ("n1", "n2", "n3"), dynamic, dcs="etcd") as cluster:
         cluster.start("n1").wait_passing("/primary")
         assert cluster.sql("n1", "SELECT count(*) FROM t") == [(0,)]
         cluster.start("n2", "n3").wait_healthy()
