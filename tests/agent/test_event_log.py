@@ -32,6 +32,14 @@ def test_each_kind_of_kept_directory_is_described(tmp_path: Path, name: str, con
     assert content in event["why"]
 
 
+def test_an_earlier_kill_is_recorded_by_one_agent_only(tmp_path: Path) -> None:
+    path, state = tmp_path / "events.jsonl", primary()
+    for now, killed_at in ((110.0, 100.0), (120.0, 100.0), (130.0, 125.0)):
+        EventLog(path, "n1", lambda now=now: now).note_kill(state, "why", killed_at)
+    events = EventLog(path, "n1", time.time).recent()
+    assert [(event["event"], event["ts"]) for event in events] == [("killed", 110), ("killed", 130)]
+
+
 def test_a_restarted_agent_knows_the_last_events_despite_damaged_lines(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:

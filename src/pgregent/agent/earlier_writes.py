@@ -1,14 +1,13 @@
 """Tells a new agent when writes last worked, so that a stop of the whole cluster is recorded."""
 
-import os
 from collections.abc import Sequence
-from contextlib import suppress
 from math import inf
 from pathlib import Path
 from typing import cast
 
 from pgregent.history.decisions.stop import Cause, Stop
 from pgregent.messages.events import AgentStoppedEvent, LoggedEvent
+from pgregent.postgres.monitor.wal_writes import last_wal_write
 
 AGENT_STOPPED = "agent_stopped"
 
@@ -24,13 +23,4 @@ def earlier_stop(events: Sequence[LoggedEvent], data_dir: Path, boot: float) -> 
                 latest=last.get("unwritable_at", inf) - boot,
                 cause=next((cause for cause in Cause if cause == last.get("cause")), Cause.DOWN),
             )
-    return Stop(earliest=_last_wal_write(data_dir) - boot, latest=inf, cause=Cause.DOWN)
-
-
-def _last_wal_write(data_dir: Path) -> float:
-    newest = -inf
-    with suppress(OSError), os.scandir(data_dir / "pg_wal") as files:
-        for file in files:
-            with suppress(OSError):  # A running server may have recycled it.
-                newest = max(newest, file.stat().st_mtime) if file.is_file() else newest
-    return newest
+    return Stop(earliest=last_wal_write(data_dir) - boot, latest=inf, cause=Cause.DOWN)

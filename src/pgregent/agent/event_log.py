@@ -5,6 +5,7 @@ import logging
 from collections import deque
 from collections.abc import Callable, Iterable, Sequence
 from dataclasses import replace
+from datetime import UTC, datetime
 from math import inf
 from pathlib import Path
 from typing import cast
@@ -125,6 +126,15 @@ class EventLog:
         if stop.latest < inf:
             event["unwritable_at"] = round(boot + stop.latest, 3)
         self._append(event)
+
+    def note_kill(self, state: State, why: str, at: float | None = None) -> None:
+        """Record a kill of PostgreSQL that the core has not requested. One that happened `at` an
+        earlier time is recorded only if the previous agent has not done so."""
+        if at is not None:
+            if any(e.get("event") == "killed" and e.get("ts", 0) >= at for e in self._recent):
+                return
+            why += f", at {datetime.fromtimestamp(at, UTC):%Y-%m-%d %H:%M:%S} UTC"
+        self._record(self._event("killed", why, _term(state)))
 
     def set_aside(self, path: Path, size: int) -> None:
         """Record that a replaced data directory, diverged WAL, or the operator's files of a

@@ -100,6 +100,10 @@ def _note_failed_promotion(state: State) -> None:
 
 
 def _forget_server(state: State) -> None:
+    if state.process.kill_reason:
+        # Only now, because writing an event to a hanging disk would have delayed the kill.
+        state.announce("killed", state.process.kill_reason)
+        state.process.kill_reason = ""
     state.process.effects_done += 1
     state.rejoining.rewind_ready = None
     # If only the connection to the guard was lost, the server is still running.

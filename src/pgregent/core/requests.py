@@ -60,7 +60,7 @@ def request(state: State, effect: PostgresEffect, *, preempt: bool = False) -> b
         # Nothing is known of the sync set in force until it is done, also if it fails.
         state.server.applied = state.server.confirmed = state.server.barrier = None
     if isinstance(effect, Stop):
-        state.server.checkpoint = None  # Its session ends, which is no failure to report.
+        _note_stop(state, effect)
     if isinstance(effect, Seal | CatchUp | Follow | Promote):
         state.server.upstream = None
         state.server.upstream_term = 0
@@ -84,6 +84,13 @@ def request(state: State, effect: PostgresEffect, *, preempt: bool = False) -> b
     state.running_effect = effect
     state.out.append(effect)
     return True
+
+
+def _note_stop(state: State, stop: Stop) -> None:
+    """The caller has explained why it stops the server. For a kill, that becomes an event."""
+    state.server.checkpoint = None  # Its session ends, which is no failure to report.
+    if stop.immediate and not state.stopped:
+        state.process.kill_reason = state.process.kill_reason or state.why
 
 
 def _lacks_storage(state: State, effect: PostgresEffect) -> bool:

@@ -115,6 +115,7 @@ class ConnectedAgent:
         hooks = ServerHooks(
             on_address=start.on_address,
             on_set_aside=self.events.set_aside,
+            on_kill=partial(self.events.note_kill, start.state),
             before_start=self._before_start,
             must_hold_wal=lambda wanted: self.archive_guard.must_hold(wanted),
             agent_problems=lambda: (

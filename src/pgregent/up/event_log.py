@@ -23,6 +23,7 @@ _STYLES = {
     "primary": "bold",
     "exited": "red",
     "postgres_exited": "red",
+    "killed": "red",
     "downtime": "red",
     "election": "yellow",
     "set_aside": "yellow",

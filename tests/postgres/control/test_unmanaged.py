@@ -129,7 +129,7 @@ async def test_agent_cleanly_stops_only_an_unguarded_server(
         assert (await server.observe()).state is PgState.PRIMARY
         assert await primary.execute("SELECT x FROM kept") == [(1,)]
         ours = server.processes()[1]
-        await unmanaged.shut_down(server.config)
+        await unmanaged.shut_down(server.config, lambda why, at: None)
         assert server.processes()[1] == ours
         assert (await server.observe()).state is PgState.PRIMARY
         await server.stop(immediate=False)

@@ -82,6 +82,10 @@ class Agent:
         self.file.write_text(yaml.safe_dump(content))
         self.process.send_signal(signal.SIGUSR1)
         assert await asyncio.to_thread(self.process.wait, LIMIT_S) == 0
+        self.start_again()
+
+    def start_again(self) -> None:
+        """Start another agent with this file, after the last one has exited."""
         self.process = _run(self.file, self.log)
 
     async def stop(self) -> None:

@@ -34,6 +34,7 @@ def server_alone(config: ServerConfig, **hooks: Any) -> LocalServer:
     idle = ServerHooks(
         on_address=_nothing,
         on_set_aside=_nothing,
+        on_kill=_nothing,
         before_start=_no,
         must_hold_wal=_no,
         agent_problems=tuple,

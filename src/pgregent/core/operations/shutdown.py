@@ -8,6 +8,7 @@ Changes: agent, operations.
 from pgregent.core.effects import BeginRepair, Clone, Exit, Initdb, PrepareRewind, Rewind, Stop
 from pgregent.core.failover.election import renew_eligibility
 from pgregent.core.fencing.lease import has_lease
+from pgregent.core.fitness.health import has_healthy_candidate
 from pgregent.core.fitness.scripts import ensure_before_stop
 from pgregent.core.operations.handover import (
     candidate,
@@ -67,6 +68,12 @@ def plan_leaving(state: State, leaving: Leaving) -> bool:
     since = max(leaving.since, state.postgres.answered_at)
     silent = state.postgres.state is PgState.UNKNOWN and state.now - since > STEP_TIMEOUT
     suspended = state.is_primary and state.is_suspended and not has_lease(state)
+    may_serve = silent and state.is_primary and not state.is_suspended
+    if may_serve and register is not None and not has_healthy_candidate(state, register):
+        # A clean shutdown kills the server too, but only once that makes no progress.
+        state.explain("shutting_down", "shutting down: PostgreSQL does not respond, stopping it")
+        _stop(state)
+        return True
     if silent or (suspended and state.now - leaving.since > STEP_TIMEOUT):
         state.explain(
             "shutting_down", "shutting down: PostgreSQL does not respond, stopping it immediately"

@@ -38,7 +38,13 @@ from pgregent.core.replication.stuck_standby import restart_if_stuck
 from pgregent.core.requests import new_incarnation, request, restart_if_sessions_fail
 from pgregent.core.state import State
 from pgregent.core.state.roles import Primary
-from pgregent.core.timing import GIVE_WAY_AFTER, SETTLE_TIME, STEP_TIMEOUT, stop_server_after
+from pgregent.core.timing import (
+    GIVE_WAY_AFTER,
+    LONG_WAIT,
+    SETTLE_TIME,
+    STEP_TIMEOUT,
+    stop_server_after,
+)
 from pgregent.core.types.durable import Stage
 from pgregent.core.types.observation import PgState
 from pgregent.core.types.register import Register
@@ -99,6 +105,8 @@ def _plan_server(state: State, role: Primary, register: Register) -> None:
 
 
 def _stop_if_unresponsive(state: State, register: Register) -> None:
+    """Kill a primary that does not respond, so that a standby takes over. Without a successor, a
+    kill adds a crash recovery to the outage, so the server must also have stopped working."""
     silent = state.now - max(state.postgres.answered_at, state.observing_since)
     state.explain("unresponsive", "waiting for PostgreSQL to respond")
     limit = state.settings.primary_start_timeout
@@ -112,12 +120,26 @@ def _stop_if_unresponsive(state: State, register: Register) -> None:
         hang_limit=stop_server_after(state.settings.suspect_after),
     ):
         return
-    if silent > limit and state.running_effect is None and not state.settings.paused:
+    if silent <= limit or state.running_effect is not None or state.settings.paused:
+        return
+    idle = min(silent, state.now - state.postgres.wrote_wal_at)
+    idle_limit = max(LONG_WAIT, state.settings.primary_start_timeout)
+    if has_healthy_candidate(state, register):
+        why = "a standby can take over"
+    elif idle > idle_limit:
+        why = f"has written no WAL for {idle:.0f} s"
+    else:
         state.explain(
             "unresponsive",
-            f"PostgreSQL has not responded to a new connection for {silent:.0f} s; stopping it",
+            "waiting for PostgreSQL to respond; no standby can take over, so it is restarted only "
+            f"after {idle_limit:.0f} s without new WAL",
         )
-        request(state, Stop(immediate=True), preempt=True)
+        return
+    state.explain(
+        "unresponsive",
+        f"PostgreSQL has not responded to a new connection for {silent:.0f} s, and {why}",
+    )
+    request(state, Stop(immediate=True), preempt=True)
 
 
 def _handle_fault(state: State, role: Primary, register: Register) -> bool:

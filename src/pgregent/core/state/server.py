@@ -203,6 +203,8 @@ class Process:
     started_at: float = float("-inf")
     exited_at: float = float("-inf")
     """When this agent last saw the server exit."""
+    kill_reason: str = ""
+    """Why this agent has asked to kill the server, until the event log has that."""
     is_own: bool = False
     """Whether this agent itself started or promoted the server."""
     has_served: bool = False

@@ -189,6 +189,8 @@ class Postgres:
     """Whether the agent's latest login check is late. That is no fault yet."""
     postmaster_runs: bool = False
     """Whether the postmaster is neither frozen nor known to leave new connections unanswered."""
+    wrote_wal_at: float = 0.0
+    """When the agent last saw the WAL files change while the state was unknown; 0: never."""
     wal_received_at: float = 0.0
     """When WAL last arrived at this standby by streaming; 0: never."""
     system_id: str = ""

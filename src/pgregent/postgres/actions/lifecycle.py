@@ -1,5 +1,6 @@
 """Starts, stops and reconfigures the local server."""
 
+import asyncio
 import contextlib
 import logging
 import time
@@ -16,7 +17,7 @@ from pgregent.ports.postgres import FOLLOWED, OnExit, Upstream
 from pgregent.postgres.archive.completeness import Archiving
 from pgregent.postgres.conf import conf_files
 from pgregent.postgres.conf.conf_files import RoleSettings
-from pgregent.postgres.control import unmanaged
+from pgregent.postgres.control import guard_kills, unmanaged
 from pgregent.postgres.control.background import BackgroundTasks
 from pgregent.postgres.control.hooks import ServerHooks
 from pgregent.postgres.control.live_config import LiveConfig
@@ -86,8 +87,11 @@ class ServerLifecycle:
     ) -> None:
         self._supervisor.on_suspension = on_suspension
         self._supervisor.on_exit = on_exit
-        await unmanaged.shut_down(self.config)
+        self._supervisor.on_kill = self._hooks.on_kill
+        await unmanaged.shut_down(self.config, self._hooks.on_kill)
         await self._supervisor.connect()
+        if kill := await asyncio.to_thread(guard_kills.last_kill, self.config.state_dir):
+            self._hooks.on_kill(*kill)
 
     @property
     def parts(self) -> tuple[Observer, LiveConfig, Supervisor]:
@@ -245,7 +249,8 @@ class ServerLifecycle:
                 self.config.data_dir,
             )
             with contextlib.suppress(Refused, Unavailable):
-                await guard.kill()
+                await self._supervisor.kill(guard)
+                self._hooks.on_kill("a disk was mounted over the data directory", None)
                 await guard.quit()
         self._cancel_tasks()
         await self._observer.close()

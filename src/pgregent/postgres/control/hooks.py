@@ -19,6 +19,9 @@ class ServerHooks:
     """Called with `ServerConfig.running_address` when a server is started or found running."""
     on_set_aside: Callable[[Path, int], None]
     """Called with a directory of data or WAL that was kept, and its size."""
+    on_kill: Callable[[str, float | None], None]
+    """Called with the reason for a kill that the core has not requested. The Unix time is given for
+    an earlier kill, which the previous agent may have reported."""
     before_start: Callable[[bool], Awaitable[None]]
     """Called before each start, with True for a standby's. It may change the configuration."""
     must_hold_wal: Callable[[ServerConfig], Awaitable[bool]]

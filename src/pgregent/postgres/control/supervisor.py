@@ -13,7 +13,7 @@ from pgregent.core.types.problem_kinds import OLD_RELEASE
 from pgregent.ports.postgres import OnExit
 from pgregent.ports.time_limits import timeout_factor
 from pgregent.postgres.archive.exit_wait import ExitWait
-from pgregent.postgres.control import start_failure, unmanaged
+from pgregent.postgres.control import guard_kills, start_failure, unmanaged
 from pgregent.postgres.monitor import server_log
 from pgregent.postgres.monitor.observer import Observer
 from pgregent.postgres.process.environment import server_environment
@@ -68,6 +68,7 @@ class Supervisor:
         self._observer = observer
         self._on_found_running = on_found_running
         self.on_exit: OnExit = lambda why, *, data_at_fault=True: None
+        self.on_kill: Callable[[str, float | None], None] = lambda why, at: None
         self.on_suspension: Callable[[SuspensionChanged], None] = lambda event: None
         self.watchdog = Watchdog(lease)
         self._is_suspended = False
@@ -89,6 +90,8 @@ class Supervisor:
         """The guard's start number of the last server that exited. The exit event can be handled
         before an earlier reply that shows the server as running."""
         self._stopping = False
+        self._is_kill_explained = False
+        """True once `kill` was called for this server. Otherwise, only a shutdown kills it."""
         self._exiting: asyncio.Future[Any] | None = None
         """The rest of a shutdown whose end was reported before the postmaster's exit."""
         self._connecting = asyncio.Lock()
@@ -158,6 +161,7 @@ class Supervisor:
             case Exited(ended):
                 self._exited_start_number = ended.start
                 self._observer.record_exit()
+                self._report_kill(ended.cause)
                 if not self._stopping and not self.is_exiting:
                     how = f"signal {ended.signal}" if ended.signal else f"exit code {ended.code}"
                     why = f"the postmaster exited ({ended.cause or how})"
@@ -174,7 +178,7 @@ class Supervisor:
                         self.on_exit(why)
             case DeadlinePassed():
                 if not self.is_exiting:
-                    self.on_exit("the lease expired, so the guard killed PostgreSQL")
+                    self.on_exit(guard_kills.LEASE_EXPIRED)
             case GuardLost(reason):
                 if not self.closing:
                     self._observer.record_exit()
@@ -187,6 +191,14 @@ class Supervisor:
                 pass
         if isinstance(event, Exited | Emptied | GuardLost):
             self._report_suspension(False)
+
+    def _report_kill(self, cause: str | None) -> None:
+        if cause in guard_kills.REASONS:
+            self.on_kill(guard_kills.REASONS[cause], None)
+        elif cause == "kill" and not self._is_kill_explained:
+            limit = self._config().stop_timeout
+            self.on_kill(f"the shutdown made no progress for {limit:g} s (pg_ctl_timeout)", None)
+        self._is_kill_explained = False
 
     def _report_suspension(self, is_suspended: bool, resumed_after: float = 0.0) -> None:
         if is_suspended != self._is_suspended or resumed_after:
@@ -229,6 +241,7 @@ class Supervisor:
         self.is_standby = standby
         self._is_starting = True
         self._is_start_unanswered = True
+        self._is_kill_explained = False
         try:
             started = await guard.start(
                 argv,
@@ -288,17 +301,22 @@ class Supervisor:
         disk, so this does not wait for them."""
         status = await (guard or await self.connect()).status()
         if not status.descendants:
-            return await unmanaged.shut_down_manually_started(self._config())
+            return await unmanaged.shut_down_manually_started(self._config(), self.on_kill)
         if not status.killing:
             raise Unavailable("postgres", "the server is still running")
         return None
+
+    async def kill(self, guard: Guard) -> None:
+        """Kill the server, for a reason that the caller reports. Raises Unavailable."""
+        self._is_kill_explained = True
+        await guard.kill()
 
     async def stop(self, guard: Guard, immediate: bool, hands_over: bool) -> None:
         """Kill the server, or do a fast shutdown. See ports.postgres.PostgresServer."""
         self._stopping = True
         try:
             if immediate:
-                await guard.kill()
+                await self.kill(guard)
             else:
                 postmaster = self._observer.postmaster
                 consumers = await self._logical_walsender_pids()

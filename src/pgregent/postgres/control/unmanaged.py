@@ -6,6 +6,7 @@ import logging
 import os
 import signal
 import time
+from collections.abc import Callable
 from pathlib import Path
 
 from pgregent.core.errors import Refused, Unavailable
@@ -24,6 +25,8 @@ from pgregent.postgres.system.postmaster import (
 
 SHUTDOWN_POLL_S = 0.01
 ARCHIVER_TIMEOUT_S = 0.5
+
+OnKill = Callable[[str, float | None], None]
 
 log = logging.getLogger("pgregent")
 
@@ -46,7 +49,7 @@ def _address(config: ServerConfig) -> sql.Server:
     return config.local
 
 
-async def shut_down(config: ServerConfig) -> None:
+async def shut_down(config: ServerConfig, on_kill: OnKill) -> None:
     """Shut down a server that no guard started, so that the guard can start it. Checkpoint first,
     to shorten the shutdown checkpoint, which clients wait for. A shutdown that makes no progress is
     killed before the guard starts. Raises Unavailable."""
@@ -57,10 +60,10 @@ async def shut_down(config: ServerConfig) -> None:
     with contextlib.suppress(Unavailable, Refused):
         async with session(config, timeout=2.0) as conn:
             await promotion.checkpoint(conn, postmaster)
-    await _fast_shutdown(config, postmaster)
+    await _fast_shutdown(config, postmaster, on_kill)
 
 
-async def shut_down_manually_started(config: ServerConfig) -> int | None:
+async def shut_down_manually_started(config: ServerConfig, on_kill: OnKill) -> int | None:
     """Shut down a server that was started manually while the guard runs. Return the pid of its
     postmaster, or None if there is no such server.
 
@@ -71,13 +74,13 @@ async def shut_down_manually_started(config: ServerConfig) -> int | None:
     if postmaster is None:
         return None
     log.warning("shutting down PostgreSQL (process %d), which the agent did not start", postmaster)
-    await _fast_shutdown(config, postmaster)
+    await _fast_shutdown(config, postmaster, on_kill)
     await kill_data_dir_processes(config.data_dir)
     return postmaster
 
 
-async def _fast_shutdown(config: ServerConfig, postmaster: int) -> None:
-    """Request a fast shutdown, and wait for it as long as it makes progress."""
+async def _fast_shutdown(config: ServerConfig, postmaster: int, on_kill: OnKill) -> None:
+    """Request a fast shutdown, and wait as long as it makes progress. The caller kills the rest."""
     began = time.monotonic()
     progress = Progress(postmaster)
     with contextlib.suppress(ProcessLookupError):
@@ -85,6 +88,7 @@ async def _fast_shutdown(config: ServerConfig, postmaster: int) -> None:
     while postmaster_of(config.data_dir) == postmaster:
         waited = time.monotonic() - began
         if 0 < config.stop_limit < waited or await progress.idle_for() > config.stop_timeout:
+            on_kill(f"a server without a guard had not shut down after {waited:.0f} s", None)
             return
         if waited > ARCHIVER_TIMEOUT_S:
             await asyncio.to_thread(archiver.stop, config, postmaster)

@@ -29,6 +29,7 @@ from pgregent.postgres.monitor.login import Login
 from pgregent.postgres.monitor.probe import cannot_connect_now, fault_in, read_first_message
 from pgregent.postgres.monitor.scram_keys import ScramKeys
 from pgregent.postgres.monitor.stopped_server import observe_stopped
+from pgregent.postgres.monitor.wal_writes import WalWrites
 from pgregent.postgres.monitor.walreceiver import Walreceiver, received_wal_end
 from pgregent.postgres.process import liveness
 from pgregent.postgres.process.progress import Progress
@@ -67,6 +68,7 @@ class Observer:
         self._facts = Responses()
         self._lock_wait = catalog_locks.LockWait()
         self._cpu_limit = CpuLimit()
+        self._wal_writes = WalWrites()
         self.control_file = ControlFile()
         self._has_responded = False
         self._recovery: Progress | None = None
@@ -330,7 +332,8 @@ class Observer:
                 at = await self.last_startup_progress()
                 return Postgres(PgState.STARTING, self.starting_wal_end, answered_at=at)
             else:
-                seen = Postgres(PgState.UNKNOWN)
+                wrote_wal_at = self._wal_writes.changed_at(self.config.data_dir)
+                seen = Postgres(PgState.UNKNOWN, wrote_wal_at=wrote_wal_at)
         lock = self._lock_wait.message if self._conn is None else ""
         pending = self._login.is_running
         return replace(

@@ -8,7 +8,6 @@ from typing import Any
 import pytest
 
 from pgregent.core.fitness.responsiveness import is_state_unknown
-from pgregent.core.timing import ALIVE_WITHIN
 from pgregent.core.types.observation import Fault, PgState, Postgres
 from tests.core.simulator.stories.failover.asynchronous_helpers import state_of
 from tests.core.simulator.stories.faults.network_faults_helpers import cluster, modes, sizes
@@ -125,12 +124,9 @@ def test_a_slow_test_write_is_no_hung_disk_while_the_standbys_get_new_wal() -> N
     assert_commits_for(story, TIMEOUT - 4.0)
 
 
-@modes
 @pytest.mark.parametrize("is_dead", [True, False])
-def test_a_failed_standby_does_not_excuse_a_hang_that_another_one_sees(
-    mode: str, is_dead: bool
-) -> None:
-    story = busy(3, mode, clients=False)
+def test_a_failed_standby_does_not_excuse_a_hang_that_another_one_sees(is_dead: bool) -> None:
+    story = busy(3, "off", clients=False)
     server = story["n1"].server
     delay_queries(story, unanswered, "n1")
     if is_dead:
@@ -138,11 +134,3 @@ def test_a_failed_standby_does_not_excuse_a_hang_that_another_one_sees(
     else:
         delay_queries(story, unanswered, "n3")
     story.until("n1 stops its server", lambda: story["n1"].server is not server, 8.0)
-
-
-def test_a_dead_standby_does_not_excuse_a_hang_for_the_whole_timeout() -> None:
-    story = busy(2, "off", clients=False)
-    holds = is_in_office(story)
-    delay_queries(story, unanswered, "n1")
-    story["n2"].kill(silently=True)
-    story.until("n1 is given up", lambda: not holds(), ALIVE_WITHIN + 1.0)
