@@ -127,6 +127,30 @@ async def test_a_primary_that_becomes_a_standby(tmp_path: Path, watch: Watch) ->
     ]
 
 
+@pytest.mark.parametrize("ended", ["lease", "short lease"])
+@pytest.mark.parametrize(
+    ("afterwards", "expected"),
+    [((PRIMARY,), "on_start primary demo"), ((STOPPED, STANDBY), "on_role_change replica demo")],
+)
+async def test_a_primary_counts_as_stopped_without_its_lease(
+    tmp_path: Path, watch: Watch, ended: str, afterwards: tuple[Postgres, ...], expected: str
+) -> None:
+    scripts, state = Scripts(tmp_path), primary()
+    one, began = watch(state, scripts), state.now
+    await observe(one, state, PRIMARY)
+    await scripts.wait_for_calls(1)
+    if ended == "lease":
+        state.now += 3600.0
+    else:
+        state.server.suspended_at = state.now
+    await observe(one, state, PRIMARY)
+    stopped = ["on_start primary demo", "on_stop primary demo"]
+    assert await scripts.wait_for_calls(2) == stopped
+    state.now, state.server.suspended_at = began, float("inf")
+    await observe(one, state, *afterwards)
+    assert await scripts.wait_for_calls(3) == [*stopped, expected]
+
+
 async def test_a_primary_that_cannot_start_again(tmp_path: Path, watch: Watch) -> None:
     scripts, state = Scripts(tmp_path), primary()
     one = watch(state, scripts)

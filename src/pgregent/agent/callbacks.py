@@ -3,6 +3,9 @@
 The scripts decide nothing, and nothing waits for them. One script runs at a time, plus one
 on_reload. A new script kills the previous one and all its child processes. A failed script is
 reported, but not repeated: it may not be safe to run twice.
+
+A primary counts as stopped while it has no lease, so that an address which its scripts have taken
+is given up before a successor takes it.
 """
 
 import asyncio
@@ -11,6 +14,7 @@ from collections.abc import Awaitable, Callable
 
 from pgregent.config.sections.callbacks import Callbacks as Section
 from pgregent.core.errors import Refused
+from pgregent.core.fencing.lease import has_lease
 from pgregent.core.heartbeats.heartbeat import serving
 from pgregent.core.state import State
 from pgregent.core.types.observation import PgState
@@ -48,7 +52,7 @@ class Callbacks:
     def poll(self) -> None:
         """Run the script for any change since the last poll."""
         before = self._role
-        now = _role(self._state)
+        now = "" if before == "primary" and _is_fenced(self._state) else _role(self._state)
         if self._state.operations.restart_is_starting:
             # A later poll sees the end of the restart: PostgreSQL is running again, or stopped.
             self._restarting = True
@@ -108,12 +112,18 @@ def _role(state: State) -> str | None:
     match state.postgres.state:
         case PgState.STANDBY:
             return "standby_leader" if state.is_standby_leader else "replica"
-        case PgState.PRIMARY if serving(state):
+        case PgState.PRIMARY if serving(state) and not state.is_suspended:
             return "primary"
         case PgState.STOPPED | PgState.ABSENT:
             return ""
         case _:
             return None
+
+
+def _is_fenced(state: State) -> bool:
+    """True if this primary's lease or short lease has ended. The guard may report that later."""
+    has_sync_set = state.register is not None and bool(state.register.sync_sets)
+    return state.is_suspended or (has_sync_set and state.is_primary and not has_lease(state))
 
 
 def _awaits_promotion(state: State) -> bool:

@@ -26,10 +26,12 @@ class Callbacks(Section):
     """Commands to run after events. Each gets three more arguments: action, role and scope."""
 
     on_start: Command = Field(
-        default=None, description="a command to run after PostgreSQL has started"
+        default=None,
+        description="a command to run after PostgreSQL has started, or has resumed as the primary",
     )
     on_stop: Command = Field(
-        default=None, description="a command to run after PostgreSQL has stopped"
+        default=None,
+        description="a command to run after PostgreSQL has stopped, or a primary's lease has ended",
     )
     on_role_change: Command = Field(
         default=None,
