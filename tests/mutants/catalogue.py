@@ -1614,8 +1614,8 @@ state.dcs.read_at = state.now
     Mutant(
         name="declared stop ends the wait at once",
         file="core/operations/accepted_loss.py",
-        old="max(began + declared_stopped_after(state.settings), operation.since)",
-        new="operation.since",
+        old="over = leases_expired_at(state, register, register.sync_sets, began)",
+        new="over = began",
         why="A primary that is only cut off still commits beside its successor.",
         caught_by=DECLARED + "test_a_primary_that_was_only_cut_off_has_stopped_by_then",
         says="two primaries acknowledge commits",
@@ -1626,7 +1626,7 @@ state.dcs.read_at = state.now
         old="[probe_old_primary(state, primary, over) for primary in sorted(primaries)]",
         new="[]",
         why="Two nodes acknowledge commits.",
-        caught_by=DECLARED + "test_a_server_that_still_responds_cancels_the_shortened_wait",
+        caught_by=DECLARED + "test_a_server_that_still_responds_cancels_the_promotion",
         says="S2",
     ),
     Mutant(

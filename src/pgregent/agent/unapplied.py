@@ -9,7 +9,7 @@ from pgregent.config import role_keys
 from pgregent.config.dynamic import DYNAMIC_HBA, Dcs
 from pgregent.config.schema import AgentConfig
 from pgregent.core.errors import Refused, Unavailable
-from pgregent.core.reports.lost_primary import how_to_skip_lease, outdated_timeout
+from pgregent.core.reports.lost_primary import outdated_timeout
 from pgregent.core.state import State
 from pgregent.core.timing import replaced_after
 from pgregent.core.types.unapplied import LOCAL, NOT_APPLIED, OVERRIDDEN, UNSUPPORTED, Unapplied
@@ -57,8 +57,8 @@ async def check_change(
                 kind=NOT_APPLIED, setting="synchronous_mode", text=text, remedy="see `pgregent why`"
             )
         )
-    if is_dynamic and state.register is not None and (text := outdated_timeout(state)):
-        remedy = how_to_skip_lease(state, state.register) or "see `pgregent why`"
+    if is_dynamic and (text := outdated_timeout(state)):
+        remedy = "see `pgregent why`"
         found.append(
             Unapplied(kind=NOT_APPLIED, setting="failover_timeout", text=text, remedy=remedy)
         )

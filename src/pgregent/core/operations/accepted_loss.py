@@ -12,8 +12,7 @@ that is alive and reaches the DCS cancels:
 1. It begins an election, unless one is under way.
 2. It seals and votes: its WAL is complete from then on, and what it lacks is known.
 3. It leaves the others time to read the DCS and object, waits for an asynchronous primary's lease
-   to expire, and then names itself as the new primary. A lease can last for an hour, so on the
-   operator's word it waits only until a primary that is cut off has suspended itself.
+   to expire, and then names itself as the new primary.
 
 The new register drops the older sync sets, which nobody here can satisfy. In their place it lists
 sync sets that only this member satisfies, since another one may have even fewer commits. It also
@@ -26,6 +25,7 @@ take over, the old primary has certainly stopped, and the loss is within maximum
 Changes: operations.
 """
 
+import math
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, replace
 
@@ -55,7 +55,6 @@ from pgregent.core.timing import (
     GONE_AFTER,
     NEWS_WITHIN,
     STEP_TIMEOUT,
-    declared_stopped_after,
 )
 from pgregent.core.types.observation import PgState
 from pgregent.core.types.record import Record, Vote
@@ -304,29 +303,36 @@ def _elect_self(state: State, register: Register, operation: AcceptingLoss) -> N
     if why := _why_not_best(state, register) or _objection(state, register):
         _cancel(state, why)
         return
-    may_serve = _may_old_primary_serve(state, register, operation)
-    if may_serve or state.now < state.dcs.register_seen_at + DCS_FRESH:
-        state.explain(
-            "accepting_loss",
-            "failover with accepted loss: waiting in case a live primary cancels the election",
-        )
+    if waiting := _why_wait(state, register, operation):
+        state.explain("accepting_loss", f"failover with accepted loss: {waiting}")
     elif choose_winner(register, cast := votes(state, register)) is None:
         write_register(state, with_loss_accepted(state, register, cast, _describe_loss(operation)))
 
 
-def _may_old_primary_serve(state: State, register: Register, operation: AcceptingLoss) -> bool:
-    """Whether to wait for an asynchronous primary that may be cut off, and so cannot object. The
-    operator's word ends that wait before the lease does, unless that server still responds."""
+def _why_wait(state: State, register: Register, operation: AcceptingLoss) -> str:
+    """What this member still waits for; empty if nothing. An asynchronous primary that is cut off
+    cannot object, and may commit until its lease ends."""
     began = max(state.dcs.register_seen_at, state.server.voted_at)
-    if state.now >= leases_expired_at(state, register, register.sync_sets, began):
-        return False
-    if operation.automatic:
-        # If the election is older than the operation, the lease had expired before that began.
-        return register.seq != operation.request.seq
-    over = max(began + declared_stopped_after(state.settings), operation.since)
+    over = leases_expired_at(state, register, register.sync_sets, began)
     primaries = {sync_set.primary for sync_set in register.sync_sets if sync_set.lease} - {state.me}
-    doubts = [probe_old_primary(state, primary, over) for primary in sorted(primaries)]
-    return state.now < over or any(doubts)
+    # An election that is older than an automatic operation has outlasted the lease already.
+    has_expired = operation.automatic and register.seq == operation.request.seq
+    if not has_expired:
+        doubts = [probe_old_primary(state, primary, over) for primary in sorted(primaries)]
+        if primaries and state.now < over:
+            left = _rounded_up(over - state.now)
+            return f"waiting for the old primary's lease to expire, in {left} s at most"
+        if doubt := next(filter(None, doubts), None):
+            return doubt
+    if state.now < state.dcs.register_seen_at + DCS_FRESH:
+        return "waiting in case a live primary cancels the election"
+    return ""
+
+
+def _rounded_up(seconds: float) -> int:
+    """The seconds in coarse steps, because the command prints each new status."""
+    step = 30 if seconds > 60 else 5
+    return step * math.ceil(seconds / step)
 
 
 def _why_not_best(state: State, register: Register) -> str:

@@ -4,7 +4,7 @@ from pgregent.core.failover.damping import is_damped
 from pgregent.core.failover.futility import is_failover_futile
 from pgregent.core.reports.tolerance import silence_timeout
 from pgregent.core.state import State
-from pgregent.core.timing import GONE_AFTER, asynchronous_lease
+from pgregent.core.timing import asynchronous_lease
 from pgregent.core.types.register import Register
 
 
@@ -28,23 +28,12 @@ def outdated_timeout(state: State) -> str:
     )
 
 
-def how_to_skip_lease(state: State, register: Register) -> str:
-    """How to replace a silent asynchronous primary before its lease ends; empty if that lease is
-    too short to be worth the risk."""
-    if silence_timeout(state) <= GONE_AFTER:
-        return ""
-    return (
-        f"if {register.primary.name} is certainly stopped, `pgregent failover --candidate NAME "
-        "--accept-loss` replaces it sooner"
-    )
-
-
 def advice_on_silence(state: State, register: Register) -> list[str]:
     """Why the wait for a silent primary is as long as it is, and how to shorten it."""
     if not _has_silent_primary(state, register):
         return []
     if register.sync_set.asynchronous:
-        return list(filter(None, (outdated_timeout(state), how_to_skip_lease(state, register))))
+        return [outdated] if (outdated := outdated_timeout(state)) else []
     is_extended = silence_timeout(state) <= state.settings.damped_timeout
     if is_extended and is_failover_futile(state):
         return [

@@ -1,6 +1,7 @@
 """Tests in the simulator how long `failover --accept-loss` waits for an asynchronous primary that
 has a long lease."""
 
+import re
 from dataclasses import replace
 
 import pytest
@@ -14,11 +15,13 @@ from tests.core.simulator.stories.timing.failover_timeout_helpers import set_tim
 from tests.rigs.sim.story import Story
 from tests.rigs.sim.why import ask_why
 
-RETRY_TIMEOUT = 10.0
+TIMEOUT = 90.0
 
 
-def in_maintenance(seconds: float = 600.0, *, short_lease: bool = True) -> Story:
-    story = cluster(2)
+def in_maintenance(
+    seconds: float = TIMEOUT, *, members: int = 2, short_lease: bool = True
+) -> Story:
+    story = cluster(members, clients=members > 2)
     for node in story.cluster.nodes.values():
         node.settings = replace(node.settings, short_lease=short_lease)
     set_timeout(story, seconds)
@@ -27,30 +30,38 @@ def in_maintenance(seconds: float = 600.0, *, short_lease: bool = True) -> Story
 
 
 @pytest.mark.parametrize("short_lease", [True, False])
-def test_a_dead_primary_is_replaced_without_its_long_lease(short_lease: bool) -> None:
+def test_the_whole_lease_is_awaited_and_counted_down(short_lease: bool) -> None:
     story = in_maintenance(short_lease=short_lease)
     story["n1"].kill(silently=True)
+    lost_at = story.now
     story.run(PATIENCE)
     assert ask(story, "n2") == ""
-    story.run(1.0)
-    began = state_of(story, "n2").dcs.register_seen_at
-    story.primary_is("n2", within=RETRY_TIMEOUT + 5.0)
-    assert story.now - began > RETRY_TIMEOUT * 1.05
-    story.acknowledges("n2")
+    promised: list[float] = []
+    for _ in range(4):
+        story.run(15.0)
+        [left] = re.findall(r"(\d+) s\b", state_of(story, "n2").why)
+        promised.append(story.now + int(left))
+    story.until("n2 is elected", lambda: story.register.primary.name == "n2", TIMEOUT)
+    assert story.now - lost_at > TIMEOUT - 0.5
+    assert all(-0.5 < at - story.now < 30.0 for at in promised)
 
 
 def test_a_primary_that_was_only_cut_off_has_stopped_by_then() -> None:
-    """The operator was wrong, and n1 commits until `retry_timeout` after the cut."""
-    story = in_maintenance()
-    story.isolate("n1")
-    story.run(6.5)
+    """The operator was wrong. With one of two standbys, n1 commits for its whole lease."""
+    story = in_maintenance(40.0, members=3)
+    for kind in ("peers", "sql"):
+        story.block(kind, "n1", "n2")
+        story.block(kind, "n3", "n2")
+    story.isolate("n1", "dcs")
+    story.isolate("n3", "dcs")
+    story.run(PATIENCE)
     assert ask(story, "n2") == ""
-    story.until("n2 is elected", lambda: story.register.primary.name == "n2", 20.0)
+    story.until("n2 is elected", lambda: story.register.primary.name == "n2", 45.0)
     assert story.is_suspended("n1"), "two primaries acknowledge commits"
 
 
-def test_a_server_that_still_responds_cancels_the_shortened_wait() -> None:
-    story = in_maintenance()
+def test_a_server_that_still_responds_cancels_the_promotion() -> None:
+    story = in_maintenance(20.0)
     story["n1"].freeze()
     story.run(PATIENCE)
     assert ask(story, "n2") == ""
@@ -76,5 +87,4 @@ def test_an_automatic_election_waits_for_the_old_lease_and_says_so(short_lease: 
     assert agent is not None
     reason = ask_why(agent).reason or ""
     assert (outdated := outdated_timeout(agent.state)) and outdated in reason
-    assert "--accept-loss" in reason
     story.primary_is("n2", within=8.0)
