@@ -23,6 +23,7 @@ from tests.rigs.waiting import LIMIT_S, eventually
 
 PLANTED = {
     "inserts": ("DELETE FROM {0.table} WHERE key % 10000000 = 5", "acknowledged and lost"),
+    "cancels": ("DELETE FROM {0.table} WHERE key % 10000000 = 5", "acknowledged and lost"),
     "registers": ("UPDATE {0.table} SET value = 0 WHERE key = 1", "not linearizable"),
     "bank": ("UPDATE {0.accounts} SET balance = balance + 1 WHERE account = 3", "a sum of 801"),
     "appends": ("UPDATE {0.table} SET items = items[2:] WHERE key = 0", "acknowledged and lost"),
@@ -261,3 +262,19 @@ async def test_all_of_them_over_a_failover(bin_dir: Path) -> None:
         assert {a.path for a in inserts.attempts if a.timeline == 2} == {"entry", second.name}
         assert any("is a standby" in a.detail for a in inserts.attempts if a.path == second.name)
         assert inserts.seen, "nobody looked at the standby"
+
+
+async def test_a_cancelled_wait_is_a_violation(bin_dir: Path) -> None:
+    """Plain PostgreSQL has nothing that prevents it."""
+    with PlainCluster(bin_dir, nodes=2) as cluster:
+        primary, standby = cluster.servers
+        workload = workload_on(primary, "cancels")
+
+        def is_cancelled() -> bool:
+            return any("canceling wait" in attempt.detail for attempt in workload.history)
+
+        async with running(workload):
+            with frozen(await processes(standby)):
+                await eventually("a wait is cancelled", is_cancelled)
+        violations = await workload.finish(to(primary))
+    assert violations and all("into a success" in text for text in violations)

@@ -39,6 +39,9 @@ faults the short lease does not apply."""
 _EVADE_THE_GUARD = {"freeze-node", "freeze-guard", "freeze-postgres", "freeze-postmaster"}
 """Faults after which an old primary may acknowledge commits beside the new one: its guard was
 frozen, or the SIGCONT that ends the fault resumes a server that the guard has suspended."""
+_DELAY_THE_WAIT = _EVADE_THE_GUARD | {"disk-frozen"}
+"""Faults with which a cancel request can arrive before the commit has begun to wait for a standby,
+or before the guard has run for 0.3 s of that wait."""
 _NO_REWIND = "new timeline without use_pg_rewind"
 _ENOUGH = 20
 _LOOK_EVERY_S = 0.1
@@ -88,6 +91,8 @@ class Player:
 
     async def play(self, kinds: list[type[Nemesis]], workload: str) -> Round:
         """Play one round. Raise AssertionError if the cluster does not recover."""
+        if workload == "cancels" and any(kind.name in _DELAY_THE_WAIT for kind in kinds):
+            workload = "inserts"
         found = Round([kind.name for kind in kinds], workload, self.cluster.settings.dcs)
         primary = await self.cluster.wait_redundant(REDUNDANT_WITHIN_S)
         found.clones += self.cluster.journal.recovered()

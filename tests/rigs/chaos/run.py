@@ -127,7 +127,7 @@ class Run:
         outages = ", ".join(f"{name} {gap:.2f}" for name, gap in found.outages.items())
         say(
             f"{len(self.played)}{f'/{self.rounds}' if self.rounds else ''} "
-            f"{found.description or found.nemeses} [{workload}]: outage "
+            f"{found.description or found.nemeses} [{found.workload}]: outage "
             f"{outages} s, after healing {found.resumed_s:.2f} s, healthy after "
             f"{found.redundant_s:.1f} s; {found.acknowledged} acknowledged, {found.unknown} in"
             f" doubt, {len(found.violations)} violations ({time.monotonic() - began:.0f} s)"

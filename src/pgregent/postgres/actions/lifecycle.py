@@ -40,6 +40,7 @@ from pgregent.postgres.slots import after_rewind
 from pgregent.postgres.slots.manager import MemberSlots
 from pgregent.postgres.standby.sealed_wal import SealedWal
 from pgregent.postgres.storage.monitor import StorageMonitor
+from pgregent.postgres.waiting_commits.stalls import StallReports
 from pgregent.utilities.asyncio_tasks import FileRunner
 
 log = logging.getLogger("pgregent")
@@ -66,6 +67,7 @@ class ServerLifecycle:
             self._files,
             runner=runner,
         )
+        self._stall_reports = StallReports(self._observer, self._supervisor, runner)
         self._wal = SealedWal(self._observer, self._files)
         self._filler = SegmentFiller()
         self._replay = ReplayMonitor(self._observer, runner)
@@ -260,6 +262,7 @@ class ServerLifecycle:
 
     def _cancel_tasks(self) -> None:
         self._background.cancel_all()
+        self._stall_reports.cancel()
         self._archiving.stop()
         self._replay.reset()
         self.storage.close()

@@ -87,6 +87,7 @@ class Monitoring(ServerLifecycle):
         with contextlib.suppress(Unavailable):
             await supervisor.find_started_server()
         observed = await self._observer.observe(is_resting=is_resting)
+        self._stall_reports.start_due_task(observed)
         self._live.commit_release.start_due_task(observed)
         observed = self._live.commit_release.without_stand_in(observed)
         if observed.state is PgState.PRIMARY and observed.position is not None:

@@ -61,6 +61,7 @@ class PrimaryActions(ServerLifecycle):
         if has_consumers or locked_at or not await self._has_promotion_settings(names):
             role = RoleSettings(names=names)
             await self._apply_role(role, no_apply_delay=True, read_only=has_consumers)
+        await self._stall_reports.begin(names)
         if locked_at is not None:
             await self._files(write_file, config.data_dir / "promote", "", config.owner)
             await (await self._supervisor.connect()).signal("USR1")

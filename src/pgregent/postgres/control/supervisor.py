@@ -48,6 +48,9 @@ EXIT_STARTUP_FAILED = 1
 """The postmaster's exit code if it, or the startup process, aborted the start."""
 OOM_ADJUST = {"PG_OOM_ADJUST_FILE": "/proc/self/oom_score_adj", "PG_OOM_ADJUST_VALUE": "0"}
 """Makes the postmaster's children drop any OOM killer protection that they inherit."""
+TITLE_ROOM = {"PG_TITLE_ROOM": "-" * 512}
+"""PostgreSQL writes a process's title over its environment, and cuts off what does not fit. The
+guard needs the end of each title, also after long names of a user, a database and a host."""
 
 
 class Supervisor:
@@ -233,10 +236,11 @@ class Supervisor:
         """Start the postmaster and wait until it responds, or `keep_waiting` returns False."""
         if self._crash_report is not None:
             await asyncio.wait({self._crash_report})  # It reads the log of the last run.
-        # monitor.end_of_wal reads the title of the startup process.
+        # monitor.end_of_wal reads the startup process's title, and the guard the backends'.
         program = str(config.bin_dir / "postgres")
         argv = [program, *config.path_arguments, "--update_process_title=on"]
         env = {**server_environment(config.owner), **OOM_ADJUST, "PGDATA": str(config.data_dir)}
+        env |= TITLE_ROOM
         self._log_mark = log_mark
         self.is_standby = standby
         self._is_starting = True
@@ -392,6 +396,14 @@ class Supervisor:
         with contextlib.suppress(Unavailable):
             await guard.suspend_at(self._start_number, at)
         return at is None
+
+    async def set_commits_settled(self, at: float | None) -> None:
+        """See Guard.set_commits_settled. Raises Refused for the guard's problem; Unavailable."""
+        guard = self.guard
+        if guard is None or not guard.suspends_commits:
+            return
+        if problem := await guard.set_commits_settled(self._start_number, at):
+            raise Refused(problem)
 
     async def close(self) -> None:
         """Disconnect from the guard, which keeps running."""

@@ -10,7 +10,7 @@ import contextlib
 import math
 from collections.abc import AsyncGenerator
 from dataclasses import replace
-from typing import Any
+from typing import Any, LiteralString
 
 from pgregent.core.errors import Refused, Unavailable
 from pgregent.core.fitness import responsiveness
@@ -89,6 +89,8 @@ class Observer:
         self._in_use: sql.Connection | None = None
         self._conn_task: asyncio.Task[Any] | None = None
         """The task that uses, or last used, the monitoring connection."""
+        self._extra_query: asyncio.Task[Any] | None = None
+        """The task of the last call of `value_if_connected`."""
         self._settings_too_low = False
         """True if replay has paused because the standby has lower settings than its primary."""
         self._compared_at = float("-inf")
@@ -307,6 +309,17 @@ class Observer:
                 if self._conn is not conn:
                     await sql.close(conn)
 
+    async def value_if_connected(self, query: LiteralString) -> Any:
+        """Return a quick query's value, or None if it fails or would need a login. Unlike other
+        users of the connection, this one does not excuse a status query that has to wait."""
+        if self._conn is None or self._conn.broken:
+            return None
+        self._extra_query = asyncio.current_task()
+        with contextlib.suppress(Refused, Unavailable):
+            async with self.connection() as conn:
+                return await sql.value(conn, query, timeout=BUSY_LIMIT)
+        return None
+
     async def observe(self, *, is_resting: bool = False) -> Postgres:
         """Return the server's current state. Never raises."""
         if self.postmaster is None:
@@ -445,13 +458,15 @@ class Observer:
             return None if query.cancelled() else query.result()
         frozen = self._in_use is not None and liveness.is_stopped(self._in_use.info.backend_pid)
         # A seal or a promotion uses the connection until replay is done: the query waits for that.
-        queued = self._lock.locked() and self._conn_task is not query
+        queued = self._lock.locked() and self._conn_task not in (query, self._extra_query)
         at = self._sample_load()
         locked = self._lock_wait.is_recent
         if not responsiveness.excuse_late_query(
             self._facts, at, since, frozen=frozen, queued=queued, locked=locked
         ):
             query.cancel()
+            if self._in_use is not None and self._conn_task is self._extra_query:
+                self._drop_connection()
             return None
         self._pending_query = (since, query)
         return self._last_observed

@@ -2,10 +2,10 @@
 It suspends the server with SIGSTOP, which keeps the sessions, or kills it.
 
 Run as a script (`python -I -S guard.py --state-dir DIR --data-dir DATA [--user NAME]`); it imports
-nothing of pgregent. The guard is the postmaster's parent and a subreaper, so every orphan of the
-server becomes its child. Once waitpid says that the guard has no children (ECHILD), no process of
-the server is left. The guard makes no remote call, and while a server runs it touches no file: a
-frozen disk cannot keep it from killing the server in time.
+only waiting_commits/suspension.py of pgregent. The guard is the postmaster's parent and a
+subreaper, so every orphan of the server becomes its child. Once waitpid says that the guard has no
+children (ECHILD), no process of the server is left. The guard makes no remote call, and while a
+server runs it touches no file: a frozen disk cannot keep it from killing the server in time.
 
 Protocol: JSON lines on the Unix socket DIR/guard.sock; the first line of either side is
 {"version", "min_version"}. Requests {"id", "command", …} get {"id", "ok": true, …} or
@@ -34,6 +34,11 @@ import time
 TYPE_CHECKING = False  # typing itself would cost half a megabyte
 if TYPE_CHECKING:
     from typing import Any, NoReturn
+
+    from pgregent.postgres.waiting_commits.suspension import WaitingCommits
+else:  # Importing the package would cost several megabytes.
+    sys.path.append(os.path.join(os.path.dirname(os.path.dirname(__file__)), "waiting_commits"))
+    from suspension import WaitingCommits
 
 VERSION = 1
 MIN_VERSION = 1
@@ -234,6 +239,12 @@ class Account:
             os.setgid(self.gid)
             os.setuid(self.uid)
 
+    def inspect_as_user(self) -> None:
+        """Let the calling thread read all that /proc shows of this user's processes. In a
+        container, root usually lacks the capability for that."""
+        libc.setfsgid(self.gid)
+        libc.setfsuid(self.uid)
+
 
 class Launch:
     """The fields of the `start` command."""
@@ -376,6 +387,7 @@ class Guard:
         self.grace: tuple[Connection, float] | None = None  # see kill_at
         self.suspend_at: float | None = None
         self.suspended_since: float | None = None
+        self.commits = WaitingCommits(0, children, self.prepare_thread)  # each start has its own
         self.device: tuple[str, int] | None = None  # what Watchdog gets while there is a deadline
         self.watchdog: Watchdog | None = None
         self.reset_by = 0.0  # see feed_watchdog
@@ -484,10 +496,15 @@ class Guard:
         self.start += 1
         self.argv = launch.argv
         self.postmaster = pid
+        self.commits = WaitingCommits(pid, children, self.prepare_thread)
         self.cause = None
         self.empty = self.killing = False
         self.exec_pipe = reader
         self.selector.register(reader, selectors.EVENT_READ, self.on_exec)
+
+    def prepare_thread(self) -> None:
+        if self.account is not None:
+            self.account.inspect_as_user()
 
     def on_exec(self) -> None:
         """Answer `start` once the child's exec has succeeded or failed."""
@@ -525,6 +542,7 @@ class Guard:
         code = os.waitstatus_to_exitcode(status)
         ended = {"code": code, "signal": None} if code >= 0 else {"code": None, "signal": -code}
         self.postmaster = None
+        self.commits.end()
         self.last = {"start": self.start, "cause": self.cause, **ended}
         if code == 0 and not self.killing:
             self.sweep_at = boottime() + LOG_COLLECTOR_GRACE_S
@@ -554,6 +572,7 @@ class Guard:
             self.cause = cause
         self.killing = True
         self.sweep_delay_s = SWEEP_FIRST_S
+        self.commits.forbid_resuming()
         if self.postmaster is not None:
             # A subscription's worker that saw the postmaster die would stop waiting for the
             # standbys, and confirm its rows to the publisher.
@@ -582,6 +601,7 @@ class Guard:
 
     def suspend(self) -> None:
         began = boottime()
+        self.commits.forbid_resuming()
         signal_descendants(signal.SIGSTOP)
         self.sweep_at = boottime() + SWEEP_MAX_S
         if self.suspended_since is None:
@@ -596,9 +616,12 @@ class Guard:
             return 0.0
         self.suspended_since = None
         # All are listed first: a resumed parent may exit, and its children would be missed.
-        for pid in descendants():
-            with contextlib.suppress(OSError):
-                os.kill(pid, signal.SIGCONT)
+        processes = descendants()
+        waiting = self.commits.allow_resuming()
+        for pid in processes:
+            if pid not in waiting:
+                with contextlib.suppress(OSError):
+                    os.kill(pid, signal.SIGCONT)
         seconds = boottime() - since
         self.broadcast("resumed", suspended_for=seconds)
         return seconds
@@ -632,6 +655,7 @@ class Guard:
         hello = {"version": VERSION, "min_version": MIN_VERSION, "pid": os.getpid()}
         # Only the agent of release 0.6 reads `can_suspend`, and `suspended_for` in a reply.
         abilities = {"can_suspend": True, "reports_suspension": True, "adapts_watchdog": True}
+        abilities["suspends_commits"] = True
         connection.send(hello | abilities)
 
     def serve(self, connection: Connection, mask: int) -> None:
@@ -711,10 +735,7 @@ class Guard:
                     self.kill_all("kill")
                 self.answer_stopping()
             case "signal":
-                name = field_text(message, "name")
-                if name not in FORWARDED_SIGNALS:
-                    raise RequestError(f"unknown signal {name!r}, expected HUP or USR1")
-                self.signal_postmaster(FORWARDED_SIGNALS[name])
+                self.command_signal(message)
                 connection.send(answer)
             case "deadline":
                 suspended_for = self.command_deadline(connection, message)
@@ -722,6 +743,9 @@ class Guard:
                 connection.send(answer | {"suspended_for": suspended_for})
             case "suspend":
                 connection.send(answer | {"suspended_for": self.command_suspend(message)})
+            case "commits":
+                self.command_commits(message)
+                connection.send(answer | {"problem": self.commits.problem})
             case "watchdog":
                 self.command_watchdog(message)
                 connection.send(answer)
@@ -760,6 +784,12 @@ class Guard:
             self.set_deadline(None)
             raise
 
+    def command_signal(self, message: dict[str, Any]) -> None:
+        name = field_text(message, "name")
+        if name not in FORWARDED_SIGNALS:
+            raise RequestError(f"unknown signal {name!r}, expected HUP or USR1")
+        self.signal_postmaster(FORWARDED_SIGNALS[name])
+
     def command_deadline(self, connection: Connection, message: dict[str, Any]) -> float:
         self.require_running(message)
         grace_s = field_seconds({"grace_s": 0, **message}, "grace_s", STOP_TIMEOUT_MAX_S)
@@ -778,6 +808,11 @@ class Guard:
         self.require_running(message)
         self.suspend_at = None if message.get("at") is None else field_seconds(message, "at", 1e12)
         return self.resume()
+
+    def command_commits(self, message: dict[str, Any]) -> None:
+        self.require_running(message)
+        is_set = message.get("settled_at") is not None
+        self.commits.set_settled(field_seconds(message, "settled_at", 1e12) if is_set else None)
 
     def command_watchdog(self, message: dict[str, Any]) -> None:
         timeout_s = int(field_seconds(message, "timeout_s", STOP_TIMEOUT_MAX_S))

@@ -160,6 +160,8 @@ class Guard:
         self.adapts_watchdog = False
         """Up to release 0.6, a guard keeps the watchdog's shortest timeout, and kills the server at
         its deadline."""
+        self.suspends_commits = False
+        """Up to release 0.7, a guard does not suspend the backends of waiting commits."""
         self.closed = asyncio.Event()
         self._reader = reader
         self._writer = writer
@@ -303,6 +305,12 @@ class Guard:
         """Make the guard suspend server `start` from `boottime` on (None: never)."""
         await self._request("suspend", {"start": start, "at": boottime})
 
+    async def set_commits_settled(self, start: int, boottime: float | None) -> str:
+        """Tell the guard that no commit of server `start` still waits for a standby that began to
+        wait before `boottime` (None: commits wait for no standby). Return why the guard cannot
+        suspend the backends of waiting commits, or an empty string."""
+        return (await self._request("commits", {"start": start, "settled_at": boottime}))["problem"]
+
     async def set_watchdog(self, device: Path, timeout_s: int) -> None:
         """Make the guard feed this watchdog device while the server has a deadline, and reject
         deadlines if it cannot. `timeout_s` is the shortest timeout that it may use. Raises
@@ -338,6 +346,7 @@ class Guard:
             )
         self.pid = theirs["pid"]
         self.adapts_watchdog = bool(theirs.get("adapts_watchdog"))
+        self.suspends_commits = bool(theirs.get("suspends_commits"))
         if not theirs.get("reports_suspension"):
             self.why_unsupported = (
                 f"the guard (pid {self.pid}) is of a release before 0.4: restart this member's "

@@ -9,7 +9,7 @@ from pgregent.drill.history import Attempt
 from tests.rigs.cluster.checkers import seen_and_gone
 from tests.rigs.cluster.checkers.rows import lost_or_repeated
 from tests.rigs.cluster.workloads.client import Client
-from tests.rigs.cluster.workloads.session import Connect, Session
+from tests.rigs.cluster.workloads.session import Connect, Session, Timeouts
 from tests.rigs.cluster.workloads.workload import DIRECT, TIMEOUTS, Turn, Work, Workload
 
 ENTRY = "entry"
@@ -20,6 +20,9 @@ _LOOK_BACK = 20
 class Inserts(Workload):
     """Checks that an acknowledged row exists exactly once, a row in doubt at most once, and a row
     whose insert failed or was never tried not at all."""
+
+    entry_timeouts: Sequence[Timeouts] = TIMEOUTS
+    direct_timeouts = DIRECT
 
     def __init__(
         self,
@@ -55,11 +58,11 @@ class Inserts(Workload):
     def clients(self, stop: asyncio.Event) -> Sequence[Work]:
         found = [
             self.repeat(self.connect_rw, timeouts, stop, self._insert(number, ENTRY))
-            for number, timeouts in enumerate(TIMEOUTS)
+            for number, timeouts in enumerate(self.entry_timeouts)
         ]
         found += [
-            self.repeat(connect, DIRECT, stop, self._insert(number, name))
-            for number, (name, connect) in enumerate(self.direct.items(), len(TIMEOUTS))
+            self.repeat(connect, self.direct_timeouts, stop, self._insert(number, name))
+            for number, (name, connect) in enumerate(self.direct.items(), len(self.entry_timeouts))
         ]
         return [*found, self.repeat(self.connect_ro, DIRECT, stop, self._look, standby=True)]
 

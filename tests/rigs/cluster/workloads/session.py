@@ -1,7 +1,7 @@
 """Wraps a client's connection, so that each call has a timeout and is ok, failed or unknown.
 
-A call that times out is abandoned, never cancelled. psycopg's cancellation waits for a server that
-may be frozen, and cancelling a commit would make it visible without its standbys.
+A call that times out is abandoned, because psycopg's cancellation waits for a server that may be
+frozen. Only with `Timeouts.cancel_s` is a cancel request sent, beside the call.
 """
 
 import asyncio
@@ -37,20 +37,23 @@ _HANG_UP_S = 0.5
 
 @dataclass(frozen=True, slots=True)
 class Timeouts:
-    """Seconds to wait for a session, for an answer, and at most before trying again."""
+    """Seconds to wait for a session, for an answer, and at most before trying again. With
+    `cancel_s`, a COMMIT gets a cancel request at that interval, as from a driver's timeout."""
 
     connect_s: float
     answer_s: float
     pause_s: float = 0.1
+    cancel_s: float | None = None
 
 
 class Session:
     """A connection, with the name and the timeline of its server. All statements between two calls
     of `renew` share one timeout of `answer_s` seconds."""
 
-    def __init__(self, conn: Connection, answer_s: float) -> None:
+    def __init__(self, conn: Connection, answer_s: float, cancel_s: float | None = None) -> None:
         self._conn = conn
         self._answer_s = answer_s
+        self._cancel_s = cancel_s
         self._warnings: list[str] = []
         self._deadline = 0.0
         self.timeline: int | None = None
@@ -92,16 +95,25 @@ class Session:
         async def work() -> str | None:
             return (await self._conn.execute("COMMIT")).statusmessage
 
+        cancelling = asyncio.create_task(self._cancel_repeatedly())
         try:
             status = await self._bounded(work())
         except FAILURES as error:
             if isinstance(error, _ROLLED_BACK) and self.status() == TransactionStatus.IDLE:
                 raise DefiniteError(describe(error)) from error
             raise InDoubtError(describe(error)) from error
+        finally:
+            cancelling.cancel()
         if status != "COMMIT":
             raise DefiniteError(f"COMMIT was answered by {status}")
         if self._warnings:
             raise InDoubtError(self._warnings[0])
+
+    async def _cancel_repeatedly(self) -> None:
+        while self._cancel_s is not None:
+            await asyncio.sleep(self._cancel_s)
+            with contextlib.suppress(*FAILURES):
+                await self._conn.cancel_safe(timeout=self._cancel_s)
 
     def status(self) -> TransactionStatus:
         """Return the session's transaction status, which is UNKNOWN if the connection is lost."""
@@ -142,7 +154,7 @@ async def open_session(connect: Connect, timeouts: Timeouts, stop: asyncio.Event
             attempt.cancel()
     if not attempt.done():
         raise TimeoutError(f"no connection within {timeouts.connect_s:g} s, or stopped")
-    session = Session(attempt.result(), timeouts.answer_s)
+    session = Session(attempt.result(), timeouts.answer_s, timeouts.cancel_s)
     try:
         await session.greet()
     except BaseException:
