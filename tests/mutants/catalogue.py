@@ -23,6 +23,7 @@ DCS_STORIES = "tests/core/simulator/stories/dcs/test_dcs.py::"
 LOOP = "tests/agent/test_loop.py::"
 REAL = "tests/mutants/test_real_postgres.py::"
 GUARD = "tests/postgres/process/test_guard.py::"
+WAITING_COMMITS = "tests/postgres/waiting_commits/test_suspension.py::"
 FAILOVER = "tests/core/simulator/stories/failover/test_failover.py::"
 SUBSCRIPTIONS = "tests/core/simulator/stories/failover/test_subscriptions.py::"
 PAUSE = "tests/core/simulator/stories/operations/test_pause.py::"
@@ -1133,6 +1134,37 @@ state.dcs.read_at = state.now
         why="A dead postmaster leaves backends that the guard does not track.",
         caught_by=GUARD + "test_killed_postmaster_takes_its_backends_along",
         says="== set()",
+    ),
+    Mutant(
+        name="renewed lease resumes waiting commits",
+        file="postgres/process/guard.py",
+        old="            if pid not in waiting:\n",
+        new="            if pid:\n",
+        why="A pending cancel request turns a commit that no standby has into a success.",
+        caught_by=WAITING_COMMITS + "test_a_renewed_lease_resumes_no_waiting_commit",
+        says="assert False",
+        needs="postgresql-15",
+    ),
+    Mutant(
+        name="backend of a suspended server is resumed",
+        file="postgres/waiting_commits/suspension.py",
+        old="            self._may_resume = False\n",
+        new="            self._may_resume = True\n",
+        why="A session runs although the lease has ended.",
+        caught_by=WAITING_COMMITS + "test_no_backend_of_a_suspended_server_is_resumed",
+        says="assert not True",
+        needs="postgresql-15",
+    ),
+    Mutant(
+        name="any wait counts as the wait on the latch",
+        file="postgres/waiting_commits/suspension.py",
+        old='fdinfo.count(b"\\ntfd:") == 2',
+        new='fdinfo.count(b"\\ntfd:") >= 2',
+        why="A backend that waits for its client stays suspended.",
+        caught_by=WAITING_COMMITS + "test_only_the_sleep_on_the_latch_is_verified",
+        says="assert not True",
+        needs="postgresql-15",
+        breaks_safety=False,
     ),
     # Bugs that are easy to overlook
     Mutant(

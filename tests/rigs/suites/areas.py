@@ -87,6 +87,7 @@ IN_CI = (
     "postgres/conf/test_settings.py::test_slots_that_are_kept_and_left_alone",
     "postgres/archive/test_wal_archive.py::test_a_different_file_of_that_name",
     "postgres/control/test_commit_release.py::test_an_outdated_observation",
+    "postgres/waiting_commits/test_suspension.py::test_no_cancel_request_ends_the_wait[pg18",
     "backups/restore/test_restore_links.py",
     "hosts/test_etcd_join.py::test_a_running_server_keeps_its_place",
     "entry/haproxy/test_haproxy.py::test_a_starting_watcher_closes_no_session",
