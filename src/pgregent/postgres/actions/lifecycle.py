@@ -67,7 +67,9 @@ class ServerLifecycle:
             self._files,
             runner=runner,
         )
-        self._stall_reports = StallReports(self._observer, self._supervisor, runner)
+        self._stall_reports = StallReports(
+            self._observer.value_if_connected, self._supervisor.set_commits_settled, runner
+        )
         self._wal = SealedWal(self._observer, self._files)
         self._filler = SegmentFiller()
         self._replay = ReplayMonitor(self._observer, runner)

@@ -7,14 +7,13 @@ as soon as these reports stop or stand still, so a slow or dead agent leaves no 
 import asyncio
 import contextlib
 import math
+from collections.abc import Awaitable, Callable
 from typing import LiteralString
 
 from pgregent.core.errors import Refused, Unavailable
 from pgregent.core.types.observation import PgState, Postgres
 from pgregent.periodic.runner import Runner
 from pgregent.periodic.work import Plan
-from pgregent.postgres.control.supervisor import Supervisor
-from pgregent.postgres.monitor.observer import Observer
 from pgregent.postgres.waiting_commits.suspension import LOOK_AFTER_S
 from pgregent.utilities.asyncio_tasks import now
 
@@ -31,11 +30,17 @@ FROM pg_stat_get_activity(NULL) WHERE wait_event = 'SyncRep' AND backend_type = 
 
 
 class StallReports:
-    """Runs while the server is a primary whose commits wait for standbys."""
+    """Runs while the server is a primary whose commits wait for standbys. `query` returns None if
+    the server cannot be asked, and `set_settled` passes a report to the guard."""
 
-    def __init__(self, observer: Observer, supervisor: Supervisor, runner: Runner) -> None:
-        self._observer = observer
-        self._supervisor = supervisor
+    def __init__(
+        self,
+        query: Callable[[LiteralString], Awaitable[float | None]],
+        set_settled: Callable[[float | None], Awaitable[None]],
+        runner: Runner,
+    ) -> None:
+        self._query = query
+        self._set_settled = set_settled
         self._is_needed = False
         self._work = runner.add(
             Plan(
@@ -49,10 +54,10 @@ class StallReports:
         """Have the guard look from now on: clients may commit before the next observation."""
         if names:
             with contextlib.suppress(Refused, Unavailable):
-                await self._supervisor.set_commits_settled(now())
+                await self._set_settled(now())
 
     def start_due_task(self, observed: Postgres) -> None:
-        if self._observer.postmaster is None:
+        if observed.state in (PgState.STOPPED, PgState.ABSENT):
             self.cancel()
         elif observed.state is PgState.STANDBY:
             self._is_needed = False
@@ -68,10 +73,10 @@ class StallReports:
     async def _report(self) -> None:
         while self._is_needed:
             asked_at = now()
-            longest = await self._observer.value_if_connected(_LONGEST_WAIT)
+            longest = await self._query(_LONGEST_WAIT)
             settled_at = 0.0 if longest is None else max(0.0, asked_at - longest)
             with self._work.attempt(), contextlib.suppress(Unavailable):
-                await self._supervisor.set_commits_settled(settled_at)
+                await self._set_settled(settled_at)
             await asyncio.sleep(max(SHORTEST_PAUSE_S, settled_at + REPORT_AFTER_S - now()))
         with contextlib.suppress(Refused, Unavailable):
-            await self._supervisor.set_commits_settled(None)
+            await self._set_settled(None)
