@@ -835,6 +835,28 @@ paths:
         "408": {$ref: "#/components/responses/Error"}
         "409": {$ref: "#/components/responses/Error"}
         "503": {$ref: "#/components/responses/Error"}
+  /pgregent/second-site:
+    post:
+      tags: [signed]
+      summary: introduce a standby cluster to its upstream, or ask it whether it has replaced that; sent by agents
+      security: [{signature: []}]
+      requestBody:
+        required: true
+        content:
+          application/json:
+            schema:
+              type: object
+              required: [action]
+              properties:
+                action: {type: string, enum: [introduce, ask]}
+                api_urls: {type: array, items: {type: string}, description: "with `introduce`, the standby cluster's agents"}
+      responses:
+        "200": {description: "the member has saved the addresses; for `ask`, the encrypted `notice` of a member that leads its cluster"}
+        "400": {$ref: "#/components/responses/Error"}
+        "401": {$ref: "#/components/responses/Error"}
+        "403": {$ref: "#/components/responses/Forbidden"}
+        "408": {$ref: "#/components/responses/Error"}
+        "409": {$ref: "#/components/responses/Error"}
   /pgregent/accept-storage:
     post:
       tags: [signed]

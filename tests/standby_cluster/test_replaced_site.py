@@ -5,12 +5,15 @@ import re
 import shlex
 import shutil
 from collections.abc import Iterator
+from contextlib import suppress
 from dataclasses import replace
 from pathlib import Path
 from typing import Any
 
+import psycopg
 import pytest
 
+from pgregent.standby_cluster.replacement import second_sites
 from tests.backups.sites import LONG_S, Site
 from tests.rigs.cluster.configured import HOST, ConfiguredCluster
 from tests.rigs.cluster.plain import own
@@ -40,6 +43,24 @@ def problems(site: ConfiguredCluster, name: str) -> list[str]:
 def succeed(site: ConfiguredCluster, *words: str) -> None:
     done = site.cli(*words, "--force", timeout=LONG_S)
     assert done.code == 0, done.message
+
+
+def is_closed(site: ConfiguredCluster, name: str) -> bool:
+    status = site.get(name, "/pgregent/status")[1]
+    states = {one["name"]: one["state"] for one in status.get("members", ())}
+    return status.get("state_code") == "replaced" and "stopping" not in states[name]
+
+
+def wait_closed(site: ConfiguredCluster, name: str) -> None:
+    """Wait until this member keeps the cluster closed, and check that no server takes writers."""
+    until(f"{name} is closed", lambda: is_closed(site, name) and not takes_writers(site))
+    assert not site.passes("/primary")
+
+
+def takes_writers(site: ConfiguredCluster) -> bool:
+    with suppress(psycopg.OperationalError), psycopg.connect(site.dsn):
+        return True
+    return False
 
 
 def printed_demotion(site: ConfiguredCluster) -> list[str]:
@@ -83,16 +104,14 @@ def test_a_lost_site_learns_from_the_archive_and_leaves_it_alone(sites: tuple[Si
     assert not {"foreign_archive", "replaced"} & second.findings()
     backups, owner, archived = second.backups(), second.owner(), files_of_timeline_1()
 
-    first.start().wait_passing("/primary")
-    assert first.sql("a", "SHOW archive_command") != [(first.archive_command,)]
-    first.sql("a", "INSERT INTO rows VALUES (3)")
-    first.complete_segment()
+    first.start()
+    wait_closed(first, "a")
     until("it knows", lambda: problems(first, "a") == ["replaced"])
     demotion = printed_demotion(first)
     above_notes = {one["kind"] for one in findings(first) if one["severity"] != "note"}
-    assert above_notes == {"replaced", "no_candidate"}
-    assert "demote-cluster" in first.run("backup", "run", "--type", "full", code=2)
-    assert "demote-cluster" in first.run("claim-archive", "--force", code=2)
+    assert above_notes == {"replaced"}
+    for command in (("backup", "run", "--type", "full"), ("claim-archive", "--force")):
+        assert first.cli(*command, timeout=LONG_S).code != 0
 
     succeed(first, *demotion)
     first.wait_sql("a", ROWS, [(1,), (2,)])
@@ -120,19 +139,13 @@ class ReachableSite(ConfiguredCluster):
         return document
 
 
-def test_a_site_without_a_shared_archive_is_told_by_its_successor(bin_dir: Path) -> None:
+@pytest.fixture
+def reachable(bin_dir: Path) -> Iterator[tuple[ReachableSite, ConfiguredCluster]]:
+    """The second site reaches the agent of a1, and shares no archive."""
     with (
         ReachableSite(bin_dir, ("a1", "a2")) as first,
         ConfiguredCluster(bin_dir, ("b1",)) as second,
     ):
-
-        def wait_known(*, is_replaced: bool) -> None:
-            for name in first.names:
-                until(name, lambda n=name: ("replaced" in problems(first, n)) == is_replaced)
-                first.wait_sql(
-                    name, "SELECT current_setting('archive_command') <> 'true'", [(is_replaced,)]
-                )
-
         first.share_rest_port(second.rest["b1"])
         first.start("a1").wait_passing("/primary")
         first.start("a2").wait_passing("/replica", "a2")
@@ -140,27 +153,75 @@ def test_a_site_without_a_shared_archive_is_told_by_its_successor(bin_dir: Path)
         second.dynamic = {"standby_cluster": {"host": OTHER_HOST, "port": first.ports["a1"]}}
         second.start().wait_passing("/standby-leader")
         second.wait_sql("b1", ROWS, [(1,)])
+        until("a1 knows b1", (first.base / "a1" / "data.pgregent" / second_sites.FILE).exists)
+        yield first, second
 
-        first.kill("a2")
-        first.kill("a1")
-        succeed(second, "promote-cluster")
-        second.sql("b1", "INSERT INTO rows VALUES (2)")
-        first.start().wait_passing("/primary")
-        wait_known(is_replaced=True)
-        assert kinds(first).count("replaced") == 1
 
-        succeed(second, "promote-cluster", "--rehearsal")
-        wait_known(is_replaced=False)
+def test_a_lost_site_asks_before_it_opens_and_follows_its_successor_s_word(
+    reachable: tuple[ReachableSite, ConfiguredCluster],
+) -> None:
+    first, second = reachable
+    first.sql("a1", "CREATE UNLOGGED TABLE cache AS SELECT 1 AS i")
+    first.stop("a2")
+    first.stop("a1")
+    succeed(second, "promote-cluster")
+    second.sql("b1", "INSERT INTO rows VALUES (2)")
+    options = first.members["a1"].data_dir / "postmaster.opts"
+    started_at = options.stat().st_mtime_ns
+    first.start()
+    wait_closed(first, "a1")
+    assert options.stat().st_mtime_ns == started_at, "PostgreSQL was started"
+    until("a2 knows", lambda: "replaced" in problems(first, "a2"))
+    first.wait_sql("a2", ROWS, [(1,)])
+    assert [one["kind"] for one in findings(first) if one["severity"] == "critical"] == ["replaced"]
+
+    succeed(second, "promote-cluster", "--rehearsal")
+    first.wait_passing("/primary", "a1")
+    first.wait_sql("a1", "SELECT current_setting('archive_command')", [("true",)])
+    assert first.sql("a1", "SELECT i FROM cache") == [(1,)]
+
+    with psycopg.connect(first.dsn, autocommit=True) as session:
+        session.execute("INSERT INTO rows VALUES (3)")
         succeed(second, "promote-cluster", "--replace")
-        wait_known(is_replaced=True)
+        wait_closed(first, "a1")
+        with pytest.raises(psycopg.OperationalError):
+            session.execute("INSERT INTO rows VALUES (4)")
 
-        second.stop("b1")
-        first.stop(*first.names)
-        first.start().wait_passing("/primary")
-        wait_known(is_replaced=True)
+    second.stop("b1")
+    first.stop(*first.names)
+    first.start()
+    until("it is closed", lambda: any(is_closed(first, name) for name in first.names))
 
-        second.start().wait_passing("/primary")
-        succeed(first, *printed_demotion(first))
-        for name in first.names:
-            first.wait_sql(name, ROWS, [(1,), (2,)])
-        wait_known(is_replaced=False)
+    second.start().wait_passing("/primary")
+    succeed(first, *printed_demotion(first))
+    for name in first.names:
+        first.wait_sql(name, ROWS, [(1,), (2,)])
+        first.wait_sql(name, "SELECT current_setting('archive_command')", [("true",)])
+        assert "replaced" not in problems(first, name)
+    assert list(first.base.glob("*/*.lost-wal-*"))
+
+
+def test_a_rehearsal_closes_nothing_and_one_command_reopens_a_site_after_its_failover(
+    reachable: tuple[ReachableSite, ConfiguredCluster],
+) -> None:
+    first, second = reachable
+    assert first.cli("promote-cluster", "--reopen", "--force").code == 2
+    succeed(second, "promote-cluster", "--rehearsal")
+    first.stop("a2")
+    first.stop("a1")
+    first.start().wait_passing("/primary", "a1")
+    first.wait_passing("/replica", "a2")
+    first.sql("a1", "INSERT INTO rows VALUES (2)")
+    first.wait_sql("a2", ROWS, [(1,), (2,)])
+
+    succeed(second, "promote-cluster", "--replace")
+    wait_closed(first, "a1")
+    until("a2 knows", lambda: "replaced" in problems(first, "a2"))
+    second.kill("b1")
+    first.kill("a1")
+    wait_closed(first, "a2")
+
+    succeed(first, "promote-cluster", "--reopen")
+    first.sql("a2", "INSERT INTO rows VALUES (3)")
+    first.start("a1").wait_sql("a1", ROWS, [(1,), (2,), (3,)])
+    assert "replaced" not in kinds(first)

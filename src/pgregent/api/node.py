@@ -75,8 +75,6 @@ class Node:
     """The SHA-256 of each CA by which this agent verifies other agents."""
     gates: Callable[[], tuple[GateStatus, ...]] = tuple
     """Returns the gates that subscribe to this agent."""
-    replacement: Replacement | None = None
-    """The last notice from a promoted standby cluster of this cluster."""
     history: Totals = field(default_factory=Totals)
     own_notice: Callable[[], Replacement | None] = lambda: None
     """Returns what this cluster has to say to its present or former upstream."""
@@ -91,6 +89,18 @@ class Node:
     scheduled_switchover: ScheduledSwitchover | None = None
     schedules: int = 0
     """Counts the signed schedule requests. Each must quote this number, which prevents replays."""
+
+    @property
+    def replacement(self) -> Replacement | None:
+        """The last notice from a promoted standby cluster of this cluster."""
+        return self.state.second_site.notice
+
+    @replacement.setter
+    def replacement(self, notice: Replacement | None) -> None:
+        """Also have the core decide at its next step."""
+        if notice is not self.state.second_site.notice:
+            self.state.second_site.notice = notice
+            self.state.agent.has_news = True
 
     @property
     def scheduled_restart(self) -> ScheduledRestart | None:

@@ -11,6 +11,7 @@ from pgregent.client.health import fact_lines, health_of, newest_checks
 from pgregent.client.output import warn
 from pgregent.client.target import Target, poll_agents_or_fail
 from pgregent.core.errors import Refused, Unavailable
+from pgregent.core.types.problem_kinds import REPLACED
 from pgregent.core.types.register import REHEARSAL, REPLACEMENT
 from pgregent.messages.operations import PromotionKind
 from pgregent.standby_cluster import promotion, rehearsal
@@ -22,6 +23,7 @@ from pgregent.standby_cluster import promotion, rehearsal
     examples={
         "Take over, after the upstream cluster was lost or stopped.": "pgregent promote-cluster",
         "Practice that, while production keeps running.": "pgregent promote-cluster --rehearsal",
+        "Open a cluster again that was replaced by mistake.": "pgregent promote-cluster --reopen",
     },
 )
 @target_options
@@ -38,8 +40,15 @@ from pgregent.standby_cluster import promotion, rehearsal
     help="Replace the upstream cluster even if it accepts writes. This also works after the "
     "promotion.",
 )
+@click.option(
+    "--reopen",
+    is_flag=True,
+    help="Open this cluster to writers again, although its standby cluster has replaced it.",
+)
 @force_option
-def promote_cluster(target: Target, is_rehearsal: bool, replace: bool, force: bool) -> None:
+def promote_cluster(
+    target: Target, is_rehearsal: bool, replace: bool, reopen: bool, force: bool
+) -> None:
     """Promote a standby cluster, so that it accepts writes.
 
     The standby leader becomes the primary. Demote or stop the upstream cluster first: commits made
@@ -47,10 +56,13 @@ def promote_cluster(target: Target, is_rehearsal: bool, replace: bool, force: bo
     gates move to it. If the upstream still accepts writes, the promotion is a rehearsal, which
     archives nothing and runs no subscription. `pgregent demote-cluster` ends it.
     """
-    if is_rehearsal and replace:
-        raise Refused("--rehearsal and --replace exclude each other; omit one")
+    if is_rehearsal + replace + reopen > 1:
+        raise Refused("--rehearsal, --replace and --reopen exclude each other; give only one")
     asked = REHEARSAL if is_rehearsal else REPLACEMENT if replace else ""
     statuses = poll_agents_or_fail(target)
+    if reopen:
+        _reopen(target, statuses, force)
+        return
     if statuses.standby_leader is None:
         _change_kind(target, statuses, asked, force)
         return
@@ -76,6 +88,23 @@ def promote_cluster(target: Target, is_rehearsal: bool, replace: bool, force: bo
     else:
         promotion.promote(target, may_return=recorded is not None and recorded.is_unchecked)
     _explain(recorded)
+
+
+def _reopen(target: Target, statuses: Statuses, force: bool) -> None:
+    section = read_stored(target, statuses).config.get(promotion.KEY)
+    is_replaced = any(one["kind"] == REPLACED for own in statuses.problems.values() for one in own)
+    if not is_replaced and section != promotion.NO_UPSTREAM:
+        raise Refused(f"{target.scope} does not report that it was replaced", "no_change")
+    if statuses.judged.get("paused"):
+        raise Refused(f"{target.scope} is paused; run `pgregent resume` first", "paused")
+    warn(
+        "warning: this cluster lacks the commits of the one that has replaced it, and its unlogged "
+        "tables will be empty. If that cluster still runs, use `pgregent promote-cluster "
+        "--rehearsal` there instead: otherwise both accept writes"
+    )
+    _confirm(target, statuses, f"Open {target.scope} to writers again?", force)
+    promotion.reopen(target)
+    click.echo("If this cluster now reports `foreign_archive`, run `pgregent claim-archive`.")
 
 
 def _confirm(target: Target, statuses: Statuses, question: str, force: bool) -> None:
@@ -124,9 +153,10 @@ def _explain(recorded: PromotionKind | None) -> None:
         click.echo("This cluster replaces its upstream, so gates that were given both move here.")
         if not recorded.is_confirmed:
             click.echo(
-                "The upstream cluster may still accept writes. A gate that has used its primary "
-                "all along stays there, until you run `pgregent promote-cluster --replace`. If "
-                "that cluster is to stay in use, run `pgregent promote-cluster --rehearsal` now."
+                "The upstream cluster may still accept writes. If its primary has run all along, "
+                "it stays open and keeps its gates, until you run `pgregent promote-cluster "
+                "--replace`. If that cluster is to stay in use, run `pgregent promote-cluster "
+                "--rehearsal` now."
             )
     else:
         if server := recorded.writing_upstream:

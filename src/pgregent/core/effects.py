@@ -229,6 +229,8 @@ class Clone:
     backup_of: str = ""
     """If set, the member to copy from is down, so a stored backup is restored instead. The value is
     the system identifier that the backup must have."""
+    may_be_only_copy: bool = field(default=False, compare=False)
+    """As for BeginRepair. Such data is kept until the operator removes it."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

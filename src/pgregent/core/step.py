@@ -13,8 +13,14 @@ rejoining, role, server.
 from dataclasses import replace
 
 from pgregent.core.cluster.bootstrap import plan_bootstrap
+from pgregent.core.cluster.closing import keep_closed
 from pgregent.core.cluster.lost_register import plan_lost_register, recreate_register_on_request
-from pgregent.core.cluster.standby_cluster import STAYS_STOPPED, plan_demotion, plan_standby_cluster
+from pgregent.core.cluster.standby_cluster import (
+    STAYS_STOPPED,
+    demote_if_closed,
+    plan_demotion,
+    plan_standby_cluster,
+)
 from pgregent.core.cluster.view import (
     accept_register,
     handle_cas_result,
@@ -193,6 +199,8 @@ def _decide(state: State) -> None:
         plan_standby_cluster(state, state.role, register)
     elif register is None or register.term == 0:
         plan_bootstrap(state)
+    elif keep_closed(state, register):
+        demote_if_closed(state, register)
     elif _plan_operation(state, register):
         pass
     elif (

@@ -3,7 +3,16 @@ warning is open."""
 
 from collections.abc import Collection, Iterable, Mapping
 
-from pgregent.core.reports.finding_kinds import CRITICAL, KINDS, NOTE, OK, PRIVATE, UNKNOWN, WARNING
+from pgregent.core.reports.finding_kinds import (
+    CRITICAL,
+    KINDS,
+    NOTE,
+    OF_PRODUCTION,
+    OK,
+    PRIVATE,
+    UNKNOWN,
+    WARNING,
+)
 from pgregent.core.types.problem_kinds import READ_ONLY, REPLACED
 from pgregent.health import planned
 from pgregent.health.findings import Finding
@@ -73,7 +82,10 @@ def judge(
     operations = list(planned.operations(status))
     shown = [one for one in operations if not one.has_ended]
     facts: dict[tuple[str, ...], Fact] = {}
+    is_replaced = any(found.kind == REPLACED for found in findings)
     for found, at in findings.items():
+        if is_replaced and found.kind in OF_PRODUCTION:
+            continue
         if (level := _level(found, ignored)) is None:
             continue
         if causes := [one for one in operations if planned.explains(one, found, status)]:

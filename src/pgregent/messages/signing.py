@@ -33,6 +33,7 @@ WAL = "/pgregent/wal"
 DRILL = "/pgregent/drill"
 PROMOTION = "/pgregent/promotion"
 REPLACEMENT = "/pgregent/replacement"
+SECOND_SITE = "/pgregent/second-site"
 ISOLATION = "/pgregent/isolation"
 SWITCH_CLUSTER = "/pgregent/switch-cluster"
 RESET_DAMPING = "/pgregent/reset-damping"
@@ -56,7 +57,7 @@ SIGNED = frozenset(
     | {REINITIALIZE, SCHEDULE, WAL, DRILL, FACTS, PROBES, UNLOGGED_TABLES, HAS_PASSWORD}
     | {UPGRADE, UPGRADE_CHECK, UPGRADE_FILES, BIN_DIR, RESET_DAMPING, RESTORE, BACKUP, UNAPPLIED}
     | {ACCEPT_STORAGE, TRUST_DISKS, REGULAR_FACTS, CLAIM_ARCHIVE, WARMUP, PROMOTION, REPORT}
-    | {PROVE_KEY, ISOLATION, REPLACEMENT, SWITCH_CLUSTER}
+    | {PROVE_KEY, ISOLATION, REPLACEMENT, SECOND_SITE, SWITCH_CLUSTER}
     | {SETUP, ORIGINALS, READINESS}
 )
 """The paths of all signed requests."""

@@ -15,12 +15,15 @@ from pgregent.client.members import find_member
 from pgregent.client.output import say, warn
 from pgregent.client.target import Target
 from pgregent.core.errors import Unavailable
+from pgregent.core.types.register import REPLACEMENT
 from pgregent.messages.operations import PromotionKind, SetPromotionKind
 from pgregent.ports.time_limits import time_limit
 
 KEY = "standby_cluster"
 FORMER_KEY = "former_standby_cluster"
 """Keeps the section for the end of a rehearsal. The register is too public for its commands."""
+NO_UPSTREAM = {"restore_command": "false"}
+"""The section of a cluster that is being reopened."""
 _WAIT_S = 60.0
 _STREAMS_S = 5.0
 _RECORD_S = 15.0
@@ -40,6 +43,14 @@ def demote(target: Target, section: Mapping[str, Any]) -> None:
     leader. Raises Refused, Unavailable."""
     store_section(target, section)
     wait_for_role(target, "standby_leader")
+
+
+def reopen(target: Target) -> None:
+    """Make a replaced cluster production again: demote it without an upstream, and promote it. On
+    its new timeline no notice concerns it, and gates accept it. Raises Refused, Unavailable."""
+    demote(target, NO_UPSTREAM)
+    record_kind(target, REPLACEMENT)
+    promote(target)
 
 
 def warn_unless_streaming(target: Target) -> None:

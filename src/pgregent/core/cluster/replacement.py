@@ -1,12 +1,13 @@
 """Decides whether a promoted standby cluster has replaced this cluster, and what follows from that.
 
 Only the successor's register has that fact. The successor passes it on as a `Replacement`, to the
-agents of its former upstream and in the archive's record of its owner. `step` uses none of this: a
-replaced cluster keeps serving until the operator demotes it.
+agents of its former upstream and in the archive's record of its owner. A replaced cluster is
+closed to writers (closing.py) until the operator demotes or reopens it.
 """
 
 from collections.abc import Collection
 
+from pgregent.core.reasons import Reason
 from pgregent.core.types.observation import PgState, Postgres, Problem
 from pgregent.core.types.problem_kinds import (
     ARCHIVE_FAILING,
@@ -104,6 +105,14 @@ def in_force(known: Replacement | None, register: Register | None) -> Replacemen
     return known if known and register and _replaces(known, register) else None
 
 
+def why_no_primary_starts(known: Replacement | None, register: Register) -> str:
+    """Return the reason to refuse a primary's planned stop; empty unless it is replaced."""
+    why = Reason(
+        REPLACED, "this cluster was replaced, so no primary would start; see `pgregent why`"
+    )
+    return why if in_force(known, register) else ""
+
+
 def bars_archiving(known: Replacement | None, register: Register | None) -> bool:
     """True if the member may have WAL that the successor lacks. That remains so after the demotion,
     until `has_followed`."""
@@ -131,15 +140,11 @@ def demote_command(notice: Replacement) -> str:
 
 
 def describe(notice: Replacement) -> str:
-    text = (
-        f"this cluster was replaced by its standby cluster, which is on timeline {notice.term} or "
-        f"later: keep clients away, and run `{demote_command(notice)}` here"
-    )
-    if notice.is_confirmed:
-        return text
     return (
-        f"{text}; only if that promotion was a mistake, run `pgregent promote-cluster --rehearsal` "
-        "there instead"
+        f"this cluster was replaced by its standby cluster, which is on timeline {notice.term} or "
+        f"later: run `{demote_command(notice)}` here; only if that promotion was a mistake, run "
+        "`pgregent promote-cluster --rehearsal` there instead or, if that cluster is gone, "
+        "`pgregent promote-cluster --reopen` here"
     )
 
 

@@ -186,14 +186,7 @@ def plan_demotion(state: State, register: Register) -> bool:
     postgres = state.postgres
     wanted = state.settings.is_standby_cluster and not state.settings.paused
     if wanted and not register.electing and _has_not_served(state):
-        if not ensure_sessions_ended(state):
-            state.explain("demoting", "demoting to a standby cluster: ending remaining sessions")
-            return True
-        why = (
-            f"the cluster was demoted to a standby cluster; {state.me.name} stays read-only and "
-            "is its leader"
-        )
-        write_register(state, _demoted(state, register, why, 0))
+        _demote_idle_primary(state, register)
         return True
     if not wanted or register.electing or state.durable.promoted != register.term:
         state.operations.demotion = None
@@ -224,6 +217,28 @@ def plan_demotion(state: State, register: Register) -> bool:
         case _:
             state.operations.demotion = None
             return False
+
+
+def demote_if_closed(state: State, register: Register) -> None:
+    """Demote a replaced cluster without opening it again, if the configuration asks for that. Its
+    primary may be an elected standby that was never promoted."""
+    wanted = state.settings.is_standby_cluster and not state.settings.paused
+    is_idle = state.running_effect is None and state.postgres.state is not PgState.PRIMARY
+    may_write = not state.in_election and not why_dcs_unavailable(state)
+    if wanted and state.second_site.is_closed and is_idle and may_write:
+        state.operations.demotion = None
+        _demote_idle_primary(state, register)
+
+
+def _demote_idle_primary(state: State, register: Register) -> None:
+    if not ensure_sessions_ended(state):
+        state.explain("demoting", "demoting to a standby cluster: ending remaining sessions")
+        return
+    why = (
+        f"the cluster was demoted to a standby cluster; {state.me.name} stays read-only and "
+        "is its leader"
+    )
+    write_register(state, _demoted(state, register, why, 0))
 
 
 def _demoted(state: State, register: Register, why: str, checkpoint_lsn: int) -> Register:

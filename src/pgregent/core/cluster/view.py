@@ -282,6 +282,8 @@ def handle_peer_record(state: State, record: Record) -> None:
     note_reported_wal_ends(state, record)
     running = record.state is PgState.PRIMARY
     peer.not_primary_since = float("inf") if running else min(peer.not_primary_since, state.now)
+    if record.is_replaced and not running:
+        peer.not_primary_since = state.now  # It must not come up, and no other member would.
     register = state.register
     if register is not None and record.serving and record.incarnation == register.primary:
         state.served_at = state.now

@@ -7,6 +7,7 @@ Changes: heartbeats, served_at.
 from dataclasses import replace
 
 from pgregent import __version__
+from pgregent.core.cluster.replacement import in_force
 from pgregent.core.effects import Clone, Publish, PutMember, Rewind, Start, Stop
 from pgregent.core.failover.futility import is_failover_futile
 from pgregent.core.failover.subscriptions import offers_wal
@@ -189,7 +190,16 @@ def record_of(state: State) -> Record:
         is_failover_futile=is_failover_futile(state),
         is_position_old=is_position_old(state),
         offers_wal=offers_wal(state),
+        is_replaced=_reports_replacement(state),
     )
+
+
+def _reports_replacement(state: State) -> bool:
+    """Whether this member tells the others that the cluster is replaced. A new agent first asks
+    whether its saved notice has been withdrawn."""
+    site = state.second_site
+    is_current = state.is_primary or not site.is_being_asked
+    return is_current and in_force(site.notice, state.register) is not None
 
 
 def is_copying(state: State) -> bool:

@@ -6,6 +6,7 @@ any stop, it first confirms in the DCS that it is still the primary.
 Changes: durable, heartbeats, operations, role.
 """
 
+from pgregent.core.cluster.replacement import why_no_primary_starts
 from pgregent.core.effects import Clone, Rewind, Stop
 from pgregent.core.events import Restart
 from pgregent.core.minor_releases import downgrade_refusal
@@ -43,6 +44,8 @@ def restart_refusal(state: State) -> str:
         return Reason("busy", "an upgrade is in progress")
     if state.operations.switchover is not None or state.operations.reinit or state.is_kept:
         return not_possible(state.why)
+    if state.is_primary and (why := why_no_primary_starts(state.second_site.notice, register)):
+        return why
     if state.in_election:
         return Reason("election", "an election is in progress")
     if (storage := state.postgres.storage) is not None and not storage.allows_start:

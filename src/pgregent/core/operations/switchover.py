@@ -3,6 +3,7 @@
 Changes: heartbeats, operations.
 """
 
+from pgregent.core.cluster.replacement import why_no_primary_starts
 from pgregent.core.effects import Stop
 from pgregent.core.events import Switchover
 from pgregent.core.failover.slot_preference import slots_refusal
@@ -65,7 +66,9 @@ def switchover_refusal(state: State, asked: Switchover) -> str:
             if state.operations.restart
             else "an upgrade is in progress",
         )
-    if why := why_dcs_unavailable(state):
+    if why := why_no_primary_starts(state.second_site.notice, register) or why_dcs_unavailable(
+        state
+    ):
         return why
     wanted = (r for r in state.recent_records() if is_requested(state, asked, r.incarnation.name))
     if why := site_refusal(state, asked.site) or candidates_refusal(register, wanted):

@@ -80,7 +80,7 @@ BY_SUBJECT = {
             summary="a promoted standby cluster has replaced this cluster",
             details_from="why",
             remedy="demote this cluster with the command that the finding names; until then, it "
-            "archives no WAL and takes no backups; see docs/second-site.md#come-back",
+            "is closed to writers, and archives no WAL; see docs/second-site.md#come-back",
             minutes=1,
         ),
         "no_candidate": Kind(
@@ -1026,7 +1026,8 @@ KINDS = {name: kind for group in BY_SUBJECT.values() for name, kind in group.ite
 OF_PRODUCTION = frozenset(
     {*BY_SUBJECT["archive"], *BY_SUBJECT["[backups](#backups)"]}
     | {"archive_would_fail", "gate_has_rival", "slot_invalidated", "slot_retains_wal"}
-    | {kinds.CONSUMER_GONE}
+    | {kinds.CONSUMER_GONE, kinds.STANDBY_STUCK, kinds.SLOT_MISSING}
+    | {"no_primary", "no_candidate", "host_critical", "postgres_down", "not_streaming"}
 )
-"""The kinds that a replaced cluster does not report. Its archive, gates and consumers have gone to
-its successor, and the remedies could harm that."""
+"""The kinds that a replaced cluster does not report. Its primary is stopped on purpose. Its
+archive, gates and consumers have gone to its successor, and the remedies could harm that."""

@@ -21,7 +21,7 @@ from pgregent.core.requests import why_dcs_unavailable
 from pgregent.core.state import State
 from pgregent.core.timing import ALIVE_WITHIN, NEWS_WITHIN
 from pgregent.core.types.observation import PgState
-from pgregent.core.types.problem_kinds import MEMBER_UNFIT
+from pgregent.core.types.problem_kinds import MEMBER_UNFIT, REPLACED
 from pgregent.core.types.record import Record
 from pgregent.core.types.register import Register
 from pgregent.core.wal.damaged_wal import replayable_end
@@ -113,6 +113,11 @@ def verdict(state: State, own: Record) -> Verdict:
         return _with_primary(state, register, heard)
     else:
         summary += f"does not accept writes: {record.why}"
+        if record.is_replaced and not record.requests_failover:
+            reason = Reason(REPLACED, "a replaced cluster promotes no standby")
+            return Verdict(
+                condition=condition, primary=name, summary=summary, since=since, reason=reason
+            )
         if not (
             record.requests_failover or state.suspicion or _general_obstacle(state, register, heard)
         ):

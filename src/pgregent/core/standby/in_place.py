@@ -76,14 +76,19 @@ def begin_repair(state: State, register: Register, cause: Reason) -> None:
             give_up_repair(state, STILL_COUNTED)
     elif register.is_standby_cluster or _knows_current_sets(state, register):
         state.why = cause + "; checking whether the data may be overwritten"
-        # A standby cluster does not know the failovers of its upstream.
-        is_suspect = may_be_only_copy(register, state.postgres.disk_timeline)
         effect = BeginRepair(
             source=clone_upstream(state, register),
             basebackup=state.reinit_from_leader,
-            may_be_only_copy=is_suspect and not register.is_standby_cluster,
+            may_be_only_copy=may_have_lost_commits(state, register),
         )
         request(state, effect)
+
+
+def may_have_lost_commits(state: State, register: Register) -> bool:
+    """Whether this member's WAL, if it has diverged, may have commits that a failover gave up. A
+    standby cluster does not know the failovers of its upstream."""
+    is_suspect = may_be_only_copy(register, state.postgres.disk_timeline)
+    return is_suspect and not register.is_standby_cluster
 
 
 def _was_promoted_manually(state: State, register: Register) -> bool:

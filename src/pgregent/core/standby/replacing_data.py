@@ -14,7 +14,7 @@ from pgregent.core.replication.upstream import (
 )
 from pgregent.core.requests import new_incarnation, request
 from pgregent.core.standby.base_backup import awaits_donor, clone_donor, ensure_clone
-from pgregent.core.standby.in_place import begin_repair, repairs_in_place
+from pgregent.core.standby.in_place import begin_repair, may_have_lost_commits, repairs_in_place
 from pgregent.core.standby.rewinding import begin_rewind
 from pgregent.core.state import State
 from pgregent.core.types.durable import Stage
@@ -114,7 +114,11 @@ def _begin_clone(state: State, register: Register, cause: Reason) -> Incarnation
         return None
     donor = clone_donor(state, register)
     effect = Clone(
-        source=source, term=register.term, donor=donor, basebackup=state.reinit_from_leader
+        source=source,
+        term=register.term,
+        donor=donor,
+        basebackup=state.reinit_from_leader,
+        may_be_only_copy=may_have_lost_commits(state, register),
     )
     state.durable = new_incarnation(before, Stage.CLONE)
     if keeps:

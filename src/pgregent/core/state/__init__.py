@@ -18,6 +18,7 @@ from pgregent.core.state.agent import (
     ReplayLag,
     Retries,
     Scripts,
+    SecondSite,
     WalMarks,
 )
 from pgregent.core.state.dcs import DcsView
@@ -75,6 +76,7 @@ class State:
     poolers: Poolers = field(default_factory=Poolers)
     replay_lag: ReplayLag = field(default_factory=ReplayLag)
     readers: Readers = field(default_factory=Readers)
+    second_site: SecondSite = field(default_factory=SecondSite)
     served_at: float = float("-inf")
     """When a primary was last known to accept writes."""
 

@@ -9,6 +9,7 @@ from pgregent.core.reasons import Reason
 from pgregent.core.types.observation import Problem
 from pgregent.core.types.record import PoolerReport, Record, Vote
 from pgregent.core.types.register import Incarnation, Position
+from pgregent.core.types.replacement import Replacement
 from pgregent.core.types.settings import Settings
 
 
@@ -178,3 +179,18 @@ class Retries:
     """The back-off for each kind of work that has failed, such as a start or a clone."""
     election: tuple[int, int, Incarnation] | None = None
     """The term, election round and primary to which the back-offs apply. A change resets them."""
+
+
+@dataclass(slots=True, kw_only=True)
+class SecondSite:
+    """What this member knows of a standby cluster that follows its cluster, or has done so. The
+    agent sets all fields but `is_closed`; see standby_cluster/replacement."""
+
+    notice: Replacement | None = None
+    """The last notice that it has replaced this cluster, or that withdraws that."""
+    is_being_asked: bool = False
+    """Whether this new agent still waits for its answer."""
+    was_seen_as_standby: bool = False
+    """Whether it has told this agent, since its start, that it does not replace this cluster."""
+    is_closed: bool = False
+    """Whether this primary keeps its server from accepting writes; see core/cluster/closing.py."""

@@ -324,6 +324,9 @@ class Record:
     offers_wal: bool = False
     """Whether this primary is down, and its successor should fetch all its WAL first; see
     core/failover/subscriptions.py."""
+    is_replaced: bool = False
+    """Whether the sender knows that a standby cluster has replaced its cluster. As the primary, it
+    then keeps its server closed; see core/cluster/closing.py."""
 
     @property
     def is_unsupported(self) -> bool:

@@ -1,7 +1,6 @@
 """Sends, receives and saves the notice that a cluster was replaced."""
 
 import asyncio
-import math
 import time
 from collections.abc import Callable
 from contextlib import suppress
@@ -30,18 +29,29 @@ from pgregent.periodic.runner import Runner
 from pgregent.periodic.work import Plan
 from pgregent.ports.keyring import Key
 from pgregent.postgres.standby.upstream_host import each_host
-from pgregent.standby_cluster.replacement.messages import NoteReplacement, ReplacementNoted
+from pgregent.standby_cluster.replacement.messages import (
+    AskForNotice,
+    IntroduceStandbyCluster,
+    NoteReplacement,
+    OwnNotice,
+    ReplacementNoted,
+)
+from pgregent.standby_cluster.replacement.second_sites import SecondSites
 from pgregent.utilities import state_files
 from pgregent.utilities.atomic_files import remove_file
 
 FILE = "replacement.json"
 LOOK_S = 2.0
-"""Seconds between the attempts to reach an agent. A site that returns may archive for that long."""
+"""Seconds between the attempts to reach an agent. A site that returns without having asked
+may accept writes for that long."""
+REPEAT_S = 10.0
+"""After a success. The other agent may restart, or hear an outdated notice from a third one."""
 REFUSED_PAUSE_S = 300.0
 """After a refusal, as by Patroni, by an agent of release 0.6, or by one with another key."""
 _ANSWER_S = 2.0
 
 Address = tuple[str, int]
+Message = NoteReplacement | IntroduceStandbyCluster
 
 
 class ReplacementNotices:
@@ -62,8 +72,9 @@ class ReplacementNotices:
         self._dynamic = dynamic
         self._saving = asyncio.Lock()
         self._saved = node.replacement = state_files.load(self._file, Replacement)
-        self._due_at: dict[tuple[Address, Replacement], float] = {}
-        """When each notice is next sent to an agent, on the monotonic clock."""
+        self.second_sites = SecondSites(node.state.second_site, state_dir, key, tls)
+        self._due_at: dict[tuple[Address, Message], float] = {}
+        """When each message is next sent to an agent, on the monotonic clock."""
 
     @property
     def problems(self) -> tuple[Problem, ...]:
@@ -86,12 +97,23 @@ class ReplacementNotices:
         return used if used in self._dynamic().applicable_slots else ""
 
     async def note(self, request: NoteReplacement) -> ReplacementNoted:
-        node = self._node
-        if (register := node.state.register) is None:
+        if self._node.state.register is None:
             raise Unavailable("agent", "it has not joined its cluster yet")
-        node.replacement = after_notice(node.replacement, request.notice, register)
+        self._learn(request.notice)
         await self._save()
         return ReplacementNoted()
+
+    def _learn(self, notice: Replacement) -> None:
+        node = self._node
+        if (register := node.state.register) is not None:
+            node.replacement = after_notice(node.replacement, notice, register)
+
+    async def answer(self, _: AskForNotice) -> OwnNotice:
+        return OwnNotice(notice=self.own_notice() if self._leads else None)
+
+    @property
+    def _leads(self) -> bool:
+        return self._node.serving or self._node.is_standby_leader
 
     def start(self, runner: Runner) -> None:
         plan = Plan(name="passing on which cluster has replaced another", interval=LOOK_S)
@@ -101,6 +123,8 @@ class ReplacementNotices:
         """Save what the archive has told, and send each notice to those who lack it."""
         node = self._node
         state = node.state
+        if state.second_site.is_being_asked:
+            await self.second_sites.ask(self._learn)
         known = node.replacement
         if known and state.register and has_followed(known, state.register, state.postgres):
             node.replacement = None
@@ -119,17 +143,20 @@ class ReplacementNotices:
                 await asyncio.to_thread(state_files.save, self._file, known)
             self._saved = known
 
-    def _deliveries(self) -> list[tuple[Address, Replacement]]:
+    def _deliveries(self) -> list[tuple[Address, Message]]:
         node = self._node
-        found: list[tuple[Address, Replacement]] = []
+        found: list[tuple[Address, Message]] = []
         if (known := node.replacement) is not None:
             peers = filter(None, (api_address(one.api_url) for one in node.peer_records))
-            found += ((address, known) for address in peers)
-        if (node.serving or node.is_standby_leader) and (hosts := self._upstream_hosts()):
-            own = {at for one in node.records.values() if (at := api_address(one.api_url))}
+            found += ((address, NoteReplacement(notice=known)) for address in peers)
+        if self._leads and (hosts := self._upstream_hosts()):
+            own = set(node.agents.values())
             agents = {(host, port) for host in hosts for _, port in own} - own
             if (notice := self.own_notice()) is not None:
-                found += ((address, notice) for address in agents)
+                found += ((address, NoteReplacement(notice=notice)) for address in agents)
+            if node.is_standby_leader:
+                urls = tuple(sorted(one.api_url for one in node.records.values() if one.api_url))
+                found += ((address, IntroduceStandbyCluster(api_urls=urls)) for address in agents)
         return found
 
     def _upstream_hosts(self) -> list[str]:
@@ -141,15 +168,21 @@ class ReplacementNotices:
             hosts = register.promotion.upstream_host if register and register.promotion else ""
         return [host for host, _ in each_host(hosts, "") if host]
 
-    async def _send(self, address: Address, notice: Replacement) -> None:
+    async def _send(self, address: Address, message: Message) -> None:
         agent = Endpoint(address[0], address, self._tls)
         with suppress(Unavailable):
-            reply = await agent.post(self._key, NoteReplacement(notice=notice), _ANSWER_S)
-            if reply.status == 200:
-                self._due_at[address, notice] = math.inf
-            elif reply.status != 503:
-                self._due_at[address, notice] = time.monotonic() + REFUSED_PAUSE_S
+            reply = await agent.post(self._key, message, _ANSWER_S)
+            if reply.status != 503:
+                pause = REPEAT_S if reply.status == 200 else REFUSED_PAUSE_S
+                self._due_at[address, message] = time.monotonic() + pause
 
 
 def routes(key: Key, notices: ReplacementNotices) -> list[web.RouteDef]:
-    return [signed_route(key, Served(NoteReplacement, notices.note))]
+    return [
+        signed_route(key, Served(NoteReplacement, notices.note)),
+        signed_route(
+            key,
+            Served(IntroduceStandbyCluster, notices.second_sites.note),
+            Served(AskForNotice, notices.answer),
+        ),
+    ]
