@@ -857,6 +857,26 @@ paths:
         "403": {$ref: "#/components/responses/Forbidden"}
         "408": {$ref: "#/components/responses/Error"}
         "409": {$ref: "#/components/responses/Error"}
+  /pgregent/incidents:
+    post:
+      tags: [signed]
+      summary: share or clear reports of lost data; sent by agents and by `pgregent clear-reports`
+      security: [{signature: []}]
+      requestBody:
+        required: true
+        content:
+          application/json:
+            schema:
+              type: object
+              properties:
+                incidents: {type: array, items: {type: object}, description: "each report's kind, text, time and member, and whether it is cleared"}
+      responses:
+        "200": {description: "all `incidents` that the member knows now"}
+        "400": {$ref: "#/components/responses/Error"}
+        "401": {$ref: "#/components/responses/Error"}
+        "403": {$ref: "#/components/responses/Forbidden"}
+        "408": {$ref: "#/components/responses/Error"}
+        "409": {$ref: "#/components/responses/Error"}
   /pgregent/accept-storage:
     post:
       tags: [signed]

@@ -277,7 +277,7 @@ groups:
           remedy: "Repair `archive_command` or its destination."
           runbook: '{{ with printf "pgregent_manual_info{scope=%q} or pgregent_manual_info" $labels.scope | query }}{{ (first .).Labels.url }}/troubleshooting#archiving-fails{{ else }}troubleshooting.md (section: archiving fails) in the folder that `pgregent --help` names{{ end }}'
 
-      # This alert and PgregentSlotLost fire for a day, or until <data_dir>.pgregent/incidents.json is removed.
+      # This alert and PgregentSlotLost fire until you run `pgregent clear-reports`.
       - alert: PgregentArchiveGap
         expr: >-
           pgregent_archive_gap == 1
@@ -285,7 +285,7 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "{{ $labels.scope }}: {{ $labels.name }} reports a gap in the WAL archive; take a base backup"
-          remedy: "Take a base backup now."
+          remedy: "Take a base backup now, and then run `pgregent clear-reports archive_gap`."
           runbook: '{{ with printf "pgregent_manual_info{scope=%q} or pgregent_manual_info" $labels.scope | query }}{{ (first .).Labels.url }}/troubleshooting#the-archive-has-a-gap{{ else }}troubleshooting.md (section: the archive has a gap) in the folder that `pgregent --help` names{{ end }}'
 
       - alert: PgregentNoBackup
@@ -352,7 +352,7 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "{{ $labels.scope }}: {{ $labels.name }} reports that a logical replication consumer is out of sync"
-          remedy: "Copy the consumer's data again."
+          remedy: "Copy the consumer's data again, and then run `pgregent clear-reports slot_lost`."
           runbook: '{{ with printf "pgregent_manual_info{scope=%q} or pgregent_manual_info" $labels.scope | query }}{{ (first .).Labels.url }}/troubleshooting#a-logical-slot-was-lost{{ else }}troubleshooting.md (section: a logical slot was lost) in the folder that `pgregent --help` names{{ end }}'
 
       - alert: PgregentSlotUnprotected
@@ -513,7 +513,7 @@ groups:
         labels: {severity: "{{ $labels.severity }}", kind: replaced}
         annotations:
           summary: "{{ $labels.scope }}{{ with $labels.member }}, {{ . }}{{ end }}: a promoted standby cluster has replaced this cluster"
-          remedy: "run `pgregent why` for the details; demote this cluster with the command that the finding names; until then, it archives no WAL and takes no backups"
+          remedy: "run `pgregent why` for the details; demote this cluster with the command that the finding names; until then, it is closed to writers, and archives no WAL"
           runbook: '{{ with printf "pgregent_manual_info{scope=%q} or pgregent_manual_info" $labels.scope | query }}{{ (first .).Labels.url }}/second-site#come-back{{ else }}second-site.md (section: come back) in the folder that `pgregent --help` names{{ end }}'
 
       - alert: PgregentPaused
@@ -747,7 +747,7 @@ groups:
         labels: {severity: "{{ $labels.severity }}", kind: archive_gap}
         annotations:
           summary: "{{ $labels.scope }}{{ with $labels.member }}, {{ . }}{{ end }}: the archive may lack WAL that a restore needs"
-          remedy: "take a base backup"
+          remedy: "take a base backup, and then run `pgregent clear-reports archive_gap`"
           runbook: '{{ with printf "pgregent_manual_info{scope=%q} or pgregent_manual_info" $labels.scope | query }}{{ (first .).Labels.url }}/troubleshooting#the-archive-has-a-gap{{ else }}troubleshooting.md (section: the archive has a gap) in the folder that `pgregent --help` names{{ end }}'
 
       - alert: PgregentSwitchUnfinished
@@ -943,7 +943,7 @@ groups:
         labels: {severity: "{{ $labels.severity }}", kind: slot_lost}
         annotations:
           summary: "{{ $labels.scope }}{{ with $labels.member }}, {{ . }}{{ end }}: a logical consumer missed changes, or received discarded ones"
-          remedy: "copy the consumer's data again"
+          remedy: "copy the consumer's data again, and then run `pgregent clear-reports slot_lost`"
           runbook: '{{ with printf "pgregent_manual_info{scope=%q} or pgregent_manual_info" $labels.scope | query }}{{ (first .).Labels.url }}/troubleshooting#a-logical-slot-was-lost{{ else }}troubleshooting.md (section: a logical slot was lost) in the folder that `pgregent --help` names{{ end }}'
 
       - alert: PgregentSubscriptionGap
@@ -953,7 +953,7 @@ groups:
         labels: {severity: "{{ $labels.severity }}", kind: subscription_gap}
         annotations:
           summary: "{{ $labels.scope }}{{ with $labels.member }}, {{ . }}{{ end }}: a subscription may have missed rows in a failover"
-          remedy: "compare the subscribed tables with the publisher's, and copy them again if they differ"
+          remedy: "compare the subscribed tables with the publisher's, and copy them again if they differ; then run `pgregent clear-reports subscription_gap`"
           runbook: '{{ with printf "pgregent_manual_info{scope=%q} or pgregent_manual_info" $labels.scope | query }}{{ (first .).Labels.url }}/troubleshooting#a-subscription-may-lack-rows{{ else }}troubleshooting.md (section: a subscription may lack rows) in the folder that `pgregent --help` names{{ end }}'
 
       - alert: PgregentSubscriptionDisabled
@@ -963,7 +963,7 @@ groups:
         labels: {severity: warning, kind: subscription_disabled}
         annotations:
           summary: "{{ $labels.scope }}{{ with $labels.member }}, {{ . }}{{ end }}: a cluster that was created from a backup does not run its subscriptions"
-          remedy: "leave them disabled in a copy; if the original is gone, copy the subscribed tables again, and enable them"
+          remedy: "leave them disabled in a copy; if the original is gone, copy the subscribed tables again, and enable them; then run `pgregent clear-reports subscription_disabled`"
           runbook: '{{ with printf "pgregent_manual_info{scope=%q} or pgregent_manual_info" $labels.scope | query }}{{ (first .).Labels.url }}/backup#subscriptions-in-restored-data{{ else }}backup.md (section: subscriptions in restored data) in the folder that `pgregent --help` names{{ end }}'
 
       - alert: PgregentSubscriptionLag

@@ -39,6 +39,7 @@ RUNS = {
     "remove": ("{standby} --force", 2),
     "promote-cluster": ("--force", 2),
     "demote-cluster": ("--force", 2),
+    "clear-reports": ("--force", 2),
     "switch-cluster": ("--check", None),
     "backup list": ("", None),
     "backup run": ("", None),

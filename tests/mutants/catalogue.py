@@ -1635,8 +1635,8 @@ state.dcs.read_at = state.now
     Mutant(
         name="demotion does not end the remaining sessions",
         file="core/cluster/standby_cluster.py",
-        old="        if not ensure_sessions_ended(state):",
-        new="        if False:",
+        old="    if not ensure_sessions_ended(state):",
+        new="    if False:",
         why="A session commits in a standby cluster.",
         caught_by=DEMOTION
         + "test_a_demotion_ends_the_sessions_that_have_outlived_their_postmaster",

@@ -140,15 +140,15 @@ class Checks:
 
     def _deserved_warnings(self) -> set[str]:
         """The DCS has one server, and the operations on sites check what the loss of one does.
-        The operator's own tools take and test most backups. Reports of excused damage stay for a
-        day, and a near miss after a freeze for an hour. Slots have no limit, as under Patroni."""
+        The operator's own tools take and test most backups. Reports of excused damage stay until
+        they are cleared, and a near miss for an hour. Slots have no limit, as under Patroni."""
         own_backups = {"backup_unknown", "backup_untested"}
         usual = {"dcs_not_redundant", "site_critical", "near_miss", "upstream_slot_unsafe"}
         return usual | own_backups | self._excused
 
     def _is_healthy_for_doctor(self) -> bool:
         """Return whether `doctor` finds nothing critical. Archive gaps and lost slots are ignored,
-        because reports of excused damage stay for a day."""
+        because reports of excused damage stay until they are cleared."""
         excused = ("--ignore", "archive_gap", "--ignore", "slot_lost")
         return all(cluster.cli("doctor", *excused).code < 2 for cluster in self._system.clusters)
 

@@ -45,3 +45,12 @@ def heal_archive_gap(system: System) -> None:
     say(f"    the backup {backups.newest_backup()} has closed the gap")
     backups.restore_newest_from_now_on()
     system.backups_replaced += 1
+
+
+def clear_reports(system: System) -> None:
+    """Clear the reports of excused damage, if there are any. None may be left."""
+    system.note_warnings()
+    for codes in ((0, 2), (2,)):
+        done = system.active.cli("clear-reports", "--force")
+        assert done.code in codes, done.message
+    assert "no_change" in done.message, done.message

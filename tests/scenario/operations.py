@@ -685,6 +685,9 @@ class Operations:
         self._start_absent()
         findings.heal_archive_gap(self._system)
 
+    def clear_reports(self) -> None:
+        findings.clear_reports(self._system)
+
     def claim_archive(self) -> None:
         copies.claim_archive(self._system)
 
@@ -822,6 +825,7 @@ OPERATIONS: dict[str, tuple[Callable[[Operations], None], int]] = {
     "backup-run": (Operations.backup_run, 1),
     "backup-test": (Operations.backup_test, 1),
     "archive-gap": (Operations.archive_gap, 0),
+    "clear-reports": (Operations.clear_reports, 1),
     "claim-archive": (Operations.claim_archive, 0),
     "cleanup-job": (Operations.cleanup_job, 0),
     "swap": (Operations.swap, 1),

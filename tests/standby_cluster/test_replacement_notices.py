@@ -4,7 +4,7 @@ from dataclasses import replace
 
 import pytest
 
-from pgregent.core.cluster.replacement import (
+from pgregent.core.replacement import (
     after_notice,
     announcement,
     bars_archiving,

@@ -139,6 +139,7 @@ def test_rows_survive_abort_rewinds_clones_rollback_and_finish(cluster: Tablespa
     cluster.insert("c")
     cluster.check(OLD, *cluster.names)
     assert cluster.asides("a")[-1:] == cluster.asides("b") == [NEW]
+    assert list((cluster.base / "b").glob("data.aside-*.lost-commits"))
     until("the files are removed", lambda: not cluster.leftovers())
 
     cluster.run("switchover", "--candidate", "b")

@@ -23,7 +23,7 @@ from pgregent.history.decisions.watch import Downtime, DowntimeWatch
 from pgregent.history.event_files import ROTATED_SUFFIX, newest_events
 from pgregent.history.totals import Totals
 from pgregent.messages.events import AgentStoppedEvent, Event, LoggedEvent, SetAsideEvent
-from pgregent.postgres.datadir import diverged_wal
+from pgregent.postgres.datadir import diverged_wal, swap
 from pgregent.postgres.datadir.repair.directory import OWN_FILES_INFIX
 
 log = logging.getLogger("pgregent")
@@ -143,6 +143,8 @@ class EventLog:
         why = f"moved the old data directory to {path}"
         if diverged_wal.DIR_INFIX in path.name:
             why = f"saved WAL that only this member had in {path}; inspect it with pg_waldump"
+        elif path.name.endswith(swap.LOST_COMMITS):
+            why += ", which stays until you remove it: it may have the only copy of lost commits"
         elif OWN_FILES_INFIX in path.name:
             why = (
                 f"the repair moved your own files and any unarchived WAL to {path}; take what you "

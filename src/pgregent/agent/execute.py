@@ -266,7 +266,12 @@ class Executor:
             case Clone(term=term, backup_of=system_id) if system_id:
                 await server.restore_backup(system_id, term)
             case Clone(source=source, basebackup=basebackup):
-                await server.clone(self._upstream(source), self._clone_source(effect), basebackup)
+                await server.clone(
+                    self._upstream(source),
+                    self._clone_source(effect),
+                    basebackup,
+                    may_be_only_copy=effect.may_be_only_copy,
+                )
             case SetAside(restore=restore, install=install):
                 await server.set_aside(restore, install)
         return None

@@ -83,7 +83,8 @@ class BackupConfig:
             kept = self.server.config.state_dir / "dynamic.rejected.json"
             await asyncio.to_thread(write_file, kept, text)
             why = f"the backup's dynamic configuration was not restored, and is in {kept}: {error}"
-            incidents.add(kept.parent, Problem(kind=WORK_FAILING, text=why))
+            remedy = f"apply it with `edit-config`, and run `pgregent clear-reports {WORK_FAILING}`"
+            incidents.add(kept.parent, Problem(kind=WORK_FAILING, text=f"{why}; {remedy}"))
             try:
                 await self._merge(only_archiving(backup))
             except Refused as again:

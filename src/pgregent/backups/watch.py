@@ -8,8 +8,8 @@ from dataclasses import dataclass, replace
 
 from pgregent.api.node import Node
 from pgregent.backups.results import load_tests
-from pgregent.core.cluster.replacement import in_force
 from pgregent.core.errors import Refused, Unavailable
+from pgregent.core.replacement import in_force
 from pgregent.core.types.backup_status import (
     BackupStatus,
     BackupWork,

@@ -101,6 +101,10 @@ SECTIONS: Mapping[str, Entries] = {
         "failover": ("switchover:failover", "Fail over manually to a standby of your choice."),
         "reinit": ("reinit", "Reclone standbys: rebuild them from a new base backup."),
         "disks": ("disks", "List the members that lack a disk, or have run without one."),
+        "clear-reports": (
+            "clear_reports",
+            "Clear the reports of lost data, once you have repaired the damage.",
+        ),
         "dcs": ("dcs", "Repair the cluster's state in the DCS."),
     },
     "Services": {

@@ -49,6 +49,7 @@ from pgregent.core.types.observation import PgState
 from pgregent.daemon.apply_config import RunningMember
 from pgregent.daemon.start_checks import check_scope_unused
 from pgregent.history.decisions.changes import changes, file_changes
+from pgregent.loss_reports.sharing import SharedIncidents
 from pgregent.periodic.runner import Runner
 from pgregent.periodic.work import Plan
 from pgregent.ports import dcs as port
@@ -106,6 +107,7 @@ class ConnectedAgent:
         self.replacements: ReplacementNotices = ReplacementNotices(
             self.node, state_dir, self.key, self.tls, lambda: self.dynamic_config.current
         )
+        self.incidents: SharedIncidents = SharedIncidents(self.node, state_dir, self.key, self.tls)
         cluster_keys = ClusterKeys(dcs=start.dcs, namespace=config.namespace, scope=config.scope)
         self.archive_guard: ArchiveGuard = ArchiveGuard(self.node, self.server, cluster_keys)
         self.isolation: Isolation = Isolation(self.node, self.server, self.agent.post)
@@ -118,10 +120,12 @@ class ConnectedAgent:
             on_kill=partial(self.events.note_kill, start.state),
             before_start=self._before_start,
             must_hold_wal=lambda wanted: self.archive_guard.must_hold(wanted),
+            is_replaced=lambda config: self.archive_guard.holds_as_replaced(config),
             agent_problems=lambda: (
                 *self.replacements.problems,
                 *self.archive_guard.problems,
                 *self.isolation.problems,
+                *self.incidents.problems,
                 *switch_problems(start.state, self.dynamic_config.current),
             ),
             fetch_wal=partial(fetch_wal, self.forward),
@@ -249,6 +253,7 @@ class ConnectedAgent:
         self.isolation.start(runner)
         self.key_agreement.start(runner)
         self.replacements.start(runner)
+        self.incidents.start(runner)
 
         async def prefetch() -> None:
             dns.prefetch(self.access.members())

@@ -33,6 +33,7 @@ from pgregent.doctor import endpoints as doctor
 from pgregent.doctor.dcs_health import DcsHealth
 from pgregent.doctor.member import ExaminedMember
 from pgregent.doctor.regular import RegularChecks
+from pgregent.loss_reports import sharing
 from pgregent.messages.status import ProcessIds
 from pgregent.postgres.queries.unlogged import find_unlogged_tables
 from pgregent.postgres.server import LocalServer
@@ -168,6 +169,7 @@ class Features:
             *self._promotion.routes(),
             *notices.routes(key, parts.replacements),
             *isolation.routes(key, parts.isolation),
+            *sharing.routes(key, parts.incidents),
             *switch.routes(),
             *parts.gates.routes(),
             *cache.routes(),

@@ -8,7 +8,7 @@ as the register's `Promotion`. tests/gate/test_choice_model.py checks the choice
 from collections.abc import Collection, Sequence, Set
 from dataclasses import dataclass
 
-from pgregent.core.cluster.replacement import has_written, system_ids
+from pgregent.core.replacement import has_written, system_ids
 from pgregent.core.routing.route_reports import RouteReport
 from pgregent.core.types.register import REHEARSAL, REPLACEMENT
 from pgregent.gate.clusters import Cluster

@@ -34,6 +34,7 @@ DRILL = "/pgregent/drill"
 PROMOTION = "/pgregent/promotion"
 REPLACEMENT = "/pgregent/replacement"
 SECOND_SITE = "/pgregent/second-site"
+INCIDENTS = "/pgregent/incidents"
 ISOLATION = "/pgregent/isolation"
 SWITCH_CLUSTER = "/pgregent/switch-cluster"
 RESET_DAMPING = "/pgregent/reset-damping"
@@ -58,7 +59,7 @@ SIGNED = frozenset(
     | {UPGRADE, UPGRADE_CHECK, UPGRADE_FILES, BIN_DIR, RESET_DAMPING, RESTORE, BACKUP, UNAPPLIED}
     | {ACCEPT_STORAGE, TRUST_DISKS, REGULAR_FACTS, CLAIM_ARCHIVE, WARMUP, PROMOTION, REPORT}
     | {PROVE_KEY, ISOLATION, REPLACEMENT, SECOND_SITE, SWITCH_CLUSTER}
-    | {SETUP, ORIGINALS, READINESS}
+    | {INCIDENTS, SETUP, ORIGINALS, READINESS}
 )
 """The paths of all signed requests."""
 

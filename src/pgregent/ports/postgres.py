@@ -282,7 +282,12 @@ class PostgresServer(Protocol):
         ...
 
     async def clone(
-        self, source: Upstream, donor: Donor | None = None, basebackup: bool = False
+        self,
+        source: Upstream,
+        donor: Donor | None = None,
+        basebackup: bool = False,
+        *,
+        may_be_only_copy: bool = False,
     ) -> None:
         """Set the stopped server's data directory aside and replace it by a base backup. Without a
         complete one that can follow `source`, this first takes one as `prepare_clone` does, or

@@ -121,7 +121,7 @@ def test_only_the_new_primary_remembers_the_old_logical_slots(
     names = (saved_state.FILE, incidents.FILE, slot_files.PROMOTION_FILE, slot_files.TRACKED_FILE)
     write(config.state_dir, dict.fromkeys(names, "{}"))
     set_aside(config, RESTORE, install)
-    assert list(read(config.state_dir)) == [slot_files.TRACKED_FILE] * install
+    assert set(read(config.state_dir)) == {incidents.FILE, *[slot_files.TRACKED_FILE] * install}
 
 
 def test_a_member_that_never_ran_gets_the_bootstrap_lines_of_pg_hba(

@@ -1,11 +1,11 @@
-"""Tests that all reports of damaged data are kept when several threads add them at once."""
+"""Tests that reports of damaged data are kept until they are cleared."""
 
 from concurrent.futures import ThreadPoolExecutor
 from functools import partial
 from pathlib import Path
 
 from pgregent.core.types.observation import Problem
-from pgregent.core.types.problem_kinds import SLOT_LOST
+from pgregent.core.types.problem_kinds import ARCHIVE_GAP, SLOT_LOST
 from pgregent.postgres.saved import incidents
 
 
@@ -14,3 +14,24 @@ def test_incidents_that_threads_add_at_once_are_all_kept(tmp_path: Path) -> None
     with ThreadPoolExecutor(len(problems)) as pool:
         list(pool.map(partial(incidents.add, tmp_path), problems))
     assert set(incidents.current(tmp_path)) == problems
+
+
+def test_an_old_incident_stays_whatever_other_kinds_follow(tmp_path: Path) -> None:
+    incidents.merge(tmp_path, [incidents.Incident(kind=SLOT_LOST, text="old", at=1.0)])
+    for number in range(2 * incidents.INCIDENTS_MAX):
+        incidents.add(tmp_path, Problem(kind=ARCHIVE_GAP, text=f"segment {number}"))
+    first, *others = incidents.current(tmp_path)
+    assert first == Problem(kind=SLOT_LOST, text="old") and len(others) == incidents.INCIDENTS_MAX
+
+
+def test_a_cleared_incident_does_not_return_but_the_same_damage_is_reported_again(
+    tmp_path: Path,
+) -> None:
+    problem = Problem(kind=SLOT_LOST, text="slot")
+    incidents.add(tmp_path, problem)
+    outdated = incidents.read(tmp_path)
+    incidents.remove(tmp_path, [SLOT_LOST], 0.0)
+    incidents.merge(tmp_path, outdated)
+    assert incidents.current(tmp_path) == ()
+    incidents.add(tmp_path, problem)
+    assert incidents.current(tmp_path) == (problem,)

@@ -31,6 +31,7 @@ STATE_FILES = {
     "rehearsal.json": "Participation",
     "repair.json": "Record",
     "replacement.json": "Replacement",
+    "second-sites.json": "list[list[str]]",
     "suspect-tablespaces.json": "frozenset[str]",
 }
 """Each file's type, as it is called in the module that names the file."""

@@ -299,9 +299,7 @@ def check_events(file: Stored) -> None:
 
 
 def check_incidents(file: Stored) -> None:
-    with pytest.MonkeyPatch.context() as patch:
-        patch.setattr(incidents, "REPORTED_FOR_S", float("inf"))
-        assert_whole(file.json, incidents._read(file.config.state_dir))
+    assert_whole(file.json, incidents.read(file.config.state_dir))
 
 
 def check_backup_tests(file: Stored) -> None:

@@ -37,6 +37,7 @@ def server_alone(config: ServerConfig, **hooks: Any) -> LocalServer:
         on_kill=_nothing,
         before_start=_no,
         must_hold_wal=_no,
+        is_replaced=lambda _: False,
         agent_problems=tuple,
         fetch_wal=_no_peers,
         cut_over=_nothing,

@@ -46,6 +46,7 @@ AREAS = (
     "config",
     "client",
     "jobs",
+    "loss-reports",
     "manual",
     "messages",
     "packaging",

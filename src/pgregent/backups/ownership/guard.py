@@ -33,8 +33,8 @@ from pgregent.backups.repositories.owner_records import (
     selector,
     write_owner,
 )
+from pgregent.core import replacement
 from pgregent.core.backoff import Backoff
-from pgregent.core.cluster import replacement
 from pgregent.core.errors import Refused, Unavailable
 from pgregent.core.reports.finding_kinds import KINDS
 from pgregent.core.types.observation import Problem
@@ -136,7 +136,7 @@ class ArchiveGuard:
         self._is_applied = True
         if self._first_check is None and await self._may_have_been_away(config):
             await self._check_briefly(config)
-        if self._holds_as_replaced(config):
+        if self.holds_as_replaced(config):
             return True
         if not has_records(config):
             return False
@@ -238,7 +238,7 @@ class ArchiveGuard:
         if not node.state.running or config.rehearsal:
             return
         # This must not wait for the archive, and also applies to one that is never checked.
-        if (is_held := self._holds_as_replaced(config)) or not has_records(config):
+        if (is_held := self.holds_as_replaced(config)) or not has_records(config):
             async with self._one_at_a_time:
                 if config is self._server.config:
                     await self._hold(is_held)
@@ -296,7 +296,7 @@ class ArchiveGuard:
 
     async def _apply(self, config: ServerConfig, found: _Check) -> None:
         is_copy = must_hold_wal(found.ownership, found.member)
-        await self._hold(is_copy or self._holds_as_replaced(config))
+        await self._hold(is_copy or self.holds_as_replaced(config))
         await self._remember(config, found)
 
     async def _hold(self, is_held: bool) -> None:
@@ -462,7 +462,7 @@ class ArchiveGuard:
     def _is_replaced(self) -> bool:
         return replacement.bars_archiving(self._node.replacement, self._node.state.register)
 
-    def _holds_as_replaced(self, config: ServerConfig) -> bool:
+    def holds_as_replaced(self, config: ServerConfig) -> bool:
         """No member can tell whether an archive_command writes where the successor's does."""
         return self._is_replaced and bool(config.parameters.get("archive_command"))
 

@@ -15,7 +15,7 @@ from pgregent.postgres.archive.admission import Admission, save_admission
 from pgregent.postgres.conf import access_files, own_archive, tls_files
 from pgregent.postgres.datadir import dynamic_copy, matching_programs
 from pgregent.postgres.process import upgraded_bin_dir
-from pgregent.postgres.saved import incidents, slot_files
+from pgregent.postgres.saved import slot_files
 from pgregent.postgres.server_config import ServerConfig
 from pgregent.postgres.storage import tablespaces
 from pgregent.utilities.atomic_files import file_errors, fsync_dir, remove_file, write_file
@@ -100,6 +100,6 @@ def _complete(config: ServerConfig, restore: Restore, new: Prepared) -> None:
 def _forget_old_cluster(config: ServerConfig, *, keeps_slots: bool) -> None:
     """Remove the files about the old cluster. The new primary keeps its list of logical slots, so
     that it reports those that are lost."""
-    names = [saved_state.FILE, incidents.FILE, slot_files.PROMOTION_FILE]
+    names = [saved_state.FILE, slot_files.PROMOTION_FILE]
     for name in names if keeps_slots else (*names, slot_files.TRACKED_FILE):
         remove_file(config.state_dir / name)

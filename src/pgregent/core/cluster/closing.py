@@ -7,11 +7,11 @@ is lost, so that the cluster can be demoted, but that member is not promoted.
 Changes: operations, role, second_site, server.
 """
 
-from pgregent.core.cluster.replacement import in_force
 from pgregent.core.effects import Promote, Start, Stop
 from pgregent.core.operations.restart import end_restart
 from pgregent.core.operations.switchover import end_switchover
 from pgregent.core.reasons import Reason
+from pgregent.core.replacement import in_force
 from pgregent.core.requests import request
 from pgregent.core.state import State
 from pgregent.core.state.operations import Restarting

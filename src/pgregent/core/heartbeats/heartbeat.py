@@ -7,7 +7,6 @@ Changes: heartbeats, served_at.
 from dataclasses import replace
 
 from pgregent import __version__
-from pgregent.core.cluster.replacement import in_force
 from pgregent.core.effects import Clone, Publish, PutMember, Rewind, Start, Stop
 from pgregent.core.failover.futility import is_failover_futile
 from pgregent.core.failover.subscriptions import offers_wal
@@ -36,6 +35,7 @@ from pgregent.core.pace import is_settled
 from pgregent.core.primary.admission import admits_clients
 from pgregent.core.primary.in_place_restore import has_restored_data, is_restored
 from pgregent.core.relaxed_pace import beat_interval, delay_after, has_long_timeouts, may_relax
+from pgregent.core.replacement import in_force
 from pgregent.core.replication.stale_walsenders import lacks_stream
 from pgregent.core.resting import allows_rest
 from pgregent.core.retries import awaits_clone, failing_work

@@ -19,12 +19,20 @@ from pgregent.core.types.problem_kinds import (
     SLOT_LOST,
     SLOT_UNPROTECTED,
     STALE_TABLESPACE,
+    SUBSCRIPTION_DISABLED,
     SUBSCRIPTION_GAP,
 )
 from pgregent.core.types.register import ANALYZING, NOBODY, Register
 from pgregent.core.types.settings import site_key
 
-_NO_OBSTACLES = (ARCHIVE_GAP, SLOT_LOST, SLOT_UNPROTECTED, STALE_TABLESPACE, SUBSCRIPTION_GAP)
+_NO_OBSTACLES = (
+    ARCHIVE_GAP,
+    SUBSCRIPTION_DISABLED,
+    SLOT_LOST,
+    SLOT_UNPROTECTED,
+    STALE_TABLESPACE,
+    SUBSCRIPTION_GAP,
+)
 """Kinds of problems that concern the whole cluster, or only unused files. A preferred member that
 reports one still counts as healthy enough to get the primary role back (failback)."""
 

@@ -6,7 +6,6 @@ any stop, it first confirms in the DCS that it is still the primary.
 Changes: durable, heartbeats, operations, role.
 """
 
-from pgregent.core.cluster.replacement import why_no_primary_starts
 from pgregent.core.effects import Clone, Rewind, Stop
 from pgregent.core.events import Restart
 from pgregent.core.minor_releases import downgrade_refusal
@@ -19,6 +18,7 @@ from pgregent.core.reasons import (
     Reason,
     not_possible,
 )
+from pgregent.core.replacement import why_no_primary_starts
 from pgregent.core.requests import begin_checkpoint, request, why_dcs_unavailable
 from pgregent.core.retries import reset_pauses
 from pgregent.core.routing.poolers import pause_refusal

@@ -3,7 +3,6 @@
 Changes: heartbeats, operations.
 """
 
-from pgregent.core.cluster.replacement import why_no_primary_starts
 from pgregent.core.effects import Stop
 from pgregent.core.events import Switchover
 from pgregent.core.failover.slot_preference import slots_refusal
@@ -28,6 +27,7 @@ from pgregent.core.operations.switchover_readiness import (
     replay_lsns,
 )
 from pgregent.core.reasons import CANDIDATE_LOST, ELECTION_STARTED, Reason, not_possible
+from pgregent.core.replacement import why_no_primary_starts
 from pgregent.core.requests import why_dcs_unavailable
 from pgregent.core.routing.poolers import is_pausing, pause_refusal
 from pgregent.core.state import State

@@ -273,7 +273,8 @@ BY_SUBJECT = {
         kinds.ARCHIVE_GAP: Kind(
             severity=CRITICAL,
             summary="the archive may lack WAL that a restore needs",
-            remedy="take a base backup; see docs/troubleshooting.md#the-archive-has-a-gap",
+            remedy="take a base backup, and then run `pgregent clear-reports archive_gap`; "
+            "see docs/troubleshooting.md#the-archive-has-a-gap",
             has_gauge=True,
         ),
         kinds.SWITCH_UNFINISHED: Kind(
@@ -420,7 +421,8 @@ BY_SUBJECT = {
         kinds.SLOT_LOST: Kind(
             severity=CRITICAL,
             summary="a logical consumer missed changes, or received discarded ones",
-            remedy="copy the consumer's data again; "
+            remedy="copy the consumer's data again, and then run `pgregent clear-reports "
+            "slot_lost`; "
             "see docs/troubleshooting.md#a-logical-slot-was-lost",
             has_gauge=True,
         ),
@@ -428,13 +430,15 @@ BY_SUBJECT = {
             severity=CRITICAL,
             summary="a subscription may have missed rows in a failover",
             remedy="compare the subscribed tables with the publisher's, and copy them again if "
-            "they differ; see docs/troubleshooting.md#a-subscription-may-lack-rows",
+            "they differ; then run `pgregent clear-reports subscription_gap`; "
+            "see docs/troubleshooting.md#a-subscription-may-lack-rows",
         ),
         kinds.SUBSCRIPTION_DISABLED: Kind(
             severity=WARNING,
             summary="a cluster that was created from a backup does not run its subscriptions",
             remedy="leave them disabled in a copy; if the original is gone, copy the subscribed "
-            "tables again, and enable them; see docs/backup.md#subscriptions-in-restored-data",
+            "tables again, and enable them; then run `pgregent clear-reports "
+            "subscription_disabled`; see docs/backup.md#subscriptions-in-restored-data",
         ),
         kinds.SUBSCRIPTION_LAG: Kind(
             severity=CRITICAL,
@@ -1028,6 +1032,7 @@ OF_PRODUCTION = frozenset(
     | {"archive_would_fail", "gate_has_rival", "slot_invalidated", "slot_retains_wal"}
     | {kinds.CONSUMER_GONE, kinds.STANDBY_STUCK, kinds.SLOT_MISSING}
     | {"no_primary", "no_candidate", "host_critical", "postgres_down", "not_streaming"}
+    | {"not_checked"}
 )
 """The kinds that a replaced cluster does not report. Its primary is stopped on purpose. Its
 archive, gates and consumers have gone to its successor, and the remedies could harm that."""

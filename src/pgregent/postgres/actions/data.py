@@ -59,14 +59,24 @@ class DataActions(ServerLifecycle):
             await self._replacement.prepare_clone(config, source, donor, reuse=not basebackup)
 
     async def clone(
-        self, source: Upstream, donor: Donor | None = None, basebackup: bool = False
+        self,
+        source: Upstream,
+        donor: Donor | None = None,
+        basebackup: bool = False,
+        *,
+        may_be_only_copy: bool = False,
     ) -> None:
         config = await self._clone_config(source, basebackup)
         stop = self._supervisor.stop_unguarded
         self._archiving.forget_data()
         async with self.without_backup_test():
             await self._replacement.replace_with_clone(
-                config, source, donor, stop, basebackup=basebackup
+                config,
+                source,
+                donor,
+                stop,
+                basebackup=basebackup,
+                may_be_only_copy=may_be_only_copy,
             )
         self.storage.forget()
 

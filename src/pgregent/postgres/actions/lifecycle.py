@@ -212,6 +212,8 @@ class ServerLifecycle:
         self._background.cancel_all()
         self._archiving.stop()
         self._live.commit_release.forbid()
+        if not immediate:
+            await self._hold_wal_if_replaced()
         await self._supervisor.stop(guard, immediate, hands_over)
         if not immediate:
             await self.storage.record_shutdown()
@@ -235,6 +237,7 @@ class ServerLifecycle:
     async def complete_archive(self, has_successor: bool) -> None:
         if (wait := self._supervisor.exit_wait) is not None:
             await self._supervisor.connect()  # The archiver may still be finishing a file.
+            await self._hold_wal_if_replaced()
             await self._archiving.complete(self.config, wait, has_successor)
 
     async def quit(self) -> None:
@@ -280,6 +283,12 @@ class ServerLifecycle:
         """Set `ServerConfig.holds_wal`, and reload. Raises Refused, Unavailable."""
         self.config = self._observer.config = replace(self.config, holds_wal=holds_wal)
         await self.reload()
+
+    async def _hold_wal_if_replaced(self) -> None:
+        """A replaced primary stops at once, and its shutdown would archive its last WAL."""
+        if not self.config.holds_wal and self._hooks.is_replaced(self.config):
+            with contextlib.suppress(Refused, Unavailable):
+                await self.hold_wal(True)
 
     def use_rehearsal(self, rehearsal: Rehearsal | None) -> None:
         """Set `ServerConfig.rehearsal` for the next start or `reload`."""

@@ -5,10 +5,10 @@ import contextlib
 import time
 from dataclasses import replace
 
-from pgregent.core.cluster.replacement import without_consequences
 from pgregent.core.effects import FindLosses
 from pgregent.core.errors import Refused, Unavailable
 from pgregent.core.events import LossesFound
+from pgregent.core.replacement import without_consequences
 from pgregent.core.types.large_value import updated
 from pgregent.core.types.observation import PgState, Postgres
 from pgregent.periodic.runner import Runner

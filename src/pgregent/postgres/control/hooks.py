@@ -26,6 +26,8 @@ class ServerHooks:
     """Called before each start, with True for a standby's. It may change the configuration."""
     must_hold_wal: Callable[[ServerConfig], Awaitable[bool]]
     """Decides `ServerConfig.holds_wal` before each start and reload."""
+    is_replaced: Callable[[ServerConfig], bool]
+    """True if the WAL has to be held, because a standby cluster has replaced this cluster."""
     agent_problems: Callable[[], tuple[Problem, ...]]
     """Returns what the agent's other parts want to report with each observation."""
     fetch_wal: Callable[[str, int, int, int], Awaitable[tuple[int, bytes]]]

@@ -1,9 +1,10 @@
-"""Saves the WAL that a rewind or a repair removes, if no other member may have it.
+"""Saves the WAL that a rewind, a repair or a clone removes, if no other member may have it.
 
 With asynchronous replication that WAL can contain acknowledged commits. `pg_waldump` shows what
 they changed.
 """
 
+import filecmp
 import os
 import shutil
 from pathlib import Path
@@ -32,15 +33,18 @@ class Incomplete(Refused):
 
 def save(config: ServerConfig, lost_from: int) -> Path | None:
     """Copy the segments from the LSN `lost_from` on into a directory next to the data directory.
-    Return that directory, or None if it existed already or there is no such WAL. Raises Incomplete
-    and Refused."""
+    Return that directory, or None if they were saved already or there is no such WAL. Raises
+    Incomplete and Refused."""
     data = tablespaces.real_data_dir(config)
     kept = data.with_name(f"{data.name}{DIR_INFIX}{lost_from:016X}")
-    if kept.exists():
-        return None
     with file_errors(f"could not read the WAL of {data}"):
         segments = torn_record.readable_segments(data, lost_from)
         end = written_end(data).lsn
+        # An earlier loss may have begun at the same LSN.
+        while kept.exists():
+            if segments and all(_has_copy(kept, segment) for segment in segments.values()):
+                return None
+            kept = kept.with_name(f"{kept.name}+")
     if end > lost_from and (end - 1) // segment_size(data) not in segments:
         raise Incomplete(lost_from)
     if not segments:
@@ -60,3 +64,8 @@ def save(config: ServerConfig, lost_from: int) -> Path | None:
         temporary.rename(kept)
         fsync_dir(kept.parent)
     return kept
+
+
+def _has_copy(directory: Path, segment: Path) -> bool:
+    copy = directory / segment.name
+    return copy.exists() and filecmp.cmp(segment, copy, shallow=False)

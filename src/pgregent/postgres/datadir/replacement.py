@@ -1,7 +1,7 @@
 """Replaces a member's data directory, and cleans up afterwards.
 
-The old directory is kept until the new one has proved to work. The member that was cloned keeps the
-WAL that the clone needs next.
+The old directory is kept until the new one has proved to work, and for ever if it may have lost
+commits. The member that was cloned keeps the WAL that the clone needs next.
 """
 
 import asyncio
@@ -16,6 +16,7 @@ from pgregent.postgres.connections import sql
 from pgregent.postgres.datadir import (
     clone,
     initdb,
+    lost_commits,
     matching_programs,
     restore_without_primary,
     swap,
@@ -80,6 +81,7 @@ class Replacement:
         stop_unmanaged: Callable[[], Awaitable[object]],
         *,
         basebackup: bool = False,
+        may_be_only_copy: bool = False,
     ) -> None:
         """Replace the data directory with a clone that can follow `source`. `stop_unmanaged` stops
         a server that was started in it manually. An unfinished repair in place is continued."""
@@ -94,7 +96,10 @@ class Replacement:
                 self._after_swap(config, None)
                 return
             await stop_unmanaged()
-            await self._swap(config)
+            is_kept = await lost_commits.save_or_keep(
+                config, source, self._on_set_aside, may_be_only_copy=may_be_only_copy
+            )
+            await self._swap(config, has_lost_commits=is_kept)
 
     async def begin_repair(
         self, config: ServerConfig, source: Upstream, *, basebackup: bool, may_be_only_copy: bool
@@ -157,13 +162,13 @@ class Replacement:
             if unused and self._wal_holder is wal_holder:
                 await self.close()
 
-    async def _swap(self, config: ServerConfig) -> None:
+    async def _swap(self, config: ServerConfig, *, has_lost_commits: bool = False) -> None:
         """Move the new data into place. The programs change first, because the core would set aside
         data that it cannot recognize."""
         matching = await matching_programs.config_for_data(config, clone.new_data_dir(config))
         if matching is not config:
             await self._use_programs(matching.bin_dir)
-        self._after_swap(config, await self._files(swap.swap, matching))
+        self._after_swap(config, await self._files(swap.swap, matching, has_lost_commits))
 
     def _after_swap(self, config: ServerConfig, aside: Path | None) -> None:
         self._is_confirmed = False

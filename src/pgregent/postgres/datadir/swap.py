@@ -15,6 +15,8 @@ from pgregent.utilities.failure_log import warn_once
 KEPT = "aside.kept"
 """The file in the state directory that names the newest old data directory at the last time that
 the current one proved to work."""
+LOST_COMMITS = ".lost-commits"
+"""Ends the name of an old data directory that only the operator removes."""
 
 
 def check_replaceable(config: ServerConfig) -> None:
@@ -22,7 +24,7 @@ def check_replaceable(config: ServerConfig) -> None:
         raise Refused(found)
 
 
-def swap(config: ServerConfig) -> Path | None:
+def swap(config: ServerConfig, has_lost_commits: bool = False) -> Path | None:
     """Move the complete new data directory into place. Return where the old one was moved."""
     data = tablespaces.real_data_dir(config)
     aside: Path | None = None
@@ -30,6 +32,8 @@ def swap(config: ServerConfig) -> Path | None:
     access_files.append_bootstrap_hba(config)
     if data.exists() and any(data.iterdir()):
         aside = _next_aside(data)
+        if has_lost_commits:
+            aside = aside.with_name(aside.name + LOST_COMMITS)
         data.rename(aside)
     elif data.exists():
         data.rmdir()
@@ -48,7 +52,7 @@ def swap(config: ServerConfig) -> Path | None:
 def prune_and_measure(config: ServerConfig, aside: Path) -> int:
     """Return the size in bytes of `aside`, the newest old data directory. Also remove clones that
     never worked: of those set aside since one last worked, all but the first and the last."""
-    asides = _list_asides(tablespaces.real_data_dir(config))
+    asides = _list_removable(tablespaces.real_data_dir(config))
     first = 1
     try:
         last_kept = (config.state_dir / KEPT).read_text()
@@ -71,9 +75,9 @@ def size_of(directory: Path) -> int:
 
 
 def remove_older_asides(config: ServerConfig) -> None:
-    """Remove all old data directories but the newest. Call this only once the current one has
-    proved to work. Raises Refused, OSError."""
-    asides = _list_asides(tablespaces.real_data_dir(config))
+    """Remove all old data directories but the newest, and those with lost commits. Call this only
+    once the current one has proved to work. Raises Refused, OSError."""
+    asides = _list_removable(tablespaces.real_data_dir(config))
     write_file(config.state_dir / KEPT, asides[-1].name if asides else "")
     failures: list[str] = []
     for old in asides:
@@ -97,10 +101,14 @@ def _remove(config: ServerConfig, aside: Path) -> str:
 def _next_aside(data: Path) -> Path:
     """Return a name for the old data directory that sorts after all earlier ones, even if the clock
     has been set back."""
-    newest = max((old.name for old in _list_asides(data)), default="")
+    newest = max((old.name.removesuffix(LOST_COMMITS) for old in _list_asides(data)), default="")
     name = f"{data.name}.aside-{tablespaces.timestamp_name()}"
     return data.with_name(name if name > newest else f"{newest}+")
 
 
 def _list_asides(data: Path) -> list[Path]:
     return sorted(data.parent.glob(f"{data.name}.aside-*"))
+
+
+def _list_removable(data: Path) -> list[Path]:
+    return [old for old in _list_asides(data) if not old.name.endswith(LOST_COMMITS)]

@@ -13,15 +13,15 @@ from pgregent.api.exchange import Endpoint
 from pgregent.api.node import Node
 from pgregent.api.signed.route import Served, signed_route
 from pgregent.config.dynamic import Dcs
-from pgregent.core.cluster.replacement import (
+from pgregent.core.codec import api_address
+from pgregent.core.errors import Unavailable
+from pgregent.core.replacement import (
     after_notice,
     announcement,
     describe,
     has_followed,
     in_force,
 )
-from pgregent.core.codec import api_address
-from pgregent.core.errors import Unavailable
 from pgregent.core.types.observation import Problem
 from pgregent.core.types.problem_kinds import REPLACED
 from pgregent.core.types.replacement import Replacement

@@ -2,7 +2,7 @@
 
 Only the successor's register has that fact. The successor passes it on as a `Replacement`, to the
 agents of its former upstream and in the archive's record of its owner. A replaced cluster is
-closed to writers (closing.py) until the operator demotes or reopens it.
+closed to writers (cluster/closing.py) until the operator demotes or reopens it.
 """
 
 from collections.abc import Collection
