@@ -196,8 +196,8 @@ class Supervisor:
             self._report_suspension(False)
 
     def _report_kill(self, cause: str | None) -> None:
-        if cause in guard_kills.REASONS:
-            self.on_kill(guard_kills.REASONS[cause], None)
+        if why := guard_kills.REASONS.get(cause or ""):
+            self.on_kill(why, None)
         elif cause == "kill" and not self._is_kill_explained:
             limit = self._config().stop_timeout
             self.on_kill(f"the shutdown made no progress for {limit:g} s (pg_ctl_timeout)", None)
