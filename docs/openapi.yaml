@@ -500,6 +500,7 @@ paths:
                 site: {type: string, description: "the site of the standby to promote; ignored if there is a `candidate`"}
                 scheduled_at: {type: string, format: date-time, description: "when to start; default: now"}
                 skip_warmup: {type: boolean, description: "do not wait up to 10 s for the candidate's cache"}
+                empty_unlogged_tables: {type: boolean, description: "give up the rows of unlogged tables, instead of being refused"}
       responses:
         "200": {$ref: "#/components/responses/Text"}
         "202": {$ref: "#/components/responses/Text"}
@@ -539,6 +540,7 @@ paths:
                 candidate: {type: string, description: the standby to promote}
                 member: {type: string, description: older name of `candidate`}
                 scheduled_at: {type: string, description: "rejected: only a switchover can be scheduled"}
+                empty_unlogged_tables: {type: boolean, description: "give up the rows of unlogged tables, instead of being refused"}
       responses:
         "200": {$ref: "#/components/responses/Text"}
         "400": {$ref: "#/components/responses/Text"}
@@ -649,14 +651,32 @@ paths:
         "403": {$ref: "#/components/responses/Forbidden"}
         "408": {$ref: "#/components/responses/Error"}
         "411": {$ref: "#/components/responses/Error"}
-  /unlogged-tables:
+  /running-work:
     post:
       tags: [actions]
-      summary: name this primary's unlogged tables that have rows, which a switchover empties; changes nothing
+      summary: name this member's sessions that run DDL or have an old transaction; changes nothing
       security: [{basic: []}, {}]
       responses:
         "200":
-          description: what was found within 2 s
+          description: the sessions, without the texts of their statements
+          content:
+            application/json:
+              schema:
+                type: object
+                properties:
+                  sessions: {type: array, items: {type: object}, description: "up to ten, each with `pid`, `database`, `user`, `command` and `seconds`"}
+                  has_more: {type: boolean}
+                  failure: {type: string, description: why the server could not be asked; else empty}
+        "401": {$ref: "#/components/responses/Unauthorized"}
+        "403": {$ref: "#/components/responses/Forbidden"}
+  /unlogged-tables:
+    post:
+      tags: [actions]
+      summary: name this primary's unlogged tables that have rows and are not disposable; changes nothing
+      security: [{basic: []}, {}]
+      responses:
+        "200":
+          description: what was found within 10 s
           content:
             application/json:
               schema:
@@ -1011,6 +1031,7 @@ paths:
                 candidate: {type: string, description: "the standby to promote; empty: the one with the most WAL"}
                 site: {type: string, description: "if `candidate` is empty, the site of the standby to promote"}
                 terminate: {type: boolean, description: end the sessions that keep a pooler from pausing}
+                empty_unlogged_tables: {type: boolean, description: "give up the rows of unlogged tables, instead of being refused"}
       responses:
         "202": {description: the operation has started}
         "400": {$ref: "#/components/responses/Error"}
@@ -1170,6 +1191,42 @@ paths:
         "408": {$ref: "#/components/responses/Error"}
         "409": {$ref: "#/components/responses/Error"}
         "503": {$ref: "#/components/responses/Error"}
+  /pgregent/keep-role:
+    post:
+      tags: [signed]
+      summary: keep the primary's role if its agent is stopped within a minute; sent by the chart's update
+      security: [{signature: []}]
+      requestBody:
+        required: true
+        content:
+          application/json:
+            schema:
+              type: object
+              required: [term, started_at]
+              properties:
+                term: {type: integer, description: the current term}
+                started_at: {type: string, description: "the `started_at` in /pgregent/status"}
+      responses:
+        "202": {description: "after such a stop, the standbys wait for `primary_start_timeout`"}
+        "400": {$ref: "#/components/responses/Error"}
+        "401": {$ref: "#/components/responses/Error"}
+        "403": {$ref: "#/components/responses/Forbidden"}
+        "408": {$ref: "#/components/responses/Error"}
+        "409": {$ref: "#/components/responses/Error"}
+  /pgregent/running-work:
+    post:
+      tags: [signed]
+      summary: as `POST /running-work`
+      security: [{signature: []}]
+      responses:
+        "200":
+          description: as for `POST /running-work`
+          content:
+            application/json: {schema: {type: object}}
+        "400": {$ref: "#/components/responses/Error"}
+        "401": {$ref: "#/components/responses/Error"}
+        "403": {$ref: "#/components/responses/Forbidden"}
+        "408": {$ref: "#/components/responses/Error"}
   /pgregent/unlogged-tables:
     post:
       tags: [signed]

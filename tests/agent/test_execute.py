@@ -419,6 +419,8 @@ async def test_a_failed_search_for_losses_is_not_an_empty_one(member: Member) ->
     member.server.answers["find_losses"] = KeyError()
     [failed] = await member.run(search)
     assert failed.failure
+    [failed] = await member.run(do.FindLosses("", True, NOW))
+    assert failed.has_unlogged is None
 
 
 @pytest.mark.parametrize(

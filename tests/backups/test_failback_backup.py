@@ -48,8 +48,8 @@ def test_it_waits_for_pgbackrest_and_for_permission_to_empty_tables(cluster: Clu
             backup.communicate(timeout=LIMIT_S)
         assert backup.returncode == 0
 
-    waits_for("failback.empty_unlogged_tables")
+    waits_for("disposable_unlogged_tables")
     assert cluster.sql(primary, "TABLE scratch") == [(1,)]
     mark = cluster.events.mark()
-    edit("failback.empty_unlogged_tables=true")
+    edit("disposable_unlogged_tables=true")
     cluster.events.wait_named("primary", mark, member=standby)

@@ -11,7 +11,7 @@ import pytest
 from click.testing import CliRunner, Result
 
 from pgregent.cli.main import main
-from pgregent.messages.signing import SETUP, UNLOGGED_TABLES
+from pgregent.messages.signing import RUNNING_WORK, SETUP, UNLOGGED_TABLES
 from tests.rigs.api.members import status_with
 from tests.rigs.cli.refusals import assert_names
 
@@ -75,7 +75,7 @@ class Handler(BaseHTTPRequestHandler):
         if self.path == SETUP:
             self._answer(404, {})
             return
-        self.server.requests += self.path != UNLOGGED_TABLES
+        self.server.requests += self.path not in (UNLOGGED_TABLES, RUNNING_WORK)
         self._answer(*self.server.answer)
 
     def _answer(self, code: int, document: Any) -> None:

@@ -1,16 +1,16 @@
-"""Tests on a real cluster the warning that a switchover empties unlogged tables, and the ways to
-keep their rows."""
+"""Tests on a real cluster that planned work keeps the rows of unlogged tables, or is refused."""
 
-import os
-import signal
 from collections.abc import Iterator
+from datetime import UTC, datetime, timedelta
 from pathlib import Path
 
 import psycopg
 import pytest
 import yaml
 
-from pgregent.adapters import faults
+from pgregent.client.agent_requests import ask_agent
+from pgregent.client.target import find_target
+from pgregent.messages.operations import ExpectRestart
 from pgregent.postgres.queries.unlogged import NAMES_MAX
 from tests.rigs.cluster import servers
 from tests.rigs.cluster.command import Finished, run_cli
@@ -42,17 +42,25 @@ def wait_for_candidate(cluster: ConfiguredCluster) -> str:
     return primary
 
 
-def declined(file: Path, *words: str) -> Finished:
-    done = run_cli(*words, "-c", str(file), typed="n\n")
-    assert done.code == 1 and "[y/N]" in done.out, done.message
+def refused(file: Path, *words: str) -> Finished:
+    done = run_cli(*words, "-c", str(file), "--force")
+    assert done.code == 2, done.message
     return done
+
+
+def rows(cluster: ConfiguredCluster) -> int:
+    return cluster.sql(wait_for_candidate(cluster), "SELECT count(*) FROM carts")[0][0]
+
+
+def events(cluster: ConfiguredCluster, name: str) -> list[str]:
+    return [event["event"] for event in cluster.get(name, "/pgregent/events")[1]["events"]]
 
 
 def named(done: Finished) -> list[str]:
     return [line[4:] for line in done.err.splitlines() if line.startswith("  - ")]
 
 
-def test_tables_with_rows_are_named_before_the_question(
+def test_the_commands_are_refused_and_name_the_tables_with_rows(
     cluster: ConfiguredCluster, tmp_path: Path
 ) -> None:
     primary = cluster.wait_passing("/primary")
@@ -71,9 +79,9 @@ def test_tables_with_rows_are_named_before_the_question(
     with psycopg.connect(cluster.superuser(primary)) as conn:
         conn.execute("LOCK carts, empty")
         for done in (
-            declined(member, "switchover", "--scheduled", "2099-01-01T03:00"),
-            declined(member, "failover", "--candidate", standby),
-            declined(without_secret, "switchover"),
+            refused(member, "switchover"),
+            refused(member, "failover", "--candidate", standby),
+            refused(without_secret, "switchover"),
         ):
             assert named(done) == ['"a=b".public."100%\\x1b"', "postgres.public.carts"]
             assert "could not check" not in done.err
@@ -81,52 +89,95 @@ def test_tables_with_rows_are_named_before_the_question(
 
     cluster.sql(primary, 'DROP DATABASE "a=b"')
     cluster.sql(primary, ";".join(f"CREATE UNLOGGED TABLE t{n} AS SELECT 1" for n in range(50)))
-    assert named(declined(member, "switchover"))[NAMES_MAX:] == ["and more"]
+    assert named(refused(member, "switchover"))[NAMES_MAX:] == ["and more"]
 
 
-def test_a_primary_that_accepts_no_session_does_not_block_the_command(
+def test_the_agent_refuses_on_every_path(cluster: ConfiguredCluster) -> None:
+    primary = cluster.wait_passing("/primary")
+    (standby,) = set(cluster.names) - {primary}
+    body = {"leader": primary, "skip_warmup": True}
+    for name in cluster.names:
+        for path, asked in (("/switchover", body), ("/failover", {"candidate": standby})):
+            status, text = cluster.post(name, path, asked)
+            assert (status, "disposable_unlogged_tables" in text) == (412, True), text
+    assert cluster.post(primary, "/switchover", body | {"empty_unlogged_tables": "yes"})[0] == 400
+
+    ended = cluster.status(primary)["switchovers_ended"]
+    assert cluster.post(primary, "/switchover", body | {"scheduled_at": soon()})[0] == 202
+    cluster.wait_json(primary, "/pgregent/status", "switchovers_ended", ended + 1)
+    assert cluster.status(primary)["switchover_failure_code"] == "unlogged_tables"
+    assert (wait_for_candidate(cluster), rows(cluster)) == (primary, 1000)
+
+
+def soon() -> str:
+    return (datetime.now(UTC) + timedelta(seconds=6)).isoformat()
+
+
+def test_a_database_that_cannot_be_checked_counts_if_it_has_unlogged_pages(
     cluster: ConfiguredCluster,
 ) -> None:
     primary = cluster.wait_passing("/primary")
-    cluster.sql(primary, "CREATE DATABASE closed ALLOW_CONNECTIONS false")
-    done = declined(cluster.file(primary), "switchover")
+    cluster.sql(primary, "TRUNCATE carts")
+    cluster.sql(primary, "CREATE DATABASE closed")
+    with psycopg.connect(cluster.superuser(primary), dbname="closed") as conn:
+        conn.execute("CREATE UNLOGGED TABLE hidden AS SELECT 1")
+    cluster.sql(primary, "ALTER DATABASE closed ALLOW_CONNECTIONS false")
+    assert 'database "closed"' in refused(cluster.file(primary), "switchover").err
+
     cluster.sql(primary, "DROP DATABASE closed")
-    assert named(done) == ["postgres.public.carts"] and 'database "closed"' in done.err
+    cluster.sql(primary, "CREATE DATABASE closed ALLOW_CONNECTIONS false")
+    done = cluster.cli("switchover", "--force", "--skip-warmup")
+    assert done.code == 0, done.message
+    cluster.sql(wait_for_candidate(cluster), "DROP DATABASE closed")
 
-    with faults.frozen([cluster.status(primary)["processes"]["postmaster"]]):
-        done = declined(cluster.file(primary), "switchover")
-    assert "could not check" in done.err
+
+@pytest.mark.parametrize("is_scheduled", [False, True])
+def test_the_flag_gives_up_the_rows(cluster: ConfiguredCluster, is_scheduled: bool) -> None:
+    (standby,) = set(cluster.names) - {cluster.wait_passing("/primary")}
+    when = ("--scheduled", soon()) if is_scheduled else ("--skip-warmup",)
+    done = cluster.cli("switchover", "--force", "--empty-unlogged-tables", *when)
+    assert done.code == 0, done.message
+    cluster.wait_json(standby, "/pgregent/status", "primary", standby)
+    assert (wait_for_candidate(cluster), rows(cluster)) == (standby, 0)
 
 
-def test_a_forced_switchover_warns_and_a_logged_table_is_kept(cluster: ConfiguredCluster) -> None:
+@pytest.mark.parametrize("key", ["disposable_unlogged_tables", "failback.empty_unlogged_tables"])
+def test_the_setting_gives_up_the_rows(cluster: ConfiguredCluster, key: str) -> None:
+    assert cluster.cli("edit-config", "--force", "-s", f"{key}=true").code == 0
+    done = cluster.cli("switchover", "--force", "--skip-warmup")
+    assert cluster.cli("edit-config", "--force", "-s", f"{key}=").code == 0
+    assert (done.code, named(done), rows(cluster)) == (0, [], 0), done.message
+
+
+def test_a_stop_leaves_an_event_and_a_working_sequence(cluster: ConfiguredCluster) -> None:
     primary = cluster.wait_passing("/primary")
-    cluster.sql(primary, "CREATE UNLOGGED TABLE kept AS TABLE carts")
-    cluster.sql(primary, "ALTER TABLE kept SET LOGGED")
-    done = cluster.cli("switchover", "--force")
-    assert (done.code, named(done)) == (0, ["postgres.public.carts"]), done.message
-    counts = "SELECT (SELECT count(*) FROM carts), (SELECT count(*) FROM kept)"
-    primary = wait_for_candidate(cluster)
-    assert cluster.sql(primary, counts) == [(0, 1000)]
-    assert declined(cluster.file(primary), "switchover").err == ""
+    (standby,) = set(cluster.names) - {primary}
+    cluster.sql(primary, "CREATE UNLOGGED SEQUENCE ids START 5")
+    before = events(cluster, standby).count("unlogged")
+    cluster.stop(primary)
+    cluster.start()
+    assert wait_for_candidate(cluster) == standby
+    assert events(cluster, standby).count("unlogged") == before + 1
+    assert cluster.sql(standby, "SELECT nextval('ids')") == [(5,)]
 
 
-def test_a_minor_update_warns_and_a_restart_keeps_the_rows(cluster: ConfiguredCluster) -> None:
+def test_a_primary_that_expects_its_restart_keeps_its_role(cluster: ConfiguredCluster) -> None:
+    """The chart's update does this around the replacement of the primary's pod."""
+    primary = cluster.wait_passing("/primary")
+    status = cluster.status(primary)
+    request = ExpectRestart(term=status["term"], started_at=status["started_at"])
+    ask_agent(find_target(None, str(cluster.file(primary))), primary, request)
+    cluster.stop(primary)
+    cluster.start()
+    assert (wait_for_candidate(cluster), rows(cluster)) == (primary, 1000)
+
+
+def test_a_minor_update_restarts_the_primary_in_place(cluster: ConfiguredCluster) -> None:
     primary = cluster.wait_passing("/primary")
     patched = servers.copy_programs(cluster.bin_dir, cluster.base / "patched")
-    done = cluster.cli("upgrade", "--to", str(patched), "--check")
+    done = cluster.cli("upgrade", "--to", str(patched), "--force")
     assert (done.code, named(done)) == (0, ["postgres.public.carts"]), done.message
-
-    cluster.bin_dir = patched
-    for name in cluster.names:
-        os.kill(cluster.status(name)["processes"]["agent"], signal.SIGUSR1)
-        cluster.restart_agent(name)
-        cluster.wait_json(name, "/pgregent/status", "state", "running")
-        wait_for_candidate(cluster)
-    done = cluster.cli("restart", "--force")
-    assert done.code == 0, done.message
-    assert cluster.sql(primary, "SELECT count(*) FROM carts") == [(1000,)]
-    done = cluster.cli("upgrade", "--to", str(patched), "--check")
-    assert (done.code, done.err) == (0, "") and "already run" in done.out, done.message
+    assert (wait_for_candidate(cluster), rows(cluster)) == (primary, 1000)
 
 
 def test_a_clean_stop_and_start_of_all_members_keeps_the_rows(cluster: ConfiguredCluster) -> None:

@@ -484,8 +484,8 @@ names = {h.name for h in holders}
     Mutant(
         name="paused member suspects the primary",
         file="core/failover/detection.py",
-        old="if state.operations.cluster_stops or state.settings.paused:",
-        new="if state.operations.cluster_stops:",
+        old="if is_excused or state.settings.paused:",
+        new="if is_excused:",
         why="A manually stopped primary is replaced although the cluster is paused.",
         caught_by=PAUSE + "test_a_dead_primary_is_not_replaced_until_the_pause_ends",
         says="serves('n2')",

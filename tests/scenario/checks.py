@@ -175,7 +175,7 @@ class Checks:
         ((now, lsn),) = self._sql("SELECT clock_timestamp()::text, pg_current_wal_lsn()::text")
         self._sql(
             f"INSERT INTO {TABLE} VALUES ({key}, 'marker'); INSERT INTO spaced VALUES ('{key}');"
-            "INSERT INTO scratch VALUES (1)"
+            "INSERT INTO scratch VALUES (1); TRUNCATE scratch"
         )
         ((segment,),) = self._sql("SELECT pg_walfile_name(pg_switch_wal() - 1)")
         self._stirred = time.monotonic()

@@ -136,6 +136,18 @@ class Operations:
             say(f"    to {candidate}")
             cluster.command("switchover", "--candidate", candidate)
 
+    def unlogged(self) -> None:
+        """Rows in an unlogged table refuse a switchover without the flag. Its new sequence must
+        work afterwards."""
+        self._start_absent()
+        system = self._system
+        primary = system.primary()
+        system.execute("CREATE UNLOGGED TABLE carts (id serial); INSERT INTO carts DEFAULT VALUES")
+        assert system.active.command("switchover").code and system.primary() == primary
+        system.active.insist("switchover", "--empty-unlogged-tables")
+        system.execute("INSERT INTO carts DEFAULT VALUES")
+        system.execute("DROP TABLE IF EXISTS carts")
+
     def warmup(self) -> None:
         self._start_absent()
         candidate = self._random.choice(self._candidates(self._system.active))
@@ -785,6 +797,7 @@ class Operations:
 
 OPERATIONS: dict[str, tuple[Callable[[Operations], None], int]] = {
     "switchover": (Operations.switchover, 5),
+    "unlogged": (Operations.unlogged, 1),
     "warmup": (Operations.warmup, 1),
     "stop": (Operations.stop, 2),
     "stop-cluster": (Operations.stop_cluster, 1),

@@ -9,8 +9,8 @@ from tests.rigs.cluster.command import COMMAND, clean_environment
 from tests.scenario.system import WITHIN_S, System, say, wait_through_errors
 
 _KILLED_AFTER = ("recorded the switch", "to stop its writes", "requested the promotion")
-# Other operations fill an unlogged table, and change the parameters of one cluster only.
-_ACCEPTED = ("--accept=unlogged_tables", "--accept=settings")
+# Other operations change the parameters of one cluster only.
+_ACCEPTED = ("--accept=settings",)
 
 
 def switch_sites(system: System, rng: random.Random) -> None:

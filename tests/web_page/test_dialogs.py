@@ -152,8 +152,13 @@ def test_a_switchover_warns_as_the_command_does(cluster: Cluster, page: Page) ->
     cluster.sql(member, "ALTER SYSTEM RESET timezone")
     cluster.sql(member, "SELECT pg_reload_conf()")
 
-    hold(page, "follow")
     button(dialog, "Switch over").click()
+    override = button(dialog, "Empty the unlogged tables, and go on")
+    expect(override).to_be_visible()
+    assert cluster.primary() == primary
+
+    hold(page, "follow")
+    override.click()
     expect(button(dialog, "Close")).to_be_visible()
     expect(dialog.get_by_role("status")).to_contain_text(primary)
     page.unroute("**/ui/action")

@@ -401,11 +401,13 @@ class Executor:
 
     async def _find_losses(self, effect: FindLosses) -> None:
         try:
-            candidate = self._upstream(self._records()[effect.candidate].incarnation)
+            name = effect.candidate
+            candidate = self._upstream(self._records()[name].incarnation) if name else None
             self._post(await self._server.find_losses(effect, candidate))
         except Exception as error:
-            log.exception("could not check what a failback would destroy")
-            self._post(LossesFound(effect=effect, failure=repr(error)))
+            log.exception("could not check what a switchover would destroy")
+            failure = repr(error) if effect.candidate else ""
+            self._post(LossesFound(effect=effect, failure=failure, has_unlogged=None))
 
     async def _probe(self, effect: Probe) -> None:
         asked_at = self._clock.now()

@@ -168,7 +168,7 @@ def build_settings(config: AgentConfig, dynamic: Dcs) -> Settings:
         cross_site=CrossSite(dynamic.synchronous_cross_site),
         failback_member=dynamic.failback.member or "",
         failback_site=dynamic.failback.site or "",
-        failback_empties_unlogged=dynamic.failback.empty_unlogged_tables,
+        disposable_unlogged_tables=dynamic.are_unlogged_tables_disposable,
         failback_after=dynamic.failback.after,
         maximum_lag=dynamic.maximum_lag_on_failover,
         primary_start_timeout=max(START_TIMEOUT_MIN, dynamic.primary_start_timeout),

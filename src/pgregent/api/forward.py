@@ -24,7 +24,12 @@ class SignedClient:
 
     async def switchover(self, api_url: str, event: Switchover) -> None:
         """Start a switchover on the agent at `api_url`. Raises the errors of `start`."""
-        request = StartSwitchover(term=event.term, candidate=event.candidate, site=event.site)
+        request = StartSwitchover(
+            term=event.term,
+            candidate=event.candidate,
+            site=event.site,
+            empty_unlogged_tables=event.empties_unlogged,
+        )
         await self.start(api_url, request)
 
     async def start(self, api_url: str, request: Request[Started]) -> None:

@@ -36,6 +36,7 @@ class ScheduledSwitchover:
     leader: str
     candidate: str
     site: str = ""
+    empties_unlogged: bool = False
 
     @property
     def document(self) -> ScheduledSwitchoverDocument:

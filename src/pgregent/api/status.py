@@ -124,6 +124,7 @@ def status(node: Node, processes: Processes) -> Status:
         "finds_unlogged_tables": True,
         "refuses_unknown_fields": True,
         "checks_operations": True,
+        "checks_losses": True,
         "loss": estimate_loss(state),
         "removing": sorted(state.operations.removals),
         "paused": state.settings.paused,

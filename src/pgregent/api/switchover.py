@@ -17,6 +17,7 @@ from pgregent.core.errors import Refused, Unavailable
 from pgregent.core.events import Event, Switchover
 from pgregent.core.heartbeats.heartbeat import serving
 from pgregent.core.operations.switchover import switchover_refusal
+from pgregent.core.reasons import UNLOGGED_TABLES, code_of
 from pgregent.core.state import State
 from pgregent.core.synchronous.site_problems import site_refusal
 from pgregent.core.types.register import Register
@@ -24,6 +25,9 @@ from pgregent.ports.time_limits import time_limit
 
 WAIT_S = 20.0
 """Seconds that a request waits for the new primary, as in Patroni."""
+_SEARCH_S = 3.0
+"""Seconds that a request waits for the search for unlogged tables, so that its answer can be the
+refusal. A slower search cancels the switchover afterwards."""
 
 ForwardToPrimary = Callable[[str, Switchover], Awaitable[None]]
 """Starts a switchover on the agent at an API URL. Raises Refused with that agent's reason, and
@@ -38,6 +42,7 @@ class SwitchoverRequest:
     leader: str
     candidate: str
     site: str = ""
+    empties_unlogged: bool = False
 
     @property
     def past_tense(self) -> str:
@@ -46,7 +51,7 @@ class SwitchoverRequest:
 
 
 def parse_request(body: dict[str, Any], action: str) -> SwitchoverRequest:
-    """Parse a request's body. Raises HTTPBadRequest if a name is not a string."""
+    """Parse a request's body. Raises HTTPBadRequest if a value has the wrong type."""
     candidate = _name(body, "candidate") or _name(body, "member")
     return SwitchoverRequest(
         # Patroni treats a failover with a leader as a switchover.
@@ -54,6 +59,7 @@ def parse_request(body: dict[str, Any], action: str) -> SwitchoverRequest:
         leader=_name(body, "leader"),
         candidate=candidate,
         site="" if candidate else _name(body, "site"),
+        empties_unlogged=_flag(body, "empty_unlogged_tables", default=False),
     )
 
 
@@ -68,11 +74,21 @@ class SwitchoverService:
     wait_for_cache: Callable[[Switchover], Awaitable[None]] | None = None
     warm_standby: Callable[[], str] = str
 
-    def start(self, event: Switchover) -> None:
+    async def start(self, event: Switchover) -> None:
         """Start a switchover from this member. Raises Refused."""
         if refusal := switchover_refusal(self.state, event):
             raise Refused(refusal)
+        operations = self.state.operations
+        ended = operations.last.switchovers
         self.post(replace(event, preferred=self.warm_standby()))
+        async for _ in polls(_SEARCH_S):
+            if operations.last.switchovers > ended:
+                if code_of(operations.last.switchover_failure) == UNLOGGED_TABLES:
+                    raise Refused(operations.last.switchover_failure)
+                return
+            is_checked = operations.switchover is not None and operations.switchover.is_checked
+            if is_checked or not self.state.is_primary:
+                return
 
     def routes(self) -> list[web.RouteDef]:
         """Return Patroni's routes, which use its status codes and texts."""
@@ -98,9 +114,13 @@ class SwitchoverService:
             await self.schedule(wanted, scheduled)
             return text_response(202, "Switchover scheduled")
         register = self._check(wanted)
-        event = Switchover(term=register.term, candidate=wanted.candidate, site=wanted.site)
-        if not isinstance(skips := body.get("skip_warmup", action == "failover"), bool):
-            raise invalid_value("skip_warmup", skips, "true or false")
+        event = Switchover(
+            term=register.term,
+            candidate=wanted.candidate,
+            site=wanted.site,
+            empties_unlogged=wanted.empties_unlogged,
+        )
+        skips = _flag(body, "skip_warmup", default=action == "failover")
         if self.wait_for_cache is not None and not skips:
             await self.wait_for_cache(event)
         ended = self.state.operations.last.switchovers
@@ -125,7 +145,11 @@ class SwitchoverService:
         self._check_site(wanted)
         try:
             later = ScheduledSwitchover(
-                at=at, leader=wanted.leader, candidate=wanted.candidate, site=wanted.site
+                at=at,
+                leader=wanted.leader,
+                candidate=wanted.candidate,
+                site=wanted.site,
+                empties_unlogged=wanted.empties_unlogged,
             )
             await self.store.schedule(later)
         except Unavailable as unavailable:
@@ -161,7 +185,7 @@ class SwitchoverService:
 
     async def _start_on_primary(self, register: Register, event: Switchover) -> None:
         if register.primary.name == self.state.me.name:
-            self.start(event)
+            await self.start(event)
             return
         name = register.primary.name
         peer = self.state.peers.get(name)
@@ -230,3 +254,10 @@ def _name(body: Body, key: str) -> str:
     if not isinstance(value := body.get(key), str | None):
         raise invalid_value(key, value, "a name")
     return value or ""
+
+
+def _flag(body: Body, key: str, *, default: bool) -> bool:
+    """Return the Boolean under `key`. Raises HTTPBadRequest (400)."""
+    if not isinstance(value := body.get(key, default), bool):
+        raise invalid_value(key, value, "true or false")
+    return value

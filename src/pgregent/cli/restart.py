@@ -16,6 +16,7 @@ from pgregent.cli.target import role_option, target_options
 from pgregent.cli.values import duration
 from pgregent.client.members import select_members, with_roles
 from pgregent.client.output import warn
+from pgregent.client.running_work import warn_of_running_work
 from pgregent.client.target import Target, poll_agents_or_fail
 from pgregent.config.types import version_number
 from pgregent.core.errors import Refused
@@ -92,7 +93,8 @@ def command(
     lowered, the standbys restart after the primary. Restarting the primary causes write downtime:
     it runs a checkpoint, its sessions end, and the entry point holds new connections until it is
     back. There is no failover unless the start fails or takes longer than primary_start_timeout.
-    Poolers are paused first, as in `switchover`.
+    Poolers are paused first, as in `switchover`. Before it asks, the command names running DDL and
+    old transactions.
 
     Each agent first tries, as `doctor` does, whether its member would start and log in again. With
     the agents' key, the command tries that on all members before it restarts any, and --no-trial
@@ -131,6 +133,7 @@ def command(
             warn("warning: --no-trial has no effect: a scheduled restart is always tried first")
         schedule_restarts(target, statuses, members, at, conditions, force=force)
         return
+    warn_of_running_work(target, statuses, members)
     confirm(f"{target.scope}: restart {with_roles(members, statuses)}?", force)
     has_condition = pending or one or pg_version is not None
     restart_members(

@@ -77,7 +77,13 @@ def schedule_restarts(
 
 
 def schedule_switchover(
-    target: Target, statuses: Statuses, at: datetime, candidate: str, site: str
+    target: Target,
+    statuses: Statuses,
+    at: datetime,
+    candidate: str,
+    site: str,
+    *,
+    empties_unlogged: bool,
 ) -> None:
     """Schedule a switchover on the primary. Raises Refused, Unavailable."""
     when = at.isoformat()
@@ -86,7 +92,13 @@ def schedule_switchover(
     request = ScheduleSwitchover(
         started_at=status["started_at"],
         schedules=status["schedules"],
-        asked=PlannedSwitchover(leader=primary, candidate=candidate, site=site, scheduled_at=when),
+        asked=PlannedSwitchover(
+            leader=primary,
+            candidate=candidate,
+            site=site,
+            scheduled_at=when,
+            empty_unlogged_tables=empties_unlogged,
+        ),
     )
     ask_agent(target, primary, request)
     click.echo(f"{target.scope}: switchover scheduled for {when}")

@@ -13,12 +13,34 @@ from pgregent.cli.schedule import (
 )
 from pgregent.cli.target import cluster_argument, target_options
 from pgregent.client.members import find_member, require_member
-from pgregent.client.output import Steps
+from pgregent.client.output import Steps, warn
+from pgregent.client.running_work import warn_of_running_work
 from pgregent.client.switchover import is_asynchronous_election, switch_over, wait_for_election
 from pgregent.client.target import Target, poll_agents_or_fail
-from pgregent.client.unlogged import warn_of_unlogged_tables
+from pgregent.client.unlogged import endangered_tables
 from pgregent.comparison.client import warn_of_differences
 from pgregent.core.errors import Refused, Unavailable
+from pgregent.core.reasons import UNLOGGED_REMEDY, UNLOGGED_TABLES
+
+_empty_option = click.option(
+    "--empty-unlogged-tables",
+    "empties",
+    is_flag=True,
+    help="Give up the rows of unlogged tables, which standbys do not have.",
+)
+
+
+def _check_losses(target: Target, statuses: Statuses, *, empties: bool) -> None:
+    """Raise the primary's refusal for unlogged tables before the prompt, and name the work that the
+    switchover would abort."""
+    if not empties and (tables := endangered_tables(target, statuses)):
+        raise Refused(f"{tables}\nFirst {UNLOGGED_REMEDY}", UNLOGGED_TABLES)
+    warn_of_running_work(target, statuses, filter(None, [statuses.primary]))
+
+
+def _knows_flag(statuses: Statuses) -> bool:
+    """An agent of release 0.7 refuses a request with the flag, and needs none."""
+    return bool((statuses.by_node.get(statuses.primary or "") or {}).get("checks_losses"))
 
 
 def _require_responsive_primary(target: Target, statuses: Statuses) -> None:
@@ -61,6 +83,7 @@ def _require_responsive_primary(target: Target, statuses: Statuses) -> None:
     "switchover begins sooner, but queries can be slow after it.",
 )
 @terminate_option
+@_empty_option
 @force_option
 def switchover(
     target: Target,
@@ -71,6 +94,7 @@ def switchover(
     scheduled: str | None,
     skip_warmup: bool,
     terminate: bool,
+    empties: bool,
     force: bool,
 ) -> None:
     """Switch over to a standby without data loss, now or later.
@@ -83,8 +107,9 @@ def switchover(
     First the candidate reads what the primary has in memory, for at most `warmup.wait` seconds.
     Writes continue meanwhile, and Ctrl-C leaves the primary as it is.
 
-    Unlogged tables are empty afterwards. The command first names those that have rows, and the
-    settings and access rules that would change for clients.
+    The switchover is refused while an unlogged table has rows, unless you use
+    --empty-unlogged-tables or have set `disposable_unlogged_tables`. Before it asks, the command
+    names running DDL, old transactions, and the settings and access rules that would change.
 
     Poolers are paused first, so that their clients only wait. If a long transaction prevents that,
     the switchover is cancelled, unless you use --terminate.
@@ -114,7 +139,11 @@ def switchover(
         require_member("--candidate", candidate, statuses)  # The agent checks only at that time.
     to = candidate or (f"site {site}" if site else "the best standby")
     when = "" if at is None else f" at {at.isoformat()}"
-    warn_of_unlogged_tables(target, statuses)
+    if at is None:
+        _check_losses(target, statuses, empties=empties)
+    elif not empties and (tables := endangered_tables(target, statuses)):
+        warn(f"Warning: {tables}\nIt will be refused when it is due, unless you {UNLOGGED_REMEDY}.")
+    empties = empties and _knows_flag(statuses)
     warn_of_differences(target, statuses, candidate, site)
     confirm(f"{target.scope}: switch over from {primary} to {to}{when}?", force)
     if at is None:
@@ -126,9 +155,10 @@ def switchover(
             terminate=terminate,
             site=site,
             skip_warmup=skip_warmup,
+            empties_unlogged=empties,
         )
     else:
-        schedule_switchover(target, statuses, at, candidate, site)
+        schedule_switchover(target, statuses, at, candidate, site, empties_unlogged=empties)
 
 
 @click.command(
@@ -150,12 +180,15 @@ def switchover(
     is_flag=True,
     help="Promote the candidate even if it lacks acknowledged commits, which are then lost.",
 )
+@_empty_option
 @force_option
-def failover(target: Target, candidate: str | None, *, accept_loss: bool, force: bool) -> None:
+def failover(
+    target: Target, candidate: str | None, *, accept_loss: bool, empties: bool, force: bool
+) -> None:
     """Fail over manually to a standby of your choice.
 
     While the primary is running, this works like `switchover`, with the same short write downtime,
-    and only unlogged tables lose their rows. If the primary has failed, you do not need this
+    and the same check of unlogged tables. If the primary has failed, you do not need this
     command: the cluster fails over automatically, and the command only reports what prevents that.
     If an asynchronous election is waiting for the old primary's lease, the command waits for it.
 
@@ -193,7 +226,10 @@ def failover(target: Target, candidate: str | None, *, accept_loss: bool, force:
         raise Refused(
             f"--candidate {candidate}: this member is already the primary", "already_primary"
         )
-    warn_of_unlogged_tables(target, statuses)
+    _check_losses(target, statuses, empties=empties)
     warn_of_differences(target, statuses, candidate)
     confirm(f"{target.scope}: fail over from {primary} to {candidate}?", force)
-    switch_over(target, status, candidate, "failed over", skip_warmup=True)
+    empties = empties and _knows_flag(statuses)
+    switch_over(
+        target, status, candidate, "failed over", skip_warmup=True, empties_unlogged=empties
+    )

@@ -127,7 +127,7 @@ def command(
         for note in notes:
             click.echo(note)
         if not plan.is_major:
-            minor.warn_of_switchover(target, bin_dir, plan)
+            minor.announce(target, plan)
         if check or not plan.members:
             return
         confirm(f"{target.scope}: upgrade to PostgreSQL {plan.version}?", force)

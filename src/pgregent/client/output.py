@@ -50,3 +50,8 @@ def as_yaml(value: object) -> str:
     import yaml
 
     return yaml.safe_dump(value, sort_keys=False, allow_unicode=True, width=_YAML_WIDTH)
+
+
+def printable(text: str) -> str:
+    """Escape control characters, with which any user of the database could name a table."""
+    return "".join(c if c.isprintable() else repr(c)[1:-1] for c in text)

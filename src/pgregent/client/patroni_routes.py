@@ -14,6 +14,7 @@ from pgregent.messages.configuration import (
 )
 from pgregent.messages.json_format import write_answer, write_request
 from pgregent.messages.operations import (
+    FindRunningWork,
     FindUnloggedTables,
     ReinitializeMember,
     RestartServer,
@@ -51,12 +52,15 @@ def call_patroni_route(
         case StartSwitchover(terminate=False):
             # The command itself has waited for the cache.
             wanted = {"leader": name, "candidate": request.candidate, "skip_warmup": True}
-            site = {"site": request.site} if request.site else {}
-            call_rest(target, name, "POST", "/switchover", wanted | site)
+            options = {"site": request.site, "empty_unlogged_tables": request.empty_unlogged_tables}
+            given = {key: value for key, value in options.items() if value}
+            call_rest(target, name, "POST", "/switchover", wanted | given)
         case Schedule():
             _schedule(target, name, f"/{request.action}", payload["asked"])
         case FindUnloggedTables():
             return call_rest(target, name, "POST", "/unlogged-tables", limit=limit).document
+        case FindRunningWork():
+            return call_rest(target, name, "POST", "/running-work", limit=limit).document
         case WarmUp():
             return call_rest(target, name, "POST", "/warmup", payload, limit=limit).document
         case _:

@@ -3,13 +3,15 @@
 from pgregent.api.client import Statuses
 from pgregent.client.agent_requests import ask_agent
 from pgregent.client.follow import IdleClock, leads_or_may_lead, polls, require_commits
-from pgregent.client.members import find_member, require_register, state_message
+from pgregent.client.members import find_member, require_register, require_status, state_message
 from pgregent.client.outcomes import require_no_failed_switchover
 from pgregent.client.output import Steps, say
 from pgregent.client.succession import Succession, longest_lease
 from pgregent.client.target import Target
+from pgregent.client.unlogged import endangered_tables
 from pgregent.client.warmup import wait_for_warm_cache
-from pgregent.core.errors import Unavailable
+from pgregent.core.errors import Refused, Unavailable
+from pgregent.core.reasons import UNLOGGED_TABLES
 from pgregent.core.types.settings import site_key
 from pgregent.messages.operations import StartSwitchover
 from pgregent.messages.status import Status
@@ -54,6 +56,7 @@ def switch_over(
     terminate: bool = False,
     site: str = "",
     skip_warmup: bool = False,
+    empties_unlogged: bool = False,
 ) -> None:
     """Request a switchover to `candidate` ("": the best standby, in `site` if given), and wait for
     it. `done` is the verb for the final message, such as "switched over". Raises Refused,
@@ -61,7 +64,13 @@ def switch_over(
     primary = str(status["primary"] or status["standby_leader"])
     term = int(status["term"])
     steps = Steps()
-    request = StartSwitchover(term=term, candidate=candidate, terminate=terminate, site=site)
+    request = StartSwitchover(
+        term=term,
+        candidate=candidate,
+        terminate=terminate,
+        site=site,
+        empty_unlogged_tables=empties_unlogged,
+    )
     if not skip_warmup:
         wait_for_warm_cache(target, primary, request, steps)
     answer = ask_agent(target, primary, request)
@@ -77,6 +86,22 @@ def switch_over(
     if site and site_key(find_member(status, new).get("site") or "") != site_key(site):
         raise Unavailable("candidate", f"{new} became the primary, but is not in site {site}")
     say(f"Successfully {done} to {new!r} after {steps.seconds:.1f} s")
+
+
+def switch_over_if_harmless(target: Target, statuses: Statuses, *, terminate: bool = False) -> bool:
+    """Switch over to the best standby for an update. Return False instead if that would empty
+    unlogged tables, so that the primary has to restart in place. Raises Refused, Unavailable."""
+    if endangered_tables(target, statuses):
+        return False
+    leader = statuses.primary or statuses.standby_leader or ""
+    status = require_status(leader, statuses.by_node.get(leader))
+    try:
+        switch_over(target, status, "", "switched over", terminate=terminate)
+    except (Refused, Unavailable) as error:
+        if error.code != UNLOGGED_TABLES:
+            raise
+        return False
+    return True
 
 
 def _wait_for_new_primary(

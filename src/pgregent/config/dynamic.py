@@ -91,7 +91,7 @@ class Failback(Section):
         "the primary again",
     )
     empty_unlogged_tables: Flag = Field(
-        default=False, description="fail back even if unlogged tables lose their rows"
+        default=False, description="the former name of `disposable_unlogged_tables`"
     )
 
     @model_validator(mode="after")
@@ -185,6 +185,11 @@ class Dcs(WithRoleKeys):
     sites: Annotated[tuple[str, ...], SITES] = Field(
         default=(), description="the valid values of `site`, so that a misspelt one is noticed"
     )
+    disposable_unlogged_tables: Flag = Field(
+        default=False,
+        description="let switchovers empty the [unlogged tables](operations.md#unlogged-tables); "
+        "`false`: a requested switchover is refused while such a table has rows",
+    )
     failback: Failback = Failback()
     warmup: Warmup = Warmup()
     primary_start_timeout: Annotated[float, seconds(0, 86400)] = Field(
@@ -264,6 +269,13 @@ class Dcs(WithRoleKeys):
             for name, slot in self.slots.items()
             if slot["type"] == "logical" or slot.get("cluster_type", kind) == kind
         }
+
+    @property
+    def are_unlogged_tables_disposable(self) -> bool:
+        """The value of `disposable_unlogged_tables`, or else that of its former name."""
+        if "disposable_unlogged_tables" in self.model_fields_set:
+            return self.disposable_unlogged_tables
+        return self.failback.empty_unlogged_tables
 
     @property
     def slot_ttl(self) -> float:

@@ -296,6 +296,12 @@ def _note_promoted(state: State, effect: Promote, promoted: Promoted) -> None:
     state.postgres = replace(state.postgres, state=PgState.PRIMARY, position=position)
     state.process.is_own = True
     state.process.promotions_failed = 0
+    if promoted.has_unlogged_tables and not state.settings.disposable_unlogged_tables:
+        state.announce(
+            "unlogged",
+            f"the unlogged tables are empty on the new primary {state.me.name}, because standbys "
+            "do not get their rows",
+        )
     if isinstance(state.role, Primary):
         state.role.promotion = promoted
         state.role.promoted_at = state.now

@@ -360,9 +360,9 @@ class KillScript:
 
 @dataclass(frozen=True, slots=True)
 class FindLosses:
-    """Before an automatic switchover back to the preferred member, `candidate`, look for what it
-    would destroy: running backups on this primary or on `candidate` and, if `unlogged` is set, rows
-    in unlogged tables. `at` is the time of the request. Answer: LossesFound."""
+    """Look for what a switchover would destroy: running backups on this primary or on `candidate`,
+    unless that is empty, and rows in unlogged tables if `unlogged` is set. `at` is the time of the
+    request. Answer: LossesFound."""
 
     candidate: str
     unlogged: bool

@@ -124,9 +124,8 @@ class ScriptEnded:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class LossesFound:
-    """The result of checking what an automatic switchover back to the preferred member would
-    destroy. `backup` names the member and process of a running backup, if any. `failure` says why a
-    server could not be checked."""
+    """The result of checking what a switchover would destroy. `backup` names the member and process
+    of a running backup, if any. `failure` says why a server could not be checked for one."""
 
     effect: FindLosses
     backup: str = ""
@@ -216,6 +215,8 @@ class Promoted:
     timeline: int
     parent: int
     start: int
+    has_unlogged_tables: bool = False
+    """Whether there are unlogged tables, which are now empty."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -333,6 +334,14 @@ class Leave:
 
 
 @dataclass(frozen=True, slots=True)
+class KeepRole:
+    """This member is about to be stopped and started again, as when its pod is replaced. If it is
+    the primary of `term`, it does not switch over then, and the standbys wait for its return."""
+
+    term: int
+
+
+@dataclass(frozen=True, slots=True)
 class RestartAgent:
     """The operator wants this agent to end, and another one to take over the running server."""
 
@@ -346,6 +355,8 @@ class Switchover:
     candidate: str = ""
     ends_sessions: bool = False
     """Whether sessions that keep a pooler from pausing may be ended."""
+    empties_unlogged: bool = False
+    """Whether the operator gives up the rows of unlogged tables."""
     site: str = ""
     is_failback: bool = False
     """Whether the primary requested this itself, to return to the preferred member or site."""
@@ -434,6 +445,7 @@ class Remove:
 Request = (
     Leave
     | RestartAgent
+    | KeepRole
     | Switchover
     | Restart
     | Reinitialize

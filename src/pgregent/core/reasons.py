@@ -34,6 +34,12 @@ ELECTION_STARTED = Reason("election", "an election has started")
 CANDIDATE_LOST = Reason("no_candidate", "the candidate can no longer take over")
 ELECTED = Reason("is_primary", "the member was elected as the new primary")
 
+UNLOGGED_TABLES = "unlogged_tables"
+"""The code of a switchover's refusal because unlogged tables have rows, or may have some."""
+UNLOGGED_REMEDY = (
+    "keep their rows with ALTER TABLE … SET LOGGED, or give them up with `pgregent switchover "
+    "--empty-unlogged-tables` or the setting disposable_unlogged_tables"
+)
 CANNOT_REWIND = "cannot_rewind"
 """The code of a rewind's failure that no further attempt can cure."""
 REWIND_NOT_BEGUN = "rewind_not_begun"

@@ -58,6 +58,7 @@ from pgregent.core.events import (
     Event,
     Failed,
     FinishUpgrade,
+    KeepRole,
     Leave,
     LossesFound,
     MemberPut,
@@ -100,14 +101,14 @@ from pgregent.core.heartbeats.heartbeat import is_beat_due, publish
 from pgregent.core.heartbeats.problems import note_long_scripts, note_problems
 from pgregent.core.operations.accepted_loss import begin_accepted_loss, plan_accepted_loss
 from pgregent.core.operations.failback import plan_failback
-from pgregent.core.operations.failback_losses import handle_losses
 from pgregent.core.operations.promotion import declare_promotion
 from pgregent.core.operations.reinitialize import begin_reinitialize, plan_reinitialize
 from pgregent.core.operations.removal import begin_removal, plan_removal
 from pgregent.core.operations.restart import begin_restart, plan_restart
 from pgregent.core.operations.restore import begin_cut_over, plan_cut_over
-from pgregent.core.operations.shutdown import begin_leaving, plan_leaving
+from pgregent.core.operations.shutdown import begin_leaving, keep_role, plan_leaving
 from pgregent.core.operations.switchover import begin_switchover, plan_switchover
+from pgregent.core.operations.switchover_losses import handle_losses
 from pgregent.core.pace import can_share_decision, is_decision_due, is_routine, is_settled
 from pgregent.core.primary.plan import plan_primary
 from pgregent.core.primary.resignation import plan_resignation
@@ -328,8 +329,8 @@ def _apply_dcs_event(state: State, event: RegisterRead | DcsFailed | MemberPut |
 
 def _apply_request(state: State, event: Request) -> None:
     match event:
-        case RestartAgent():
-            state.agent.restart_since = min(state.agent.restart_since, state.now)
+        case RestartAgent() | KeepRole() | Leave():
+            _apply_stop_request(state, event)
         case StartUpgrade() | AbortUpgrade() | FinishUpgrade():
             handle_upgrade_request(state, event)
         case RollBackUpgrade():
@@ -346,8 +347,6 @@ def _apply_request(state: State, event: Request) -> None:
             recreate_register_on_request(state, seq)
         case DeclarePromotion():
             declare_promotion(state, event)
-        case Leave(cluster):
-            begin_leaving(state, cluster=cluster)
         case Restart():
             begin_restart(state, event)
         case Reinitialize():
@@ -356,6 +355,16 @@ def _apply_request(state: State, event: Request) -> None:
             reset_damping(state, term)
         case CheckPoolers(number):
             state.poolers.check = number
+
+
+def _apply_stop_request(state: State, event: RestartAgent | KeepRole | Leave) -> None:
+    match event:
+        case RestartAgent():
+            state.agent.restart_since = min(state.agent.restart_since, state.now)
+        case KeepRole(term):
+            keep_role(state, term)
+        case Leave(cluster):
+            begin_leaving(state, cluster=cluster)
 
 
 def _apply_observation(state: State, postgres: Postgres, effects_done: int) -> None:

@@ -11,7 +11,7 @@ from pgregent.agent.open_dcs import keys
 from pgregent.agent.patroni_keys.failover_key import FailoverKey
 from pgregent.agent.patroni_keys.writer import patroni_key_writer
 from pgregent.agent.unapplied import check_change
-from pgregent.api import cluster, configuration, stalls, status, unlogged
+from pgregent.api import before_stop, cluster, configuration, stalls, status
 from pgregent.api import server as rest
 from pgregent.api.events import Events
 from pgregent.api.restart import RestartService
@@ -35,6 +35,7 @@ from pgregent.doctor.member import ExaminedMember
 from pgregent.doctor.regular import RegularChecks
 from pgregent.loss_reports import sharing
 from pgregent.messages.status import ProcessIds
+from pgregent.postgres.queries.running_work import find_running_work
 from pgregent.postgres.queries.unlogged import find_unlogged_tables
 from pgregent.postgres.server import LocalServer
 from pgregent.report.endpoints import SignedReport
@@ -160,7 +161,12 @@ class Features:
             *key_proof.routes(key, node.state.me.name),
             *wal.routes(key, server.read_wal),
             *storage.routes(node, key, server.storage),
-            *unlogged.routes(key, lambda: find_unlogged_tables(server.config)),
+            *before_stop.routes(
+                node.state,
+                key,
+                find_tables=lambda: find_unlogged_tables(server.config),
+                find_work=lambda: find_running_work(server.config),
+            ),
             *passwords.routes(key, partial(_configured_passwords, server)),
             *SignedUpgrade(node, key, server, parts.upgrader, post).routes(),
             *self._backup_jobs.routes(),

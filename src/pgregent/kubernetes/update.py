@@ -15,7 +15,7 @@ from pgregent.api.client import Statuses
 from pgregent.client.agent_requests import ask_agent
 from pgregent.client.follow import require_commits
 from pgregent.client.members import find_member, require_register, state_message
-from pgregent.client.switchover import switch_over
+from pgregent.client.switchover import switch_over_if_harmless
 from pgregent.client.target import Target
 from pgregent.core.errors import Refused, Unavailable
 from pgregent.core.types.register import ANALYZING, UPGRADED
@@ -28,7 +28,7 @@ from pgregent.kubernetes.release import Members, NoRetry, Release, require_no_si
 from pgregent.kubernetes.rotation import change_ca, change_passwords, require_clients_ca
 from pgregent.kubernetes.secret_store import SecretStore
 from pgregent.messages.configuration import ShowConfig
-from pgregent.messages.operations import RemoveMember
+from pgregent.messages.operations import ExpectRestart, RemoveMember
 from pgregent.rolling.procedure import Change, roll
 from pgregent.rolling.restart import Pending, restart_members
 
@@ -273,13 +273,34 @@ def _replace_pod(release: Release, goal: Goal, name: str, members: Members) -> b
         _evict(release, members, name)
         return True
     try:
-        switch_over(members.target, status, "", "switched over")
+        if switch_over_if_harmless(members.target, Statuses(members.statuses)):
+            return False
     except Refused as refused:
         raise Unavailable("switchover", str(refused)) from None
     except Unavailable as failed:
         # No second attempt: each may stop writes.
         raise NoRetry(failed.port, f"{failed.reason}; the pod {name} is still outdated") from None
-    return False
+    _evict_primary(release, members, name)
+    return True
+
+
+def _evict_primary(release: Release, members: Members, name: str) -> None:
+    """Evict the primary's pod so that it keeps its role, and with it its unlogged tables."""
+    status = members.leader_status()
+    if not status.get("checks_losses"):
+        raise NoRetry(
+            f"pod {name}",
+            "a switchover may empty its unlogged tables, and its release cannot keep the role of a "
+            "primary whose pod is replaced; run ALTER TABLE … SET LOGGED, or `pgregent switchover "
+            "--empty-unlogged-tables` in an updated pod, and repeat this update",
+        )
+    request = ExpectRestart(term=status["term"], started_at=status["started_at"])
+    try:
+        ask_agent(members.target, name, request)
+    except Refused as refused:
+        raise Unavailable(f"member {name}", str(refused)) from None
+    release.steps.show(f"{name} stays the primary, because a switchover may empty unlogged tables")
+    _evict(release, members, name)
 
 
 def _require_new_agent(goal: Goal, name: str, members: Members) -> None:

@@ -11,7 +11,7 @@ from typing import Any
 from pgregent.messages import signing
 from pgregent.messages.request import Accepted, Request, Started
 from pgregent.messages.situation import Situation
-from pgregent.ports.postgres import UnloggedTables
+from pgregent.ports.postgres import RunningWork, UnloggedTables
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -31,13 +31,32 @@ class StartSwitchover(Request[SwitchoverStarted]):
     site: str = ""
     terminate: bool = False
     """End the sessions that keep a pooler from pausing."""
+    empty_unlogged_tables: bool = False
 
 
 @dataclass(frozen=True, kw_only=True)
 class FindUnloggedTables(Request[UnloggedTables]):
-    """Ask the primary for the tables that a switchover would empty."""
+    """Ask the primary for the tables for which it would refuse a switchover."""
 
     path = signing.UNLOGGED_TABLES
+
+
+@dataclass(frozen=True, kw_only=True)
+class FindRunningWork(Request[RunningWork]):
+    """Ask a member for the DDL and the old transactions that a stop would abort."""
+
+    path = signing.RUNNING_WORK
+
+
+@dataclass(frozen=True, kw_only=True)
+class ExpectRestart(Request[Started]):
+    """The primary keeps its role if its agent is stopped within a minute, and the standbys wait for
+    its return."""
+
+    path = signing.KEEP_ROLE
+
+    term: int
+    started_at: str
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -94,6 +113,7 @@ class PlannedSwitchover:
     member: str = ""
     site: str = ""
     scheduled_at: str = ""
+    empty_unlogged_tables: bool = False
 
 
 @dataclass(frozen=True, kw_only=True)

@@ -41,6 +41,8 @@ RESET_DAMPING = "/pgregent/reset-damping"
 FACTS = "/pgregent/facts"
 REGULAR_FACTS = "/pgregent/regular-facts"
 UNLOGGED_TABLES = "/pgregent/unlogged-tables"
+KEEP_ROLE = "/pgregent/keep-role"
+RUNNING_WORK = "/pgregent/running-work"
 SETUP = "/pgregent/setup"
 ORIGINALS = "/pgregent/original-settings"
 READINESS = "/pgregent/upstream-readiness"
@@ -59,7 +61,7 @@ SIGNED = frozenset(
     | {UPGRADE, UPGRADE_CHECK, UPGRADE_FILES, BIN_DIR, RESET_DAMPING, RESTORE, BACKUP, UNAPPLIED}
     | {ACCEPT_STORAGE, TRUST_DISKS, REGULAR_FACTS, CLAIM_ARCHIVE, WARMUP, PROMOTION, REPORT}
     | {PROVE_KEY, ISOLATION, REPLACEMENT, SECOND_SITE, SWITCH_CLUSTER}
-    | {INCIDENTS, SETUP, ORIGINALS, READINESS}
+    | {INCIDENTS, SETUP, ORIGINALS, READINESS, KEEP_ROLE, RUNNING_WORK}
 )
 """The paths of all signed requests."""
 

@@ -194,6 +194,9 @@ class Status(VerdictFields):
     finds_unlogged_tables: bool
     refuses_unknown_fields: bool
     """This and `finds_unlogged_tables` are always true. The commands of release 0.6 read them."""
+    checks_losses: bool
+    """Whether the agent refuses a switchover that empties unlogged tables, can keep its role when
+    it stops, and names running work. Release 0.7 omits this field."""
     checks_operations: bool
     """Whether the agent checks a confirmed situation, and logins before a restart. Release 0.6 does
     neither, and omits this field."""

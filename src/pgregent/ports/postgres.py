@@ -72,6 +72,28 @@ class KeptSlots:
     """The slot that other members keep for this member; empty if members have no slots."""
 
 
+@dataclass(frozen=True, slots=True, kw_only=True)
+class RunningSession:
+    """A session whose work a stop would abort. It has no statement's text, which may contain a
+    password."""
+
+    pid: int
+    database: str
+    user: str
+    command: str
+    """The key words of its DDL, such as "ALTER TABLE"; empty for an old transaction."""
+    seconds: int
+
+
+@dataclass(frozen=True, slots=True)
+class RunningWork:
+    """A server's sessions that run DDL or have an old transaction."""
+
+    sessions: tuple[RunningSession, ...] = ()
+    has_more: bool = False
+    failure: str = ""
+
+
 @dataclass(frozen=True, slots=True)
 class UnloggedTables:
     """The primary's unlogged tables that have rows, as database.schema.table."""
@@ -352,7 +374,7 @@ class PostgresServer(Protocol):
         if the standbys cannot rely on that."""
         ...
 
-    async def find_losses(self, effect: FindLosses, candidate: Upstream) -> LossesFound:
+    async def find_losses(self, effect: FindLosses, candidate: Upstream | None) -> LossesFound:
         """Find what a failback to `candidate` would destroy. Each query has a time limit."""
         ...
 

@@ -79,6 +79,7 @@ class SwitchOver(Request[Begun], OnMember):
     action = "switchover"
 
     terminate: bool = False
+    empty_unlogged_tables: bool = False
 
 
 @dataclass(frozen=True, kw_only=True)

@@ -13,8 +13,9 @@ from pgregent.client import dynamic_config
 from pgregent.client.agent_requests import ask_agent
 from pgregent.client.members import require_member, require_status
 from pgregent.client.outcomes import incarnation_of
+from pgregent.client.running_work import running_work_warnings
 from pgregent.client.target import Target, poll_agents, poll_agents_or_fail
-from pgregent.client.unlogged import unlogged_warnings
+from pgregent.client.unlogged import endangered_tables
 from pgregent.comparison.client import difference_warnings, leader_of
 from pgregent.config.shown_values import redact_dynamic
 from pgregent.core.errors import Refused, Unavailable
@@ -56,8 +57,12 @@ def _preview(target: Target, asked: page.Preview) -> page.Warnings:
     statuses, status = _look(target, asked)
     found: list[str] = []
     if asked.operation == "switchover":
-        found += unlogged_warnings(target, statuses)
+        if tables := endangered_tables(target, statuses):
+            found.append(f"Warning: {tables}\nIt is refused unless you give up their rows.")
+        found += running_work_warnings(target, statuses, filter(None, [statuses.primary]))
         found += difference_warnings(target, statuses, asked.member)
+    elif asked.operation == "restart":
+        found += running_work_warnings(target, statuses, [asked.member])
     elif asked.operation == "reinitialize" and status["repairs_in_place"]:
         found.append(
             f"Warning: a replica method has `keep_data`, so {asked.member} is stopped first, and "
@@ -107,7 +112,12 @@ def _switch_over(target: Target, asked: page.SwitchOver) -> page.Begun:
     statuses, _ = _look(target, asked)
     leader = _require_leader(statuses)
     term = asked.confirmed.term
-    request = StartSwitchover(term=term, candidate=asked.member, terminate=asked.terminate)
+    request = StartSwitchover(
+        term=term,
+        candidate=asked.member,
+        terminate=asked.terminate,
+        empty_unlogged_tables=asked.empty_unlogged_tables,
+    )
     return page.Begun(
         operation="switchover",
         member=asked.member,

@@ -50,7 +50,7 @@ ROUTES = {
     "change": """
         PATCH:/config PUT:/config POST:/switchover DELETE:/switchover POST:/failover POST:/reload
         POST:/restart DELETE:/restart POST:/reinitialize POST:/warmup POST:/unlogged-tables
-        POST:/unapplied-settings POST:/ui/action POST:/setup
+        POST:/unapplied-settings POST:/ui/action POST:/setup POST:/running-work
     """,
     "sign": """
         restart drill reset-damping promotion accept-storage trust-disks claim-archive schedule
@@ -58,6 +58,7 @@ ROUTES = {
         unlogged-tables warmup prove-key has-password report regular-facts probes backup restore
         upgrade-check upgrade upgrade-files bin-dir accept-loss remove restore-dcs wal setup
         original-settings upstream-readiness replacement isolation switch-cluster
+        keep-role running-work
     """,
 }
 """The routes that each column of the table stands for. The channel has tests of its own below."""

@@ -47,7 +47,11 @@ class UpgradeCluster(ConfiguredCluster):
 
     def __init__(self, bin_dir: Path, **dynamic: Any) -> None:
         parameters = {"shared_buffers": "16MB", "wal_level": "logical"}
-        shared = {"synchronous_mode": "quorum", "postgresql": {"parameters": parameters}}
+        shared = {
+            "synchronous_mode": "quorum",
+            "disposable_unlogged_tables": True,
+            "postgresql": {"parameters": parameters},
+        }
         super().__init__(bin_dir, ("a", "b", "c"), shared | dynamic)
 
     def fill(self, *names: str) -> list[tuple[Any, ...]]:

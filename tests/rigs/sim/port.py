@@ -145,20 +145,27 @@ class Port:
         )
 
     def find_losses(self, effect: FindLosses) -> Work:
-        """Find the running backup or unlogged tables that a failback would destroy, as
-        postgres/promotion/failback_losses.py does."""
+        """Find the running backup or unlogged tables that a switchover would destroy, as
+        postgres/promotion/switchover_losses.py does."""
         found = self._losses(effect)
-        yield self.world.between(0.01, 5.0 if found.failure else 0.5)
+        if found.failure or found.has_unlogged is None:
+            yield self.world.between(0.01, 5.0)
+        else:
+            # Without backups to look for and tables to read, it only lists directories.
+            logs_in = effect.candidate or found.has_unlogged
+            yield self.world.between(0.01, 0.5) if logs_in else self.world.between(0.001, 0.05)
         return found
 
     def _losses(self, effect: FindLosses) -> LossesFound:
-        own, other = self.node.server, self.node.cluster[effect.candidate]
-        if not (own and own.accepts_logins and other.server and self._reaches(other)):
-            return LossesFound(effect=effect, failure="could not connect")
-        backup = next((one.node.name for one in (own, other.server) if one.in_backup), "")
-        return LossesFound(
-            effect=effect, backup=backup, has_unlogged=effect.unlogged and own.has_unlogged
-        )
+        own = self.node.server
+        backup = ""
+        if effect.candidate:
+            other = self.node.cluster[effect.candidate]
+            if not (own and own.accepts_logins and other.server and self._reaches(other)):
+                return LossesFound(effect=effect, failure="could not connect")
+            backup = next((one.node.name for one in (own, other.server) if one.in_backup), "")
+        has_rows = self.node.disk.has_unlogged_rows or (own is not None and own.has_unlogged)
+        return LossesFound(effect=effect, backup=backup, has_unlogged=effect.unlogged and has_rows)
 
     def _reaches(self, other: "Node") -> bool:
         answers = other.server is not None and other.server.accepts_logins
@@ -396,7 +403,13 @@ class Port:
                 raise Unavailable("postgres", "connection lost")
             if server.is_promoted:
                 self.node.disk.slots |= set(standbys)
-                return Promoted(timeline=server.timeline, parent=server.parent, start=server.start)
+                disks = (node.disk for node in self.node.cluster.values())
+                return Promoted(
+                    timeline=server.timeline,
+                    parent=server.parent,
+                    start=server.start,
+                    has_unlogged_tables=any(disk.has_unlogged_rows for disk in disks),
+                )
         raise Unavailable("postgres", "promotion has not completed")
 
     def _wait_for_hanging_replay(self) -> Work:

@@ -10,6 +10,8 @@ from pgregent.core.errors import Refused
 from pgregent.core.events import Switchover
 from pgregent.core.state import State
 
+_EMPTIES = "empty_unlogged_tables"
+
 
 def due_switchover(state: State, value: bytes) -> Switchover | None:
     """Return the switchover that `value` requests; None if there is none, or it is not due yet.
@@ -31,7 +33,10 @@ def due_switchover(state: State, value: bytes) -> Switchover | None:
     if request.get("scheduled_at") and not _is_due(state, request):
         return None
     return Switchover(
-        term=register.term, candidate=candidate, site="" if candidate else _name(request, "site")
+        term=register.term,
+        candidate=candidate,
+        site="" if candidate else _name(request, "site"),
+        empties_unlogged=request.get(_EMPTIES) is True,
     )
 
 
@@ -47,6 +52,7 @@ def scheduled_switchover(value: bytes) -> ScheduledSwitchover | None:
             leader=_name(request, "leader"),
             candidate=_name(request, "member"),
             site=_name(request, "site"),
+            empties_unlogged=request.get(_EMPTIES) is True,
         )
     except Refused:
         return None
@@ -55,7 +61,9 @@ def scheduled_switchover(value: bytes) -> ScheduledSwitchover | None:
 def serialize(switchover: ScheduledSwitchover) -> bytes:
     """Return the value that schedules this switchover."""
     named = {"leader": switchover.leader, "member": switchover.candidate, "site": switchover.site}
-    request = {key: name for key, name in named.items() if name}
+    request: dict[str, object] = {key: name for key, name in named.items() if name}
+    if switchover.empties_unlogged:
+        request[_EMPTIES] = True
     return json.dumps({**request, "scheduled_at": switchover.at.isoformat()}).encode()
 
 

@@ -15,6 +15,7 @@ from pgregent.core.errors import Refused
 from pgregent.core.events import (
     AcceptLoss,
     Event,
+    KeepRole,
     RecreateRegister,
     Remove,
     ResetDamping,
@@ -24,6 +25,7 @@ from pgregent.core.operations.accepted_loss import loss_refusal
 from pgregent.core.operations.removal import removal_refusal
 from pgregent.messages.operations import (
     EndDamping,
+    ExpectRestart,
     PromoteWithLoss,
     RecreateLostRegister,
     ReinitializeMember,
@@ -59,6 +61,7 @@ class SignedOperations:
         route = partial(signed_route, self.key)
         return [
             route(Served(StartSwitchover, self._switchover)),
+            route(Served(ExpectRestart, self._expect_restart)),
             route(Served(RestartServer, self._restart)),
             route(Served(ReinitializeMember, self._reinitialize)),
             route(
@@ -77,10 +80,18 @@ class SignedOperations:
             term=request.term,
             candidate=request.candidate,
             ends_sessions=request.terminate,
+            empties_unlogged=request.empty_unlogged_tables,
             site="" if request.candidate else request.site,
         )
-        self.switchovers.start(event)
+        await self.switchovers.start(event)
         return SwitchoverStarted(switchovers_ended=ended)
+
+    async def _expect_restart(self, request: ExpectRestart) -> Started:
+        state = self.node.state
+        require_same_run(state, request.started_at)
+        if not state.is_primary or state.register is None or request.term != state.register.term:
+            raise Refused("the primary has changed in the meantime", "state_changed")
+        return self._start(KeepRole(request.term))
 
     async def _reset_damping(self, request: EndDamping) -> Started:
         register = self.node.state.register

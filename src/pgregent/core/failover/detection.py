@@ -46,12 +46,13 @@ def watch_primary(state: State, role: Standby, register: Register) -> None:
 
 
 def _update_suspicion(state: State, role: Standby, register: Register) -> Suspicion | None:
-    if state.operations.cluster_stops or state.settings.paused:
+    is_excused = state.operations.cluster_stops or _awaits_return(state, register)
+    if is_excused or state.settings.paused:
         role.suspicion = None
         primary = state.peer(register.primary.name)
-        # After a pause, the primary has the full time to start again.
+        # Afterwards, the primary has the full time to start again.
         primary.not_primary_since = max(primary.not_primary_since, state.now)
-        if not state.operations.cluster_stops:
+        if not is_excused:
             note_withheld_failover(state, role, register)
         return None
     role.withholds_failover = False
@@ -68,3 +69,13 @@ def _update_suspicion(state: State, role: Standby, register: Register) -> Suspic
     if before is None or (before.term, before.has_evidence) != (found.term, found.has_evidence):
         role.suspicion = found
     return found
+
+
+def _awaits_return(state: State, register: Register) -> bool:
+    """Whether the primary's last heartbeat has announced a stop from which it comes back. As in any
+    restart, the standbys wait for at most `primary_start_timeout`."""
+    peer = state.peer(register.primary.name)
+    record = peer.record
+    if record is None or not record.keeps_role or record.incarnation != register.primary:
+        return False
+    return state.now - peer.heard_at < state.settings.primary_start_timeout

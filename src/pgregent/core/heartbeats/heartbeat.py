@@ -153,6 +153,7 @@ def record_of(state: State) -> Record:
         slow=postgres.postmaster_runs and answered_ago > RESPONSE_GAP,
         promotion_steps=postgres.promotion_steps + script_steps(state),
         restarts=_starts_after_planned_stop(state),
+        keeps_role=state.operations.keeps_role,
         allows_short_lease=settings.short_lease,
         short_lease=short_lease.seconds if short_lease.holders else 0.0,
         short_lease_for=short_lease.holders,
@@ -454,6 +455,7 @@ def _has_changed(state: State, last: Record, serves: bool) -> bool:
         or last.pause != pause_request(state)
         or last.upgrade != state.operations.upgrade_work.report
         or last.leaving != state.is_withdrawing
+        or last.keeps_role != state.operations.keeps_role
         or last.dcs_lost != state.dcs.lost
         or last.eligible != is_eligible(state)
         or _has_replayed_the_rest(state, last)

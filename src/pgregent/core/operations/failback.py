@@ -5,9 +5,9 @@ Changes: role.
 
 from pgregent.core.events import Switchover
 from pgregent.core.heartbeats.heartbeat import is_copying, serving
-from pgregent.core.operations.failback_losses import ensure_losses_checked, losses_refusal
 from pgregent.core.operations.handover import could_commit
 from pgregent.core.operations.switchover import begin_switchover, switchover_refusal
+from pgregent.core.operations.switchover_losses import ensure_losses_checked, losses_refusal
 from pgregent.core.operations.switchover_readiness import replay_lsns
 from pgregent.core.reasons import Reason, code_of
 from pgregent.core.state import State
@@ -114,21 +114,22 @@ def _why_not_yet(state: State, role: Primary, asked: Switchover) -> str:
     if is_copying(state) or any(record.is_copying for record in state.recent_records()):
         return "a base backup or a rewind is running, or a replication client is catching up"
     why = switchover_refusal(state, asked) if serving(state) else "the primary accepts no writes"
-    if why := why or _why_losses(state, failback, asked.candidate):
+    if why := why or _why_losses(state, asked):
         return why
     keeps_up = _keeps_up(state, failback, asked.candidate)
     return "" if keeps_up else f"{asked.candidate} is more than a second behind in replay"
 
 
-def _why_losses(state: State, failback: Failback, name: str) -> str:
-    """Why the automatic switchover back to the preferred member `name` has to wait: it would abort
+def _why_losses(state: State, asked: Switchover) -> str:
+    """Why the automatic switchover back to the preferred member has to wait: it would abort
     a backup or empty unlogged tables, or the check for those is still running; empty otherwise.
     Repeats the check when it is outdated, and sooner if it found a backup, which is cheap to
     detect."""
-    found = failback.found
-    is_cheap = found is not None and found.effect == failback.search and bool(found.backup)
+    losses = state.operations.losses
+    found = losses.found
+    is_cheap = found is not None and found.effect == losses.search and bool(found.backup)
     since = state.now - (STEP_TIMEOUT if is_cheap else GONE_AFTER)
-    has_ended = ensure_losses_checked(state, failback, name, since)
+    has_ended = ensure_losses_checked(state, asked, since)
     return losses_refusal(found) or (
         "" if has_ended else "checking for backups and unlogged tables"
     )

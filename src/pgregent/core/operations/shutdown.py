@@ -1,6 +1,6 @@
 """Shuts a member down. Unless the whole cluster stops, a primary first tries to switch over to a
 standby, and a standby first waits to be removed from the synchronous standby set, or to vote if the
-primary has failed.
+primary has failed. A primary that was told to keep its role only stops.
 
 Changes: agent, operations.
 """
@@ -10,6 +10,7 @@ from pgregent.core.failover.election import renew_eligibility
 from pgregent.core.fencing.lease import has_lease
 from pgregent.core.fitness.health import has_healthy_candidate
 from pgregent.core.fitness.scripts import ensure_before_stop
+from pgregent.core.heartbeats.heartbeat import serving
 from pgregent.core.operations.handover import (
     candidate,
     ensure_checkpointed,
@@ -23,7 +24,7 @@ from pgregent.core.requests import request
 from pgregent.core.routing.poolers import is_pausing
 from pgregent.core.state import State
 from pgregent.core.state.operations import Leaving, Pause
-from pgregent.core.timing import STEP_TIMEOUT, VOTE_WAIT
+from pgregent.core.timing import LONG_WAIT, STEP_TIMEOUT, VOTE_WAIT
 from pgregent.core.types.observation import PgState
 from pgregent.core.types.register import Register
 
@@ -31,6 +32,12 @@ _SHUTTING_DOWN = Reason("shutting_down", "shutting down")
 
 _ABANDONED = Initdb | PrepareRewind | Rewind | BeginRepair | Clone
 """The actions that a shutdown does not wait for."""
+
+
+def keep_role(state: State, term: int) -> None:
+    """Let this primary keep its role if it is shut down soon, because it will be started again."""
+    if state.is_primary and state.register is not None and state.register.term == term:
+        state.operations.keeps_role_until = state.now + LONG_WAIT
 
 
 def begin_leaving(state: State, *, cluster: bool) -> None:
@@ -44,8 +51,13 @@ def begin_leaving(state: State, *, cluster: bool) -> None:
         pause = next(
             (op.pause for op in state.operations.shutdowns if is_pausing(state, op)), Pause()
         )
+        is_expected = state.now < state.operations.keeps_role_until
         state.operations.leaving = Leaving(
-            since=state.now, checkpointed=checkpointed, pause=pause, cluster=cluster
+            since=state.now,
+            checkpointed=checkpointed,
+            pause=pause,
+            cluster=cluster,
+            keeps_role=is_expected and serving(state) and state.operations.switchover is None,
         )
     state.agent.restart_since = float("inf")
     state.operations.leaving.cluster = cluster
@@ -58,7 +70,7 @@ def plan_leaving(state: State, leaving: Leaving) -> bool:
     register = state.register
     idle = isinstance(state.running_effect, _ABANDONED | None)
     if state.stopped and idle:
-        hands_over = state.is_primary and not state.stays_stopped
+        hands_over = state.is_primary and not (state.stays_stopped or leaving.keeps_role)
         if hands_over and register is not None and hand_over(state, register, leaving):
             return True
         state.explain("shutting_down", "shutting down: PostgreSQL is stopped")
@@ -78,6 +90,7 @@ def plan_leaving(state: State, leaving: Leaving) -> bool:
         state.explain(
             "shutting_down", "shutting down: PostgreSQL does not respond, stopping it immediately"
         )
+        leaving.keeps_role = False  # Crash recovery empties the unlogged tables anyway.
         request(state, Stop(immediate=True), preempt=True)
         return True
     if state.is_primary and not leaving.cluster:
@@ -103,7 +116,11 @@ def _stop_primary(state: State, leaving: Leaving) -> bool:
         if not ensure_ready_to_stop(state, leaving):
             state.operations.preparing = _SHUTTING_DOWN + ": pausing the poolers"
             return False
-    if alone:
+    if leaving.keeps_role:
+        state.explain("shutting_down", "shutting down to restart as the primary")
+        leaving.holding = True
+        _stop(state)
+    elif alone:
         state.explain(
             "shutting_down", "shutting down: no standby can take over, stopping PostgreSQL"
         )

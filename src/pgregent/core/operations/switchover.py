@@ -9,7 +9,6 @@ from pgregent.core.failover.slot_preference import slots_refusal
 from pgregent.core.failover.standby_leader import leader_candidates
 from pgregent.core.fitness.scripts import has_before_stop_begun
 from pgregent.core.minor_releases import candidates_refusal
-from pgregent.core.operations.failback_losses import ensure_losses_checked, losses_refusal
 from pgregent.core.operations.handover import (
     candidate,
     could_commit,
@@ -20,6 +19,7 @@ from pgregent.core.operations.handover import (
     possible_candidates,
     stop_to_hand_over,
 )
+from pgregent.core.operations.switchover_losses import ensure_losses_checked, losses_refusal
 from pgregent.core.operations.switchover_readiness import (
     is_overdue,
     lag_to_wait_for,
@@ -153,9 +153,8 @@ def begin_switchover(state: State, asked: Switchover) -> None:
 def plan_switchover(state: State, register: Register, switchover: SwitchingOver) -> bool:
     """Take the next step of the switchover. Returns True only once PostgreSQL was told to stop.
     Until then, and after the switchover's end, the member does its ordinary work."""
-    role = state.role
     asked = switchover.request
-    if not isinstance(role, Primary) or register.term != asked.term:
+    if not isinstance(state.role, Primary) or register.term != asked.term:
         return end_switchover(state, "")
     if register.electing:
         return end_switchover(state, ELECTION_STARTED)
@@ -170,7 +169,7 @@ def plan_switchover(state: State, register: Register, switchover: SwitchingOver)
         case PgState.PRIMARY if (target := candidate(state)) is not None:
             if why := _commits_refusal(state, target.incarnation):
                 return end_switchover(state, why)
-            return _stop_when_ready(state, role, switchover, target.incarnation.name)
+            return _stop_when_ready(state, switchover, target.incarnation.name)
         case PgState.UNKNOWN if stopping or state.server.checkpoint is not None:
             return stopping
         case PgState.STOPPED if hand_over(state, register, switchover):
@@ -181,9 +180,13 @@ def plan_switchover(state: State, register: Register, switchover: SwitchingOver)
             return end_switchover(state, state.why)
 
 
-def _stop_when_ready(state: State, role: Primary, switchover: SwitchingOver, name: str) -> bool:
+def _stop_when_ready(state: State, switchover: SwitchingOver, name: str) -> bool:
     """Stop the primary for a switchover once the standby `name` has nearly caught up, a checkpoint
     is recent, and the poolers are paused. Returns whether the stop was requested."""
+    # The first search spares the clients a pause for a switchover that is refused anyway.
+    if not _ensure_no_losses(state, switchover, switchover.since):
+        return False
+    switchover.is_checked = True
     begun = switchover.holding or is_pausing(state, switchover) or has_before_stop_begun(state)
     if state.server.checkpoint is None and not begun and state.now < switchover.ready_at:
         if lag := lag_to_wait_for(state, switchover, name):
@@ -202,14 +205,21 @@ def _stop_when_ready(state: State, role: Primary, switchover: SwitchingOver, nam
     if not ensure_ready_to_stop(state, switchover):
         state.operations.preparing = _SWITCHOVER + ": pausing the poolers"
         return False
-    if switchover.request.is_failback:
-        switchover.ready_at = min(switchover.ready_at, state.now)
-        if not ensure_losses_checked(state, role.failback, name, switchover.ready_at):
-            state.operations.preparing = _SWITCHOVER + ": checking for backups and unlogged tables"
-            return False
-        if why := losses_refusal(role.failback.found):
-            return end_switchover(state, why)
+    switchover.ready_at = min(switchover.ready_at, state.now)
+    if not _ensure_no_losses(state, switchover, switchover.ready_at):
+        return False
     stop_to_hand_over(state, switchover, _SWITCHOVER)
+    return True
+
+
+def _ensure_no_losses(state: State, switchover: SwitchingOver, since: float) -> bool:
+    """Whether a search that began at or after `since` has found nothing that the switchover must
+    not destroy. Ends the switchover if it has found something."""
+    if not ensure_losses_checked(state, switchover.request, since):
+        state.operations.preparing = _SWITCHOVER + ": checking that it would destroy nothing"
+        return False
+    if why := losses_refusal(state.operations.losses.found):
+        return end_switchover(state, why)
     return True
 
 

@@ -4,8 +4,15 @@ runs."""
 from collections.abc import Mapping
 from dataclasses import dataclass, field
 
-from pgregent.core.effects import UpgradeEffect
-from pgregent.core.events import AcceptLoss, CutOver, RollBackUpgrade, Switchover, Upgraded
+from pgregent.core.effects import FindLosses, UpgradeEffect
+from pgregent.core.events import (
+    AcceptLoss,
+    CutOver,
+    LossesFound,
+    RollBackUpgrade,
+    Switchover,
+    Upgraded,
+)
 from pgregent.core.reasons import Reason
 from pgregent.core.types.record import UpgradeReport
 from pgregent.core.types.register import Incarnation, SyncSet, Upgrade
@@ -51,6 +58,8 @@ class Leaving(Shutdown):
     stopping."""
 
     cluster: bool
+    keeps_role: bool = False
+    """Whether this primary comes back, so that it does not switch over."""
 
 
 @dataclass(slots=True, kw_only=True)
@@ -66,9 +75,18 @@ class SwitchingOver(Shutdown):
     checkpoint_at: float = 0.0
     checkpoint_lsn: int = 0
     """The primary's end of WAL when the switchover's last checkpoint began, at `checkpoint_at`."""
+    is_checked: bool = False
+    """Whether a first search has found nothing that the switchover must not destroy."""
     ready_at: float = float("inf")
-    """When an automatic switchover back to the preferred member (failback) became ready, except for
-    a last check for running backups and unlogged tables that it would lose."""
+    """When the switchover became ready, except for a last search for what it would destroy."""
+
+
+@dataclass(slots=True)
+class LossSearch:
+    """The last search for what a switchover would destroy, and the last result."""
+
+    search: FindLosses | None = None
+    found: LossesFound | None = None
 
 
 @dataclass(slots=True, kw_only=True)
@@ -218,6 +236,9 @@ class Operations:
     """The members that are being removed, and when deleting their keys was last tried."""
     upgrade_work: UpgradeWork = field(default_factory=UpgradeWork)
     restore_work: RestoreWork = field(default_factory=RestoreWork)
+    losses: LossSearch = field(default_factory=LossSearch)
+    keeps_role_until: float = float("-inf")
+    """A shutdown of this primary that begins before this time is half of a restart."""
     last: Outcomes = field(default_factory=Outcomes)
     preparing: Reason | None = None
     """What an operation waits for before it stops PostgreSQL, as of the present decision. The
@@ -239,6 +260,11 @@ class Operations:
         """Whether this agent is shutting down as part of a stop of all members, so that no standby
         should take over."""
         return self.leaving is not None and self.leaving.cluster
+
+    @property
+    def keeps_role(self) -> bool:
+        """Whether this agent is shutting down as a primary that comes back."""
+        return self.leaving is not None and self.leaving.keeps_role
 
     @property
     def restart_is_starting(self) -> bool:

@@ -2,8 +2,7 @@
 
 from dataclasses import dataclass, field
 
-from pgregent.core.effects import FindLosses
-from pgregent.core.events import LossesFound, Promoted
+from pgregent.core.events import Promoted
 from pgregent.core.types.record import Suspicion
 from pgregent.core.types.register import Incarnation, Position, SyncSet
 
@@ -42,8 +41,6 @@ class Failback:
     wal_end: int = 0
     """The primary's end of WAL at `sampled_at`. The preferred standby must have replayed this far
     before the primary role returns to it."""
-    search: FindLosses | None = None
-    found: LossesFound | None = None
     attempts: int = 0
     next_at: float = float("-inf")
     why: str = ""

@@ -229,6 +229,8 @@ class Record:
     that the other members keep waiting for the sender."""
     restarts: bool = False
     """Whether this primary's server is down for a planned restart or a major upgrade."""
+    keeps_role: bool = False
+    """Whether this primary is shutting down, and asks the standbys to wait for its next agent."""
     allows_short_lease: bool = field(default=False, metadata=stored_as("knows_short_lease"))
     """Whether the sender's settings enable the short lease, which speeds up asynchronous failovers;
     see core/fencing/short_lease.py."""

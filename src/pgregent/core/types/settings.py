@@ -69,7 +69,7 @@ class Settings:
     cross_site: CrossSite = CrossSite.ANY
     failback_member: str = ""
     failback_site: str = ""
-    failback_empties_unlogged: bool = False
+    disposable_unlogged_tables: bool = False
     failback_after: float = 300.0
     """For how many seconds the preferred member must be healthy before the primary role is switched
     back to it; see core/operations/failback.py."""

@@ -25,7 +25,7 @@ from pgregent.postgres.monitor.server_certificates import ServerCertificates
 from pgregent.postgres.monitor.stuck_standby import StuckStandbyMonitor
 from pgregent.postgres.monitor.upstream_login import UpstreamLogin
 from pgregent.postgres.process import long_scripts
-from pgregent.postgres.promotion import failback_losses, promotion
+from pgregent.postgres.promotion import promotion, switchover_losses
 from pgregent.postgres.saved import incidents
 from pgregent.postgres.server_config import ServerConfig
 from pgregent.postgres.standby.idle_readers import IdleReaders
@@ -184,8 +184,8 @@ class Monitoring(ServerLifecycle):
     def end_idle_readers(self, begun_before: float) -> None:
         self._idle_readers.end(begun_before)
 
-    async def find_losses(self, effect: FindLosses, candidate: Upstream) -> LossesFound:
-        return await failback_losses.find_losses(self.config, effect, candidate)
+    async def find_losses(self, effect: FindLosses, candidate: Upstream | None) -> LossesFound:
+        return await switchover_losses.find_losses(self.config, effect, candidate)
 
     async def probe(self, host: str, port: int) -> Answer:
         return await probe(sql.Server(host, port), self.config.superuser)

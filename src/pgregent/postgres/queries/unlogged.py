@@ -12,7 +12,9 @@ from pgregent.core.errors import Refused, Unavailable
 from pgregent.ports.postgres import UnloggedTables
 from pgregent.ports.time_limits import time_limit
 from pgregent.postgres.connections import sql
+from pgregent.postgres.formats.unlogged_files import unlogged_relations
 from pgregent.postgres.server_config import ServerConfig
+from pgregent.utilities.asyncio_tasks import FileRunner
 
 Session = AbstractAsyncContextManager[sql.Connection]
 Connect = Callable[[str], Session]
@@ -27,6 +29,8 @@ _READ_MAX = 20
 """How many tables of a database are read. For the others, the size of the file decides."""
 _READ_BYTES_MAX = 4 << 20
 """A larger table is taken to have rows, because a table can only be read whole."""
+_files = FileRunner("unlogged")
+"""A disk that hangs holds up only this thread."""
 
 _DATABASES: LiteralString = """
 SELECT oid::int8, convert_to(datname, getdatabaseencoding()) AS name FROM pg_database
@@ -54,7 +58,8 @@ async def find_unlogged_tables(
     config: ServerConfig, server: sql.Server | None = None
 ) -> UnloggedTables:
     """Return what is found in time, on this member's server or another one. The search ends when it
-    has more names than it would return."""
+    has more names than it would return. On this member, it logs in only to the databases whose
+    files show unlogged pages, so that most clusters need no session for it."""
     connect = config.local_session if server is None else partial(_remote_session, config, server)
     names: list[str] = []
     unchecked: dict[str, str] = {}
@@ -62,8 +67,8 @@ async def find_unlogged_tables(
     sessions = asyncio.Semaphore(_SESSIONS)
     loop = asyncio.get_running_loop()
     next_result_s = time_limit(TIMEOUT_S)
-    timeout = asyncio.timeout(next_result_s)
     until = loop.time() + time_limit(LIMIT_S)
+    timeout = asyncio.timeout_at(until)
 
     async def search(database: str, oid: int) -> None:
         try:
@@ -78,21 +83,34 @@ async def find_unlogged_tables(
 
     try:
         async with timeout:
-            async with connect("") as conn:
-                rows = await sql.fetch(conn, _DATABASES, timeout=TIMEOUT_S)
-            oids = {row["name"].decode(errors="replace"): row["oid"] for row in rows}
+            oids = await (_databases(connect) if server else _databases_with_pages(config))
+            timeout.reschedule(min(until, loop.time() + next_result_s))
             unchecked = dict.fromkeys(oids, late)
             await asyncio.gather(*map(search, oids, oids.values()))
         failure = ""
     except TimeoutError:
         failure = late
-    except (Refused, Unavailable) as error:
+    except (Refused, Unavailable, OSError) as error:
         failure = str(error)
     if unchecked:
         database, why = next(iter(unchecked.items()))
         others = f" and {len(unchecked) - 1} more" if len(unchecked) > 1 else ""
         failure = f'database "{database}"{others}: {why}'
     return UnloggedTables(tuple(sorted(names)[:NAMES_MAX]), len(names) > NAMES_MAX, failure)
+
+
+async def _databases(connect: Connect) -> dict[str, int]:
+    async with connect("") as conn:
+        rows = await sql.fetch(conn, _DATABASES, timeout=TIMEOUT_S)
+    return {row["name"].decode(errors="replace"): row["oid"] for row in rows}
+
+
+async def _databases_with_pages(config: ServerConfig) -> dict[str, int]:
+    relations = await _files(unlogged_relations, config.data_dir, config.major)
+    if not (oids := {relation.database for relation in relations if relation.has_grown}):
+        return {}
+    databases = await _databases(config.local_session)
+    return {name: oid for name, oid in databases.items() if oid in oids}
 
 
 def _remote_session(config: ServerConfig, server: sql.Server, database: str) -> Session:

@@ -92,6 +92,8 @@ class SignedSwitch:
         return ArchiveState(waiting=len(waiting), foreign=await self.check_owner())
 
     async def _unlogged(self, _: FindUpstreamUnlogged) -> UnloggedTables:
+        if self.node.state.settings.disposable_unlogged_tables:
+            return UnloggedTables()
         config = self.server.config
         async with upstream_host.upstream_session(config) as conn:
             primary = sql.Server(conn.info.host, conn.info.port)

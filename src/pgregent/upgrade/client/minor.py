@@ -1,13 +1,15 @@
-"""A minor update: a rolling restart of the standbys, and one switchover."""
+"""A minor update: a rolling restart of the standbys, and one switchover. A primary whose unlogged
+tables have rows is restarted too."""
 
 from pgregent.api.client import Statuses
 from pgregent.client.agent_requests import ask_agent
 from pgregent.client.follow import Operation
 from pgregent.client.members import require_status
-from pgregent.client.output import say
-from pgregent.client.switchover import switch_over
+from pgregent.client.output import say, warn
+from pgregent.client.running_work import warn_of_running_work
+from pgregent.client.switchover import switch_over_if_harmless
 from pgregent.client.target import Target, poll_agents_or_fail
-from pgregent.client.unlogged import warn_of_unlogged_tables
+from pgregent.client.unlogged import endangered_tables
 from pgregent.comparison.client import warn_of_differences
 from pgregent.core.errors import Refused, Unavailable
 from pgregent.messages.status import Status
@@ -20,17 +22,15 @@ _TIMEOUT_S = 86400.0
 _START_S = 600.0
 
 
-def warn_of_switchover(target: Target, bin_dir: str, plan: Plan) -> None:
-    """Say which rows the update will lose, and which settings will change, if it switches over."""
+def announce(target: Target, plan: Plan) -> None:
+    """Say which work the update will abort, and what it will do with the primary."""
     statuses = poll_agents_or_fail(target)
+    warn_of_running_work(target, statuses, plan.members)
     if statuses.primary in plan.members and statuses.judged["candidates"]:
-        advice = (
-            "To keep their rows, use `pgregent restart` instead, which does not switch over. "
-            f"If the members do not run from {bin_dir} yet, first set postgresql.bin_dir in their "
-            "files, and restart their agents with SIGUSR1."
-        )
-        warn_of_unlogged_tables(target, statuses, advice)
-        warn_of_differences(target, statuses)
+        if tables := endangered_tables(target, statuses):
+            warn(f"Note: {tables}\nSo it will be restarted in place, and writes wait meanwhile.")
+        else:
+            warn_of_differences(target, statuses)
 
 
 def run(target: Target, bin_dir: str, plan: Plan, terminate: bool) -> None:
@@ -40,10 +40,9 @@ def run(target: Target, bin_dir: str, plan: Plan, terminate: bool) -> None:
         status = require_status(name, statuses.by_node.get(name))
         ask_agent(target, name, UseBinDir(bin_dir=bin_dir, started_at=status["started_at"]))
         try:
-            if name == statuses.primary and status["candidates"]:
-                # Its PostgreSQL comes back as a standby, from the new directory.
-                switch_over(target, status, "", "switched over", terminate=terminate)
-            else:
+            may_switch = name == statuses.primary and status["candidates"]
+            # After a switchover, its PostgreSQL comes back as a standby, from the new directory.
+            if not (may_switch and switch_over_if_harmless(target, statuses, terminate=terminate)):
                 restart_member(target, name, status, _TIMEOUT_S, terminate=terminate)
         except Refused as refused:  # The member's directory has been changed already.
             raise Unavailable(f"member {name}", str(refused), refused.code) from None

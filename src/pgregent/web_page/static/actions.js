@@ -7,10 +7,12 @@ const HIDDEN = "(hidden)";
 const POLL_MS = 300;
 const POLL_CLOSED_MS = 3000;
 
-// What --no-trial and --terminate are for the commands, by the code of the refusal.
+// What --no-trial, --terminate and --empty-unlogged-tables are for the commands, by the code of the refusal.
 const NO_TRIAL = { label: "Restart although it may not come back", options: { no_trial: true } };
 const TERMINATE = { label: "End those sessions, and go on", options: { terminate: true } };
 const POOLER_OVERRIDES = { pooler_busy: TERMINATE, pooler_silent: { ...TERMINATE, label: "Go on without that pooler" } };
+const EMPTY_UNLOGGED = { label: "Empty the unlogged tables, and go on", options: { empty_unlogged_tables: true } };
+const SWITCHOVER_OVERRIDES = { ...POOLER_OVERRIDES, unlogged_tables: EMPTY_UNLOGGED };
 const RESTART_OVERRIDES = { ...POOLER_OVERRIDES, would_not_start: NO_TRIAL, tablespace_missing: NO_TRIAL, login_failed: NO_TRIAL };
 
 export function forMember(member, primary, settled) {
@@ -75,7 +77,7 @@ const switchover = (from, member, to = member.name) => ({
   ],
   label: "Switch over",
   preview: preview("switchover", member),
-  overrides: POOLER_OVERRIDES,
+  overrides: SWITCHOVER_OVERRIDES,
   async run(dialog, options) {
     await waitForCache(dialog, member);
     dialog.proceed(`Asking ${from} to hand over…`);
@@ -92,6 +94,7 @@ const restart = (member, { name, primary } = member) => ({
       ]
     : [`Open sessions on ${name} are disconnected. Commits that wait for ${name} are delayed until it streams again or another standby confirms them.`],
   label: "Restart",
+  preview: preview("restart", member),
   overrides: RESTART_OVERRIDES,
   run(dialog, options) {
     dialog.proceed(options.no_trial ? `Asking ${name} to restart…` : `Checking that ${name} would come back, and then restarting it…`);

@@ -143,7 +143,7 @@ LOSSES = pytest.mark.parametrize(
         ("n3", "in_backup", True, "backup_running"),
         ("n2", "in_backup", True, "backup_running"),
         ("n3", "has_unlogged", True, "unlogged_tables"),
-        ("n3", "has_unlogged", None, "failback_unchecked"),
+        ("n3", "has_unlogged", None, "unlogged_tables"),
     ],
 )
 
@@ -165,7 +165,8 @@ def test_it_checks_again_before_the_primary_stops(
     name: str, field: str, value: object, code: str
 ) -> None:
     story = after_a_failover(failback_member="n2")
-    story.until("the first search", lambda: failback_of(story).search is not None, 2 * AFTER)
+    losses = state_of(story, "n3").operations.losses
+    story.until("the first search", lambda: losses.search is not None, 2 * AFTER)
     setattr(story[name].server, field, value)
     stays(story, 5.0)
     assert code_of(state_of(story, "n3").operations.last.switchover_failure) == code
@@ -175,4 +176,4 @@ def test_it_checks_again_before_the_primary_stops(
 def test_no_server_is_asked_before_a_failback_is_due() -> None:
     story = after_a_failover()
     stays(story, AFTER / 2)
-    assert failback_of(story).search is None
+    assert state_of(story, "n3").operations.losses.search is None
