@@ -97,11 +97,13 @@ def _make_copy(new: Cluster, source: tuple[str, ...], push: str, archive: Path) 
 
 
 def _restore_twice_and_undo(cluster: Cluster, source: tuple[str, ...], archive: Path) -> None:
+    _sql(cluster.dsn, "CREATE UNLOGGED TABLE tickets (id serial)")
     after_2, after_3 = _insert(cluster, 2), _insert(cluster, 3)
     _insert(cluster, 4)
     (standby,) = cluster.standbys()
     _run(cluster, "restore", *source, "--time", after_2)
     assert (_rows(cluster), cluster.primary()) == ([1, 2], standby)
+    assert _sql(cluster.dsn, "SELECT nextval('tickets_id_seq')") == [1]
     _sql(cluster.dsn, "CREATE UNLOGGED TABLE cache AS SELECT 1")
     _insert(cluster, 5)
 

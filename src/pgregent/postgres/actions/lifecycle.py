@@ -34,6 +34,7 @@ from pgregent.postgres.monitor import server_log
 from pgregent.postgres.monitor.observer import Observer
 from pgregent.postgres.monitor.stalled_replay import ReplayMonitor
 from pgregent.postgres.process import scripts, upgraded_bin_dir
+from pgregent.postgres.promotion import unlogged_sequences
 from pgregent.postgres.promotion.segment_filling import SegmentFiller
 from pgregent.postgres.server_config import Rehearsal, ServerConfig
 from pgregent.postgres.slots import after_rewind
@@ -179,6 +180,8 @@ class ServerLifecycle:
         if upstream is not None:
             await after_rewind.install_copies(config, upstream, self._files)
             await self.slots.logical_copies.install(config, self._publisher(upstream))
+        if not standby:
+            await self._files(unlogged_sequences.repair_stopped, config.data_dir, config.major)
         raised = await self._files(conf_files.prepare_start, config, role, standby)
         mark = await self._files(server_log.mark, config, time.time())
         self._wal.before_start(streams=upstream is not None)

@@ -4,10 +4,11 @@ from pgregent.core.errors import Refused
 from pgregent.core.events import Promoted
 from pgregent.core.synchronous.sync_sets import placeholder_names
 from pgregent.core.types.observation import Problem
+from pgregent.core.types.register import Position
 from pgregent.postgres.actions.lifecycle import ServerLifecycle
 from pgregent.postgres.conf.conf_files import RoleSettings
 from pgregent.postgres.control.live_config import RELOAD_TIMEOUT
-from pgregent.postgres.promotion import promotion
+from pgregent.postgres.promotion import promotion, unlogged_sequences
 from pgregent.postgres.queries import barrier as barrier_queries
 from pgregent.postgres.queries import config as config_queries
 from pgregent.postgres.queries import promotion as promotion_queries
@@ -63,6 +64,7 @@ class PrimaryActions(ServerLifecycle):
             await self._apply_role(role, no_apply_delay=True, read_only=has_consumers)
         await self._stall_reports.begin(names)
         if locked_at is not None:
+            has_unlogged = await self._prepare_unlogged(locked_at)
             await self._files(write_file, config.data_dir / "promote", "", config.owner)
             await (await self._supervisor.connect()).signal("USR1")
             timeline = await promotion.await_end_of_recovery(self._observer)
@@ -73,6 +75,8 @@ class PrimaryActions(ServerLifecycle):
                 status = await promotion.finish_replay(conn, self._observer, self._replay)
                 if has_consumers:
                     await logical.drop_copies_beyond_wal(conn, config)
+                replayed = Position(max(1, newest), status.replay_lsn)
+                has_unlogged = await self._prepare_unlogged(replayed)
                 early = config.use_slots and promotion.can_stream_during_promotion(
                     status, last_fork_lsn
                 )
@@ -88,7 +92,16 @@ class PrimaryActions(ServerLifecycle):
         self._observer.clear_observation()
         # Every standby is open to clients, also one that an earlier agent started.
         self._live.open_to_clients = True
-        return Promoted(timeline=timeline, parent=fork.timeline, start=fork.switch_lsn)
+        return Promoted(
+            timeline=timeline,
+            parent=fork.timeline,
+            start=fork.switch_lsn,
+            has_unlogged_tables=has_unlogged,
+        )
+
+    async def _prepare_unlogged(self, end: Position) -> bool:
+        prepare = unlogged_sequences.prepare_promotion
+        return await self._files(prepare, self.config.data_dir, self.config.major, end)
 
     async def _has_promotion_settings(self, names: str) -> bool:
         """True if the seal has left the settings that a promotion needs, which spares a reload."""

@@ -18,6 +18,7 @@ from pgregent.core.errors import Refused
 from pgregent.postgres.conf import conf_files, hba
 from pgregent.postgres.formats import conf_format
 from pgregent.postgres.process import long_scripts, tools
+from pgregent.postgres.promotion import unlogged_sequences
 from pgregent.postgres.server_config import ServerConfig
 from pgregent.postgres.wal import segments, timelines
 from pgregent.utilities import superuser_sessions
@@ -131,6 +132,7 @@ async def recover(
             replay = _run_single_user(restored, output_file, {}, idle=idle)
             output = await reporting(replay, _Replay(restored).advance, progress)
         end_lsn = await asyncio.to_thread(_clean_up, restored, timeline)
+        await asyncio.to_thread(unlogged_sequences.repair_stopped, place, config.major)
         missed = await asyncio.to_thread(_first_missed, place, end_lsn)
     progress(f"promoted to timeline {timeline}; setting the passwords")
     more = _DATABASES if recovery.keeps_subscriptions else _DATABASES + _ENABLED + _DISABLE
