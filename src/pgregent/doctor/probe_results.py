@@ -82,6 +82,7 @@ class Databases:
     """For each database, the indexes that an upgrade has left with an old sort order."""
     unversioned: tuple[str, ...] = ()
     """The databases of PostgreSQL 14 for whose default collation no version can be found."""
+    invalid_indexes: tuple[str, ...] = ()
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

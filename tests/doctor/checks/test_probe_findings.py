@@ -102,6 +102,12 @@ def test_a_fault_in_a_database(databases: Databases, expected: list[str]) -> Non
     assert found(with_probes(healthy(), "n2", databases=databases)) == expected
 
 
+def test_only_the_primary_reports_an_invalid_index() -> None:
+    databases = Databases(invalid_indexes=("orders_slow",))
+    assert found(with_probes(healthy(), "n1", databases=databases)) == ["warning invalid_index n1"]
+    assert found(with_probes(healthy(), "n2", databases=databases)) == []
+
+
 @pytest.mark.parametrize(
     ("role", "target", "from_file", "severity"),
     [

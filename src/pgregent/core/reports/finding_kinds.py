@@ -545,6 +545,13 @@ BY_SUBJECT = {
             remedy="delete it, unless another server or a data directory that you have moved "
             "needs it; see docs/disks.md#old-copies-of-a-tablespace",
         ),
+        "invalid_index": Kind(
+            severity=WARNING,
+            summary="an index is invalid, and nobody is building it",
+            details_from="doctor",
+            remedy="run REINDEX INDEX CONCURRENTLY for each, or drop it; "
+            "see docs/operations.md#running-migrations",
+        ),
         kinds.WRAPAROUND: Kind(
             severity=WARNING,
             summary="a transaction ID or multixact ID is close to wraparound",

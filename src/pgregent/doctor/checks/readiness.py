@@ -115,6 +115,14 @@ def check_databases(cluster: Cluster) -> Iterator[Finding]:
             yield finding("locale_missing", name, text)
 
 
+def check_indexes(cluster: Cluster) -> Iterator[Finding]:
+    primary = cluster.status.get("primary") or ""
+    probes = cluster.probes.get(primary)
+    if probes and probes.databases and (invalid := probes.databases.invalid_indexes):
+        text = f"queries cannot use these invalid indexes: {format_list(invalid)}"
+        yield finding("invalid_index", primary, text)
+
+
 def check_read_only(cluster: Cluster) -> Iterator[Finding]:
     for name, catalog in _catalogs(cluster).items():
         is_primary = name == cluster.status.get("primary")

@@ -1,4 +1,4 @@
-"""Logs in to each database, and checks the libraries and the collations that it needs."""
+"""Logs in to each database, and checks its libraries, collations and indexes."""
 
 import asyncio
 import time
@@ -9,6 +9,7 @@ from pgregent.core.errors import Refused, Unavailable
 from pgregent.doctor.probe_results import Databases
 from pgregent.doctor.probes.catalog import DEFAULTS
 from pgregent.doctor.probes.collations import Collations, has_other_libraries
+from pgregent.doctor.probes.invalid_indexes import invalid_indexes
 from pgregent.doctor.probes.libraries import TIMEOUT_S, Libraries, split_list
 from pgregent.doctor.probes.rotation import Rotation
 from pgregent.health.findings import format_list
@@ -82,6 +83,7 @@ async def visit_databases(
         unusable_collations=tuple(sorted(set(visits.collations.unusable))),
         stale_indexes=tuple(sorted(set(visits.collations.stale))),
         unversioned=tuple(sorted(set(visits.collations.unversioned))),
+        invalid_indexes=tuple(sorted(set(visits.invalid_indexes))),
     )
 
 
@@ -138,12 +140,13 @@ class _Visits:
         self.errors: dict[str, str] = {}
         self.missing: dict[str, str] = {}
         self.collations = Collations()
+        self.invalid_indexes: list[str] = []
         self.skipped = defaultdict[str, list[str]](list)
 
     @property
     def faults(self) -> int:
         """A number that grows with each finding."""
-        found = (self.errors, self.missing, *self.skipped.values())
+        found = (self.errors, self.missing, self.invalid_indexes, *self.skipped.values())
         return sum(map(len, found)) + self.collations.faults
 
     async def check_shared(self, conn: sql.Connection) -> None:
@@ -184,3 +187,4 @@ class _Visits:
         for row in await sql.fetch(conn, FUNCTION_LIBRARIES, timeout=TIMEOUT_S):
             await self._need(row["name"], f'functions in database "{database}"')
         await self.collations.check_database(conn, database)
+        self.invalid_indexes += await invalid_indexes(conn, database)
