@@ -95,8 +95,9 @@ def command(
     started, the cluster continues with the old one. After that, --rollback can go back if the
     upgrade had --keep.
 
-    For a minor version, the standbys restart one at a time, and the primary switches over once. To
-    continue after an interruption, run the command again.
+    For a minor version, the standbys restart one at a time, and the primary switches over once, or
+    restarts too if its unlogged tables have rows. To continue after an interruption, run the
+    command again.
 
     Exit code 1 if the upgrade was cancelled or is incomplete, and 2 if a check fails.
     """

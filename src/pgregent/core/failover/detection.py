@@ -46,7 +46,7 @@ def watch_primary(state: State, role: Standby, register: Register) -> None:
 
 
 def _update_suspicion(state: State, role: Standby, register: Register) -> Suspicion | None:
-    is_excused = state.operations.cluster_stops or _awaits_return(state, register)
+    is_excused = state.operations.cluster_stops or awaits_return(state, register)
     if is_excused or state.settings.paused:
         role.suspicion = None
         primary = state.peer(register.primary.name)
@@ -71,7 +71,7 @@ def _update_suspicion(state: State, role: Standby, register: Register) -> Suspic
     return found
 
 
-def _awaits_return(state: State, register: Register) -> bool:
+def awaits_return(state: State, register: Register) -> bool:
     """Whether the primary's last heartbeat has announced a stop from which it comes back. As in any
     restart, the standbys wait for at most `primary_start_timeout`."""
     peer = state.peer(register.primary.name)

@@ -7,6 +7,7 @@ with the standbys that it needs, cannot be told from a dead one.
 from dataclasses import dataclass, replace
 from enum import StrEnum
 
+from pgregent.core.failover.detection import awaits_return
 from pgregent.core.failover.pre_vote import NO_CANDIDATE, pre_vote
 from pgregent.core.quorum import missing_voters, wal_ends
 from pgregent.core.reasons import Reason, code_of
@@ -105,6 +106,16 @@ def verdict(state: State, own: Record) -> Verdict:
     summary = f"{name}, the primary of term {register.term}, "
     if register.electing:
         summary = f"an election is in progress (round {register.round}): {register.why}"
+    elif record is None and awaits_return(state, register):
+        limit = state.settings.primary_start_timeout
+        why = f"the standbys wait for {name} for up to {limit:g} s (primary_start_timeout)"
+        return Verdict(
+            condition=Condition.NO_PRIMARY,
+            primary=name,
+            summary=summary + "has stopped to restart in place",
+            since=since,
+            reason=Reason("waiting_for_primary", why),
+        )
     elif record is None:
         summary += "sends no heartbeats"
     elif record.incarnation != register.primary:

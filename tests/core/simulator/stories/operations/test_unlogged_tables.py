@@ -6,7 +6,9 @@ from typing import Any
 import pytest
 
 from pgregent.core.events import KeepRole, Switchover
+from pgregent.core.heartbeats.heartbeat import record_of
 from pgregent.core.reasons import code_of
+from pgregent.core.reports.verdict import verdict
 from pgregent.core.timing import LONG_WAIT
 from tests.core.simulator.stories.failover.sites_helpers import next_primary, state_of
 from tests.rigs.sim.story import Story
@@ -112,6 +114,9 @@ def test_a_primary_that_keeps_its_role_comes_back_with_its_rows(
 def test_a_primary_that_does_not_come_back_is_replaced(synchronous: bool) -> None:
     story = _with_rows(synchronous=synchronous)
     _stop_to_return(story)
+    story.run(5.0)
+    standby = state_of(story, "n2")
+    assert "primary_start_timeout" in (verdict(standby, record_of(standby)).reason or "")
     next_primary(story, within=START_TIMEOUT + 30.0)
 
 
