@@ -171,7 +171,8 @@ def test_an_upgrade_that_endangers_the_cluster_is_refused(cluster: Cluster) -> N
     cluster.create_namespace("less")
     assert helm(cluster, "install", "less").returncode == 0
     assert "set it to 2 first" in helm(cluster, "upgrade", "less", "--set", "replicas=1").stderr
-    assert "pg-0 is not ready" in helm(cluster, "upgrade", "less", "--set", "replicas=2").stderr
+    two = ("--set", f"replicas=2,settings.{STRICT}=false")
+    assert "pg-0 is not ready" in helm(cluster, "upgrade", "less", *two).stderr
     cluster.output("kubectl", "delete", "secret", "pg-ca", "-n", "less")
     assert "the Secret pg-ca is gone" in helm(cluster, "upgrade", "less").stderr
 
@@ -356,8 +357,6 @@ def test_an_update_keeps_the_mode_and_asks_before_it_leaves_two_members(cluster:
     hooks = cluster.output("helm", "get", "hooks", "pg", "-n", "shrunk")
     assert STRICT not in hooks, "the Job would take the key for its own, and remove it"
     assert f"settings.{STRICT}" in helm(cluster, "upgrade", "shrunk", "--set", "replicas=2").stderr
-    decided = helm(cluster, "upgrade", "shrunk", "--set", f"replicas=2,settings.{STRICT}=false")
-    assert "pg-0 is not ready" in decided.stderr, "only the next check is left"
 
 
 def test_members_are_on_different_nodes_by_default(cluster: Cluster) -> None:
