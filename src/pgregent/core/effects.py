@@ -130,7 +130,7 @@ class Promote:
     logical_slots: frozenset[str] = field(default=frozenset(), compare=False)
     """The logical slots of earlier primaries. Those that this server lacks are reported as lost."""
     incident: Problem | None = field(default=None, compare=False)
-    """Damage that the promotion causes, and that the agent must report for a day."""
+    """Damage that the promotion causes, and that the agent reports until it is cleared."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
