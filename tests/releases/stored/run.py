@@ -102,7 +102,8 @@ def operate(cluster: Recorded) -> None:
     if cluster.release >= (0, 2):
         _use_built_in_archive(cluster)
         _upgrade(cluster)
-        cluster.do("switchover", "--scheduled", "2100-01-01T00:00+00:00", "--force")
+        flags = ["--empty-unlogged-tables"] if cluster.release >= (0, 8) else []
+        cluster.do("switchover", "--scheduled", "2100-01-01T00:00+00:00", *flags, "--force")
     cluster.stop(LONG_S)
 
 
@@ -120,6 +121,8 @@ def _demote_and_promote(cluster: Recorded) -> None:
 
 def _configure(cluster: Recorded) -> None:
     changes = ("--set", "maximum_lag_on_failover=5000000", "--pg", "wal_level=logical")
+    if cluster.release >= (0, 8):
+        changes += ("--set", "disposable_unlogged_tables=true")
     cluster.do("edit-config", *changes, "--force")
     for name, member in cluster.members.items():
         (cluster.base / f"{name}.conf").write_text(
