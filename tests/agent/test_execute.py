@@ -18,6 +18,7 @@ from pgregent.core.events import Done, Event, Failed, Probed, Sealed, Switchover
 from pgregent.core.replication.upstream import REMOTE
 from pgregent.core.state.operations import Leaving, SwitchingOver
 from pgregent.core.synchronous.sync_sets import placeholder_names
+from pgregent.core.types.missing_wal import MissingWal
 from pgregent.core.types.register import Incarnation, Position
 from pgregent.ports.postgres import Answer, Donor, PostgresServer, Upgrades, Upstream
 from tests.agent.parts import Clock, Port, settle
@@ -41,7 +42,6 @@ FROM_N1, FROM_N3 = (Upstream(name=name, host=LOOPBACK, port=5432) for name in ("
 OTHER_CLUSTER = Upstream(name="the other cluster", host="far", port=5432)
 VOTE = Sealed(round=2, position=Position(3, 100), newest_history=3)
 PROMOTED = events.Promoted(timeline=4, parent=3, start=100)
-INCIDENT: Any = "an incident"
 UPGRADE: Any = "an upgrade"
 RESTORE: Any = "a restore"
 BARRIER = do.Barrier(sync_set=SYNC_SET, term=3, number=1)
@@ -156,9 +156,9 @@ FETCHING = {**SEALING, "source": FROM_N3, "until": 100}
             PROMOTED,
         ),
         (
-            do.Promote(term=4, standbys=(), incident=INCIDENT),
+            do.Promote(term=4, standbys=(), missing_wal=MissingWal.ANY),
             "promote",
-            {"term": 4, "names": NOBODY, "incident": INCIDENT},
+            {"term": 4, "names": NOBODY, "missing_wal": MissingWal.ANY},
             PROMOTED,
         ),
         (

@@ -141,6 +141,17 @@ async def test_the_check_names_the_subscriptions_that_would_wait_for_a_standby(h
     assert levels == [("off",), ("local",), ("remote_apply",)]
 
 
+async def test_the_check_warns_of_a_subscription_with_pglogical(host: Host) -> None:
+    host.put(config=CONFIG)
+    for origin in ("pgl_shop_old_moving", "pg_16384"):
+        await host.server.execute(
+            "INSERT INTO pg_replication_origin SELECT count(*) + 1, %s FROM pg_replication_origin",
+            origin,
+        )
+    (warning,) = warnings(await succeed(host, "adopt", "--check"))
+    assert "pgl_shop_old_moving" in warning and "pg_16384" not in warning
+
+
 async def test_the_check_does_not_mistake_its_own_sessions_settings_for_the_servers(
     host: Host,
 ) -> None:

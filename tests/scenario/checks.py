@@ -150,6 +150,8 @@ class Checks:
         """Return whether `doctor` finds nothing critical. Archive gaps and lost slots are ignored,
         because reports of excused damage stay until they are cleared."""
         excused = ("--ignore", "archive_gap", "--ignore", "slot_lost")
+        if "subscription_gap" in self._excused:
+            excused += ("--ignore", "subscription_gap")
         return all(cluster.cli("doctor", *excused).code < 2 for cluster in self._system.clusters)
 
     def _spans_sites(self) -> bool:
@@ -240,8 +242,11 @@ class Checks:
         system, publisher = self._system, self._publisher
         missing, extra = publisher.differences()
         assert not extra, f"the subscription has applied twice: {_some(extra)}"
+        may_lose = system.loss_accepted or system.was_asynchronous
+        if may_lose or len(system.clusters) > 1:
+            # Only `switch-cluster` proves that a promoted standby cluster has all WAL.
+            self._excused.add("subscription_gap")
         if missing:
-            may_lose = system.loss_accepted or system.was_asynchronous
             assert may_lose or not self._protects_subscriptions, (
                 f"the subscription misses {_some(missing)}"
             )

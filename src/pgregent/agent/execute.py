@@ -239,7 +239,7 @@ class Executor:
                     sent,
                     accepts_loss,
                     logical_slots=effect.logical_slots,
-                    incident=effect.incident,
+                    missing_wal=effect.missing_wal,
                 )
             case AdmitClients():
                 await server.admit()

@@ -2,7 +2,7 @@
 
 from dataclasses import dataclass, field
 
-from pgregent.core.types.observation import Problem
+from pgregent.core.types.missing_wal import MissingWal
 from pgregent.core.types.record import Record
 from pgregent.core.types.register import Incarnation, Position, Register, Restore, SyncSet, Upgrade
 
@@ -129,8 +129,8 @@ class Promote:
     """Whether the operator has accepted the loss of commits, which consumers may have received."""
     logical_slots: frozenset[str] = field(default=frozenset(), compare=False)
     """The logical slots of earlier primaries. Those that this server lacks are reported as lost."""
-    incident: Problem | None = field(default=None, compare=False)
-    """Damage that the promotion causes, and that the agent reports until it is cleared."""
+    missing_wal: MissingWal = field(default=MissingWal.NONE, compare=False)
+    """What the server may lack. The subscriptions that this affects are reported."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -26,6 +26,7 @@ async def show_changes(file: str, failover_timeout: float | None) -> None:
         changed = await parameter_changes.find_changes(plan.server)
         lag = None if plan.maximum_lag is None else await standby_lag.min_lag(plan.server)
         raised = await subscriptions.describe_changes(plan.server)
+        risks = await subscriptions.describe_risks(plan.server)
         say(f"{config.name} can be adopted as {plan.role}; nothing was changed")
         for title, lines in {
             "PostgreSQL parameters that will change": _parameters(changed),
@@ -37,7 +38,7 @@ async def show_changes(file: str, failover_timeout: float | None) -> None:
             for line in tuple(lines) or ("nothing",):
                 say(f"  {line}")
         say(plan.tolerance)
-        for line in _lag_warnings(plan.maximum_lag, lag):
+        for line in (*_lag_warnings(plan.maximum_lag, lag), *risks):
             say(f"warning: {line}")
         for line in timeout.describe(plan.timeout, config, file, written=False):
             say(line)

@@ -1,9 +1,10 @@
-"""Says beforehand what the agent of a synchronous cluster does to the server's subscriptions."""
+"""Says beforehand what the agent and a failover do to the server's subscriptions."""
 
 from pgregent.postgres.control import unmanaged
 from pgregent.postgres.server_config import ServerConfig
 from pgregent.postgres.subscriptions.catalog import read_subscriptions
 from pgregent.postgres.subscriptions.durability import must_be_raised
+from pgregent.postgres.subscriptions.origins import read_origins, warnings_about
 
 _PRICE = (
     "such a subscription loses no rows in a failover, but commits at most once per round trip to a "
@@ -27,3 +28,14 @@ async def describe_changes(server: ServerConfig) -> tuple[str, ...]:
         if must_be_raised(one, server.asynchronous_subscriptions)
     ]
     return (*lines, _PRICE) if lines else ()
+
+
+async def describe_risks(server: ServerConfig) -> tuple[str, ...]:
+    """Return a warning for each kind of subscription whose rows a failover can lose. `doctor`
+    gives them later for a server that is stopped now. Raises Refused, Unavailable."""
+    if unmanaged.foreign_postmaster(server.data_dir, server.state_dir) is None:
+        return ()
+    async with unmanaged.session(server) as conn:
+        origins = await read_origins(conn)
+    reference = "see docs/operations.md#subscribe-with-pglogical"
+    return tuple(f"{text}; {reference}" for text in warnings_about(origins))

@@ -12,7 +12,8 @@ from enum import Enum
 from typing import TYPE_CHECKING, Protocol
 
 from pgregent.core.errors import Refused
-from pgregent.core.types.observation import Postgres, Problem
+from pgregent.core.types.missing_wal import MissingWal
+from pgregent.core.types.observation import Postgres
 from pgregent.core.types.register import Position, Restore, Upgrade
 
 if TYPE_CHECKING:  # Every command that reads a configuration file loads this module.
@@ -247,7 +248,7 @@ class PostgresServer(Protocol):
         accepts_loss: bool = False,
         *,
         logical_slots: frozenset[str] = frozenset(),
-        incident: Problem | None = None,
+        missing_wal: MissingWal = MissingWal.NONE,
     ) -> Promoted:
         """Finish replay and promote to timeline `term`, and create the slots of `standbys`. See
         core.effects.Promote for the others."""

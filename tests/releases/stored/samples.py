@@ -32,6 +32,7 @@ STATE_FILES = {
     "repair.json": "Record",
     "replacement.json": "Replacement",
     "second-sites.json": "list[list[str]]",
+    "subscription-check.json": "DueCheck",
     "suspect-tablespaces.json": "frozenset[str]",
 }
 """Each file's type, as it is called in the module that names the file."""

@@ -114,8 +114,10 @@ NEEDS: Mapping[str, Need] = {
         },
         root=True,
     ),
+    "pg_cron": Need({"/usr/lib/postgresql/15/lib/pg_cron.so": "postgresql-15-cron"}),
     "pgbackrest": Need({"pgbackrest": "pgbackrest"}),
     "pgbouncer": Need({"pgbouncer": "pgbouncer"}),
+    "pglogical": Need({"/usr/lib/postgresql/15/lib/pglogical.so": "postgresql-15-pglogical"}),
     "postgresql-15": Need(
         {
             str(servers.bin_dir_of(servers.DEBIAN) / "postgres"): "postgresql-15",

@@ -4,9 +4,10 @@ When the postmaster dies, PostgreSQL ends the commits' waits for the standbys. A
 disconnected, but a subscription's worker goes on, and confirms its rows to the publisher, which
 never sends them again. So such a primary offers its WAL, and votes from its disk as an asynchronous
 one does. The election waits a limited time for that vote, and the winner fetches the WAL first.
-A winner that goes without it reports that rows may be missing.
 
-If the whole host dies or is cut off, the worker confirms nothing, and no election waits.
+If the whole host dies or is cut off, no election waits. A worker whose commits wait for the
+standbys has then confirmed nothing that they lack, but others have, such as pglogical's. So each
+promotion is told what WAL may be missing, and postgres/subscriptions/gaps.py reports the rest.
 
 Changes: role.
 """
@@ -19,10 +20,11 @@ from pgregent.core.state import State
 from pgregent.core.state.roles import Primary
 from pgregent.core.timing import CATCH_UP_LIMIT, STEP_TIMEOUT
 from pgregent.core.types.durable import Stage
-from pgregent.core.types.observation import PgState, Problem
-from pgregent.core.types.problem_kinds import SUBSCRIPTION_GAP
+from pgregent.core.types.missing_wal import MissingWal
+from pgregent.core.types.observation import PgState
 from pgregent.core.types.record import Vote
-from pgregent.core.types.register import Incarnation, Register
+from pgregent.core.types.register import NOBODY, Incarnation, Register
+from pgregent.core.wal.timelines import loss_accepted_after
 
 
 def note_subscriptions(state: State) -> None:
@@ -89,15 +91,25 @@ def why_wait_for_offered_wal(
     return Reason("waiting_for_votes", "election is waiting for the votes of further standbys")
 
 
-def missed_offer(state: State, register: Register) -> Problem | None:
-    """The report of an election's winner that may lack WAL which its predecessor has offered. Only
-    the register can rule that out, because the winner need not have heard every vote."""
-    cut_short = {t.parent for t in register.terms if t.term == register.term and not t.has_all_wal}
-    for name, peer in state.peers.items():
-        if peer.offered_term in cut_short:
-            text = (
-                f"PostgreSQL crashed on {name}, and {state.me.name} could not fetch its last WAL, "
-                "so subscriptions may lack rows that their publishers do not send again"
-            )
-            return Problem(kind=SUBSCRIPTION_GAP, text=text)
-    return None
+def missing_wal(state: State, register: Register) -> MissingWal:
+    """What this member, which is about to be promoted, may lack of the earlier primaries' WAL. Only
+    the register can rule a loss out, because a winner need not have heard every vote."""
+    own = next((term for term in register.terms if term.term == register.term), None)
+    if own is None or not own.parent:
+        return MissingWal.NONE
+    timeline = own.parent
+    promotion = register.promotion
+    if promotion is not None and promotion.term > timeline:
+        is_planned_switch = state.settings.promotion_lsn > 0
+        return MissingWal.NONE if is_planned_switch else MissingWal.ANY
+    # Another member that was elected meanwhile may have served on a timeline of its own.
+    heirs = {term.primary for term in register.terms if term.term > timeline}
+    is_switchover = not own.by_vote and own.why.startswith("switchover from ")
+    if (own.has_all_wal or is_switchover) and heirs <= {state.me, NOBODY}:
+        return MissingWal.NONE
+    was_asynchronous = any(sync_set.asynchronous for sync_set in register.sync_sets)
+    offered = (peer.offered_term or 0 for peer in state.peers.values())
+    has_missed_offer = any(term >= timeline for term in offered)
+    if was_asynchronous or has_missed_offer or loss_accepted_after(register, timeline):
+        return MissingWal.ANY
+    return MissingWal.UNAWAITED

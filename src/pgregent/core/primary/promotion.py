@@ -8,7 +8,7 @@ from dataclasses import replace
 from pgregent.core.effects import Promote
 from pgregent.core.failover.election import cannot_be_promoted
 from pgregent.core.failover.slot_preference import sent_by_earlier_primaries
-from pgregent.core.failover.subscriptions import missed_offer
+from pgregent.core.failover.subscriptions import missing_wal
 from pgregent.core.failover.voting import end_catching_up
 from pgregent.core.fencing.lease import has_lease
 from pgregent.core.fitness.scripts import ensure_pre_promote, pre_promote_failure
@@ -89,7 +89,7 @@ def promote(state: State, role: Primary, register: Register) -> None:
         sent_lsn=sent,
         accepts_loss=loss_accepted_after(register, timeline),
         logical_slots=state.needed_slots,
-        incident=missed_offer(state, register),
+        missing_wal=missing_wal(state, register),
     )
     request(state, effect)
 

@@ -433,6 +433,12 @@ BY_SUBJECT = {
             "they differ; then run `pgregent clear-reports subscription_gap`; "
             "see docs/troubleshooting.md#a-subscription-may-lack-rows",
         ),
+        kinds.SUBSCRIPTION_UNPROTECTED: Kind(
+            severity=WARNING,
+            summary="a failover can lose rows of a subscription, such as one of pglogical",
+            remedy="replace it with CREATE SUBSCRIPTION, or make its worker wait for a standby; "
+            "see docs/operations.md#subscribe-with-pglogical",
+        ),
         kinds.SUBSCRIPTION_DISABLED: Kind(
             severity=WARNING,
             summary="a cluster that was created from a backup does not run its subscriptions",

@@ -161,7 +161,8 @@ class Postgres:
     commit_waits: bool = False
     """Whether a commit has been waiting for a standby since the observation before."""
     runs_subscriptions: bool = False
-    """Whether this is a primary on which a subscription's worker runs."""
+    """Whether this is a primary on which a subscription's worker runs, or may run: one of an
+    extension is known only by its replication origin."""
     standby_names: str = ""
     """synchronous_standby_names as a session sees it."""
     disk_timeline: int = 0

@@ -145,7 +145,10 @@ async def _inspect(server: ServerConfig) -> _Found:
             ),
             running=running,
             login=login,
-            subscriptions=await subscriptions.describe_changes(login),
+            subscriptions=(
+                *await subscriptions.describe_changes(login),
+                *await subscriptions.describe_risks(login),
+            ),
         )
 
 

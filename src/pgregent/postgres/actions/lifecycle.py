@@ -41,6 +41,7 @@ from pgregent.postgres.slots import after_rewind
 from pgregent.postgres.slots.manager import MemberSlots
 from pgregent.postgres.standby.sealed_wal import SealedWal
 from pgregent.postgres.storage.monitor import StorageMonitor
+from pgregent.postgres.subscriptions.gaps import SubscriptionGaps
 from pgregent.postgres.waiting_commits.stalls import StallReports
 from pgregent.utilities.asyncio_tasks import FileRunner
 
@@ -85,6 +86,7 @@ class ServerLifecycle:
         self._primary: Upstream | None = None
         """The primary, as of the last `keep_slots` call."""
         self.slots = MemberSlots(self._observer, self._files, runner)
+        self.subscription_gaps = SubscriptionGaps(self._observer, runner, self._files)
         self._corrected_timeline = 1
 
     async def open(

@@ -31,6 +31,7 @@ from pgregent.postgres.server_config import ServerConfig
 from pgregent.postgres.standby.idle_readers import IdleReaders
 from pgregent.postgres.subscriptions.durability import SubscriptionDurability
 from pgregent.postgres.subscriptions.lag import SubscriptionLag
+from pgregent.postgres.subscriptions.origins import OtherSubscriptions
 
 RECOVERING = (PgState.STARTING, PgState.STANDBY)
 OTHER_PASSWORD_AFTER = 2.0
@@ -60,6 +61,7 @@ class Monitoring(ServerLifecycle):
         )
         self._subscription_durability = SubscriptionDurability(self._observer, runner)
         self._subscription_lag = SubscriptionLag(self._observer, runner)
+        self._other_subscriptions = OtherSubscriptions(self._observer, runner)
         self._upstream_login = UpstreamLogin(runner)
         self.upgrade_progress = 0
         """Grows while this standby builds its upgraded cluster, which keeps the primary waiting."""
@@ -75,6 +77,8 @@ class Monitoring(ServerLifecycle):
         self.passwords.cancel()
         self._subscription_durability.cancel()
         self._subscription_lag.cancel()
+        self._other_subscriptions.cancel()
+        self.subscription_gaps.cancel()
         self._upstream_login.cancel()
 
     async def observe(self, *, is_resting: bool = False) -> Postgres:
@@ -104,8 +108,7 @@ class Monitoring(ServerLifecycle):
         self._idle_readers.withdraw_if_unwanted()
         self.certificates.start_due_task(self.config, observed)
         self.passwords.start_due_task(observed)
-        self._subscription_durability.start_due_task(observed)
-        self._subscription_lag.start_due_task(observed)
+        observed = self._watch_subscriptions(observed)
         self.tuning.start_due_tasks(observed)
         self._upstream_login.start_due_task(self.config, observed, self._live.role.upstream)
         if self._upstream_login.error:
@@ -134,6 +137,16 @@ class Monitoring(ServerLifecycle):
         observed = await self.storage.with_finding(observed)
         return self._replay.with_findings(await self._stuck.with_finding(observed))
 
+    def _watch_subscriptions(self, observed: Postgres) -> Postgres:
+        """Start the work that is due, and count the subscriptions of extensions too."""
+        self._subscription_durability.start_due_task(observed)
+        self._subscription_lag.start_due_task(observed)
+        self._other_subscriptions.start_due_task(observed)
+        self.subscription_gaps.start_due_task(observed)
+        if self._other_subscriptions.origins:
+            return updated(observed, runs_subscriptions=True)
+        return observed
+
     async def _correct_history(self, timeline: int) -> None:
         """Correct the history file before anybody learns of a promotion, whose reply may be lost:
         standbys then fetch that file, and only once."""
@@ -148,7 +161,7 @@ class Monitoring(ServerLifecycle):
         present = (*self._archiving.problems, *self._background.problems, *observed.problems)
         present += self._observer.problems + self._supervisor.problems
         present += self.passwords.problems + long_scripts.problems(self.config.state_dir)
-        present += self._subscription_lag.problems
+        present += self._subscription_lag.problems + self._other_subscriptions.problems
         steps = observed.promotion_steps + self.upgrade_progress
         supervisor = self._supervisor
         observed = updated(

@@ -3,7 +3,7 @@
 from pgregent.core.errors import Refused
 from pgregent.core.events import Promoted
 from pgregent.core.synchronous.sync_sets import placeholder_names
-from pgregent.core.types.observation import Problem
+from pgregent.core.types.missing_wal import MissingWal
 from pgregent.core.types.register import Position
 from pgregent.postgres.actions.lifecycle import ServerLifecycle
 from pgregent.postgres.conf.conf_files import RoleSettings
@@ -12,7 +12,7 @@ from pgregent.postgres.promotion import promotion, unlogged_sequences
 from pgregent.postgres.queries import barrier as barrier_queries
 from pgregent.postgres.queries import config as config_queries
 from pgregent.postgres.queries import promotion as promotion_queries
-from pgregent.postgres.saved import incidents, slot_files
+from pgregent.postgres.saved import slot_files
 from pgregent.postgres.slots import logical, physical
 from pgregent.postgres.wal.timelines import correct_fork, newest_history
 from pgregent.utilities.asyncio_tasks import Poll
@@ -33,7 +33,7 @@ class PrimaryActions(ServerLifecycle):
         accepts_loss: bool = False,
         *,
         logical_slots: frozenset[str] = frozenset(),
-        incident: Problem | None = None,
+        missing_wal: MissingWal = MissingWal.NONE,
     ) -> Promoted:
         config = self.config
         await self.storage.require_for_vote()
@@ -44,8 +44,7 @@ class PrimaryActions(ServerLifecycle):
             raise Refused(f"cannot promote to timeline {term}: timeline {newest} already exists")
         last_fork_lsn = await self._files(promotion.fill_history_below, config, term)
         await self._files(slot_files.add_tracked, config, logical_slots)
-        if incident is not None:
-            await self._files(incidents.add, config.state_dir, incident)
+        await self.subscription_gaps.note_promotion(term, missing_wal)
         has_consumers = await self._files(logical.are_in_use, config)
         locked_at = self._observer.locked_wal_end
         if has_consumers:

@@ -1,6 +1,7 @@
 """Reads the subscriptions of all databases, with the state of their workers."""
 
 import json
+from collections.abc import Sequence
 from dataclasses import dataclass
 from typing import LiteralString
 
@@ -8,11 +9,12 @@ from pgregent.postgres.connections import sql
 from pgregent.postgres.queries.status import lsn_of
 
 TIMEOUT = 2.0
+MAX_LISTED = 5
 
 # No worker can start in a database that allows no connections.
 _SUBSCRIPTIONS: LiteralString = """
 SELECT s.oid::int8, s.subname AS name, d.datname AS database,
-       s.subsynccommit AS synchronous_commit,
+       s.subsynccommit AS synchronous_commit, s.subenabled AS is_enabled,
        s.subenabled AND s.subconninfo IS NOT NULL AS can_ask_publisher
 FROM pg_subscription s JOIN pg_database d ON d.oid = s.subdbid
 WHERE d.datallowconn OR EXISTS (SELECT FROM pg_stat_get_subscription(s.oid))
@@ -34,11 +36,12 @@ class Subscription:
     database: str
     synchronous_commit: str
     """As the user has spelt it."""
+    is_enabled: bool
     can_ask_publisher: bool
     """False if it is disabled, or connects through a foreign server (PostgreSQL 19)."""
 
     def __str__(self) -> str:
-        return f"subscription {_quoted(self.name)} in database {_quoted(self.database)}"
+        return f"subscription {quoted(self.name)} in database {quoted(self.database)}"
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -80,5 +83,11 @@ async def read_workers(conn: sql.Connection, subscription: Subscription) -> Work
     return Workers(received_lsn=max(applied, default=0), copies=copies)
 
 
-def _quoted(name: str) -> str:
+def quoted(name: str) -> str:
     return json.dumps(name, ensure_ascii=False)
+
+
+def listed(names: Sequence[str]) -> str:
+    """Join the first names. Heartbeats carry the text, so its length is limited."""
+    more = f" and {len(names) - MAX_LISTED} more" if len(names) > MAX_LISTED else ""
+    return ", ".join(names[:MAX_LISTED]) + more

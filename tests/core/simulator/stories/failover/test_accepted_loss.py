@@ -7,6 +7,7 @@ from pgregent.api.status import estimate_loss
 from pgregent.core.effects import Promote
 from pgregent.core.events import AcceptLoss, RecreateRegister
 from pgregent.core.reasons import code_of
+from pgregent.core.types.missing_wal import MissingWal
 from pgregent.core.wal.timelines import is_accepted_loss
 from tests.core.simulator.stories.failover.accepted_loss_helpers import PATIENCE, ask, look
 from tests.rigs.sim.story import Story
@@ -32,6 +33,7 @@ def test_accepting_a_loss_makes_the_remaining_member_primary() -> None:
     heir: Any = story["n2"].agent
     story.until("the promotion", lambda: isinstance(heir.state.running_effect, Promote), 8.0)
     assert heir.state.running_effect.accepts_loss
+    assert heir.state.running_effect.missing_wal is MissingWal.ANY
     story.primary_is("n2", within=8.0)
     story.acknowledges("n2")
     assert story.checker.given_up, "nothing was lost: the story shows nothing"

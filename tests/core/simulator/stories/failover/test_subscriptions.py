@@ -8,9 +8,11 @@ import pytest
 
 from pgregent.core.effects import Promote
 from pgregent.core.errors import Unavailable
+from pgregent.core.failover.subscriptions import missing_wal
 from pgregent.core.timing import CATCH_UP_LIMIT, EARLY_VOTES_LAST, STEP_TIMEOUT
+from pgregent.core.types.missing_wal import MissingWal
 from pgregent.core.types.observation import PgState
-from pgregent.core.types.problem_kinds import SUBSCRIPTION_GAP
+from pgregent.core.types.register import Term
 from tests.core.simulator.stories.operations.switchover_helpers import ask
 from tests.rigs.sim.fake_wal import extends
 from tests.rigs.sim.port import Port
@@ -47,7 +49,8 @@ def promotion(story: Story, within: float) -> tuple[str, Promote]:
 
 
 def reports_gap(effect: Promote) -> bool:
-    return effect.incident is not None and effect.incident.kind == SUBSCRIPTION_GAP
+    """Whether even a subscription whose commits wait for a standby is reported."""
+    return effect.missing_wal is MissingWal.ANY
 
 
 @pytest.mark.parametrize("seed", range(1, 7))
@@ -58,7 +61,7 @@ def test_the_successor_has_all_wal_of_a_crashed_subscriber(nodes: int, seed: int
     story["n1"].kill_server()
     heir, effect = promotion(story, 2.0)
     assert extends(story["n1"].disk.log, story[heir].disk.log), "confirmed rows are missing"
-    assert effect.incident is None
+    assert effect.missing_wal is MissingWal.NONE
     story.heal()
     story.well()
 
@@ -69,20 +72,44 @@ def test_without_a_subscription_no_wal_is_fetched() -> None:
     story["n1"].kill_server()
     heir, effect = promotion(story, 0.5)
     assert story[heir].disk.end < story["n1"].disk.end
-    assert effect.incident is None
+    assert effect.missing_wal is MissingWal.UNAWAITED
 
 
-def test_a_lost_host_is_neither_awaited_nor_reported() -> None:
+def test_a_lost_host_is_not_awaited_and_takes_only_unawaited_commits_along() -> None:
     story = subscriber()
     leave_wal_unsent(story)
     story["n1"].kill(silently=True)
-    assert promotion(story, 1.5)[1].incident is None
+    assert promotion(story, 1.5)[1].missing_wal is MissingWal.UNAWAITED
+
+
+def test_a_successor_that_has_not_heard_of_the_crash_still_misses_wal() -> None:
+    story = subscriber(nodes=2)
+    leave_wal_unsent(story)
+    story["n2"].kill_agent()
+    story["n1"].kill(silently=True)
+    story["n2"].start_agent()
+    assert promotion(story, 30.0)[1].missing_wal is MissingWal.UNAWAITED
+
+
+def test_an_asynchronous_cluster_can_miss_any_commit_of_a_lost_host() -> None:
+    story = Story(synchronous=False)
+    story["n1"].kill(silently=True)
+    assert reports_gap(promotion(story, 60.0)[1])
+
+
+def test_the_first_primarys_wal_does_not_make_up_for_that_of_a_lost_successor() -> None:
+    story = Story(clients=False)
+    agent: Any = story["n3"].agent
+    lost = Term(term=2, primary=story.register.sync_set.members[0], parent=1, start=9)
+    own = Term(term=3, primary=agent.state.me, parent=1, start=9, has_all_wal=True)
+    register = replace(story.register, term=3, terms=(*story.register.terms, lost, own))
+    assert missing_wal(agent.state, register) is MissingWal.UNAWAITED
 
 
 def test_a_switchover_is_not_reported() -> None:
     story = subscriber()
     assert not ask(story, "n1", "n2")
-    assert promotion(story, 20.0)[1].incident is None
+    assert promotion(story, 20.0)[1].missing_wal is MissingWal.NONE
 
 
 def test_a_host_that_is_lost_after_the_crash_is_reported() -> None:
@@ -126,7 +153,7 @@ def test_a_vote_that_misses_the_winner_causes_no_report() -> None:
     story.until("the offer arrives", lambda: peer.record.offers_wal, 1.0)
     story.block("peers", "n1", "n2")
     heir, effect = promotion(story, 1.0)
-    assert (heir, peer.record.vote, effect.incident) == ("n2", None, None)
+    assert (heir, peer.record.vote, effect.missing_wal) == ("n2", None, MissingWal.NONE)
 
 
 def test_a_slow_fetch_is_not_cut_off(monkeypatch: pytest.MonkeyPatch) -> None:
@@ -142,7 +169,7 @@ def test_a_slow_fetch_is_not_cut_off(monkeypatch: pytest.MonkeyPatch) -> None:
     leave_wal_unsent(story)
     story["n1"].server.die("killed")
     heir, effect = promotion(story, CATCH_UP_LIMIT)
-    assert (heir, effect.incident, story["n1"].server) == ("n2", None, None)
+    assert (heir, effect.missing_wal, story["n1"].server) == ("n2", MissingWal.NONE, None)
 
 
 def test_the_wal_is_also_fetched_from_a_standby_that_has_as_much() -> None:
@@ -159,7 +186,7 @@ def test_the_wal_is_also_fetched_from_a_standby_that_has_as_much() -> None:
     story.run(0.2)
     story["n3"].server.die("killed")
     heir, effect = promotion(story, 2.0)
-    assert (heir, effect.incident) == ("n2", None)
+    assert (heir, effect.missing_wal) == ("n2", MissingWal.NONE)
 
 
 def test_a_restart_ends_the_offer_only_once_the_primary_serves() -> None:

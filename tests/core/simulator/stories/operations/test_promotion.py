@@ -6,7 +6,9 @@ from pgregent.core.cluster.standby_cluster import _with_promotion
 from pgregent.core.effects import WriteRegister
 from pgregent.core.events import DeclarePromotion
 from pgregent.core.failover.standby_leader import as_standby_cluster, led_by
+from pgregent.core.failover.subscriptions import missing_wal
 from pgregent.core.operations.promotion import declaration_refusal, declare_promotion
+from pgregent.core.types.missing_wal import MissingWal
 from pgregent.core.types.record import Vote
 from pgregent.core.types.register import REHEARSAL, REPLACEMENT, Position, Promotion, Register
 from tests.core.simulator.stories.replication.standby_cluster_helpers import A, B, member
@@ -35,6 +37,14 @@ def test_the_kind_lasts_from_before_the_promotion_until_a_demotion() -> None:
     assert register.promotion == expected
     assert declared(register, REPLACEMENT).promotion == replace(expected, kind=REPLACEMENT)
     assert as_standby_cluster(member(register), register, "").promotion is None
+
+
+def test_only_a_planned_switch_has_all_of_the_upstreams_wal() -> None:
+    register = promoted(STANDBY)
+    state = member(register)
+    assert missing_wal(state, register) is MissingWal.ANY
+    state.settings = replace(state.settings, promotion_lsn=100)
+    assert missing_wal(state, register) is MissingWal.NONE
 
 
 def test_a_promotion_by_release_5_can_be_declared_afterwards() -> None:
