@@ -11,6 +11,7 @@ import pytest
 
 from tests.rigs.cluster.configured import HOST, PASSWORD, ConfiguredCluster
 from tests.rigs.cluster.local_gate import local_gate
+from tests.rigs.cluster.pglogical import COUNTS, PARAMETERS, running_provider
 from tests.rigs.cluster.plain import own
 from tests.rigs.waiting import until
 
@@ -45,10 +46,10 @@ class Sites:
 
 
 @contextmanager
-def two_sites(bin_dir: Path, archive_mode: str) -> Generator[Sites]:
+def two_sites(bin_dir: Path, archive_mode: str, **parameters: str) -> Generator[Sites]:
     """Both use one archive. In the second site, ALTER SYSTEM has set the command."""
     small = {"wal_keep_size": 0, "min_wal_size": "32MB", "archive_mode": archive_mode}
-    shared = {"synchronous_mode": True, "postgresql": {"parameters": small}}
+    shared = {"synchronous_mode": True, "postgresql": {"parameters": small | parameters}}
     slot = {"slots": {"second": {"type": "physical"}}}
     with (
         ConfiguredCluster(bin_dir, ("a1",), {**shared, **slot}) as first,
@@ -161,6 +162,45 @@ def test_a_replacement_archives_and_subscribes(bin_dir: Path) -> None:
         second.wait_sql(before, "SHOW max_logical_replication_workers", [("4",)])
         until("the finding is gone", lambda: "rehearsal" not in sites.findings())
         assert second.cli("demote-cluster", "--force").code == 2
+
+
+@pytest.mark.postgresql(15)
+@pytest.mark.needs("pg_cron", "pglogical")
+def test_only_a_replacement_runs_jobs_and_the_subscriptions_of_extensions(bin_dir: Path) -> None:
+    parameters = PARAMETERS | {
+        "shared_preload_libraries": "pg_cron, pg_stat_statements, pglogical",
+        "cron.use_background_workers": "on",
+    }
+    runs = "SELECT count(*) FROM rows"
+    workers = "SELECT backend_type FROM pg_stat_activity WHERE backend_type ~ 'cron|pglogical'"
+    with (
+        two_sites(bin_dir, "on", **parameters) as sites,
+        running_provider(sites.first.base, bin_dir) as provider,
+    ):
+        first, second = sites.first, sites.second
+        provider.add_subscriber(first.dsn)
+        first.sql("a1", "CREATE EXTENSION pg_cron")
+        first.sql("a1", "SELECT cron.schedule('@reboot', 'INSERT INTO rows VALUES (1)')")
+        for name in second.names:
+            second.wait_sql(name, "SELECT count(*) FROM cron.job", [(1,)])
+        first.stop("a1")  # The provider's slot is now free for the taking.
+        provider.publish()
+        ((before,),) = second.sql("b1", runs)
+
+        sites.run("promote-cluster", "--rehearsal")
+        primary = second.wait_passing("/primary")
+        for name in second.names:
+            second.wait_sql(name, "SHOW shared_preload_libraries", [("pg_stat_statements",)])
+        assert not {"subscription_gap", "subscription_unprotected"} & sites.findings()
+        assert not second.sql(primary, workers)
+        assert second.sql(primary, COUNTS) == [(1, 1)]
+        assert second.sql(primary, runs) == [(before,)]
+
+        sites.run("promote-cluster", "--replace")
+        second.wait_sql(primary, COUNTS, [(2, 2)])
+        second.wait_sql(primary, runs, [(before + 1,)])
+        until("the gap is reported", lambda: "subscription_gap" in sites.findings())
+        until("the rehearsal has ended", lambda: "rehearsal" not in sites.findings())
 
 
 def test_no_rehearsal_begins_while_a_standby_might_archive_it(bin_dir: Path) -> None:

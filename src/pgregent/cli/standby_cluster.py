@@ -32,7 +32,8 @@ from pgregent.standby_cluster import promotion, rehearsal
     "--rehearsal",
     "is_rehearsal",
     is_flag=True,
-    help="Leave production alone: move no gate, archive nothing, and run no subscription.",
+    help="Leave production alone: move no gate, archive nothing, and run no subscription "
+    "and no job of pg_cron.",
 )
 @click.option(
     "--replace",
@@ -54,7 +55,7 @@ def promote_cluster(
     The standby leader becomes the primary. Demote or stop the upstream cluster first: commits made
     there after the promotion do not reach this cluster. The cluster then replaces its upstream, and
     gates move to it. If the upstream still accepts writes, the promotion is a rehearsal, which
-    archives nothing and runs no subscription. `pgregent demote-cluster` ends it.
+    archives nothing and runs no subscription or job. `pgregent demote-cluster` ends it.
     """
     if is_rehearsal + replace + reopen > 1:
         raise Refused("--rehearsal, --replace and --reopen exclude each other; give only one")
@@ -163,9 +164,9 @@ def _explain(recorded: PromotionKind | None) -> None:
             warn(f"warning: the upstream cluster still accepts writes, at {server}")
         click.echo(
             "This is a rehearsal: no gate moves here, nothing is archived or backed up, and no "
-            "subscription runs. The upstream has no second site until you end it with `pgregent "
-            "demote-cluster`. To keep this cluster instead, run `pgregent promote-cluster "
-            "--replace`."
+            "subscription or job of pg_cron runs. The upstream has no second site until you end it "
+            "with `pgregent demote-cluster`. To keep this cluster instead, run `pgregent "
+            "promote-cluster --replace`."
         )
 
 

@@ -1,10 +1,11 @@
 """Says beforehand what the agent and a failover do to the server's subscriptions."""
 
 from pgregent.postgres.control import unmanaged
+from pgregent.postgres.queries.origins import read_origins
 from pgregent.postgres.server_config import ServerConfig
 from pgregent.postgres.subscriptions.catalog import read_subscriptions
 from pgregent.postgres.subscriptions.durability import must_be_raised
-from pgregent.postgres.subscriptions.origins import read_origins, warnings_about
+from pgregent.postgres.subscriptions.origins import warnings_about
 
 _PRICE = (
     "such a subscription loses no rows in a failover, but commits at most once per round trip to a "

@@ -14,6 +14,7 @@ from pgregent.postgres.formats.conf_format import HBA_CONF, IDENT_CONF, POSTGRES
 from pgregent.postgres.system.postmaster import listen_address
 from pgregent.postgres.wal.control_file import ControlData, controldata
 from pgregent.utilities.atomic_files import Owner
+from pgregent.utilities.background_workers import NO_SUBSCRIPTION_WORKERS
 from pgregent.utilities.postgresql_versions import Since
 
 FIXED_PARAMETERS: Mapping[str, Value] = {
@@ -72,7 +73,6 @@ HOLD_COMMAND = (
 )
 """Replaces an archive_command that must not run. It fails, so that PostgreSQL keeps the WAL."""
 
-SUBSCRIPTION_WORKERS = "max_logical_replication_workers"
 _ALL_WAL_MB = 2**31 - 1
 
 _WILDCARD_TO_LOOPBACK = {"": "127.0.0.1", "*": "127.0.0.1", "0.0.0.0": "127.0.0.1", "::": "::1"}
@@ -103,6 +103,8 @@ class Rehearsal:
     stops_subscriptions: bool
     discards_wal: bool
     """True if a rewind need not save the WAL that it removes."""
+    altered_file: Path | None = None
+    """It has the lines of postgresql.auto.conf that would override the isolation."""
 
     def parameters(self, major: int) -> dict[str, Value]:
         """Return the parameters that override the configured ones. All WAL is kept, on standbys
@@ -112,7 +114,7 @@ class Rehearsal:
             "archive_cleanup_command": "",
             "wal_keep_size": _ALL_WAL_MB,
             **({"archive_library": ""} if major >= Since.ARCHIVE_LIBRARY else {}),
-            **({SUBSCRIPTION_WORKERS: 0} if self.stops_subscriptions else {}),
+            **(NO_SUBSCRIPTION_WORKERS if self.stops_subscriptions else {}),
         }
 
 

@@ -3,7 +3,8 @@
 A rehearsal is a copy (see `backups/ownership`), whatever its archive_command is. Its members hold
 their WAL, so that it can still become the replacement with a complete archive. Unlike restored
 data, it cannot have its subscriptions disabled before it opens, because a standby's catalog is
-read-only. So its servers run without their workers, which takes a restart.
+read-only. So its servers run without their workers, and without pg_cron, which takes a restart
+(see utilities/background_workers.py).
 """
 
 import asyncio
@@ -25,11 +26,12 @@ from pgregent.periodic.work import Plan
 from pgregent.ports.keyring import Key
 from pgregent.postgres.archive import abandoned_files
 from pgregent.postgres.conf import auto_conf
+from pgregent.postgres.connections import sql
 from pgregent.postgres.queries import archive as archive_queries
 from pgregent.postgres.queries import config as config_queries
 from pgregent.postgres.saved import incidents
 from pgregent.postgres.server import LocalServer
-from pgregent.postgres.server_config import SUBSCRIPTION_WORKERS, Rehearsal
+from pgregent.postgres.server_config import Rehearsal
 from pgregent.standby_cluster.decisions.rehearsal import (
     Participation,
     abandoned_timelines,
@@ -39,6 +41,12 @@ from pgregent.standby_cluster.decisions.rehearsal import (
 )
 from pgregent.utilities import state_files
 from pgregent.utilities.atomic_files import remove_file
+from pgregent.utilities.background_workers import (
+    PRELOADED,
+    SUBSCRIPTION_WORKERS,
+    loads_workers,
+    needs_restart,
+)
 
 FILE = "rehearsal.json"
 _ALTERED_FILE = "alter-system.rehearsal.conf"
@@ -111,6 +119,7 @@ class Isolation:
         return Rehearsal(
             stops_subscriptions=promotion is not None and promotion.has_subscriptions,
             discards_wal=known.is_disposable and is_demoted,
+            altered_file=self._altered_file,
         )
 
     async def _remember(self) -> Participation | None:
@@ -129,8 +138,8 @@ class Isolation:
                 await self._end(register, known)
             elif (wanted := self._wanted(known)) is not None:
                 await self._reload(wanted)
-                if wanted.stops_subscriptions:
-                    await self._restart_if_due("restarting to stop the subscriptions' workers")
+                why = "restarting to stop the workers of subscriptions and jobs"
+                await self._restart_if_due(why, stops_subscriptions=wanted.stops_subscriptions)
 
     def _of_leader(self, register: Register) -> int:
         """Return the timeline of the primary or standby leader; 0 if it is unknown."""
@@ -144,6 +153,7 @@ class Isolation:
         config = self._server.config
         if config.rehearsal is not None and (abandoned := abandoned_timelines(register, known)):
             await asyncio.to_thread(abandoned_files.remove, config, abandoned, self._timeline)
+            await self._server.subscription_gaps.forget()
             if register.is_standby_cluster and known.is_disposable:
                 async with config.local_session() as conn:
                     mode = (await archive_queries.status(conn)).mode
@@ -151,8 +161,8 @@ class Isolation:
                 kinds = (SLOT_LOST, ARCHIVE_GAP)
                 await asyncio.to_thread(incidents.remove, config.state_dir, kinds, known.began_at)
         await self._reload(None)
-        why = "restarting to start the subscriptions' workers"
-        if not (known.stops_subscriptions and await self._restart_if_due(why)):
+        why = "restarting to start the workers of subscriptions and jobs"
+        if not await self._restart_if_due(why, stops_subscriptions=known.stops_subscriptions):
             await asyncio.to_thread(remove_file, self._file)
             self._known = self._reloaded = None
 
@@ -160,7 +170,7 @@ class Isolation:
         """Choose what the next start or reload gives the server."""
         config = self._server.config
         data_dir = config.data_dir
-        names = wanted.parameters(config.major) if wanted else {}
+        names = (*wanted.parameters(config.major), PRELOADED) if wanted else ()
         await asyncio.to_thread(
             auto_conf.keep_aside, data_dir, config.owner, self._altered_file, names
         )
@@ -173,10 +183,11 @@ class Isolation:
             await self._server.reload()
             self._reloaded = situation
 
-    async def _restart_if_due(self, why: str) -> bool:
-        """Return True until the server runs with the configured number of workers."""
+    async def _restart_if_due(self, why: str, *, stops_subscriptions: bool) -> bool:
+        """Return True until the server runs with the configured workers."""
         state = self._node.state
-        is_due = SUBSCRIPTION_WORKERS in await self._server.pending_restart()
+        pending = await self._server.pending_restart()
+        is_due = needs_restart(pending, stops_subscriptions=stops_subscriptions)
         if is_due and not state.settings.paused and not restart_refusal(state):
             self._post(Restart(why))
         return is_due
@@ -194,9 +205,11 @@ class Isolation:
         wanted = self._wanted(self._participation()) or config.rehearsal
         async with config.local_session() as conn:
             differing = await config_queries.differing(conn, wanted.parameters(config.major))
+            if loads_workers(await sql.value(conn, "SELECT current_setting(%s)", PRELOADED)):
+                differing.append(PRELOADED)
             mode = (await archive_queries.status(conn)).mode
         why_not = f"the rehearsal's {', '.join(differing)} is not in effect" if differing else ""
-        if SUBSCRIPTION_WORKERS in differing and state.settings.paused:
+        if {PRELOADED, SUBSCRIPTION_WORKERS}.intersection(differing) and state.settings.paused:
             why_not = "it has to restart, but the cluster is paused: run `pgregent resume`"
         return IsolationState(why_not=why_not, standbys_archive=mode == "always")
 

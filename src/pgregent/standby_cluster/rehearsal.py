@@ -28,8 +28,8 @@ def is_announced(statuses: Statuses) -> bool:
 
 
 def await_isolation(target: Target) -> None:
-    """Wait until no member can write to the archive or run a subscription. Raises Refused,
-    Unavailable."""
+    """Wait until no member can write to the archive, or run a subscription or a job. Raises
+    Refused, Unavailable."""
 
     def why_not(statuses: Statuses) -> str:
         silent = [name for name, status in statuses.by_node.items() if status is None]

@@ -213,6 +213,34 @@ async def test_a_recovery_reports_what_it_has_found_and_leaves_a_plain_primary(
     assert await source.execute("SELECT subenabled FROM pg_subscription") == [(False,)]
 
 
+@pytest.mark.postgresql(15)
+@pytest.mark.needs("pglogical")
+async def test_a_recovery_disables_the_subscriptions_of_pglogical(
+    config: ServerConfig, servers: pg.Servers
+) -> None:
+    source = await servers.primary(
+        "source", fsync="off", shared_preload_libraries="pglogical", max_worker_processes=0
+    )
+    for statement in (
+        "CREATE EXTENSION pglogical",
+        "INSERT INTO pglogical.node VALUES (1, 'node')",
+        "INSERT INTO pglogical.node_interface VALUES (1, 'node', 1, '')",
+        "INSERT INTO pglogical.subscription VALUES (1, 'moving', 1, 1, 1, 1, true, 'pgl_moving')",
+        "INSERT INTO pglogical.subscription VALUES (2, 'paused', 1, 1, 1, 1, false, 'pgl_paused')",
+        "SELECT pg_replication_origin_create(unnest('{pgl_moving, pgl_paused, loader}'::text[]))",
+    ):
+        await source.execute(statement)
+    source.stop()
+    wanted = Recovery(timeline=1, histories={}, above=1, settings={})
+    said = config.state_dir / "said"
+    done = await recovery.recover(config, source.data_dir, wanted, lambda _: None, said)
+    disabled, unknown = recovery.subscription_notes(done)
+    assert "moving" in disabled and "loader" in unknown
+    await source.start()
+    enabled = await source.execute("SELECT sub_enabled FROM pglogical.subscription")
+    assert enabled == [(False,), (False,)]
+
+
 async def test_a_new_cluster_notes_when_it_took_over_from_its_backup(
     config: ServerConfig, servers: pg.Servers
 ) -> None:

@@ -27,6 +27,7 @@ from pgregent.postgres.server_config import ServerConfig
 from pgregent.postgres.storage.tablespaces import all_links
 from pgregent.postgres.system.postmaster import postmaster_of
 from pgregent.utilities.atomic_files import file_errors, make_dir, write_file
+from pgregent.utilities.background_workers import NO_WORKERS
 
 _MARKER = "pgregent.copy"
 _CONTENTS = ("unfinished*", "data", "tablespace-*", "postgresql.log", ".s.PGSQL.*", _MARKER)
@@ -43,13 +44,12 @@ _INHERITED = (
 )
 """The parameters that may be needed to replay or to read the data."""
 _ISOLATED = {
+    **NO_WORKERS,
     "archive_mode": "off",
     "autovacuum": "off",
     "default_transaction_read_only": "on",
     "huge_pages": "off",
     "listen_addresses": "",
-    "max_logical_replication_workers": "0",
-    "max_worker_processes": "0",  # No jobs of extensions such as pg_cron.
     "port": str(_PORT),
     "unix_socket_permissions": "0700",
 }

@@ -64,8 +64,7 @@ def strip_auto_conf(
 def keep_aside(data_dir: Path, owner: Owner | None, aside: Path, names: Collection[str]) -> None:
     """Move the lines that set `names` from postgresql.auto.conf to the file `aside`. Put its other
     lines back, unless ALTER SYSTEM has set them again. Raises Refused."""
-    with file_errors(f"could not read {aside}"):
-        text = aside.read_text("utf-8", "surrogateescape") if aside.exists() else ""
+    text = _text_of(aside)
     before = {f[1]: f[2] for f in map(_SETTING.fullmatch, text.splitlines()) if f}
     lines = _read_lines(data_dir)
     present = dict(found for _, found in lines if found)
@@ -79,6 +78,16 @@ def keep_aside(data_dir: Path, owner: Owner | None, aside: Path, names: Collecti
         write_file(data_dir / AUTO_CONF, content, owner, mode=file_mode(data_dir))
     if not moved:
         remove_file(aside)
+
+
+def read_aside(aside: Path) -> dict[str, str]:
+    """Return the settings that `keep_aside` has moved to this file. Raises Refused."""
+    return parse_settings(_text_of(aside))
+
+
+def _text_of(aside: Path) -> str:
+    with file_errors(f"could not read {aside}"):
+        return aside.read_text("utf-8", "surrogateescape") if aside.exists() else ""
 
 
 def _as_lines(settings: Mapping[str, str]) -> str:

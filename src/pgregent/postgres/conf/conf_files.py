@@ -11,6 +11,7 @@ from pgregent.ports.postgres import Upstream
 from pgregent.postgres.conf import (
     access_files,
     auto_conf,
+    base_settings,
     hosts_file,
     logging_collector,
     manual_edits,
@@ -27,6 +28,7 @@ from pgregent.postgres.saved import slot_files
 from pgregent.postgres.server_config import (
     DEFAULT_PARAMETERS,
     LOGICAL_PARAMETERS,
+    Rehearsal,
     ServerConfig,
     raise_to_primary_values,
 )
@@ -44,6 +46,7 @@ from pgregent.utilities.atomic_files import (
     set_owner,
     write_file,
 )
+from pgregent.utilities.background_workers import PRELOADED, without_workers
 from pgregent.utilities.postgresql_versions import Since
 
 log = logging.getLogger("pgregent")
@@ -151,6 +154,8 @@ def write_static(
         # pg_rewind starts a server to finish recovery, which finds its data by this parameter.
         parameters["data_directory"] = str(config.data_dir)
     parameters["unix_socket_directories"] = _socket_directories(config)
+    if config.rehearsal is not None:
+        parameters[PRELOADED] = without_workers(_configured_libraries(config, config.rehearsal))
     parameters |= hosts_file.parameters(config)
     sizes = wal_sizes.defaults(segment_size or wal_sizes.segment_size(config))
     defaults = {**DEFAULT_PARAMETERS, **sizes, **hosts_file.defaults(config)}
@@ -169,6 +174,15 @@ def _write(config: ServerConfig, name: str, text: str | bytes, *, durably: bool 
 
 def _included_file(config: ServerConfig) -> str:
     return conf_format.BASE_CONF if config.custom_conf is None else conf_format.CUSTOM_CONF
+
+
+def _configured_libraries(config: ServerConfig, rehearsal: Rehearsal) -> str:
+    """Return the libraries that the server would preload if there were no rehearsal."""
+    altered = auto_conf.read_aside(rehearsal.altered_file) if rehearsal.altered_file else {}
+    given = {**config.parameters, **altered}
+    if PRELOADED in given:
+        return given[PRELOADED]
+    return base_settings.read(config, config.conf_dir / _included_file(config), PRELOADED)
 
 
 def _socket_directories(config: ServerConfig) -> str:

@@ -3,43 +3,20 @@ one, which local clients use."""
 
 import contextlib
 import os
-from functools import lru_cache
 from pathlib import Path
 
-from pgregent.core.errors import Refused, Unavailable
+from pgregent.postgres.conf import base_settings
 from pgregent.postgres.process.environment import may_write
 from pgregent.postgres.server_config import ServerConfig
-from pgregent.utilities.atomic_files import Owner, set_owner
-from pgregent.utilities.capture import capture
-
-_PARSER_TIMEOUT_S = 5.0
+from pgregent.utilities.atomic_files import set_owner
 
 
 def default_directories(config: ServerConfig, base: Path) -> str:
     """Return unix_socket_directories as compiled in or as set in the file `base`, without the
     directories where this server could not create its socket and so would not start."""
-    try:
-        mtime = base.stat().st_mtime_ns
-    except OSError:
-        return ""
-    found = _read_setting(config.bin_dir, config.data_dir, config.owner, base, mtime)
+    found = base_settings.read(config, base, "unix_socket_directories")
     directories = (directory.strip() for directory in found.split(","))
     return ", ".join(d for d in directories if d and _is_usable(Path(d), config))
-
-
-@lru_cache(maxsize=8)
-def _read_setting(
-    bin_dir: Path, data_dir: Path, owner: Owner | None, base: Path, _mtime: int
-) -> str:
-    """Ask PostgreSQL's parser for the parameter; empty if it rejects the file."""
-    paths = ("-D", str(data_dir.absolute()), f"--config-file={base.absolute()}")
-    program = bin_dir / "postgres"
-    name = "unix_socket_directories"
-    try:
-        done = capture(program, "-C", name, *paths, timeout=_PARSER_TIMEOUT_S, owner=owner)
-    except (Refused, Unavailable):
-        return ""
-    return done.stdout.splitlines()[-1] if done.returncode == 0 and done.stdout else ""
 
 
 def _is_usable(directory: Path, config: ServerConfig) -> bool:

@@ -16,6 +16,7 @@ from typing import TypeVar
 
 from pgregent.core.errors import Refused
 from pgregent.postgres.conf import conf_files, hba
+from pgregent.postgres.datadir import extension_subscriptions
 from pgregent.postgres.formats import conf_format
 from pgregent.postgres.process import long_scripts, tools
 from pgregent.postgres.promotion import unlogged_sequences
@@ -71,7 +72,12 @@ _DATABASES = (
     "SELECT encode(textsend(datname::text), 'hex') AS database FROM pg_catalog.pg_database "
     "WHERE (datallowconn OR datconnlimit = -2) AND datname <> 'template1'\n"
 )
-_OUTCOMES = (_STOP, _LAST_COMMIT, _SUBSCRIPTION, _DATABASE)
+_OUTCOMES = (
+    *(_STOP, _LAST_COMMIT, _SUBSCRIPTION, _DATABASE),
+    *(extension_subscriptions.ORIGIN, extension_subscriptions.SUBSCRIPTION),
+)
+_FOR_EACH_DATABASE = {"archive_mode": "off", "wal_keep_size": "1TB", "shared_preload_libraries": ""}
+"""With archiving, every shutdown would begin another segment. See `_leave_for_archiver`."""
 
 Progress = Callable[[str], None]
 T = TypeVar("T")
@@ -113,6 +119,8 @@ class Recovered:
     """Those that the recovery has disabled."""
     databases: tuple[str, ...]
     """Those that should accept connections, except template1, in which the recovery has run."""
+    extension_notes: tuple[str, ...] = ()
+    """What has become of the subscriptions of extensions, such as pglogical."""
 
 
 async def recover(
@@ -135,11 +143,13 @@ async def recover(
         await asyncio.to_thread(unlogged_sequences.repair_stopped, place, config.major)
         missed = await asyncio.to_thread(_first_missed, place, end_lsn)
     progress(f"promoted to timeline {timeline}; setting the passwords")
-    more = _DATABASES if recovery.keeps_subscriptions else _DATABASES + _ENABLED + _DISABLE
+    more = _DATABASES
+    if not recovery.keeps_subscriptions:
+        more += _ENABLED + _DISABLE + extension_subscriptions.LIST_ORIGINS
     answers = await set_passwords(config, place, output_file, more)
     control = await asyncio.to_thread(config.control_data, place)
     times = [datetime.fromisoformat(time).astimezone(UTC) for time in _found(_LAST_COMMIT, output)]
-    return Recovered(
+    done = Recovered(
         system_id=control.system_identifier,
         timeline=timeline,
         end_lsn=end_lsn,
@@ -149,11 +159,34 @@ async def recover(
         subscriptions=_found(_SUBSCRIPTION, answers),
         databases=tuple(os.fsdecode(bytes.fromhex(name)) for name in _found(_DATABASE, answers)),
     )
+    if origins := _found(extension_subscriptions.ORIGIN, answers):
+        progress("disabling the subscriptions of extensions")
+        notes = await _disable_in_each_database(restored, done, origins, output_file)
+        return replace(done, extension_notes=notes)
+    return done
+
+
+async def _disable_in_each_database(
+    restored: ServerConfig, done: Recovered, origins: Sequence[str], output_file: Path
+) -> tuple[str, ...]:
+    """Disable the subscriptions that have these origins, and return the notes for the operator. A
+    damaged database does not keep the others from being restored."""
+    settings = {**_PASSWORD_SAFE_SETTINGS, **_FOR_EACH_DATABASE}
+    statements = extension_subscriptions.DISABLE
+    found = dict[str, str]()
+    for name in done.databases:
+        with contextlib.suppress(Refused):
+            output = await _run_single_user(restored, output_file, settings, statements, name)
+            found |= extension_subscriptions.notes_by_origin(name, output)
+        if found.keys() >= set(origins):
+            break
+    await asyncio.to_thread(_leave_for_archiver, restored, done)
+    return tuple(extension_subscriptions.notes(origins, found))
 
 
 def subscription_notes(done: Recovered) -> tuple[str, ...]:
     """Tell the operator what to do about each subscription that the recovery has disabled."""
-    return tuple(
+    return done.extension_notes + tuple(
         f"the subscription {name} was disabled. If this cluster replaces its original, copy the "
         "tables again, or accept that the publisher does not resend changes; then run ALTER "
         "SUBSCRIPTION ... ENABLE. In a copy, leave it disabled, and set its slot_name to NONE "
@@ -168,21 +201,24 @@ async def unusable_databases(
     """Connect to each database of the recovered `place`, and return the errors by name."""
     restored = replace(config, data_dir=place, config_dir=None)
     errors = dict[str, str]()
-    # With archiving, every shutdown would begin another segment.
-    settings = {"archive_mode": "off", "wal_keep_size": "1TB", "shared_preload_libraries": ""}
     for count, name in enumerate(done.databases):
         if count % 20 == 0:
             progress(f"connecting to each database: {count} of {len(done.databases)}")
         try:
-            await _run_single_user(restored, output_file, settings, database=name)
+            await _run_single_user(restored, output_file, _FOR_EACH_DATABASE, database=name)
         except Refused as error:
             errors[name] = str(error).removeprefix("recovery failed: ")
-    size = segments.segment_size(place)
-    control = await asyncio.to_thread(restored.control_data)
-    for number in range(done.end_lsn // size, control.redo_lsn // size):
-        name = segment_name(done.timeline, number, size)
-        write_file(place / "pg_wal" / "archive_status" / f"{name}.ready", "", config.owner)
+    await asyncio.to_thread(_leave_for_archiver, restored, done)
     return errors
+
+
+def _leave_for_archiver(restored: ServerConfig, done: Recovered) -> None:
+    """Mark the segments that have been completed since the recovery as ready for the archive."""
+    place = restored.data_dir
+    size = segments.segment_size(place)
+    for number in range(done.end_lsn // size, restored.control_data().redo_lsn // size):
+        name = segment_name(done.timeline, number, size)
+        write_file(place / "pg_wal" / "archive_status" / f"{name}.ready", "", restored.owner)
 
 
 async def set_passwords(

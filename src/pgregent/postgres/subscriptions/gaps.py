@@ -16,9 +16,10 @@ from pgregent.core.types.problem_kinds import SUBSCRIPTION_GAP
 from pgregent.periodic.runner import Runner
 from pgregent.periodic.work import Plan
 from pgregent.postgres.monitor.observer import Observer
+from pgregent.postgres.queries.origins import read_origins
 from pgregent.postgres.saved import incidents
 from pgregent.postgres.subscriptions.catalog import Subscription, listed, read_subscriptions
-from pgregent.postgres.subscriptions.origins import is_of_pglogical, named, read_origins
+from pgregent.postgres.subscriptions.origins import is_of_pglogical, named
 from pgregent.utilities import state_files
 from pgregent.utilities.asyncio_tasks import FileRunner
 from pgregent.utilities.atomic_files import remove_file

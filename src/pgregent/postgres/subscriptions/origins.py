@@ -5,15 +5,14 @@ PostgreSQL does not show which process holds an origin, so a disabled subscripti
 """
 
 from collections.abc import Sequence
-from typing import LiteralString
 
 from pgregent.core.types.observation import PgState, Postgres, Problem
 from pgregent.core.types.problem_kinds import SUBSCRIPTION_UNPROTECTED
 from pgregent.periodic.runner import Runner
 from pgregent.periodic.work import Plan
-from pgregent.postgres.connections import sql
 from pgregent.postgres.monitor.observer import Observer
-from pgregent.postgres.subscriptions.catalog import TIMEOUT, listed, quoted
+from pgregent.postgres.queries.origins import read_origins
+from pgregent.postgres.subscriptions.catalog import listed, quoted
 
 CHECK_EVERY = 5.0
 IDLE_CHECK_EVERY = 60.0
@@ -21,17 +20,7 @@ IDLE_CHECK_EVERY = 60.0
 CHECK_AFTER = 1.0
 """Seconds by which the first check is put off, so that it delays no new primary's commits."""
 
-OTHER_ORIGINS: LiteralString = (
-    "SELECT roname FROM pg_catalog.pg_replication_origin"
-    " WHERE roname !~ '^pg_([0-9]|squeeze)' ORDER BY 1"
-)
-"""pg_squeeze has an origin while it rewrites a table, but subscribes to nothing."""
 _OF_PGLOGICAL = "pgl_"
-
-
-async def read_origins(conn: sql.Connection) -> tuple[str, ...]:
-    """Return the origins that no row of pg_subscription owns. Raises Refused, Unavailable."""
-    return tuple(row["roname"] for row in await sql.fetch(conn, OTHER_ORIGINS, timeout=TIMEOUT))
 
 
 def is_of_pglogical(origin: str) -> bool:

@@ -28,6 +28,7 @@ from pgregent.postgres.server_config import ServerConfig
 from pgregent.postgres.system.postmaster import kill_data_dir_processes, postmaster_of
 from pgregent.upgrade.steps.facts import PLUGINS, Cluster, Database
 from pgregent.utilities.atomic_files import Owner, file_errors, set_owner, write_file
+from pgregent.utilities.background_workers import NO_WORKERS
 from pgregent.utilities.file_locks import try_flock
 from pgregent.utilities.parameter_names import CLUSTER_WIDE
 from pgregent.utilities.postgresql_versions import Since
@@ -47,8 +48,7 @@ _LIBPQ = re.compile(
 )
 _OVERRIDES = {
     # A subscription's or an extension's worker would write what the standbys never get.
-    "max_worker_processes": "0",
-    "max_logical_replication_workers": "0",
+    **NO_WORKERS,
     "synchronous_standby_names": "",
     "max_slot_wal_keep_size": "-1",
     "default_transaction_read_only": "off",
