@@ -236,6 +236,7 @@ async def test_a_recovery_disables_the_subscriptions_of_pglogical(
     done = await recovery.recover(config, source.data_dir, wanted, lambda _: None, said)
     disabled, unknown = recovery.subscription_notes(done)
     assert "moving" in disabled and "loader" in unknown
+    source.configure(max_worker_processes=0)
     await source.start()
     enabled = await source.execute("SELECT sub_enabled FROM pglogical.subscription")
     assert enabled == [(False,), (False,)]

@@ -38,7 +38,7 @@ SYNCHRONIZE_PGLOGICAL = (
     "format('%I.%I', sync_nspname, sync_relname) AS name "
     "FROM pglogical.subscription JOIN pglogical.local_sync_status ON sync_subid = sub_id "
     "WHERE sub_enabled AND sync_relname IS NOT NULL; "
-    "EXECUTE (SELECT 'TRUNCATE ' || string_agg(name, ', ') FROM subscribed); "
+    "EXECUTE (SELECT 'TRUNCATE ' || string_agg('ONLY ' || name, ', ') FROM subscribed); "
     "PERFORM pglogical.alter_subscription_resynchronize_table(sub_name, name::regclass, false) "
     "FROM subscribed WHERE sync_status <> 'i'; END $$"
 )
