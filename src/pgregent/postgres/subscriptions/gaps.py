@@ -133,4 +133,6 @@ class SubscriptionGaps:
         for text in gaps_after(due, config.name, subscriptions, origins):
             problem = Problem(kind=SUBSCRIPTION_GAP, text=text)
             await self._files(incidents.add, config.state_dir, problem)
+            if problem not in await self._files(incidents.current, config.state_dir):
+                raise Refused(f"could not record that {text}")
         await self.forget()
