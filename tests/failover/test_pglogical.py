@@ -13,11 +13,11 @@ from pgregent.core.types.problem_kinds import SUBSCRIPTION_GAP, SUBSCRIPTION_UNP
 from pgregent.postgres.subscriptions import gaps
 from tests.rigs.cluster.configured import ConfiguredCluster
 from tests.rigs.cluster.pglogical import COUNTS, PARAMETERS, Provider, running_provider
+from tests.rigs.hosts.page import recipe
 from tests.rigs.waiting import until
 
 pytestmark = [pytest.mark.postgresql(15), pytest.mark.needs("pglogical")]
 
-OPERATIONS = Path(__file__).parents[2] / "docs/operations.md"
 STRICT = {"synchronous_mode": True, "synchronous_mode_strict": True}
 
 
@@ -90,9 +90,7 @@ def test_no_row_is_lost_when_only_postgresql_crashes(
 def test_the_manuals_trigger_keeps_the_rows_of_a_lost_host(
     cluster: ConfiguredCluster, provider: Provider
 ) -> None:
-    statements = re.search(r"CREATE FUNCTION wait_for_standby[^`]*", OPERATIONS.read_text())
-    assert statements is not None
-    cluster.sql("a", statements[0])
+    cluster.sql("a", recipe("operations.md", "Subscribe to another server", "CREATE TRIGGER"))
     with no_wal_is_sent(cluster):
         provider.publish()
         waits = "SELECT wait_event FROM pg_stat_activity WHERE backend_type ~ '^pglogical apply'"
