@@ -140,7 +140,7 @@ async def recover(
             replay = _run_single_user(restored, output_file, {}, idle=idle)
             output = await reporting(replay, _Replay(restored).advance, progress)
         end_lsn = await asyncio.to_thread(_clean_up, restored, timeline)
-        await asyncio.to_thread(unlogged_sequences.repair_stopped, place, config.major)
+        await asyncio.to_thread(unlogged_sequences.repair_stopped, place, restored.major)
         missed = await asyncio.to_thread(_first_missed, place, end_lsn)
     progress(f"promoted to timeline {timeline}; setting the passwords")
     more = _DATABASES
