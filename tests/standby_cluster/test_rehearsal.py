@@ -189,6 +189,7 @@ def test_only_a_replacement_runs_jobs_and_the_subscriptions_of_extensions(bin_di
 
         sites.run("promote-cluster", "--rehearsal")
         primary = second.wait_passing("/primary")
+        log = second.base / primary / "agent.log"
         for name in second.names:
             second.wait_sql(name, "SHOW shared_preload_libraries", [("pg_stat_statements",)])
         assert not {"subscription_gap", "subscription_unprotected"} & sites.findings()
@@ -201,6 +202,7 @@ def test_only_a_replacement_runs_jobs_and_the_subscriptions_of_extensions(bin_di
         second.wait_sql(primary, runs, [(before + 1,)])
         until("the gap is reported", lambda: "subscription_gap" in sites.findings())
         until("the rehearsal has ended", lambda: "rehearsal" not in sites.findings())
+        assert log.read_text().count(": restart (term") == 2, "one at the start, one at the end"
 
 
 def test_no_rehearsal_begins_while_a_standby_might_archive_it(bin_dir: Path) -> None:

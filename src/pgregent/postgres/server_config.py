@@ -103,6 +103,8 @@ class Rehearsal:
     stops_subscriptions: bool
     discards_wal: bool
     """True if a rewind need not save the WAL that it removes."""
+    omits_libraries: bool = False
+    """True if the server preloads no library that runs jobs or subscriptions."""
     altered_file: Path | None = None
     """It has the lines of postgresql.auto.conf that would override the isolation."""
 

@@ -119,6 +119,7 @@ class Isolation:
         return Rehearsal(
             stops_subscriptions=promotion is not None and promotion.has_subscriptions,
             discards_wal=known.is_disposable and is_demoted,
+            omits_libraries=promotion is not None,
             altered_file=self._altered_file,
         )
 
@@ -138,8 +139,9 @@ class Isolation:
                 await self._end(register, known)
             elif (wanted := self._wanted(known)) is not None:
                 await self._reload(wanted)
-                why = "restarting to stop the workers of subscriptions and jobs"
-                await self._restart_if_due(why, stops_subscriptions=wanted.stops_subscriptions)
+                if wanted.omits_libraries:
+                    why = "restarting to stop the workers of subscriptions and jobs"
+                    await self._restart_if_due(why, stops_subscriptions=wanted.stops_subscriptions)
 
     def _of_leader(self, register: Register) -> int:
         """Return the timeline of the primary or standby leader; 0 if it is unknown."""
@@ -170,7 +172,9 @@ class Isolation:
         """Choose what the next start or reload gives the server."""
         config = self._server.config
         data_dir = config.data_dir
-        names = (*wanted.parameters(config.major), PRELOADED) if wanted else ()
+        names = [*wanted.parameters(config.major)] if wanted else []
+        if wanted and wanted.omits_libraries:
+            names.append(PRELOADED)
         await asyncio.to_thread(
             auto_conf.keep_aside, data_dir, config.owner, self._altered_file, names
         )

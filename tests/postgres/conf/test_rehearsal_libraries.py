@@ -35,7 +35,9 @@ def test_an_operators_other_change_causes_no_restart() -> None:
 async def test_the_libraries_are_left_out_wherever_they_are_configured(members: Members) -> None:
     config = (await primary(members)).config
     aside = config.state_dir / "aside.conf"
-    rehearsal = Rehearsal(stops_subscriptions=False, discards_wal=False, altered_file=aside)
+    rehearsal = Rehearsal(
+        stops_subscriptions=False, discards_wal=False, omits_libraries=True, altered_file=aside
+    )
 
     def preloaded(**parameters: str) -> str:
         conf_files.write_static(replace(config, rehearsal=rehearsal, parameters=parameters))

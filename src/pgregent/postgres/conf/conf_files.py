@@ -154,7 +154,7 @@ def write_static(
         # pg_rewind starts a server to finish recovery, which finds its data by this parameter.
         parameters["data_directory"] = str(config.data_dir)
     parameters["unix_socket_directories"] = _socket_directories(config)
-    if config.rehearsal is not None:
+    if config.rehearsal is not None and config.rehearsal.omits_libraries:
         parameters[PRELOADED] = without_workers(_configured_libraries(config, config.rehearsal))
     parameters |= hosts_file.parameters(config)
     sizes = wal_sizes.defaults(segment_size or wal_sizes.segment_size(config))
