@@ -81,6 +81,6 @@ folder = pathlib.Path({str(tmp_path)!r})
 found = {{file: load(folder / file, kind) for file, kind in kinds.items() if kind}}"""
     theirs = read_by(old, statements)
     new = {"disconnected-consumers.json", "dropped-slot-copies.json", "managed-slots.json"}
-    new |= {"rehearsal.json", "replacement.json", "subscription-check.json"}
+    new |= {"rehearsal.json", "replacement.json", "second-sites.json", "subscription-check.json"}
     assert theirs.keys() == ours.keys() - new
     assert_whole(theirs, ours)

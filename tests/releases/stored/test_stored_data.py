@@ -55,7 +55,6 @@ from pgregent.postgres.saved import incidents, slot_files
 from pgregent.postgres.server_config import ServerConfig
 from pgregent.postgres.slots import disk_room, slot_owners
 from pgregent.postgres.storage import inspection, markers, suspects
-from pgregent.postgres.subscriptions import gaps
 from pgregent.stalls import recorder
 from pgregent.standby_cluster import isolation
 from pgregent.standby_cluster.decisions.rehearsal import Participation
@@ -423,7 +422,6 @@ READERS: dict[str, Check] = {
     "*/rehearsal.json": state_file(isolation.FILE, Participation),
     "*/repair.json": json_of(repair.read_record),
     "*/replacement.json": state_file(notices.FILE, Replacement),
-    "*/subscription-check.json": state_file(gaps.FILE, gaps.DueCheck),
     "*/suspect-tablespaces.json": json_of(partial(suspects.find, is_first_sight=False)),
     "*/watcher.key": check_watcher_key,
     "*/global/pgsql_tmp.pgregent-disks.json": json_of(markers.read_list),
