@@ -152,6 +152,9 @@ def _with_promotion(state: State, register: Register, vote: Vote, newest: int) -
         term = newest + 1 + skipped_timelines.AFTER_PROMOTION_FROM_OWN_TIMELINE
     else:
         term = max(newest + 1 + skipped_timelines.AFTER_PROMOTION, register.last_term + 1)
+    if (notice := state.second_site.notice) is not None:
+        # A replaced cluster is reopened, and has not followed its successor's timelines.
+        term = max(term, notice.term + skipped_timelines.AFTER_PROMOTION)
     parent = vote.position
     entry = Term(
         term=term,

@@ -28,6 +28,7 @@ from pgregent.core.types.durable import Stage
 from pgregent.core.types.observation import NEEDS_CLONE, Divergence, PgState, Postgres
 from pgregent.core.types.record import Record, Vote
 from pgregent.core.types.register import Incarnation, Position, Term
+from pgregent.core.types.replacement import Replacement
 from tests.core.simulator.stories.replication.standby_cluster_helpers import NOW, A, B, C, member
 
 
@@ -115,12 +116,25 @@ def test_a_lost_site_comes_back_without_taking_writes(stage: Stage) -> None:
 
 
 @pytest.mark.parametrize(
-    ("used", "timeline", "term"), [(0, 1, 26), (26, 1, 27), (1, 1, 50), (1, 26, 51)]
+    ("used", "timeline", "replaced_in", "term"),
+    [
+        (0, 1, 0, 26),
+        (26, 1, 0, 27),
+        (1, 1, 0, 50),
+        (1, 26, 0, 51),
+        (1, 26, 26, 51),
+        (1, 1, 26, 50),
+        (2, 1, 26, 50),  # The closed cluster has elected a member, and never promoted it.
+        (1, 1, 50, 74),
+    ],
 )
 def test_a_promotion_takes_a_term_that_no_site_has_used(
-    used: int, timeline: int, term: int
+    used: int, timeline: int, replaced_in: int, term: int
 ) -> None:
     state = member(led_by(A, 5, 1, "7", ""))
+    if replaced_in:
+        notice = Replacement(system_id="7", parent=1, term=replaced_in, servers=())
+        state.second_site.notice = notice
     register = as_standby_cluster(state, replace(led_by(A, 5, 1, "7", ""), term=used), "demoted")
     state.durable = replace(state.durable, register=register)
     state.settings = replace(state.settings, is_standby_cluster=False, promotes=True)
