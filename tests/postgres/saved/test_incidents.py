@@ -1,6 +1,7 @@
 """Tests that reports of damaged data are kept until they are cleared."""
 
 from concurrent.futures import ThreadPoolExecutor
+from dataclasses import replace
 from functools import partial
 from pathlib import Path
 
@@ -34,4 +35,16 @@ def test_a_cleared_incident_does_not_return_but_the_same_damage_is_reported_agai
     incidents.merge(tmp_path, outdated)
     assert incidents.current(tmp_path) == ()
     incidents.add(tmp_path, problem)
+    assert incidents.current(tmp_path) == (problem,)
+
+
+def test_clearing_a_report_does_not_clear_the_same_damage_that_has_happened_since(
+    tmp_path: Path,
+) -> None:
+    problem = Problem(kind=SLOT_LOST, text="slot")
+    listed = incidents.Incident(kind=problem.kind, text=problem.text, at=1.0)
+    incidents.merge(tmp_path, [listed])
+    incidents.add(tmp_path, problem)
+    assert incidents.current(tmp_path) == (problem,)
+    incidents.merge(tmp_path, [replace(listed, is_cleared=True)])
     assert incidents.current(tmp_path) == (problem,)

@@ -43,12 +43,13 @@ class Incident:
 
 
 def add(state_dir: Path, problem: Problem) -> None:
-    """Report `problem` from now on."""
+    """Report `problem` from now on. It takes the place of an open incident with the same text, so
+    that the operator does not clear new damage with an old report."""
     with _LOCK:
-        if problem in current(state_dir):
-            return
+        new = Incident(kind=problem.kind, text=problem.text, at=time.time())
+        same = (one for one in read(state_dir) if replace(one, at=new.at) == new)
         try:
-            _merge(state_dir, [Incident(kind=problem.kind, text=problem.text, at=time.time())])
+            _merge(state_dir, [*(replace(one, is_cleared=True) for one in same), new])
         except Refused as error:
             log.error("%s (this incident was not recorded: %s)", problem.text, error)
 
