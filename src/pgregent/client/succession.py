@@ -8,6 +8,7 @@ from pgregent.api.client import Status, Statuses
 from pgregent.client.members import find_member, require_register
 from pgregent.core.codec import VERSION, decode
 from pgregent.core.quorum import WalEnds, can_elect
+from pgregent.core.timing import DRIFT
 from pgregent.core.types.observation import PgState
 from pgregent.core.types.register import Incarnation, Position, Register
 from pgregent.messages.status import LossStatus, MemberStatus
@@ -17,7 +18,7 @@ from pgregent.utilities.wal_names import parse_lsn
 def longest_lease(status: Status) -> float:
     """Return the seconds for which an election may wait for an asynchronous primary's lease."""
     register = status.get("register") or {}
-    return max((rule.get("lease", 0.0) for rule in register.get("rules", ())), default=0.0)
+    return DRIFT * max((rule.get("lease", 0.0) for rule in register.get("rules", ())), default=0.0)
 
 
 @dataclass(frozen=True, slots=True)

@@ -55,6 +55,7 @@ from pgregent.core.timing import (
     GONE_AFTER,
     NEWS_WITHIN,
     STEP_TIMEOUT,
+    surely_expired,
 )
 from pgregent.core.types.observation import PgState
 from pgregent.core.types.record import Record, Vote
@@ -269,9 +270,10 @@ def plan_accepted_loss(state: State) -> None:
     if state.is_primary and not state.postgres.damaged_wal:
         state.operations.accepted_loss = None
         return
+    limit = GONE_AFTER + surely_expired(register.longest_lease)
     if register.seq > asked.seq + 1 or (register.seq > asked.seq and not register.electing):
         _cancel(state, Reason("election_ended", f"the cluster's state has changed: {register.why}"))
-    elif state.now - operation.since > (limit := GONE_AFTER + register.longest_lease):
+    elif state.now - operation.since > limit:
         _cancel(state, Reason("timed_out", f"not finished within {limit:.0f} s: {state.why}"))
     elif state.postgres.damaged_wal:
         operation.restarts = True

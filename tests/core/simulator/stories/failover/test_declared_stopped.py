@@ -46,6 +46,20 @@ def test_the_whole_lease_is_awaited_and_counted_down(short_lease: bool) -> None:
     assert all(-0.5 < at - story.now < 30.0 for at in promised)
 
 
+def test_the_operation_outlasts_a_long_lease() -> None:
+    """The wait includes minutes for clock drift. Simulating an hour would take too long."""
+    story = in_maintenance(3600.0)
+    story["n1"].kill(silently=True)
+    story.run(PATIENCE)
+    assert ask(story, "n2") == ""
+    story.run(1.0)
+    operations = state_of(story, "n2").operations
+    assert operations.accepted_loss is not None
+    operations.accepted_loss.since -= 3600.0
+    story.run(2.0)
+    assert operations.accepted_loss is not None, operations.last.accepted_loss_failure
+
+
 def test_a_primary_that_was_only_cut_off_has_stopped_by_then() -> None:
     """The operator was wrong. With one of two standbys, n1 commits for its whole lease."""
     story = in_maintenance(40.0, members=3)
