@@ -45,7 +45,7 @@ def show_config(target: Target) -> None:
     cls=Command,
     examples={
         "Change a PostgreSQL parameter.": "pgregent edit-config --pg work_mem=8MB",
-        "Tolerate a silent primary for six seconds.": (
+        "Tolerate a silent primary for nine seconds.": (
             "pgregent edit-config --set failover_timeout=9"
         ),
         "Admit an application's host.": (

@@ -74,7 +74,7 @@ def change_the_configuration(demo: Demo) -> None:
 def choose_the_timeout(demo: Demo) -> None:
     host = demo.hosts["db1"]
     host.sh(recipe("timeout.md", "", "edit-config"), "y\n")
-    until("the timeout is in force", lambda: "up to 5.3 s" in host.sh("pgregent why"))
+    until("the timeout is in force", lambda: "up to 8.3 s" in host.sh("pgregent why"))
     host.sh("pgregent edit-config --force --set failover_timeout=null")
 
 
