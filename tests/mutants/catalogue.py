@@ -162,8 +162,8 @@ MUTANTS: tuple[Mutant, ...] = (
     Mutant(
         name="older sync sets dropped at the election",
         file="core/failover/election.py",
-        old="sync_sets=with_sync_set(retired, make_sync_set(state, winner, followers)),",
-        new="sync_sets=(make_sync_set(state, winner, followers),),",
+        old="sync_sets=with_sync_set(retired, first),",
+        new="sync_sets=(first,),",
         why="A member without the old term's commits can win an election before the barrier.",
         caught_by=SYNC_SETS + "test_the_elected_member_dies_and_only_a_lagging_standby_is_left",
         says="S1: ",

@@ -177,6 +177,7 @@ def _register_change(state: State, old: Register, new: Register) -> Rules:
         return
     if state.settings.minimum_k and new.sync_set.is_alone and new.sync_set != old.sync_set:
         is_requested = new.restore != old.restore or records_loss(new, after=old.newest_term)
+        is_requested |= state.dcs.restore_requested_at >= 0 and new.term > old.term
         yield (
             is_requested and state.settings.strict_after_first_standby,
             "In strict mode, only an operator's command lets a primary commit alone, and only with "

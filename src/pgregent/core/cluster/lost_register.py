@@ -88,6 +88,8 @@ def recreate_register_on_request(state: State, seq: int) -> None:
     restored = replace(register, terms=(*register.terms, skipped))
     if _is_left_alone(state, register) and (alone := single_server_set(state, state.me)).is_alone:
         restored = replace(restored, sync_sets=with_sync_set(register, alone))
+    if not state.is_primary:
+        state.dcs.restore_requested_at = state.now
     _write(state, loss, restored, why)
 
 

@@ -51,6 +51,8 @@ class DcsView:
     absent_since: float | None = None
     """When a read first showed that the DCS has no register; None once this member has seen one."""
     loss: RegisterLoss | None = None
+    restore_requested_at: float = float("-inf")
+    """When `pgregent dcs restore` last had this member restore another primary's register."""
     own_record: Record | None = None
     """This member's own heartbeat, as last read back from its key in the DCS."""
     cas: WriteRegister | None = None

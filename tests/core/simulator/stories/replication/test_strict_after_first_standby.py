@@ -115,6 +115,53 @@ def test_dcs_restore_opens_a_primary_whose_standbys_are_lost(after_first_standby
         story.never_acknowledges("n1", 10.0)
 
 
+def restore_dcs_on_last_standby(story: Story) -> None:
+    """n3 fails first, so n2 has every commit, and an ordinary election can promote it."""
+    story["n3"].kill()
+    story.until("n3 no longer counts", lambda: story.rule() == "ANY 1 (n2)", 20.0)
+    story.run(2.0)
+    story.dcs.forget()
+    story["n1"].kill(silently=True)
+    story.run(10.0)
+    agent = story["n2"].agent
+    assert agent is not None and agent.state.register is not None and story.dcs.register is None
+    agent.post(RecreateRegister(agent.state.register.seq))
+
+
+@pytest.mark.parametrize("after_first_standby", [True, False])
+def test_dcs_restore_opens_the_last_standby(after_first_standby: bool) -> None:
+    story = strict_story(after_first_standby=after_first_standby)
+    restore_dcs_on_last_standby(story)
+    story.primary_is("n2", 40.0)
+    if after_first_standby:
+        story.acknowledges("n2")
+        assert_strict_again(story, "n2", "n3")
+    else:
+        story.never_acknowledges("n2", 10.0)
+
+
+def test_dcs_restore_does_not_cover_the_loss_of_a_primary_that_has_returned() -> None:
+    story = strict_story()
+    story["n3"].kill()
+    story.until("n3 no longer counts", lambda: story.rule() == "ANY 1 (n2)", 20.0)
+    story.run(2.0)
+    story.isolate("n1")
+    story.dcs.forget()
+    story.run(3.0)
+    agent = story["n2"].agent
+    assert agent is not None and agent.state.register is not None
+    agent.post(RecreateRegister(agent.state.register.seq))
+    story.until("the register is back", lambda: story.dcs.register is not None, 2.0)
+    restored = story.register
+    story.heal()
+    story.run(10.0)
+    story.acknowledges("n1")
+    assert story.register == restored
+    story["n1"].kill()
+    story.primary_is("n2", 40.0)
+    story.never_acknowledges("n2", 10.0)
+
+
 @pytest.mark.parametrize("after_first_standby", [True, False])
 def test_a_promoted_site_opens_without_a_standby(after_first_standby: bool) -> None:
     register = led_by(A, 5, 0, "77", "")
