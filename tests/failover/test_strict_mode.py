@@ -117,6 +117,11 @@ def test_a_removal_that_leaves_two_members_asks(cluster: ConfiguredCluster) -> N
     cluster.sql("n1", "INSERT INTO t VALUES (1)")
 
 
+def has_lost_dcs(cluster: ConfiguredCluster, name: str) -> bool:
+    code, status = cluster.get(name, "/pgregent/status")
+    return code == 200 and bool(status["dcs"]["lost"])
+
+
 class _WithScript(ConfiguredCluster):
     def _document(self, name: str, place: Path) -> dict[str, Any]:
         document = super()._document(name, place)
@@ -140,14 +145,29 @@ def test_the_first_member_is_set_up_alone_and_survives_the_other_two_and_the_dcs
             cluster.kill(name)
         delete_below(cluster.dcs_server, f"/service/{cluster.scope}")
         cluster.start("n1")
-        until(
-            "n1 waits for the others",
-            lambda: (
-                cluster.get("n1", "/pgregent/status")[0] == 200
-                and cluster.status("n1")["dcs"]["lost"]
-            ),
-        )
+        until("n1 waits for the others", lambda: has_lost_dcs(cluster, "n1"))
         done = cluster.cli("dcs", "restore", "--accept-loss")
         assert done.code == 0, done.message
         cluster.sql("n1", "INSERT INTO t VALUES (1)")
         assert NEW_CLUSTER.items() <= cluster.get("n1", "/config")[1].items()
+
+
+@pytest.mark.needs("etcd")
+def test_the_last_standby_survives_the_primary_and_the_dcs(bin_dir: Path) -> None:
+    """n2 has every commit, so it wins an ordinary election."""
+    dynamic = {"synchronous_mode": "quorum", **NEW_CLUSTER}
+    with ConfiguredCluster(bin_dir, ("n1", "n2"), dynamic, dcs="etcd") as cluster:
+        cluster.start("n1").wait_passing("/primary")
+        cluster.start("n2").wait_healthy()
+        wait_for_standbys(cluster, "n2", "n2")
+        cluster.sql("n1", "CREATE TABLE t (n int)")
+
+        cluster.kill("n2")
+        cluster.kill("n1")
+        delete_below(cluster.dcs_server, f"/service/{cluster.scope}")
+        cluster.start("n2")
+        until("n2 waits for n1", lambda: has_lost_dcs(cluster, "n2"))
+        done = cluster.cli_of("n2", "dcs", "restore", "--accept-loss")
+        assert done.code == 0, done.message
+        cluster.sql("n2", "INSERT INTO t VALUES (1)")
+        assert NEW_CLUSTER.items() <= cluster.get("n2", "/config")[1].items()
