@@ -5,8 +5,13 @@ from typing import Any
 
 import pytest
 
-from pgregent.agent.archive_duty import Duty, archive_duty, awaits_former_archiver
-from pgregent.core.timing import RESTART_TIME
+from pgregent.agent.archive_duty import (
+    SILENT_ARCHIVER_S,
+    Duty,
+    archive_duty,
+    awaits_former_archiver,
+    must_stay,
+)
 from pgregent.core.types.observation import PgState, Postgres
 from tests.rigs.api import members
 
@@ -56,13 +61,22 @@ def test_a_member_waits_until_its_successor_is_promoted_or_has_stopped_for_good(
     assert archive_duty(state, heard_timeline) is duty
 
 
-def test_a_new_primary_waits_for_the_former_archiver_for_a_limited_time() -> None:
+def test_a_new_primary_waits_for_the_former_archiver_unless_its_agent_is_long_silent() -> None:
     state = members.primary()
-    state.dcs.register_seen_at = state.now
-    assert not awaits_former_archiver(state)
+    assert not awaits_former_archiver(state) and not must_stay(state, Duty.THIS_MEMBER)
     former = state.peers["n2"]
     assert former.record is not None
     former.record = replace(former.record, state=PgState.STOPPED, is_exiting=True)
+    assert awaits_former_archiver(state) and must_stay(state, Duty.THIS_MEMBER)
+    former.closed = True
+    state.now += SILENT_ARCHIVER_S / 2
     assert awaits_former_archiver(state)
-    state.dcs.register_seen_at -= RESTART_TIME
+    state.now += SILENT_ARCHIVER_S
     assert not awaits_former_archiver(state)
+
+
+def test_an_agent_stays_to_tell_its_successor_when_its_archiver_has_ended() -> None:
+    state = members.primary()
+    assert not must_stay(state, Duty.SUCCESSOR)
+    state.postgres = replace(state.postgres, state=PgState.STOPPED, is_exiting=True)
+    assert must_stay(state, Duty.SUCCESSOR)

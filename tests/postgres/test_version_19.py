@@ -135,6 +135,23 @@ def test_a_hanging_archive_command_does_not_block_a_promotion(bin_dir: Path) -> 
         until("the command has ended", lambda: not any(map(Path.exists, programs)))
 
 
+def test_a_promotion_waits_for_an_archive_command_that_works(bin_dir: Path) -> None:
+    copy = "for i in $(seq 16); do cat %p > /dev/null; sleep 0.5; done; touch finished"
+    parameters = {
+        "archive_mode": "always",
+        "archive_command": f"test ! -e standby.signal || ({copy})",
+    }
+    with started_pair(bin_dir, parameters) as pair:
+        until("a failover is possible", lambda: pair.can_fail_over("n1"))
+        pair.sql("n1", "CREATE TABLE t (); SELECT pg_switch_wal()")
+        archiver = "SELECT wait_event FROM pg_stat_activity WHERE backend_type = 'archiver'"
+        pair.wait_sql("n2", archiver, [("ArchiveCommand",)])
+        pair.kill("n1")
+        pair.wait_passing("/primary", "n2")
+        assert pair.sql("n2", "SELECT (pg_stat_file('finished', true)).size") == [(0,)]
+        assert "did not end in time" not in "".join(path.read_text() for path in pair.logs())
+
+
 def begin(sessions: ExitStack, pair: ConfiguredCluster, statement: str) -> int:
     """Let a new session of n2 run the statement, and return its pid."""
     session = sessions.enter_context(closing(psycopg.connect(pair.direct("n2"))))

@@ -8,9 +8,11 @@ has diverged from the successor's does not belong in the archive.
 from enum import Enum, auto
 
 from pgregent.core.state import State
-from pgregent.core.timing import RESTART_TIME
 from pgregent.core.types.observation import PgState
 from pgregent.core.wal.timelines import fork_from
+
+SILENT_ARCHIVER_S = 60.0
+"""Seconds for which a member's archive_command may outlast the heartbeats that have reported it."""
 
 
 class Duty(Enum):
@@ -41,7 +43,20 @@ def archive_duty(state: State, heard_timeline: int) -> Duty:
 
 def awaits_former_archiver(state: State) -> bool:
     """Whether this new primary leaves the WAL of earlier timelines to a former primary that may
-    still be archiving. Two commands that write one file at once could damage it. The wait is
-    limited, because that member's command may hang."""
-    is_new = state.now - state.dcs.register_seen_at < RESTART_TIME
-    return is_new and any(record.is_exiting for record in state.recent_records())
+    still be archiving. Two commands that write one file at once could damage it. That member's
+    agent ends a command that hangs, so only its silence needs a limit."""
+    return any(
+        peer.record is not None
+        and peer.record.is_exiting
+        and state.silent_for(name) < SILENT_ARCHIVER_S
+        for name, peer in state.peers.items()
+    )
+
+
+def must_stay(state: State, duty: Duty) -> bool:
+    """Whether an agent that wants to exit has to wait for a running archive_command: for its own
+    server's, which the successor learns of only from heartbeats, or for a former primary's before
+    it archives the same files itself."""
+    if duty is Duty.THIS_MEMBER:
+        return any(record.is_exiting for record in state.recent_records())
+    return state.postgres.is_exiting

@@ -7,7 +7,7 @@ from collections.abc import Awaitable, Callable, Mapping
 from functools import lru_cache
 from itertools import zip_longest
 
-from pgregent.agent.archive_duty import Duty, archive_duty
+from pgregent.agent.archive_duty import Duty, archive_duty, must_stay
 from pgregent.agent.dcs_link import DcsLink
 from pgregent.agent.duplicate_address import DuplicateAddressCheck
 from pgregent.agent.execute import Executor, spawn
@@ -290,7 +290,7 @@ class Agent:
         still has to receive the successor's heartbeats."""
         until = self._clock.now() + time_limit(PROMOTION_WAIT_S)
         duty = archive_duty(self.state, self._heard_timeline)
-        while duty is Duty.UNDECIDED and self._clock.now() < until:
+        while (duty is Duty.UNDECIDED and self._clock.now() < until) or must_stay(self.state, duty):
             await asyncio.sleep(PROMOTION_POLL_S)
             duty = archive_duty(self.state, self._heard_timeline)
         self._archive_duty = duty

@@ -35,7 +35,15 @@ class SlowArchive:
         (place / "bin/cp").write_text(_CP)
         (place / "bin/cp").chmod(0o755)
         copy = f"test ! -f {self.wal}/%f && cp %p {self.wal}/%f"
-        self.command = f"PATH={place}/bin:$PATH; {copy}"
+        alone = f"exec 9>{place}/%f.lock; flock -n 9 || echo %f >> {place}/overlaps"
+        self.command = f"PATH={place}/bin:$PATH; {alone}; {copy}"
+
+    def take_overlaps(self) -> list[str]:
+        """Return the files for which two commands have run at once since the last call."""
+        record = self._place / "overlaps"
+        found = record.read_text().split() if record.exists() else []
+        record.unlink(missing_ok=True)
+        return found
 
     @contextmanager
     def that(self, fault: Literal["is-slow", "fails", "hangs"]) -> Generator[None]:

@@ -129,6 +129,21 @@ def test_a_slow_archive_gets_the_backlog(
     assert codes == {0}
 
 
+def test_a_switchover_interrupts_no_copy_and_the_hosts_take_turns(cluster: Archiving) -> None:
+    primary = cluster.resume()
+    cluster.archive.take_overlaps()
+    with cluster.archive.that("is-slow"):
+        write(cluster, primary, 2 * BACKLOG)
+        assert cluster.cli("switchover", "--force", "--skip-warmup").code == 0
+        successor = cluster.wait_healthy()
+        last = write(cluster, successor)
+        ((segment,),) = cluster.sql(successor, "SELECT pg_walfile_name(pg_switch_wal())")
+        until("the archive catches up", (cluster.archive.wal / segment).exists, timeout=2 * LIMIT_S)
+    cluster.stop(*others(cluster, successor), successor)
+    assert cluster.archive.take_overlaps() == []
+    assert cluster.archive.restored(NEWEST) == last
+
+
 def test_each_primary_leaves_its_backlog_to_the_next(cluster: Archiving) -> None:
     """Only the last one finds the archive working, and it also needs the history files."""
     first = cluster.resume()
@@ -162,7 +177,7 @@ def test_the_successor_does_not_wait_for_an_archive_that_hangs(cluster: Archivin
 
 
 def test_the_next_agent_ends_a_shutdown_that_waits_for_the_archiver(bin_dir: Path) -> None:
-    with Archiving(bin_dir, ("n1", "n2")) as pair:
+    with Archiving(bin_dir, ("n1", "n2"), postgresql={"pg_ctl_timeout": 10}) as pair:
         pair.create()
         primary = pair.resume()
         with pair.archive.that("hangs"):

@@ -13,6 +13,7 @@ import pytest
 
 from pgregent.core.errors import Unavailable
 from pgregent.core.types.observation import PgState
+from pgregent.core.types.problem_kinds import ARCHIVE_GAP
 from pgregent.postgres.connections import sql
 from pgregent.postgres.process import archiver
 from pgregent.postgres.queries import slots as slot_queries
@@ -21,6 +22,7 @@ from pgregent.postgres.wal.control_file import controldata, is_shut_down
 from pgregent.utilities.asyncio_tasks import now
 from pgregent.utilities.capture import tool_environment
 from pgregent.utilities.wal_names import format_lsn
+from tests.postgres.archive.archiving_helpers import observe_until
 from tests.postgres.storage.clone_helpers import (
     NOBODY,
     configure,
@@ -38,10 +40,10 @@ def unarchived(data_dir: Path) -> set[str]:
     return {p.stem for p in (data_dir / "pg_wal" / "archive_status").glob("*.ready")}
 
 
-async def test_it_does_not_wait_for_an_archive_command_that_hangs(trio: RealTrio) -> None:
+async def test_an_archive_command_that_hangs_is_killed_and_reported(trio: RealTrio) -> None:
     n1 = member(trio, "n1")
     configure(n1, {"archive_mode": "on", "archive_command": "sleep 3600; false %f"})
-    n1.config = replace(n1.config, stop_timeout=3600)
+    n1.config = replace(n1.config, stop_timeout=5)
     await trio.make_primary("n1")
     conn = await session(trio, "n1")
     await conn.execute("SELECT pg_switch_wal()")
@@ -50,13 +52,49 @@ async def test_it_does_not_wait_for_an_archive_command_that_hangs(trio: RealTrio
     assert row is not None
     await pg.eventually("the command runs", lambda: bool(pg.descendants(row["pid"])))
     await sql.close(conn)
+    programs = pg.descendants(row["pid"])
     async with asyncio.timeout(LIMIT_S):
         await n1.stop(False)
+    assert not any(map(runs, programs))
+    [gap] = [one for one in (await n1.observe()).problems if one.kind == ARCHIVE_GAP]
+    assert min(unarchived(n1.config.data_dir)) in gap.text
     assert controldata(n1.config.bin_dir, n1.config.data_dir).state == "shut down"
     assert len(unarchived(n1.config.data_dir)) >= 1
 
 
 @pytest.mark.every_version
+def slow_copy(archive: Path) -> str:
+    """Return a command that shows its start, and that leaves a truncated file if it is killed."""
+    return f"test -e {archive}/works && touch {archive}/%f && sleep 3 && cp %p {archive}/%f"
+
+
+def is_whole(archive: Path) -> bool:
+    sizes = [path.stat().st_size for path in archive.glob("?" * 24)]
+    return bool(sizes) and all(sizes)
+
+
+@pytest.mark.parametrize("name", ["n1", "n2"])
+async def test_a_stop_lets_the_archiver_of_a_primary_or_standby_finish_its_file(
+    trio: RealTrio, name: str
+) -> None:
+    n1, n2, archive = member(trio, "n1"), member(trio, "n2"), directory(trio, "archive")
+    stopping = member(trio, name)
+    (archive / "works").touch()
+    configure(stopping, {"archive_mode": "always", "archive_command": slow_copy(archive)})
+    await trio.make_primary("n1")
+    await n1.keep_slots(("n2",))
+    await n2.clone(trio.upstream("n1"))
+    await follow(trio, "n2", "n1")
+    conn = await session(trio, "n1")
+    await conn.execute("CREATE TABLE filler (); SELECT pg_switch_wal()")
+    await sql.close(conn)
+    await pg.eventually(
+        "the command runs", lambda: any(not p.stat().st_size for p in archive.glob("?" * 24))
+    )
+    await stopping.stop(False)
+    assert is_whole(archive)
+
+
 async def test_a_handover_does_not_wait_for_the_archiver_which_finishes_its_file(
     trio: RealTrio,
 ) -> None:
@@ -65,24 +103,21 @@ async def test_a_handover_does_not_wait_for_the_archiver_which_finishes_its_file
     configure(n1, {"archive_mode": "on", "archive_command": command})
     n1.config = replace(n1.config, stop_timeout=3600)
     await trio.make_primary("n1")
-    # The command's shell would be terminated after a second, which a busy machine may need.
-    with pytest.MonkeyPatch.context() as patch:
-        patch.setattr(archiver, "_overdue_commands", lambda *_: [])
-        async with asyncio.timeout(LIMIT_S):
-            await n1.stop(False, hands_over=True)
-        seen = await n1.observe()
-        assert seen.checkpoint_lsn and seen.is_exiting
-        [last] = unarchived(n1.config.data_dir)
-        (archive / "go").touch()
-        await n1.start("", NOBODY, None, True, None)
+    async with asyncio.timeout(LIMIT_S):
+        await n1.stop(False, hands_over=True)
+    seen = await n1.observe()
+    assert seen.checkpoint_lsn and seen.is_exiting
+    [last] = unarchived(n1.config.data_dir)
+    (archive / "go").touch()
+    await n1.start("", NOBODY, None, True, None)
     assert (archive / last).exists() and not (await n1.observe()).is_exiting
 
 
 async def test_without_slots_a_handover_waits_for_the_archiver(trio: RealTrio) -> None:
-    """The successor has to archive the last segment at once then."""
+    """A checkpoint of the successor could otherwise remove the last segment while it waits."""
     n1 = member(trio, "n1")
     configure(n1, {"archive_mode": "on", "archive_command": "sleep 3600"})
-    n1.config = replace(n1.config, use_slots=False)
+    n1.config = replace(n1.config, use_slots=False, stop_timeout=5)
     await trio.make_primary("n1")
     postmaster = int((n1.config.data_dir / "postmaster.pid").read_text().split()[0])
     async with asyncio.timeout(LIMIT_S):
@@ -221,8 +256,7 @@ async def test_what_a_primary_had_not_archived_is_archived_by_the_standby_that_i
 ) -> None:
     n1, n2 = member(trio, "n1"), member(trio, "n2")
     archive = directory(trio, "archive")
-    command = f"test -e {archive}/works && cp %p {archive}/%f"
-    configure(n1, {"archive_mode": "on", "archive_command": command})
+    configure(n1, {"archive_mode": "on", "archive_command": slow_copy(archive)})
     await trio.make_primary("n1")
     await n1.keep_slots(("n2",))
     await n2.clone(trio.upstream("n1"))
@@ -238,5 +272,9 @@ async def test_what_a_primary_had_not_archived_is_archived_by_the_standby_that_i
     await n2.keep_slots(("n1",))
     (archive / "works").touch()
     await follow(trio, "n1", "n2")
-    await pg.eventually("nothing is left", lambda: not unarchived(n1.config.data_dir))
-    assert left <= {path.name for path in archive.iterdir()}
+    await observe_until(n1, "the agent runs the command", lambda: any(archive.glob("?" * 24)))
+    await n1.stop(False)
+    assert is_whole(archive)
+    await follow(trio, "n1", "n2")
+    await observe_until(n1, "nothing is left", lambda: not unarchived(n1.config.data_dir))
+    assert left <= {path.name for path in archive.iterdir()} and is_whole(archive)

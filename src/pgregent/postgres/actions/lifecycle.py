@@ -222,6 +222,7 @@ class ServerLifecycle:
         await self._supervisor.stop(guard, immediate, hands_over)
         if not immediate:
             await self.storage.record_shutdown()
+            await self._archiving.finish_command(self.config)
 
     async def run_script(self, command: tuple[str, ...]) -> str:
         return await scripts.run_script(command, ends_with_agent=True)
@@ -265,6 +266,7 @@ class ServerLifecycle:
                 self._hooks.on_kill("a disk was mounted over the data directory", None)
                 await guard.quit()
         self._cancel_tasks()
+        await self._archiving.finish_command(self.config)
         await self._observer.close()
         await self.slots.logical_copies.close()
         await self._replacement.close()

@@ -66,6 +66,7 @@ class Archiving:
                 report_after=STALLED_AFTER,
             )
         )
+        self._own_command = backlog.OwnCommand()
         self._state = PgState.UNKNOWN
         self._system_id = ""
         """Those of the server that has last answered. The identifier ends with its data."""
@@ -132,13 +133,19 @@ class Archiving:
             self._last_run.may_archive_backlog = True
             if self._backlog.is_due(math.inf):  # Once for each start, or end of a divergence.
                 connection = self._observer.connection
-                self._backlog.start(backlog.archive, config, connection, self._backlog)
+                self._backlog.start(
+                    backlog.archive, config, connection, self._backlog, self._own_command
+                )
 
     def stop(self) -> None:
         """Cancel all work, because the server stops or starts, or the agent shuts down."""
         self._checking.cancel()
         self._backlog.cancel()
         self._loop = None
+
+    async def finish_command(self, config: ServerConfig) -> None:
+        """After `stop`, wait for an archive_command that the agent itself has begun."""
+        await self._own_command.finish(config)
 
     def forget_data(self) -> None:
         """Archive nothing at the exit, because the data is being replaced or rewound, or is that

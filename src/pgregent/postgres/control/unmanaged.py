@@ -89,6 +89,7 @@ async def _fast_shutdown(config: ServerConfig, postmaster: int, on_kill: OnKill)
         waited = time.monotonic() - began
         if 0 < config.stop_limit < waited or await progress.idle_for() > config.stop_timeout:
             on_kill(f"a server without a guard had not shut down after {waited:.0f} s", None)
+            await asyncio.to_thread(archiver.kill_command, config, postmaster)
             return
         if waited > ARCHIVER_TIMEOUT_S:
             await asyncio.to_thread(archiver.stop, config, postmaster)

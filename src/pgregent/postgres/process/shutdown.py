@@ -22,6 +22,8 @@ from pgregent.postgres.wal.control_file import is_shut_down
 
 ARCHIVER_POLL = 0.2
 """Seconds between attempts to stop the archiver during a fast shutdown."""
+USUAL_COMMAND_S = 1.0
+"""Seconds within which most archive commands end."""
 WALSENDER_TIMEOUT = 1.0
 """Seconds that a fast shutdown waits for logical consumers. They resume on the next primary."""
 NO_LIMIT = 86400.0
@@ -48,9 +50,9 @@ class ArchiverWait(Protocol):
 
 
 class FastShutdown:
-    """One fast shutdown. It does not wait long for the logical walsenders, and only with an
-    `exit_wait` for the archiver: a command that is terminated may leave a truncated file, and
-    nobody might be left to notice that."""
+    """One fast shutdown. It does not wait long for the logical walsenders. The archiver finishes
+    its file, because a command that is terminated may leave a truncated one in the archive. Only
+    after `stop_timeout` does that command count as hanging."""
 
     def __init__(
         self,
@@ -68,8 +70,10 @@ class FastShutdown:
 
     @property
     def is_only_archiving(self) -> bool:
-        """True once all else has ended, and the archiver has taken longer than is usual."""
-        return time.monotonic() - self._archiver_alone_since > archiver.COMMAND_GRACE_S
+        """True once all else has ended before an agent's exit, and the archiver has taken longer
+        than is usual."""
+        is_late = time.monotonic() - self._archiver_alone_since > USUAL_COMMAND_S
+        return is_late and self._exit_wait is not None
 
     async def run(self, guard: Guard) -> None:
         """Kill the server only if it makes no progress, or at `stop_limit`. Raises Unavailable."""
@@ -77,11 +81,14 @@ class FastShutdown:
         postmaster = self._postmaster
         stopping = asyncio.ensure_future(guard.stop("fast", config.stop_limit or NO_LIMIT))
         try:
-            if self._exit_wait is not None and postmaster is not None:
+            if postmaster is not None:
                 limit_archiver = partial(_limit_archiver, config, postmaster, self._exit_wait)
                 waiting = self._wait_for_all_but_archiver(stopping, postmaster, limit_archiver)
                 await wait_while_progressing(waiting, postmaster, config.stop_timeout)
-                await self._exit_wait.wait(stopping, config, limit_archiver)
+                if self._exit_wait is not None:
+                    await self._exit_wait.wait(stopping, config, limit_archiver)
+                else:
+                    await asyncio.wait({stopping}, timeout=config.stop_timeout)
             waiting = self._wait_for_exit(stopping)
             await wait_while_progressing(waiting, postmaster, config.stop_timeout)
         except TimeoutError:
@@ -95,17 +102,19 @@ class FastShutdown:
         self, stopping: asyncio.Future[Any], postmaster: int, limit_archiver: Callable[[], None]
     ) -> None:
         while not (await asyncio.wait({stopping}, timeout=ARCHIVER_POLL))[0]:
+            is_alone = await asyncio.to_thread(is_archiver_alone, self._config, postmaster)
             await asyncio.to_thread(limit_archiver)
             self._end_consumers(postmaster)
-            if await asyncio.to_thread(is_archiver_alone, self._config, postmaster):
+            if is_alone:
                 self._archiver_alone_since = time.monotonic()
                 return
 
     async def _wait_for_exit(self, stopping: asyncio.Future[Any]) -> None:
+        """Wait for the exit, after the archiver has had its time."""
         while not (await asyncio.wait({stopping}, timeout=ARCHIVER_POLL))[0]:
             if self._postmaster is not None:
                 await asyncio.to_thread(archiver.stop, self._config, self._postmaster)
-                self._end_consumers(self._postmaster)
+                await asyncio.to_thread(archiver.kill_command, self._config, self._postmaster)
         stopping.result()
 
     def _end_consumers(self, postmaster: int) -> None:
@@ -113,10 +122,11 @@ class FastShutdown:
             _terminate(self._consumers, postmaster)
 
 
-def _limit_archiver(config: ServerConfig, postmaster: int, exit_wait: ArchiverWait) -> None:
-    """Let the archiver finish its file, but begin another only if the agent could not. Blocks."""
-    if not exit_wait.library_archives or exit_wait.is_overdue:
-        archiver.stop(config, postmaster, grace=math.inf)
+def _limit_archiver(config: ServerConfig, postmaster: int, exit_wait: ArchiverWait | None) -> None:
+    """Let the archiver finish its file, but begin another only if the agent exits and could not
+    archive it. Blocks."""
+    if exit_wait is None or not exit_wait.library_archives or exit_wait.is_overdue:
+        archiver.stop(config, postmaster)
 
 
 def may_hand_over(config: ServerConfig, postmaster: int) -> bool:

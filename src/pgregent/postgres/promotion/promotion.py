@@ -87,7 +87,7 @@ async def end_recovery(conn: sql.Connection, observer: Observer, slots: Sequence
     unblock = None
     postmaster = observer.postmaster
     if postmaster is not None and observer.config.major >= Since.PROMOTION_WAITS_FOR_PROCESSES:
-        unblock = partial(_unblock, Blockers(conn, postmaster))
+        unblock = partial(_unblock, Blockers(conn, postmaster, observer.config))
     work = promotion_queries.promote(conn, timeout=NO_LIMIT, slots=slots, while_waiting=unblock)
     return await _wait_for_timeline(work, observer)
 

@@ -16,13 +16,15 @@ from pgregent.postgres.process import archiver, sessions
 from pgregent.postgres.process.shutdown import NO_LIMIT
 from pgregent.postgres.queries import promotion as promotion_queries
 from pgregent.postgres.queries.promotion import Activity
+from pgregent.postgres.server_config import ServerConfig
 
 STALLED_GRACE_S = 0.5
 """How long a session may sleep in a wait that ignores the signal."""
 NEXT_GRACE_S = 1.5
 """How long a remedy has to work before less likely sessions are ended."""
 ARCHIVER_GRACE_S = 5.0
-"""This is longer, because a terminated `cp` leaves a partial file."""
+"""How long archive_command may neither read nor write. While it does, it has `stop_timeout`,
+because a terminated `cp` leaves a partial file."""
 EXIT_TIMEOUT_S = 3.0
 BLOCKED_TIMEOUT_S = 10.0
 """The attempt fails if a terminated session stays, or the wait lasts, for this long."""
@@ -64,15 +66,18 @@ def due(suspects: Mapping[int, Suspicion], waited: float) -> list[int]:
 class Blockers:
     """Follows one promotion."""
 
-    def __init__(self, conn: sql.Connection, postmaster: int) -> None:
+    def __init__(self, conn: sql.Connection, postmaster: int, config: ServerConfig) -> None:
         self._conn = conn
+        self._config = config
         self._postmaster = postmaster
         self._begin_wait(None)
 
     def _begin_wait(self, found: Sequence[Activity] | None) -> None:
         self._statements = None if found is None else {(one.pid, one.since) for one in found}
         """A session or a statement that begins later has handled the signal."""
-        self._blocked_at = self._acted_at = time.monotonic()
+        self._began_at = self._blocked_at = self._acted_at = time.monotonic()
+        self._command_activity: object = None
+        self._has_killed = False
         self._sleeps: dict[int, tuple[int | None, float]] = {}
         self._terminated_at: dict[int, float] = {}
 
@@ -86,18 +91,35 @@ class Blockers:
         if self._statements is None:
             self._begin_wait(found)
         now = time.monotonic()
+        archives = any(one.event == "ArchiveCommand" for one in found)
+        if archives and await self._is_command_working(now):
+            self._blocked_at = now
         blocked_for = now - self._blocked_at
         terminated_at = min((self._terminated_at.get(one.pid, now) for one in found), default=now)
         if blocked_for > BLOCKED_TIMEOUT_S or now - terminated_at > EXIT_TIMEOUT_S:
             raise TimeoutError
-        archives = any(one.event == "ArchiveCommand" for one in found)
         if archives and blocked_for > ARCHIVER_GRACE_S:
-            await asyncio.to_thread(archiver.kill_command, self._postmaster, ARCHIVER_GRACE_S)
+            await asyncio.to_thread(self._kill_command)
         suspects = await asyncio.to_thread(self._judge, found, now)
         if (archives and blocked_for <= ARCHIVER_GRACE_S) or terminated_at < now:
             self._acted_at = now  # A likelier cause has yet to end.
         if pids := due(suspects, now - self._acted_at):
             await self._terminate(pids)
+
+    async def _is_command_working(self, now: float) -> bool:
+        """Whether archive_command has read or written since the last call, and has time left."""
+        before = self._command_activity
+        self._command_activity = await asyncio.to_thread(
+            archiver.command_activity, self._postmaster
+        )
+        is_in_time = now - self._began_at < self._config.stop_timeout and not self._has_killed
+        return is_in_time and self._command_activity != before
+
+    def _kill_command(self) -> None:
+        """Kill the command once: the next one runs in an archiver that holds up nothing."""
+        if not self._has_killed:
+            self._has_killed = True
+            archiver.kill_command(self._config, self._postmaster)
 
     def _judge(self, found: Sequence[Activity], now: float) -> dict[int, Suspicion]:
         suspects: dict[int, Suspicion] = {}
