@@ -120,3 +120,24 @@ def test_the_old_site_must_be_able_to_follow_and_the_new_one_to_archive() -> Non
 )
 def test_a_lag_that_would_prolong_the_downtime_is_an_obstacle(lag: Lag, is_obstacle: bool) -> None:
     assert bool(list(obstacles.of_lag(lag))) == is_obstacle
+
+
+@pytest.mark.parametrize(
+    ("newest", "leader", "other", "is_refused"),
+    [
+        (150020, 150018, 150020, True),
+        (150020, 150020, 150018, True),
+        (150018, 150018, 150020, False),
+    ],
+)
+def test_a_site_whose_release_stores_data_differently_is_refused(
+    newest: int, leader: int, other: int, is_refused: bool
+) -> None:
+    def with_versions(**versions: int) -> Site:
+        by_node = {name: {"tags": {}, "server_version": v} for name, v in versions.items()}
+        return replace(site(**dict.fromkeys(versions, ARRIVED)), by_node=by_node)
+
+    old = with_versions(a1=150018)
+    old = replace(old, register=replace(old.register, newest_server_version=newest))
+    found = obstacles.of_versions(old, with_versions(b1=leader, b2=other))
+    assert [one.kind for one in found] == [obstacles.NEVER] * is_refused

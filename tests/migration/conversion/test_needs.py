@@ -4,8 +4,12 @@ import shutil
 from dataclasses import replace
 from pathlib import Path
 
+import pytest
+
+from pgregent.core.reasons import code_of
 from pgregent.migration.conversion.needs import Needs, Space, find_lacks, needs_of
 from pgregent.postgres.process.installation import postgres_version
+from tests.rigs.postgresql import pinned_debian
 
 
 def test_settings_add_to_the_needs_of_the_databases() -> None:
@@ -72,3 +76,13 @@ def test_each_lack_is_named(bin_dir: Path, tmp_path: Path) -> None:
         assert named in lack
     assert "9 is not installed" in lacks(replace(has, major=9), None)[0]
     assert str(tmp_path) in lacks(has, tmp_path)[0]
+
+
+@pytest.mark.slow
+@pytest.mark.needs("postgresql-15")
+def test_a_mix_of_releases_that_store_data_differently_is_named(tmp_path: Path) -> None:
+    assert "15.20" in Needs(major=15, version=150018).mix_warning
+    assert not Needs(major=15, version=150020).mix_warning and not Needs(major=15).mix_warning
+    older = pinned_debian.bin_dir()
+    [lack] = find_lacks(Needs(major=15, version=150020), bin_dir=older, data_dir=tmp_path / "data")
+    assert code_of(lack) == "postgres_too_old"

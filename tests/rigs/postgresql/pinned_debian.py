@@ -14,14 +14,14 @@ _RELEASE = "15.18-0+deb12u1"
 _INSTALL_S = 300
 
 
-def bin_dir() -> Path:
+def bin_dir(release: str = _RELEASE) -> Path:
     """Return its bin directory, which the first call unpacks. The test needs "postgresql-15"."""
-    root = conda.cache() / f"debian-{_RELEASE}"
+    root = conda.cache() / f"debian-{release}"
     root.mkdir(exist_ok=True)
     with (root / ".lock").open("w") as lock:
         fcntl.flock(lock, fcntl.LOCK_EX)
         if not (done := root / ".installed").exists():
-            packages = (f"{name}={_RELEASE}" for name in ("postgresql-15", "postgresql-client-15"))
+            packages = (f"{name}={release}" for name in ("postgresql-15", "postgresql-client-15"))
             _run(root, "apt-get", "download", "-qq", *packages)
             for file in root.glob("*.deb"):
                 _run(root, "dpkg-deb", "--extract", file.name, ".")

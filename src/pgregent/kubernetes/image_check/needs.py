@@ -31,6 +31,8 @@ _DATABASES: LiteralString = (
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Needs:
     major: int
+    version: int
+    """The running server's server_version_num."""
     cluster: facts.Cluster
     libraries: LibraryUse
     slots: Sequence[facts.Slot]
@@ -67,6 +69,7 @@ async def read_needs(open_session: OpenSession, offered: Sequence[Version] = ())
         # This comes last, so that it fails if the databases were skipped because the server stops.
         return Needs(
             major=sql.major_of(conn),
+            version=conn.info.server_version,
             cluster=await facts.cluster(conn),
             libraries=await _read_libraries(conn, of_functions, slots),
             slots=slots,

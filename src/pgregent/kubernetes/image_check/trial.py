@@ -6,6 +6,7 @@ from collections.abc import Collection
 from dataclasses import replace
 from pathlib import Path
 
+from pgregent.core.minor_releases import old_release_refusal
 from pgregent.doctor.probes.libraries import split_list
 from pgregent.kubernetes.chart_values import ImageChange
 from pgregent.kubernetes.image_check import obstacles
@@ -48,7 +49,9 @@ async def try_image(
                 errors = await _load(programs, list(needed), path)
             refused = [] if errors else await _try_slots(programs, empty, needs, change, needed)
     comparison = compare(needs.collations, tried)
+    offered = {"the image": installation.postgres_version(bin_dir).number}
     found = [
+        *filter(None, [old_release_refusal(offered, needs.version)]),
         *obstacles.library_obstacles(needed, errors),
         *refused,
         *obstacles.collation_obstacles(comparison, change),

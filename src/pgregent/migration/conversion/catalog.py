@@ -100,6 +100,7 @@ async def read_catalog(connect: Connect, role_names: list[str]) -> Catalog:
     """Raises Refused, Unavailable."""
     async with connect("") as conn:
         major = sql.major_of(conn)
+        version = conn.info.server_version
         (row,) = await sql.fetch(conn, _SERVER, timeout=_TIMEOUT_S)
         environment = await sql.fetch(conn, _ENVIRONMENT, timeout=_TIMEOUT_S)
         roles = await sql.fetch(conn, _ROLES, (role_names,), timeout=_TIMEOUT_S)
@@ -119,6 +120,7 @@ async def read_catalog(connect: Connect, role_names: list[str]) -> Catalog:
     return Catalog(
         needs=Needs(
             major=major,
+            version=version,
             libraries=tuple(libraries),
             locales=tuple(locales),
             spaces=tuple(Space(**one) for one in spaces),

@@ -10,6 +10,12 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from pgregent.core.errors import Refused
+from pgregent.core.minor_releases import (
+    FORMAT_CHANGES,
+    needed_version,
+    old_release_refusal,
+    version_text,
+)
 from pgregent.doctor.probes.libraries import split_list
 from pgregent.doctor.probes.programs import programs_in
 from pgregent.postgres.process import installation
@@ -39,6 +45,8 @@ class Space:
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Needs:
     major: int
+    version: int = 0
+    """The server's server_version_num; 0 if it does not run."""
     libraries: tuple[str, ...] = ()
     library_path: str = _LIBDIR
     locales: tuple[str, ...] = ()
@@ -57,6 +65,20 @@ class Needs:
         )
         return ", ".join(parts)
 
+    @property
+    def mix_warning(self) -> str:
+        """What follows if the other hosts install a minor release that stores data differently, as
+        the newest one does; empty if there is no such release."""
+        needed = max(needed_version(self.version, change) for change in FORMAT_CHANGES)
+        if not needed:
+            return ""
+        return (
+            f"This server has PostgreSQL {version_text(self.version)}, but {version_text(needed)} "
+            "and newer store data differently. Once a member with such a release has been the "
+            "primary, no switchover can return here, and a failover can leave unreadable rows. So "
+            "update this host right after the conversion; see docs/operations.md#patch-postgresql"
+        )
+
 
 def needs_of(catalog: Needs, settings: Mapping[str, str], data_dir: Path) -> Needs:
     """Add to the needs of the databases those of the cluster's `settings`, on the server's host."""
@@ -74,6 +96,7 @@ def needs_of(catalog: Needs, settings: Mapping[str, str], data_dir: Path) -> Nee
         files.update(_of_archiving(settings.get("archive_command", ""), data_dir))
     return Needs(
         major=catalog.major,
+        version=catalog.version,
         libraries=tuple(sorted(libraries)),
         library_path=settings.get("dynamic_library_path", _LIBDIR),
         locales=tuple(sorted(locales - {"", "C", "POSIX"})),
@@ -118,8 +141,12 @@ def _lacking_programs(needs: Needs, configured: Path | None) -> Iterator[str]:
     bin_dir = configured or installation.find_major(needs.major)
     if bin_dir is None:
         yield f"PostgreSQL {needs.major} is not installed: install it"
-    elif installation.postgres_version(installation.find_bin_dir(bin_dir)).major != needs.major:
+        return
+    own = installation.postgres_version(installation.find_bin_dir(bin_dir))
+    if own.major != needs.major:
         yield f"{bin_dir} is not PostgreSQL {needs.major}: correct pg_version in cluster.yml"
+    elif why := old_release_refusal({str(bin_dir): own.number}, needs.version):
+        yield why
     else:
         for name in needs.libraries:
             if not _has_library(name, needs.library_path, bin_dir):

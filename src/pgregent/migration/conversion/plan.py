@@ -60,6 +60,7 @@ class Plan:
                 listed("Every member gets the server's:", self.kept),
                 listed("What changes:", changes),
                 f"Each other member needs {self.needs}.",
+                *filter(None, [self.needs.mix_warning]),
             )
         )
 

@@ -5,10 +5,14 @@ import secrets
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 
+from pgregent.api.client import Statuses
 from pgregent.client.agent_requests import TIMEOUT_S
 from pgregent.client.output import Steps, listed, say
 from pgregent.client.target import Target, poll_agents_or_fail
+from pgregent.config.types import version_number
 from pgregent.core.errors import Refused
+from pgregent.core.minor_releases import old_release_refusal
+from pgregent.core.reasons import code_of
 from pgregent.jobs.follower import Follower
 from pgregent.messages.status import Status
 from pgregent.upgrade.check.report import ChangedCollation, Report
@@ -50,11 +54,21 @@ def check_members(target: Target, bin_dir: str, *, accepts_collations: bool = Fa
     )
     with jobs.on_interrupt(requests, CancelCheck(run=run)):
         reports = jobs.run_all(requests)
+    _refuse_downgrade(statuses, reports, bin_dir)
     plan = judge(reports, bin_dir, accepts_collations=accepts_collations)
     best = statuses.best or {}
     if not plan.is_major and statuses.primary in plan.members and not best["candidates"]:
         say(f"The primary will restart instead of switching over: {best['succession']}")
     return plan
+
+
+def _refuse_downgrade(statuses: Statuses, reports: Mapping[str, Report], bin_dir: str) -> None:
+    """Raise Refused if the programs store data differently from a primary's newer ones."""
+    register = statuses.decode_register()
+    offered = [version_number(report.version) for report in reports.values() if report.version]
+    newest = register.newest_server_version if register else 0
+    if why := old_release_refusal({bin_dir: min(offered, default=0)}, newest):
+        raise Refused(why, code_of(why))
 
 
 def _why_unfit(name: str, status: Status | None) -> str:

@@ -5,6 +5,7 @@ from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from typing import Any
 
+from pgregent.core.minor_releases import old_release_refusal
 from pgregent.core.types import problem_kinds as kinds
 from pgregent.core.types.cluster_switch import Phase
 from pgregent.core.types.gate_status import GateStatus
@@ -83,6 +84,7 @@ def of_old_site(old: Site, new: Site) -> Iterator[Obstacle]:
     if (record := old.record) is not None and record.phase is not Phase.PREPARED:
         text = "an earlier switch has not finished: run `pgregent switch-cluster` on the first site"
         yield Obstacle(kind=NEVER, text=text)
+    yield from of_versions(old, new)
     ours = listed_slots(new.config)
     for name, slot in sorted(listed_slots(old.config).items()):
         is_known = name in ours or name == new.section.get("primary_slot_name")
@@ -92,6 +94,18 @@ def of_old_site(old: Site, new: Site) -> Iterator[Obstacle]:
                 text=f"the first site's physical slot {name} would retain WAL for nobody once its "
                 f"consumer has moved: run `pgregent edit-config --set slots.{name}.type=physical`",
             )
+
+
+def of_versions(old: Site, new: Site) -> Iterator[Obstacle]:
+    """The promotion may choose any running member that may take over."""
+
+    def version(site: Site, name: str) -> int:
+        status = site.by_node.get(name)
+        return (status["server_version"] or 0) if status else 0
+
+    newest = max(old.register.newest_server_version, version(old, old.leader))
+    if why := old_release_refusal({name: version(new, name) for name in new.successors}, newest):
+        yield Obstacle(kind=NEVER, text=why)
 
 
 def _is_kept_in_standby_cluster(slot: Mapping[str, Any]) -> bool:
