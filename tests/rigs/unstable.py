@@ -63,7 +63,8 @@ def _download(packages: Sequence[str], suites: Sequence[str], folder: Path) -> l
     the experimental suite only what the unstable one lacks."""
     folder.chmod(0o755)  # As root, apt downloads as another user.
     mirror = _run("apt-get", "indextargets", "--format=$(REPO_URI)", "Label: Debian").split()[0]
-    lines = (f"deb [signed-by={_KEYRING}] {mirror} {one} main" for one in suites)
+    archives = ((f"{mirror.rstrip('/')}{'-security' * ('-security' in s)}", s) for s in suites)
+    lines = (f"deb [signed-by={_KEYRING}] {archive} {one} main" for archive, one in archives)
     (folder / "sources.list").write_text("\n".join(lines) + "\n")
     for name in ("lists", "archives"):
         (folder / name / "partial").mkdir(parents=True)

@@ -11,7 +11,7 @@ from pathlib import Path
 
 from tests.rigs import conda, newest
 from tests.rigs.applications import drivers
-from tests.rigs.postgresql import prerelease, versions
+from tests.rigs.postgresql import current, prerelease, versions
 from tests.rigs.suites.needs import NEEDS, missing_packages, why_unmet
 
 _ENGINE = Path(__file__).resolve().parents[3] / ".ci/container-engine"
@@ -76,6 +76,9 @@ def provide(wanted: set[str]) -> int:
             install(packages)
         if "prerelease" in needs:
             prerelease.bin_dir()
+        if "current" in needs:
+            for major in current.MAJORS:
+                current.bin_dir(major)
         if "newest" in needs:
             newest.bin_dir()
         if "drivers" in needs:

@@ -126,6 +126,9 @@ NEEDS: Mapping[str, Need] = {
         }
     ),
     "prerelease": _UNSTABLE,
+    "current": Need(
+        {"apt-cache": "apt", "apt-get": "apt", "dpkg-deb": "dpkg", "patchelf": "patchelf"}
+    ),
     "prometheus": Need({"prometheus": "prometheus", "promtool": "prometheus"}),
     "repmgr": Need(
         {

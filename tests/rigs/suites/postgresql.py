@@ -2,11 +2,11 @@
 
 `@pytest.mark.postgresql(15, 18)` runs a test once for each version. 16 and 18 are embedded. A run
 on Debian's 15 or 19, or conda-forge's 14 or 17, gets the mark `needs`. `@pytest.mark.every_version`
-adds the other versions, with the mark `exhaustive`.
+adds the other versions and the `current` minor releases, with the mark `exhaustive`.
 `--bin-dir` replaces Debian's by another installation.
 """
 
-from functools import cache
+from functools import cache, partial
 from pathlib import Path
 from typing import Any
 
@@ -16,7 +16,7 @@ from pgregent.postgres.process import installation
 from pgregent.utilities.postgresql_versions import MAJORS
 from tests.rigs import places
 from tests.rigs.cluster import servers
-from tests.rigs.postgresql import prerelease
+from tests.rigs.postgresql import current, prerelease
 
 _UNMARKED = (servers.DEBIAN,)
 
@@ -28,6 +28,11 @@ def on(version: int, value: object, name: str = "", *, exhaustive: bool = False)
     marks += [pytest.mark.needs("prerelease")] if version == prerelease.MAJOR else []
     marks += [pytest.mark.exhaustive if exhaustive else pytest.mark.slow]
     return pytest.param(value, id=f"{name}pg{version}", marks=marks)
+
+
+def _on_current(version: int) -> Any:
+    marks = [pytest.mark.needs("current"), pytest.mark.exhaustive]
+    return pytest.param(partial(current.bin_dir, version), id=f"pg{version}-current", marks=marks)
 
 
 def pytest_addoption(parser: pytest.Parser) -> None:
@@ -45,7 +50,9 @@ def pytest_generate_tests(metafunc: pytest.Metafunc) -> None:
         chosen = mark.args if mark else _UNMARKED
         versions = [on(version, version) for version in chosen]
         if metafunc.definition.get_closest_marker("every_version"):
-            versions += [on(one, one, exhaustive=True) for one in MAJORS if one not in chosen]
+            others = (one for one in MAJORS if one not in (*chosen, *current.MAJORS))
+            versions += [on(one, one, exhaustive=True) for one in others]
+            versions += [_on_current(one) for one in current.MAJORS]
         metafunc.parametrize("bin_dir", versions, indirect=True, scope="module")
 
 
@@ -60,5 +67,7 @@ def reachable(version: int) -> Path:
 
 @pytest.fixture(scope="module")
 def bin_dir(request: pytest.FixtureRequest) -> Path:
+    if callable(request.param):
+        return request.param()
     other = request.config.getoption("--bin-dir")
     return other if other and request.param == servers.DEBIAN else reachable(request.param)
