@@ -149,6 +149,9 @@ async def test_a_promoted_standby_that_crashed_archives_its_backlog_as_a_standby
     os.kill(postmaster, signal.SIGQUIT)
     await observe_until(n2, "it has ended", lambda: n2.processes()[1] is None)
     (archive / "down").unlink()
+    await n3.seal(1, NOBODY)
+    await n3.promote(3, "")  # Nobody observes it, so it takes over no backlog.
+    await n3.keep_slots(("n2",))
     await follow(trio, "n2", "n3")
     await observe_until(n2, "the backlog is archived", (archive / name).exists)
 

@@ -473,7 +473,8 @@ async def test_refused_files_of_a_standbys_backlog_do_not_block_the_others(
     *refused, last = names = backup_files(n2, 5)
     write(archive, dict.fromkeys(refused, "another"))
     work = Work(Plan(name="archiving", backoff=backlog.PAUSES))
-    work.start(backlog.archive, n2.config, n2.config.local_session, work)
+    own = backlog.OwnCommand()
+    work.start(backlog.archive, n2.config, n2.config.local_session, work, own)
     try:
         await pg.eventually("it fails", lambda: work.has_failed and (archive / last).exists())
         await pg.eventually("one is done", lambda: archive_status.ready_files(n2.config) == refused)
@@ -486,7 +487,8 @@ async def test_refused_files_of_a_standbys_backlog_do_not_block_the_others(
         work.cancel()
     (archive / "down").touch()
     backup_files(n1, 1)
-    await backlog.archive(n1.config, n1.config.local_session, work)  # It has its own archiver.
+    # It has its own archiver.
+    await backlog.archive(n1.config, n1.config.local_session, work, own)
 
 
 async def test_a_standby_archives_its_backlog_only_if_that_is_known_to_be_the_clusters(
@@ -501,7 +503,7 @@ async def test_a_standby_archives_its_backlog_only_if_that_is_known_to_be_the_cl
     followed = replace(member_of_ours, name=FOLLOWED)
     (name,) = backup_files(n2, 1)
     runner = Runner()
-    archiving = completeness.Archiving(n2._observer, runner, FileRunner("files"))
+    archiving = completeness.Archiving(n2._observer, runner, FileRunner("files"), bool)
     try:
         for config, observed, upstream in (
             (reading, seen, member_of_ours),
