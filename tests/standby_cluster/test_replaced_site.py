@@ -23,8 +23,11 @@ from tests.rigs.waiting import until
 pytestmark = pytest.mark.postgresql(15)
 
 SLOTS = {"slots": {"other_site": {"type": "physical", "cluster_type": "primary"}}}
+LOGICAL = {"postgresql": {"parameters": {"wal_level": "logical"}}}
 OTHER_HOST = "127.0.0.2"
 ROWS = "SELECT i FROM rows ORDER BY i"
+LOGICAL_SLOTS = "SELECT slot_name FROM pg_replication_slots WHERE slot_type = 'logical'"
+TIMELINE = "SELECT left(pg_walfile_name(pg_current_wal_lsn()), 8)"
 
 
 def findings(site: ConfiguredCluster) -> list[dict[str, str]]:
@@ -143,7 +146,7 @@ class ReachableSite(ConfiguredCluster):
 def reachable(bin_dir: Path) -> Iterator[tuple[ReachableSite, ConfiguredCluster]]:
     """The second site reaches the agent of a1, and shares no archive."""
     with (
-        ReachableSite(bin_dir, ("a1", "a2")) as first,
+        ReachableSite(bin_dir, ("a1", "a2"), LOGICAL) as first,
         ConfiguredCluster(bin_dir, ("b1",)) as second,
     ):
         first.share_rest_port(second.rest["b1"])
@@ -207,9 +210,12 @@ def test_a_rehearsal_closes_nothing_and_one_command_reopens_a_site_after_its_fai
     first, second = reachable
     assert first.cli("promote-cluster", "--reopen", "--force").code == 2
     succeed(second, "promote-cluster", "--rehearsal")
+    [(other_timeline,)] = second.sql("b1", TIMELINE)
+    first.sql("a1", "SELECT pg_create_logical_replication_slot('consumer', 'pgoutput')")
     first.stop("a2")
     first.stop("a1")
     first.start().wait_passing("/primary", "a1")
+    first.wait_sql("a2", LOGICAL_SLOTS, [("consumer",)])
     first.wait_passing("/replica", "a2")
     first.sql("a1", "INSERT INTO rows VALUES (2)")
     first.wait_sql("a2", ROWS, [(1,), (2,)])
@@ -222,6 +228,8 @@ def test_a_rehearsal_closes_nothing_and_one_command_reopens_a_site_after_its_fai
     wait_closed(first, "a2")
 
     succeed(first, "promote-cluster", "--reopen")
+    assert first.sql("a2", LOGICAL_SLOTS) == [("consumer",)]
+    assert first.sql("a2", TIMELINE)[0][0] > other_timeline
     first.sql("a2", "INSERT INTO rows VALUES (3)")
     first.start("a1").wait_sql("a1", ROWS, [(1,), (2,), (3,)])
     assert "replaced" not in kinds(first)

@@ -18,11 +18,12 @@ from pgregent.core.errors import Unavailable
 from pgregent.core.types.register import REPLACEMENT
 from pgregent.messages.operations import PromotionKind, SetPromotionKind
 from pgregent.ports.time_limits import time_limit
+from pgregent.postgres.standby.upstream_archive import NO_ARCHIVE
 
 KEY = "standby_cluster"
 FORMER_KEY = "former_standby_cluster"
 """Keeps the section for the end of a rehearsal. The register is too public for its commands."""
-NO_UPSTREAM = {"restore_command": "false"}
+NO_UPSTREAM = {"restore_command": NO_ARCHIVE}
 """The section of a cluster that is being reopened."""
 _WAIT_S = 60.0
 _STREAMS_S = 5.0

@@ -30,6 +30,7 @@ from pgregent.postgres.server_config import ServerConfig
 from pgregent.postgres.slots import logical_install
 from pgregent.postgres.slots.logical import are_in_use
 from pgregent.postgres.slots.logical_rules import format_names, slots_to_preserve
+from pgregent.postgres.standby import upstream_archive
 from pgregent.postgres.wal.segments import segment_size
 from pgregent.postgres.wal.timelines import newest_history, oldest_segment
 from pgregent.utilities.asyncio_tasks import FileRunner
@@ -125,10 +126,8 @@ class LogicalCopies:
                         await self._fetch_wanted(config, source, frozenset[str]())
                 return ""
             before = await self._files(slot_files.read_tracked, config)
-            if before.timeline and not source.host:
-                newest = await self._files(newest_history, config.data_dir)
-                if newest <= before.timeline:
-                    return ""  # A demoted cluster keeps its slots until the other one is promoted.
+            if not source.host and await self._files(_has_own_wal_only, config, before):
+                return ""
             wanted = await self._fetch_wanted(config, source, before.names)
             ahead = _without_flag(wanted)
             await self._files(slot_files.write_tracked, config, before.names | wanted.keys(), ahead)
@@ -292,6 +291,14 @@ class LogicalCopies:
         """Close all sessions on the primary."""
         await self._stop_holding()
         await self._release_restart_lock()
+
+
+def _has_own_wal_only(config: ServerConfig, tracked: slot_files.Tracked) -> bool:
+    """Whether a demoted cluster keeps its slots: until the other one is promoted, or because it is
+    being reopened. Blocks."""
+    if upstream_archive.command(config) == upstream_archive.NO_ARCHIVE:
+        return True
+    return bool(tracked.timeline) and newest_history(config.data_dir) <= tracked.timeline
 
 
 def _without_flag(slots: Mapping[str, LogicalSlot]) -> frozenset[str]:

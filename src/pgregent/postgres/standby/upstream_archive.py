@@ -21,6 +21,8 @@ from pgregent.utilities.wal_names import format_lsn
 COMMAND_FILE = "standby_cluster.restore_command"
 """The file in the state directory that saves the command for the promotion, which starts when the
 standby_cluster section is removed from the configuration."""
+NO_ARCHIVE = "false"
+"""The restore_command of a replaced cluster while it is being reopened."""
 GAP_SEARCH_S = 5.0
 """Seconds to keep searching for history files after a missing one."""
 
