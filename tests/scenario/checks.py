@@ -284,7 +284,7 @@ class Checks:
         excuses = self._excuses.pop(consumer.slot)
         if missing and not self._system.rolled_back:
             assert "slot_missing" in excuses, f"{consumer.slot} misses {_some(missing)}"
-            lost = any(
+            lost = "slot_lost" in self._system.cleared or any(
                 "slot_lost" in k for s in self._system.clusters for k in s.warnings().values()
             )
             assert lost, f"{consumer.slot} misses {_some(missing)}, and no slot is reported lost"
@@ -360,7 +360,7 @@ class Checks:
             time.monotonic() < deadline
         ):
             self._stir()
-        if missing and any("archive_gap" in kinds for kinds in self._system.warned.values()):
+        if missing and self._system.has_warned_of("archive_gap"):
             say(f"    the restore lacks {_some(missing)}, excused by archive_gap")
             self._excused.add("archive_gap")
             return

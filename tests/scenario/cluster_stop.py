@@ -26,7 +26,7 @@ def stop_and_restore(system: System, writers: Writers, chance: random.Random) ->
         cluster.stop(*names)
     rows |= {attempt.key for attempt in acknowledged(writers.since(began))}
     missing = rows - system.backups.restored(INTACT_KEYS)
-    if missing and any("archive_gap" in kinds for kinds in system.warned.values()):
+    if missing and system.has_warned_of("archive_gap"):
         say(f"    the restore lacks {len(missing)} rows, excused by archive_gap")
     else:
         assert not missing, f"the archive of the stopped cluster lacks {len(missing)} rows"

@@ -53,4 +53,5 @@ def clear_reports(system: System) -> None:
     for codes in ((0, 2), (2,)):
         done = system.active.cli("clear-reports", "--force")
         assert done.code in codes, done.message
+        system.cleared.update(re.findall(r"\[(\w+)\]$", done.out, re.MULTILINE))
     assert "no_change" in done.message, done.message

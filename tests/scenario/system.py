@@ -229,6 +229,8 @@ class System:
         """The members that the operator has taken down."""
         self.kept: set[str] = set()
         """The member that stays stopped on the old version until the upgrade is finished."""
+        self.cleared: set[str] = set()
+        """The kinds of the cleared reports. A later check may still find their damage."""
         self.warned: dict[str, set[str]] = {}
         """What each member reported before the current operation's faults."""
         self.loss_accepted = False
@@ -317,6 +319,9 @@ class System:
         for cluster in self.clusters:
             for name, kinds in cluster.warnings().items():
                 self.warned.setdefault(name, set()).update(kinds)
+
+    def has_warned_of(self, kind: str) -> bool:
+        return kind in self.cleared.union(*self.warned.values())
 
     def use_backups(self, backups: Backups) -> None:
         """Change to another archive. A cluster that reads the archive streams meanwhile."""

@@ -33,7 +33,7 @@ async def with_listed_slot(trio: RealTrio) -> LocalServer:
 
 
 async def lose_slot(n1: LocalServer) -> None:
-    """Drop the slot, and let a day pass, after which only lasting problems remain."""
+    """Drop the slot, and clear the reports, after which only lasting problems remain."""
     await rig.drop(n1, "cdc")
     await n1.keep_slots(("n2",))
     rig.clear_incidents(n1)
