@@ -13,6 +13,7 @@ from pgregent.adapters.processes import descendants
 from pgregent.core.errors import Unavailable
 from pgregent.messages.status import ProcessIds
 from pgregent.ports.time_limits import time_limit
+from pgregent.utilities.process_stat import process_stat
 
 _LOCK_TIMEOUT_S = 5.0
 # `read` returns when this process closes the pipe or dies.
@@ -48,7 +49,7 @@ def frozen(pids: Iterable[int]) -> Generator[float]:
 
     A shell sends SIGCONT if this process is killed meanwhile.
     """
-    pids = list(pids)
+    pids = _not_stopped(pids)
     moment = time.monotonic()
     try:
         _send(pids, signal.SIGSTOP)
@@ -67,7 +68,7 @@ def frozen(pids: Iterable[int]) -> Generator[float]:
 def freeze(pids: Iterable[int], seconds: float) -> None:
     """Have a shell freeze the processes for a while. This process may be one of them."""
     subprocess.Popen(
-        ["/bin/sh", "-c", _FREEZE, str(seconds), *map(str, pids)],
+        ["/bin/sh", "-c", _FREEZE, str(seconds), *map(str, _not_stopped(pids))],
         stdin=subprocess.DEVNULL,
         stdout=subprocess.DEVNULL,
         stderr=subprocess.DEVNULL,
@@ -90,6 +91,11 @@ def locked(database: Path) -> Generator[float]:
         conn.execute("ROLLBACK")
     finally:
         conn.close()
+
+
+def _not_stopped(pids: Iterable[int]) -> list[int]:
+    """Leave out what the guard has suspended, so that the end of a freeze does not resume it."""
+    return [pid for pid in pids if (process := process_stat(pid)) and process.state != "T"]
 
 
 def _send(pids: Iterable[int], number: signal.Signals) -> None:

@@ -14,6 +14,7 @@ from typing import LiteralString
 import psycopg
 import pytest
 
+from pgregent.adapters.faults import frozen
 from pgregent.postgres.connections.sql import hang_up
 from pgregent.postgres.process.guard_client import Guard
 from pgregent.postgres.process.sessions import is_frozen
@@ -69,7 +70,7 @@ class Primary:
         await self.server.apply_names(names, checkpoint=True)
         await self.server.observe()
 
-    async def commit(self, *statements: LiteralString) -> Commit:
+    async def commit(self, *statements: LiteralString, **options: str) -> Commit:
         """Run the statements in a new session, without awaiting the last."""
         conn = await psycopg.AsyncConnection.connect(
             host="127.0.0.1",
@@ -78,6 +79,7 @@ class Primary:
             password=pg.PASSWORD,
             dbname="postgres",
             autocommit=True,
+            **options,
         )
         warnings: list[str] = []
         conn.add_notice_handler(lambda notice: warnings.append(notice.message_primary))
@@ -239,6 +241,35 @@ async def test_a_backend_that_somebody_resumes_is_suspended_again(primary: Prima
     os.kill(commit.pid, signal.SIGCONT)
     await commit.cancel()
     await primary.still_waits(commit)
+
+
+async def test_a_backend_that_was_stopped_elsewhere_is_resumed(primary: Primary) -> None:
+    """While the guard is frozen, the backend finishes its commit, and is stopped again."""
+    guard = primary.server.processes()[0]
+    commit = await primary.commit(INSERT)
+    await primary.still_waits(commit)
+    with frozen([guard]):
+        os.kill(commit.pid, signal.SIGCONT)
+        await commit.conn.cancel_safe()
+        await commit.task
+        os.kill(commit.pid, signal.SIGSTOP)
+        await commit.is_suspended()
+    await eventually("it runs", lambda: not is_frozen(commit.pid))
+
+
+async def test_the_end_of_a_drill_resumes_no_waiting_commit(primary: Primary) -> None:
+    commit = await primary.commit(INSERT)
+    await commit.cancel()
+    with frozen([*primary.server.processes(), commit.pid]):
+        pass
+    await primary.still_waits(commit)
+
+
+async def test_a_replication_connection_is_protected_too(primary: Primary) -> None:
+    commit = await primary.commit(INSERT, replication="database")
+    await commit.cancel()
+    await primary.wait_for("")
+    await commit.succeeds()
 
 
 @pytest.mark.parametrize("primary", [{"max_connections": MANY + 20}], indirect=True)

@@ -21,11 +21,13 @@ REPORT_AFTER_S = LOOK_AFTER_S - 0.02
 """The age of the reported time at which the next report is due, shortly before the guard looks."""
 SHORTEST_PAUSE_S = REPORT_AFTER_S / 3
 
-# A wait is no older than its statement. Without track_activities, that age is unknown.
+# A wait is no older than its statement. Without track_activities, that age is unknown. So it is for
+# the worker of a subscription, which nobody cancels.
 _LONGEST_WAIT: LiteralString = """
 SELECT coalesce(max(coalesce(abs(extract(epoch FROM clock_timestamp() - query_start))::float8,
                              'infinity')), 0)
-FROM pg_stat_get_activity(NULL) WHERE wait_event = 'SyncRep' AND backend_type = 'client backend'
+FROM pg_stat_get_activity(NULL)
+WHERE wait_event = 'SyncRep' AND NOT starts_with(backend_type, 'logical replication')
 """
 
 

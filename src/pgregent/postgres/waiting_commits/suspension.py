@@ -24,16 +24,19 @@ import threading
 import time
 from collections.abc import Callable
 
-SUSPEND_BY_S = 0.26
-"""A backend is suspended if it may have waited this long by the next look. The manual promises
-0.3 s."""
-LOOK_EVERY_S = 0.03
 LOOK_AFTER_S = 0.2
-"""The age of the agent's report at which the looks begin. Two of them have to find the same wait,
-so that a late report delays no commit of a healthy cluster."""
+"""The age of the agent's report at which the looks at all titles begin."""
+LOOK_EVERY_S = 0.03
+SUSPEND_AFTER_S = 0.2
+"""A backend is suspended once it may have waited this long. The rest of the manual's 0.3 s is for
+many backends and a busy host."""
 CHECK_EVERY_S = 0.01
-"""The shortest pause between checks of the suspended backends."""
-VERIFY_AFTER_S = 0.001
+"""The pause between checks of the known waits. No wait is suspended in the turn that finds it, so
+that a late report of the agent delays no commit of a healthy cluster."""
+RETRY_AFTER_S = 0.001
+QUICK_ATTEMPTS = 100
+"""A backend that gets many signals can need several attempts until it stops on its latch."""
+NICENESS = -10
 HANGS_AFTER_S = 30.0
 
 _WAITING = re.compile(rb"postgres: .* waiting for [0-9A-F]+/[0-9A-F]+", re.DOTALL)
@@ -111,7 +114,21 @@ class Wait:
         self.pid = pid
         self.title = title
         self.began_after = began_after
-        self.is_verified = False
+        self.attempts = 0
+        self.verified_after: bytes | None = None
+        """The backend's number of voluntary context switches when it was found on its latch."""
+
+    @property
+    def is_urgent(self) -> bool:
+        return self.verified_after is None and 0 < self.attempts < QUICK_ATTEMPTS
+
+    def verify(self, status: bytes) -> bool:
+        """Like `sleeps_on_latch`, but cheap if the backend has not run since the last call.
+        Somebody else may have resumed it, and stopped it elsewhere."""
+        switches = _field(status, b"voluntary_ctxt_switches")
+        if switches != self.verified_after:
+            self.verified_after = switches if self.sleeps_on_latch(status) else None
+        return self.verified_after is not None
 
     def sleeps_on_latch(self, status: bytes) -> bool:
         """True if the stopped backend is in this wait's sleep. Raises OSError."""
@@ -188,6 +205,8 @@ class WaitingCommits:
     # The thread
 
     def _run(self) -> None:
+        with contextlib.suppress(PermissionError):
+            os.setpriority(os.PRIO_PROCESS, threading.get_native_id(), NICENESS)
         self._prepare_thread()
         try:
             _read(self._postmaster, "syscall")
@@ -201,8 +220,9 @@ class WaitingCommits:
             self._news.clear()
             self._busy_since = began = _now()
             try:
-                self._look_if_due()
+                self._suspend_old_waits()
                 self._check_suspended()
+                self._look_if_due()
             except Exception as error:  # Without this thread, no backend would be resumed.
                 self._error = f"a bug in pgregent: {error!r}"
             self._busy_since = None
@@ -220,37 +240,35 @@ class WaitingCommits:
         pauses: list[float] = []
         if (next_look := self._next_look()) is not None:
             pauses.append(next_look - _now())
-        if self._suspended:
-            pauses.append(CHECK_EVERY_S)
-        if not pauses:
-            return None
-        if self._may_resume and not all(wait.is_verified for wait in self._suspended.values()):
-            pauses.append(VERIFY_AFTER_S)
-        return max(min(pauses), min(worked / 2, LOOK_EVERY_S))
+        if waits := (*self._seen.values(), *self._suspended.values()):
+            is_urgent = self._may_resume and any(wait.is_urgent for wait in waits)
+            pauses.append(RETRY_AFTER_S if is_urgent else CHECK_EVERY_S)
+        return max(min(pauses), min(worked / 2, CHECK_EVERY_S)) if pauses else None
 
     def _look_if_due(self) -> None:
-        """Read the titles, and suspend the backends whose wait may be old enough."""
+        """Read the titles of all backends, and note the new waits."""
         now = _now()
         next_look = self._next_look()
         if next_look is None or now < next_look:
             return
         began_after = max(self._looked_at, self._settled_at or 0.0)
-        interval = now - self._looked_at
         self._looked_at = now
-        earlier = self._seen
-        self._seen = {}
         for pid in self._backends(self._postmaster):
             if pid in self._suspended or not _WAITING.fullmatch(title := _title(pid)):
                 continue
-            wait = earlier.get(pid)
-            if wait is None or wait.title != title:
-                wait = Wait(pid, title, began_after)
-            elif _now() + interval - wait.began_after >= SUSPEND_BY_S:
-                self._suspend(wait)
-            self._seen[pid] = wait
+            if pid not in self._seen or self._seen[pid].title != title:
+                self._seen[pid] = Wait(pid, title, began_after)
+
+    def _suspend_old_waits(self) -> None:
+        for wait in list(self._seen.values()):
+            if _now() - wait.began_after >= SUSPEND_AFTER_S:
+                del self._seen[wait.pid]
+                if _title(wait.pid) == wait.title:
+                    self._suspend(wait)
 
     def _suspend(self, wait: Wait) -> None:
-        wait.is_verified = False
+        wait.attempts += 1
+        wait.verified_after = None
         with self._lock, contextlib.suppress(ProcessLookupError):
             os.kill(wait.pid, signal.SIGSTOP)
             self._suspended[wait.pid] = wait
@@ -269,13 +287,12 @@ class WaitingCommits:
                 # It has had no CPU time since the signal, or somebody else has resumed it.
                 self._suspend(wait)
                 return True
-            wait.is_verified = wait.is_verified or wait.sleeps_on_latch(status)
+            return wait.verify(status)
         except OSError:
             return False
-        return wait.is_verified
 
     def _resume(self, wait: Wait) -> None:
-        """Resume a backend. If its commit still waits, the next look suspends it again."""
+        """Resume a backend. If its commit still waits, the next turn suspends it again."""
         with self._lock:
             if self._may_resume:
                 del self._suspended[wait.pid]
