@@ -14,7 +14,7 @@ from tests.rigs.cluster.command import COMMAND, run_command
 from tests.rigs.cluster.faults import HeldSession, kill_node
 from tests.rigs.cluster.processes import command_line
 from tests.rigs.cluster.trial import Trial, Trials
-from tests.rigs.releases import PREVIOUS, source_of
+from tests.rigs.releases import COMPATIBLE, RELEASES, source_of
 from tests.rigs.waiting import until
 
 pytestmark = pytest.mark.needs("git")
@@ -22,9 +22,9 @@ pytestmark = pytest.mark.needs("git")
 TODAY = Path(__file__).resolve().parents[2] / "src"
 
 
-@pytest.fixture(scope="module")
-def old(tmp_path_factory: pytest.TempPathFactory) -> Path:
-    return source_of(PREVIOUS, tmp_path_factory.mktemp("release"))
+@pytest.fixture(scope="module", params=COMPATIBLE)
+def old(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory) -> Path:
+    return source_of(RELEASES[request.param], tmp_path_factory.mktemp("release"))
 
 
 @pytest.fixture(scope="module")

@@ -15,10 +15,13 @@ RELEASES = {
     "0.4": "dff01be7",
     "0.5": "00767c99",
     "0.6": "abccb271",
+    "0.7": "c77320fb",
 }
 """The commit of each earlier release."""
 PREVIOUS = RELEASES["0.6"]
-"""The one earlier release whose members run beside the current code."""
+"""The oldest release whose members run beside the current code."""
+COMPATIBLE = ("0.6", "0.7")
+"""All such releases."""
 _ROOT = Path(__file__).resolve().parents[2]
 
 

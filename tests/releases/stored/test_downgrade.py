@@ -15,7 +15,7 @@ from pgregent.core.types.register import Register
 from pgregent.utilities import state_files
 from tests.releases.stored.samples import ENUM_VALUES_MAX, STATE_FILES, kind_of, sample
 from tests.releases.stored.values import assert_whole
-from tests.rigs.releases import PREVIOUS, run_with, source_of
+from tests.rigs.releases import COMPATIBLE, RELEASES, run_with, source_of
 
 pytestmark = pytest.mark.needs("git")
 
@@ -30,9 +30,9 @@ KINDS = STATE_FILES | {
 }
 
 
-@pytest.fixture(scope="module")
-def old(tmp_path_factory: pytest.TempPathFactory) -> Path:
-    return source_of(PREVIOUS, tmp_path_factory.mktemp("release"))
+@pytest.fixture(scope="module", params=COMPATIBLE)
+def old(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory) -> Path:
+    return source_of(RELEASES[request.param], tmp_path_factory.mktemp("release"))
 
 
 def read_by(old: Path, statements: str, given: bytes = b"") -> Any:

@@ -74,6 +74,7 @@ IN_CI = (
     "failover/test_asynchronous.py",
     "failover/test_lost_winner.py",
     "failover/test_missing_disks.py::test_a_standby_waits_for_its_disk",
+    "failover/test_pglogical.py::test_a_lost_host",
     "failover/test_primary.py",
     "failover/test_repair_in_place.py::test_an_interrupted_repair",
     "postgres/datadir/test_rewind.py::test_the_archive_has_the_wal_that_both_sides_have_removed[pg18",
