@@ -86,6 +86,7 @@ LEFT_OUT = {
     "needs a second cluster": ("promote-cluster", "demote-cluster", "switch-cluster"),
     "needs a server of Patroni, or a plain one": ("adopt", "release"),
     "needs a lost member or a lost DCS": ("remove", "dcs restore"),
+    "needs a report of lost data": ("clear-reports",),
     "takes as long as the faults that it injects": ("drill",),
     "copies one WAL file, for clusters without pgBackRest": (
         "wal-archive fetch",

@@ -83,6 +83,7 @@ def test_an_upgrade_and_the_way_back_are_not_noticed(trials: Trials[Mixed], old:
         assert not trial.not_acknowledged()
 
 
+@pytest.mark.parametrize("old", ["0.6"], indirect=True)
 def test_settings_are_compared_beside_the_previous_release(
     trials: Trials[Mixed], old: Path
 ) -> None:

@@ -27,7 +27,7 @@ _TIMEOUT_S = 30.0
     cls=Command,
     examples={
         "Remove db4, whose agent is stopped.": "pgregent remove db4",
-        "Go on with two members, and let the primary commit alone if the other one fails.": (
+        "Go on with two members, of which the primary may commit alone.": (
             "pgregent remove db3 --no-strict"
         ),
     },

@@ -105,6 +105,7 @@ class RegisterDocument(TypedDict):
     follows: NotRequired[bool]
     plain_slots: NotRequired[bool]
     last_term: NotRequired[int]
+    newest_server_version: NotRequired[int]
     upgrade: NotRequired[UpgradeDocument]
     restore: NotRequired[RestoreDocument]
     promotion: NotRequired[PromotionDocument]

@@ -58,7 +58,7 @@ ROUTES = {
         unlogged-tables warmup prove-key has-password report regular-facts probes backup restore
         upgrade-check upgrade upgrade-files bin-dir accept-loss remove restore-dcs wal setup
         original-settings upstream-readiness replacement isolation switch-cluster
-        keep-role running-work
+        keep-role running-work incidents second-site
     """,
 }
 """The routes that each column of the table stands for. The channel has tests of its own below."""

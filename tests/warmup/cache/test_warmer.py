@@ -505,12 +505,17 @@ class Cluster:
         request = WarmUp(ticket="ticket", term=term, candidate=candidate, site="")
         return await self.endpoints._warm_up(request)
 
-    def successor(self) -> str:
+    async def successor(self) -> str:
         """Start a switchover, and return the standby that the core chooses."""
         posted: list[Any] = []
         warm_standby = self.endpoints.warm_standby
-        service = SwitchoverService(self.state, posted.append, None, None, None, warm_standby)
-        service.start(Switchover(term=3))
+
+        def post(event: Any) -> None:
+            posted.append(event)
+            self.state.operations.last.switchovers += 1
+
+        service = SwitchoverService(self.state, post, None, None, None, warm_standby)
+        await service.start(Switchover(term=3))
         return candidate(self.state, posted[0]).incarnation.name
 
 
@@ -524,13 +529,13 @@ async def test_the_first_warm_standby_ends_the_wait_and_takes_over(
     progress = await cluster.warm_up()
     assert not progress.is_done and progress.wait == 120
     assert f"{warm}: loading" in progress.text and "n1" not in progress.text
-    assert cluster.successor() == cold
+    assert await cluster.successor() == cold
     cluster.progress[warm] = WARM
     assert await cluster.warm_up() == replace(WARM, wait=120)
-    assert cluster.successor() == warm
+    assert await cluster.successor() == warm
     assert not any(is_chosen for _, is_chosen in cluster.asked)
     cluster.change(warm, eligible=False)
-    assert cluster.successor() == cold
+    assert await cluster.successor() == cold
 
 
 @pytest.mark.parametrize(
