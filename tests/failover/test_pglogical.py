@@ -6,6 +6,7 @@ from collections.abc import Iterator
 from contextlib import AbstractContextManager
 from pathlib import Path
 
+import psycopg
 import pytest
 
 from pgregent.adapters import faults
@@ -69,6 +70,10 @@ def test_a_lost_host_is_reported_with_a_command_that_brings_the_rows_back(
     (report,) = until("the gap is reported", lambda: findings(cluster, SUBSCRIPTION_GAP))
     command = re.search(r"DO \$\$.*\$\$", report)
     assert command is not None
+    cluster.sql("b", "SELECT pglogical.replication_set_add_table('default', 'items')")
+    with pytest.raises(psycopg.errors.RaiseException):
+        cluster.sql("b", command[0])
+    cluster.sql("b", "SELECT pglogical.replication_set_remove_table('default', 'items')")
     cluster.sql("b", command[0])
     provider.publish()
     cluster.wait_sql("b", COUNTS, [(4, 4)])

@@ -17,10 +17,10 @@ from pgregent.client.output import Steps, warn
 from pgregent.client.running_work import warn_of_running_work
 from pgregent.client.switchover import is_asynchronous_election, switch_over, wait_for_election
 from pgregent.client.target import Target, poll_agents_or_fail
-from pgregent.client.unlogged import endangered_tables
+from pgregent.client.unlogged import endangered_tables, primary_checks_losses, require_no_loss
 from pgregent.comparison.client import warn_of_differences
 from pgregent.core.errors import Refused, Unavailable
-from pgregent.core.reasons import UNLOGGED_REMEDY, UNLOGGED_TABLES
+from pgregent.core.reasons import UNLOGGED_REMEDY
 
 _empty_option = click.option(
     "--empty-unlogged-tables",
@@ -33,14 +33,9 @@ _empty_option = click.option(
 def _check_losses(target: Target, statuses: Statuses, *, empties: bool) -> None:
     """Raise the primary's refusal for unlogged tables before the prompt, and name the work that the
     switchover would abort."""
-    if not empties and (tables := endangered_tables(target, statuses)):
-        raise Refused(f"{tables}\nFirst {UNLOGGED_REMEDY}", UNLOGGED_TABLES)
+    if not empties:
+        require_no_loss(target, statuses)
     warn_of_running_work(target, statuses, filter(None, [statuses.primary]))
-
-
-def _knows_flag(statuses: Statuses) -> bool:
-    """An agent of release 0.7 refuses a request with the flag, and needs none."""
-    return bool((statuses.by_node.get(statuses.primary or "") or {}).get("checks_losses"))
 
 
 def _require_responsive_primary(target: Target, statuses: Statuses) -> None:
@@ -141,9 +136,11 @@ def switchover(
     when = "" if at is None else f" at {at.isoformat()}"
     if at is None:
         _check_losses(target, statuses, empties=empties)
+    elif not empties and not primary_checks_losses(statuses):
+        require_no_loss(target, statuses)
     elif not empties and (tables := endangered_tables(target, statuses)):
         warn(f"Warning: {tables}\nIt will be refused when it is due, unless you {UNLOGGED_REMEDY}.")
-    empties = empties and _knows_flag(statuses)
+    empties = empties and primary_checks_losses(statuses)
     warn_of_differences(target, statuses, candidate, site)
     confirm(f"{target.scope}: switch over from {primary} to {to}{when}?", force)
     if at is None:
@@ -229,7 +226,7 @@ def failover(
     _check_losses(target, statuses, empties=empties)
     warn_of_differences(target, statuses, candidate)
     confirm(f"{target.scope}: fail over from {primary} to {candidate}?", force)
-    empties = empties and _knows_flag(statuses)
+    empties = empties and primary_checks_losses(statuses)
     switch_over(
         target, status, candidate, "failed over", skip_warmup=True, empties_unlogged=empties
     )

@@ -6,10 +6,22 @@ from pgregent.client.agent_requests import ask_agent
 from pgregent.client.output import listed, printable
 from pgregent.client.target import Target
 from pgregent.core.errors import Refused, Unavailable
+from pgregent.core.reasons import UNLOGGED_REMEDY, UNLOGGED_TABLES
 from pgregent.messages.operations import FindUnloggedTables
 
 LOOK_UP_S = 11.0
 """Longer than the agent searches."""
+
+
+def require_no_loss(target: Target, statuses: Statuses) -> None:
+    """Raise Refused if a switchover would empty unlogged tables that are not disposable."""
+    if tables := endangered_tables(target, statuses):
+        raise Refused(f"{tables}\nFirst {UNLOGGED_REMEDY}", UNLOGGED_TABLES)
+
+
+def primary_checks_losses(statuses: Statuses) -> bool:
+    """An agent of release 0.7 does not, and refuses a request with the flag that allows them."""
+    return bool((statuses.by_node.get(statuses.primary or "") or {}).get("checks_losses"))
 
 
 def endangered_tables(target: Target, statuses: Statuses) -> str:

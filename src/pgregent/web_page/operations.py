@@ -15,7 +15,7 @@ from pgregent.client.members import require_member, require_status
 from pgregent.client.outcomes import incarnation_of
 from pgregent.client.running_work import running_work_warnings
 from pgregent.client.target import Target, poll_agents, poll_agents_or_fail
-from pgregent.client.unlogged import endangered_tables
+from pgregent.client.unlogged import endangered_tables, primary_checks_losses, require_no_loss
 from pgregent.comparison.client import difference_warnings, leader_of
 from pgregent.config.shown_values import redact_dynamic
 from pgregent.core.errors import Refused, Unavailable
@@ -112,11 +112,14 @@ def _switch_over(target: Target, asked: page.SwitchOver) -> page.Begun:
     statuses, _ = _look(target, asked)
     leader = _require_leader(statuses)
     term = asked.confirmed.term
+    is_checked_there = primary_checks_losses(statuses)
+    if not (is_checked_there or asked.empty_unlogged_tables):
+        require_no_loss(target, statuses)
     request = StartSwitchover(
         term=term,
         candidate=asked.member,
         terminate=asked.terminate,
-        empty_unlogged_tables=asked.empty_unlogged_tables,
+        empty_unlogged_tables=asked.empty_unlogged_tables and is_checked_there,
     )
     return page.Begun(
         operation="switchover",

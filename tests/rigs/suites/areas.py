@@ -113,6 +113,7 @@ IN_CI = (
     ),
     # At least one slow test of each other area.
     "up/test_tutorial.py",
+    "loss_reports/test_lasting_reports.py::test_a_report_outlasts_its_host_until_its_remedy_clears_it",
     "chaos/test_chaos_dcs.py::test_agents_take_the_files[etcd",
     "adapters/dcs/etcd/test_etcd.py::test_the_primary_killed",
     "postgres/slots/test_logical_slots.py::test_a_subscriber_misses_nothing[pg15-publisher-pg18",

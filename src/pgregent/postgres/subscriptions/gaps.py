@@ -38,6 +38,9 @@ SYNCHRONIZE_PGLOGICAL = (
     "format('%I.%I', sync_nspname, sync_relname) AS name "
     "FROM pglogical.subscription JOIN pglogical.local_sync_status ON sync_subid = sub_id "
     "WHERE sub_enabled AND sync_relname IS NOT NULL; "
+    "IF EXISTS (SELECT FROM subscribed "
+    "JOIN pglogical.replication_set_table ON set_reloid = name::regclass) THEN "
+    "RAISE 'a subscribed table is also published, so other nodes would lose its rows too'; END IF; "
     "EXECUTE (SELECT 'TRUNCATE ' || string_agg('ONLY ' || name, ', ') FROM subscribed); "
     "PERFORM pglogical.alter_subscription_resynchronize_table(sub_name, name::regclass, false) "
     "FROM subscribed WHERE sync_status <> 'i'; END $$"
@@ -74,7 +77,8 @@ def gaps_after(
     if of_pglogical := [origin for origin in origins if is_of_pglogical(origin)]:
         yield (
             f"{cause}, so rows that pglogical has received ({named(of_pglogical)}) may be missing. "
-            "To empty the subscribed tables and copy them again, make sure that the dsn of the "
+            "To empty the subscribed tables and copy them again, first save any rows that the "
+            "provider does not have. Make sure that the dsn of the "
             "local node leads to the present primary, and run this in each database that "
             f"subscribes: {SYNCHRONIZE_PGLOGICAL}"
         )
