@@ -76,6 +76,7 @@ def test_a_dcs_that_refuses_writes_counts_as_down(noticed: bool) -> None:
     story = Story(clients=False)
     agent, starts = story["n1"].agent, story["n1"].starts
     assert agent is not None
+    story.cluster.checkpoint_seconds = (0.2, 0.2)  # The DCS answers a write during the checkpoint.
     story.dcs.full = True
     story.run(6.0 if noticed else 0.0)
     agent.post(Switchover(term=1))
