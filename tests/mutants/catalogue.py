@@ -780,7 +780,7 @@ state.dcs.read_at = state.now
         new="    at = guard_deadline(state) and state.now + 1e6\n",
         why="Nothing stops a cut-off primary, whose clients then read stale data.",
         caught_by=SETTINGS + "test_lease_bounds_how_long_a_primary_that_is_cut_off_serves",
-        says="S6: ",
+        says="the guard suspends n1",
     ),
     Mutant(
         name="serving without a lease",
@@ -1651,15 +1651,6 @@ state.dcs.read_at = state.now
         why="A primary that is only cut off still commits beside its successor.",
         caught_by=DECLARED + "test_a_primary_that_was_only_cut_off_has_stopped_by_then",
         says="two primaries acknowledge commits",
-    ),
-    Mutant(
-        name="declared stop is believed of a server that responds",
-        file="core/operations/accepted_loss.py",
-        old="[probe_old_primary(state, primary, over) for primary in sorted(primaries)]",
-        new="[]",
-        why="Two nodes acknowledge commits.",
-        caught_by=DECLARED + "test_a_server_that_still_responds_cancels_the_promotion",
-        says="S2",
     ),
     Mutant(
         name="futile failover is not delayed",

@@ -68,6 +68,7 @@ def test_the_sound_standby_takes_over(
     collations: tuple[Collations, ...], sound: str, is_planned: bool
 ) -> None:
     story = story_with(*collations)
+    story.cluster.checkpoint_seconds = (0.2, 0.2)
     if is_planned:
         agent = story["n1"].agent
         assert agent is not None

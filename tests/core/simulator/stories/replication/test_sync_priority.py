@@ -56,6 +56,7 @@ def test_the_other_standby_does_not_take_over_alone() -> None:
 @pytest.mark.parametrize("planned", [True, False])
 def test_the_next_primary_never_acknowledges_alone(planned: bool, seed: int) -> None:
     story = _preferring_n3(seed=seed)
+    story.cluster.checkpoint_seconds = (0.2, 0.2)
     agent = story["n1"].agent
     assert agent is not None
     if planned:
