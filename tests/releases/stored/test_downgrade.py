@@ -31,8 +31,13 @@ KINDS = STATE_FILES | {
 
 
 @pytest.fixture(scope="module", params=COMPATIBLE)
-def old(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory) -> Path:
-    return source_of(RELEASES[request.param], tmp_path_factory.mktemp("release"))
+def release(request: pytest.FixtureRequest) -> str:
+    return request.param
+
+
+@pytest.fixture(scope="module")
+def old(release: str, tmp_path_factory: pytest.TempPathFactory) -> Path:
+    return source_of(RELEASES[release], tmp_path_factory.mktemp("release"))
 
 
 def read_by(old: Path, statements: str, given: bytes = b"") -> Any:
@@ -70,7 +75,7 @@ found = StateFile(pathlib.Path({str(tmp_path)!r})).load({newer.incarnation.name!
     assert_whole(read_by(old, statements), newer)
 
 
-def test_it_reads_the_files_of_the_state_directory(old: Path, tmp_path: Path) -> None:
+def test_it_reads_the_files_of_the_state_directory(release: str, old: Path, tmp_path: Path) -> None:
     ours = {file: sample(kind_of(file, name), 0) for file, name in KINDS.items()}
     for file, value in ours.items():
         state_files.save(tmp_path / file, value)
@@ -80,7 +85,9 @@ kinds = {{file: kind_of(file, name) for file, name in {KINDS!r}.items()}}
 folder = pathlib.Path({str(tmp_path)!r})
 found = {{file: load(folder / file, kind) for file, kind in kinds.items() if kind}}"""
     theirs = read_by(old, statements)
-    new = {"disconnected-consumers.json", "dropped-slot-copies.json", "managed-slots.json"}
-    new |= {"rehearsal.json", "replacement.json", "second-sites.json", "subscription-check.json"}
+    new = {"second-sites.json", "subscription-check.json"}
+    if release == "0.6":
+        new |= {"disconnected-consumers.json", "dropped-slot-copies.json", "managed-slots.json"}
+        new |= {"rehearsal.json", "replacement.json"}
     assert theirs.keys() == ours.keys() - new
     assert_whole(theirs, ours)
