@@ -23,8 +23,13 @@ TODAY = Path(__file__).resolve().parents[2] / "src"
 
 
 @pytest.fixture(scope="module", params=COMPATIBLE)
-def old(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory) -> Path:
-    return source_of(RELEASES[request.param], tmp_path_factory.mktemp("release"))
+def version(request: pytest.FixtureRequest) -> str:
+    return request.param
+
+
+@pytest.fixture(scope="module")
+def old(version: str, tmp_path_factory: pytest.TempPathFactory) -> Path:
+    return source_of(RELEASES[version], tmp_path_factory.mktemp("release"))
 
 
 @pytest.fixture(scope="module")
@@ -57,12 +62,14 @@ def fail_over(trial: Trial[Mixed], then: Path) -> str:
 
 
 def obeys_replication_password(cluster: Mixed, old: Path) -> bool:
-    """The previous release's commands sign with that password alone."""
+    """The commands of release 0.6 sign with that password alone."""
     command = (*COMMAND, "reload", "--force", "-d", str(cluster.dir))
     return run_command(*command, PYTHONPATH=str(old)).code == 0
 
 
-def test_an_upgrade_and_the_way_back_are_not_noticed(trials: Trials[Mixed], old: Path) -> None:
+def test_an_upgrade_and_the_way_back_are_not_noticed(
+    trials: Trials[Mixed], old: Path, version: str
+) -> None:
     with trials.trial() as trial:
         cluster, order = trial.cluster, (*trial.standbys, trial.primary)
         servers = {name: cluster.node(name) for name in order}
@@ -71,7 +78,7 @@ def test_an_upgrade_and_the_way_back_are_not_noticed(trials: Trials[Mixed], old:
                 move(trial, release, order[0])
                 until("the earlier key counts", partial(obeys_replication_password, cluster, old))
                 move(trial, release, *order)
-                if release == TODAY:
+                if release == TODAY and version == "0.6":
                     until("it is revoked", lambda: not obeys_replication_password(cluster, old))
                 for name, before in servers.items():
                     now = cluster.node(name)
@@ -83,7 +90,7 @@ def test_an_upgrade_and_the_way_back_are_not_noticed(trials: Trials[Mixed], old:
         assert not trial.not_acknowledged()
 
 
-@pytest.mark.parametrize("old", ["0.6"], indirect=True)
+@pytest.mark.parametrize("version", ["0.6"], indirect=True)
 def test_settings_are_compared_beside_the_previous_release(
     trials: Trials[Mixed], old: Path
 ) -> None:
