@@ -105,7 +105,7 @@ def test_a_collation_counts_once_it_orders_an_index(three: UpgradeCluster) -> No
         until("b gets no readers", lambda: three.passes("/replica") == ["c"], every=0.5)
 
         def has_ended() -> bool:
-            pooled.execute("SELECT 1")
+            pooled.execute("SELECT FROM names")  # A superuser may be taking a backup otherwise.
             return bool(select.select([pooled.fileno()], [], [], LIMIT_S / 100)[0])
 
         until("its reader has to leave", has_ended)
