@@ -33,6 +33,7 @@ many backends and a busy host."""
 CHECK_EVERY_S = 0.01
 """The pause between checks of the known waits. No wait is suspended in the turn that finds it, so
 that a late report of the agent delays no commit of a healthy cluster."""
+LONGEST_PAUSE_S = 0.06
 RETRY_AFTER_S = 0.001
 QUICK_ATTEMPTS = 100
 """A backend that gets many signals can need several attempts until it stops on its latch."""
@@ -243,7 +244,9 @@ class WaitingCommits:
         if waits := (*self._seen.values(), *self._suspended.values()):
             is_urgent = self._may_resume and any(wait.is_urgent for wait in waits)
             pauses.append(RETRY_AFTER_S if is_urgent else CHECK_EVERY_S)
-        return max(min(pauses), min(worked / 2, CHECK_EVERY_S)) if pauses else None
+        is_settled = not self._seen and RETRY_AFTER_S not in pauses
+        rest = min(2 * worked, LONGEST_PAUSE_S) if is_settled else min(worked / 2, CHECK_EVERY_S)
+        return max(min(pauses), rest) if pauses else None
 
     def _look_if_due(self) -> None:
         """Read the titles of all backends, and note the new waits."""
