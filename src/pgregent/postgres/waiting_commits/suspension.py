@@ -291,8 +291,10 @@ class WaitingCommits:
                 self._suspend(wait)
                 return True
             return wait.verify(status)
-        except OSError:
+        except (FileNotFoundError, ProcessLookupError):
             return False
+        except OSError:  # A lack of memory or descriptors does not show that the wait has ended.
+            return wait.verified_after is not None
 
     def _resume(self, wait: Wait) -> None:
         """Resume a backend. If its commit still waits, the next turn suspends it again."""
