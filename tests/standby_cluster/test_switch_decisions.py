@@ -9,7 +9,7 @@ from pgregent.core.failover.standby_leader import led_by
 from pgregent.core.types.cluster_switch import Phase
 from pgregent.core.types.gate_status import GateStatus
 from pgregent.core.types.register import Demotion, Incarnation
-from pgregent.standby_cluster.decisions.readiness import SLOT_NOT_COPIED, Lag, Shortfall
+from pgregent.standby_cluster.decisions.readiness import Lag
 from pgregent.standby_cluster.switch.decisions import obstacles
 from pgregent.standby_cluster.switch.decisions.answers import Progress, ServerState, Surroundings
 from pgregent.standby_cluster.switch.decisions.arrival import why_not_arrived, why_not_stopped
@@ -92,14 +92,6 @@ def test_each_gate_must_reach_each_member_of_the_new_site() -> None:
     for second, kinds in ((hears, []), (Surroundings(), ["gates"]), (blocked, ["gates"])):
         found = obstacles.of_surroundings({"a1": hears}, {"b1": hears, "b2": second})
         assert [one.kind for one in found] == kinds
-
-
-def test_a_nostream_member_needs_no_copy_of_a_logical_slot() -> None:
-    new = site(b1=ARRIVED, b2=ARRIVED, b3=ARRIVED)
-    new = replace(new, by_node={**new.by_node, "b3": {"tags": {"nostream": True}}})
-    for name, kinds in (("b2", ["logical_slots"]), ("b3", [])):
-        lacks = Shortfall(kind=SLOT_NOT_COPIED, member=name, text="", remedy="")
-        assert [one.kind for one in obstacles.of_shortfalls([lacks], new)] == kinds
 
 
 def test_the_old_site_must_be_able_to_follow_and_the_new_one_to_archive() -> None:

@@ -58,10 +58,12 @@ def check_readiness(target: Target) -> Readiness:
     if leader not in known or (upstream := known[leader].upstream) is None:
         moved = [_not_checked(leader, "it is no longer the leader")] if leader in known else []
         return Readiness(shortfalls=(*failed, *moved), lag=Lag())
+    nostream = {n for n, one in statuses.by_node.items() if one and one["tags"].get("nostream")}
     members = {
         name: Successor(
             setup=one.setup,
             logical_slots=one.logical_slots,
+            needs_slots=name == leader or name not in nostream,
             pending_restart=pending_restart(statuses, name),
         )
         for name, one in known.items()

@@ -12,6 +12,7 @@ from tests.doctor.checks.clusters import (
     standby_cluster,
     with_facts,
     with_server,
+    with_status,
 )
 
 
@@ -72,3 +73,11 @@ def test_each_member_that_may_take_over_needs_the_slots() -> None:
         ["warning upstream_slot_not_copied n2"],
         False,
     )
+
+
+def test_a_nostream_standby_needs_no_copy_of_a_slot() -> None:
+    slot = LogicalSlot(name="feed", database="shop", plugin="pgoutput", is_listed=True)
+    cluster = with_upstream(UpstreamFacts(setup=Setup(), lag=Lag(seconds=0), logical_slots=(slot,)))
+    for name in ("n1", "n3"):
+        cluster = with_status(cluster, name, tags={"nostream": True})
+    assert found(cluster) == [f"warning upstream_slot_not_copied {name}" for name in ("n1", "n2")]

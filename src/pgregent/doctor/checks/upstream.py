@@ -65,6 +65,7 @@ def check_upstream(cluster: Cluster) -> Iterator[Finding]:
         name: Successor(
             setup=facts.setup,
             logical_slots=facts.logical_slots,
+            needs_slots=name == cluster.leader or not status["tags"].get("nostream"),
             pending_restart={str(key).lower() for key in status.get("pending_restart") or ()},
         )
         for name, status in cluster.answers()

@@ -84,6 +84,8 @@ class Successor:
     logical_slots: Collection[str] = ()
     """The slots of which it has a usable copy."""
     pending_restart: Collection[str] = ()
+    needs_slots: bool = True
+    """False for a nostream standby. It never has copies, and a promotion prefers one that has."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -108,7 +110,8 @@ def find_shortfalls(
             theirs=upstream.setup, member=name, own=one.setup, hosts=hosts
         )
         yield from _differences(compared, one.pending_restart)
-        lacking = (slot for slot in upstream.logical_slots if slot.name not in one.logical_slots)
+        needed = upstream.logical_slots if one.needs_slots else ()
+        lacking = (slot for slot in needed if slot.name not in one.logical_slots)
         yield from (_not_copied(slot, name) for slot in lacking)
     if upstream.streaming_slot is not None:
         yield from _check_streaming_slot(upstream.streaming_slot, upstream.program)

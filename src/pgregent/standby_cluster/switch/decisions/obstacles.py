@@ -136,8 +136,6 @@ def _of_any_site(site: Site, called: str) -> Iterator[Obstacle]:
 
 def of_shortfalls(shortfalls: Iterable[readiness.Shortfall], new: Site) -> Iterator[Obstacle]:
     for one in shortfalls:
-        if one.kind == readiness.SLOT_NOT_COPIED and one.member not in (None, *new.successors):
-            continue  # A nostream member never has copies, and a promotion prefers one that has.
         unchecked = NEVER if one.member in (None, new.leader) else UNWELL
         member = f"{one.member}: " if one.member else ""
         yield Obstacle(
