@@ -39,11 +39,15 @@ unix_socket_dir = {pooler.socket_dir}
 
 auth_type = scram-sha-256
 auth_file = {pooler.auth_file}
-; The owner of a database could redirect the unqualified names of the default query.
+; The default query can admit a role without a valid password, and a database's owner can
+; redirect its unqualified names.
 auth_query = {QUERY}
 
 ; A pause waits for running transactions; in session mode, for all clients to disconnect.
 pool_mode = transaction
+; Otherwise a client gets the settings, role, temporary tables and locks of the one before it.
+server_reset_query = DISCARD ALL
+server_reset_query_always = 1
 ; Set the size only here, not per database or user: the watcher lowers it before a pause.
 default_pool_size = 20
 max_client_conn = 900

@@ -18,7 +18,7 @@ from pgregent.core.routing.routes import Address, Routes
 from pgregent.core.timing import READ_EVERY
 from pgregent.core.types.record import PoolerReport
 from pgregent.entry.pgbouncer_auth_file import AuthFile
-from pgregent.entry.pgbouncer_lookup import DefaultLookup
+from pgregent.entry.pgbouncer_lookup import UnsafeLookup
 from pgregent.entry.pgbouncer_pause import NOT_RUNNING, ChangesFile, PgBouncerPause
 from pgregent.entry.pgbouncer_resumer import Resumer
 from pgregent.entry.pgbouncer_state import why_blocked
@@ -55,7 +55,7 @@ class _Watcher:
         self._socket = socket
         self._pause = pause
         self._resumer = resumer
-        self._lookup = DefaultLookup(socket)
+        self._lookup = UnsafeLookup(socket)
         self._feed = RouteFeed(self._on_routes)
         self._timer = PauseTimer()
         self._changed = asyncio.Event()

@@ -317,7 +317,7 @@ async def test_a_query_that_is_removed_later_is_replaced(
     monkeypatch.setattr(pgbouncer_lookup, "_CHECK_EVERY_S", 0.0)
     pooler.watcher.terminate()
     await asyncio.to_thread(pooler.watcher.wait, LIMIT_S)
-    lookup = pgbouncer_lookup.DefaultLookup(pooler.base / f".s.PGSQL.{pooler.port}")
+    lookup = pgbouncer_lookup.UnsafeLookup(pooler.base / f".s.PGSQL.{pooler.port}")
     await lookup.replace()
 
     file = pooler.base / "pgbouncer.ini"
@@ -327,3 +327,47 @@ async def test_a_query_that_is_removed_later_is_replaced(
     assert "OPERATOR" not in str(pooler.console("SHOW CONFIG"))
     await lookup.replace()
     assert "OPERATOR" in str(pooler.console("SHOW CONFIG"))
+
+
+@pytest.mark.parametrize(
+    "query",
+    [pgbouncer_lookup.QUERY, None, *pgbouncer_lookup.OUTDATED_QUERIES],
+    ids=["generated", "default", "file-of-0.7", "advice-of-0.7"],
+)
+async def test_a_role_without_a_valid_password_gets_no_session(
+    rig: Rig, server: PlainServer, query: str | None
+) -> None:
+    """The pool keeps its server connection, so PostgreSQL is not asked for another login."""
+    pooler = rig.pooler
+    name = f"app_{pooler.port}"
+
+    def admitted_after(change: str) -> list[str]:
+        with server.connect() as direct:
+            direct.execute(f"ALTER ROLE {name} {change}".encode())
+        admitted: list[str] = []
+        for password in ("four", "five", "md5"):
+            login = {"user": name, "password": password, "connect_timeout": 90}
+            with suppress(psycopg.OperationalError):
+                psycopg.connect(pooler.conninfo("postgres"), **login).close()
+                admitted.append(password)
+        return admitted
+
+    with server.connect() as direct:
+        direct.execute(f"CREATE ROLE {name} LOGIN".encode())
+    file = pooler.base / "pgbouncer.ini"
+    text = re.sub(r"(?m)^\* = .*", r"\g<0> auth_user=postgres", file.read_text())
+    file.write_text(re.sub(r"(?m)^auth_query.*", f"auth_query = {query}" if query else "", text))
+    pooler.pgbouncer.kill()
+    pooler.pgbouncer.wait(LIMIT_S)
+    pooler.start_pgbouncer()
+    await eventually("a safe query", lambda: "random" in str(pooler.console("SHOW CONFIG")))
+
+    for change, expected in (
+        ("PASSWORD 'four'", ["four"]),
+        ("VALID UNTIL 'yesterday'", []),
+        ("VALID UNTIL 'infinity'", ["four"]),
+        ("PASSWORD NULL", []),
+        ("PASSWORD 'five'", ["five"]),
+        ("NOLOGIN", []),
+    ):
+        assert await asyncio.to_thread(admitted_after, change) == expected, change
