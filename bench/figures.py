@@ -26,6 +26,7 @@ COMMANDS = {
     " --cases sync-postgres,sync-frozen,switchover --json docs/proof/distant.json",
     "drivers": "bench.drivers",
     "pooler": "bench.pooler --rounds 5 --only switchover restart",
+    "pooler-reset": "bench.pooler --rounds 7 --reset",
     "upgrade": "bench.upgrade --gigabytes 1",
     "conversion": "bench.conversion --rounds 3",
     "site-switch": "bench.site_switch --rounds 3",

@@ -1,6 +1,8 @@
 """Count failed transactions, and measure the longest wait, of pgbench behind two poolers.
 
 python -m bench.pooler --rounds 20
+
+With `--reset`, measure instead what the DISCARD ALL after each transaction costs.
 """
 
 import argparse
@@ -20,6 +22,7 @@ import psycopg
 from psycopg.conninfo import conninfo_to_dict, make_conninfo
 
 from bench.damping import stop_damping
+from bench.pooler_reset import price_of_reset
 from bench.signals import exit_on_sigterm
 from bench.tables import Figures, describe_machine, markdown, print_progress, show_logs_on_failure
 from pgregent.drill.writers import Client, Pace, Writers, create_table
@@ -194,10 +197,14 @@ def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("--rounds", type=int, default=20)
     parser.add_argument("--only", nargs="+", choices=names, default=names)
+    parser.add_argument("--reset", action="store_true", help="measure the price of DISCARD ALL")
     parser.add_argument("--bin-dir", type=Path, default=servers.preferred())
     options = parser.parse_args()
     print_progress(describe_machine(options.bin_dir))
-    sys.stdout.write(run(options.bin_dir, options.only, options.rounds))
+    if options.reset:
+        sys.stdout.write(price_of_reset(options.bin_dir, options.rounds))
+    else:
+        sys.stdout.write(run(options.bin_dir, options.only, options.rounds))
 
 
 if __name__ == "__main__":
