@@ -1,7 +1,7 @@
 """Runs a PgBouncer with the generated file directly in front of a server, without a watcher."""
 
 import subprocess
-from collections.abc import Iterator
+from collections.abc import Generator
 from contextlib import contextmanager
 from dataclasses import dataclass
 from pathlib import Path
@@ -23,7 +23,7 @@ class LonePooler:
 
 
 @contextmanager
-def lone_pooler(server: PlainServer, program: str | Path, *settings: str) -> Iterator[LonePooler]:
+def lone_pooler(server: PlainServer, program: str | Path, *settings: str) -> Generator[LonePooler]:
     """Start `program`. The `settings` are lines that override those of the generated file."""
     port = free_port()
     folder = server.root / f"pooler-{port}"
