@@ -61,6 +61,10 @@ class InProduction(Competitor):
         hosts = [f"{node.name}={node.address}" for node in self.nodes]
         options = ("--scope", SCOPE, "--pgbackrest", str(self.base / "repository"))
         self.run([*COMMAND, "init", "-o", str(generated), *hosts, *options], self.base)
+        # All competitors and the clients log in as postgres, with only a password.
+        file = generated / "cluster.yml"
+        file.write_text(file.read_text().replace("closed_proxies: true\n", ""))
+        self.run([*COMMAND, "init", "-o", str(generated)], self.base)
         for node in self.nodes:
             _install(generated / node.name, node)
         write(self._passfile, f"*:*:*:{SUPERUSER}:{self.superuser_password()}\n")

@@ -25,7 +25,7 @@ def test_haproxy_cfg_is_up_to_date(
     # The containers share the kernel of a host that may have no IPv6.
     monkeypatch.setattr("pgregent.cli.haproxy.has_ipv6", lambda: False)
     files = [str(COMPOSE / name) for name in NODES[:nodes]]
-    ports = ("--stats-port", "7000", "--stats-port", "6000")
+    ports = ("--stats-port", "7000", "--stats-port", "6000", "--stats-listen", "*")
     written = (COMPOSE / folder / "haproxy.cfg").read_text()
     assert written == pgregent("haproxy", "config", *files, *ports)
 

@@ -89,9 +89,9 @@ def check_hosts(demo: Demo) -> None:
 
 def check_firewall(host: Host) -> None:
     """Check that a host outside the cluster reaches only HAProxy and the agents."""
-    for port in (5435, 5436, 7000, 8008):
+    for port in (5435, 5436, 8008):
         assert reaches(host, port, LIMIT_S), f"{host.name}:{port}"
-    for port in (2379, 2380, 5432):
+    for port in (2379, 2380, 5432, 7000):
         assert not reaches(host, port, 0.2), f"{host.name}:{port}"
 
 

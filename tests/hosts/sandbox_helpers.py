@@ -34,6 +34,7 @@ from pgregent.hosts import (
     gate_service,
     other_hosts,
     ownership,
+    proxy_clients,
     steps,
     system_files,
     systemd,
@@ -169,6 +170,8 @@ class Host:
         self.owners: dict[Path, tuple[int, int]] = {}
         self.run_as_postgres: list[str] = []
         self.reload_checks: list[str] = []
+        self.servers: dict[str, proxy_clients.Server] = {}
+        """What the members' PostgreSQL servers answer."""
         for folder in ("/run/systemd/system", "/etc/systemd/system", "/var/lib/postgresql"):
             self.path(folder).mkdir(parents=True)
         for file in (PACKAGE_UNIT, *(file for one in SERVICES.values() for file in one.programs)):
@@ -305,7 +308,11 @@ def _user(name: str) -> SimpleNamespace:
 def _move_paths(made: Host, patch: Callable[..., None]) -> None:
     for found in pkgutil.iter_modules(pgregent.hosts.__path__):
         module = importlib.import_module(f"pgregent.hosts.{found.name}")
-        if found.name not in ("services", "templates"):  # They make the files' texts.
+        if found.name not in (
+            "proxy_files",
+            "services",
+            "templates",
+        ):  # They make the files' texts.
             for name, value in vars(module).items():
                 if isinstance(value, Path):
                     patch(module, name, made.path(value))
@@ -341,6 +348,7 @@ def host(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Host:
     monkeypatch.setenv("PATH", f"{made.root}/bin:{os.environ['PATH']}")
     made.add_program("pg_lsclusters", "")
     made.add_program("dpkg-query", "exit 1")
+    made.add_program("ss", "")
     _move_paths(made, patch)
     _model_certificates(patch)
     patch(systemd, "_systemctl", made.systemctl)
@@ -353,6 +361,7 @@ def host(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Host:
     patch(ownership, "as_postgres", made.as_postgres)
     patch(other_hosts, "connect", network.connect)
     patch(other_hosts, "accepts", lambda address, _: address in network.peers)
+    patch(proxy_clients, "ask_members", lambda *_: made.servers)
     patch(agent_start, "accepts", lambda *_: made.unit("pgregent").is_running)
     patch(steps, "bind_error", made.bind_error)
     patch(steps, "upgraded_bin_dir", SimpleNamespace(find=lambda *_: made.root))

@@ -281,8 +281,7 @@ def test_only_a_new_cluster_includes_the_dynamic_pg_hba(out: Path) -> None:
     dynamic = parse_dynamic(json.dumps({"postgresql": {"pg_hba": [line]}}), "").dcs
     run("init", *HOSTS)
     lines = load_config(out / "db1/agent.yml").server_hba(dynamic)
-    roles = [one.split()[2] for one in lines[lines.index(line) + 1 :]]
-    assert roles == ["all"] * 3
+    assert lines[-1] == line
     edit(out / "cluster.yml", "dynamic_pg_hba: true\n", "")
     run("init", FOURTH)
     for name in ("db1", "db4"):

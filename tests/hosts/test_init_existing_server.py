@@ -59,7 +59,7 @@ def test_every_member_waits_for_the_server_and_uses_new_roles(out: Path) -> None
     files = contents(out / "db2")
     assert re.search(r"auth_user ?= ?pgregent\b", files["pgbouncer.ini"])
     assert "PGUSER=pgregent\n" in files["env"] and "PGDATABASE=postgres\n" in files["env"]
-    assert "hostssl all all 192.0.2.13/32" in files["agent.yml"], "for PgBouncer's clients"
+    assert "hostssl all all" not in files["agent.yml"]
 
 
 def test_the_servers_rules_decide_about_all_other_roles(agent: str) -> None:
@@ -74,8 +74,8 @@ def test_an_ordinary_cluster_waits_for_nobody(out: Path) -> None:
     run("init", *HOSTS)
     config = parsed((out / "db1/agent.yml").read_text())
     assert existing_server.awaited_host(config) == ""
-    assert config.postgresql.authentication.superuser.username == "postgres"
-    assert "PGDATABASE" not in (out / "db1/env").read_text()
+    assert config.postgresql.listen.host == "192.0.2.11"
+    assert config.bootstrap.peer_superuser == "postgres"
     assert "--existing-server" in run("init", "--existing-server", "db1", code=2)
 
 

@@ -36,8 +36,8 @@ def test_a_new_directory_is_private_and_has_only_what_was_asked_for(host: Host) 
     assert "failover_timeout" not in agent["bootstrap"]["dcs"]
     assert "local_reads" not in json.loads((out / "db1/host.json").read_text())
     assert agent["postgresql"]["pg_hba"][1:3] == [
-        "hostssl all postgres,replicator 192.0.2.11/32 scram-sha-256",
-        "hostssl replication replicator 192.0.2.11/32 scram-sha-256",
+        f"hostssl {login} 192.0.2.11/32 scram-sha-256 clientcert=verify-ca"
+        for login in ("all pgregent,pgregent_replicator", "replication pgregent_replicator")
     ]
 
 

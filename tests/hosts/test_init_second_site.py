@@ -56,7 +56,8 @@ def test_the_second_site_follows_the_first_with_its_secrets(out: Path) -> None:
     assert section.restore_command and "--stanza=shop" in section.restore_command
     written = second.bootstrap.dcs.model_fields_set
     assert written == {"standby_cluster", *NEW_CLUSTER}, "`install` adds the rest"
-    assert {*first.postgresql.pg_hba} < {*second.postgresql.pg_hba}
+    lines = {line.removesuffix(" clientcert=verify-ca") for line in first.postgresql.pg_hba}
+    assert lines < {*second.postgresql.pg_hba}
     assert (SECOND / "db4/pgbouncer.ini").exists()
     assert re.findall(r"--agent 192.0.2.(\d+)", said) == ["11", "12", "13", "14", "15", "16"]
     assert contents(out / "db1") == folders
@@ -80,7 +81,8 @@ def test_new_hosts_of_either_site_reach_the_folders(out: Path) -> None:
     assert "--agent 192.0.2.17" in run(*AGAIN, "db8=192.0.2.18")
     config = agent(SECOND / "db8")
     assert "192.0.2.17" in (config.bootstrap.dcs.standby_cluster.host or "")
-    assert "hostssl replication replicator 192.0.2.17/32 scram-sha-256" in config.postgresql.pg_hba
+    line = "hostssl replication pgregent_replicator 192.0.2.17/32 scram-sha-256"
+    assert line in config.postgresql.pg_hba
     assert trusts(out / "db7", SECOND / "db8")
 
 

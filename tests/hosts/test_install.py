@@ -323,7 +323,7 @@ def test_what_postgres_may_have_written_is_not_trusted(installed: Host) -> None:
 
 
 def test_roots_own_edits_of_its_shell_file_stay(installed: Host) -> None:
-    edit(installed.etc / "env", "PGUSER=postgres", "PGUSER=mine")
+    edit(installed.etc / "env", "PGUSER=pgregent", "PGUSER=mine")
     installed.install()
     assert "PGUSER=mine" in (installed.etc / "env").read_text()
 

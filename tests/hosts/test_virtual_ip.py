@@ -19,7 +19,7 @@ from pgregent.drill.verdict import lost_or_repeated
 from pgregent.drill.writers import ENTRY, Pace
 from tests.rigs.cluster.writers import CREATE, TABLE, Writers
 from tests.rigs.hosts import libraries, privileges
-from tests.rigs.hosts.demo import ENTRY_POINT, Demo
+from tests.rigs.hosts.demo import ENTRY_POINT, WRITER, Demo
 from tests.rigs.hosts.hosts import NEEDS, Admin, Host, Hosts
 from tests.rigs.hosts.installed import CLIENT, MEMBERS, manual
 from tests.rigs.hosts.packages import ROOT
@@ -90,7 +90,7 @@ def dsn(demo: Demo, port: int = 5435) -> str:
         demo.block(ENTRY_POINT, "host=").text,
         host=ADDRESS,
         port=port,
-        password=demo.password("superuser"),
+        **WRITER,
         sslrootcert=str(demo.folders / "ca.crt"),
     )
 
@@ -108,6 +108,7 @@ def install(demo: Demo) -> None:
     until("the first backup", lambda: "full backup" in demo.primary().sh(f"{_PGBACKREST} info"))
     assert "nothing to change" in demo.known["db1"].sh("pgregent install db1")
     holder(demo)
+    demo.admit_writer()
     with psycopg.connect(dsn(demo), autocommit=True) as conn:
         conn.execute(CREATE.encode())
 

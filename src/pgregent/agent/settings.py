@@ -75,6 +75,7 @@ def build_server_config(
         initdb=config.bootstrap.initdb_options,
         restoration=config.bootstrap.method,
         post_bootstrap=tuple(shlex.split(config.bootstrap.post_bootstrap or "")),
+        peer_superuser=config.bootstrap.peer_superuser,
         creates_buffercache=config.bootstrap.pg_buffercache,
         pg_hba=config.server_hba(dynamic),
         pg_ident=config.server_ident(dynamic),

@@ -62,8 +62,8 @@ def command(
     PostgreSQL.
 
     With --format, a list of members also gets timeouts for a lost host. On a host of `install`, it
-    then leads to every member's HAProxy, with TLS. asyncpg and node-postgres get one URL for each
-    host.
+    then leads to every member's HAProxy, with TLS; put in your own database and role.
+    asyncpg and node-postgres get one URL for each host.
 
     \b
     For the pool settings that these strings need, see docs/applications.md
@@ -134,7 +134,7 @@ def _installed_proxies(target: Target, read_only: bool) -> Destination | None:
     return Destination(
         addresses=addresses,
         dbname="postgres",
-        user="postgres",
+        user="app",
         sslmode="verify-full",
         sslrootcert=CA,
     )

@@ -34,7 +34,20 @@ def command() -> None:
 @files_argument
 @port_option("--port", 5432, "Port for connections to the primary.")
 @port_option("--ro-port", 5433, "Port for read-only connections to the standbys.")
+@click.option(
+    "--listen",
+    metavar="ADDRESS",
+    multiple=True,
+    help="An IP address for these two ports; it may be a virtual one. Repeatable [default: all].",
+)
 @port_option("--stats-port", (7000,), "Port of the statistics page. Repeatable.")
+@click.option(
+    "--stats-listen",
+    metavar="ADDRESS",
+    default="127.0.0.1",
+    show_default=True,
+    help="The IP address of the statistics page, which has no login; * for all.",
+)
 @port_option("--check-port", 7001, "Port for HAProxy's internal health checks, on 127.0.0.1 only.")
 @_socket_option
 @click.option(

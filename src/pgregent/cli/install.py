@@ -24,11 +24,29 @@ from pgregent.core.errors import Refused, Unavailable
     help="This host's folder, copied from the output of `pgregent init`.",
 )
 @click.option("--check", is_flag=True, help="Only show what would change.")
+@click.option(
+    "--close-proxies",
+    is_flag=True,
+    help="In a cluster from release 0.7 or earlier: let HAProxy and PgBouncer listen only where "
+    "PostgreSQL does, and admit only the roles that you have admitted.",
+)
+@click.option(
+    "--keep-proxies-open",
+    is_flag=True,
+    help="In such a cluster: let them go on admitting every role from every network.",
+)
 @accept_change_option
 @keep_option
 @force_option
 def command(
-    folder: str, check: bool, accepted: tuple[str, ...], keep: tuple[str, ...], force: bool
+    folder: str,
+    *,
+    check: bool,
+    close_proxies: bool,
+    keep_proxies_open: bool,
+    accepted: tuple[str, ...],
+    keep: tuple[str, ...],
+    force: bool,
 ) -> None:
     """Install this host's folder from `pgregent init`, and start its services.
 
@@ -50,7 +68,11 @@ def command(
     from pgregent.migration.conversion import installation
     from pgregent.migration.second_site.link import plan_link
 
-    plan_host = partial(plan, Path(folder), [Path(file) for file in keep], check_reload, accepted)
+    if close_proxies and keep_proxies_open:
+        raise Refused("--close-proxies and --keep-proxies-open exclude each other; omit one")
+    wish = "closed" if close_proxies else "kept" if keep_proxies_open else None
+    kept = [Path(file) for file in keep]
+    plan_host = partial(plan, Path(folder), kept, check_reload, accepted, wish=wish)
     found = plan_host()
     host = found.host
     link = plan_link(found, Path(folder), accepted)
@@ -59,8 +81,13 @@ def command(
     click.echo("\n".join([f"{title}:", *shown]) if shown else f"{title}: nothing to change")
     if found.pending is not None:
         installation.show_plan(found.pending)
+    for note in found.proxies.notes:
+        click.echo(note)
     if check:
+        click.echo(found.proxies.question, nl=bool(found.proxies.question))
         return
+    if found.proxies.question:
+        raise Refused(found.proxies.question, "proxies_open")
     if shown or found.pending is not None:
         confirm("Make these changes?", force)
         for step in link.steps:

@@ -325,6 +325,10 @@ class Bootstrap(Section):
         description="a command to run once in a new cluster; if it fails, the cluster is not "
         "created",
     )
+    peer_superuser: Name | None = Field(
+        default=None,
+        description="a further superuser to create, without a password, for `peer` logins",
+    )
     pg_buffercache: Flag = Field(
         default=False,
         description="after initdb, create this extension in the database `postgres` for "

@@ -119,6 +119,8 @@ class Facts:
     unset. Members are compared by hashes because a command may contain a secret."""
     old_key: str = ""
     """Why the agent obeys another key than that of its file; empty if it does not."""
+    open_proxies: str = ""
+    """What the proxies on the member's host leave open, unless the operator has kept that."""
     config_is_invalid: bool = False
     config_warnings: int = 0
     short_lease_allowed: bool = True

@@ -24,6 +24,7 @@ from pgregent.doctor.checks.maintenance import UNSAFE
 from pgregent.doctor.dcs_health import DcsHealth
 from pgregent.doctor.facts import AccessFacts, CertificateFile, Facts, ServerFacts
 from pgregent.doctor.queries import server_facts
+from pgregent.hosts.proxy_choice import what_is_open
 from pgregent.messages.signing import SIGNED
 from pgregent.ports.time_limits import time_limit
 from pgregent.ports.unchecked import Unchecked
@@ -221,6 +222,10 @@ def _read_files(
         facts = replace(facts, config_warnings=len(set(loaded.warnings) - loaded.harmless))
     except Refused:
         facts = replace(facts, config_is_invalid=True)
+    try:
+        facts = replace(facts, open_proxies=what_is_open(config.scope, config.name))
+    except Refused as error:
+        unchecked.append(Unchecked(what="the proxies", why=str(error)))
     try:
         facts = replace(facts, disks=disk_space(server.data_dir))
     except OSError as error:

@@ -25,6 +25,7 @@ CONNECT_MS = 80
 HOLD_S_MAX = 600.0
 CLIENTS_MAX = 1000
 _SOCKET_PATH_BYTES_MAX = 97  # HAProxy appends to it while it binds
+_ALWAYS_THERE = ("*", "127.0.0.1")
 _ADDRESS = re.compile(r"[A-Za-z0-9_.:*-]+")
 
 
@@ -45,7 +46,11 @@ class Entry:
 
     port: int = 5432
     ro_port: int = 5433
+    listen: tuple[str, ...] = ()
+    """The IP addresses for clients, which the host need not have yet; empty for all."""
     stats_ports: tuple[int, ...] = (7000,)
+    stats_listen: str = "127.0.0.1"
+    """The IP address of the statistics, which have no login; `*` for all."""
     check_port: int = 7001
     """On 127.0.0.1: the port that HAProxy sends its own checks to."""
     socket: str = "/run/haproxy/admin.sock"
@@ -87,6 +92,35 @@ def render(nodes: Iterable[Node], entry: Entry, tls: Tls | None = None) -> str:
     return "".join(sections)
 
 
+def bind_lines(addresses: Iterable[str], port: int) -> str:
+    """Return the lines that listen on these addresses. On Linux, `transparent` needs no privilege
+    to bind an address that arrives later."""
+    return "".join(
+        f"    bind {_joined(one, port)}{' transparent' * (one not in _ALWAYS_THERE)}\n"
+        for one in addresses
+    )
+
+
+def with_pooler(text: str, address: str, port: int) -> str:
+    """Add to haproxy.cfg that it listens at `address` for this host's PgBouncer."""
+    text = text.replace(_maxconn(listeners=2), _maxconn(listeners=3), 1)
+    section = f"""\
+listen pooler from tcp
+    # PgBouncer itself cannot listen on an address that arrives after its start.
+{bind_lines([address], port)}\
+    maxconn {CLIENTS_MAX}
+    timeout connect 1s
+    server pgbouncer 127.0.0.1:{port}
+
+"""
+    return text.replace("frontend checks ", f"{section}frontend checks ", 1)
+
+
+def _maxconn(*, listeners: int) -> str:
+    """Return the global limit, which leaves room for health checks when all listeners are full."""
+    return f"    maxconn {listeners * CLIENTS_MAX + 500}\n"
+
+
 def key_file_of(crt: Path) -> Path:
     """Return where HAProxy expects a private key that is not in the certificate file."""
     return crt.with_suffix(".key") if crt.suffix == ".crt" else crt.with_name(f"{crt.name}.key")
@@ -120,6 +154,13 @@ def _check(nodes: tuple[Node, ...], entry: Entry) -> None:
             raise Refused(f"{option}: port {port} is already used by {used[port]}: choose another")
         used[port] = option
     socket_address(entry.socket)
+    listening = (
+        *(("--listen", one) for one in entry.listen),
+        ("--stats-listen", entry.stats_listen),
+    )
+    for option, address in listening:
+        if address != "*" and not is_address(address):
+            raise Refused(f"{option}: found {address!r}, expected an IP address or *")
     for node in nodes:
         for host in (node.host, node.api_host):
             if not _ADDRESS.fullmatch(host) or "*" in host:
@@ -134,11 +175,10 @@ def _global(entry: Entry, tls: Tls | None) -> str:
             socket = f"{host}:{port} level admin"
     has_crt_suffix = tls is not None and tls.crt is not None and tls.crt.endswith(".crt")
     key = "    ssl-load-extra-del-ext\n" * has_crt_suffix
-    # The global maxconn leaves room for health checks when both listeners are full.
     return f"""\
 # Written by `pgregent haproxy config`.
 global
-    maxconn {2 * CLIENTS_MAX + 500}
+{_maxconn(listeners=2)}\
     stats socket {socket}
     stats timeout 30s
 {key}
@@ -224,7 +264,7 @@ backend {WATCH_TABLE} from http
 
 
 def _stats(entry: Entry) -> str:
-    binds = "".join(f"    bind *:{port}\n" for port in entry.stats_ports)
+    binds = "".join(bind_lines([entry.stats_listen], port) for port in entry.stats_ports)
     return f"listen stats from http\n{binds}    stats enable\n    stats uri /\n\n"
 
 
@@ -234,10 +274,10 @@ def _listener(name: str, port: int, entry: Entry) -> str:
     tcp-request inspect-delay 300ms
     tcp-request content accept if { nbsrv lt 2 } || WAIT_END
 """ * (name == PRIMARY)
-    bind = f":::{port} v4v6" if entry.ipv6 else f"*:{port}"
+    everywhere = f"    bind :::{port} v4v6\n" if entry.ipv6 else bind_lines(["*"], port)
     return f"""\
 listen {name} from tcp
-    bind {bind}
+{bind_lines(entry.listen, port) or everywhere}\
     maxconn {CLIENTS_MAX}
 {_ROUTING[name]}\
     # Hold a new connection for up to {entry.hold:g} s, retrying every {CONNECT_MS} ms.
@@ -263,9 +303,13 @@ def _fallback(node: Node) -> str:
     )
 
 
+def _joined(host: str, port: int) -> str:
+    return f"[{host}]:{port}" if ":" in host else f"{host}:{port}"
+
+
 def _resolved(host: str, port: int) -> str:
     if is_address(host) or host == "localhost":  # DNS does not resolve localhost.
-        return f"[{host}]:{port}" if ":" in host else f"{host}:{port}"
+        return _joined(host, port)
     return f"{host}:{port} resolvers names resolve-prefer ipv4 init-addr libc,none"
 
 

@@ -180,9 +180,11 @@ class Cluster(BaseModel):
     """The site of every host, or of none."""
     local_reads: bool = False
     dynamic_pg_hba: bool = False
+    closed_proxies: bool = False
+    """`init` sets this only when it creates the file. In an older cluster, `install` asks."""
     existing_server: HostName | None = None
     own_roles: bool = False
-    """The agents leave the roles postgres and replicator, and all access rules, to the operator."""
+    """The data comes from the operator's own server, whose roles and access rules stay."""
     standby_of: Upstream | None = None
     pgbackrest: Options = {}
     backup_schedule: BackupSchedule = BackupSchedule()
@@ -199,13 +201,18 @@ class Cluster(BaseModel):
         return self.standby_of is not None and not self.standby_of.is_plain_server
 
     @property
+    def agents_show_certificates(self) -> bool:
+        """A second site has no certificates for clients, and a server may trust its own CA."""
+        return self.closed_proxies and not self.own_roles and self.standby_of is None
+
+    @property
     def superuser(self) -> str:
         """The agents' superuser."""
-        return "pgregent" if self.own_roles else "postgres"
+        return "pgregent" if self.own_roles or self.closed_proxies else "postgres"
 
     @property
     def replicator(self) -> str:
-        return "pgregent_replicator" if self.own_roles else "replicator"
+        return "pgregent_replicator" if self.own_roles or self.closed_proxies else "replicator"
 
     @property
     def hosts_by_site(self) -> dict[str, list[str]]:
@@ -414,6 +421,7 @@ def _new(request: Request, hosts: dict[str, str], sites: Mapping[str, str]) -> d
         "host_sites": {},
         "local_reads": False,
         "dynamic_pg_hba": True,
+        "closed_proxies": True,
         "synchronous_mode_strict": len(hosts.keys() - {request.witness}) >= strict_mode.MEMBERS_MIN,
         "existing_server": request.existing_server,
         "own_roles": request.existing_server is not None,

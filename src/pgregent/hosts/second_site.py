@@ -29,7 +29,7 @@ _SECOND_SITES = ".second-sites"
 """In the first site's directory: the relative path of each second site's, one on a line."""
 _INHERITED = {
     *("scope", "passwords", "own_roles", "dcs", "layout", "pg_version", "pgbouncer"),
-    *("pgbackrest", "backup_schedule"),
+    *("closed_proxies", "pgbackrest", "backup_schedule"),
 }
 _OF_FIRST_SITE = ("bootstrap", "etcd3", "zookeeper", "site")
 """The keys under `agent` that are not inherited. `install` copies the present configuration."""

@@ -26,6 +26,7 @@ PGBACKREST = "pgbackrest.conf"
 KEEPALIVED = "keepalived.conf"
 WATCH_ENV = "haproxy-watch.env"
 """Further options of the HAProxy watcher. Its unit also runs without this file."""
+POOLER_HBA = "pgbouncer-hba.conf"
 MEMBERS = "members"
 """A directory with what the watchers need of each member's file."""
 POSTGRESQL_PORT = 5432
@@ -34,6 +35,7 @@ POOLER_PORT = 6432
 ETCD_PORT = 2379
 READ_WRITE_PORT = 5435
 READ_ONLY_PORT = 5436
+STATS_PORT = 7000
 RELOAD = "reload"
 RESTART = "restart"
 
@@ -90,7 +92,7 @@ SERVICES = {
         user="haproxy",
         files=("haproxy.cfg",),
         after_change=dict.fromkeys(("haproxy.cfg", CA), RELOAD),
-        ports=(READ_WRITE_PORT, READ_ONLY_PORT, 7000, 7001),
+        ports=(READ_WRITE_PORT, READ_ONLY_PORT, STATS_PORT, 7001),
         programs={"/usr/sbin/haproxy": "haproxy"},
     ),
     "haproxy-watch": Service(
@@ -103,7 +105,9 @@ SERVICES = {
         unit="pgregent-pgbouncer",
         user="postgres",
         files=("pgbouncer.ini", "userlist.txt"),
-        after_change=dict.fromkeys(("pgbouncer.ini", "userlist.txt", HOST_PEM, CA), RELOAD),
+        after_change=dict.fromkeys(
+            ("pgbouncer.ini", "userlist.txt", POOLER_HBA, HOST_PEM, CA), RELOAD
+        ),
         ports=(POOLER_PORT,),
         programs={"/usr/sbin/pgbouncer": "pgbouncer"},
     ),
@@ -134,6 +138,7 @@ class Manifest:
     pgbackrest: bool = False
     virtual_ip: str | None = None
     local_reads: bool = False
+    closed_proxies: bool = False
     standby_of: Upstream | None = None
 
     @classmethod
@@ -151,9 +156,10 @@ class Manifest:
 
     def text(self) -> str:
         values = asdict(self)
-        if not self.local_reads:
-            # The file of an earlier release stays the same.
-            del values["local_reads"]
+        for key in ("local_reads", "closed_proxies"):
+            if not values[key]:
+                # The file of an earlier release stays the same.
+                del values[key]
         del values["standby_of"]
         if self.standby_of is not None:
             values["standby_of"] = self.standby_of.model_dump(exclude_defaults=True)
@@ -171,6 +177,8 @@ class Manifest:
             found[PGBACKREST] = "postgres"
         if self.local_reads:
             found[WATCH_ENV] = None
+        if self.closed_proxies and "pgbouncer" in self.services:
+            found[POOLER_HBA] = "postgres"
         for service in (SERVICES[name] for name in self.services):
             found |= dict.fromkeys(service.files, service.user)
         return found | {f"{MEMBERS}/{name}.yml": "postgres" for name in self.members}

@@ -17,9 +17,12 @@ from pgregent.hosts import (
     etcd_join,
     existing_server,
     keepalived,
+    open_proxies,
     other_hosts,
     ownership,
     pgbackrest,
+    proxy_choice,
+    proxy_files,
     system_files,
     systemd,
     trust,
@@ -29,6 +32,8 @@ from pgregent.hosts.debian_defaults import unused_services
 from pgregent.hosts.existing_server import Pending
 from pgregent.hosts.layouts import LAYOUTS
 from pgregent.hosts.merge import Update, plan_update, read_text
+from pgregent.hosts.open_proxies import Proxies
+from pgregent.hosts.proxy_choice import Wish
 from pgregent.hosts.services import (
     CA,
     DCS_CA,
@@ -40,6 +45,7 @@ from pgregent.hosts.services import (
     MANIFEST,
     MEMBERS,
     PGBACKREST,
+    RESTART,
     SERVICES,
     SHELL,
     WATCH_ENV,
@@ -65,6 +71,7 @@ class Plan:
     """What the agent's file will say; None on a witness."""
     pending: Pending | None
     """The conversion of an existing server, if that is still to come."""
+    proxies: Proxies
 
 
 def plan(
@@ -73,21 +80,27 @@ def plan(
     check_reload: Callable[[Path, str], None],
     accepted: Collection[str] = (),
     copied: Mapping[str, Any] | None = None,
+    *,
+    wish: Wish | None = None,
 ) -> Plan:
     """Return whose folder it is, and the steps that install it. `check_reload` is called with the
     file and the name of an agent that was reloaded. `accepted` names the changes that an existing
     server may undergo. `copied` has the keys of agent.yml that a second site has just read from its
-    upstream. Changes nothing. Raises Refused."""
+    upstream. `wish` is what to do with open proxies. Changes nothing. Raises Refused."""
     host = Manifest.parse(_read(folder, MANIFEST), folder / MANIFEST)
     services = [SERVICES[name] for name in host.services]
     _check_host(host, folder)
     _check_programs(host, services)
-    files = host.files()
-    updates = {file: _plan_file(host, folder, file, keep) for file in files}
+    proxies = _plan_proxies(host, folder, wish)
+    plan_file = partial(_plan_file, host, folder, keep=keep, proxies=proxies)
+    updates = _plan_files(host, plan_file, proxies, keep)
+    files = host.files() | dict.fromkeys(proxies.added_files(), "postgres")
     pending = member = None
     preparation: list[Step] = []
     if "agent" in host.services:
-        updates[_AGENT], pending, preparation = _plan_member(host, folder, keep, accepted, copied)
+        updates[_AGENT], pending, preparation = _plan_member(
+            host, folder, partial(plan_file, _AGENT), accepted, copied
+        )
         member = _load_agent(updates[_AGENT], folder)
     if accepted and not (pending and pending.server) and host.standby_of is None:
         raise Refused(
@@ -119,8 +132,10 @@ def plan(
     noticed = [file for file, update in changed.items() if not _has_only_new_key(file, update)]
     touched = {Path(file).parts[0] for file in (*noticed, *gone)}
     steps += before_start
-    for service in services:
-        steps += _run_service(service, service in stopped, touched)
+    runs = [step for one in services for step in _run_service(one, one in stopped, touched)]
+    restart = [*_restart_moved_pooler(updates, stopped)]
+    # The virtual address passes from PgBouncer to HAProxy, or back. Its holder must release it.
+    steps += (*restart, *runs) if proxies.closing else (*runs, *restart)
     steps += after_start
     affected = [s.unit for s in services if s not in stopped and _actions(s, touched)]
     if affected:
@@ -130,7 +145,40 @@ def plan(
     # Last, so that a repeated command also repeats a reload that has failed.
     steps += [Step("", update.record) for update in changed.values()]
     steps += [Step("", (_BASES / file).unlink) for file in gone]
-    return Plan(host=host, steps=steps, member=member, pending=pending)
+    steps += proxies.steps
+    return Plan(host=host, steps=steps, member=member, pending=pending, proxies=proxies)
+
+
+def _plan_proxies(host: Manifest, folder: Path, wish: Wish | None) -> Proxies:
+    open_proxies.require_nothing_to_keep(host, wish)
+    if not proxy_choice.has_choice(host):
+        return Proxies()
+    ownership.require_protected(folder / _AGENT)
+    config = existing_server.before_installation(_read(folder, _AGENT), folder)
+    return open_proxies.plan(host, config, folder, wish)
+
+
+def _plan_files(
+    host: Manifest, plan_file: Callable[[str], Update], proxies: Proxies, keep: Collection[Path]
+) -> dict[str, Update]:
+    updates = {file: plan_file(file) for file in host.files()}
+    for file, text in proxies.added_files().items():
+        updates[file] = plan_update(_place(file), _BASES / file, text, keep)
+    if proxies.closing and proxies.steps:
+        open_proxies.require_closed(updates)
+    return updates
+
+
+def _restart_moved_pooler(
+    updates: Mapping[str, Update], stopped: Collection[Service]
+) -> Iterator[Step]:
+    pooler = SERVICES["pgbouncer"]
+    if (file := updates.get("pgbouncer.ini")) is None or pooler in stopped:
+        return
+    before = proxy_files.pooler_addresses(read_text(file.base) or "")
+    if before != proxy_files.pooler_addresses(file.generated):
+        text = f"restart {pooler.unit} for its new addresses, which ends its sessions"
+        yield Step(text, partial(systemd.change, pooler.unit, RESTART))
 
 
 def _check_running(
@@ -198,6 +246,13 @@ def _check_host(host: Manifest, folder: Path) -> None:
                 "`pgregent init` created this cluster",
                 "wrong_host",
             )
+        if installed.closed_proxies != host.closed_proxies:
+            raise Refused(
+                "closed_proxies in cluster.yml has changed, which would lock out the agents: "
+                "change it back, and run `pgregent init`. `pgregent install --close-proxies` "
+                "closes the proxies of an older cluster",
+                "cluster_mismatch",
+            )
 
 
 def _check_programs(host: Manifest, services: Collection[Service]) -> None:
@@ -217,8 +272,9 @@ def _plan_file(
     host: Manifest,
     folder: Path,
     file: str,
-    keep: Collection[Path],
     *,
+    keep: Collection[Path],
+    proxies: Proxies,
     keys: Mapping[str, Any] | None = None,
     copied: Mapping[str, Any] | None = None,
 ) -> Update:
@@ -226,7 +282,7 @@ def _plan_file(
     base = _BASES / file
     ownership.require_protected(folder / file)
     ownership.require_protected(path, but_itself=True)
-    text = _read(folder, file)
+    text = proxies.edit(file, _read(folder, file))
     if file == _AGENT:
         text = existing_server.with_keys(text, keys or existing_server.recorded_keys())
         text = upstream_keys.with_keys(text, host, copied)
@@ -293,12 +349,12 @@ def _make_directories(host: Manifest) -> None:
 def _plan_member(
     host: Manifest,
     folder: Path,
-    keep: Collection[Path],
+    plan_agent: Callable[..., Update],
     accepted: Collection[str],
     copied: Mapping[str, Any] | None,
 ) -> tuple[Update, Pending | None, list[Step]]:
     """Return the update of agent.yml, a pending conversion, and the steps for the data's folder."""
-    agent = _plan_file(host, folder, _AGENT, keep, copied=copied)
+    agent = plan_agent(copied=copied)
     config = _load_agent(agent, folder)
     postgresql = config.postgresql
     _check_version(postgresql.bin_dir, postgresql.data_dir)
@@ -314,7 +370,7 @@ def _plan_member(
     _check_version(postgresql.bin_dir, server.data_dir)
     settings = existing_server.read_settings(server)
     keys = existing_server.kept_keys(config, settings, server, accepted)
-    agent = _plan_file(host, folder, _AGENT, keep, keys=keys)
+    agent = plan_agent(keys=keys)
     steps += existing_server.steps(server, postgresql.data_dir, keys)
     return agent, replace(pending, agent=agent.text, server=server), steps
 

@@ -1,4 +1,7 @@
-"""The text of each file in a host's folder."""
+"""The text of each file in a host's folder.
+
+The templates leave the proxies open, as a cluster from release 0.7 may; `proxy_files` closes them.
+"""
 
 import json
 import shlex
@@ -15,7 +18,7 @@ from pgregent.config.types import HostPort
 from pgregent.config.yaml_document import Finding
 from pgregent.core.errors import Refused
 from pgregent.entry import haproxy, pgbouncer
-from pgregent.hosts import cluster_file, hba_lines, keepalived, pgbackrest, sites
+from pgregent.hosts import cluster_file, hba_lines, keepalived, pgbackrest, proxy_files, sites
 from pgregent.hosts.cluster_file import Cluster, Upstream
 from pgregent.hosts.layouts import LAYOUTS
 from pgregent.hosts.services import (
@@ -28,6 +31,7 @@ from pgregent.hosts.services import (
     MANIFEST,
     MEMBERS,
     PGBACKREST,
+    POOLER_HBA,
     POOLER_PORT,
     POSTGRESQL_PORT,
     READ_ONLY_PORT,
@@ -63,6 +67,7 @@ def host_files(cluster: Cluster, name: str, tls: Mapping[str, str]) -> dict[str,
         pgbackrest=bool(members and cluster.pgbackrest),
         virtual_ip=cluster.virtual_ip,
         local_reads=bool(members) and cluster.local_reads,
+        closed_proxies=cluster.closed_proxies,
         standby_of=cluster.standby_of,
     )
     agent = _with_shared_keys(_agent(cluster, name), cluster)
@@ -90,7 +95,25 @@ def host_files(cluster: Cluster, name: str, tls: Mapping[str, str]) -> dict[str,
         texts["myid"] = f"{cluster.dcs_hosts.index(name) + 1}\n"
     if manifest.local_reads:
         texts[WATCH_ENV] = f"WATCH_OPTIONS=--site={cluster.host_sites[name]}\n"
+    if members and cluster.closed_proxies:
+        texts = _with_closed_proxies(texts, cluster, manifest)
     return {file: texts[file] for file in manifest.files()}
+
+
+def _with_closed_proxies(
+    texts: Mapping[str, str], cluster: Cluster, host: Manifest
+) -> dict[str, str]:
+    closing = proxy_files.Closing(
+        host=host,
+        superuser=cluster.superuser,
+        replicator=cluster.replicator,
+        members=_admitted_addresses(cluster),
+        certified=cluster.members.values() if cluster.agents_show_certificates else (),
+    )
+    if closing.certified:
+        texts = {file: proxy_files.with_certificate(file, text) for file, text in texts.items()}
+    closed = {file: closing.close(file, text) for file, text in texts.items()}
+    return closed | {POOLER_HBA: closing.pooler_hba()}
 
 
 def _quoted(value: str | bool | list[str] | HostPort) -> str:
@@ -128,19 +151,25 @@ def _site_line(cluster: Cluster, name: str) -> str:
     return f"site: {_quoted(cluster.host_sites[name])}\n" if cluster.host_sites else ""
 
 
+def _admitted_addresses(cluster: Cluster) -> list[str]:
+    """Return the addresses of the members, and of the first site's."""
+    members = [*cluster.members.values()]
+    if cluster.standby_of and not cluster.standby_of.is_plain_server:
+        members += cluster.standby_of.hosts.values()
+    return members
+
+
 def _hba(cluster: Cluster) -> str:
     def lines(addresses: Iterable[str], *logins: str) -> str:
         return "".join(f"    - {line}\n" for line in hba_lines.admit(addresses, *logins))
 
-    members = [*cluster.members.values()]
-    if cluster.standby_of and not cluster.standby_of.is_plain_server:
-        members += cluster.standby_of.hosts.values()
+    members = _admitted_addresses(cluster)
     replication = f"replication {cluster.replicator}"
     tools = (
         "    # For backup tools, which run as postgres and connect through the Unix socket.\n"
         "    - local all postgres peer\n"
     )
-    clients = "    # The members. Clients of HAProxy arrive from these addresses, too.\n"
+    clients = proxy_files.CLIENTS
     if not cluster.dynamic_pg_hba:
         return tools + clients + lines(members, "all all", replication)
     clients += lines(members, "all all")
@@ -213,6 +242,8 @@ def _agent(cluster: Cluster, name: str) -> str:
     auth_file = f"  pgbouncer_auth_file: {ETC}/userlist.txt\n" if cluster.pgbouncer else ""
     size = cluster.wal_segment_size
     initdb = "" if size == cluster_file.DEFAULT_SEGMENT_MB else f"  initdb: [wal-segsize: {size}]\n"
+    if cluster.closed_proxies and not cluster.own_roles:
+        initdb += "  peer_superuser: postgres\n"
     verification = f"      sslmode: verify-full\n      sslrootcert: {_CA}"
     if cluster.standby_of and cluster.standby_of.is_plain_server:
         # The server's certificate need not name its address.
@@ -383,6 +414,7 @@ def _haproxy(cluster: Cluster, hold: float) -> str:
     entry = haproxy.Entry(
         port=READ_WRITE_PORT,
         ro_port=READ_ONLY_PORT,
+        stats_listen="*",
         socket="/run/pgregent-haproxy/admin.sock",
         hold=hold,
         ipv6=":" in nodes[0].host,
@@ -416,7 +448,7 @@ def _shell(cluster: Cluster, name: str) -> str:
     if name in cluster.members:
         variables |= {"PGHOST": "127.0.0.1", "PGPORT": str(READ_WRITE_PORT)}
         variables |= {"PGUSER": cluster.superuser, "PGPASSWORD": cluster.passwords.superuser}
-        if cluster.own_roles:
+        if cluster.superuser != "postgres":
             variables["PGDATABASE"] = "postgres"
         variables |= {"PGSSLMODE": "verify-full", "PGSSLROOTCERT": str(_CA)}
     if cluster.dcs == "etcd":

@@ -153,6 +153,7 @@ class ServerConfig:
     restoration: BackupBootstrap | None = None
     """How to bootstrap the cluster from a backup; None means initdb."""
     post_bootstrap: tuple[str, ...] = ()
+    peer_superuser: str | None = None
     creates_buffercache: bool = False
     use_slots: bool = True
     plain_slots: bool = True

@@ -415,7 +415,8 @@ def test_haproxy_accepts_every_form(folder: Path):
         Node(name="hold", host="10.0.0.1", port=5432, api_host="10.0.0.1", api_port=8008),
         Node(name="here", host="localhost", port=5432, api_host="localhost", api_port=8008),
     ]
-    entry = Entry(stats_ports=(7000, 6000), socket="127.0.0.1:9999", hold=0)
+    listen = ("192.0.2.10", "2001:db8::10", "::1")
+    entry = Entry(listen=listen, stats_ports=(7000, 6000), socket="127.0.0.1:9999", hold=0)
     config = folder / "haproxy.cfg"
     config.write_text(render(nodes, entry))
     checked = subprocess.run(

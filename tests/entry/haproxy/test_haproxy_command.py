@@ -21,13 +21,27 @@ def run(*arguments: str) -> Result:
     return CliRunner().invoke(command, arguments)
 
 
+def test_named_addresses_replace_the_wildcard(place: Path) -> None:
+    files = [write(place, "pg-master")]
+    text = run("config", *files, "--listen", "192.0.2.10", "--listen", "2001:db8::10").stdout
+    binds = {line.split()[1] for line in text.splitlines() if line.startswith("    bind ")}
+    clients = {f"{at}:{port}" for at in ("192.0.2.10", "[2001:db8::10]") for port in (5432, 5433)}
+    assert binds == clients | {"127.0.0.1:7000", "127.0.0.1:7001"}
+    assert isinstance(run("config", *files, "--listen", "db1 ssl").exception, Refused)
+
+
 def test_config_names_every_member_and_no_secret(place: Path):
     files = [write(place, "pg-master"), write(place, "pg-slave")]
     result = run("config", *files, "--stats-port", "7000", "--stats-port", "6000")
     assert result.exit_code == 0, result.output
     lines = [line.strip() for line in result.stdout.splitlines()]
     form = "bind :::{} v4v6" if has_ipv6() else "bind *:{}"
-    assert {form.format(5432), form.format(5433), "bind *:7000", "bind *:6000"} <= set(lines)
+    assert {
+        form.format(5432),
+        form.format(5433),
+        "bind 127.0.0.1:7000",
+        "bind 127.0.0.1:6000",
+    } <= set(lines)
     for name in ("pg-master", "pg-slave"):
         assert any(line.startswith(f"server {name} {name}:5432 ") for line in lines)
         assert any(line.startswith(f"server {name} {name}:8008 ") for line in lines)

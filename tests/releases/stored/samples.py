@@ -163,6 +163,9 @@ def _write_conversion(directory: Path) -> None:
         module.save(sample(module.Handover, 0), types.SimpleNamespace(owner=None, **folders))
     if module := find_module('installed/existing-server.json"'):
         (directory / module.RECORD.name).write_text(json.dumps(_KEYS_OF_SERVER))
+    if module := find_module('"proxies.json"'):
+        choice = module.Choice(proxies="closed", shows_certificate=True, certified=("db1",))
+        (directory / module.RECORD.name).write_text(choice.model_dump_json())
 
 
 if __name__ == "__main__":

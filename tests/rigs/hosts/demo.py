@@ -31,12 +31,13 @@ from tests.rigs.cluster.checkers import late_acknowledgements
 from tests.rigs.cluster.checkers.rows import lost_or_repeated
 from tests.rigs.cluster.writers import CREATE, TABLE, Writers
 from tests.rigs.hosts.hosts import Admin, Host, Hosts
-from tests.rigs.hosts.page import RUN, Block, output_differences
+from tests.rigs.hosts.page import RUN, Block, output_differences, recipe
 from tests.rigs.waiting import until
 
 DATA_DIR = "/var/lib/postgresql/pgregent/main"
 AGAIN, AGENTS, TYPING = "until it says so", "agent after agent", "typing "
 ENTRY_POINT = "3. Connect"
+WRITER = {"user": "writer", "password": "secret"}
 _ASK_S = 10.0
 _ENOUGH = 5
 # The connection string's timeouts must end a hanging query, not the writers' own timeouts.
@@ -145,6 +146,20 @@ class Demo:
         """Return a password of cluster.yml."""
         return yaml.safe_load((self.folders / "cluster.yml").read_text())["passwords"][of]
 
+    def admit(self, role: str) -> None:
+        """Admit a role through the proxies to all databases, as the manual does."""
+        command = recipe("operations.md", "Admit an application", "--add-hba")
+        self.primary().sh(command.replace("app app", f"all {role}"))
+
+    def admit_writer(self) -> dict[str, str]:
+        """Create and admit the applications' role, and return its login."""
+        self.wait_healthy()
+        host = self.primary()
+        if not _sql(host, "SELECT 1 FROM pg_roles WHERE rolname = 'writer'"):
+            _sql(host, "CREATE ROLE writer LOGIN SUPERUSER PASSWORD 'secret'")
+        self.admit("writer")
+        return WRITER
+
     def ask(self, host: Host, route: str) -> Any:
         """Return the JSON document with which a host's agent answers."""
         url = f"https://{host.address}:8008{route}"
@@ -235,7 +250,7 @@ class Applications:
     def __init__(self, demo: Demo) -> None:
         self._demo = demo
         dsn = demo.block(ENTRY_POINT, "host=").text
-        parts: dict[str, Any] = {**conninfo_to_dict(dsn), "password": demo.password("superuser")}
+        parts: dict[str, Any] = {**conninfo_to_dict(dsn), **demo.admit_writer()}
         parts["sslrootcert"] = str(demo.folders / parts["sslrootcert"])
         hosts = str(parts["host"]).split(",")
         turned = {n: ",".join(hosts[n:] + hosts[:n]) for n in range(len(hosts))}

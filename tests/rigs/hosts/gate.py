@@ -107,6 +107,7 @@ def check_shutdown(app: Host) -> None:
 def check_pooler(demo: Demo, app: Host, dsn: str) -> None:
     """Switch over while clients that never retry write through the gate and PgBouncer."""
     renewal.add_pgbouncer(demo)
+    demo.admit("app")
     rule = f"nft add rule inet pgregent input ip saddr {app.address} tcp dport 6432 accept"
     demo.on_each(lambda host: host.sh(rule))
     command = recipe("gate.md", "Run it as a service").split("\n", 1)[1]

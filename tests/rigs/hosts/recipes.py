@@ -17,7 +17,7 @@ pg_createcluster {major} old -p 5440 -- --no-sync -A trust
 pg_ctlcluster --skip-systemctl-redirect {major} old start
 psql -p 5440 -U postgres -v ON_ERROR_STOP=1 <<'END'
 ALTER ROLE postgres PASSWORD 'old';
-CREATE ROLE replicator LOGIN PASSWORD 'old';
+CREATE ROLE pgregent_replicator LOGIN PASSWORD 'old';
 CREATE ROLE postgres_app LOGIN PASSWORD 'app';
 CREATE DATABASE app OWNER postgres_app;
 \\connect app postgres_app
@@ -38,7 +38,7 @@ def load_a_whole_cluster(demo: Demo) -> None:
     """Load a dump of another server, which has the agents' role names with other passwords. The
     agents' roles must not change."""
     host = demo.hosts["db2"]
-    roles = "SELECT * FROM pg_authid WHERE rolname IN ('postgres', 'replicator') ORDER BY oid"
+    roles = "SELECT * FROM pg_authid WHERE rolname ~ '^(postgres$|pgregent)' ORDER BY oid"
     before = _sql(demo, roles)
     host.sh(_OLD_SERVER.format(major=host.debian.postgresql))
     commands = host.debian.adapted(recipe("backup.md", "Load a whole cluster"))
@@ -46,6 +46,7 @@ def load_a_whole_cluster(demo: Demo) -> None:
     assert "ERROR" not in host.sh(_ENV + commands.replace("5433", "5435"))
     host.sh(f"pg_ctlcluster --skip-systemctl-redirect {host.debian.postgresql} old stop")
     assert _sql(demo, roles) == before
+    demo.admit("postgres_app")
     assert host.sh(f"{_ENV}PGPASSWORD=app psql -Atc 'TABLE orders' app postgres_app") == "7\n"
 
 
@@ -96,6 +97,7 @@ def use_the_rest_api(demo: Demo) -> None:
 def create_the_rewind_role(demo: Demo) -> None:
     """Create the role, and check that pg_rewind can log in and read the primary's control file."""
     _sql(demo, recipe("configuration.md", "Roles and TLS").replace("…", "secret") + "CHECKPOINT")
+    demo.admit("rewinder")
     host = demo.standby()
     source = f"host={demo.primary().address} user=rewinder password=secret dbname=postgres"
     host.sh(f"""
@@ -174,7 +176,7 @@ def admit_a_host_with_its_own_haproxy(demo: Demo) -> None:
     host.sh("mv db1 /etc/pgregent; cp /etc/pgregent/members/* /tmp")
     assert "pg_hba.conf" in host.sh(f"{_ENV}! psql -h {demo.primary().address} -p 5432 -c SELECT")
     admit = recipe("operations.md", "Admit an application", "--add-hba")
-    demo.hosts["db1"].sh(admit.replace("198.51.100.0/24", f"{host.address}/32"))
+    demo.hosts["db1"].sh(admit.replace("app app 192.0.2.0/24", f"all all {host.address}/32"))
     config, haproxy, watch = recipe("haproxy.md", "").splitlines()
     host.sh(f"cd /tmp; {config}")
     with _running(host, haproxy), _running(host, watch):

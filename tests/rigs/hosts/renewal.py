@@ -49,6 +49,7 @@ def add_pgbouncer(demo: Demo) -> None:
     host.sh("systemctl enable --now pgbouncer")
     demo.on_each(lambda one: type_lines(one, install, "y"))
     host.sh(f"{_PSQL} -c \"CREATE ROLE renewer LOGIN PASSWORD 'secret'\"")
+    demo.admit("renewer")
     assert "SSL required" in host.sh(f"! ({_PSQL} 'port=6432 sslmode=disable' -c SELECT)")
     for name in demo.hosts:
         known = f"grep 'pooler {name}:6432 will be paused' /var/log/pgregent.log"
@@ -70,7 +71,9 @@ def passwords_are_changed(demo: Demo, applications: Applications) -> None:
 
     demo.run(CHANGE, "pgregent install")
     demo.follow("Change passwords")
-    log_in = f"psql 'host={first.address} user=replicator replication=true' -c 'SHOW port'"
+    certificate = "sslcert=/etc/pgregent/host.pem sslkey=/etc/pgregent/host.pem"
+    standby = f"host={first.address} user=pgregent_replicator replication=true {certificate}"
+    log_in = f"psql '{standby}' -c 'SHOW port'"
     retry("the new password", lambda: first.sh(f"PGPASSWORD=new-replication {log_in}"))
     first.sh(f"! PGPASSWORD={old['replication']} {log_in}")
     _log_in_through_pgbouncer(primary)

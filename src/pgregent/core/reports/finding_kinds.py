@@ -996,6 +996,13 @@ BY_SUBJECT = {
             "see docs/security.md#dcs",
             private=True,
         ),
+        "proxies_open": Kind(
+            severity=CRITICAL,
+            summary="the proxies admit clients that PostgreSQL would refuse",
+            remedy="run `pgregent install` with --close-proxies or --keep-proxies-open; "
+            "see docs/security.md#close-the-proxies-of-an-older-cluster",
+            private=True,
+        ),
         "remote_trust": Kind(
             severity=WARNING,
             summary="pg_hba.conf trusts other hosts",

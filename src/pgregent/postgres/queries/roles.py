@@ -54,6 +54,13 @@ async def ensure_superuser(conn: Connection, credentials: Credentials) -> None:
     )
 
 
+async def create_missing_superuser(conn: Connection, user: str) -> None:
+    """Create a superuser without a password, unless it exists. Raises Refused, Unavailable."""
+    if not await value(conn, "SELECT 1 FROM pg_roles WHERE rolname = %s", user, timeout=_TIMEOUT):
+        create = sql.SQL("CREATE ROLE {} LOGIN SUPERUSER").format(sql.Identifier(user))
+        await fetch(conn, create, timeout=_TIMEOUT)
+
+
 async def set_password(conn: Connection, user: str, password: str) -> None:
     """Like `ensure_role`, but change nothing else."""
     statement = sql.SQL("ALTER ROLE {} PASSWORD {}")

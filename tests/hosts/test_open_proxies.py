@@ -1,0 +1,98 @@
+"""What `pgregent install` does about the open proxies of a cluster from release 0.7.
+test_proxy_access.py has the real servers."""
+
+import re
+
+import pytest
+
+from pgregent.config.load import load_config
+from pgregent.hosts.proxy_choice import what_is_open
+from pgregent.hosts.proxy_clients import Server
+from tests.hosts.init_helpers import FOURTH, edit
+from tests.hosts.sandbox_helpers import DB1, DB2, DB3, Host, host
+
+__all__ = ["host"]
+
+CLOSE, KEEP = "--close-proxies", "--keep-proxies-open"
+
+
+@pytest.fixture
+def old(host: Host) -> Host:
+    """Release 0.7 has installed this host, and only the package is new."""
+    host.init("--pgbouncer")
+    edit(host.out / "cluster.yml", "closed_proxies: true\n", "")
+    host.pgregent("init")
+    host.install(KEEP)
+    host.write("/var/lib/pgregent-etcd/member/wal/0.wal", "")
+    (host.etc / "proxies.json").unlink()
+    host.servers = dict.fromkeys(("db1", "db2", "db3"), Server())
+    return host
+
+
+def certified(host: Host) -> set[str]:
+    """Return the addresses from which the installed file demands a certificate."""
+    return set(re.findall(r"(\S+)/32 .*clientcert", (host.etc / "agent.yml").read_text()))
+
+
+def shows_certificate(host: Host) -> bool:
+    return bool(load_config(host.etc / "agent.yml").postgresql.authentication.replication.sslcert)
+
+
+def test_nothing_changes_until_the_operator_has_chosen(old: Host) -> None:
+    assert what_is_open("main", "db1") and not what_is_open("other", "db1")
+    for said in (old.refuses(), old.install("--check")):
+        assert CLOSE in said and KEEP in said
+    old.refuses("install", str(old.out / "db1"), "--force", CLOSE, KEEP)
+    old.install(KEEP)
+    assert old.changes == [] and not what_is_open("main", "db1")
+    assert "nothing to change" in old.install()
+
+
+def test_a_certificate_is_demanded_only_from_members_that_show_one(old: Host) -> None:
+    old.install(CLOSE)
+    assert certified(old) == {DB1} and what_is_open("main", "db1")
+    assert old.changes[0] == "restart pgregent-pgbouncer"
+    assert "hostssl all all" not in (old.etc / "agent.yml").read_text()
+    old.servers = {"db2": Server(certified=frozenset({DB2}))}
+    old.install()
+    old.servers = {"db3": Server(certified=frozenset({DB3}))}
+    old.install()
+    assert certified(old) == {DB1, DB2, DB3} and not what_is_open("main", "db1")
+    old.pgregent("init", FOURTH)
+    old.install()
+    assert certified(old) == {DB1, DB2, DB3} and "db4" in what_is_open("main", "db1")
+    assert "bind *" not in (old.etc / "haproxy.cfg").read_text()
+
+
+def test_a_reopened_host_still_shows_its_certificate(old: Host) -> None:
+    old.install(CLOSE)
+    old.install(KEEP)
+    assert shows_certificate(old) and not certified(old)
+    assert (old.etc / "haproxy.cfg").read_text() == (old.out / "db1/haproxy.cfg").read_text()
+    assert old.changes[-1] == "restart pgregent-pgbouncer"
+
+
+def test_the_operators_own_ca_for_clients_stays(old: Host) -> None:
+    old.servers["db2"] = Server(ca_file="/etc/ssl/clients.crt")
+    old.install(CLOSE)
+    assert not shows_certificate(old) and not certified(old)
+    assert "ssl_ca_file" not in (old.etc / "agent.yml").read_text()
+
+
+def test_a_kept_file_that_listens_everywhere_is_not_called_closed(old: Host) -> None:
+    file = old.etc / "haproxy.cfg"
+    edit(file, "bind *:5435", "bind *:5435 backlog 9")
+    old.refuses("install", str(old.out / "db1"), "--force", CLOSE, "--keep", str(file))
+
+
+def test_the_agents_roles_do_not_change_in_an_installed_cluster(old: Host) -> None:
+    edit(old.out / "cluster.yml", "dynamic_pg_hba:", "closed_proxies: true\ndynamic_pg_hba:")
+    old.pgregent("init")
+    assert "closed_proxies" in old.refuses()
+
+
+def test_a_new_cluster_has_nothing_to_keep_open(host: Host) -> None:
+    host.init()
+    host.refuses("install", str(host.out / "db1"), "--force", KEEP)
+    host.install()
+    assert not what_is_open("main", "db1")
