@@ -11,6 +11,7 @@ from pgregent.client.output import listed
 from pgregent.config.schema import AgentConfig
 from pgregent.core.errors import Refused
 from pgregent.hosts.cluster_file import Upstream
+from pgregent.hosts.services import CA, ETC
 from pgregent.hosts.templates import SLOT_LIMIT as DEFAULT_LIMIT
 from pgregent.migration.conversion.catalog import Catalog, read_catalog
 from pgregent.migration.conversion.changes import Change
@@ -107,6 +108,8 @@ def lacks(site: Site, facts: Facts, settings: Mapping[str, str]) -> list[str]:
         return []
     postgresql = site.member.postgresql
     shared = {name: value for name, value in settings.items() if name not in site.parameters}
+    if shared.get("ssl_ca_file") == str(ETC / CA):
+        del shared["ssl_ca_file"]  # The installation brings it.
     data_dir = postgresql.data_dir
     return find_lacks(
         needs_of(facts.catalog.needs, {**shared, "ssl": "on"}, data_dir),
