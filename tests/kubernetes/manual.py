@@ -12,7 +12,7 @@ from typing import Any
 import yaml
 
 from tests.kubernetes.files import REPOSITORY, TAG
-from tests.kubernetes.release import CHART, ONE_NODE, Release
+from tests.kubernetes.release import ONE_NODE, Release
 from tests.rigs.hosts.page import recipe
 
 PAGE = "kubernetes.md"
@@ -36,7 +36,7 @@ def _run(
 ) -> subprocess.CompletedProcess[str]:
     """Run the commands in a directory with the chart, values.yaml and `files`."""
     with tempfile.TemporaryDirectory() as directory:
-        Path(directory, "deploy").symlink_to(CHART.parents[1])
+        Path(directory, "deploy").symlink_to(pg.chart.parents[1])
         for name, text in {"values.yaml": _values_file(pg), **(files or {})}.items():
             Path(directory, name).write_text(text)
         shell = ("bash", "-eo", "pipefail", "-c", commands)

@@ -17,9 +17,11 @@ from typing import Any
 import psycopg
 from psycopg.conninfo import make_conninfo
 
+from pgregent.adapters import openssl
 from pgregent.api.client import Statuses, fetch_statuses
 from pgregent.drill.verdict import lost_or_repeated
 from pgregent.drill.writers import Pace
+from pgregent.kubernetes import authority
 from tests.kubernetes import files
 from tests.kubernetes.cluster import SLOW_S, Cluster
 from tests.rigs.cluster.writers import CREATE, TABLE, Writers
@@ -34,6 +36,8 @@ ONE_NODE = {
     "jobs": {"resources": {"requests": {"cpu": "200m"}}},
 }
 """The values that every installation here needs."""
+NO_CERTIFICATE: dict[str, Any] = {"sslcert": "", "sslkey": ""}
+"""The options that turn `Release.conninfo` into that of an ordinary client."""
 ROWS = f"SELECT key FROM {TABLE} ORDER BY key"
 _PACE = Pace(rate=15.0)
 _APPLICATION = f"""
@@ -230,7 +234,7 @@ class Release:
 
     def conninfo(self, service: str = "rw") -> str:
         """Return a connection string that goes through the Service, and verifies the
-        certificate."""
+        certificate. It logs in as the superuser, with a certificate like a member's."""
         ca = self.cluster.directory / f"{self.namespace}-{self.name}.crt"
         ca.write_text(self.secret("ca", "ca.crt") + self.other_roots)
         return make_conninfo(
@@ -242,7 +246,20 @@ class Release:
             sslrootcert=str(ca),
             gssencmode="disable",
             connect_timeout=20,
+            **self._client_certificate(),
         )
+
+    def _client_certificate(self) -> dict[str, str]:
+        """Return libpq's options for a certificate from the members' present CA."""
+        ca = {**self.data("active-ca"), "ca.crt": self.data("active-client")["ca.crt"]}
+        file = self.cluster.directory / f"{self.namespace}-{self.name}-client.pem"
+        if not (file.exists() and file.read_text().endswith(ca["tls.crt"])):
+            key, request = openssl.new_key("/CN=test")
+            issuer = {name: text.encode() for name, text in ca.items()}
+            chain = authority.sign(issuer, request.encode(), b"extendedKeyUsage=clientAuth\n")
+            file.touch(mode=0o600)
+            file.write_text(key + chain.decode())
+        return {"sslcert": str(file), "sslkey": str(file)}
 
     def query(self, sql: str, service: str = "rw") -> list[Any]:
         """Run a statement, and return the first column. A refused connection is retried, because
@@ -267,7 +284,8 @@ class Release:
         self.healthy()
         self.query(f"DROP TABLE IF EXISTS {TABLE}; {CREATE}")
         self.query(_APPLICATION)
-        conninfo = make_conninfo(self.conninfo(), user="app", password="app", dbname="postgres")
+        login = {"user": "app", "password": "app", "dbname": "postgres", **NO_CERTIFICATE}
+        conninfo = make_conninfo(self.conninfo(), **login)
         with Writers(conninfo, through_entry=2, pace=pace) as writers:
             wait_for_commits(writers)
             yield writers

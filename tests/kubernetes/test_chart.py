@@ -26,6 +26,7 @@ from pgregent.kubernetes.secret_store import SecretStore
 from tests.kubernetes import files
 from tests.kubernetes.cluster import API_NEEDS, Cluster, running
 from tests.kubernetes.release import CHART
+from tests.rigs import releases
 from tests.rigs.waiting import until
 
 pytestmark = pytest.mark.needs(*API_NEEDS)
@@ -216,6 +217,12 @@ def test_an_install_over_half_of_an_earlier_cluster_is_refused(cluster: Cluster)
         ("tls.serverSecret=a,tls.existingSecret=b", "only one certificate"),
         ("parameters.shared_buffers=1GB,resources.limits.memory=512Mi", "limits.memory"),
         ("parameters.shared_buffers=131072,resources.limits.memory=1.1G", "limits.memory"),
+        ("parameters.log_directory=/logs", "parameters.log_directory: remove it"),
+        ("closeProxies=true,keepProxiesOpen=true", "contradicts"),
+        ("closeProxies=true,service.admitSuperuser=true", "service.admitSuperuser: it contradicts"),
+        ("closeProxies=true,networkPolicy.enabled=false", "networkPolicy.enabled: it contradicts"),
+        ("networkPolicy.clients={192.0.2.1}", "clients"),
+        ("service.type=LoadBalancer", "networkPolicy.clients"),
         ("monitoring.alerts=alerts.yml", "use --set-file"),
         ("sites.nodeLabel=a b", "nodeLabel"),
         ("settings.synchronous_cross_site=remote_only", "set sites.enabled"),
@@ -357,6 +364,84 @@ def test_an_update_keeps_the_mode_and_asks_before_it_leaves_two_members(cluster:
     hooks = cluster.output("helm", "get", "hooks", "pg", "-n", "shrunk")
     assert STRICT not in hooks, "the Job would take the key for its own, and remove it"
     assert f"settings.{STRICT}" in helm(cluster, "upgrade", "shrunk", "--set", "replicas=2").stderr
+
+
+def _access(cluster: Cluster, namespace: str) -> tuple[bool, bool, bool]:
+    """Return whether postgres and replicator need a certificate, and whether there is a policy."""
+    files = cluster.get(f"/api/v1/namespaces/{namespace}/configmaps/pg-files")["data"]
+    postgresql = yaml.safe_load(files["bootstrap.yml"])["bootstrap"]["dcs"]["postgresql"]
+    assert postgresql["parameters"]["log_directory"].startswith("/tmp/")
+    roles = {line.split()[2] for line in postgresql["pg_hba"] if "clientcert" in line}
+    policies = cluster.output("kubectl", "get", "networkpolicies", "-n", namespace)
+    return "postgres" in roles, "replicator" in roles, bool(policies)
+
+
+@pytest.mark.needs("git")
+@pytest.mark.parametrize("reuse", ["--reuse-values", "--reset-then-reuse-values"])
+@pytest.mark.parametrize("follows_manual", [False, True])
+def test_only_an_open_release_is_asked(
+    cluster: Cluster, tmp_path: Path, reuse: str, follows_manual: bool
+) -> None:
+    def access_after(*options: str) -> tuple[bool, bool, bool]:
+        done = helm(cluster, "upgrade", namespace, *options)
+        assert done.returncode == 0, done.stderr
+        return _access(cluster, namespace)
+
+    namespace = f"asked{reuse}-{int(follows_manual)}"
+    cluster.create_namespace(namespace)
+    old = releases.chart_of(releases.RELEASES["0.7"], tmp_path)
+    values = ("--set", "service.admitSuperuser=false,logToStdout=true") if follows_manual else ()
+    cluster.output("helm", "install", "pg", old, "-n", namespace, "--no-hooks", *IMAGE, *values)
+    assert "keepProxiesOpen" in helm(cluster, "upgrade", namespace, reuse).stderr
+    assert access_after(reuse, "--set", "keepProxiesOpen=true") == (follows_manual, False, False)
+    assert "keepProxiesOpen" in helm(cluster, "upgrade", namespace, "--reset-values").stderr
+    cluster.output("helm", "rollback", "pg", "1", "-n", namespace, "--no-hooks")
+    assert access_after(reuse, "--set", "closeProxies=true") == (True, True, True)
+    assert access_after(reuse) == access_after("--reset-values") == (True, True, True)
+
+
+def test_an_installation_over_an_open_cluster_is_asked(cluster: Cluster) -> None:
+    cluster.create_namespace("again")
+    secret = ("secret", "generic", "pg-active-passwords", "--from-literal=superuser=a")
+    cluster.output("kubectl", "create", *secret, "-n", "again")
+    assert "keepProxiesOpen" in helm(cluster, "install", "again").stderr
+    patch = json.dumps({"stringData": {"proxies": "closed"}})
+    cluster.output("kubectl", "patch", "secret", secret[2], "-n", "again", "-p", patch)
+    assert helm(cluster, "install", "again").returncode == 0
+    assert _access(cluster, "again") == (True, True, True)
+
+
+def test_gates_and_members_share_a_policy_for_the_listed_clients(cluster: Cluster) -> None:
+    cluster.create_namespace("policy")
+    peer = {"namespaceSelector": {}, "podSelector": {"matchLabels": {"app": "report"}}}
+    ports = [{"name": "http-metrics", "containerPort": 9187}, {"containerPort": 6432}]
+    values = {
+        "networkPolicy": {"clients": ["shop", "192.0.2.0/24", peer]},
+        "service": {"type": "LoadBalancer"},
+        "sidecars": [{"name": "exporter", "image": "exporter", "ports": ports}],
+    }
+    options = [f"--set-json={key}={json.dumps(value)}" for key, value in values.items()]
+    assert helm(cluster, "install", "policy", *options).returncode == 0
+    policy = cluster.get("/apis/networking.k8s.io/v1/namespaces/policy/networkpolicies/pg")["spec"]
+    clients, monitoring = policy["ingress"]
+    shop = {"namespaceSelector": {"matchLabels": {"kubernetes.io/metadata.name": "shop"}}}
+    addresses = {"ipBlock": {"cidr": "192.0.2.0/24"}}
+    assert clients == {"from": [{"podSelector": {}}, shop, addresses, peer]}
+    assert monitoring["from"] == [{"namespaceSelector": {}}]
+    assert [one["port"] for one in monitoring["ports"]] == [8008, 8009, 9187]
+    assert policy["policyTypes"] == ["Ingress"]
+    [components] = policy["podSelector"]["matchExpressions"]
+    for path in ("statefulsets/pg", "deployments/pg-gate"):
+        template = cluster.get(f"/apis/apps/v1/namespaces/policy/{path}")["spec"]["template"]
+        labels = template["metadata"]["labels"]
+        assert policy["podSelector"]["matchLabels"].items() <= labels.items()
+        assert labels[components["key"]] in components["values"]
+    for name in ("rw", "ro"):
+        service = cluster.get(f"/api/v1/namespaces/policy/services/pg-{name}")["spec"]
+        assert service["externalTrafficPolicy"] == "Local"
+        assert service["loadBalancerSourceRanges"] == ["192.0.2.0/24"]
+    unwatched = rendered(cluster, *ARGO_CD, networkPolicy={"monitoring": []})["NetworkPolicy/pg"]
+    assert unwatched["spec"]["ingress"] == [{"from": [{"podSelector": {}}]}]
 
 
 def test_members_are_on_different_nodes_by_default(cluster: Cluster) -> None:

@@ -56,7 +56,7 @@ def test_helm_upgrades_a_release_with_backups_and_its_own_ca(
     with pg.checked_writes():
         claims, term = pg.claim_uids(), pg.healthy()["term"]
         pg.chart = CHART
-        pg.upgrade(image={"tag": TAG}, storage={"size": "20Gi"}, backup=backup)
+        pg.upgrade(image={"tag": TAG}, storage={"size": "20Gi"}, backup=backup, closeProxies=True)
     assert (pg.claim_uids(), pg.claims(), pg.stanza) == (claims, ["20Gi"] * 3, "pg")
     assert pg.healthy()["term"] == term + 1
     assert pg.helm("upgrade", {"backup": {**backup, "stanza": "other"}}).returncode == 0
@@ -84,9 +84,14 @@ def test_argo_cd_upgrades_enlarges_and_deletes_a_release_without_harm(
         with pg.checked_writes():
             claims, uid = pg.claim_uids(), cluster.get(stateful_set)["metadata"]["uid"]
             pg.chart = CHART
-            argo.sync(pg, image={"tag": TAG})
+            before = pg.workloads()
+            assert argo.try_sync(pg, image={"tag": TAG})["phase"] == "Failed"
+            assert "keepProxiesOpen" in pg.kubectl("logs", f"job/{pg.name}-prepare")
+            assert (pg.workloads(), pg.kubectl("get", "networkpolicies")) == (before, "")
+            argo.sync(pg, closeProxies=True)
+            assert pg.kubectl("get", "networkpolicies")
             pods = pg.uids()
-            argo.sync(pg, storage={"size": "20Gi"})
+            argo.sync(pg, storage={"size": "20Gi"}, closeProxies=False)
         assert (pg.claims(), pg.uids()) == (["20Gi"] * 3, pods)
         assert cluster.get(stateful_set)["metadata"]["uid"] == uid
         rows, passwords = pg.query(ROWS), pg.data("passwords")

@@ -55,6 +55,7 @@ def pg(cluster: Cluster, old_chart: Path) -> Iterator[Release]:
     release.chart = old_chart
     release.install(**SMALL, image={"tag": "0.6"})
     release.chart = CHART
+    release.values["keepProxiesOpen"] = True
     yield release
     release.uninstall()
 

@@ -11,7 +11,7 @@ from pgregent.config.connection_strings import DRIVERS
 from tests.kubernetes import application, faults, files, maintenance, manual
 from tests.kubernetes.cluster import NODE_NEEDS, SLOW_S, Cluster
 from tests.kubernetes.image import Variant
-from tests.kubernetes.release import ROWS, Release
+from tests.kubernetes.release import NO_CERTIFICATE, ROWS, Release
 from tests.rigs import timeouts
 from tests.rigs.postgresql import versions
 from tests.rigs.waiting import until
@@ -70,7 +70,7 @@ def test_the_manuals_example_serves_an_application_but_not_the_superuser(pg: Rel
     secret = pg.data("user-shop")
     assert secret.keys() == {*_FIRST_KEYS, *DRIVERS, "agents-ca.crt"}
     with pytest.raises(psycopg.OperationalError, match="requires a valid client certificate"):
-        psycopg.connect(pg.conninfo())
+        psycopg.connect(pg.conninfo(), **NO_CERTIFICATE)
     with log_in_as_application(pg, "shop") as connection:
         connection.execute("CREATE TABLE orders AS SELECT 4711 AS id")
         with pytest.raises(psycopg.errors.InsufficientPrivilege):
@@ -88,7 +88,7 @@ def test_the_manuals_example_serves_an_application_but_not_the_superuser(pg: Rel
     assert pg.data("user-shop") == secret
     assert "4711" in manual.psql(pg, "TABLE orders")
     pg.upgrade(service={"admitSuperuser": True})
-    assert pg.query("SELECT 1") == [1]
+    psycopg.connect(pg.conninfo(), **NO_CERTIFICATE).close()
 
 
 def test_an_earlier_secret_gets_the_new_keys_and_a_sidecar_follows_a_new_ca(pg: Release) -> None:

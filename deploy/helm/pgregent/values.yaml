@@ -48,18 +48,28 @@ settings:
 # PostgreSQL's parameters:
 parameters:
   max_slot_wal_keep_size: 4GB
-  # One file for each day of the week, in log/ on the member's volume.
-  logging_collector: true
-  log_directory: ../log
-  log_filename: postgresql-%a.log
-  log_truncate_on_rotation: true
-  log_rotation_size: 0
-# true: PostgreSQL logs to its container's output instead of the volume. Kubelet rotates that.
-logToStdout: false
 # Lines of pg_hba.conf for applications. Through a Service, PostgreSQL sees a gate's address, not the
-# client's.
+# client's. So limit roles and databases here, and addresses in networkPolicy.clients.
 pgHba:
   - hostssl all all all scram-sha-256
+
+# Who may connect to the gates and the members, besides the pods of the release's namespace. An entry
+# is a namespace's name, an address range such as 192.0.2.0/24, or a peer as in a NetworkPolicy.
+networkPolicy:
+  # false: the chart creates no policy.
+  # enabled: true
+  # These reach all ports.
+  clients: []
+  # These reach the agents, the gates' metrics, and the sidecars' ports with `metrics` in their names.
+  # By default, all pods do.
+  # monitoring: [prometheus]
+
+# The upgrade of a release from a chart up to 0.7.0 needs one of these two.
+# true: closes it like a new release. You can remove this value afterwards.
+closeProxies: false
+# true: leaves it open, by reversing the defaults of networkPolicy.enabled, service.admitSuperuser and
+# service.admitReplication.
+keepProxiesOpen: false
 
 # Makes each member's site the zone of its node, spreads members and gates over the zones, and changes
 # the default of settings.synchronous_cross_site to prefer_remote. See /manual/sites.
@@ -140,9 +150,11 @@ gate:
   podLabels: {}
   podAnnotations: {}
 service:
+  # NodePort and LoadBalancer need the clients' address ranges in networkPolicy.clients.
   type: ClusterIP
-  # false: only the members, and commands in their pods, can log in as postgres.
-  admitSuperuser: true
+  # By default only the members, and commands in their pods, can log in as postgres or replicator.
+  # admitSuperuser: false
+  # admitReplication: false
   labels: {}
   annotations: {}
 

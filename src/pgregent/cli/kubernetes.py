@@ -119,6 +119,8 @@ def site(file: Path, node: str, label: str, value: str) -> None:
 @click.option("--credentials", hidden=True, expose_value=False)  # The Secrets have them.
 # The chart of release 0.6 passes this option.
 @click.option("--needs-an-image-as-new-as-the-chart", is_flag=True, hidden=True, expose_value=False)
+# The chart passes this one where the Job of release 0.7 would do harm.
+@click.option("--needs-a-newer-image-than-0-7", is_flag=True, hidden=True, expose_value=False)
 @click.option("--backups", is_flag=True, help="Also prepare and check pgBackRest's repository.")
 @click.option(
     "--timeout",
@@ -194,9 +196,15 @@ def check_image(release: str, change: str) -> None:
     metavar="JSON",
     help="The spec of a StatefulSet without pods, for a manifest that omits the claims' template.",
 )
-def prepare(release: str, stateful_set: str | None) -> None:
+@click.option(
+    "--question",
+    metavar="TEXT",
+    default="",
+    help="Refuse with this text if the cluster exists, and its proxies have not been closed.",
+)
+def prepare(release: str, stateful_set: str | None, question: str) -> None:
     """Protect the claims and Secrets of the Helm release RELEASE from Argo CD's pruning."""
-    from pgregent.kubernetes import protection
+    from pgregent.kubernetes import access, protection
     from pgregent.kubernetes.release import Release
     from pgregent.kubernetes.stateful_set import keep_immutable_fields
 
@@ -207,6 +215,7 @@ def prepare(release: str, stateful_set: str | None) -> None:
     found = Release(release, Credentials(Path(_CREDENTIALS)), _WAIT_S)
     found.retry(lambda: protection.protect_claims(found.api, release))
     found.retry(lambda: protection.protect_secrets(found.api, release))
+    found.retry(lambda: access.require_answer(found, question))
     if spec:
         found.retry(lambda: keep_immutable_fields(found.api, release, spec))
 

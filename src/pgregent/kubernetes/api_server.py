@@ -113,6 +113,14 @@ class ApiServer:
         path = f"secrets/{metadata['name']}?fieldManager=pgregent&force=true"
         self._request("PATCH", "api/v1", path, body, _APPLY)
 
+    def apply_network_policy(self, policy: Object) -> None:
+        path = f"networkpolicies/{policy['metadata']['name']}?fieldManager=pgregent&force=true"
+        self._request("PATCH", "apis/networking.k8s.io/v1", path, policy, _APPLY)
+
+    def delete_network_policy(self, name: str) -> None:
+        with suppress(_NotFound):
+            self._request("DELETE", "apis/networking.k8s.io/v1", f"networkpolicies/{name}")
+
     def jobs(self, selector: str) -> list[Object]:
         return self._request("GET", "apis/batch/v1", f"jobs?labelSelector={selector}")["items"]
 

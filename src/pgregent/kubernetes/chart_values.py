@@ -37,6 +37,12 @@ class ChartValues(BaseModel, frozen=True):
     """The name by which the application reaches the primary."""
     earlier_config: Mapping[str, Any] = {}
     """The dynamic configuration of the release's previous revision, if Helm could look it up."""
+    proxies: str = "open"
+    """It is "open" with keepProxiesOpen, and otherwise "closed"."""
+    question: str = ""
+    """The refusal for an open cluster; empty if the values answer it, or Helm has checked."""
+    network_policy: dict[str, Any] | None = None
+    """The manifest, if the Job has to apply it; empty if the Job has to delete the policy."""
 
 
 class ImageChange(BaseModel, frozen=True):

@@ -24,7 +24,10 @@ from pgregent.kubernetes.written_keys import Config, Key, keys_of
 AGENT_S = 30.0
 """Seconds to wait for an agent that validates or applies parameters."""
 _SET_BY_COMMANDS = ("pause", "standby_cluster")
-_NEEDS_CERTIFICATE = "hostssl all postgres all scram-sha-256 clientcert=verify-ca"
+_NEED_CERTIFICATE = {
+    "hostssl all postgres all scram-sha-256 clientcert=verify-ca",
+    "hostssl replication replicator all scram-sha-256 clientcert=verify-ca",
+}
 
 
 def stanza_of(config: Config) -> str:
@@ -48,7 +51,7 @@ def without_certificate_login(wanted: Config, stored: Config) -> Config:
     """Keep the stored pg_hba if the wanted one would lock out the pods that send no certificate."""
     present = stored.get("postgresql", {}).get("pg_hba", [])
     lines = wanted.get("postgresql", {}).get("pg_hba", [])
-    if _NEEDS_CERTIFICATE in present or _NEEDS_CERTIFICATE not in lines:
+    if _NEED_CERTIFICATE.intersection(lines).issubset(present):
         return wanted
     return {**wanted, "postgresql": {**wanted["postgresql"], "pg_hba": present}}
 

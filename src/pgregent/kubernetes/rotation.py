@@ -23,9 +23,13 @@ _TLS = "/run/pgregent/tls"
 _INSTALL = f'cd {_TLS} && printf %s "$1" >new.crt && mv new.crt tls.crt'
 _LOG_IN = f"""
 export PGHOST=localhost PGSSLMODE=require PGCONNECT_TIMEOUT=10
-log_in() {{ PGPASSWORD=$(cat {_MOUNTED}/superuser) psql -Xwc "" "user=postgres $1"; }}
-log_in "" || log_in "sslcert={_TLS}/tls.crt sslkey={_TLS}/tls.key"
-PGPASSWORD=$(cat {_MOUNTED}/replication) psql -Xwc IDENTIFY_SYSTEM "user=replicator replication=on"
+certificate="sslcert={_TLS}/tls.crt sslkey={_TLS}/tls.key"
+log_in() {{
+    export PGPASSWORD="$(cat {_MOUNTED}/$1)"
+    psql -Xwc "$2" "$3" || psql -Xwc "$2" "$3 $certificate"
+}}
+log_in superuser "" user=postgres
+log_in replication IDENTIFY_SYSTEM "user=replicator replication=on"
 """
 _POSTGRES_PORT = 5432
 _SSL_REQUEST = struct.pack("!II", 8, 80877103)

@@ -27,9 +27,11 @@ to 0.4.0. That stanza stays its default, also after a time with another one, or 
 WRITTEN_KEYS = "written-keys"
 """A key that lists the keys of the dynamic configuration that the chart wrote. Charts up to 0.6.0
 kept no such list."""
+PROXIES = "proxies"
+"""A key that is "closed" unless the values keep the cluster open. Charts up to 0.7.0 lack it."""
 AGENTS_CA = "agents-ca.crt"
 """The key of the application's Secret with the roots by which its sidecar trusts the agents."""
-_NOTES = (UNFINISHED, FORMER_STANZA, WRITTEN_KEYS)
+_NOTES = (UNFINISHED, FORMER_STANZA, WRITTEN_KEYS, PROXIES)
 _ACTIVE = {
     "active-passwords": ("superuser", "replication", "restapi", *_NOTES),
     "active-client": ("ca.crt", "key"),
@@ -59,7 +61,8 @@ class SecretStore:
         if values.server_certificate:
             self._read("", values.server_certificate, ("tls.crt", "tls.key"), {})
         self.active: Files = found
-        self.activate({**dict.fromkeys(_NOTES, b""), **self.passwords, **named, **found})
+        first = {**dict.fromkeys(_NOTES, b""), **self.passwords, **named}
+        self.activate({**first, **found, PROXIES: values.proxies.encode()})
         written = written_keys.decode(self.active[WRITTEN_KEYS])
         self.written = written_keys.keys_of(values.earlier_config) if written is None else written
         """The keys that the chart wrote before this update."""

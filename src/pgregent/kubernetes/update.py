@@ -19,7 +19,7 @@ from pgregent.client.switchover import switch_over_if_harmless
 from pgregent.client.target import Target
 from pgregent.core.errors import Refused, Unavailable
 from pgregent.core.types.register import ANALYZING, UPGRADED
-from pgregent.kubernetes import application, backup, cross_site, volumes
+from pgregent.kubernetes import access, application, backup, cross_site, volumes
 from pgregent.kubernetes.api_server import Object
 from pgregent.kubernetes.chart_values import ChartValues
 from pgregent.kubernetes.configuration import AGENT_S, Configuration, stanza_of
@@ -52,7 +52,10 @@ def update_release(
     Unavailable."""
     if values.job_suffix:
         release.retry(partial(_delete_earlier_jobs, release, values.job_suffix))
+    release.retry(partial(access.require_answer, release, values.question))
     goal = release.retry(partial(_read_goal, release))
+    if (policy := values.network_policy) is not None:
+        release.retry(partial(access.apply_policy, release, policy, goal.stateful_set))
     release.retry(partial(protect_secrets, release.api, release.name))
     # This comes first, as a full volume may be what keeps the cluster from running.
     with suppress(Unavailable):

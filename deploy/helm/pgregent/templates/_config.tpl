@@ -51,16 +51,12 @@ postgresql:
     {{- else if .Values.tls.existingSecret }}
     ssl_cert_file: {{ $tls }}/server.crt
     {{- end }}
-  {{- if include "pgregent.hidesSuperuser" . }}
+  {{- if include "pgregent.sendsCertificates" . }}
     ssl_ca_file: {{ $tls }}/ca.crt
   authentication:
     superuser: {sslcert: {{ $tls }}/tls.crt, sslkey: {{ $tls }}/tls.key}
+    replication: {sslcert: {{ $tls }}/tls.crt, sslkey: {{ $tls }}/tls.key}
   {{- end }}
-{{- end }}
-
-{{/* Not empty if only the members, by their certificates, may log in as the superuser. */}}
-{{- define "pgregent.hidesSuperuser" -}}
-{{- if eq (toString .Values.service.admitSuperuser) "false" }}true{{ end }}
 {{- end }}
 
 {{/* The dynamic configuration, as JSON. */}}
@@ -72,28 +68,20 @@ postgresql:
 {{- range $name, $value := .Values.parameters }}
 {{- $_ := set $parameters $name (kindIs "bool" $value | ternary ($value | empty | ternary "off" "on") $value) }}
 {{- end }}
-{{- if .Values.logToStdout }}
 {{- /* The pods link this file to their container's output. */}}
 {{- $log := dict "logging_collector" "on" "log_directory" "/tmp/postgresql-log" "log_filename" "postgresql.log" }}
 {{- $parameters = mergeOverwrite $parameters $log (dict "log_rotation_age" "0" "log_rotation_size" "0") }}
-{{- end }}
 {{- if .Values.backup.enabled }}
 {{- $push := printf "pgbackrest --stanza=%s archive-push %%p" $stanza }}
 {{- $parameters = merge $parameters (dict "archive_mode" "on" "archive_command" $push "archive_timeout" "60s") }}
 {{- $get := printf `pgbackrest --stanza=%s archive-get %%f "%%p"` $stanza }}
 {{- $_ := set $postgresql "recovery_conf" (dict "restore_command" $get) }}
 {{- end }}
-{{- $certificate := include "pgregent.hidesSuperuser" . | empty | ternary "" " clientcert=verify-ca" }}
-{{- $hba := list "local all postgres peer" (print "hostssl all postgres all scram-sha-256" $certificate) }}
-{{- $hba = append $hba "hostssl replication replicator all scram-sha-256" }}
-{{- if $certificate }}
-{{- $hba = concat $hba (list "host all postgres all reject" "host replication postgres all reject") }}
-{{- end }}
 {{- if include "pgregent.sites" . | fromJson }}
 {{- $_ := set $config "synchronous_cross_site" (include "pgregent.crossSite" .) }}
 {{- end }}
 {{- $_ := set $postgresql "parameters" $parameters }}
-{{- $_ := set $postgresql "pg_hba" (concat $hba .Values.pgHba) }}
+{{- $_ := set $postgresql "pg_hba" (concat (include "pgregent.ownHba" . | fromJsonArray) .Values.pgHba) }}
 {{- toPrettyJson (set $config "postgresql" $postgresql) }}
 {{- end }}
 

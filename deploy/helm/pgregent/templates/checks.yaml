@@ -76,7 +76,7 @@
 {{- end }}
 {{- end }}
 {{- $managed := list "ssl" "ssl_cert_file" "ssl_key_file" "unix_socket_directories" }}
-{{- if include "pgregent.hidesSuperuser" . }}
+{{- if include "pgregent.sendsCertificates" . }}
 {{- $managed = append $managed "ssl_ca_file" }}
 {{- end }}
 {{- if .Values.backup.enabled }}
@@ -85,6 +85,13 @@
 {{- range $key, $_ := .Values.parameters }}
 {{- if has (lower $key) $managed }}
 {{- fail (printf "parameters.%s: remove it; the chart sets this parameter" $key) }}
+{{- end }}
+{{- end }}
+{{- /* Earlier charts' defaults come with --reuse-values, and their logToStdout overrode these too. */}}
+{{- $earlierLog := dict "log_directory" "../log" "log_filename" "postgresql-%a.log" }}
+{{- range $key, $value := .Values.parameters }}
+{{- if and (hasKey $earlierLog (lower $key)) (ne (toString $value) (get $earlierLog $key)) (not $.Values.logToStdout) }}
+{{- fail (printf "parameters.%s: remove it; PostgreSQL logs to its container's output, which `kubectl logs` shows" $key) }}
 {{- end }}
 {{- end }}
 {{- with .Values.backup }}

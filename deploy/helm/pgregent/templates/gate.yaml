@@ -7,6 +7,13 @@ metadata:
   {{- include "pgregent.metadata" (list $ $suffix "gate" $.Values.service) | nindent 2 }}
 spec:
   type: {{ $.Values.service.type }}
+  {{- if include "pgregent.limitsOutsiders" $ }}
+  {{- /* Otherwise the policy would see a node's address instead of the client's. */}}
+  externalTrafficPolicy: Local
+  {{- if eq $.Values.service.type "LoadBalancer" }}
+  loadBalancerSourceRanges: {{ include "pgregent.clientRanges" $ }}
+  {{- end }}
+  {{- end }}
   selector:
     {{- $selector | nindent 4 }}
   ports:

@@ -32,6 +32,7 @@ data:
   default-test-schedule: {{ quote . }}
   {{- end }}
   size: {{ quote .Values.storage.size }}
+  proxies: {{ include "pgregent.proxies" . }}
   {{- /* Some values only reach the Jobs. Argo CD would not sync if nothing but a hook has changed. */}}
   checksum: {{ toJson .Values | sha256sum | quote }}
   {{- if $backup.enabled }}
@@ -143,7 +144,7 @@ spec:
             - sh
             - -ec
             - |
-              # For logToStdout.
+              # PostgreSQL's log goes to the container's output, which kubelet rotates.
               mkdir -p /tmp/postgresql-log
               for format in log csv json; do ln -sf /proc/1/fd/1 /tmp/postgresql-log/postgresql.$format; done
               # A new claim has the size of the installation. The pod must also start without the API server.

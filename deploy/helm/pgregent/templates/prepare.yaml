@@ -1,6 +1,7 @@
 {{- /*
 Before Argo CD applies or prunes anything, this Job protects the existing claims and Secrets. It also
 gives the StatefulSet the immutable fields that its manifest may omit: see _storage.tpl.
+And it stops a sync that would close an open cluster unasked.
 */}}
 {{- define "pgregent.prepareRules" -}}
 - {apiGroups: [apps], resources: [statefulsets], resourceNames: [{{ quote .Release.Name }}], verbs: [create, get, patch]}
@@ -39,6 +40,9 @@ spec:
             - kubernetes
             - prepare
             - {{ quote .Release.Name }}
+            {{- with include "pgregent.question" . }}
+            - {{ print "--question=" . | quote }}
+            {{- end }}
             {{- if include "pgregent.omitsClaimTemplate" . }}
             - {{ include "pgregent.emptyStatefulSet" . | fromYaml | toJson | print "--stateful-set=" | quote }}
             {{- end }}

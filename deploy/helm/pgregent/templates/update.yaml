@@ -9,6 +9,9 @@
 {{- if not (include "pgregent.online" .) }}
 - {apiGroups: [batch], resources: [jobs], verbs: [delete, list]}
 {{- end }}
+{{- if include "pgregent.jobAppliesPolicy" . }}
+- {apiGroups: [networking.k8s.io], resources: [networkpolicies], resourceNames: [{{ quote $name }}], verbs: [create, delete, patch]}
+{{- end }}
 - {apiGroups: [apps], resources: [statefulsets], resourceNames: [{{ quote $name }}], verbs: [get]}
 - {apiGroups: [""], resources: [pods], verbs: [list]}
 - {apiGroups: [""], resources: [pods], resourceNames: {{ include "pgregent.members" . }}, verbs: [delete]}
@@ -48,7 +51,12 @@
   "host" (include "pgregent.clientHost" .)
   "earlier_config" $earlier
   "labels" (.Values.commonLabels | default dict)
+  "proxies" (include "pgregent.proxies" .)
+  "question" (include "pgregent.online" . | empty | ternary (include "pgregent.question" .) "")
   "job_suffix" $suffix }}
+{{- if include "pgregent.jobAppliesPolicy" . }}
+{{- $_ := set $chart "network_policy" (include "pgregent.networkPolicy" . | fromYaml) }}
+{{- end }}
 {{- include "pgregent.account" (list . "update" (include "pgregent.updateRules" .) dict) }}
 ---
 apiVersion: batch/v1
@@ -75,6 +83,11 @@ spec:
             - {{ quote .Release.Name }}
             - --dynamic-config=/wanted/dynamic-config
             - --timeout={{ int .Values.jobs.timeout }}
+            {{- /* An older Job would not ask, apply no policy, and lock out the standbys. */}}
+            {{- $closed := include "pgregent.closed" . | fromJson }}
+            {{- if or $closed.replication (and $closed.network $suffix) $chart.question }}
+            - --needs-a-newer-image-than-0-7
+            {{- end }}
             {{- if .Values.backup.enabled }}
             - --backups
             {{- end }}
