@@ -130,12 +130,17 @@ def _add_base(layer: tarfile.TarFile) -> None:
 
 def _add_source(layer: tarfile.TarFile, source: Path) -> None:
     with tempfile.TemporaryDirectory() as directory:
-        copy = shutil.copytree(source, Path(directory, "pgregent"))
+        copy = shutil.copytree(source, Path(directory, "pgregent"), ignore=_dangling)
         # The pods' root file system is read-only, so each start would compile the source again.
         prefix, sys.pycache_prefix = sys.pycache_prefix, None
         compileall.compile_dir(copy, ddir=_PACKAGES / "pgregent", quiet=1)
         sys.pycache_prefix = prefix
         layer.add(copy, _PACKAGES / "pgregent", filter=_for_everyone)
+
+
+def _dangling(directory: str, names: list[str]) -> list[str]:
+    """An earlier release's source comes without the manual, to which it has links."""
+    return [name for name in names if not Path(directory, name).exists()]
 
 
 def _add_conda(layer: tarfile.TarFile, bin_dir: Path) -> None:
