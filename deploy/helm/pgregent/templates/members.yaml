@@ -144,7 +144,7 @@ spec:
             - sh
             - -ec
             - |
-              # PostgreSQL's log goes to the container's output, which kubelet rotates.
+              # PostgreSQL logs to the container's output, which kubelet rotates.
               mkdir -p /tmp/postgresql-log
               for format in log csv json; do ln -sf /proc/1/fd/1 /tmp/postgresql-log/postgresql.$format; done
               # A new claim has the size of the installation. The pod must also start without the API server.
