@@ -15,7 +15,7 @@ tags:
   - {name: page, description: the web page}
   - {name: configuration, description: the dynamic configuration}
   - {name: actions, description: operations on the member or the cluster}
-  - {name: signed, description: "requests of pgregent's own commands, signed with the cluster's key; a request with an unknown field gets 400 and the code unknown_option"}
+  - {name: signed, description: "requests of pgregent's own commands, signed with the cluster's key; a request with an unknown field gets 400 and the code unknown_option; the answers with WAL, catalogs, logs or the configuration's secrets are only given encrypted"}
 paths:
   /:
     get:

@@ -139,6 +139,23 @@ async def test_a_slow_request_is_cut_off(first: bytes, monkeypatch: pytest.Monke
             await asyncio.wait([dribbling])
 
 
+async def large(_: web.Request) -> web.Response:
+    """Respond with more than the kernel buffers."""
+    return web.Response(body=bytes(16 << 20))
+
+
+LARGE = web.get("/large", large)
+ASK_FOR_LARGE = b"GET /large HTTP/1.1\r\nhost: x\r\n\r\n"
+
+
+def is_disconnected(client: socket.socket) -> bool:
+    try:
+        client.send(b"\r\n")
+    except ConnectionError:
+        return True
+    return False
+
+
 @contextlib.asynccontextmanager
 async def reads_nothing(port: int) -> AsyncIterator[socket.socket]:
     with socket.socket() as client:
@@ -153,11 +170,9 @@ async def test_a_client_that_reads_nothing_is_cut_off(
 ) -> None:
     monkeypatch.setattr(server, "WRITE_S", IDLE_S)
     loop = asyncio.get_running_loop()
-    async with served(node(primary())) as port, reads_nothing(port) as client:
-        with pytest.raises(ConnectionError):
-            async with asyncio.timeout(LIMIT_S):
-                while True:
-                    await loop.sock_sendall(client, ONE_REQUEST * 1000)
+    async with served(node(primary()), [LARGE]) as port, reads_nothing(port) as client:
+        await loop.sock_sendall(client, ASK_FOR_LARGE)
+        await eventually("the server disconnects", lambda: is_disconnected(client))
     assert caplog.messages == []
 
 
@@ -166,12 +181,10 @@ async def test_a_client_that_disconnects_before_the_response(
 ) -> None:
     """The client resets the connection while the server waits to write: nothing is logged."""
     loop = asyncio.get_running_loop()
-    async with served(node(primary())) as port:
+    async with served(node(primary()), [LARGE]) as port:
         async with reads_nothing(port) as client:
-            with contextlib.suppress(TimeoutError):
-                async with asyncio.timeout(1.0):
-                    while True:
-                        await loop.sock_sendall(client, ONE_REQUEST * 1000)
+            await loop.sock_sendall(client, ASK_FOR_LARGE)
+            assert await loop.sock_recv(client, 12) == b"HTTP/1.1 200"
             client.setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, struct.pack("ii", 1, 0))
         await asyncio.to_thread(check, port)
     assert caplog.messages == []

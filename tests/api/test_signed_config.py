@@ -12,9 +12,11 @@ import aiohttp
 import pytest
 
 from pgregent.agent.dynamic_config import DynamicConfig
+from pgregent.api.exchange import Endpoint
 from pgregent.api.signed.config import SignedConfig
 from pgregent.config.load import parse_dynamic
 from pgregent.core.errors import Refused, Unavailable
+from pgregent.messages.configuration import ShowConfig
 from pgregent.messages.signing import EDIT_CONFIG, HEADER, RELOAD, SHOW_CONFIG, sign
 from pgregent.ports.keyring import AgentKeys, Keyring
 from tests.rigs.api.members import LOOPBACK, node, primary, served
@@ -44,6 +46,10 @@ class Agent:
 
     async def ask(self, path: str, asked: Any, key: bytes = KEY) -> tuple[int, Any]:
         body = asked if isinstance(asked, bytes) else json.dumps(asked).encode()
+        if path == SHOW_CONFIG:
+            endpoint = Endpoint("n1", (LOOPBACK, self.port), None)
+            reply = await endpoint.post(key, ShowConfig(), LIMIT_S)
+            return reply.status, reply.document
         limit = aiohttp.ClientTimeout(total=LIMIT_S)
         async with (
             aiohttp.ClientSession(timeout=limit) as session,

@@ -1,4 +1,4 @@
-"""Tests that WAL passes between this release and the previous one, which does not encrypt it."""
+"""Tests that encrypted answers pass between this release and 0.7, whose form binds no status."""
 
 import asyncio
 import os
@@ -10,29 +10,26 @@ import pytest
 from pgregent.adapters.peers.keys import derive_keys
 from pgregent.api.forward import SignedClient
 from pgregent.api.signed import wal
-from pgregent.ports.keyring import AgentKeys, Keyring, Secrets
+from pgregent.ports.keyring import Secrets
 from tests.rigs.api.members import LOOPBACK, node, primary, served
 from tests.rigs.ports import free_ports
-from tests.rigs.releases import PREVIOUS, source_of
+from tests.rigs.releases import RELEASES, source_of
 from tests.rigs.waiting import LIMIT_S
 
 pytestmark = [pytest.mark.needs("git"), pytest.mark.slow]
 
-KEYS = derive_keys(Secrets(scope="demo", replication="two", superuser="one"))
+KEY = derive_keys(Secrets(scope="demo", replication="two", superuser="one")).member
 OLD_AGENT = """
 import asyncio, sys
 from aiohttp import web
-from pgregent.adapters.peers.auth import derive_key
 from pgregent.api.forward import SignedClient
 from pgregent.api.signed import wal
-from pgregent.ports.keyring import Keyring
 
 async def read(*_):
     return 2, b"of the old release"
 
-async def main(url, port, saved):
-    keys = Keyring(bytes.fromhex(saved), lambda: None)
-    keys.renew(derive_key("two", "demo"))
+async def main(url, port, key):
+    keys = bytes.fromhex(key)
     app = web.Application()
     app.add_routes(wal.routes(keys, read))
     runner = web.AppRunner(app)
@@ -49,16 +46,13 @@ async def read(*_: int) -> tuple[int, bytes]:
     return 3, b"of this release"
 
 
-@pytest.mark.parametrize("has_stepped_back", [False, True])
-async def test_wal_passes_in_both_directions(tmp_path: Path, has_stepped_back: bool) -> None:
-    source = source_of(PREVIOUS, tmp_path)
-    keyring = Keyring(KEYS, lambda: None, AgentKeys.weak(KEYS.watcher))
-    saved = KEYS.member if has_stepped_back else KEYS.watcher
+async def test_wal_passes_in_both_directions(tmp_path: Path) -> None:
+    source = source_of(RELEASES["0.7"], tmp_path)
     (old_port,) = free_ports(1)
-    async with served(node(primary()), wal.routes(keyring, read)) as port:
+    async with served(node(primary()), wal.routes(KEY, read)) as port:
         old = await asyncio.create_subprocess_exec(
             *(sys.executable, "-c", OLD_AGENT),
-            *(f"http://{LOOPBACK}:{port}/patroni", str(old_port), saved.hex()),
+            *(f"http://{LOOPBACK}:{port}/patroni", str(old_port), KEY.hex()),
             env=os.environ | {"PYTHONPATH": str(source)},
             stdin=asyncio.subprocess.PIPE,
             stdout=asyncio.subprocess.PIPE,
@@ -68,9 +62,7 @@ async def test_wal_passes_in_both_directions(tmp_path: Path, has_stepped_back: b
             async with asyncio.timeout(LIMIT_S):
                 assert await old.stdout.readline() == b"(3, b'of this release')\n"
             url = f"http://{LOOPBACK}:{old_port}/patroni"
-            # With a command's keys, the first request has the member's key.
-            for key in (KEYS, keyring):
-                found = await wal.fetch_wal(SignedClient(key, None), url, 1, 0, 8192)
-                assert found == (2, b"of the old release")
+            found = await wal.fetch_wal(SignedClient(KEY, None), url, 1, 0, 8192)
+            assert found == (2, b"of the old release")
         finally:
             await old.communicate(b"")

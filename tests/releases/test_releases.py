@@ -112,6 +112,7 @@ def test_settings_are_compared_beside_the_previous_release(
         move(trial, old, name)
 
 
+@pytest.mark.parametrize("version", ["0.7"], indirect=True)
 def test_failovers_on_the_way_there_and_back(trials: Trials[Mixed], old: Path) -> None:
     with trials.trial() as trial:
         cluster = trial.cluster

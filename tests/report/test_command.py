@@ -257,7 +257,7 @@ def test_a_frozen_agent_and_nonsense_cost_only_their_parts(
     agents.serve("n2", instead=[web.post(REPORT, hang)])
     agents.serve("n3", instead=[web.post(REPORT, nonsense)])
     archive = agents.report().archive
-    assert archive.lacks("n2:", "no answer within") and archive.lacks("n3:", "JSON")
+    assert archive.lacks("n2:", "no answer within") and archive.lacks("n3:", "encrypted")
     assert archive.texts_of("n1")
 
 

@@ -13,7 +13,7 @@ from pgregent.adapters import dns
 from pgregent.api import cross_origin
 from pgregent.api.responses import text_response
 from pgregent.config.sections.rest import BasicAuth, RestSecurity
-from pgregent.messages.signing import PROVE_KEY
+from pgregent.messages.signing import PROVE_KEY, SIGNED
 
 SAFE_METHODS = frozenset({"GET", "HEAD", "OPTIONS"})
 _LOOPBACK = ("127.0.0.0/8", "::1")
@@ -47,6 +47,10 @@ class Access:
         # Like the channel, the proof of the key has to work where an allowlist omits the members.
         only_reads = request.method in SAFE_METHODS or request.path == PROVE_KEY
         return None if only_reads else await self._refuse_change(request)
+
+    def is_change(self, request: web.Request) -> bool:
+        """True if `check` alone decides whether this request may make a change."""
+        return request.method not in SAFE_METHODS and request.path not in SIGNED
 
     async def may_change(self, request: web.Request) -> bool:
         """True if this caller could also make a change, at a path that is not in `signed`."""

@@ -17,7 +17,9 @@ Body = dict[str, Any]
 
 async def read(request: web.Request) -> bytes:
     """Return the body. Raises HTTPRequestTimeout (408) if it does not arrive in time, 413 if it is
-    too long, and 400 if it is truncated or cannot be decoded."""
+    too long, 415 if it is compressed, and 400 if it is truncated."""
+    if request.headers.get("Content-Encoding", "identity").lower() != "identity":
+        raise web.HTTPUnsupportedMediaType(reason="send the request body without Content-Encoding")
     limit = timeouts.for_transfer(request, time_limit(BODY_S))
     try:
         async with asyncio.timeout(limit):

@@ -15,6 +15,7 @@ from pgregent.api.query_peers import query_peers
 from pgregent.api.server import read_routes
 from pgregent.history.decisions.entries import without_copies
 from pgregent.messages.events import Event, EventsDocument, LoggedEvent
+from pgregent.utilities.threads import wait_for_thread
 
 T = TypeVar("T")
 
@@ -85,7 +86,7 @@ class Events:
     async def _in_thread(self, work: Callable[[], T]) -> T:
         """Anybody may ask, and must occupy neither the agent's loop nor all its threads."""
         async with self._working:
-            return await asyncio.to_thread(work)
+            return await wait_for_thread(asyncio.to_thread(work))
 
     def _read(self, limit: int) -> EventsDocument:
         return self._document(self._own.read(limit))

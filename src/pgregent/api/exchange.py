@@ -125,18 +125,25 @@ class Endpoint:
             reply = await self.send("POST", request.path, limit, body=body, headers=headers)
             if reply.status != 401:
                 _accepted_at[self.address] = one
-                return replace(reply, key=key, body=self._plain_body(reply, one, request=body))
+                if request.is_private:
+                    reply = self._decrypt(reply, one, request.path, request=body)
+                return replace(reply, key=key)
             if not keys:
                 return replace(reply, key=key)
 
-    def _plain_body(self, reply: Reply, key: bytes, *, request: bytes) -> bytes:
+    def _decrypt(self, reply: Reply, key: bytes, path: str, *, request: bytes) -> Reply:
+        """Only a failure may be plain text: an agent can refuse before it knows the key."""
         if not reply.header(ENCRYPTED_HEADER):
-            return reply.body
-        from pgregent.api.encryption import decrypt  # Most commands do not need the library.
+            if reply.status >= 400:
+                return reply
+            why = "its response is not encrypted: it was replaced on the way, or the agent is older"
+            raise NoAnswer(f"agent {self.name}", f"{why} than release 0.7 and needs an upgrade")
+        from pgregent.api.encryption import AnswerCipher  # Most commands do not need the library.
 
-        if (body := decrypt(key, reply.body, request=request)) is None:
+        cipher = AnswerCipher(key=key, path=path, request=request, status=reply.status)
+        if (body := cipher.decrypt(reply.body)) is None:
             raise NoAnswer(f"agent {self.name}", "its encrypted response was changed on the way")
-        return body
+        return replace(reply, body=body)
 
     async def send(
         self,

@@ -13,6 +13,7 @@ from collections.abc import Callable
 
 from aiohttp import HttpVersion11, web
 
+from pgregent.adapters.listener.connection import mark_stream
 from pgregent.api.node import Node, is_silent, primary_record
 from pgregent.api.responses import error_response
 from pgregent.core.codec import encode
@@ -161,6 +162,7 @@ class RouteStream:
         sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_USER_TIMEOUT, _UNACKNOWLEDGED_MS)
         number = next(n for n in itertools.count() if n not in self._known)
         response = web.StreamResponse(headers={**_HEADERS, NUMBER_HEADER: str(number)})
+        mark_stream(request)
         self._known[number] = self._status_of(request)
         try:
             await response.prepare(request)

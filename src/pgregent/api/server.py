@@ -1,4 +1,4 @@
-"""The agent's web server: Patroni's read-only routes, and client timeouts."""
+"""The agent's web server: Patroni's read-only routes, and the limits for its clients."""
 
 import asyncio
 import contextlib
@@ -8,7 +8,9 @@ from collections.abc import Awaitable, Callable, Iterable
 
 from aiohttp import web
 
-from pgregent.api import health, metrics, patroni_documents, timeouts
+from pgregent.adapters.listener.connection import count_response, mark_verified, within_budget
+from pgregent.adapters.listener.site import Site
+from pgregent.api import body, health, metrics, patroni_documents, timeouts
 from pgregent.api.access import Access
 from pgregent.api.node import Node
 from pgregent.api.responses import Handler, error_response, json_errors
@@ -21,7 +23,8 @@ WRITE_S = 5.0
 """Seconds after which a client that does not read its response is disconnected."""
 LINGER_S = 1.0
 """Seconds to wait for the rest of a request's body that no endpoint reads."""
-BACKLOG = 1024
+BUDGET_BYTES = 64 << 20
+"""What the port holds at most for callers who have proved nothing."""
 
 ReadHandler = Callable[[web.Request], web.Response | Awaitable[web.Response]]
 METRICS_TYPE = "text/plain; version=0.0.4; charset=utf-8"
@@ -31,15 +34,20 @@ log = logging.getLogger("pgregent")
 
 def application(routes: Iterable[web.RouteDef], access: Access | None = None) -> web.Application:
     """Return the web application for `routes`. `access` authorizes the requests."""
-    app = web.Application(middlewares=[_write_with_timeout], client_max_size=BYTES_MAX)
+    middlewares = [within_budget, _write_with_timeout]
+    app = web.Application(middlewares=middlewares, client_max_size=BYTES_MAX)
     if access is not None:
         app[timeouts.HANDSHAKE_TIMEOUT] = access.rest.handshake_timeout
         app[timeouts.REQUEST_TIMEOUT] = access.rest.request_timeout
 
         @web.middleware
         async def admit(request: web.Request, handler: Handler) -> web.StreamResponse:
-            refusal = await access.check(request)
-            return await handler(request) if refusal is None else refusal
+            if (refusal := await access.check(request)) is not None:
+                return refusal
+            if access.is_change(request) and request.match_info.http_exception is None:
+                await body.read(request)
+                mark_verified(request)
+            return await handler(request)
 
         async def add_headers(_: web.Request, response: web.StreamResponse) -> None:
             response.headers.update(access.rest.extra_headers)
@@ -58,6 +66,7 @@ def runner(app: web.Application) -> web.AppRunner:
         shutdown_timeout=0.2,
         keepalive_timeout=app.get(timeouts.REQUEST_TIMEOUT) or IDLE_S,
         lingering_time=LINGER_S,
+        auto_decompress=False,
     )
 
 
@@ -65,40 +74,9 @@ async def listen(
     app_runner: web.AppRunner, host: str, port: int, tls: ssl.SSLContext | None = None
 ) -> None:
     """Accept connections for a runner that has been set up. Raises OSError."""
-    await _Site(app_runner, host, port, tls).start()
-
-
-class _Site(web.BaseSite):
-    """The agent's port. aiohttp's own class waits a minute for a client's TLS handshake."""
-
-    def __init__(
-        self, app_runner: web.AppRunner, host: str, port: int, tls: ssl.SSLContext | None
-    ) -> None:
-        super().__init__(app_runner, ssl_context=tls, backlog=BACKLOG)
-        self._host = host
-        self._port = port
-        self._handshake_timeout = app_runner.app.get(timeouts.HANDSHAKE_TIMEOUT) or IDLE_S
-
-    @property
-    def name(self) -> str:
-        return f"{'http' if self._ssl_context is None else 'https'}://{self._host}:{self._port}"
-
-    async def start(self) -> None:
-        """Accept connections."""
-        await super().start()
-        server = self._runner.server
-        assert server is not None
-        limit = None if self._ssl_context is None else self._handshake_timeout
-        self._server = await asyncio.get_running_loop().create_server(
-            server,
-            self._host,
-            self._port,
-            ssl=self._ssl_context,
-            backlog=self._backlog,
-            reuse_address=True,
-            ssl_handshake_timeout=limit,
-            ssl_shutdown_timeout=None if limit is None else LINGER_S,
-        )
+    handshake_s = app_runner.app.get(timeouts.HANDSHAKE_TIMEOUT) or IDLE_S
+    site = Site(app_runner, (host, port), budget=BUDGET_BYTES, tls=tls, handshake_s=handshake_s)
+    await site.start()
 
 
 def routes(node: Node) -> list[web.RouteDef]:
@@ -184,6 +162,7 @@ async def _write_with_timeout(request: web.Request, handler: Handler) -> web.Str
         response = _defect_response(request, error)
     if response.prepared:
         return response
+    count_response(request, response)
     try:
         # aiohttp itself handles a client that has disconnected.
         with contextlib.suppress(ConnectionError):

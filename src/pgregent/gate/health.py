@@ -12,6 +12,7 @@ from pathlib import Path
 from aiohttp import web
 
 from pgregent.adapters.certificates import fingerprints
+from pgregent.adapters.listener.connection import within_budget
 from pgregent.adapters.tls_reload import Stamp, stamp
 from pgregent.core.routing.routes import Address
 from pgregent.core.types.observation import PgState
@@ -135,7 +136,7 @@ class GateHealth:
         self._lacks_ca = lacks_ca
 
     def application(self) -> web.Application:
-        application = web.Application()
+        application = web.Application(middlewares=[within_budget])
         application.add_routes(
             [web.get("/health", self._health), web.get("/metrics", self._metrics)]
         )

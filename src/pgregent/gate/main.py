@@ -15,6 +15,7 @@ from pathlib import Path
 import uvloop
 from aiohttp import web
 
+from pgregent.adapters.listener.site import Site
 from pgregent.adapters.tls_reload import RenewingContext, new_context
 from pgregent.core.errors import Refused
 from pgregent.core.routing.routes import Address
@@ -32,6 +33,8 @@ log = logging.getLogger("pgregent")
 
 DRAIN_S = 8.0
 """Docker kills a container 10 s after SIGTERM."""
+STATUS_BUDGET_BYTES = 8 << 20
+_STATUS_IDLE_S = 10.0
 _HAND_OVER_S = 2.0
 _SIGNALS = (signal.SIGTERM, signal.SIGINT, signal.SIGUSR1)
 
@@ -144,10 +147,16 @@ class _Process:
         options = self._options
         gate = self._gate
         if options.listen_status is not None:
-            runner = web.AppRunner(self._health.application(), access_log=None)
+            runner = web.AppRunner(
+                self._health.application(),
+                access_log=None,
+                keepalive_timeout=_STATUS_IDLE_S,
+                auto_decompress=False,
+            )
             await runner.setup()
             stack.push_async_callback(runner.cleanup)
-            await web.SockSite(runner, await listen(options.listen_status)).start()
+            listener = await listen(options.listen_status)
+            await Site(runner, listener, budget=STATUS_BUDGET_BYTES).start()
         while options.awaits_agent and not (self._feed.recent_members() or gate.routes.primary):
             if not signals.empty():
                 return

@@ -22,7 +22,8 @@ class Request(Generic[A_co]):
     path: ClassVar[str]
     action: ClassVar[str] = ""
     is_private: ClassVar[bool] = False
-    """Whether the answer may have users' data or secrets, and is thus encrypted."""
+    """Whether the answer may have users' data or secrets, or must not be forged. It is then
+    encrypted, and fits only this request."""
 
     @classmethod
     def answer_type(cls) -> type[A_co]:

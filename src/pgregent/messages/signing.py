@@ -8,6 +8,7 @@ reads can be repeated, which changes no data in use. A backup needs a ticket tha
 
 import hmac
 import json
+import secrets
 
 from pgregent.messages.json_format import write_request
 from pgregent.messages.request import Request
@@ -69,8 +70,12 @@ HEADER = "Pgregent-MAC"
 ENCRYPTED_HEADER = "Pgregent-Encrypted"
 """Marks a response whose body is encrypted."""
 ASKS_FOR_ENCRYPTION = b"\t\r\t"
-"""Ends the body of a private request. It is white space, because an agent of release 0.6 refuses an
-unknown field. A header is not signed, so an eavesdropper could repeat the request without it."""
+"""Ends the body of a private request. A header is not signed, so an eavesdropper could repeat the
+request without it."""
+ASKS_FOR_STATUS = b"\r" + ASKS_FOR_ENCRYPTION
+"""The same, for an answer that is also bound to its path and HTTP status. An agent of release 0.7
+sees only `ASKS_FOR_ENCRYPTION` in it."""
+_NONCE_BITS = 128
 _LABEL = b"pgregent request v1\0"
 
 
@@ -84,8 +89,15 @@ def sign_request(key: Key, request: Request[object]) -> tuple[bytes, dict[str, s
     """Return the body and the headers to POST to the request's path."""
     body = json.dumps(write_request(request)).encode()
     if request.is_private:
-        body += ASKS_FOR_ENCRYPTION
+        body += _make_nonce() + ASKS_FOR_STATUS
     return body, {HEADER: sign(key, request.path, body)}
+
+
+def _make_nonce() -> bytes:
+    """Return random white space, which makes a body unique. An agent of release 0.7 binds its
+    answer to the whole body too, but would refuse an unknown field."""
+    bits = f"{secrets.randbits(_NONCE_BITS):0{_NONCE_BITS}b}"
+    return bits.replace("0", " ").replace("1", "\t").encode()
 
 
 def is_signed(key: Key, path: str, body: bytes, header: str) -> bool:

@@ -2,7 +2,7 @@
 
 import asyncio
 import threading
-from collections.abc import Callable
+from collections.abc import Awaitable, Callable
 from concurrent.futures import Future
 from typing import TypeVar
 
@@ -27,3 +27,14 @@ def start_thread(work: Callable[[], T], name: str) -> asyncio.Future[T]:
     except RuntimeError as error:
         raise Refused("could not start a thread: raise the limit on processes") from error
     return asyncio.wrap_future(result)
+
+
+async def wait_for_thread(work: Awaitable[T]) -> T:
+    """Return a thread's result. A cancelled caller waits for it too, and thus keeps a lock that
+    limits the number of threads."""
+    running = asyncio.ensure_future(work)
+    try:
+        return await asyncio.shield(running)
+    except asyncio.CancelledError:
+        await asyncio.gather(running, return_exceptions=True)
+        raise

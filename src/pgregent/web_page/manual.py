@@ -14,7 +14,7 @@ from pgregent.api.responses import error_response
 from pgregent.core.errors import Refused
 from pgregent.manual.references import EXIT_NOT_FOUND, ROUTE
 from pgregent.ports.time_limits import time_limit
-from pgregent.utilities.threads import start_thread
+from pgregent.utilities.threads import start_thread, wait_for_thread
 from pgregent.web_page.site import HEADERS, policy
 
 WAITING_MAX = 16
@@ -51,7 +51,7 @@ class Manual:
         self._waiting += 1
         try:
             async with self._turn:
-                done = await start_thread(partial(_render, name), "manual")
+                done = await wait_for_thread(start_thread(partial(_render, name), "manual"))
         except (OSError, Refused, subprocess.TimeoutExpired) as error:
             return _failure(type(error).__name__)
         finally:

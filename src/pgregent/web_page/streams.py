@@ -7,6 +7,7 @@ from typing import Any
 
 from aiohttp import web
 
+from pgregent.adapters.listener.connection import mark_stream
 from pgregent.api.server import WRITE_S
 
 MAX_STREAMS = 32
@@ -74,6 +75,7 @@ class Streams:
         response = web.StreamResponse(headers=_HEADERS)
         stream = _Stream({name: json.dumps(data) for name, data in self._first().items()})
         self._open.add(stream)
+        mark_stream(request)
         try:
             await response.prepare(request)
             while data := await stream.take():

@@ -649,7 +649,6 @@ async def test_a_flood_of_idle_connections_delays_nobody(nodes):
                 return_exceptions=True,
             )
             unauthenticated = two.channel._unauthenticated
-            assert 0 < len(unauthenticated) <= channel.MAX_UNAUTHENTICATED
             one = await nodes("n1")
             two.know(n1=one.port)
             one.know(n2=two.port)

@@ -24,6 +24,7 @@ from aiohttp import web
 from yarl import URL
 
 from pgregent.adapters import dns, http, round_trips
+from pgregent.adapters.listener.connection import mark_verified
 from pgregent.adapters.peers import auth
 from pgregent.adapters.peers.auth import Role
 from pgregent.adapters.peers.websocket import CLOSE_TIMEOUT_S, MAX_FRAME_BYTES, Ended, Wire
@@ -48,7 +49,6 @@ from pgregent.ports.time_limits import time_limit
 
 PATH = "/pgregent/channel"
 MAX_PAYLOAD_BYTES = MAX_FRAME_BYTES - auth.MAC_BYTES
-MAX_UNAUTHENTICATED = 64
 MAX_SUBSCRIBERS = 64
 CONNECT_S = 2.0
 """For TCP, TLS and the upgrade to a WebSocket: up to four round trips."""
@@ -157,7 +157,7 @@ class PeerChannel:
         self._peers: dict[str, tuple[str, int]] = {}
         self._links: dict[tuple[Role, str], _Link] = {}
         self._dialers: dict[str, asyncio.Task[None]] = {}
-        self._unauthenticated: dict[asyncio.Transport, None] = {}
+        self._unauthenticated: set[asyncio.Transport] = set()
         self._why: dict[str, str] = {}
         self._last_refusal = ""
         self._hellos: defaultdict[str, _Hellos] = defaultdict(_Hellos)
@@ -374,6 +374,7 @@ class PeerChannel:
         try:
             with self._track_unauthenticated(transport):
                 link = await self._authenticate(wire)
+            mark_verified(request)
             reason = await self._serve(link)
         except Refused as error:
             reason = str(error)
@@ -386,16 +387,11 @@ class PeerChannel:
 
     @contextlib.contextmanager
     def _track_unauthenticated(self, transport: asyncio.Transport) -> Generator[None, None, None]:
-        # Drop the oldest: a real peer authenticates within milliseconds.
-        if len(self._unauthenticated) >= MAX_UNAUTHENTICATED:
-            oldest = next(iter(self._unauthenticated))
-            del self._unauthenticated[oldest]
-            oldest.abort()
-        self._unauthenticated[transport] = None
+        self._unauthenticated.add(transport)
         try:
             yield
         finally:
-            self._unauthenticated.pop(transport, None)
+            self._unauthenticated.discard(transport)
 
     async def _authenticate(self, wire: Wire) -> _Link:
         challenge = auth.make_challenge()

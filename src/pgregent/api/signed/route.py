@@ -7,8 +7,9 @@ from typing import Any, Generic, TypeVar, cast, get_origin
 from aiohttp import web
 
 from pgregent import __version__
+from pgregent.adapters.listener.connection import mark_verified
 from pgregent.api.body import Body, invalid_value, parse, read
-from pgregent.api.encryption import encrypt
+from pgregent.api.encryption import AnswerCipher
 from pgregent.api.responses import answer_response, error_response, json_errors
 from pgregent.core.errors import Bug
 from pgregent.messages.json_format import Malformed, UnknownField, read_request
@@ -54,17 +55,26 @@ def signed_route(key: Key, *served: Served[Any], refused: int = 409) -> web.Rout
     (path,) = {one.kind.path for one in served}
     by_action: dict[str, Served[Any]] = {one.kind.action: one for one in served}
 
-    async def handle(request: web.Request) -> web.Response:
-        data = await read(request)
-        used = await _key_of_sender(key, path, data, request.headers.get(HEADER, ""))
+    async def answer(data: bytes, used: bytes) -> web.Response:
         document = await parse(data, "a JSON object")
         body = cast(Body, document) if isinstance(document, dict) else {}
         chosen = by_action.get("") or by_action.get(str(body.get("action")))
         if chosen is None:
             raise invalid_value("action", body.get("action"), f"one of {', '.join(by_action)}")
-        response = await respond(chosen, body, used)
-        if data.endswith(ASKS_FOR_ENCRYPTION) and isinstance(response.body, bytes):
-            response.body = encrypt(used, response.body, request=data)
+        if chosen.kind.is_private and not data.endswith(ASKS_FOR_ENCRYPTION):
+            raise web.HTTPBadRequest(reason="the answer is private: ask with release 0.7 or later")
+        return await respond(chosen, body, used)
+
+    async def handle(request: web.Request) -> web.StreamResponse:
+        data = await read(request)
+        used = await _key_of_sender(key, path, data, request.headers.get(HEADER, ""))
+        mark_verified(request)
+        response = await json_errors(lambda _: answer(data, used), refused)(request)
+        if data.endswith(ASKS_FOR_ENCRYPTION):
+            if not isinstance(response, web.Response) or not isinstance(response.body, bytes):
+                raise Bug(f"the answer to {path} cannot be encrypted")
+            cipher = AnswerCipher(key=used, path=path, request=data, status=response.status)
+            response.body = cipher.encrypt(response.body)
             response.headers[ENCRYPTED_HEADER] = "aes-256-gcm"
         return response
 

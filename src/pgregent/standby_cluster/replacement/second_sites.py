@@ -11,7 +11,6 @@ from pgregent.core.codec import api_address
 from pgregent.core.errors import Refused, Unavailable
 from pgregent.core.state.agent import SecondSite
 from pgregent.core.types.replacement import Replacement
-from pgregent.messages.signing import ENCRYPTED_HEADER
 from pgregent.ports.keyring import Key
 from pgregent.ports.time_limits import time_limit
 from pgregent.standby_cluster.replacement.messages import (
@@ -67,5 +66,5 @@ class SecondSites:
         with suppress(Refused, Unavailable):
             reply = await Endpoint(address[0], address, self._tls).post(self._key, request, _ASK_S)
             answer = parse_answer(reply.name, request, reply.expect_success().document)
-            if answer.notice is not None and reply.header(ENCRYPTED_HEADER):
+            if answer.notice is not None:
                 on_notice(answer.notice)
