@@ -166,7 +166,7 @@ def better_key(key: Key, used: bytes, peer: str) -> bytes | None:
 
 async def reload_key(key: Key, *, wait: bool = False) -> None:
     """Check the member's file for a new key. Call this if a peer uses no accepted key. A reading
-    outlasts a cancelled caller, or strangers could start any number of them."""
+    outlasts a cancelled caller, or anybody could start any number of them."""
     if isinstance(key, Keyring):
         await asyncio.shield(key.reload(wait=wait))
 
