@@ -78,9 +78,11 @@ class Exposed(ConfiguredCluster):
     def burst(self, sent: bytes) -> Iterator[list[bytes]]:
         """Let callers send this to n1 again and again. Yield the statuses that they get."""
         is_over = threading.Event()
+        all_ready = threading.Barrier(CALLERS + 1)
         statuses: list[bytes] = []
 
         def call() -> None:
+            all_ready.wait()
             while not is_over.is_set():
                 status = b""
                 with contextlib.suppress(OSError), self.connect("n1", STRANGER) as link:
@@ -94,6 +96,7 @@ class Exposed(ConfiguredCluster):
         for caller in callers:
             caller.start()
         try:
+            all_ready.wait()
             yield statuses
         finally:
             is_over.set()
@@ -117,7 +120,7 @@ def test_checks_and_the_standby_are_answered_in_bursts(bin_dir: Path, has_tls: b
         for what, sent in BURSTS.items():
             checks = Counter[int]()
             with cluster.burst(sent) as statuses:
-                while len(statuses) < 4 * CALLERS:
+                while not checks or len(statuses) < 3 * CALLERS:
                     checks.update(
                         (cluster.check("n1", "/primary"), cluster.check("n2", "/readiness"))
                     )

@@ -13,10 +13,11 @@ from pathlib import Path
 import aiohttp
 import pytest
 
+from pgregent.adapters.listener.budget import CONNECTION_BYTES
 from pgregent.core.errors import Refused
 from pgregent.core.routing.route_reports import RouteReport
 from pgregent.core.types.register import REPLACEMENT
-from pgregent.gate.main import GateOptions, load_tls
+from pgregent.gate.main import STATUS_BUDGET_BYTES, GateOptions, load_tls
 from tests.gate.scripted_agent import ScriptedAgent, scripted_agent
 from tests.gate.sites import at, promoted, report, standby
 from tests.gate.stage import LOOPBACK, SSL_REQUEST, Fake, Raw, startup, within
@@ -289,3 +290,13 @@ def test_the_options_name_each_scope_and_the_file_that_is_wrong(tmp_path: Path) 
         load_tls(replace(options, cacert=tmp_path / "notes"))
     with pytest.raises(Refused, match=r"--cert.*No such file"):
         load_tls(replace(options, cert=tmp_path / "missing"))
+
+
+async def test_the_status_port_drops_its_oldest_idle_connection(host: Host) -> None:
+    await host.member(report("a1"))
+    await host.start()
+    oldest = await host.client(host.status, b"")
+    for _ in range(STATUS_BUDGET_BYTES // CONNECTION_BYTES):
+        await host.client(host.status, b"")
+    assert (await within(oldest.reader.read())).startswith(b"HTTP/1.1 503 ")
+    assert "pgregent_gate_sessions" in await host.metrics()
