@@ -22,9 +22,10 @@ import yaml
 from pgregent.adapters.peers import auth
 from pgregent.adapters.peers.channel import PATH as CHANNEL
 from pgregent.adapters.peers.keys import derive_keys
+from pgregent.api.encryption import AnswerCipher
 from pgregent.config.load import load_config
 from pgregent.config.schema import AgentConfig
-from pgregent.messages.signing import HEADER, sign
+from pgregent.messages.signing import ASKS_FOR_STATUS, ENCRYPTED_HEADER, HEADER, sign
 from pgregent.ports.keyring import Secrets
 from tests.api.permissions.defaults import ROOT, SOURCES, relocated
 from tests.rigs.certificates import Authority
@@ -165,12 +166,19 @@ async def try_route(
     session: aiohttp.ClientSession, caller: Caller, verb: str, path: str
 ) -> tuple[bool, str]:
     """Return whether the caller is admitted, and the beginning of the response."""
-    body = None if verb == "GET" else b"[]"
+    body = None if verb == "GET" else b"[]" + ASKS_FOR_STATUS
     signature = {HEADER: sign(derive_keys(caller.secrets), path, body)} if body else {}
     headers = caller.login | signature | {"Content-Type": "application/json"}
     url = path.replace("{file}", "style.css").replace("{name}", "style.css")
     async with session.request(verb, url, data=body, headers=headers) as response:
-        text = (await response.content.readany()).decode(errors="replace")
+        if body and ENCRYPTED_HEADER in response.headers:
+            key = derive_keys(caller.secrets).member
+            cipher = AnswerCipher(key=key, path=path, request=body, status=response.status)
+            data = cipher.decrypt(await response.read())
+            assert data is not None, (verb, path)
+        else:
+            data = await response.content.readany()
+        text = data.decode(errors="replace")
         assert response.status not in (405, 500), (verb, path, text)
         return response.status not in (401, 403), text
 
