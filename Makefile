@@ -2,7 +2,7 @@ PYTHON = python3
 VENV = .venv
 BIN = $(VENV)/bin
 
-.PHONY: help install dev up test test-all test-changed bugs check docs deb lock bench figures race sim chaos soak scenario
+.PHONY: help install dev up test test-all test-changed bugs check docs deb rpm lock bench figures race sim chaos soak scenario
 .NOTPARALLEL:
 
 help:
@@ -15,10 +15,11 @@ help:
 	@echo "make check          check lint, types, import rules, the workflow, and the manual's links, commands and words"
 	@echo "make docs           build the manual as a site with a search; open dist/site/index.html"
 	@echo "make deb            build the Debian packages into dist/"
+	@echo "make rpm            build the RPM into dist/"
 	@echo "make wheel          build the wheel into dist/"
 	@echo "make image          build the container image, and save it in dist/ (BASE=$(BASE) VERSIONS=$(VERSIONS))"
 	@echo "make chart          pack the Helm chart into dist/"
-	@echo "make release        build these four and the manual's site into dist/, with their checksums"
+	@echo "make release        build these five and the manual's site into dist/, with their checksums"
 	@echo "make lock           write the newest versions to requirements.lock (UPGRADE= keeps those that still fit)"
 	@echo "make bench          measure failover times beside those of a script (ROUNDS=10; BENCH=--help)"
 	@echo "make figures        measure all figures of docs/benchmarks.md, as root (ONLY=race)"
@@ -74,8 +75,8 @@ up: install
 docs: $(VENV)/.installed-docs
 	$(BIN)/python -m deploy.site.build
 
-deb: install
-	$(BIN)/python deploy/debian/build.py
+deb rpm: install
+	$(BIN)/python -m deploy.packages.build $@
 
 .PHONY: wheel image chart docs-archive checksums check-version release
 wheel: install
@@ -95,7 +96,7 @@ check-version:
 	@$(PYTHON) deploy/release.py check-version $${RELEASE_TAG:+--tag "$$RELEASE_TAG"}
 
 # The targets that need further programs come first, so that a missing one is reported at once.
-release: check-version chart image wheel deb docs-archive checksums
+release: check-version chart image rpm deb wheel docs-archive checksums
 
 # It does not depend on `install`: a new Python may have no wheels of the locked versions.
 UPGRADE = --upgrade

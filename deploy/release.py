@@ -1,5 +1,5 @@
 """Builds a release's files into dist/, for the Makefile's targets of the same names.
-deploy/debian/build.py builds the Debian packages.
+deploy/packages builds the Debian packages and the RPM.
 """
 
 import argparse

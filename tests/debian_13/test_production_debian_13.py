@@ -8,7 +8,7 @@ import pytest
 
 from tests.hosts.production_helpers import FOURTH, follow_the_pages
 from tests.rigs.hosts import dcs_loss, packages, renewal, system_upgrade
-from tests.rigs.hosts.debian import DEBIAN_12, debian_13
+from tests.rigs.hosts.debian import debian_13
 from tests.rigs.hosts.demo import Demo
 from tests.rigs.hosts.hosts import NEEDS
 from tests.rigs.hosts.installed import installed
@@ -20,7 +20,7 @@ pytestmark = [pytest.mark.needs(*NEEDS, "mmdebstrap"), pytest.mark.timeout(3600)
 
 @pytest.fixture(scope="module")
 def built(tmp_path_factory: pytest.TempPathFactory) -> packages.Packages:
-    return packages.build(tmp_path_factory.mktemp("packages"), debian_13())
+    return packages.build(tmp_path_factory.mktemp("packages"))
 
 
 def check_failover(demo: Demo) -> None:
@@ -35,9 +35,12 @@ class TestOnOneCluster:
     @pytest.fixture(scope="class")
     @staticmethod
     def demo(built: packages.Packages, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Demo]:
-        with installed(built, tmp_path_factory.mktemp("admin"), spare=FOURTH) as found:
+        with installed(built, tmp_path_factory.mktemp("admin"), FOURTH, debian_13()) as found:
             found.wait_healthy()
             yield found
+
+    def test_the_package_fails_over(self, demo: Demo) -> None:
+        check_failover(demo)
 
     def test_the_dcs_is_rebuilt_with_the_operators_own_ca(self, demo: Demo) -> None:
         renewal.use_own_ca(demo)
@@ -53,19 +56,19 @@ class TestOnOneCluster:
 
 
 def test_hosts_are_upgraded_from_debian_12(built: packages.Packages, tmp_path: Path) -> None:
-    with installed(packages.build(tmp_path, DEBIAN_12), tmp_path, spare={}) as demo:
+    with installed(built, tmp_path, spare={}) as demo:
         with checked_writes(demo) as applications:
-            system_upgrade.upgrade_hosts(demo, applications, built)
+            system_upgrade.upgrade_hosts(demo, applications, debian_13())
         with checked_writes(demo) as applications:
             system_upgrade.upgrade_postgresql(demo, applications)
         check_failover(demo)
 
 
 def test_an_operators_jobs_in_a_row(built: packages.Packages, tmp_path: Path) -> None:
-    with installed(built, tmp_path, spare={}) as demo:
+    with installed(built, tmp_path, {}, debian_13()) as demo:
         do_jobs(demo)
 
 
 def test_the_manuals_commands_work_as_written(built: packages.Packages, tmp_path: Path) -> None:
-    with installed(built, tmp_path, spare=FOURTH) as demo:
+    with installed(built, tmp_path, FOURTH, debian_13()) as demo:
         follow_the_pages(demo)

@@ -21,7 +21,6 @@ from tests.hosts.existing_server_helpers import (
     tuned_server,
 )
 from tests.rigs.hosts import packages
-from tests.rigs.hosts.debian import DEBIAN_12
 from tests.rigs.hosts.demo import Demo, retry, type_lines
 from tests.rigs.hosts.hosts import NEEDS, Host
 from tests.rigs.hosts.page import Block, output_differences, recipe
@@ -32,7 +31,7 @@ UNIT = "postgresql@15-main"
 
 @pytest.fixture(scope="module")
 def built(tmp_path_factory: pytest.TempPathFactory) -> packages.Packages:
-    return packages.build(tmp_path_factory.mktemp("packages"), DEBIAN_12)
+    return packages.build(tmp_path_factory.mktemp("packages"))
 
 
 def refusal(host: Host, command: str) -> str:

@@ -17,7 +17,6 @@ from psycopg.conninfo import make_conninfo
 
 from tests.rigs.cluster.faults import HeldSession
 from tests.rigs.hosts import packages, patroni, second_month
-from tests.rigs.hosts.debian import DEBIAN_12
 from tests.rigs.hosts.demo import Applications, Demo
 from tests.rigs.hosts.hosts import NEEDS, Host
 from tests.rigs.hosts.installed import installed
@@ -36,7 +35,7 @@ _ETCDCTL = ". /etc/pgregent/env; etcdctl"
 
 
 def test_pauses_a_crash_and_a_lower_timeout(tmp_path: Path) -> None:
-    with installed(packages.build(tmp_path, DEBIAN_12), tmp_path, spare={}) as demo:
+    with installed(packages.build(tmp_path), tmp_path, spare={}) as demo:
         adopt_from_patroni(demo)
         with second_month.checked_writes(demo) as applications:
             paused = wait_ready(demo, LIKE_PATRONI_S)

@@ -12,7 +12,6 @@ import pytest
 
 from tests.hosts.production_helpers import FOURTH, follow_the_pages
 from tests.rigs.hosts import gate, packages, second_month
-from tests.rigs.hosts.debian import DEBIAN_12
 from tests.rigs.hosts.hosts import NEEDS
 from tests.rigs.hosts.installed import INSTALL, installed, manual
 from tests.rigs.hosts.page import blocks, output_differences
@@ -54,7 +53,7 @@ def test_what_a_page_shows_is_compared() -> None:
 
 @pytest.fixture(scope="module")
 def built(tmp_path_factory: pytest.TempPathFactory) -> packages.Packages:
-    return packages.build(tmp_path_factory.mktemp("packages"), DEBIAN_12)
+    return packages.build(tmp_path_factory.mktemp("packages"))
 
 
 @pytest.mark.needs(*NEEDS)

@@ -14,7 +14,6 @@ import pytest
 
 from tests.rigs.chaos import net
 from tests.rigs.hosts import packages
-from tests.rigs.hosts.debian import DEBIAN_12
 from tests.rigs.hosts.demo import Demo, retry
 from tests.rigs.hosts.hosts import NEEDS, Admin, Host, Hosts
 from tests.rigs.hosts.installed import CLIENT, MEMBERS, manual
@@ -35,7 +34,7 @@ _PSQL = ". /etc/pgregent/env; psql -X -v ON_ERROR_STOP=1"
 
 @pytest.fixture(scope="module")
 def built(tmp_path_factory: pytest.TempPathFactory) -> packages.Packages:
-    return packages.build(tmp_path_factory.mktemp("packages"), DEBIAN_12)
+    return packages.build(tmp_path_factory.mktemp("packages"))
 
 
 def public(host: Host) -> str:

@@ -18,7 +18,6 @@ from tests.rigs.chaos import net
 from tests.rigs.cluster.checkers.rows import lost_or_repeated
 from tests.rigs.cluster.writers import CREATE, TABLE, Writers
 from tests.rigs.hosts import packages
-from tests.rigs.hosts.debian import DEBIAN_12
 from tests.rigs.hosts.demo import Demo, retry, type_lines
 from tests.rigs.hosts.hosts import NEEDS, Admin, Host, Hosts, what_is_missing
 from tests.rigs.hosts.installed import CLIENT, MEMBERS, manual
@@ -45,7 +44,7 @@ CREATE DATABASE app OWNER app;
 
 @pytest.fixture(scope="module")
 def built(tmp_path_factory: pytest.TempPathFactory) -> packages.Packages:
-    return packages.build(tmp_path_factory.mktemp("packages"), DEBIAN_12)
+    return packages.build(tmp_path_factory.mktemp("packages"))
 
 
 def refusal(host: Host, command: str, code: int = 2) -> str:

@@ -100,7 +100,7 @@ def test_only_a_complete_image_is_kept(failing: str, tmp_path: Path) -> None:
 def test_the_checksums_cover_the_files_of_this_version(tmp_path: Path) -> None:
     (tmp_path / "site").mkdir()
     (tmp_path / "site/index.html").write_text("<html>")
-    package = tmp_path / f"pgregent_{__version__}_debian12_amd64.deb"
+    package = tmp_path / f"pgregent_{__version__}_amd64.deb"
     for file in (package, tmp_path / "pgregent_0.1.0_amd64.deb"):
         file.write_text(file.name)
     manual = release.pack_site(tmp_path)

@@ -16,6 +16,8 @@ class Layout:
     installer: str
     packages: Mapping[str, str]
     """Those that have another name than in Debian."""
+    programs: Mapping[str, str]
+    """The files that have another path than in Debian."""
 
     @property
     def data_dir(self) -> str:
@@ -29,11 +31,13 @@ LAYOUTS: dict[LayoutName, Layout] = {
         bin_dir="/usr/lib/postgresql/{}/bin",
         installer="apt-get install",
         packages={},
+        programs={},
     ),
     "rpm": Layout(
         home="/var/lib/pgsql",
         bin_dir="/usr/pgsql-{}/bin",
         installer="dnf install",
         packages={"etcd-server": "etcd"},
+        programs={"/usr/sbin/pgbouncer": "/usr/bin/pgbouncer"},
     ),
 }

@@ -256,11 +256,15 @@ def _check_host(host: Manifest, folder: Path) -> None:
 
 
 def _check_programs(host: Manifest, services: Collection[Service]) -> None:
-    programs = {file: package for one in services for file, package in one.programs.items()}
+    layout = LAYOUTS[host.layout]
+    programs = {
+        layout.programs.get(file, file): package
+        for service in services
+        for file, package in service.programs.items()
+    }
     missing = [name for file, name in programs.items() if not system_files.find_program(file)]
     missing += ["pgbackrest"] * (host.pgbackrest and not shutil.which("pgbackrest"))
     if missing:
-        layout = LAYOUTS[host.layout]
         packages = " ".join(layout.packages.get(name, name) for name in missing)
         raise Refused(f"programs are missing: {layout.installer} {packages}")
     for service in services:

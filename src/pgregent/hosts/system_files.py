@@ -1,4 +1,4 @@
-"""The units and logrotate's file. Without the Debian package, `install` writes them."""
+"""The units and logrotate's file. Without the Debian package or the RPM, `install` writes them."""
 
 import shutil
 import sysconfig
@@ -16,7 +16,7 @@ _SEARCHED = "/usr/sbin:/usr/bin:/usr/local/sbin:/usr/local/bin"
 
 
 def find_program(file: str) -> str | None:
-    """Return where a program of Debian's path `file` is, for the units of this host."""
+    """Return where a program of the usual path `file` is, for the units of this host."""
     if Path(file).exists():
         return file
     return None if _PACKAGE_UNIT.exists() else shutil.which(Path(file).name, path=_SEARCHED)

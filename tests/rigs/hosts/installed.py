@@ -6,6 +6,7 @@ from dataclasses import replace
 from pathlib import Path
 
 from tests.rigs.hosts import packages, refusals
+from tests.rigs.hosts.debian import DEBIAN_12, Debian
 from tests.rigs.hosts.demo import Demo
 from tests.rigs.hosts.hosts import Admin, Hosts, what_is_missing
 from tests.rigs.hosts.page import DOCS, Block, blocks
@@ -21,13 +22,13 @@ def manual() -> list[Block]:
 
 @contextmanager
 def installed(
-    built: packages.Packages, directory: Path, spare: Mapping[str, int]
+    built: packages.Packages, directory: Path, spare: Mapping[str, int], debian: Debian = DEBIAN_12
 ) -> Generator[Demo]:
     """Boot hosts, and install the cluster on them. The `spare` hosts get the package files too, but
     do not become members."""
     assert what_is_missing() == ""
-    with Hosts({**MEMBERS, **spare}, CLIENT, built.debian) as hosts:
-        pages = [replace(block, text=built.debian.adapted(block.text)) for block in manual()]
+    with Hosts({**MEMBERS, **spare}, CLIENT, debian) as hosts:
+        pages = [replace(block, text=debian.adapted(block.text)) for block in manual()]
         demo = Demo(hosts, Admin(directory), pages, MEMBERS)
         for host in demo.known.values():
             host.receive(built.program)

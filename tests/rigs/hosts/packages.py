@@ -7,16 +7,14 @@ import time
 from dataclasses import dataclass
 from pathlib import Path
 
+from deploy.packages.tree import INTERPRETER
 from tests.rigs.cluster.faults import HeldSession
-from tests.rigs.hosts.debian import DEBIAN_12, Debian
 from tests.rigs.hosts.demo import DATA_DIR, Applications, Demo, agent, postmaster, retry
 from tests.rigs.hosts.hosts import Admin, Host
 from tests.rigs.hosts.page import DOCS
 
 ROOT = DOCS.parent
 _UPGRADE = "Upgrade pgregent"
-# This machine's /etc stays, because it tells pip how to reach its index.
-_BUILD_IN_ROOT = 'mount --bind -o ro "$1/usr" /usr; /usr/bin/python3 -m venv v; v/bin/python "$2" .'
 # Another release: the same program in another directory, with a higher version.
 _REPACK = r"""
 dpkg-deb --raw-extract pgregent_*.deb tree
@@ -37,7 +35,7 @@ systemctl daemon-reload
 # The agent of another release: the same program, which names an unsupported version.
 _OLD_AGENT = f"""
 cp -aL /usr/lib/pgregent/current/. /opt/old
-sed -i '1s|.*|#!/opt/old/bin/python|' /opt/old/bin/pgregent
+sed -i '1s|.*|#!/opt/old/{INTERPRETER}|' /opt/old/bin/pgregent
 sed -i 's/^__version__ = .*/__version__ = "0.5.0"/' /opt/old/lib/*/*/pgregent/__init__.py
 rm -r /opt/old/lib/*/*/pgregent/__pycache__
 mkdir {_DROP_INS}
@@ -59,19 +57,14 @@ dpkg --install patroni.deb
 class Packages:
     program: Path
     patroni_names: Path
-    debian: Debian
 
 
-def build(directory: Path, debian: Debian) -> Packages:
-    """Build the packages as `make deb` does on this release of Debian."""
-    script = str(ROOT / "deploy/debian/build.py")
-    if debian == DEBIAN_12:
-        command = (sys.executable, script, ".")
-    else:
-        command = ("unshare", "-m", "sh", "-ec", _BUILD_IN_ROOT, "sh", str(debian.root), script)
-    Admin(directory).sh(shlex.join(command))
+def build(directory: Path) -> Packages:
+    """Build the packages as `make deb` does."""
+    command = (sys.executable, "-m", "deploy.packages.build", "deb", "--output", str(directory))
+    Admin(ROOT).sh(shlex.join(command))
     [program], [names] = directory.glob("pgregent_*.deb"), directory.glob("pgregent-patroni_*.deb")
-    return Packages(program, names, debian)
+    return Packages(program, names)
 
 
 def _release(host: Host) -> str:
@@ -106,7 +99,7 @@ def release_is_changed_and_changed_back(demo: Demo, applications: Applications) 
     with HeldSession(applications.dsn_through(host)) as session:
         assert "is still running" in host.sh("apt-get install -y ./later/pgregent_*.deb")
         assert (agent(host), postmaster(host)) == processes
-        host.sh(f"{first}/bin/python -c 'import pgregent.doctor.gather'")
+        host.sh(f"{first}/{INTERPRETER} -c 'import pgregent.doctor.gather'")
         _restart_agent(demo, host)
         assert _release(host) == "/usr/lib/pgregent/99-later"
         host.sh(_SLOW_START)
@@ -163,7 +156,7 @@ def installation_by_hand_is_upgraded(demo: Demo, _: Applications) -> None:
     packaged, server = _release(host), postmaster(host)
     host.sh(f"""
         cp -a {packaged} {old}
-        sed -i '1s|.*|#!{old}/bin/python|' {old}/bin/pgregent
+        sed -i '1s|.*|#!{old}/{INTERPRETER}|' {old}/bin/pgregent
         ln -s {old} /opt/pgregent
         sed 's|/usr/lib/pgregent/current|/opt/pgregent|g' /usr/lib/{unit} > /etc/{unit}
         systemctl daemon-reload""")

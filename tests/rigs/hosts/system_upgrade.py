@@ -3,8 +3,8 @@ says."""
 
 import time
 
+from tests.rigs.hosts.debian import Debian
 from tests.rigs.hosts.demo import Applications, Demo, retry, type_lines
-from tests.rigs.hosts.packages import Packages
 from tests.rigs.hosts.page import recipe
 
 _ENV = ". /etc/pgregent/env\n"
@@ -13,17 +13,15 @@ _LOCALE = "cp -rT /usr/lib/locale/C.utf8 /usr/lib/locale/en_US.utf8"
 _SYSTEM = "Upgrade the operating system"
 
 
-def upgrade_hosts(demo: Demo, applications: Applications, new: Packages) -> None:
+def upgrade_hosts(demo: Demo, applications: Applications, new: Debian) -> None:
     demo.on_each(lambda host: host.sh(_LOCALE))
     primary = demo.primary()
     primary.sh(f"{_ENV}createdb -T template0 -l en_US.utf8 sorted")
     for host in sorted(demo.hosts.values(), key=lambda host: host is primary):
         host.sh(recipe("upgrade.md", _SYSTEM, "disable"))
-        # apt removes the package with the old Python.
-        host.sh("apt-get remove -y pgregent")
-        host.reboot_into(new.debian)
-        host.receive(new.program)
-        host.sh(recipe("upgrade.md", _SYSTEM, "--reinstall"), "y\n")
+        host.reboot_into(new)
+        host.sh("rm /usr/bin/python3*")
+        host.sh(recipe("upgrade.md", _SYSTEM, "pgregent install"), "y\n")
         demo.wait_healthy()
         applications.wait_served(time.monotonic())
         host.sh("systemctl is-enabled pgregent; systemctl is-active pgregent-haproxy-watch")
