@@ -145,7 +145,7 @@ def agent_is_killed(demo: Demo, applications: Applications) -> None:
     host, timeline = demo.primary(), demo.timeline()
     server, old = postmaster(host), agent(host)
     with HeldSession(applications.dsn) as session:
-        demo.run("Drills", "-s KILL --kill-whom")
+        demo.run("Drills", "-s KILL --kill-who")
         demo.wait_another_agent(host, old)
         demo.wait_healthy()
         assert session.intact()

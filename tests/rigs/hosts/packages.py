@@ -67,18 +67,18 @@ def build(directory: Path) -> Packages:
     return Packages(program, names)
 
 
-def _release(host: Host) -> str:
+def running_release(host: Host) -> str:
     """Return the directory of the release that the agent runs."""
     return host.sh(f"tr '\\0' ' ' < /proc/{agent(host)}/cmdline").partition("/bin/python")[0]
 
 
-def _restart_agent(demo: Demo, host: Host) -> None:
+def restart_agent(demo: Demo, host: Host) -> None:
     old = agent(host)
-    host.sh("systemctl kill -s USR1 --kill-whom=main pgregent")
+    host.sh("systemctl kill -s USR1 --kill-who=main pgregent")
     demo.wait_another_agent(host, old)
 
 
-def _restart_watchers(demo: Demo, applications: Applications) -> None:
+def restart_watchers(demo: Demo, applications: Applications) -> None:
     primary = demo.primary()
     name, serves = primary.name, f"curl -fsk https://{primary.address}:8008/primary"
     retry("the new agent has resumed", lambda: primary.sh(serves))
@@ -95,18 +95,18 @@ def release_is_changed_and_changed_back(demo: Demo, applications: Applications) 
     """
     host = demo.primary()
     host.sh(_REPACK)
-    first, processes = _release(host), (agent(host), postmaster(host))
+    first, processes = running_release(host), (agent(host), postmaster(host))
     with HeldSession(applications.dsn_through(host)) as session:
         assert "is still running" in host.sh("apt-get install -y ./later/pgregent_*.deb")
         assert (agent(host), postmaster(host)) == processes
         host.sh(f"{first}/{INTERPRETER} -c 'import pgregent.doctor.gather'")
-        _restart_agent(demo, host)
-        assert _release(host) == "/usr/lib/pgregent/99-later"
+        restart_agent(demo, host)
+        assert running_release(host) == "/usr/lib/pgregent/99-later"
         host.sh(_SLOW_START)
         demo.run(_UPGRADE, "apt-get install", host)
         host.sh(f"rm -r {_DROP_INS}; systemctl daemon-reload")
-        _restart_watchers(demo, applications)
-        assert (_release(host), postmaster(host)) == (first, processes[1])
+        restart_watchers(demo, applications)
+        assert (running_release(host), postmaster(host)) == (first, processes[1])
         assert session.intact()
 
 
@@ -117,14 +117,14 @@ def upgrade_is_refused(demo: Demo) -> None:
     install, current = "apt-get install -y ./later/pgregent_*.deb", "/usr/lib/pgregent/current"
     host.sh(_REPACK)
     other.sh(_OLD_AGENT)
-    other.sh("systemctl kill -s USR1 --kill-whom=main pgregent")
+    other.sh("systemctl kill -s USR1 --kill-who=main pgregent")
     check = "runuser -u postgres -- pgregent agent --check /etc/pgregent/agent.yml"
     retry("the old agent answers", lambda: host.sh(f"! {check}"))
     assert other.name in host.sh(f"! {install} 2>&1")
-    assert host.sh(f"readlink -f {current}").strip() == _release(host)
+    assert host.sh(f"readlink -f {current}").strip() == running_release(host)
 
     other.sh(f"rm -r {_DROP_INS}; systemctl daemon-reload")
-    _restart_agent(demo, other)
+    restart_agent(demo, other)
     host.sh(install)
     assert host.sh(f"readlink {current}").strip() == "99-later"
 
@@ -138,7 +138,7 @@ def package_is_removed(demo: Demo, applications: Applications) -> None:
         assert "DOES NOT START AT BOOT" in host.sh("apt-get purge -y pgregent")
         assert "OK: main" in demo.standby().sh("pgregent doctor --ignore no_backup")
         host.sh("pgregent wal-archive push --help; test ! -e /usr/lib/pgregent/99-later")
-        _restart_agent(demo, host)
+        restart_agent(demo, host)
         assert session.intact() and postmaster(host) == server
     host.sh("systemctl stop pgregent")
     demo.wait_another_primary(host)
@@ -153,17 +153,17 @@ def installation_by_hand_is_upgraded(demo: Demo, _: Applications) -> None:
     """Move a host to the package from the setup of earlier manuals: a virtual environment in /opt,
     and a copy of the unit in /etc."""
     host, old, unit = demo.standby(), "/opt/pgregent-0.1.0", "systemd/system/pgregent.service"
-    packaged, server = _release(host), postmaster(host)
+    packaged, server = running_release(host), postmaster(host)
     host.sh(f"""
         cp -a {packaged} {old}
         sed -i '1s|.*|#!{old}/{INTERPRETER}|' {old}/bin/pgregent
         ln -s {old} /opt/pgregent
         sed 's|/usr/lib/pgregent/current|/opt/pgregent|g' /usr/lib/{unit} > /etc/{unit}
         systemctl daemon-reload""")
-    _restart_agent(demo, host)
-    assert _release(host) == old
+    restart_agent(demo, host)
+    assert running_release(host) == old
     demo.run(_UPGRADE, "/opt/pgregent", host)
-    assert (_release(host), postmaster(host)) == (packaged, server)
+    assert (running_release(host), postmaster(host)) == (packaged, server)
 
 
 def check_patroni_names(host: Host) -> None:
