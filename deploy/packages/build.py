@@ -29,6 +29,17 @@ def _filled(template: Path, values: Mapping[str, str]) -> str:
     return re.sub("@([A-Z]+)@", lambda found: values[found[1]], template.read_text())
 
 
+def template_values(version: str, release_name: str) -> dict[str, str]:
+    """Return what the templates of both formats need."""
+    found = {
+        "VERSION": version,
+        "RELEASE": release_name,
+        "GLIBC": ".".join(map(str, GLIBC)),
+        "UNITS": " ".join(unit.name for unit in files.UNITS),
+    }
+    return found | {"FUNCTIONS": _filled(HERE / "functions.sh", found)}
+
+
 def _finish(root: Path) -> None:
     write(root / "usr/share/doc" / root.name / "copyright", (release.ROOT / "LICENSE").read_text())
     run("chmod", "-R", "u=rwX,go=rX", root)
@@ -97,13 +108,7 @@ def main() -> None:
     given.output.mkdir(parents=True, exist_ok=True)
     with tempfile.TemporaryDirectory() as temporary:
         program, version = Path(temporary, "program"), release.version()
-        values = {
-            "VERSION": version,
-            "RELEASE": files.build_program(program, version),
-            "GLIBC": ".".join(map(str, GLIBC)),
-            "UNITS": " ".join(unit.name for unit in files.UNITS),
-        }
-        values["FUNCTIONS"] = _filled(HERE / "functions.sh", values)
+        values = template_values(version, files.build_program(program, version))
         for name in given.formats:
             print(*_BUILDERS[name](Path(temporary, name), program, values, given.output), sep="\n")
 

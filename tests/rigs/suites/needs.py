@@ -139,6 +139,7 @@ NEEDS: Mapping[str, Need] = {
         root=True,
     ),
     "root": Need({"mount": "mount", "umount": "mount"}, root=True),
+    "rpm": Need({"rpm": "rpm", "rpmbuild": "rpm", "dpkg-deb": "dpkg", "readelf": "binutils"}),
     "seaweedfs": Need({"weed": ""}, problem=_micromamba_problem),
     "systemd": Need(
         {
