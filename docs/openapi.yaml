@@ -1599,7 +1599,7 @@ components:
       type: object
       description: >-
         What the operator has confirmed for a restart or a reinitialization. The agent refuses with `state_changed` if its role or
-        the term has changed since. Only agents with `checks_operations` in /pgregent/status accept this field.
+        the term has changed since.
       required: [term, role]
       properties:
         term: {type: integer}

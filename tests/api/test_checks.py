@@ -1,7 +1,7 @@
 """The table of operations, their checks and the ways to ask, on one real cluster of `up`.
 
 A refused request must leave every server running. tests/releases/test_check_releases.py has the
-rows for release 0.6.
+rows for the previous release.
 """
 
 import os

@@ -65,14 +65,14 @@ def test_columns_without_a_value_are_shown_when_they_are_asked_for():
 
 
 def test_versions_are_shown_last_during_a_rolling_upgrade(monkeypatch: pytest.MonkeyPatch):
-    """n1 is upgraded, n2 still runs 0.6.0, and the agent of n3 is stopped."""
-    n1 = status_with(version="0.7.0")
+    """n1 is upgraded, n2 still runs 0.7.0, and the agent of n3 is stopped."""
+    n1 = status_with(version="0.8.0")
 
     def find_target(*_: object) -> Target:
         return TARGET
 
     async def fetch_statuses(*_: object, **__: object) -> Statuses:
-        return Statuses({"n1": n1, "n2": status_with(name="n2", version="0.6.0"), "n3": None})
+        return Statuses({"n1": n1, "n2": status_with(name="n2", version="0.7.0"), "n3": None})
 
     monkeypatch.setattr("pgregent.cli.target.find_target", find_target)
     monkeypatch.setattr("pgregent.client.target.fetch_statuses", fetch_statuses)
@@ -83,8 +83,8 @@ def test_versions_are_shown_last_during_a_rolling_upgrade(monkeypatch: pytest.Mo
         return result.stdout
 
     rows = json.loads(output("list", "-f", "json"))
-    assert [row.get("Version") for row in rows] == ["0.7.0", "0.6.0", None]
-    expected = ["Version", "0.7.0", "0.6.0", ""]
+    assert [row.get("Version") for row in rows] == ["0.8.0", "0.7.0", None]
+    expected = ["Version", "0.8.0", "0.7.0", ""]
     tsv = [line.split("\t") for line in output("list", "-f", "tsv").splitlines()]
     assert [cells[-1] for cells in tsv] == expected
     assert tsv[0][-2] == "Why"

@@ -11,7 +11,6 @@ from pgregent.config.dynamic import DYNAMIC_HBA
 from tests.doctor.conditions import run
 from tests.rigs.cluster.command import Finished, run_cli
 from tests.rigs.cluster.configured import HOST, PASSWORD, ConfiguredCluster
-from tests.rigs.releases import PREVIOUS, source_of
 from tests.rigs.waiting import until
 
 AGENTS = [
@@ -33,23 +32,19 @@ def assert_refused(cluster: ConfiguredCluster, done: Finished, member: str) -> N
     assert stored_lines(cluster) == []
 
 
-def start_with_one_manual_file(cluster: ConfiguredCluster, release: Path | None = None) -> None:
+def start_with_one_manual_file(cluster: ConfiguredCluster) -> None:
     """Only the first member's file sets pg_hba. The other one keeps the clone's pg_hba.conf."""
     first, second = cluster.names
     cluster.postgresql = OWN
     cluster.start(first).wait_passing("/leader", first)
     cluster.postgresql = {}
-    cluster.start(second, release=release).wait_passing("/replica", second)
+    cluster.start(second).wait_passing("/replica", second)
 
 
-@pytest.fixture(params=["current", pytest.param(PREVIOUS, marks=pytest.mark.needs("git"))])
-def cluster(
-    bin_dir: Path, tmp_path: Path, request: pytest.FixtureRequest
-) -> Iterator[ConfiguredCluster]:
-    """n2 has the release that the parameter names."""
-    release = None if request.param == "current" else source_of(request.param, tmp_path)
+@pytest.fixture
+def cluster(bin_dir: Path) -> Iterator[ConfiguredCluster]:
     with ConfiguredCluster(bin_dir, ("n1", "n2")) as found:
-        start_with_one_manual_file(found, release)
+        start_with_one_manual_file(found)
         yield found
 
 

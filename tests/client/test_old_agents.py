@@ -1,4 +1,4 @@
-"""Commands refuse a cluster in which an agent from before release 0.6 answers. `doctor` and
+"""Commands refuse a cluster in which an agent from before release 0.7 answers. `doctor` and
 `report` name that agent, and go on with the others."""
 
 import asyncio
@@ -19,8 +19,7 @@ from tests.rigs.api.members import LOOPBACK, node, primary, served, status_with
 from tests.rigs.cluster.configured import ConfiguredCluster
 from tests.rigs.report_archives import unpack
 
-RELEASE_0_5 = "00767c99"
-OLD = {"name": "n2", "version": "0.5.0"}
+OLD = {"name": "n2", "version": "0.6.0"}
 """No other field may be needed."""
 
 
@@ -54,14 +53,14 @@ async def run_against(place: Path, n1: str, n2: str, *words: str) -> Result:
 
 @pytest.mark.parametrize(
     ("version", "is_supported"),
-    [("0.5.9", False), ("0.6.0", True), ("0.10.0", True), ("1.0.0rc1", True), ("junk", False)],
+    [("0.6.9", False), ("0.7.0", True), ("0.10.0", True), ("1.0.0rc1", True), ("junk", False)],
 )
 def test_releases_are_compared_by_their_numbers(version: str, is_supported: bool) -> None:
     assert (not why_unsupported(status_with(version=version))) == is_supported
 
 
 @pytest.mark.parametrize(
-    ("versions", "asked"), [(("0.6.0", "0.10.0"), "n2"), (("0.7.0", "0.6.0"), "n1")]
+    ("versions", "asked"), [(("0.7.0", "0.10.0"), "n2"), (("0.8.0", "0.7.0"), "n1")]
 )
 async def test_the_newest_agent_gets_a_change_of_the_configuration(
     tmp_path: Path, versions: tuple[str, str], asked: str
@@ -77,7 +76,7 @@ async def test_the_newest_agent_gets_a_change_of_the_configuration(
     assert [name for name, paths in requests.items() if paths] == [asked]
 
 
-@pytest.mark.parametrize("old", [OLD, {"name": "n2"}], ids=["0.5", "0.1"])
+@pytest.mark.parametrize("old", [OLD, {"name": "n2"}], ids=["0.6", "0.1"])
 @pytest.mark.parametrize(
     "command",
     [
@@ -104,25 +103,25 @@ async def test_doctor_finds_the_old_agent_critical_and_checks_the_other(place: P
     result, changes = await run(place, [status_with(), OLD], "doctor", "--format=json")
     (found,) = (one for one in json.loads(result.stdout)["findings"] if one["member"] == "n2")
     assert (result.exit_code, found["severity"], changes) == (2, "critical", ["/pgregent/facts"])
-    assert "0.5.0" in found["text"]
+    assert "0.6.0" in found["text"]
 
 
 async def test_doctor_fails_if_all_agents_are_old(place: Path) -> None:
     result, _ = await run(place, [OLD | {"name": "n1"}, OLD], "doctor")
-    assert result.exit_code != 0 and "0.5.0" in result.stdout
+    assert result.exit_code != 0 and "0.6.0" in result.stdout
 
 
 async def test_a_report_says_why_it_lacks_the_old_agent(place: Path) -> None:
     await run(place, [status_with(), OLD], "report", "--output", str(path := place / "a.tar.gz"))
     archive = unpack(path.read_bytes())
-    assert archive.lacks("n2:", "0.5.0") and "members/n1/status.json" in archive.files
+    assert archive.lacks("n2:", "0.6.0") and "members/n1/status.json" in archive.files
 
 
 @pytest.mark.needs("git")
 @pytest.mark.postgresql(18)
-def test_the_agent_of_release_0_5_is_recognized(bin_dir: Path, tmp_path: Path) -> None:
+def test_the_agent_of_release_0_6_is_recognized(bin_dir: Path, tmp_path: Path) -> None:
     with ConfiguredCluster(bin_dir, ("n1",)) as cluster:
-        cluster.start("n1", release=releases.source_of(RELEASE_0_5, tmp_path))
+        cluster.start("n1", release=releases.source_of(releases.RELEASES["0.6"], tmp_path))
         cluster.wait_passing("/primary", "n1")
         result = CliRunner().invoke(main, ["restart", "--force", "-c", str(cluster.file("n1"))])
     assert result.exit_code == 2 and result.stderr.endswith("[old_release]\n"), result.output

@@ -7,7 +7,6 @@ import pytest
 
 from pgregent.cli.edit_config import with_settings
 from pgregent.config.dynamic import Dcs
-from pgregent.config.dynamic_size import why_unreadable
 from pgregent.config.files import read_document
 from pgregent.config.load import check_config, parse_dynamic
 from pgregent.config.warnings import hba_warnings
@@ -61,8 +60,6 @@ def test_access_rules_have_a_limit_of_their_own(key: str) -> None:
     assert len(getattr(parse(12_000).postgresql, key)) == 12_000
     with pytest.raises(Refused, match=key):
         parse(12_001)
-    assert "n2" in why_unreadable(parse(1001), ["n2"])
-    assert not why_unreadable(parse(1001), []) and not why_unreadable(parse(1000), ["n2"])
 
 
 def test_a_first_configuration_must_fit_into_the_dcs() -> None:

@@ -283,17 +283,6 @@ def test_a_host_that_the_dcs_needs_is_known_between_the_surveys() -> None:
     assert outline(judged(result=result)) == "warning host_critical n1"
 
 
-def test_a_command_judges_agents_of_the_previous_release() -> None:
-    old: Any = status_of(primary(), None) | {"switchover": True}
-    del old["health"], old["checks"]
-    for member in old["members"]:
-        for key in ("operation", "ended_operation", "restart_at", "replay_paused", "dcs_ok"):
-            del member[key]
-    assert outline(health_of(Statuses({"n1": old}))) == "unknown no_checks [switchover]"
-    mixed = Statuses({"n1": old, "n2": status_of(standby(), checks())})
-    assert outline(health_of(mixed)) == "planned [switchover]"
-
-
 def test_scheduled_work_is_shown_and_announced() -> None:
     subject = node(primary())
     subject.scheduled_switchover = ScheduledSwitchover(at=LATER, leader="n1", candidate="n2")
@@ -331,11 +320,3 @@ def test_a_switch_of_sites_that_lasts_is_no_longer_planned() -> None:
     state.postgres = replace(state.postgres, problems=(Problem(kind="switch_unfinished", text=""),))
     seen = [announced(state, SITE_SWITCH_WITHIN / 20)[0] for _ in range(40)]
     assert set(seen[:20]) == {"site_switch"} and set(seen[22:]) == {""}
-
-
-def test_only_agents_of_the_previous_release_are_said_to_be_of_it() -> None:
-    new: Any = status_of(primary(), None)
-    old: Any = {key: value for key, value in new.items() if key not in ("health", "checks")}
-    for answer, is_old in ((new, False), (old, True)):
-        (fact,) = health_of(Statuses({"n1": answer}))["facts"]
-        assert (fact["kind"], "0.6" in fact["text"]) == ("no_checks", is_old)

@@ -36,8 +36,6 @@ def test_the_check_of_an_image_names_a_bad_option(change: str) -> None:
 def test_an_update_names_a_user_that_the_image_lacks(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(os, "getuid", lambda: 1_234_567)
     arguments = ["kubernetes", "update", "pg", "--dynamic-config", __file__]
-    # Both are what the chart of release 0.6 passes.
-    arguments.append("--needs-an-image-as-new-as-the-chart")
     result = CliRunner().invoke(main, arguments, env={"CHART_VALUES": __file__})
     assert result.exit_code == 2
     assert "image.uid: " in result.output and "1234567" in result.output

@@ -1,4 +1,4 @@
-"""A release of the chart 0.6.0 is upgraded under writes, by Helm and by Argo CD. It keeps its
+"""A release of the chart 0.7.0 is upgraded under writes, by Helm and by Argo CD. It keeps its
 claims, its rows and its stanza, and nothing that Argo CD does afterwards removes them."""
 
 from pathlib import Path
@@ -15,8 +15,7 @@ from tests.rigs import conda, releases, timeouts
 
 pytestmark = [pytest.mark.needs(*NODE_NEEDS, "git"), pytest.mark.timeout(1500)]
 
-RELEASE_0_6 = "abccb271"
-OLD_IMAGE = "0.6"
+OLD_IMAGE = "0.7"
 
 
 @pytest.fixture(scope="module", autouse=True)
@@ -29,9 +28,9 @@ def _install_argo_cd() -> None:
 @pytest.fixture(scope="module")
 def old_chart(cluster: Cluster, tmp_path_factory: pytest.TempPathFactory) -> Path:
     place = tmp_path_factory.mktemp("release")
-    source = releases.source_of(RELEASE_0_6, place) / "pgregent"
+    source = releases.source_of(releases.PREVIOUS, place) / "pgregent"
     cluster.load_image(Variant(tag=OLD_IMAGE, source=source))
-    return releases.chart_of(RELEASE_0_6, place)
+    return releases.chart_of(releases.PREVIOUS, place)
 
 
 def first_values() -> dict[str, Any]:

@@ -18,7 +18,6 @@ from tests.rigs.waiting import until
 
 pytestmark = [pytest.mark.needs(*NODE_NEEDS, "git"), pytest.mark.timeout(1500)]
 
-RELEASE_0_6 = "abccb271"
 OLDER_ICU = ("postgresql=18.0", "icu=75")
 NAMES = 'CREATE TABLE names (name text COLLATE "en-x-icu" PRIMARY KEY)'
 SMALL: dict[str, Any] = {"replicas": 1, "gate": {"replicas": 1}, "agent": timeouts.cluster_timing()}
@@ -37,7 +36,7 @@ def old_chart(cluster: Cluster, tmp_path_factory: pytest.TempPathFactory) -> Pat
     """This also loads the other images."""
     place = tmp_path_factory.mktemp("release")
     for variant in (
-        Variant(tag="0.6", source=releases.source_of(RELEASE_0_6, place) / "pgregent"),
+        Variant(tag="0.7", source=releases.source_of(releases.PREVIOUS, place) / "pgregent"),
         Variant(tag="same"),
         Variant(tag="citext", modules=("citext.so",)),
         Variant(tag="no-icu", conda=versions.bin_dir_of(15), has_debians=False),
@@ -45,15 +44,15 @@ def old_chart(cluster: Cluster, tmp_path_factory: pytest.TempPathFactory) -> Pat
         Variant(tag="only-18", conda=versions.bin_dir_of(18), has_debians=False),
     ):
         cluster.load_image(variant)
-    return releases.chart_of(RELEASE_0_6, place)
+    return releases.chart_of(releases.PREVIOUS, place)
 
 
 @pytest.fixture(scope="module")
 def pg(cluster: Cluster, old_chart: Path) -> Iterator[Release]:
-    """A release of 0.6.0, whose next upgrade is to the present chart."""
+    """A release of 0.7.0, whose next upgrade is to the present chart."""
     release = Release.in_new_namespace(cluster, "images")
     release.chart = old_chart
-    release.install(**SMALL, image={"tag": "0.6"})
+    release.install(**SMALL, image={"tag": "0.7"})
     release.chart = CHART
     release.values["keepProxiesOpen"] = True
     yield release
@@ -79,7 +78,7 @@ def test_an_image_without_the_major_version_is_refused(pg: Release) -> None:
 
 
 def test_an_image_without_icu_is_refused_for_agents_of_an_earlier_release(pg: Release) -> None:
-    pg.upgrade(image={"tag": "0.6"})
+    pg.upgrade(image={"tag": "0.7"})
     pg.query("CREATE DATABASE shop")
     pg.kubectl("exec", "pg-0", "--", "psql", "-c", NAMES, "shop")
     assert "en-x-icu" in refusal(pg, image={"tag": "no-icu", "acceptCollationsOf": "no-icu"})
@@ -101,7 +100,7 @@ def test_an_upgrade_and_a_rollback_keep_a_library_that_is_in_use(pg: Release) ->
     # The running pod lacks the library too.
     pg.upgrade(image={"tag": "same"})
     # The present chart also works with the previous release's image.
-    pg.upgrade(image={"tag": "0.6"})
+    pg.upgrade(image={"tag": "0.7"})
     pg.query("DROP EXTENSION citext")
 
 

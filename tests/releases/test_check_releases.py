@@ -38,7 +38,7 @@ def shared(bin_dir: Path, old: Path) -> Iterator[Mixed]:
     with Mixed(bin_dir, old) as found:
         found.wait_healthy()
         found.replace_agent(NEW, TODAY)
-        until("the new agent answers", lambda: found.status(NEW).get("checks_operations"))
+        until("the new agent answers", lambda: found.status(NEW).get("checks_losses"))
         yield found
 
 

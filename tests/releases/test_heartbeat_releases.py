@@ -5,6 +5,7 @@ from pathlib import Path
 
 import pytest
 
+from pgregent import __version__
 from pgregent.core.codec import encode
 from pgregent.core.heartbeats.heartbeat import record_of
 from pgregent.core.state import State
@@ -16,17 +17,15 @@ from tests.rigs.releases import PREVIOUS, run_with, source_of
 pytestmark = pytest.mark.needs("git")
 
 READ = """
-import dataclasses, json, sys
+import json, sys
 from pgregent.core.codec import HeartbeatDecoder
 record = HeartbeatDecoder("").decode(sys.stdin.buffer.read())
-print(json.dumps(dataclasses.asdict(record), default=str))
+print(json.dumps([record.is_unsupported, record.release]))
 """
 
 
-def test_the_previous_release_misses_no_field(tmp_path: Path) -> None:
+def test_the_previous_release_takes_this_one_for_supported(tmp_path: Path) -> None:
     durable = Durable(incarnation=Incarnation(name="n1", id="a"))
     sent = encode(record_of(State.at_start(Settings(name="n1"), durable, 0.0, 0.0)))
     read = json.loads(run_with(source_of(PREVIOUS, tmp_path), READ, sent))
-    assert read["knows_leases"] and read["knows_short_lease"] and read["knows_early_votes"]
-    optional = ("logical_slots", "stalled", "poolers", "failover_timeout", "restored", "site")
-    assert [name for name in optional if read[name] is None] == []
+    assert read == [False, __version__]

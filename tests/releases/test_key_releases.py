@@ -13,7 +13,7 @@ from pgregent.api.signed import wal
 from pgregent.ports.keyring import Secrets
 from tests.rigs.api.members import LOOPBACK, node, primary, served
 from tests.rigs.ports import free_ports
-from tests.rigs.releases import RELEASES, source_of
+from tests.rigs.releases import PREVIOUS, source_of
 from tests.rigs.waiting import LIMIT_S
 
 pytestmark = [pytest.mark.needs("git"), pytest.mark.slow]
@@ -47,7 +47,7 @@ async def read(*_: int) -> tuple[int, bytes]:
 
 
 async def test_wal_passes_in_both_directions(tmp_path: Path) -> None:
-    source = source_of(RELEASES["0.7"], tmp_path)
+    source = source_of(PREVIOUS, tmp_path)
     (old_port,) = free_ports(1)
     async with served(node(primary()), wal.routes(KEY, read)) as port:
         old = await asyncio.create_subprocess_exec(

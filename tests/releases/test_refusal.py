@@ -41,7 +41,7 @@ def severities(cluster: ConfiguredCluster) -> set[str]:
 
 def test_an_old_agent_of_another_member(bin_dir: Path, tmp_path: Path) -> None:
     previous = source_of(PREVIOUS, tmp_path / "previous")
-    old = source_of(RELEASES["0.5"], tmp_path / "old")
+    old = source_of(RELEASES["0.6"], tmp_path / "old")
     with ConfiguredCluster(bin_dir, ("n1", "n2"), {"synchronous_mode": "quorum"}) as cluster:
         cluster.start("n1", release=previous).wait_passing("/primary")
         cluster.start("n2", release=old).wait_sql("n1", SENDERS, [("quorum",)])
@@ -84,7 +84,7 @@ def test_an_old_guard(bin_dir: Path, tmp_path: Path) -> None:
 
 
 def test_agent_restart_leaves_an_old_agent_running(bin_dir: Path, tmp_path: Path) -> None:
-    old = source_of(RELEASES["0.5"], tmp_path)
+    old = source_of(RELEASES["0.6"], tmp_path)
     with Cluster(bin_dir, command=("env", f"PYTHONPATH={old}", *COMMAND)) as cluster:
         name = cluster.standbys()[0]
         before = cluster.node(name)

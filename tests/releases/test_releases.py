@@ -14,7 +14,7 @@ from tests.rigs.cluster.command import COMMAND, run_command
 from tests.rigs.cluster.faults import HeldSession, kill_node
 from tests.rigs.cluster.processes import command_line
 from tests.rigs.cluster.trial import Trial, Trials
-from tests.rigs.releases import COMPATIBLE, RELEASES, source_of
+from tests.rigs.releases import PREVIOUS, source_of
 from tests.rigs.waiting import until
 
 pytestmark = pytest.mark.needs("git")
@@ -22,14 +22,9 @@ pytestmark = pytest.mark.needs("git")
 TODAY = Path(__file__).resolve().parents[2] / "src"
 
 
-@pytest.fixture(scope="module", params=COMPATIBLE)
-def version(request: pytest.FixtureRequest) -> str:
-    return request.param
-
-
 @pytest.fixture(scope="module")
-def old(version: str, tmp_path_factory: pytest.TempPathFactory) -> Path:
-    return source_of(RELEASES[version], tmp_path_factory.mktemp("release"))
+def old(tmp_path_factory: pytest.TempPathFactory) -> Path:
+    return source_of(PREVIOUS, tmp_path_factory.mktemp("release"))
 
 
 @pytest.fixture(scope="module")
@@ -61,25 +56,20 @@ def fail_over(trial: Trial[Mixed], then: Path) -> str:
     return new_primary
 
 
-def obeys_replication_password(cluster: Mixed, old: Path) -> bool:
-    """The commands of release 0.6 sign with that password alone."""
+def obeys_commands(cluster: Mixed, release: Path) -> bool:
     command = (*COMMAND, "reload", "--force", "-d", str(cluster.dir))
-    return run_command(*command, PYTHONPATH=str(old)).code == 0
+    return run_command(*command, PYTHONPATH=str(release)).code == 0
 
 
-def test_an_upgrade_and_the_way_back_are_not_noticed(
-    trials: Trials[Mixed], old: Path, version: str
-) -> None:
+def test_an_upgrade_and_the_way_back_are_not_noticed(trials: Trials[Mixed], old: Path) -> None:
     with trials.trial() as trial:
         cluster, order = trial.cluster, (*trial.standbys, trial.primary)
         servers = {name: cluster.node(name) for name in order}
         with HeldSession(cluster.with_password()) as session:
             for release in (TODAY, old):
                 move(trial, release, order[0])
-                until("the earlier key counts", partial(obeys_replication_password, cluster, old))
+                until("the old commands work", partial(obeys_commands, cluster, old))
                 move(trial, release, *order)
-                if release == TODAY and version == "0.6":
-                    until("it is revoked", lambda: not obeys_replication_password(cluster, old))
                 for name, before in servers.items():
                     now = cluster.node(name)
                     assert (now.guard, now.postmaster) == (before.guard, before.postmaster)
@@ -90,7 +80,6 @@ def test_an_upgrade_and_the_way_back_are_not_noticed(
         assert not trial.not_acknowledged()
 
 
-@pytest.mark.parametrize("version", ["0.6"], indirect=True)
 def test_settings_are_compared_beside_the_previous_release(
     trials: Trials[Mixed], old: Path
 ) -> None:
@@ -106,13 +95,10 @@ def test_settings_are_compared_beside_the_previous_release(
         assert findings() == set()
         run(cluster, name, "ALTER SYSTEM SET TimeZone = 'Asia/Tokyo'", "SELECT pg_reload_conf()")
         until("the difference is found", lambda: findings() == {("setting_differs", name)})
-        done = cluster.cli("equalize", "--force")
-        assert (done.code, "0.6" in done.err) == (1, True), done.message
         run(cluster, name, "ALTER SYSTEM RESET TimeZone", "SELECT pg_reload_conf()")
         move(trial, old, name)
 
 
-@pytest.mark.parametrize("version", ["0.7"], indirect=True)
 def test_failovers_on_the_way_there_and_back(trials: Trials[Mixed], old: Path) -> None:
     with trials.trial() as trial:
         cluster = trial.cluster

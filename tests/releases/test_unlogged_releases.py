@@ -5,7 +5,7 @@ from pathlib import Path
 import pytest
 
 from tests.rigs.cluster.configured import ConfiguredCluster
-from tests.rigs.releases import RELEASES, source_of
+from tests.rigs.releases import PREVIOUS, source_of
 from tests.rigs.waiting import until
 
 pytestmark = pytest.mark.needs("git")
@@ -13,7 +13,7 @@ pytestmark = pytest.mark.needs("git")
 
 def test_a_switchover_from_an_older_primary_needs_the_flag(bin_dir: Path, tmp_path: Path) -> None:
     with ConfiguredCluster(bin_dir, ("n1", "n2"), {"synchronous_mode": "quorum"}) as cluster:
-        cluster.start("n1", release=source_of(RELEASES["0.7"], tmp_path)).wait_passing("/primary")
+        cluster.start("n1", release=source_of(PREVIOUS, tmp_path)).wait_passing("/primary")
         cluster.start("n2").wait_passing("/replica")
         cluster.sql("n1", "CREATE UNLOGGED TABLE cache AS SELECT 1 AS key")
         until("n2 could take over", lambda: cluster.status("n1")["candidates"])

@@ -18,10 +18,8 @@ RELEASES = {
     "0.7": "c77320fb",
 }
 """The commit of each earlier release."""
-PREVIOUS = RELEASES["0.6"]
-"""The oldest release whose members run beside the current code."""
-COMPATIBLE = ("0.6", "0.7")
-"""All such releases."""
+PREVIOUS = RELEASES["0.7"]
+"""The release whose members run beside the current code."""
 _ROOT = Path(__file__).resolve().parents[2]
 
 

@@ -1,19 +1,16 @@
 """Tests on real clusters that no index goes wrong in silence. Debian's PostgreSQL 15 has ICU 72,
 and conda-forge's 17 and 18 have a newer one, which sorts some of the tests' keys differently."""
 
-from pathlib import Path
-
 import pytest
 
 from tests.rigs import conda
-from tests.rigs.cluster.command import COMMAND, Finished, run_command
+from tests.rigs.cluster.command import Finished
 from tests.rigs.cluster.configured import HOST, ConfiguredCluster
 from tests.rigs.cluster.plain import PlainCluster
 from tests.rigs.cluster.upgrades import ODD_DATABASE, UpgradeCluster
 from tests.rigs.hosts.page import recipe
 from tests.rigs.postgresql import pinned_debian
 from tests.rigs.postgresql.versions import bin_dir_of
-from tests.rigs.releases import source_of
 from tests.rigs.waiting import until
 from tests.upgrade.collations_helpers import ACCEPT, expect, run, run_script, script_of
 
@@ -140,19 +137,3 @@ def test_a_restore_on_hosts_with_another_icu_is_reported() -> None:
             done = cluster.cli("restore", *source, "--force", timeout=300)
             assert done.code == 0, done.message
             expect(cluster, "a", "en-x-icu")
-
-
-@pytest.mark.needs("git")
-def test_release_0_6_does_not_pass_a_changed_collation_in_silence(tmp_path: Path) -> None:
-    old = source_of("abccb271", tmp_path)
-    with UpgradeCluster(pinned_debian.bin_dir()) as cluster:
-        cluster.start("a", release=old).wait_passing("/primary")
-        cluster.start("b", "c").wait_healthy()
-        run(cluster, "postgres", USERS)
-        words = ("upgrade", "--to", str(bin_dir_of(18)), "--check", "-c", str(cluster.file("a")))
-
-        older_command = run_command("env", f"PYTHONPATH={old}", *COMMAND, *words)
-        assert older_command.code == 2 and "users_pkey" in older_command.out, older_command.message
-
-        assert "users_pkey" in upgrade(cluster, 18, "--check", code=2).out
-        assert "a: an agent of an older release" in upgrade(cluster, 18, "--check", ACCEPT).out

@@ -76,7 +76,7 @@ class KeyAgreement:
 
     def _is_weak_key_needed(self) -> bool:
         records = filter(None, self._members().values())
-        asked = any(record.needs_weak_key or _is_of_old_release(record) for record in records)
+        asked = any(record.needs_weak_key for record in records)
         return asked or self._state.agent.needs_weak_key
 
     def _members(self) -> dict[str, Record | None]:
@@ -88,16 +88,9 @@ class KeyAgreement:
         return {name: records.get(name) for name in names - {state.me.name}}
 
 
-def _is_of_old_release(record: Record) -> bool:
-    """The records that `pgregent adopt` stores name no release either, but they have no pid."""
-    return not record.release and record.agent_pid != 0
-
-
 async def _standing(client: SignedClient, own: AgentKeys, record: Record | None) -> Standing:
     if record is None:
         return Standing.SILENT
-    if _is_of_old_release(record):
-        return Standing.OLD_RELEASE
     try:
         is_same = await proves_key(client, record.api_url, record.incarnation.name, own.member)
     except Unavailable:

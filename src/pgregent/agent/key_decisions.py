@@ -16,7 +16,6 @@ class Standing(Enum):
 
     PROVED = "has the same key"
     DIFFERENT = "has other passwords, or another pgregent.key"
-    OLD_RELEASE = "has an agent of release 0.6"
     SILENT = "does not answer"
 
 

@@ -31,7 +31,7 @@ RENEW = "renew"
 """The query of a reader who would like newer findings next time."""
 FORECAST_S = 6.0
 """More seconds than an agent waits for the DCS's servers."""
-OLDEST_RELEASE = (0, 6)
+OLDEST_RELEASE = (0, 7)
 """The oldest release whose statuses and answers this one understands."""
 
 

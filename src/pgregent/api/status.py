@@ -121,8 +121,6 @@ def status(node: Node, processes: Processes) -> Status:
         "switchovers_ended": state.operations.last.switchovers,
         "switchover_failure": state.operations.last.switchover_failure,
         "switchover_failure_code": code_of(state.operations.last.switchover_failure),
-        "finds_unlogged_tables": True,
-        "refuses_unknown_fields": True,
         "checks_operations": True,
         "checks_losses": True,
         "loss": estimate_loss(state),

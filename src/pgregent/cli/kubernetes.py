@@ -116,10 +116,7 @@ def site(file: Path, node: str, label: str, value: str) -> None:
     required=True,
     help="A file with the chart's other values.",
 )
-@click.option("--credentials", hidden=True, expose_value=False)  # The Secrets have them.
-# The chart of release 0.6 passes this option.
-@click.option("--needs-an-image-as-new-as-the-chart", is_flag=True, hidden=True, expose_value=False)
-# The chart passes this one where the Job of release 0.7 would do harm.
+# The chart passes this option where the Job of release 0.7 would do harm.
 @click.option("--needs-a-newer-image-than-0-7", is_flag=True, hidden=True, expose_value=False)
 @click.option("--backups", is_flag=True, help="Also prepare and check pgBackRest's repository.")
 @click.option(

@@ -9,7 +9,7 @@ from pgregent.client.agent_requests import ask_agent
 from pgregent.client.follow import Operation
 from pgregent.client.members import require_status, select_members
 from pgregent.client.outcomes import incarnation_of, rebuild_outcome
-from pgregent.client.target import Target, poll_agents, poll_agents_or_fail
+from pgregent.client.target import Target, poll_agents_or_fail
 from pgregent.core.errors import Refused
 from pgregent.messages.operations import ReinitializeMember
 from pgregent.messages.situation import Situation
@@ -75,8 +75,7 @@ def command(
     confirm(f"{target.scope}: {action} {', '.join(members)}?", force)
     for name in members:
         old = incarnation_of(shown[name])
-        now = require_status(name, poll_agents(target).by_node.get(name))
-        confirmed = Situation.of(statuses.judged, name).for_agent(now)
+        confirmed = Situation.of(statuses.judged, name)
         request = ReinitializeMember(
             incarnation=old, from_leader=from_leader, in_place=in_place, confirmed=confirmed
         )

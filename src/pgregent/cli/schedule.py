@@ -10,7 +10,7 @@ from pgregent.api.client import Statuses
 from pgregent.cli.options import confirm
 from pgregent.client.agent_requests import ask_agent
 from pgregent.client.members import require_status, with_roles
-from pgregent.client.target import Target, poll_agents
+from pgregent.client.target import Target
 from pgregent.core.errors import Refused
 from pgregent.messages.operations import PlannedSwitchover, ScheduleRestart, ScheduleSwitchover
 from pgregent.messages.situation import Situation
@@ -62,15 +62,13 @@ def schedule_restarts(
             why = f"another restart is scheduled for {other['schedule']}; --force replaces it"
             raise Refused(f"{name}: {why}", "already_scheduled")
     confirm(f"{target.scope}: restart {with_roles(members, statuses)} at {when}?", force)
-    now = poll_agents(target)
     for name in members:
         status = require_status(name, statuses.by_node.get(name))
-        fresh = require_status(name, now.by_node.get(name))
         request = ScheduleRestart(
             started_at=status["started_at"],
             schedules=status["schedules"],
             asked={**conditions, "schedule": when},
-            confirmed=Situation.of(statuses.judged, name).for_agent(fresh),
+            confirmed=Situation.of(statuses.judged, name),
         )
         ask_agent(target, name, request)
         click.echo(f"{name}: restart scheduled for {when}")

@@ -133,7 +133,7 @@ def command(
             return
         confirm(f"{target.scope}: upgrade to PostgreSQL {plan.version}?", force)
         if plan.is_major:
-            rebuilds = partial(rebuild.print_commands, plan, is_recorded=not plan.older_agents)
+            rebuilds = partial(rebuild.print_commands, plan, is_recorded=True)
             major.run(target, bin_dir, plan.version, terminate, keep or "", on_upgraded=rebuilds)
             print_notes(plan.notes)
         else:

@@ -1,4 +1,4 @@
-"""Finds an agent that serves the manual. Agents of 0.6 do not."""
+"""Finds an agent that serves the manual."""
 
 import asyncio
 from concurrent.futures import ThreadPoolExecutor

@@ -1,15 +1,10 @@
 """The cluster's health for commands, from the answers of all agents."""
 
 from collections.abc import Iterator
-from typing import cast
 
 from pgregent.api.client import Statuses
-from pgregent.core.types import operation_kinds as kinds
 from pgregent.health.judge import judge_status
 from pgregent.messages.health import Checks, Health
-from pgregent.messages.status import MemberStatus, Status
-
-_FLAGS = {"switchover": kinds.SWITCHOVER, "restarting": kinds.RESTART}
 
 
 def newest_checks(statuses: Statuses) -> Checks | None:
@@ -19,30 +14,7 @@ def newest_checks(statuses: Statuses) -> Checks | None:
 
 def health_of(statuses: Statuses) -> Health:
     """Judge the cluster, of which at least one agent has answered."""
-    is_previous_release = not any("checks" in one for one in statuses.by_node.values() if one)
-    return judge_status(
-        with_own_work(statuses),
-        statuses.problems,
-        newest_checks(statuses),
-        is_previous_release=is_previous_release,
-    )
-
-
-def with_own_work(statuses: Statuses) -> Status:
-    """Return the best status, with the planned work that agents of 0.6 tell only when asked."""
-    best = statuses.judged
-    members = [_with_own_work(m, statuses.by_node.get(m["name"])) for m in best["members"]]
-    return {**best, "members": members}
-
-
-def _with_own_work(member: MemberStatus, own: Status | None) -> MemberStatus:
-    if own is None:
-        return member
-    restart_at = (own.get("scheduled_restart") or {}).get("schedule", "")
-    if "health" in own:
-        return {**member, "restart_at": restart_at}
-    kind = next((kind for flag, kind in _FLAGS.items() if own.get(flag)), "")
-    return cast(MemberStatus, {**member, "restart_at": restart_at, "operation": kind})
+    return judge_status(statuses.judged, statuses.problems, newest_checks(statuses))
 
 
 def headline(health: Health) -> str:

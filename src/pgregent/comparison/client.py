@@ -61,10 +61,8 @@ def compare_members(
             return f"the agent of {name} does not answer"
         try:
             return _ask_for_setup(target, name)
-        except Unavailable as error:
+        except (Refused, Unavailable) as error:
             return str(error)
-        except Refused as error:
-            return f"{error}; if that agent is of release 0.6, upgrade it"
 
     names = list(members)
     with ThreadPoolExecutor(len(names) + 1) as pool:

@@ -1,15 +1,10 @@
 """How large the dynamic configuration may be, so that the DCS and all members accept it."""
 
-from collections.abc import Collection
-
-from pgregent.config.dynamic import Dcs
-
 BYTES_MAX = 750_000
 """A request to etcd has 1.5 MiB for the old and the new value. A ConfigMap has 1 MiB for the value
 in Base64, and a node of ZooKeeper 1 MiB."""
 CONSUL_BYTES_MAX = 375_000
 """A transaction has 512 KiB for the value in Base64."""
-_LINES_OF_0_6 = 1000
 _REMEDY = "move lines of pg_hba or pg_ident to the members' files"
 
 
@@ -19,15 +14,3 @@ def why_too_large(text: str, most: int) -> str:
     if size <= most:
         return ""
     return f"at most {most} bytes of JSON in this DCS, not {size}: {_REMEDY}"
-
-
-def why_unreadable(dynamic: Dcs, members_of_0_6: Collection[str]) -> str:
-    """Return why these members would reject the configuration, and so miss every later change."""
-    for key in ("pg_hba", "pg_ident"):
-        count = len(getattr(dynamic.postgresql, key))
-        if members_of_0_6 and count > _LINES_OF_0_6:
-            return (
-                f"postgresql.{key}: found {count} lines, expected at most {_LINES_OF_0_6}, which "
-                f"release 0.6 can read: first upgrade {', '.join(sorted(members_of_0_6))}"
-            )
-    return ""

@@ -182,11 +182,7 @@ def _fields(cls: type) -> tuple[tuple[str, str, object], ...]:
     """The name, the JSON key and the value that is left out of the JSON, for each field of a
     dataclass except `others`, which holds a newer release's fields."""
     return tuple(
-        (
-            f.name,
-            f.metadata.get("key", f.name),
-            dataclasses.MISSING if f.metadata.get("is_always_sent") else f.default,
-        )
+        (f.name, f.metadata.get("key", f.name), f.default)
         for f in dataclasses.fields(cls)
         if f.name != "others"
     )

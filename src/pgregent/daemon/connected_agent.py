@@ -36,7 +36,6 @@ from pgregent.backups.restore import cut_over
 from pgregent.backups.running_test import RunningTest
 from pgregent.backups.saved_config import BackupConfig
 from pgregent.config.dynamic import Dcs
-from pgregent.config.dynamic_size import why_unreadable
 from pgregent.config.load import Loaded
 from pgregent.config.public_texts import PublicTexts, secrets_of, with_masked_sentences
 from pgregent.config.schema import AgentConfig
@@ -201,10 +200,7 @@ class ConnectedAgent:
         config = start.config
 
         def why_unsuitable(new: Dcs) -> str:
-            records = self.node.records.items()
-            of_0_6 = [name for name, record in records if record.agent_pid and not record.release]
-            settings = build_settings(self.reload.config, new)
-            return why_unreadable(new, of_0_6) or settings_refusal(start.state, settings)
+            return settings_refusal(start.state, build_settings(self.reload.config, new))
 
         self.dynamic_config: DynamicConfig = start.dynamic_config.for_running_agent(
             lambda new: start.check_dynamic(new, self.dynamic_config.current),

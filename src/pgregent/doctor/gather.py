@@ -19,7 +19,6 @@ from pgregent.config.schema import AgentConfig
 from pgregent.core.errors import Refused, Unavailable
 from pgregent.core.state import State
 from pgregent.core.timing import leader_replaced_after, replaced_after
-from pgregent.doctor.checks.differences import COMPARED_BY_0_6
 from pgregent.doctor.checks.maintenance import UNSAFE
 from pgregent.doctor.dcs_health import DcsHealth
 from pgregent.doctor.facts import AccessFacts, CertificateFile, Facts, ServerFacts
@@ -52,7 +51,6 @@ _PARAMETERS = (
     "ssl",
     *SERVER_FILES,
     *UNSAFE,
-    *COMPARED_BY_0_6,
 )
 _WARNED_OF = ("archive_command", "password_encryption")
 

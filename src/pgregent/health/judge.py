@@ -35,9 +35,7 @@ _SUMMARIES = {
 }
 
 
-def judge_status(
-    status: Status, problems: Problems, checks: Checks | None, *, is_previous_release: bool = False
-) -> Health:
+def judge_status(status: Status, problems: Problems, checks: Checks | None) -> Health:
     """Judge by the heartbeats in `status`, and by an agent's last checks."""
     live = live_findings(
         status,
@@ -48,8 +46,6 @@ def judge_status(
     found: dict[Finding, float | None] = dict.fromkeys(live)
     if checks is None:
         text = "the regular checks have no result yet"
-        if is_previous_release:
-            text = "agents of release 0.6 do not report their regular checks"
         return judge(status, found | {_without_checks(text): None}, None, ())
     known = {(one.kind, one.member) for one in found}
     for one in checks["findings"]:

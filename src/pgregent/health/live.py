@@ -105,13 +105,10 @@ def server_findings(
             text = f"this standby does not stream: {member['why']}"
             yield finding("not_streaming", name, text, severity)
         if member.get("replay_paused"):
-            yield paused_replay(name)
+            text = "replay is paused, so this standby is not promoted"
+            yield finding("replay_paused", name, text)
         if (lag := member.get("replay_lag") or 0) > MAX_LAG:
             yield finding("replay_lag", name, f"replay lags by {format_size(lag)}", severity)
-
-
-def paused_replay(name: str) -> Finding:
-    return finding("replay_paused", name, "replay is paused, so this standby is not promoted")
 
 
 def dcs_findings(name: str, status: Status) -> Iterator[Finding]:

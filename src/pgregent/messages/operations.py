@@ -66,7 +66,7 @@ class RestartServer(Request[Started]):
     started_at: str
     terminate: bool = False
     trial: bool = False
-    """First check that the member would come back. Release 0.6 omits this for --no-trial."""
+    """First check that the member would come back."""
     confirmed: Situation | None = None
 
 

@@ -35,12 +35,6 @@ class Situation:
                 "state_changed",
             )
 
-    def for_agent(self, status: Status) -> "Situation | None":
-        """Return what to send to the agent whose fresh status this is. An agent of release 0.6
-        would refuse the field, so the sender checks too. Raises Refused."""
-        self.require_current(status)
-        return self if status.get("checks_operations") else None
-
     def __str__(self) -> str:
         article = "a" if self.role == "standby" else "the"
         return f"{article} {self.role.replace('_', ' ')} in term {self.term}"

@@ -191,15 +191,11 @@ class Status(VerdictFields):
     switchovers_ended: int
     switchover_failure: str
     switchover_failure_code: str
-    finds_unlogged_tables: bool
-    refuses_unknown_fields: bool
-    """This and `finds_unlogged_tables` are always true. The commands of release 0.6 read them."""
     checks_losses: bool
     """Whether the agent refuses a switchover that empties unlogged tables, can keep its role when
     it stops, and names running work. Release 0.7 omits this field."""
     checks_operations: bool
-    """Whether the agent checks a confirmed situation, and logins before a restart. Release 0.6 does
-    neither, and omits this field."""
+    """Always true. Without it, release 0.7 asks the agent to check no confirmed situation."""
     loss: LossStatus | None
     removing: list[str]
     paused: bool
@@ -211,7 +207,7 @@ class Status(VerdictFields):
     repairs_in_place: bool
     clone_failure: str
     lasting_clone_failure: str
-    """Why a clone that the agent repeats by itself keeps failing. Release 0.6 does not say."""
+    """Why a clone that the agent repeats by itself keeps failing."""
     reads_archive: bool
     started_at: str
     state: str
@@ -219,8 +215,8 @@ class Status(VerdictFields):
     tags: Mapping[str, Any]
     """The tags from the member's configuration file, where users may add their own."""
     drill: bool
-    has_own_hba: NotRequired[bool]
-    """Whether the member's file sets postgresql.pg_hba. Release 0.6 does not say."""
+    has_own_hba: bool
+    """Whether the member's file sets postgresql.pg_hba."""
     pending_restart: Mapping[str, Sequence[str]]
     scheduled_restart: ScheduledRestartDocument | None
     scheduled_switchover: ScheduledSwitchoverDocument | None

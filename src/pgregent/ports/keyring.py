@@ -40,7 +40,7 @@ class AgentKeys:
 
     @classmethod
     def weak(cls, key: bytes) -> Self:
-        """Return the keys with which a watcher's key speaks for a member, as in release 0.6."""
+        """Return the keys with which a watcher's key speaks for a member."""
         return cls(member=key, watcher=key, is_weak=True)
 
     @property
@@ -146,7 +146,7 @@ Key = bytes | AgentKeys | Keyring
 
 def accepted(key: Key) -> tuple[bytes, ...]:
     """The keys with which members may have signed, in the order in which to try them. A command
-    also tries the watcher's key, which is the only one that an agent of release 0.6 has."""
+    also tries the watcher's key, which may be the only one that it has in common with a member."""
     if isinstance(key, AgentKeys):
         return tuple(dict.fromkeys((key.member, key.watcher)))
     return key.accepted() if isinstance(key, Keyring) else (key,)

@@ -17,28 +17,26 @@ from pgregent.rolling.obstacles import NO_TRIAL, find_obstacles, refuse_obstacle
 log = logging.getLogger("pgregent")
 
 CHECK_S = 15.0
-"""Seconds for the probes. A command of release 0.6 waits 20 s for the agent's answer."""
+"""Seconds for the probes."""
 
 
 async def require_return(
     name: str,
-    probe_own: Callable[[float], Awaitable[Probes]] | None,
+    probe_own: Callable[[float], Awaitable[Probes]],
     agents: Mapping[str, tuple[str, int]],
     key: Key,
     tls: ssl.SSLContext | None,
 ) -> None:
     """Raise Refused if member `name` would not start again, or if it or a standby that streams
     from it could not log in. What cannot be tried predicts nothing. `probe_own` takes its time
-    limit; without it, the member's agent is asked."""
+    limit."""
     before = await fetch_statuses(agents, tls)
     upstreams = upstreams_of(before.by_node)
 
     async def probe(member: str) -> Probes:
-        if member == name and probe_own is not None:
+        if member == name:
             return await probe_own(CHECK_S)
-        status = before.by_node.get(member) or {}
-        only_logins = bool(status.get("checks_operations"))
-        asking = ask_for_probes({member: agents[member]}, key, tls, only_logins=only_logins)
+        asking = ask_for_probes({member: agents[member]}, key, tls, only_logins=True)
         unchecked: list[Unchecked] = []
         answers = await attempt("its logins", asking, CHECK_S, unchecked)
         return answers[member] if answers else Probes(unchecked=tuple(unchecked))

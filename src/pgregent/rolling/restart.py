@@ -154,7 +154,7 @@ def restart_member(
         started_at=before["started_at"],
         terminate=terminate,
         trial=trial,
-        confirmed=confirmed and confirmed.for_agent(before),
+        confirmed=confirmed,
     )
     ask_agent(target, name, request, ACCEPT_TIMEOUT_S)
     old = before["processes"]["postmaster"]

@@ -44,10 +44,8 @@ def check_readiness(target: Target) -> Readiness:
     def ask(name: str) -> MemberReadiness | str:
         try:
             return ask_agent(target, name, ShowReadiness(), _ANSWER_S)
-        except Unavailable as error:
+        except (Refused, Unavailable) as error:
             return str(error)
-        except Refused as error:
-            return f"{error}; if that agent is of release 0.6, upgrade it"
 
     silent = [name for name, status in statuses.by_node.items() if status is None]
     names = sorted({leader, *successors(statuses), *silent})

@@ -38,7 +38,7 @@ def await_isolation(target: Target) -> None:
                 found = ask_agent(target, name, CheckIsolation())
             except Refused as error:
                 why = f"{name} cannot confirm that it leaves production alone ({error})"
-                raise Refused(f"{why}: if it runs release 0.6, upgrade it first") from error
+                raise Refused(why) from error
             except Unavailable as error:
                 return str(error)
             if found.why_not:

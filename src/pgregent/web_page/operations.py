@@ -1,7 +1,6 @@
 """Carries out the web page's actions with the commands' own functions and signed requests, so that
 both get the same checks. These functions block, and raise Refused and Unavailable."""
 
-import asyncio
 from collections.abc import Callable, Iterator, Mapping
 from typing import Any, cast
 
@@ -22,7 +21,6 @@ from pgregent.core.errors import Refused, Unavailable
 from pgregent.messages.operations import ReinitializeMember, RestartServer, StartSwitchover
 from pgregent.messages.request import Request
 from pgregent.messages.warmup import WarmUp, WarmupProgress
-from pgregent.rolling.member_check import require_return
 from pgregent.rolling.readiness import works
 from pgregent.rolling.restart import ACCEPT_TIMEOUT_S
 from pgregent.web_page import action_requests as page
@@ -74,15 +72,11 @@ def _preview(target: Target, asked: page.Preview) -> page.Warnings:
 def _restart(target: Target, asked: page.Restart) -> page.Begun:
     name = asked.member
     _, status = _look(target, asked)
-    if not (asked.no_trial or status.get("checks_operations")):
-        # An agent of release 0.6 tries a start, but no login.
-        asyncio.run(require_return(name, None, target.agents, target.key(), target.tls))
-        _, status = _look(target, asked)
     request = RestartServer(
         started_at=status["started_at"],
         terminate=asked.terminate,
         trial=not asked.no_trial,
-        confirmed=asked.confirmed.for_agent(status),
+        confirmed=asked.confirmed,
     )
     ask_agent(target, name, request, ACCEPT_TIMEOUT_S)
     old = status["processes"]["postmaster"]
@@ -92,7 +86,7 @@ def _restart(target: Target, asked: page.Restart) -> page.Begun:
 def _reinitialize(target: Target, asked: page.Reinitialize) -> page.Begun:
     _, status = _look(target, asked)
     old = incarnation_of(status)
-    request = ReinitializeMember(incarnation=old, confirmed=asked.confirmed.for_agent(status))
+    request = ReinitializeMember(incarnation=old, confirmed=asked.confirmed)
     ask_agent(target, asked.member, request)
     return page.Begun(operation="reinitialize", member=asked.member, incarnation=old)
 

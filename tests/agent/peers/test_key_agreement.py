@@ -92,7 +92,7 @@ def test_the_superusers_password_is_part_of_the_members_key_but_not_of_the_watch
     assert keys(key="k").watcher == derive_key("k", "demo")
 
 
-OBSTACLES = ["differs", "is down", "is of 0.6", "is unheard", "is unlisted", "answers for another"]
+OBSTACLES = ["differs", "is down", "is unheard", "is unlisted", "answers for another"]
 
 
 @pytest.mark.parametrize("obstacle", OBSTACLES)
@@ -105,8 +105,6 @@ async def test_the_replication_password_counts_until_all_members_have_proved_the
         member.others["n3"].renew(keys(superuser="other"))
     elif obstacle == "is down":
         member.hears("n3", api_url=f"http://{LOOPBACK}:{free_ports(1)[0]}")
-    elif obstacle == "is of 0.6":
-        member.hears("n3", release="")
     elif obstacle == "is unheard":
         state.peers["n3"].record = None
     elif obstacle == "is unlisted":
@@ -132,22 +130,15 @@ async def test_no_key_is_revoked_without_a_register(member: Member) -> None:
 
 
 @pytest.mark.parametrize("saved", [None, OWN])
-@pytest.mark.parametrize("fields", [{"release": ""}, {"needs_weak_key": True}])
 async def test_a_member_that_needs_the_replication_password_gets_it_back(
-    member: Member, saved: AgentKeys | None, fields: dict[str, Any]
+    member: Member, saved: AgentKeys | None
 ) -> None:
-    member.hears("n3", **fields)
+    member.hears("n3", needs_weak_key=True)
     await member.start(saved)
     assert member.obeys(WEAK)
     member.state.peers["n3"].record = None
     await member.start()
     assert member.obeys(WEAK), "it is remembered while neither the member nor the DCS answers"
-
-
-async def test_a_member_that_awaits_its_adoption_needs_no_weak_key(member: Member) -> None:
-    member.hears("n3", release="", agent_pid=0, api_url="")
-    await member.start()
-    assert not member.obeys(WEAK) and not member.agreement.obstacle
 
 
 async def test_a_change_that_is_undone_leaves_no_power_behind(member: Member) -> None:
@@ -164,8 +155,8 @@ async def test_only_a_reload_weakens_the_key() -> None:
     assert derive_key("new", "demo") in keyring.accepted_of_watchers()
 
 
-async def test_a_member_of_0_6_does_not_weaken_a_key_of_its_own(member: Member) -> None:
-    member.hears("n3", release="")
+async def test_no_member_weakens_a_key_of_its_own(member: Member) -> None:
+    member.hears("n3", needs_weak_key=True)
     keyring = await member.start(AgentKeys.weak(derive_key("k", "demo")), key="k")
     assert keyring.accepted_of_watchers() == (derive_key("k", "demo"),)
     assert not member.agreement.obstacle

@@ -14,13 +14,13 @@ from tests.doctor.checks.clusters import (
     never_promoted,
     text_of,
     with_facts,
-    with_settings,
     with_status,
 )
 
 
 def differing_in(key: str, names: str = "n2") -> Cluster:
-    return with_settings(with_settings(healthy(), "n1 n2 n3", **{key: "1"}), names, **{key: "2"})
+    usual = with_facts(healthy(), "n1 n2 n3", setup=Setup(values={key: "1"}))
+    return with_facts(usual, names, setup=Setup(values={key: "2"}))
 
 
 def with_command(key: str, *, usual: str = "hash", of_n2: str = "other") -> Cluster:
@@ -36,17 +36,8 @@ def test_the_standbys_are_compared_with_the_primary() -> None:
     ]
 
 
-def test_beside_an_agent_of_0_6_tuning_is_not_compared() -> None:
-    assert found(differing_in("shared_buffers")) == []
-
-
 def test_a_member_that_is_never_promoted_may_have_its_own_parameters() -> None:
     assert found(never_promoted(differing_in("max_connections"), "n2")) == []
-
-
-def test_a_parameter_that_an_older_agent_does_not_report_is_not_compared() -> None:
-    assert found(with_settings(healthy(), "n1 n2", TimeZone="UTC")) == []
-    assert found(with_settings(healthy(), "n2", TimeZone="UTC")) == []
 
 
 @pytest.mark.parametrize(("name", "is_explained"), [("n1", True), ("n2", True), ("n3", False)])

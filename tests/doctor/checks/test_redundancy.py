@@ -206,7 +206,7 @@ def test_a_standby_that_reads_the_archive_need_not_stream() -> None:
 
 
 def test_paused_replay() -> None:
-    assert found(with_server(healthy(), "n2", replay_paused=True)) == ["warning replay_paused n2"]
+    assert found(with_member(healthy(), "n2", replay_paused=True)) == ["warning replay_paused n2"]
 
 
 @pytest.mark.parametrize(

@@ -11,7 +11,7 @@ from tests.doctor.checks.clusters import (
     never_promoted,
     standby_cluster,
     with_facts,
-    with_server,
+    with_member,
     with_status,
 )
 
@@ -27,8 +27,8 @@ def with_upstream(upstream: UpstreamFacts | None) -> Cluster:
 
 
 def test_only_the_leaders_faults_keep_it_from_serving() -> None:
-    assert could_serve(with_server(standby_cluster(), "n2", replay_paused=True)) is True
-    assert could_serve(with_server(standby_cluster(), "n1", replay_paused=True)) is False
+    assert could_serve(with_member(standby_cluster(), "n2", replay_paused=True)) is True
+    assert could_serve(with_member(standby_cluster(), "n1", replay_paused=True)) is False
 
 
 @pytest.mark.parametrize(

@@ -20,7 +20,7 @@ from pgregent.postgres.process.watchdog import Watchdog
 from tests.postgres.process.guard_helpers import Site, boottime, server, site, state_of
 from tests.postgres.storage.clone_helpers import follow, member
 from tests.rigs.postgresql.trio import RealTrio
-from tests.rigs.releases import PREVIOUS, source_of
+from tests.rigs.releases import RELEASES, source_of
 from tests.rigs.waiting import eventually
 
 __all__ = ["server", "site"]
@@ -186,10 +186,10 @@ async def test_a_new_agent_allows_for_the_shortest_timeout_of_an_armed_device(
 
 
 @pytest.mark.needs("git")
-async def test_the_previous_releases_guard_keeps_the_shortest_timeout(
+async def test_the_guard_of_release_0_6_keeps_the_shortest_timeout(
     site: Site, device: Device, tmp_path: Path
 ) -> None:
-    script = next(source_of(PREVIOUS, tmp_path).rglob("postgres/**/guard.py"))
+    script = next(source_of(RELEASES["0.6"], tmp_path).rglob("postgres/**/guard.py"))
     guard_client.GUARD_SCRIPT.write_text(STAND_IN.format(guard=str(script)))
     guard, watchdog, start = await armed(site, device)
     end = boottime() + 600.0

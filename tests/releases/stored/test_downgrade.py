@@ -15,7 +15,7 @@ from pgregent.core.types.register import Register
 from pgregent.utilities import state_files
 from tests.releases.stored.samples import ENUM_VALUES_MAX, STATE_FILES, kind_of, sample
 from tests.releases.stored.values import assert_whole
-from tests.rigs.releases import COMPATIBLE, RELEASES, run_with, source_of
+from tests.rigs.releases import PREVIOUS, run_with, source_of
 
 pytestmark = pytest.mark.needs("git")
 
@@ -30,14 +30,9 @@ KINDS = STATE_FILES | {
 }
 
 
-@pytest.fixture(scope="module", params=COMPATIBLE)
-def release(request: pytest.FixtureRequest) -> str:
-    return request.param
-
-
 @pytest.fixture(scope="module")
-def old(release: str, tmp_path_factory: pytest.TempPathFactory) -> Path:
-    return source_of(RELEASES[release], tmp_path_factory.mktemp("release"))
+def old(tmp_path_factory: pytest.TempPathFactory) -> Path:
+    return source_of(PREVIOUS, tmp_path_factory.mktemp("release"))
 
 
 def read_by(old: Path, statements: str, given: bytes = b"") -> Any:
@@ -75,7 +70,7 @@ found = StateFile(pathlib.Path({str(tmp_path)!r})).load({newer.incarnation.name!
     assert_whole(read_by(old, statements), newer)
 
 
-def test_it_reads_the_files_of_the_state_directory(release: str, old: Path, tmp_path: Path) -> None:
+def test_it_reads_the_files_of_the_state_directory(old: Path, tmp_path: Path) -> None:
     ours = {file: sample(kind_of(file, name), 0) for file, name in KINDS.items()}
     for file, value in ours.items():
         state_files.save(tmp_path / file, value)
@@ -86,8 +81,5 @@ folder = pathlib.Path({str(tmp_path)!r})
 found = {{file: load(folder / file, kind) for file, kind in kinds.items() if kind}}"""
     theirs = read_by(old, statements)
     new = {"second-sites.json", "subscription-check.json"}
-    if release == "0.6":
-        new |= {"disconnected-consumers.json", "dropped-slot-copies.json", "managed-slots.json"}
-        new |= {"rehearsal.json", "replacement.json"}
     assert theirs.keys() == ours.keys() - new
     assert_whole(theirs, ours)

@@ -13,6 +13,8 @@ NOT_KEPT = {
     "outage": "a field of the heartbeat that no decision reads",
 }
 """The stored keys that today's readers drop."""
+_ONLY_FOR_0_6 = "knows_leases"
+"""They also drop this constant of the heartbeat, which a gate stores inside its file."""
 
 
 def as_stored(value: Any) -> Any:
@@ -36,7 +38,8 @@ def differences(stored: Any, read: Any, at: str = "") -> Iterator[str]:
     """Yield a text for each stored value that `read` lacks."""
     if isinstance(stored, dict) and isinstance(read, dict):
         for key, value in stored.items():
-            yield from differences(value, read.get(key, "missing"), f"{at}.{key}")
+            if key != _ONLY_FOR_0_6:
+                yield from differences(value, read.get(key, "missing"), f"{at}.{key}")
     elif isinstance(stored, list) and isinstance(read, list) and len(stored) == len(read):
         for number, pair in enumerate(zip(stored, read, strict=True)):
             yield from differences(*pair, f"{at}[{number}]")

@@ -155,11 +155,6 @@ def test_columns_alone_need_the_flag_and_are_all_named_because_nothing_records_t
     assert unrepaired(found.changed)[0].count("t.c") == 30
 
 
-def test_the_record_of_an_agent_that_knows_only_collations_is_not_relied_on() -> None:
-    reports = {"a": report(SortOrders()), "b": report(judge_affected(found=affected(indexes=1)))}
-    assert checks.judge(reports, "/bin", accepts_collations=True).older_agents == ("a",)
-
-
 def report(found: SortOrders | None, *blockers: str) -> Report:
     asked = [found.question] if found and found.question else []
     return Report(version="18.1", is_major=True, sort_orders=found, blockers=[*blockers, *asked])
@@ -186,4 +181,3 @@ def test_the_flag_accepts_only_a_change_after_which_all_hosts_agree(
     else:
         plan = checks.judge(reports, "/bin", accepts_collations=accepts)
         assert [one.indexes for one in plan.changed_collations] == [["first", "second"]]
-        assert not plan.older_agents

@@ -76,9 +76,6 @@ class MemberState:
     old_data: str
     """The directory that the last restore has set aside; empty if there is none."""
     has_leftovers: bool = False
-    checks: bool = True
-    can_change_version: bool = True
-    """This and `checks` are always true. The command of release 0.6 reads them."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -74,7 +74,7 @@ def _is_kept(state: State) -> bool:
 
 def _references(state: State) -> Iterable[tuple[str, ...]]:
     """The versions to compare with: the last that the primary has reported, even if it has failed
-    since. If there are none, as from release 0.6 or an upstream cluster, all other members'."""
+    since. If there are none, as from an upstream cluster, all other members'."""
     known = state.readers.collation_versions
     register = state.register
     if register is None or register.is_standby_cluster or register.primary.name not in known:

@@ -59,7 +59,7 @@ def release_problems(state: State) -> tuple[Problem, ...]:
     """A problem for each running member whose release is unsupported. Every member reports it,
     because the old one cannot, and may be the primary."""
     return tuple(
-        Problem(kind=OLD_RELEASE, text=f"the agent of {name} is of a release before 0.6")
+        Problem(kind=OLD_RELEASE, text=f"the agent of {name} is of a release before 0.7")
         for name, peer in state.peers.items()
         if peer.record and peer.record.is_unsupported and state.recent_record_or_dcs(name)
     )

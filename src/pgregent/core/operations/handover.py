@@ -94,7 +94,7 @@ def _streaming_spares(state: State, register: Register) -> list[Incarnation]:
 
 def _is_async_cascading(state: State, register: Register, record: Record) -> bool:
     streams = record.streaming and record.upstream_timeline == register.term
-    return streams and not state.settings.synchronous
+    return streams and not (state.settings.synchronous or record.is_unsupported)
 
 
 def could_commit(state: State, primary: Incarnation) -> bool:
@@ -167,9 +167,7 @@ def stop_to_hand_over(state: State, operation: Shutdown, doing: Reason) -> None:
     state.why = doing + ": holding new connections at the entry point and stopping PostgreSQL"
     operation.holding = True
     if not isinstance(state.running_effect, Stop):
-        # A successor of release 0.6 would archive the last segment while this server does.
-        will_wait = all(record.release for record in possible_candidates(state))
-        request(state, Stop(immediate=False, hands_over=will_wait), preempt=True)
+        request(state, Stop(immediate=False, hands_over=True), preempt=True)
 
 
 def hand_over(state: State, register: Register, operation: Shutdown) -> bool:

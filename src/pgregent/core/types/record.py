@@ -12,10 +12,6 @@ from pgregent.core.types.observation import PgState, Problem
 from pgregent.core.types.problem_kinds import STORAGE_INCOMPLETE, STORAGE_MISSING
 from pgregent.core.types.register import Incarnation, Position, Register, stored_as
 
-_ALWAYS_SENT = {"is_always_sent": True}
-"""The metadata of a field that is sent even with its default value, because release 0.6 takes a
-heartbeat without it for one of an older release."""
-
 
 @dataclass(frozen=True, slots=True)
 class UpgradeReport:
@@ -102,7 +98,7 @@ class PoolerReport:
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Diversion:
     """A report from HAProxy's watcher that other servers get the readers of these members, which
-    lag. It has no field of a `PoolerReport`, for which release 0.6 would take it."""
+    lag."""
 
     diverted_from: tuple[str, ...]
 
@@ -188,9 +184,6 @@ class Record:
     )
     """The last end of WAL that each asynchronous primary has reported, by incarnation id. It shows
     how much WAL a failover would lose."""
-    knows_leases: bool = field(default=True, metadata=_ALWAYS_SENT)
-    """Only release 0.6 reads this. Without it, such a member would give the sender an asynchronous
-    set without standbys."""
     plain_names: bool = False
     """Whether the sender's standbys may use their member names as application_name, without an
     incarnation id. That is allowed when synchronous mode is off."""
@@ -208,12 +201,12 @@ class Record:
     sync_priority: int = 1
     """The sender's priority as a synchronous standby. Commits wait for the sender only while too
     few standbys with a higher priority stream."""
-    logical_slots: tuple[str, ...] = field(default=(), metadata=_ALWAYS_SENT)
+    logical_slots: tuple[str, ...] = ()
     """A primary lists the logical slots that must survive a failover. A standby lists the slots of
     which it has a usable copy."""
     problems: tuple[Problem, ...] = ()
     """The sender's warnings for operators, such as failing WAL archiving."""
-    stalled: bool = field(default=False, metadata=_ALWAYS_SENT)
+    stalled: bool = False
     """Whether the sender's disk has hung, or its new sessions have failed, for at least STALL
     seconds."""
     sessions_fail: bool = False
@@ -242,7 +235,7 @@ class Record:
     suspended: bool = False
     """Whether a standby of this asynchronous primary has not answered within the short lease, so
     that its guard (the watchdog process) has to freeze PostgreSQL."""
-    poolers: tuple[str, ...] = field(default=(), metadata=_ALWAYS_SENT)
+    poolers: tuple[str, ...] = ()
     """The names of the connection poolers whose watchers report to the sender."""
     pause: PauseRequest | None = None
     """This primary's request to pause the connection poolers before a planned shutdown, if any."""
@@ -268,10 +261,11 @@ class Record:
     """Whether this primary has no sign of a fault that its standbys may share; see
     core/resting.py."""
     failover_timeout: float | None = None
-    """The sender's value of this setting; 0 if it is not set. See `is_unsupported` for None."""
+    """The sender's value of this setting; 0 if it is not set. Release 0.7 takes an agent that
+    sends None for an unsupported one."""
     watchdog: WatchdogTolerance | None = None
     """None if the sender is not the primary, or needs no watchdog."""
-    restored: int = field(default=0, metadata=_ALWAYS_SENT)
+    restored: int = 0
     """The id of the last restore of the cluster that the sender has caught up with, so that it uses
     no older data."""
     allows_early_votes: bool = field(default=False, metadata=stored_as("knows_early_votes"))
@@ -280,7 +274,7 @@ class Record:
     admits_clients: bool = field(default=False, metadata=stored_as("admits"))
     """Whether the entry point (the clients' proxy) may already send clients to this newly promoted
     primary, before the last steps of its takeover are complete."""
-    site: str = field(default="", metadata=_ALWAYS_SENT)
+    site: str = ""
     """The name of the sender's site, such as a data centre; empty if it has none."""
     is_copying: bool = field(default=False, metadata=stored_as("copies"))
     """Whether the sender is copying bulk data: it takes or sends a base backup, is being rewound,
@@ -298,7 +292,7 @@ class Record:
     """Whether the sender needs a clone, and its last attempt has failed."""
     collation_versions: tuple[str, ...] | None = None
     """The versions of the libraries by which the sender's server sorts text; empty if they are not
-    known yet. None: the sender is of release 0.6, which does not report them."""
+    known yet. None in a record that release 0.6 or `pgregent adopt` has stored."""
     has_restored_data: bool = False
     """Whether the sender seems to have a backup that was restored without pgregent; see
     core/reports/outdated_state.py."""
@@ -332,9 +326,9 @@ class Record:
 
     @property
     def is_unsupported(self) -> bool:
-        """Whether the sender is an agent of a release before 0.6, the first that sends its
-        `failover_timeout`. The records that `pgregent adopt` stores lack it too, and a pid."""
-        return self.failover_timeout is None and self.agent_pid != 0
+        """Whether the sender is an agent of a release before 0.7, the first that sends its
+        `release`. The records that `pgregent adopt` stores lack it too, and a pid."""
+        return not self.release and self.agent_pid != 0
 
     @property
     def awaits_disk(self) -> bool:

@@ -1,23 +1,12 @@
 """Finds settings that differ between members, so that a failover would affect clients or
 backups."""
 
-from collections.abc import Collection, Iterator, Mapping
+from collections.abc import Iterator, Mapping
 
 from pgregent.comparison.decisions.wording import Comparison
 from pgregent.doctor.facts import Cluster
 from pgregent.health.findings import Finding, finding
-from pgregent.utilities.parameter_names import CLUSTER_WIDE
 
-COMPARED_BY_0_6 = (
-    *sorted(CLUSTER_WIDE),
-    "shared_preload_libraries",
-    "max_slot_wal_keep_size",
-    "archive_timeout",
-    "ssl",
-    "TimeZone",
-    "default_text_search_config",
-)
-"""The only parameters that agents of release 0.6 report and compare."""
 OF_STANDBYS = ("restore_command", "create_replica_methods")
 """Settings that standbys use, so they are compared even on a member that is never promoted."""
 
@@ -51,7 +40,6 @@ def _compare_servers(cluster: Cluster, name: str, leader: str) -> Iterator[Findi
     own = cluster.facts[name].setup
     theirs = cluster.facts[leader].setup
     if own is None or theirs is None:
-        yield from _compare_with_0_6(cluster, name, leader, pending)
         return
     hosts = {member["host"] for member in cluster.members}
     comparison = Comparison(primary=leader, theirs=theirs, member=name, own=own, hosts=hosts)
@@ -64,23 +52,6 @@ def _compare_servers(cluster: Cluster, name: str, leader: str) -> Iterator[Findi
         text = "; ".join(map(comparison.describe, tuning))
         remedy = f"unless that is intended, {comparison.remedy(*tuning)}"
         yield finding("tuning_differs", name, text, remedy=remedy)
-
-
-def _compare_with_0_6(
-    cluster: Cluster, name: str, leader: str, pending: Collection[str]
-) -> Iterator[Finding]:
-    servers = cluster.servers()
-    if name not in servers or leader not in servers:
-        return
-    own = servers[name].settings
-    theirs = servers[leader].settings
-    for key in _differing(own, theirs):
-        if key in COMPARED_BY_0_6 and key not in pending:
-            text = f"{key} is {own[key]!r}, but {theirs[key]!r} on {leader}"
-            remedy = (
-                "set it with `pgregent edit-config --pg`, and remove it from the members' files"
-            )
-            yield finding("setting_differs", name, text, remedy=remedy)
 
 
 def _differing(own: Mapping[str, str], theirs: Mapping[str, str]) -> list[str]:

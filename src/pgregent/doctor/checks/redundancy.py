@@ -73,9 +73,6 @@ def check_members(cluster: Cluster) -> Iterator[Finding]:
                 is_delayed=cluster.is_delayed(name),
                 reads_archive=bool(own.get("reads_archive")),
             )
-            # The heartbeats of release 0.6 do not tell this.
-            if (server := cluster.servers().get(name)) and server.replay_paused:
-                yield live.paused_replay(name)
 
 
 def check_limits(cluster: Cluster) -> Iterator[Finding]:

@@ -53,7 +53,7 @@ def _upstream(cluster: Cluster) -> UpstreamFacts | None:
     if cluster.register is None or not cluster.register.is_standby_cluster:
         return None
     facts = cluster.facts.get(cluster.leader or "")
-    why = "the leader or its server does not answer, or its agent is of release 0.6"
+    why = "the leader or its server does not answer"
     return (facts.upstream if facts else None) or UpstreamFacts(failure=why)
 
 

@@ -608,12 +608,12 @@ class Guard:
             self.suspended_since = began
             self.broadcast("suspended")
 
-    def resume(self) -> float:
-        """Resume a suspended server if it may run, and return the seconds of its suspension."""
+    def resume(self) -> None:
+        """Resume a suspended server if it may run, and report the suspension's length."""
         since = self.suspended_since
         until = self.runs_until()
         if since is None or (until is not None and until <= boottime()):
-            return 0.0
+            return
         self.suspended_since = None
         # All are listed first: a resumed parent may exit, and its children would be missed.
         processes = descendants()
@@ -622,9 +622,7 @@ class Guard:
             if pid not in waiting:
                 with contextlib.suppress(OSError):
                     os.kill(pid, signal.SIGCONT)
-        seconds = boottime() - since
-        self.broadcast("resumed", suspended_for=seconds)
-        return seconds
+        self.broadcast("resumed", suspended_for=boottime() - since)
 
     def begin_stop(self, mode: str, timeout_s: float) -> None:
         if self.empty or self.killing:
@@ -653,9 +651,7 @@ class Guard:
         self.connections.add(connection)
         self.selector.register(sock, selectors.EVENT_READ, connection)
         hello = {"version": VERSION, "min_version": MIN_VERSION, "pid": os.getpid()}
-        # Only the agent of release 0.6 reads `can_suspend`, and `suspended_for` in a reply.
-        abilities = {"can_suspend": True, "reports_suspension": True, "adapts_watchdog": True}
-        abilities["suspends_commits"] = True
+        abilities = {"reports_suspension": True, "adapts_watchdog": True, "suspends_commits": True}
         connection.send(hello | abilities)
 
     def serve(self, connection: Connection, mask: int) -> None:
@@ -738,11 +734,12 @@ class Guard:
                 self.command_signal(message)
                 connection.send(answer)
             case "deadline":
-                suspended_for = self.command_deadline(connection, message)
+                self.command_deadline(connection, message)
                 answer["watchdog_limit_s"] = self.watchdog.limit_s if self.watchdog else None
-                connection.send(answer | {"suspended_for": suspended_for})
+                connection.send(answer)
             case "suspend":
-                connection.send(answer | {"suspended_for": self.command_suspend(message)})
+                self.command_suspend(message)
+                connection.send(answer)
             case "commits":
                 self.command_commits(message)
                 connection.send(answer | {"problem": self.commits.problem})
@@ -790,7 +787,7 @@ class Guard:
             raise RequestError(f"unknown signal {name!r}, expected HUP or USR1")
         self.signal_postmaster(FORWARDED_SIGNALS[name])
 
-    def command_deadline(self, connection: Connection, message: dict[str, Any]) -> float:
+    def command_deadline(self, connection: Connection, message: dict[str, Any]) -> None:
         self.require_running(message)
         grace_s = field_seconds({"grace_s": 0, **message}, "grace_s", STOP_TIMEOUT_MAX_S)
         reset_by = field_seconds({"reset_by": 0, **message}, "reset_by", 1e12)
@@ -801,13 +798,13 @@ class Guard:
             self.enforce()
             if not self.feed_watchdog():
                 raise RequestError("the watchdog device takes no timeout or keepalive")
-        return self.resume()
+        self.resume()
 
-    def command_suspend(self, message: dict[str, Any]) -> float:
+    def command_suspend(self, message: dict[str, Any]) -> None:
         """Set the end of the short lease, which a new deadline does not move."""
         self.require_running(message)
         self.suspend_at = None if message.get("at") is None else field_seconds(message, "at", 1e12)
-        return self.resume()
+        self.resume()
 
     def command_commits(self, message: dict[str, Any]) -> None:
         self.require_running(message)

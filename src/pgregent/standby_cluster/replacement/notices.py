@@ -47,7 +47,7 @@ may accept writes for that long."""
 REPEAT_S = 10.0
 """After a success. The other agent may restart, or hear an outdated notice from a third one."""
 REFUSED_PAUSE_S = 300.0
-"""After a refusal, as by Patroni, by an agent of release 0.6, or by one with another key."""
+"""After a refusal, as by Patroni, or by an agent with another key."""
 _ANSWER_S = 2.0
 
 Address = tuple[str, int]

@@ -44,9 +44,7 @@ def find_obstacles(survey: Survey) -> list[Obstacle]:
 
 def _unanswered(failures: dict[str, str]) -> Iterator[Obstacle]:
     for name, why in sorted(failures.items()):
-        yield Obstacle(
-            kind=NEVER, text=f"could not ask {name}: {why}; if it runs release 0.6, upgrade it"
-        )
+        yield Obstacle(kind=NEVER, text=f"could not ask {name}: {why}")
 
 
 def _unlogged(new: Reading, old: Reading | None) -> Iterator[Obstacle]:

@@ -25,8 +25,7 @@ Remark = Blocker | Note
 class ChangedCollation:
     """A collation that gets another version. Its `name` is empty for the database's default.
 
-    What PostgreSQL itself changes in a database has this form too, with `built_by`, so that the
-    command of release 0.6 also asks before it."""
+    What PostgreSQL itself changes in a database has this form too, with `built_by`."""
 
     database: str
     name: str
@@ -53,7 +52,7 @@ class SortOrders:
     """The one of the report's blockers that the operator can accept. It stops the commands of
     releases that do not know this field."""
     has_release_changes: bool = False
-    """Whether the agent knows PostgreSQL's own changes, which those of release 0.6 do not."""
+    """Always sent as true. Otherwise the command of release 0.7 warns of an older agent."""
 
 
 @dataclass(slots=True, kw_only=True)

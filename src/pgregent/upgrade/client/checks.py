@@ -34,8 +34,6 @@ class Plan:
     members: tuple[str, ...]
     notes: tuple[str, ...]
     changed_collations: tuple[ChangedCollation, ...]
-    older_agents: tuple[str, ...]
-    """The members of release 0.6, whose agents do not find and record all stale indexes."""
 
 
 def check_members(target: Target, bin_dir: str, *, accepts_collations: bool = False) -> Plan:
@@ -102,14 +100,6 @@ def judge(reports: Mapping[str, Report], bin_dir: str, *, accepts_collations: bo
     affected = sort_orders.describe(changed)
     if not blockers and (first.is_major or affected):
         blockers += sort_orders.disagreements(reports)
-    orders = {name: r.sort_orders for name, r in reports.items() if r.sort_orders}
-    older = tuple(name for name, one in orders.items() if not one.has_release_changes)
-    if older:
-        notes.append(
-            f"{', '.join(older)}: an agent of an older release cannot find all indexes that the "
-            "new programs read differently, and as the primary would not record them: upgrade "
-            "pgregent there first"
-        )
     print_notes(notes)
     if affected:
         say(listed("The new programs may sort or read text differently:", affected))
@@ -124,7 +114,6 @@ def judge(reports: Mapping[str, Report], bin_dir: str, *, accepts_collations: bo
         members=members,
         notes=tuple(notes),
         changed_collations=tuple(changed),
-        older_agents=older,
     )
     if not members:
         say(f"All members already run PostgreSQL {plan.version} from {bin_dir}")

@@ -1,4 +1,4 @@
-"""Tests what the cluster does about a member that returns with an agent from before release 0.6."""
+"""Tests what the cluster does about a member that returns with an agent from before release 0.7."""
 
 from collections.abc import Iterator
 from contextlib import contextmanager
@@ -8,6 +8,7 @@ import pytest
 
 from pgregent import __version__
 from pgregent.core.heartbeats import heartbeat
+from pgregent.core.operations.handover import possible_candidates
 from pgregent.core.state import State
 from pgregent.core.types.problem_kinds import OLD_RELEASE
 from pgregent.core.types.record import Record
@@ -17,14 +18,14 @@ from tests.rigs.sim.story import Story
 
 @contextmanager
 def old_release(name: str) -> Iterator[None]:
-    """Make the member's heartbeats look like those of release 0.5."""
+    """Make the member's heartbeats look like those of release 0.6."""
     current = heartbeat.record_of
 
     def record_of(state: State) -> Record:
         record = current(state)
         if state.me.name != name:
             return record
-        return replace(record, failover_timeout=None, release="", agent_pid=1, problems=())
+        return replace(record, release="", agent_pid=1, problems=())
 
     with pytest.MonkeyPatch.context() as patch:
         patch.setattr(heartbeat, "record_of", record_of)
@@ -53,6 +54,8 @@ def test_an_old_standby_is_reported_and_left_out_until_it_is_upgraded(synchronou
         story.until("n3 is left out", lambda: listed(story) == {"n2"}, 2.0)
         story.run(10.0)
         assert listed(story) == {"n2"} and reporting(story) == ["n1", "n2"]
+        agent = story["n1"].agent
+        assert agent and [r.incarnation.name for r in possible_candidates(agent.state)] == ["n2"]
         story.expect("n1 problem")
         story.acknowledges("n1")
     story.until("n3 is listed", lambda: listed(story) == {"n2", "n3"}, 5.0)

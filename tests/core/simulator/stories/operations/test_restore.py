@@ -185,5 +185,5 @@ def test_refusals() -> None:
         )
     record = own.peer("n3").record
     assert record is not None
-    own.peer("n3").record = replace(record, failover_timeout=None, agent_pid=1)
+    own.peer("n3").record = replace(record, release="", agent_pid=1)
     assert code_of(cut_over_refusal(own, asked)) == "old_release"

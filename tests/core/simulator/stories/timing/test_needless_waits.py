@@ -165,14 +165,8 @@ def test_a_replaced_primary_starts_as_soon_whether_or_not_it_had_just_started() 
     assert absence(age=1.0) == pytest.approx(absence(age=100.0), abs=0.2)
 
 
-@pytest.mark.parametrize(("release", "is_early"), [("0.7.0", True), ("", False)])
-def test_only_a_successor_that_waits_for_the_archiver_takes_over_before_it_ends(
-    release: str, is_early: bool
-) -> None:
+def test_a_successor_takes_over_before_the_archiver_ends() -> None:
     state = copy_of_state("n1")
-    peer = state.peers["n2"]
-    assert peer.record is not None
-    peer.record = replace(peer.record, release=release)
     stop_to_hand_over(state, Leaving(since=state.now, cluster=False), Reason("", ""))
     assert isinstance(state.running_effect, Stop)
-    assert state.running_effect.hands_over is is_early
+    assert state.running_effect.hands_over
