@@ -66,6 +66,11 @@ def test_the_services_lead_to_the_primary_and_the_standbys_with_tls(pg: Release)
 def test_a_killed_primary_is_replaced_without_losing_a_commit(pg: Release) -> None:
     with pg.checked_writes() as writers:
         faults.kill(pg, writers)
+    primary = pg.healthy()["name"]
+    pg.query("DO $$ BEGIN RAISE LOG 'in both %', 'places'; END $$")
+    copy = ("exec", primary, "--", "cat", "/var/lib/postgresql/data/log/postgresql.log")
+    until("the output has the message", lambda: "in both places" in pg.kubectl("logs", primary))
+    until("the agent's copy has the message", lambda: "in both places" in pg.kubectl(*copy))
 
 
 @pytest.mark.parametrize(

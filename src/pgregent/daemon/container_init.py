@@ -1,6 +1,7 @@
 """Process 1 of a container. Its exit kills PostgreSQL, so it must not be the agent itself.
 
-It forwards signals to the agent, reaps orphaned processes, and starts the next agent.
+It forwards signals to the agent, reaps orphaned processes, and starts the next agent. In the
+chart's pods, it also forwards PostgreSQL's log.
 """
 
 import os
@@ -8,6 +9,8 @@ import signal
 import sys
 import time
 from pathlib import Path
+
+from pgregent.daemon import container_output
 
 _STOPPING = {signal.SIGTERM, signal.SIGINT}
 _AWAITED = {*_STOPPING, signal.SIGHUP, signal.SIGUSR1, signal.SIGCHLD}
@@ -19,6 +22,9 @@ def fork_agents() -> None:
     """Return in each new child process, which becomes the agent. This process exits with the
     agent's exit code when told to stop, or when the agent exits and leaves nothing running."""
     before = signal.pthread_sigmask(signal.SIG_BLOCK, _AWAITED)
+    # The thread must inherit the blocked signals.
+    if copy := os.environ.get(container_output.VARIABLE):
+        container_output.Forwarder(Path(copy)).start()
     restarted = False
     while agent := os.fork():
         started = time.monotonic()

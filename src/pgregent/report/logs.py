@@ -17,6 +17,7 @@ from pgregent.agent.log import unwritten_lines
 from pgregent.config.masking import KnownSecrets
 from pgregent.history.event_files import ROTATED_SUFFIX
 from pgregent.messages.report import Entry
+from pgregent.postgres.monitor import server_log
 
 EVENT = "event"
 GUARD = "guard"
@@ -166,12 +167,16 @@ def read_server_logs(
     texts: dict[str, str] = {}
     missing: list[str] = []
     collected, owner = _collectors_files(data_dir, since)
+    own = [log_file]
+    if collected and server_log.is_forwarded(collected[0]):
+        collected = []
+        own += filter(os.path.exists, [server_log.rotated(log_file)])
     # With a collector, `log_file` has only the first lines of each start.
     room = SERVER_LOG_BYTES
-    for path in (log_file, *collected):
+    for path in (*own, *collected):
         limit = room // 10 if collected and path == log_file else room
         try:
-            text, is_whole = read_end(path, limit, None if path == log_file else owner)
+            text, is_whole = read_end(path, limit, None if path in own else owner)
         except OSError as error:
             missing.append(f"PostgreSQL's log: could not read {path}: {error.strerror}")
             continue
@@ -179,11 +184,11 @@ def read_server_logs(
         while len(json.dumps(text)) > limit + limit // 5 + 2:  # Escapes have made it longer.
             text = text[math.ceil(len(text) / 4) :].partition("\n")[2]
             is_whole = False
-        texts[path.name if path == log_file else f"collector-{path.name}"] = text
+        texts[path.name if path in own else f"collector-{path.name}"] = text
         room -= len(json.dumps(text))
         if not is_whole or room <= 0:
             missing.append(f"PostgreSQL's log before the end of {path}: cut at the size limit")
-            if path != log_file:
+            if path != log_file or not collected:
                 break
     return texts, missing
 

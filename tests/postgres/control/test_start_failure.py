@@ -20,28 +20,10 @@ from pgregent.core.types.register import Incarnation
 from pgregent.core.types.settings import Settings
 from pgregent.postgres.control import start_failure
 from pgregent.postgres.monitor.server_log import LogTail
-from pgregent.postgres.server import LocalServer
+from tests.postgres.control.start_failure_helpers import exit_of
 from tests.rigs.postgresql import pg
 from tests.rigs.postgresql.members import SMALL, Members
 from tests.rigs.waiting import LIMIT_S
-
-
-async def exit_of(server: LocalServer, deadline: float | None) -> tuple[str, bool]:
-    """Return what is reported about a failed start."""
-    exits: asyncio.Queue[tuple[str, bool]] = asyncio.Queue()
-
-    def on_exit(why: str, *, data_at_fault: bool = True) -> None:
-        exits.put_nowait((why, data_at_fault))
-
-    await server.open(on_exit)
-    starting = asyncio.create_task(server.start("", "", None, False, deadline))
-    try:
-        async with asyncio.timeout(LIMIT_S):
-            return await exits.get()
-    finally:
-        starting.cancel()
-        await asyncio.wait({starting})
-        await server.stop(immediate=True)
 
 
 @contextmanager
@@ -84,6 +66,20 @@ async def test_external_causes_are_not_blamed_on_the_data(members: Members) -> N
         segment.rename(members.root / segment.name)
     why, data_at_fault = await exit_of(server, members.deadline)
     assert data_at_fault and "could not locate" in why, why
+
+
+async def test_a_log_that_cannot_be_read_is_no_evidence_against_the_data(members: Members) -> None:
+    logs = members.root / "logs"
+    collector = {"logging_collector": "on", "log_directory": str(logs), "log_filename": "lost"}
+    server = await members.add("n1", postgresql={"parameters": {**SMALL, **collector}})
+    data = server.config.data_dir
+    pg.copy_tree(members.template, data)
+    pg.copy_tree(data / "pg_notify", logs)
+    (logs / "lost").symlink_to(os.devnull)
+    shutil.rmtree(data / "pg_wal" / "archive_status")
+    (data / "pg_wal" / "archive_status").touch()
+    why, data_at_fault = await exit_of(server, members.deadline)
+    assert (data_at_fault, "required WAL directory" in why) == (False, False), why
 
 
 async def test_empty_lock_files_are_removed(members: Members) -> None:

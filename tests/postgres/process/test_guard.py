@@ -563,6 +563,14 @@ async def test_state_directory_with_a_long_path(site: Site) -> None:
     await guard.close()
 
 
+async def test_the_guards_log_does_not_grow_without_limit(site: Site) -> None:
+    guard = await site.guard()
+    own_log, folder = site.state_dir / "guard.log", site.server.base / "s"
+    os.truncate(own_log, 6_000_000)
+    await guard.start(["/bin/true"], env={}, cwd=folder, log_file=folder / "log")
+    assert 0 < own_log.stat().st_size < 10_000
+
+
 async def test_failed_start_reports_the_reason(site: Site) -> None:
     guard = await site.guard()
     data_dir, log = site.server.data_dir, site.server.base / "s" / "log"

@@ -156,6 +156,7 @@ IN_CI = (
     "cli/test_cli.py::test_a_port_that_is_taken_names_its_process",
     "client/test_old_agents.py::test_the_agent_of_release_0_5",
     "config/test_long_names.py",
+    "daemon/test_container_output.py",
     "daemon/test_process_one.py::test_a_state_directory_outside_the_volume_is_refused",
     "doctor/test_real_cluster.py::test_a_new_cluster_is_ok",
     "comparison/test_equalize.py::test_values_of_the_primary",

@@ -189,6 +189,8 @@ spec:
             - {name: PGREGENT_REPLICATION_PASSWORD_FILE, value: /run/pgregent/passwords/replication}
             - {name: PGREGENT_RESTAPI_PASSWORD_FILE, value: /run/pgregent/passwords/restapi}
             - {name: PGREGENT_KEY_FILE, value: /run/pgregent/passwords/key}
+            # Process 1 keeps the end of PostgreSQL's log here, where the agent reads it.
+            - {name: POSTGRESQL_LOG_COPY, value: /var/lib/postgresql/data/log/postgresql.log}
             # For commands that `kubectl exec` runs.
             - {name: PGREGENT_CONFIG_FILE, value: /etc/pgregent}
             {{- range .Values.extraEnv }}

@@ -52,10 +52,10 @@ async def diagnose(config: ServerConfig, log_tail: LogTail) -> tuple[str, bool]:
 
 
 def is_data_suspect(log_tail: LogTail) -> bool:
-    """True if, judging by the server log, the data may have caused the exit."""
-    fatal = log_tail.last_fatal
+    """True if, judging by the server log, the data may have caused the exit. That needs the log's
+    report of a failed child, so a log that cannot be read, as with syslog, is no evidence."""
     child_exited = bool(_CHILD_EXITED.search(log_tail.text))
-    return not fatal or (child_exited and not _EXTERNAL_CAUSE.search(fatal))
+    return child_exited and not _EXTERNAL_CAUSE.search(log_tail.last_fatal)
 
 
 def _has_control_file(config: ServerConfig) -> bool:

@@ -70,7 +70,7 @@ def mark(config: ServerConfig, now: float) -> Mark:
 
 def read_since(config: ServerConfig, start: Mark) -> LogTail:
     """Return what the server has logged since `start`, also through logging_collector."""
-    text = _tail(config.log_file, start.size)
+    text = _read_log_file(config.log_file, start)
     with contextlib.suppress(OSError):
         is_of_this_run = (config.data_dir / _CURRENT).stat().st_mtime >= start.at - 1.0
         if is_of_this_run and (collected := _collected_file(config)):
@@ -92,11 +92,30 @@ def location(config: ServerConfig) -> str:
     return f"PostgreSQL's log, `{config.log_file}`"
 
 
+def rotated(log_file: Path) -> Path:
+    """Return the name that logrotate, and process 1 of the chart's pods, give the previous file."""
+    return log_file.with_name(f"{log_file.name}.1")
+
+
+def is_forwarded(collected: Path) -> bool:
+    """True if the collector's file leads to a container's output. See daemon.container_output."""
+    with contextlib.suppress(OSError):
+        return collected.is_symlink() and collected.is_fifo()
+    return False
+
+
+def _read_log_file(log_file: Path, start: Mark) -> str:
+    with contextlib.suppress(OSError):
+        if rotated(log_file).lstat().st_mtime >= start.at:
+            return (_tail(rotated(log_file), start.size) + _tail(log_file, 0))[-LOG_TAIL_BYTES:]
+    return _tail(log_file, start.size)
+
+
 def _collected_file(config: ServerConfig) -> Path | None:
-    """Return the file to which the logging collector writes, if it runs."""
+    """Return the file to which the logging collector writes, if it runs and is not forwarded."""
     first_line = _tail(config.data_dir / _CURRENT, 0).partition("\n")[0]
     name = first_line.partition(" ")[2]
-    return config.data_dir / name if name else None
+    return config.data_dir / name if name and not is_forwarded(config.data_dir / name) else None
 
 
 def _tail(path: Path, start: int) -> str:

@@ -48,6 +48,7 @@ CONNECTION_LIMIT = 32
 WAKE_AT_LEAST_S = 0.25  # select's clock stands still while the machine is suspended
 SWEEP_FIRST_S = 0.002
 SWEEP_MAX_S = 0.1
+LOG_MAX_BYTES = 5_000_000  # each start adds to guard.log, and starts may fail for months
 LOG_COLLECTOR_GRACE_S = 0.1  # after a clean exit the log collector still writes its last lines
 IDLE_QUIT_S = 60.0
 STOP_TIMEOUT_MAX_S = 86400.0
@@ -857,6 +858,8 @@ class Guard:
         text = "\n".join(self.log_lines) + "\n"
         self.log_lines = []
         with contextlib.suppress(OSError):  # a full disk costs the log, nothing else
+            if os.fstat(2).st_size > LOG_MAX_BYTES:
+                os.ftruncate(2, 0)
             os.write(2, text.encode())
 
 
