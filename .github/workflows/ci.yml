@@ -92,3 +92,44 @@ jobs:
           cp -r . /home/tester/pgregent
           chown -R tester: /home/tester
           runuser -u tester -- make -C /home/tester/pgregent test
+
+  packages:
+    runs-on: ubuntu-24.04
+    timeout-minutes: 20
+    steps:
+      - run: sudo apt-get update -qq && sudo apt-get install -y -qq rpm
+      - uses: actions/checkout@v7
+        with:
+          persist-credentials: false
+      - run: make deb rpm
+      - uses: actions/upload-artifact@v7
+        with:
+          name: packages
+          path: dist/pgregent*
+          if-no-files-found: error
+          compression-level: 0
+          retention-days: 1
+
+  # The areas `hosts` and `debian-13` test the packages on Debian.
+  distributions:
+    needs: packages
+    name: the package on ${{ matrix.image }}
+    strategy:
+      fail-fast: false
+      matrix:
+        image: ["ubuntu:22.04", "ubuntu:26.04", "rockylinux/rockylinux:9", "rockylinux/rockylinux:10"]
+    runs-on: ubuntu-24.04
+    timeout-minutes: 20
+    steps:
+      - uses: actions/checkout@v7
+        with:
+          persist-credentials: false
+      - uses: actions/download-artifact@v8
+        with:
+          name: packages
+          path: dist
+      - env:
+          IMAGE: ${{ matrix.image }}
+        run: |
+          docker run --rm --init --shm-size 1g --env LANG=C.UTF-8 \
+            --volume "$GITHUB_WORKSPACE:/checkout:ro" --workdir /checkout "$IMAGE" .ci/try-package

@@ -20,25 +20,27 @@ jobs:
         env:
           RELEASE_TAG: ${{ github.ref_name }}
 
-  # A package runs only with the Python and the C library of the release that has built it.
+  # A package is for the architecture that has built it, and for any distribution.
   packages:
     needs: version
     strategy:
       matrix:
-        debian: [12, 13]
-    runs-on: ubuntu-24.04
-    container: debian:${{ matrix.debian }}
+        runner: [ubuntu-24.04, ubuntu-24.04-arm]
+    runs-on: ${{ matrix.runner }}
     timeout-minutes: 20
     steps:
-      - run: apt-get update -qq && apt-get install -y -qq --no-install-recommends ca-certificates git make python3-venv
+      - run: sudo apt-get update -qq && sudo apt-get install -y -qq rpm
       - uses: actions/checkout@v7
         with:
           persist-credentials: false
-      - run: make deb
+      - run: make deb rpm
+      - name: Keep only one copy of the package for all architectures
+        if: runner.arch != 'X64'
+        run: rm dist/*_all.deb
       - uses: actions/upload-artifact@v7
         with:
-          name: debian-${{ matrix.debian }}
-          path: dist/*.deb
+          name: packages-${{ runner.arch }}
+          path: dist/pgregent*
           if-no-files-found: error
 
   # The rest of `make release`. The runner has Docker and Helm.
@@ -55,7 +57,7 @@ jobs:
           python-version: "3.15"
       - uses: actions/download-artifact@v8
         with:
-          pattern: debian-*
+          pattern: packages-*
           merge-multiple: true
           path: dist
       - run: make chart image wheel docs-archive checksums
