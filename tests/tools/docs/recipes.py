@@ -24,7 +24,7 @@ NOT_FROM_THE_TEXT = {
     ("from-patroni.md", "adopt --check"): _MIGRATION,
     ("from-patroni.md", "pause --wait"): _MIGRATION,
     ("from-patroni.md", "disable --now patroni"): _MIGRATION,
-    ("install.md", "make deb"): "production/packages.py runs that target's script",
+    ("install.md", "make deb"): "rigs/hosts/packages.py runs that target's script",
     ("install.md", "scp -r"): "the tests' hosts have no SSH",
     ("operations.md", "install postgresql-"): "the tests' hosts have no sources for apt",
 }
