@@ -10,8 +10,8 @@ from tests.hosts.production_helpers import FOURTH, follow_the_pages
 from tests.rigs.hosts import dcs_loss, packages, renewal, system_upgrade
 from tests.rigs.hosts.debian import debian_13
 from tests.rigs.hosts.demo import Demo
-from tests.rigs.hosts.hosts import NEEDS
-from tests.rigs.hosts.installed import installed
+from tests.rigs.hosts.hosts import NEEDS, Hosts
+from tests.rigs.hosts.installed import CLIENT, installed
 from tests.rigs.hosts.recipes import RECIPES
 from tests.rigs.hosts.second_month import checked_writes, do_jobs, fail_over
 
@@ -62,6 +62,14 @@ def test_hosts_are_upgraded_from_debian_12(built: packages.Packages, tmp_path: P
         with checked_writes(demo) as applications:
             system_upgrade.upgrade_postgresql(demo, applications)
         check_failover(demo)
+
+
+def test_the_workflows_trial_of_a_package(built: packages.Packages) -> None:
+    with Hosts({"db1": 11}, CLIENT, debian_13()) as hosts:
+        [host] = hosts.by_name.values()
+        host.receive(built.program)
+        host.receive(packages.ROOT / ".ci/try-package")
+        host.sh("mkdir dist; mv pgregent_*.deb dist; ./try-package")
 
 
 def test_an_operators_jobs_in_a_row(built: packages.Packages, tmp_path: Path) -> None:

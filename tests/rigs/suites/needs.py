@@ -145,7 +145,7 @@ NEEDS: Mapping[str, Need] = {
         {
             "systemd-analyze": "systemd",
             "/lib/systemd/systemd": "systemd",
-            "/usr/share/doc/python3-venv": "python3-venv",
+            "/usr/bin/python3": "python3",
         }
     ),
     "vip-manager": Need({"vip-manager": "vip-manager"}),
