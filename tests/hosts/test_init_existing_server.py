@@ -14,10 +14,10 @@ from pgregent.agent.state_file import StateFile
 from pgregent.config.dynamic import DYNAMIC_HBA
 from pgregent.config.load import check_config
 from pgregent.config.schema import AgentConfig
+from pgregent.config.yaml_edit import overlay
 from pgregent.core.errors import Refused
 from pgregent.hosts import existing_server, ownership, systemd
 from pgregent.hosts.existing_server import Pending
-from pgregent.hosts.yaml_overlay import overlay
 from pgregent.postgres.conf.auto_conf import parse_settings
 from pgregent.postgres.system.plain_server import RunningServer
 from tests.hosts.init_helpers import FOURTH, HOSTS, contents, edit, out, run

@@ -7,9 +7,9 @@ from typing import Any
 import pytest
 import yaml
 
+from pgregent.config.yaml_edit import overlay
 from pgregent.hosts import certificates
 from pgregent.hosts.pgbackrest import parse_options
-from pgregent.hosts.yaml_overlay import overlay
 from tests.hosts.init_helpers import HOSTS, contents, edit, share
 from tests.hosts.sandbox_helpers import Host, host
 

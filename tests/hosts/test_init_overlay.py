@@ -3,7 +3,7 @@
 import pytest
 import yaml
 
-from pgregent.hosts.yaml_overlay import overlay
+from pgregent.config.yaml_edit import overlay
 
 
 @pytest.mark.parametrize("own", [["basebackup"], []])
@@ -11,3 +11,9 @@ def test_a_list_replaces_one_that_an_option_has_added(own: list[str]) -> None:
     added = overlay("postgresql:\n  port: 1\n", {"postgresql": {"methods": ["pgbackrest"]}})
     text = overlay(added, {"postgresql": {"methods": own}})
     assert yaml.safe_load(text) == {"postgresql": {"port": 1, "methods": own}}
+
+
+def test_an_edited_file_keeps_its_indentation_comments_and_other_keys() -> None:
+    text = "postgresql:\n    # Ours.\n    parameters: {jit: 1}\n    port: 1  # Not 5432.\n"
+    changed = overlay(text, {"postgresql": {"parameters": {"ssl": True}, "port": 1}})
+    assert changed == text.replace(" {jit: 1}", "\n      jit: 1\n      ssl: true")

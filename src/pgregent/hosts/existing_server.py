@@ -18,12 +18,12 @@ from pgregent.agent.state_file import StateFile
 from pgregent.config.load import check_config
 from pgregent.config.schema import AgentConfig
 from pgregent.config.types import HostPort
+from pgregent.config.yaml_edit import overlay
 from pgregent.core.errors import Refused
 from pgregent.hosts import other_hosts, ownership, systemd
 from pgregent.hosts.merge import read_text
 from pgregent.hosts.services import ETC, POSTGRESQL_PORT, SERVICES
 from pgregent.hosts.step import Step
-from pgregent.hosts.yaml_overlay import overlay
 from pgregent.postgres.conf import plain_files
 from pgregent.postgres.formats.conf_format import BASE_CONF, ROLE_CONF
 from pgregent.postgres.system.plain_server import RunningServer, running_servers

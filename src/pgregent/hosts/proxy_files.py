@@ -10,6 +10,7 @@ from collections.abc import Collection
 from dataclasses import dataclass
 from typing import Any
 
+from pgregent.config.yaml_edit import overlay
 from pgregent.entry import haproxy
 from pgregent.hosts import hba_lines
 from pgregent.hosts.services import (
@@ -24,7 +25,6 @@ from pgregent.hosts.services import (
     STATS_PORT,
     Manifest,
 )
-from pgregent.hosts.yaml_overlay import overlay
 
 CLIENTS = "    # The members. Clients of HAProxy arrive from these addresses, too.\n"
 """In agent.yml, this precedes the lines that admit every role through the proxies."""

@@ -16,6 +16,7 @@ from pgregent.config.load import check_config, format_errors
 from pgregent.config.schema import AgentConfig
 from pgregent.config.types import HostPort
 from pgregent.config.yaml_document import Finding
+from pgregent.config.yaml_edit import overlay
 from pgregent.core.errors import Refused
 from pgregent.entry import haproxy, pgbouncer
 from pgregent.hosts import cluster_file, hba_lines, keepalived, pgbackrest, proxy_files, sites
@@ -42,7 +43,6 @@ from pgregent.hosts.services import (
     WATCH_ENV,
     Manifest,
 )
-from pgregent.hosts.yaml_overlay import overlay
 from pgregent.postgres.conf import wal_sizes
 
 SLOT_LIMIT = "10GB"

@@ -7,10 +7,10 @@ from pathlib import Path
 from typing import Any
 
 from pgregent.config.dynamic import DYNAMIC_HBA
+from pgregent.config.yaml_edit import overlay
 from pgregent.core.errors import Refused
 from pgregent.hosts.merge import read_text
 from pgregent.hosts.services import Manifest
-from pgregent.hosts.yaml_overlay import overlay
 from pgregent.utilities.atomic_files import write_file
 
 RECORD = Path("/var/lib/pgregent/installed/upstream.json")
