@@ -1,14 +1,16 @@
 """The CAs of hosts and of pods follow the same rules, and those of earlier releases still work."""
 
-import os
-import shutil
+import ssl
 import subprocess
+import sys
+import time
 from collections.abc import Callable
 from pathlib import Path
 
 import pytest
 
-from pgregent.adapters import openssl
+from pgregent.adapters import x509
+from pgregent.adapters.certificates import expiry_times
 from pgregent.hosts import certificates
 from pgregent.hosts.certificates import Ca
 from pgregent.kubernetes import authority
@@ -24,6 +26,13 @@ STORED = {
     "-addext basicConstraints=critical,CA:TRUE,pathlen:0",
     "of pods in 0.6": f"{_EC} -subj /CN=pods {_SIGNS}",
     "with RSA, as Helm makes it": f"-newkey rsa:2048 -subj /CN=helm {_SIGNS}",
+    "with P-384": f"-newkey ec -pkeyopt ec_paramgen_curve:P-384 -subj /C=DE/CN=own {_SIGNS}",
+    "with Ed25519": f"-newkey ed25519 -subj /CN=own {_SIGNS}",
+    "with Ed448": f"-newkey ed448 -subj /CN=own {_SIGNS}",
+    "with RSA-PSS": f"-newkey rsa-pss -subj /CN=own {_SIGNS}",
+    "with the serial number 0": f"{_EC} -subj /CN=own -set_serial 0 {_SIGNS}",
+    "with a chosen identifier": f"{_EC} -subj /CN=own -addext subjectKeyIdentifier=0102 "
+    f"-addext authorityKeyIdentifier=none {_SIGNS}",
 }
 
 
@@ -42,7 +51,7 @@ def for_host(ca: Ca, previous: str = "") -> str:
 
 def for_pod(ca: Ca) -> str:
     root = ca.certificates.encode()
-    _, request = openssl.new_key("/CN=pg-0")
+    _, request = x509.new_request("CN=pg-0")
     secret = {"ca.crt": root, "tls.crt": root, "tls.key": ca.key.encode()}
     return authority.sign(secret, request.encode(), b"subjectAltName=DNS:db1\n").decode()
 
@@ -52,10 +61,15 @@ def made_with(options: str, place: Path) -> Ca:
     return Ca(certificates=(place / "crt").read_text(), key=(place / "key").read_text())
 
 
-def require_accepted(certificate: str, ca: Ca) -> None:
+def openssl(words: str, given: str, place: Path) -> str:
+    return subprocess.check_output(["openssl", *words.split()], input=given, cwd=place, text=True)
+
+
+def require_accepted(certificate: str, ca: Ca, place: Path) -> None:
     """Python's clients are this strict from 3.13 on."""
-    strictly = ("-x509_strict", "-purpose", "sslserver", "-verify_hostname", "db1")
-    openssl.run("verify", *strictly, "-CAfile", "ca", stdin=certificate, ca=ca.certificates)
+    (place / "roots").write_text(ca.certificates)
+    strictly = "-x509_strict -purpose sslserver -verify_hostname db1"
+    openssl(f"verify {strictly} -CAfile roots", certificate, place)
 
 
 both_cas = pytest.mark.parametrize("create", [of_hosts, of_pods])
@@ -63,21 +77,58 @@ both_issuers = pytest.mark.parametrize("issue", [for_host, for_pod])
 
 
 @both_cas
-def test_a_new_ca_has_any_name_and_needs_no_configuration_of_the_system(
-    create: Callable[[str], Ca], monkeypatch: pytest.MonkeyPatch
+def test_a_new_ca_has_any_name_and_needs_no_program(
+    create: Callable[[str], Ca], monkeypatch: pytest.MonkeyPatch, tmp_path: Path
 ) -> None:
-    monkeypatch.setenv("OPENSSL_CONF", os.devnull)
-    for ca in (create("pg"), create("n" * 53)):
-        require_accepted(for_host(ca), ca)
-        require_accepted(for_pod(ca), ca)
-        assert "CA:TRUE, pathlen:0" in openssl.run("x509", "-text", stdin=ca.certificates)
+    for name in ("pg", "n" * 53):
+        with monkeypatch.context() as patch:
+            patch.setenv("PATH", str(tmp_path))
+            ca = create(name)
+            issued = (for_host(ca), for_pod(ca))
+        for certificate in issued:
+            require_accepted(certificate, ca, tmp_path)
+        assert "CA:TRUE, pathlen:0" in openssl("x509 -text", ca.certificates, tmp_path)
 
 
 @both_issuers
 @pytest.mark.parametrize("kind", STORED)
 def test_a_stored_ca_still_issues(issue: Callable[[Ca], str], kind: str, tmp_path: Path) -> None:
     ca = made_with(STORED[kind], tmp_path)
-    require_accepted(issue(ca), ca)
+    require_accepted(issue(ca), ca, tmp_path)
+
+
+@both_issuers
+def test_a_key_may_be_encrypted_only_with_an_empty_passphrase(
+    issue: Callable[[Ca], str], tmp_path: Path
+) -> None:
+    ca = of_hosts("pg")
+
+    def with_key(options: str) -> Ca:
+        return Ca(certificates=ca.certificates, key=openssl(options, ca.key, tmp_path))
+
+    require_accepted(issue(with_key("pkey -traditional")), ca, tmp_path)
+    require_accepted(issue(with_key("pkey -aes256 -passout pass:")), ca, tmp_path)
+    for form in ("", "-traditional"):
+        with refused("", "encrypted"):
+            issue(with_key(f"pkey {form} -aes256 -passout pass:secret"))
+
+
+@both_issuers
+def test_a_ca_without_extensions_still_issues(issue: Callable[[Ca], str], tmp_path: Path) -> None:
+    ca = made_with(f"-config /dev/null {_EC} -subj /CN=own", tmp_path)
+    openssl("verify -CAfile crt", issue(ca), tmp_path)
+
+
+def test_an_intermediate_ca_issues_only_under_its_root(tmp_path: Path) -> None:
+    root = made_with(f"{_EC} -subj /CN=root {_SIGNS}", tmp_path)
+    (below := tmp_path / "below").mkdir()
+    ca = made_with(f"{_EC} -subj /CN=below -CA ../crt -CAkey ../key {_SIGNS}", below)
+    both = Ca(certificates=root.certificates + ca.certificates, key=ca.key)
+    require_accepted(for_host(both), both, tmp_path)
+    secret = {"tls.crt": ca.certificates.encode(), "tls.key": ca.key.encode()}
+    authority.check(secret | {"ca.crt": root.certificates.encode()})
+    with refused("", "would reject"):
+        authority.check(secret | {"ca.crt": ca.certificates.encode()})
 
 
 def test_a_stored_certificate_of_a_host_is_kept(tmp_path: Path) -> None:
@@ -90,34 +141,38 @@ def test_a_stored_certificate_of_a_host_is_kept(tmp_path: Path) -> None:
 
 
 @both_issuers
+@pytest.mark.parametrize(
+    "options",
+    [
+        "-config /dev/null -addext basicConstraints=CA:FALSE",
+        "-addext nameConstraints=permitted;DNS:example.org",
+    ],
+)
 def test_nothing_is_issued_that_no_peer_would_accept(
-    issue: Callable[[Ca], str], tmp_path: Path
+    issue: Callable[[Ca], str], options: str, tmp_path: Path
 ) -> None:
-    leaf = f"-config /dev/null {_EC} -subj /CN=server -addext basicConstraints=CA:FALSE"
-    with refused("", "openssl verify"):
-        issue(made_with(leaf, tmp_path))
+    with refused("", "would reject"):
+        issue(made_with(f"{_EC} -subj /CN=own {options}", tmp_path))
 
 
-@both_cas
-def test_a_missing_program_is_named(
-    create: Callable[[str], Ca], tmp_path: Path, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    monkeypatch.setenv("PATH", str(tmp_path))
-    with refused("", "openssl is not installed"):
-        create("pg")
+def test_expiry_times_are_read_from_each_form_of_a_certificate(tmp_path: Path) -> None:
+    ca = made_with(STORED["with the serial number 0"], tmp_path)
+    trusted = openssl("x509 -addtrust serverAuth", ca.certificates, tmp_path)
+    (file := tmp_path / "all.pem").write_text(ca.certificates + trusted + for_host(ca))
+    days = [round((at - time.time()) / 86400) for at in expiry_times(file)]
+    assert days == [9, 9, certificates.HOST_DAYS]
+    for text in (ca.key, ssl.DER_cert_to_PEM_cert(b"damaged")):
+        file.write_text(text)
+        with pytest.raises(ValueError, match="certificate"):
+            expiry_times(file)
 
 
-@both_cas
-def test_no_key_is_written_to_a_disk(
-    create: Callable[[str], Ca], tmp_path: Path, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    """A script in front of openssl keeps the files that each call had."""
-    seen, program = tmp_path / "seen", tmp_path / "openssl"
-    keep = f"status=$?; cat ./* >> {seen}; exit $status"
-    program.write_text(f'#!/bin/sh\n{shutil.which("openssl")} "$@"\n{keep}\n')
-    program.chmod(0o755)
-    monkeypatch.setenv("PATH", f"{tmp_path}:{os.environ['PATH']}")
-    ca = create("pg")
-    for_host(ca)
-    for_pod(ca)
-    assert "CERTIFICATE" in seen.read_text() and "PRIVATE KEY" not in seen.read_text()
+def test_an_agent_reads_them_without_loading_the_library(tmp_path: Path) -> None:
+    (file := tmp_path / "ca.crt").write_text(of_hosts("pg").certificates)
+    program = f"""
+import pathlib, sys, pgregent.daemon.main, pgregent.daemon.wiring
+from pgregent.agent.certificates import expiry_times
+assert expiry_times(pathlib.Path({str(file)!r}))
+assert "cryptography.x509" not in sys.modules
+"""
+    subprocess.run([sys.executable, "-c", program], check=True)

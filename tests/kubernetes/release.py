@@ -17,7 +17,7 @@ from typing import Any
 import psycopg
 from psycopg.conninfo import make_conninfo
 
-from pgregent.adapters import openssl
+from pgregent.adapters import x509
 from pgregent.api.client import Statuses, fetch_statuses
 from pgregent.drill.verdict import lost_or_repeated
 from pgregent.drill.writers import Pace
@@ -254,9 +254,9 @@ class Release:
         ca = {**self.data("active-ca"), "ca.crt": self.data("active-client")["ca.crt"]}
         file = self.cluster.directory / f"{self.namespace}-{self.name}-client.pem"
         if not (file.exists() and file.read_text().endswith(ca["tls.crt"])):
-            key, request = openssl.new_key("/CN=test")
+            key, request = x509.new_request("CN=test")
             issuer = {name: text.encode() for name, text in ca.items()}
-            chain = authority.sign(issuer, request.encode(), b"extendedKeyUsage=clientAuth\n")
+            chain = authority.sign(issuer, request.encode(), b"")
             file.touch(mode=0o600)
             file.write_text(key + chain.decode())
         return {"sslcert": str(file), "sslkey": str(file)}

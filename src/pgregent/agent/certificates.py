@@ -89,9 +89,10 @@ class _Reader:
         self.fingerprints: dict[Path, tuple[str, ...]] = {}
 
     def read(self, paths: set[Path]) -> None:
+        """Raises Unavailable, and then reads that file again the next time."""
         for path in paths:
             if (found := stamp(path)) != self._stamps.get(path):
-                self._stamps[path] = found
                 with contextlib.suppress(OSError, ValueError):
                     self.times[path] = expiry_times(path)
                     self.fingerprints[path] = fingerprints(path.read_bytes())
+                self._stamps[path] = found

@@ -252,7 +252,7 @@ def _read_files(
                     changed_ago=now - path.stat().st_mtime,
                 )
             )
-        except (OSError, ValueError) as error:
+        except (OSError, ValueError, Unavailable) as error:
             why = error.strerror if isinstance(error, OSError) else error
             unchecked.append(Unchecked(what=f"{key} ({path})", why=str(why)))
     return replace(facts, certificates=tuple(certificates), unchecked=tuple(unchecked))

@@ -1,26 +1,20 @@
 """A cluster's own CA and its hosts' certificates."""
 
 import re
-import tempfile
 import time
-from collections.abc import Iterable
+from collections.abc import Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field
 from pathlib import Path
 
-from pgregent.adapters import openssl
-from pgregent.adapters.certificates import expiry_times, fingerprints
+from pgregent.adapters import x509
+from pgregent.adapters.certificates import fingerprints
 from pgregent.adapters.dns import is_address
-from pgregent.adapters.openssl import OpensslFailed
 from pgregent.core.errors import Refused
+from pgregent.hosts.merge import read_text
 
 CA_DAYS = 20 * 365
 HOST_DAYS = 5 * 365
-_EXTENSIONS = """
-basicConstraints = CA:FALSE
-keyUsage = digitalSignature
-extendedKeyUsage = {}
-"""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -35,20 +29,14 @@ def _split(text: str) -> list[str]:
     return re.findall("-----BEGIN CERTIFICATE-----[^-]*-----END CERTIFICATE-----", text)
 
 
-def _output(*arguments: str, stdin: str, **files: str) -> str:
-    """Return what openssl prints; empty if it fails."""
-    with suppress(OpensslFailed):
-        return openssl.run(*arguments, stdin=stdin, **files)
-    return ""
-
-
-def is_valid(certificate: str, roots: str) -> bool:
-    return bool(_output("verify", "-CAfile", "roots", stdin=certificate, roots=roots))
+def is_valid(pem: str, roots: str) -> bool:
+    """Whether a peer that trusts `roots` accepts a host with this key and certificate."""
+    return not x509.why_rejected(pem, roots)
 
 
 def new_ca(name: str) -> Ca:
-    """Create a CA with its key. Raises Refused."""
-    key, certificate = openssl.new_ca(name, CA_DAYS)
+    """Create a CA with its key."""
+    key, certificate = x509.new_ca(name, CA_DAYS)
     return Ca(certificates=certificate, key=key)
 
 
@@ -66,18 +54,15 @@ def have_common(one: str, other: str) -> bool:
 
 def have_expired(certificates: str) -> bool:
     """True if all of them have."""
-    with tempfile.NamedTemporaryFile("w", encoding="utf-8") as file, suppress(ValueError):
-        file.write(certificates)
-        file.flush()
-        return max(expiry_times(Path(file.name))) < time.time()
+    with suppress(ValueError):
+        return max(x509.expiry_times(certificates)) < time.time()
     return False
 
 
 def find_issuer(ca: Ca, key_file: Path) -> str:
     """Return the certificate of the CA's key, which came from `key_file`. Raises Refused."""
-    public = _output("pkey", "-pubout", "-passin", "pass:", stdin=ca.key)
     for one in _split(ca.certificates):
-        if public and _output("x509", "-noout", "-pubkey", stdin=one) == public:
+        if x509.is_key_of(one, ca.key):
             if have_expired(one):
                 raise Refused(f"the CA of {key_file} has expired: run `pgregent init --new-ca`")
             return one
@@ -91,7 +76,7 @@ def issue(
     ca: Ca,
     key_file: Path,
     host: str,
-    names: Iterable[str],
+    names: Sequence[str],
     previous: str,
     *,
     is_server_only: bool = False,
@@ -104,16 +89,20 @@ def issue(
     if previous.startswith(header) and is_valid(previous, ca.certificates):
         return previous
     issuer = find_issuer(ca, key_file)
-    # ::1 is not in the header, so that the certificates of earlier releases are kept.
-    usage = "serverAuth" if is_server_only else "serverAuth,clientAuth"
-    extensions = f"subjectAltName = {alternatives},IP:::1{_EXTENSIONS.format(usage)}"
+    # No common name: with authentication, etcd's gateway rejects a client that has one.
+    key, request = x509.new_request(f"OU={host},O=pgregent")
     try:
-        # No common name: with authentication, etcd's gateway rejects a client that has one.
-        key, request = openssl.new_key(f"/O=pgregent/OU={host}")
-        signed = openssl.sign(
-            request, extensions, HOST_DAYS, issuer=issuer, key=ca.key, roots=ca.certificates
+        signed = x509.sign(
+            request,
+            # ::1 is not in the header, so that the certificates of earlier releases are kept.
+            (*names, "::1"),
+            HOST_DAYS,
+            issuer=issuer,
+            key=ca.key,
+            roots=ca.certificates,
+            is_server_only=is_server_only,
         )
-    except OpensslFailed as error:
+    except Refused as error:
         raise Refused(f"could not issue a certificate with {key_file}: {error}") from error
     return header + key + signed
 
@@ -126,8 +115,6 @@ def issuers(ca: Path, certificate: Path) -> set[str]:
 
 def verify(ca: Path, certificate: Path) -> None:
     """Raise Refused unless the certificate is valid now."""
-    try:
-        openssl.run("verify", "-CAfile", str(ca.absolute()), str(certificate.absolute()))
-    except OpensslFailed as error:
+    if why := x509.why_rejected(read_text(certificate) or "", read_text(ca) or ""):
         advice = "check this host's clock, or run `pgregent init --renew`"
-        raise Refused(f"{certificate} is not valid: {advice}; {error}") from error
+        raise Refused(f"{certificate} is not valid: {advice}; {why}")
