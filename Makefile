@@ -1,8 +1,9 @@
 PYTHON = python3
 VENV = .venv
 BIN = $(VENV)/bin
+PIP = $(BIN)/pip3.15
 
-.PHONY: help install dev up test test-all test-changed bugs check docs deb rpm lock bench figures race sim chaos soak scenario
+.PHONY: help install dev up test test-all test-changed bugs check docs deb rpm lock lock-python bench figures race sim chaos soak scenario
 .NOTPARALLEL:
 
 help:
@@ -21,6 +22,7 @@ help:
 	@echo "make chart          pack the Helm chart into dist/"
 	@echo "make release        build these five and the manual's site into dist/, with their checksums"
 	@echo "make lock           write the newest versions to requirements.lock (UPGRADE= keeps those that still fit)"
+	@echo "make lock-python    pin the newest Python 3.15 and OpenSSL for the packages; needs micromamba"
 	@echo "make bench          measure failover times beside those of a script (ROUNDS=10; BENCH=--help)"
 	@echo "make figures        measure all figures of docs/benchmarks.md, as root (ONLY=race)"
 	@echo "make race           compare failover times with Patroni, pg_auto_failover and repmgr, as root (ROUNDS=6),"
@@ -31,35 +33,43 @@ help:
 	@echo "make scenario       run random operations with backups, subscribers and a standby cluster, as root"
 	@echo "                    (POSTGRESQL=15,16,17,18 MODE=sync DCS=etcd SEED=1 OPERATIONS=100)"
 
-# Only once: repeated with another Python, this would leave a mix of the two that cannot run.
+# Prints the path of a Python 3.15 that can create an environment, and fails with any other Python.
 # Under root, servers run as another user, who cannot follow a link to Python in root's home.
-$(BIN)/pip:
-	"$$($(PYTHON) -c 'import os, sys; print(os.path.realpath(sys.executable))')" -m venv $(VENV)
+IF_IT_FITS = -c 'import ensurepip, os, sys; \
+	print(os.path.realpath(sys.executable)) if sys.version_info[:2] == (3, 15) else sys.exit(1)'
+
+# An environment of another Python is replaced. Without Python 3.15, we fetch that of the packages.
+$(PIP):
+	@command -v $(PYTHON) >/dev/null || { echo "$(PYTHON) is missing: install 3.9 or newer" >&2; exit 2; }
+	@if [ -f $(VENV)/pyvenv.cfg ]; then rm -rf $(VENV); else rm -rf $(VENV)/interpreter; fi
+	@python=$$($(PYTHON) $(IF_IT_FITS) 2>/dev/null || python3.15 $(IF_IT_FITS) 2>/dev/null || \
+		$(PYTHON) deploy/interpreter/fetch.py $(VENV)/interpreter) && \
+		echo "creating $(VENV) with $$python" && "$$python" -m venv $(VENV)
 
 QUIET = --quiet --disable-pip-version-check
 # Installs these sections of the lock file, and this checkout.
 define install
 $(BIN)/python deploy/lock.py install build $(QUIET)
 $(BIN)/python deploy/lock.py install $(1) $(QUIET)
-$(BIN)/pip install $(QUIET) --no-deps --no-build-isolation -e .
+$(PIP) install $(QUIET) --no-deps --no-build-isolation -e .
 endef
 
 install: $(VENV)/.installed
-$(VENV)/.installed: pyproject.toml requirements.lock | $(BIN)/pip
+$(VENV)/.installed: pyproject.toml requirements.lock $(PIP)
 	$(call install,runtime embedded)
 	touch $@
 
 # `make test` does not wait for the tools of `make check`, which are most of the files.
-$(VENV)/.installed-test: pyproject.toml requirements.lock | $(BIN)/pip
+$(VENV)/.installed-test: pyproject.toml requirements.lock $(PIP)
 	$(call install,runtime embedded test)
 	touch $(VENV)/.installed $@
 
-$(VENV)/.installed-docs: pyproject.toml requirements.lock | $(BIN)/pip
+$(VENV)/.installed-docs: pyproject.toml requirements.lock $(PIP)
 	$(call install,runtime docs)
 	touch $@
 
 dev: $(VENV)/.installed-dev $(BIN)/pgregent-sim
-$(VENV)/.installed-dev: pyproject.toml requirements.lock | $(BIN)/pip
+$(VENV)/.installed-dev: pyproject.toml requirements.lock $(PIP)
 	$(call install,runtime docs embedded test dev)
 	touch $(VENV)/.installed $(VENV)/.installed-test $(VENV)/.installed-docs $@
 
@@ -85,24 +95,27 @@ wheel: install
 # BASE is a postgres image, or a plain Debian whose archive has these VERSIONS of PostgreSQL.
 BASE = postgres:18-trixie
 VERSIONS = 18
-image:
-	@$(PYTHON) deploy/release.py image --base $(BASE) --versions $(VERSIONS)
+image: $(PIP)
+	@$(BIN)/python deploy/release.py image --base $(BASE) --versions $(VERSIONS)
 
 docs-archive: docs
-chart docs-archive checksums:
-	@$(PYTHON) deploy/release.py $@
+chart docs-archive checksums: $(PIP)
+	@$(BIN)/python deploy/release.py $@
 
-check-version:
-	@$(PYTHON) deploy/release.py check-version $${RELEASE_TAG:+--tag "$$RELEASE_TAG"}
+check-version: $(PIP)
+	@$(BIN)/python deploy/release.py check-version $${RELEASE_TAG:+--tag "$$RELEASE_TAG"}
 
 # The targets that need further programs come first, so that a missing one is reported at once.
 release: check-version chart image rpm deb wheel docs-archive checksums
 
-# It does not depend on `install`: a new Python may have no wheels of the locked versions.
+# It does not depend on `install`, which fails while the lock file is out of date.
 UPGRADE = --upgrade
-lock: | $(BIN)/pip
-	$(BIN)/pip install $(QUIET) --upgrade uv
+lock: $(PIP)
+	$(PIP) install $(QUIET) --upgrade uv
 	$(BIN)/python deploy/lock.py write $(UPGRADE)
+
+lock-python: $(PIP)
+	$(BIN)/python -m deploy.interpreter.pin
 
 # The tests of one file share servers, so a file stays in one process.
 test: $(VENV)/.installed-test

@@ -62,7 +62,7 @@ def _resolve(requirements: list[str], folder: Path, *options: str | Path) -> str
     given.write_text("\n".join(requirements))
     result.write_text(LOCK.read_text() if LOCK.exists() else "")
     uv = ("uv", "pip", "compile", "--quiet", "--system-certs", "--no-header", "--no-annotate")
-    uv += ("--universal", "--python-version", "3.11", "--generate-hashes")
+    uv += ("--universal", "--python-version", "3.15", "--generate-hashes")
     _run(*uv, given, "--output-file", result, *options)
     return result.read_text()
 
