@@ -4,6 +4,7 @@ import json
 import os
 import re
 import signal
+import ssl
 from collections.abc import Iterator
 from pathlib import Path
 from uuid import uuid4
@@ -69,6 +70,7 @@ def test_a_failover_can_be_followed_across_the_members(hosts: ConfiguredCluster)
     assert times == sorted(times)
     members = "\n".join(archive.section("Members"))
     assert len(re.findall(rf"pgregent {__version__}, PostgreSQL \d+\.\d+, Python 3", members)) == 3
+    assert members.count(f", OpenSSL {ssl.OPENSSL_VERSION.split()[1]},") == 3
     assert re.search(r"version 3\.\d+", archive.section("DCS")[0])
     assert new in archive.files["history.txt"] and new in archive.files["why.txt"]
     assert "background work of" in archive.files["doctor.txt"]

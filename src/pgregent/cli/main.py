@@ -210,6 +210,18 @@ class Commands(Program, click.Group):
         sys.exit(code)
 
 
+def _show_versions(context: click.Context, _option: click.Parameter, is_given: bool) -> None:
+    """Programs parse the standard output, so it has only pgregent's own version."""
+    if not is_given or context.resilient_parsing:
+        return
+    from pgregent.report.runtime import runtime_versions
+
+    click.echo(f"pgregent, version {__version__}")
+    for program, version in runtime_versions().items():
+        click.echo(f"{program} {version}", err=True)
+    context.exit()
+
+
 @click.group(
     cls=Commands,
     context_settings={"help_option_names": ["-h", "--help"], "max_content_width": 100},
@@ -218,7 +230,14 @@ class Commands(Program, click.Group):
         "Show a command's options and examples.": "pgregent switchover --help",
     },
 )
-@click.version_option(__version__, prog_name="pgregent")
+@click.option(
+    "--version",
+    is_flag=True,
+    is_eager=True,
+    expose_value=False,
+    callback=_show_versions,
+    help="Show the versions of pgregent, Python and OpenSSL.",
+)
 @click.option("-c", "--config", metavar="FILE.yml", help="The same as -c after the command.")
 @click.option("-d", "--dir", metavar="DIR", help="The same as -d after the command.")
 def main(**_leading: str | None) -> None:

@@ -30,6 +30,7 @@ from pgregent.core.errors import Refused
 from pgregent.messages.report import Entry, MemberPart, ReadMember
 from pgregent.postgres.saved import incidents
 from pgregent.report import logs
+from pgregent.report.runtime import runtime_versions
 from pgregent.stalls import recorder
 from pgregent.utilities.json_objects import parse_object
 
@@ -157,11 +158,11 @@ def read_member(member: Member, request: ReadMember) -> MemberPart:
 
 
 def host_versions() -> dict[str, str]:
-    """Return the versions of this process's pgregent, Python and operating system."""
+    """Return the versions of this process's pgregent, Python, OpenSSL and operating system."""
     system = f"{platform.system()} {platform.release()} {platform.machine()}"
     with suppress(OSError):
         system = f"{platform.freedesktop_os_release()['PRETTY_NAME']}, {system}"
-    return {"pgregent": __version__, "Python": platform.python_version(), "OS": system}
+    return {"pgregent": __version__, **runtime_versions(), "OS": system}
 
 
 def _data_version(data_dir: Path) -> dict[str, str]:

@@ -36,11 +36,10 @@ def summary(
     found: Collected, files: Sequence[str], missing: Sequence[str], mask: Callable[[str], str]
 ) -> str:
     """Return the text. `files` are the names of the other files, and `mask` removes secrets."""
-    own = host_versions()
     sections = {
         f"Report on the cluster {found.scope}": [
             f"taken at {format_time(found.taken_at)} UTC on {socket.gethostname()}",
-            f"by pgregent {own['pgregent']} with Python {own['Python']} on {own['OS']}",
+            "by " + ", ".join(f"{name} {version}" for name, version in host_versions().items()),
             f"with the entries since {format_time(found.asked.since)} UTC",
         ],
         "State": verdict_lines(found.statuses) or ["unknown: no agent has told it"],
@@ -70,8 +69,8 @@ def _member(found: Collected, name: str) -> Iterator[str]:
         if number := status.get("server_version"):
             versions["PostgreSQL"] = f"{number // 10000}.{number % 10000}"
     yield f"{name}{f' on {part.host}' if part and part.host else ''}: {state}"
-    programs = ("pgregent", "PostgreSQL", "Python", "OS")
-    yield "  " + ", ".join(f"{one} {versions.get(one, 'unknown')}" for one in programs)
+    shown = dict.fromkeys(("pgregent", "PostgreSQL", "Python", "OpenSSL"), "unknown") | versions
+    yield "  " + ", ".join(f"{program} {version}" for program, version in shown.items())
     if times := [entry.at for entry in (part.entries if part else ())]:
         yield f"  entries from {format_time(min(times))} to {format_time(max(times))}"
 
