@@ -22,6 +22,9 @@ jobs:
       - uses: actions/checkout@v7
         with:
           persist-credentials: false
+      - uses: actions/setup-python@v7
+        with:
+          python-version: "3.15"
       - id: list
         run: echo "names=$(python3 -m tests.rigs.suites.areas)" >>"$GITHUB_OUTPUT"
 
@@ -71,9 +74,9 @@ jobs:
             python:3.15-bookworm \
             sh -c "cp -r /checkout /srv/pgregent && cd /srv/pgregent && $COMMAND"
 
-  # The Debian packages and the image run on the distribution's Python. Debian 12 has the oldest.
-  oldest-python:
-    name: make test with Debian 12's Python
+  # The system has no Python 3.15, so make fetches the one that the packages and the image carry.
+  packaged-python:
+    name: make test with the packages' Python
     runs-on: ubuntu-24.04
     container:
       image: debian:12
@@ -83,7 +86,7 @@ jobs:
         LANG: C.UTF-8
     timeout-minutes: 20
     steps:
-      - run: apt-get update -qq && apt-get install -y -qq --no-install-recommends ca-certificates git make python3-venv
+      - run: apt-get update -qq && apt-get install -y -qq --no-install-recommends ca-certificates git make python3
       - uses: actions/checkout@v7
         with:
           persist-credentials: false

@@ -26,13 +26,13 @@ def locked(sections: Iterable[str]) -> list[Requirement]:
     return [Requirement(one) for name in sections for one in _ENTRY.findall(lock.sections()[name])]
 
 
-def applies(requirement: Requirement, extras: Iterable[str] = (), **environment: str) -> bool:
+def applies(requirement: Requirement, extras: Iterable[str] = ()) -> bool:
     marker = requirement.marker
-    return not marker or any(marker.evaluate({**environment, "extra": e}) for e in ("", *extras))
+    return not marker or any(marker.evaluate({"extra": e}) for e in ("", *extras))
 
 
-def versions(sections: Iterable[str], **environment: str) -> dict[str, str]:
-    found = (one for one in locked(sections) if applies(one, **environment))
+def versions(sections: Iterable[str]) -> dict[str, str]:
+    found = (one for one in locked(sections) if applies(one))
     return {one.name: str(one.specifier).removeprefix("==") for one in found}
 
 
@@ -50,15 +50,15 @@ def test_the_file_has_only_versions_and_hashes() -> None:
     assert [line for line in rest[1:] if line] == [f"# [{name}]" for name in lock.wanted()]
 
 
-@pytest.mark.parametrize("python", ["3.11", "3.12", "3.13", "3.14", "3.15"])
-def test_it_satisfies_the_project_on_each_python(python: str) -> None:
-    environment = {"python_version": python, "python_full_version": f"{python}.0"}
+def test_the_lower_bounds_are_the_locked_versions() -> None:
+    """Only those are tested."""
     for section, requirements in lock.wanted().items():
-        found = versions({section, "runtime"}, **environment)
+        found = versions({section, "runtime"})
         for one in map(Requirement, requirements):
-            if applies(one, **environment):
-                version = found.get(canonicalize_name(one.name))
-                assert version and version in one.specifier, f"{one}: {_REMEDY}"
+            version = found.get(canonicalize_name(one.name))
+            assert version and version in one.specifier, f"{one}: {_REMEDY}"
+            [bound] = (part.version for part in one.specifier if part.operator in (">=", "=="))
+            assert bound == version, f"{one}: raise the bound in pyproject.toml to {version}"
 
 
 @pytest.mark.parametrize("names", INSTALLED_TOGETHER)

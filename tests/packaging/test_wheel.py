@@ -1,20 +1,20 @@
 """Tests that the wheel contains the whole package, and runs with only its dependencies installed.
-These range from their lower bounds to their newest versions on the newest Python."""
+These are the newest that pyproject.toml allows; all other tests have its lower bounds."""
 
 import os
+import re
 import shutil
 import subprocess
 import sys
-import tomllib
 import zipfile
 from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
-from packaging.requirements import Requirement
-from packaging.specifiers import SpecifierSet
 
 from deploy import release
+from deploy.interpreter.fetch import fetch
+from pgregent import __version__
 from tests.rigs import timeouts
 from tests.rigs.cluster.cluster import Cluster
 from tests.rigs.cluster.faults import kill_postgres
@@ -98,7 +98,10 @@ def test_the_manual_is_installed(venv: Path) -> None:
 def test_the_command_runs(venv: Path) -> None:
     """`--help` loads every command."""
     command = venv / "bin" / "pgregent"
-    assert succeed(command, "--version").startswith("pgregent, version ")
+    versions = run(command, "--version")
+    assert versions.stdout == f"pgregent, version {__version__}\n"
+    named = re.findall(r"(?m)(Python|OpenSSL) \d+\.\d+\.\d+$", versions.stderr)
+    assert named == ["Python", "OpenSSL", "OpenSSL", "OpenSSL"], versions.stderr
     text = succeed(command, "--help")
     names = [line.split()[0] for line in text.partition("Try:\n")[2].splitlines() if line]
     assert {"agent", "haproxy", "list", "up"} <= set(names), text
@@ -127,28 +130,26 @@ def test_the_guard_runs_as_a_script(venv: Path) -> None:
 def place() -> Iterator[Path]:
     """For an environment, whose PostgreSQL the servers' user has to reach."""
     folder = make_directory("pgregent-test-")
-    yield folder / "environment"
+    yield folder
     shutil.rmtree(folder)
 
 
-def lower_bounds() -> list[str]:
-    """Each dependency of users, in the oldest version that pyproject.toml allows."""
-    project = tomllib.loads((ROOT / "pyproject.toml").read_text())["project"]
-    extras = project["optional-dependencies"]
-    found: list[str] = []
-    for text in (*project["dependencies"], *extras["embedded"], *extras["zookeeper"]):
-        wanted = Requirement(text)
-        [bound] = (part.version for part in wanted.specifier if part.operator == ">=")
-        wanted.specifier = SpecifierSet(f"=={bound}")
-        found.append(str(wanted))
-    return found
+@pytest.fixture(params=["wheel", "git"])
+def origin(request: pytest.FixtureRequest) -> str:
+    """What pip is given. From git, it takes the last commit."""
+    if request.param == "wheel":
+        return request.getfixturevalue("wheel").as_uri()
+    return f"git+{ROOT.as_uri()}"
 
 
-def fails_over(environment: Path, wheel: Path, *versions: str) -> None:
-    """Install as `make up` does, and kill the primary of a cluster."""
+@pytest.mark.needs("git")
+def test_an_installed_cluster_fails_over(origin: str, place: Path) -> None:
+    """The packages' Python is built for an old C library, and so lacks some functions of `os`."""
+    environment = place / "environment"
+    succeed(fetch(place / "python"), "-m", "venv", environment)
     python, command = environment / "bin" / "python", environment / "bin" / "pgregent"
-    pip = (python, "-m", "pip", "install", "--quiet", "--no-compile")
-    succeed(*pip, f"{wheel}[embedded,zookeeper]", *versions, timeout=_INSTALL_S)
+    pip = (python, "-m", "pip", "install", "--quiet")
+    succeed(*pip, f"pgregent[embedded,zookeeper] @ {origin}", timeout=_INSTALL_S)
     assert succeed(python, "-I", "-c", _IMPORT_ALL).startswith(str(environment))
     [bin_dir] = {p.resolve() for p in environment.glob("lib/*/site-packages/*/pginstall18/bin")}
     with Cluster(bin_dir, nodes=2, command=(str(command),)) as cluster:
@@ -160,23 +161,3 @@ def fails_over(environment: Path, wheel: Path, *versions: str) -> None:
         for log in filter(Path.is_file, cluster.logs()):
             text = log.read_text(errors="replace")
             assert "Traceback" not in text, text
-
-
-def conda_environment(place: Path, python: str) -> None:
-    create = ("micromamba", "create", "--quiet", "--yes", "--prefix", place)
-    channel = ("--override-channels", "--channel", "conda-forge")
-    succeed(*create, *channel, "--no-pyc", python, "pip", timeout=_INSTALL_S)
-
-
-@pytest.mark.needs("micromamba")
-def test_a_failover_with_the_lower_bounds(wheel: Path, place: Path) -> None:
-    """The oldest libraries have builds only for the oldest Python."""
-    conda_environment(place, "python=3.11")
-    fails_over(place, wheel, *lower_bounds())
-
-
-@pytest.mark.needs("micromamba")
-def test_a_failover_on_the_newest_python(wheel: Path, place: Path) -> None:
-    """conda-forge builds for an old C library, so its Python also lacks some functions of `os`."""
-    conda_environment(place, "python")
-    fails_over(place, wheel)

@@ -23,9 +23,9 @@ Stamp = tuple[int, int, int, int] | None
 def new_context(
     *, server: bool = False, verify: bool = True, system_cas: bool = False
 ) -> ssl.SSLContext:
-    """Return a context that accepts the same certificates with every version of Python.
+    """Return a context that accepts the certificates that operators commonly have.
 
-    From 3.13 on, Python's default context rejects a CA without keyUsage, as `openssl req -x509`
+    Python's default context rejects a CA without keyUsage, as `openssl req -x509`
     creates it, and accepts an intermediate CA without its root. This context accepts both.
     """
     logging.getLogger("asyncio").addFilter(_is_worth_logging)

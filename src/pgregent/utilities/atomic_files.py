@@ -80,7 +80,7 @@ def temporary_path(path: Path) -> Path:
 
 
 def exists(path: Path) -> bool:
-    """Whether the path exists. Raises OSError if unknown, unlike Path.exists in Python 3.14."""
+    """Whether the path exists. Raises OSError if unknown, unlike Path.exists."""
     try:
         path.stat()
     except (FileNotFoundError, NotADirectoryError):

@@ -2,16 +2,13 @@
 
 import shlex
 import shutil
-import subprocess
 import sys
 from pathlib import Path
 
 import click
-import pytest
 
 import pgregent
 from tests.rigs.postgresql.pg import Servers
-from tests.rigs.waiting import LIMIT_S
 
 # Dies (by DIE_BY) before the DIE_AT-th change or sync in the archive DIE_IN. FASTER: files that
 # other servers put in place, one just before each rename or link.
@@ -45,24 +42,12 @@ main(prog_name="pgregent")
 
 
 def write_program(servers: Servers) -> Path:
-    """A `pgregent` that PostgreSQL's user can run, though it may not reach this interpreter."""
-    owner, program = servers.owner, servers.root / "pgregent"
+    """A `pgregent` that PostgreSQL's user can run, though it may not reach this checkout."""
+    program = servers.root / "pgregent"
     packages = servers.root / "packages"
     for module in (pgregent, click):
         shutil.copytree(module.__path__[0], packages / module.__name__, dirs_exist_ok=True)
-    for python in (sys.executable, "/usr/bin/python3"):
-        words = ["env", f"PYTHONPATH={packages}", python, "-P", "-B", "-c", CODE]
-        program.write_text(f'#!/bin/sh\nexec {shlex.join(words)} "$@"\n')
-        program.chmod(0o755)
-        tried = subprocess.run(
-            [program, "--version"],
-            check=False,
-            capture_output=True,
-            cwd="/",
-            timeout=LIMIT_S,
-            user=None if owner is None else owner.uid,
-            group=None if owner is None else owner.gid,
-        )
-        if tried.returncode == 0:
-            return program
-    pytest.fail(f"no Python that PostgreSQL's user can run: {tried.stderr.decode()[-200:]}")
+    words = ["env", f"PYTHONPATH={packages}", sys.executable, "-P", "-B", "-c", CODE]
+    program.write_text(f'#!/bin/sh\nexec {shlex.join(words)} "$@"\n')
+    program.chmod(0o755)
+    return program
