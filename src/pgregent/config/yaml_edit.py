@@ -1,6 +1,6 @@
 """Changes keys in the text of a YAML file, and keeps its other lines with their comments.
 
-ruamel.yaml was rejected: it writes the whole file anew, with one indentation, so an operator's
+ruamel.yaml was rejected: it rewrites the whole file, with one indentation, so an operator's
 changes to a generated file could no longer be merged line by line.
 """
 
