@@ -2,12 +2,16 @@
 test_proxy_access.py has the real servers."""
 
 import re
+from itertools import product
 
 import pytest
 
+from pgregent.agent.settings import build_server_config
+from pgregent.config.dynamic import Dcs
 from pgregent.config.load import load_config
 from pgregent.hosts.proxy_choice import what_is_open
 from pgregent.hosts.proxy_clients import Server
+from pgregent.postgres.conf import hba
 from tests.hosts.init_helpers import FOURTH, edit
 from tests.hosts.sandbox_helpers import DB1, DB2, DB3, Host, host
 
@@ -96,3 +100,43 @@ def test_a_new_cluster_has_nothing_to_keep_open(host: Host) -> None:
     host.refuses("install", str(host.out / "db1"), "--force", KEEP)
     host.install()
     assert not what_is_open("main", "db1")
+
+
+def resets_sessions(host: Host) -> bool:
+    return "server_reset_query_always = 1" in (host.etc / "pgbouncer.ini").read_text()
+
+
+def test_only_closing_resets_the_poolers_sessions(old: Host) -> None:
+    old.pgregent("init", "--renew")
+    assert "DISCARD ALL" in old.refuses()
+    old.install(KEEP)
+    assert not resets_sessions(old)
+    old.install(CLOSE)
+    assert resets_sessions(old)
+
+
+def test_a_file_that_shares_sessions_is_not_called_closed(old: Host) -> None:
+    edit(old.etc / "pgbouncer.ini", "log_connections", "server_reset_query =\nlog_connections")
+    old.refuses("install", str(old.out / "db1"), "--force", CLOSE)
+
+
+def test_agents_without_tls_are_not_locked_out(old: Host) -> None:
+    file = old.out / "db1/agent.yml"
+    file.write_text(file.read_text().replace("sslmode: verify-full", "sslmode: disable"))
+    old.refuses("install", str(old.out / "db1"), "--force", CLOSE)
+
+
+@pytest.mark.parametrize("options", [(), ("--existing-server", "db2")])
+def test_no_added_line_admits_a_reserved_role_from_a_member(
+    host: Host, options: tuple[str, ...]
+) -> None:
+    host.init("--pgbouncer", *options)
+    config = load_config(host.out / "db1/agent.yml")
+    wide = ["host all,replication all all trust"]
+    dynamic = Dcs.model_validate({"postgresql": {"pg_hba": wide}})
+    lines = build_server_config(config, dynamic, host.out, None).pg_hba
+    for user in ("pgregent", "pgregent_replicator", "postgres", "app"):
+        for database, address in product(("postgres", "replication"), (DB1, DB2, DB3)):
+            login = hba.Login(user=user, database=database, address=address)
+            assert ("trust" in hba.possible_methods(lines, login)) == (user == "app"), login
+    assert ",postgres 0.0.0.0/0 reject" in (host.out / "db1/pgbouncer-hba.conf").read_text()

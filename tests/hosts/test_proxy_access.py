@@ -7,6 +7,7 @@ import re
 import socket
 from collections.abc import Generator
 from contextlib import closing, contextmanager
+from itertools import product
 from pathlib import Path
 
 import psycopg
@@ -14,10 +15,10 @@ import pytest
 
 from tests.rigs.chaos import net
 from tests.rigs.hosts import packages
-from tests.rigs.hosts.demo import Demo, retry
+from tests.rigs.hosts.demo import WRITER, Demo, retry
 from tests.rigs.hosts.hosts import NEEDS, Admin, Host, Hosts
 from tests.rigs.hosts.installed import CLIENT, MEMBERS, manual
-from tests.rigs.hosts.page import DOCS
+from tests.rigs.hosts.page import DOCS, recipe
 from tests.rigs.waiting import LIMIT_S, until
 
 pytestmark = [pytest.mark.needs(*NEEDS, "keepalived", "pgbouncer"), pytest.mark.timeout(1200)]
@@ -123,6 +124,43 @@ def check_table(demo: Demo, writer: dict[str, str], superuser: str, replicator: 
         host.sh(f"{_PSQL} -c SELECT; runuser -u postgres -- env -i psql -X -c SELECT")
 
 
+def admit_writer(demo: Demo) -> dict[str, str]:
+    """Admit the role only through the proxies, with the manual's line."""
+    demo.primary().sh(_PSQL, "CREATE ROLE writer LOGIN SUPERUSER PASSWORD 'secret'")
+    command = recipe("operations.md", "Admit an application", "--add-hba")
+    demo.primary().sh(command.replace("app app", "all writer"))
+    return WRITER
+
+
+def check_wide_lines(demo: Demo, superuser: str, replicator: str) -> None:
+    """Lines for the members' network admit neither the agents' roles nor postgres."""
+    primary = demo.primary()
+    password = demo.password("superuser")
+    primary.sh(_PSQL, f"ALTER ROLE postgres PASSWORD '{password}'")
+    for databases in ("all", "replication"):
+        line = f"host {databases} all 192.0.2.0/24 scram-sha-256"
+        primary.sh(f"pgregent edit-config --add-hba '{line}' --force")
+    passwords = {
+        superuser: password,
+        "postgres": password,
+        replicator: demo.password("replication"),
+    }
+    for host in demo.hosts.values():
+        unlisted = {"user": "unlisted", "password": "secret", "sslmode": "disable"}
+        assert admits(host.address, 5435, unlisted)
+        ways = product(passwords, (5435, 5436, 6432), ("disable", "require"), ("false", "true"))
+        for user, port, sslmode, replication in ways:
+            login = {"user": user, "password": passwords[user], "sslmode": sslmode}
+            assert not admits(host.address, port, login | {"replication": replication}), login
+
+
+def shares_sessions(address: str, login: dict[str, str]) -> bool:
+    with connect(address, 6432, login) as one, connect(address, 6432, login) as other:
+        one.execute("SET lock_timeout = '7min'")
+        one.commit()
+        return other.execute("SHOW lock_timeout").fetchone() == ("7min",)
+
+
 def check_agents_still_log_in(demo: Demo) -> None:
     """Clone a standby, and switch over to it."""
     old = demo.primary()
@@ -143,8 +181,13 @@ def test_a_new_cluster_admits_what_the_manual_says(
     admin = Admin(tmp_path)
     admin.sh(_INIT)
     with cluster(built, admin) as demo:
-        check_table(demo, demo.admit_writer(), "pgregent", "pgregent_replicator")
-        assert not is_reported(demo)
+        writer = admit_writer(demo)
+        check_table(demo, writer, "pgregent", "pgregent_replicator")
+        assert not admits(demo.primary().address, 5432, writer)
+        assert not shares_sessions(VIRTUAL, writer)
+        said = demo.primary().sh("pgregent doctor || true")
+        assert not re.search(r"\[(prox\w+|access_differs|hba_invalid)\]", said), said
+        check_wide_lines(demo, "pgregent", "pgregent_replicator")
         check_agents_still_log_in(demo)
 
 
@@ -156,7 +199,8 @@ def test_an_older_cluster_is_closed_host_by_host(built: packages.Packages, tmp_p
         assert not is_reported(demo)
         demo.on_each(lambda host: host.sh("rm /etc/pgregent/proxies.json"))
         assert is_reported(demo)
-        writer = demo.admit_writer()
+        writer = admit_writer(demo)
+        assert shares_sessions(primary.address, writer)
         unlisted = {"user": "unlisted", "password": "secret"}
         with connect(primary.address, 5435, writer) as staying:
             with connect(public(standby), 5435, unlisted):
@@ -171,4 +215,6 @@ def test_an_older_cluster_is_closed_host_by_host(built: packages.Packages, tmp_p
         assert not is_reported(demo)
         assert "nothing to change" in primary.sh(f"pgregent install {primary.name}")
         check_table(demo, writer, "postgres", "replicator")
+        assert not shares_sessions(primary.address, writer)
+        check_wide_lines(demo, "postgres", "replicator")
         check_agents_still_log_in(demo)

@@ -1,6 +1,7 @@
 """Runs the commands of docs/second-site.md as written, on hosts with systemd. To save work, the
 third host of each site is a witness."""
 
+import re
 import time
 from collections.abc import Generator
 from contextlib import ExitStack, contextmanager
@@ -39,7 +40,12 @@ su postgres -c 'echo ldapserver=localhost ldapbasedn=a ldapbindpasswd=hush > pg_
 _DATA = """
 CREATE ROLE app LOGIN PASSWORD 'app';
 CREATE DATABASE app OWNER app;
+CREATE ROLE report LOGIN PASSWORD 'report';
 """
+_OF_FIRST_SITE = (
+    "hostssl app report 192.0.2.8/30 scram-sha-256",
+    "hostssl app report 192.0.2.12/32 scram-sha-256",
+)
 
 
 @pytest.fixture(scope="module")
@@ -95,6 +101,7 @@ def install_first_site(demo: Demo, built: packages.Packages) -> None:
     demo.on_each(lambda host: host.sh(_SECRET_FILE))
     db1.sh(f"pgregent edit-config --add-hba '{_SECRET_LINE}' --force")
     db1.sh(recipe("gate.md", "Admit the host", "--add-hba"))
+    db1.sh(recipe("operations.md", "Admit an application", "--add-hba"))
     db1.sh(
         "pgregent edit-config --pg statement_timeout=9min --pg max_slot_wal_keep_size=3GB --force"
     )
@@ -210,10 +217,26 @@ def rehearse(demo: Demo) -> None:
     until("the second site has production's rows", lambda: notes(demo, "db5") == {"meanwhile"})
 
 
+def admit_through_both_sites(demo: Demo) -> None:
+    """Lines for the first site's addresses prevent a switch, until the printed command has run."""
+    db1, db4 = demo.known["db1"], demo.known["db4"]
+    options = " ".join(f"--add-hba '{line}'" for line in _OF_FIRST_SITE)
+    for host in (db1, db4):
+        host.sh(f"pgregent edit-config {options} --force")
+    said = refusal(db4, "pgregent switch-cluster --force")
+    command = re.search("`(pgregent edit-config .*samecluster.*?)`", said)
+    assert command is not None, said
+    for host in (db4, db1):
+        host.sh(f"{command[1]} --force")
+
+
 def switch_and_return(demo: Demo) -> None:
     for new, old, site in (("db4", "db1", NEW_HOSTS), ("db1", "db4", MEMBERS)):
         type_lines(demo.known[new], recipe(PAGE, "Switch", "switch-cluster"), "y")
         assert write_note(demo, f"switched to {new}") in site
+        for role in ("app", "report"):
+            login = f"host=127.0.0.1 port=5435 dbname=app user={role} password={role}"
+            demo.known[new].sh(f"psql '{login}' -c SELECT")
         wait_ready(demo.known[old])
 
 
@@ -257,6 +280,7 @@ def test_the_story_of_a_second_site(built: packages.Packages, tmp_path: Path) ->
         execute(demo, "CREATE TABLE notes (text text PRIMARY KEY)")
         with checked_writes(demo):
             rehearse(demo)
+            admit_through_both_sites(demo)
             switch_and_return(demo)
         lose_the_first_site(demo)
 

@@ -21,6 +21,7 @@ from pgregent.postgres.connections.sql import Credentials
 from pgregent.postgres.formats.conf_format import read_custom_conf
 from pgregent.postgres.process import installation
 from pgregent.postgres.server_config import LogicalSlotConfig, ServerConfig, UpstreamCluster
+from pgregent.utilities import same_cluster
 
 _UNLIMITED = {"max_slot_wal_keep_size": "-1"}
 
@@ -77,7 +78,7 @@ def build_server_config(
         post_bootstrap=tuple(shlex.split(config.bootstrap.post_bootstrap or "")),
         peer_superuser=config.bootstrap.peer_superuser,
         creates_buffercache=config.bootstrap.pg_buffercache,
-        pg_hba=config.server_hba(dynamic),
+        pg_hba=tuple(same_cluster.expand(config.server_hba(dynamic), config.member_hosts)),
         pg_ident=config.server_ident(dynamic),
         pg_hosts=config.server_hosts(dynamic),
         initdb_auth=auth_methods(config.bootstrap.initdb),

@@ -28,12 +28,13 @@ from pgregent.core.errors import Refused, Unavailable
     "--close-proxies",
     is_flag=True,
     help="In a cluster from release 0.7 or earlier: let HAProxy and PgBouncer listen only where "
-    "PostgreSQL does, and admit only the roles that you have admitted.",
+    "PostgreSQL does, admit only the roles that you have admitted, and keep their sessions apart.",
 )
 @click.option(
     "--keep-proxies-open",
     is_flag=True,
-    help="In such a cluster: let them go on admitting every role from every network.",
+    help="In such a cluster: let them go on admitting every role from every network, and sharing "
+    "sessions.",
 )
 @accept_change_option
 @keep_option

@@ -499,7 +499,8 @@ class Pgregent(Section):
     peers: Mapping[Name, Address] = Field(
         default={},
         description="the other members' agents, as `name: host:port`; tried when the address "
-        "in the DCS is missing or does not answer",
+        "in the DCS is missing or does not answer. Their hosts are also what [`samecluster`]"
+        "(#who-may-log-in) stands for",
     )
     backup: Annotated[BackupSchedule, RELOADED] = BackupSchedule()
     doctor: Annotated[Doctor, RELOADED] = Doctor()
@@ -641,6 +642,12 @@ class AgentConfig(WithRoleKeys):
             return own or shared
         at = own.index(DYNAMIC_HBA) + 1
         return (*own[:at], *shared, *own[at:])
+
+    @property
+    def member_hosts(self) -> tuple[str, ...]:
+        """The hosts of this member and its configured peers."""
+        hosts = {name: at.host for name, at in self.pgregent.peers.items()}
+        return tuple(sorted({*hosts.values(), hosts.get(self.name, self.postgresql.address.host)}))
 
     def server_ident(self, dcs: Dcs) -> tuple[str, ...]:
         """Return the lines of this member's pg_ident.conf."""

@@ -6,6 +6,11 @@ from pgregent.entry.pgbouncer_lookup import QUERY
 
 WAIT_S = 900
 """Seconds that PgBouncer lets a client wait. A major upgrade can pause it for minutes."""
+RESET = """\
+; Otherwise a client gets the settings, role, temporary tables and locks of the one before it.
+server_reset_query = DISCARD ALL
+server_reset_query_always = 1
+"""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -45,9 +50,7 @@ auth_query = {QUERY}
 
 ; A pause waits for running transactions; in session mode, for all clients to disconnect.
 pool_mode = transaction
-; Otherwise a client gets the settings, role, temporary tables and locks of the one before it.
-server_reset_query = DISCARD ALL
-server_reset_query_always = 1
+{RESET}\
 ; Set the size only here, not per database or user: the watcher lowers it before a pause.
 default_pool_size = 20
 max_client_conn = 900

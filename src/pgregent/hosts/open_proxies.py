@@ -29,6 +29,7 @@ from pgregent.hosts.services import (
 )
 from pgregent.hosts.step import Step
 from pgregent.postgres.conf import hba
+from pgregent.utilities import same_cluster
 from pgregent.utilities.atomic_files import write_file
 
 _MANUAL = "docs/security.md#close-the-proxies-of-an-older-cluster"
@@ -75,6 +76,13 @@ def require_closed(updates: Mapping[str, Update]) -> None:
                 "there, or use --keep-proxies-open",
                 "proxies_open",
             )
+        if proxy_files.shares_sessions(file, update.text):
+            raise Refused(
+                f"your version of {update.path} lets clients share sessions: set "
+                "server_reset_query to DISCARD ALL and server_reset_query_always to 1 there, or "
+                "use --keep-proxies-open",
+                "proxies_open",
+            )
 
 
 def plan(host: Manifest, config: AgentConfig, folder: Path, wish: Wish | None) -> Proxies:
@@ -82,6 +90,8 @@ def plan(host: Manifest, config: AgentConfig, folder: Path, wish: Wish | None) -
     Refused."""
     before = proxy_choice.recorded()
     wanted = wish or (before.proxies if before else None)
+    if wanted == "closed":
+        _require_tls(config)
     is_settled = before is not None and before.proxies == wanted and not before.awaited(host)
     servers = {} if is_settled else proxy_clients.ask_members(config, folder)
     choice = before if before and is_settled else _choose(host, config, wanted, before, servers)
@@ -97,6 +107,16 @@ def plan(host: Manifest, config: AgentConfig, folder: Path, wish: Wish | None) -
         steps=() if choice == before else (Step(f"{text}, also in later installations", record),),
         notes=tuple(notes),
     )
+
+
+def _require_tls(config: AgentConfig) -> None:
+    roles = config.postgresql.authentication
+    if "disable" in (roles.superuser.sslmode, roles.replication.sslmode):
+        raise Refused(
+            "with closed proxies, pg_hba admits the agents only with TLS: remove `sslmode: "
+            "disable` from their roles, or use --keep-proxies-open",
+            "proxies_open",
+        )
 
 
 def _choose(
@@ -146,6 +166,11 @@ def _what_is_open(host: Manifest) -> Iterator[str]:
         "the proxy's address, so whoever reaches a proxy logs in as if from a member, also as the "
         "superuser."
     )
+    if pooler:
+        yield (
+            "A client of PgBouncer can get the settings, role, temporary tables and locks of "
+            "another."
+        )
 
 
 def _question(host: Manifest) -> str:
@@ -168,6 +193,11 @@ def _notes(
         f"Closed proxies listen on {', '.join(addresses)}, and admit only the roles that your own "
         "lines of pg_hba admit from the members' addresses."
     ]
+    if "pgbouncer" in host.services:
+        notes.append(
+            "A closed PgBouncer runs DISCARD ALL after each transaction, which undoes SET and SET "
+            "ROLE without an error: see docs/pgbouncer.md#what-applications-get"
+        )
     if locked_out:
         notes += ["Closing locks out these present clients:", *(f"  {one}" for one in locked_out)]
     notes.append("Clients that are not connected now cannot be seen.")
@@ -201,9 +231,10 @@ def _unadmitted(closing: Closing, config: AgentConfig, servers: Collection[Serve
         login = hba.Login(user=one.role, database=one.database, address=one.address)
         if one.role == closing.superuser:
             found[f"{who}, except from {ETC}/env: give the application a role of its own"] = None
+        elif one.role in closing.reserved_roles:
+            found[f"{who}: give the application a role of its own"] = None
         elif not hba.may_log_in(lines, login):
             names = f"{hba.quote(one.database)} {hba.quote(one.role)}"
-            added = hba_lines.admit(closing.members, names)
-            options = " ".join(f"--add-hba {shlex.quote(line)}" for line in added)
-            found[f"{who}; to admit it, run: pgregent edit-config {options}"] = None
+            line = shlex.quote(f"hostssl {names} {same_cluster.KEYWORD} scram-sha-256")
+            found[f"{who}; to admit it, run: pgregent edit-config --add-hba {line}"] = None
     return [*found]

@@ -2,7 +2,8 @@
 `install` in one that was created with open proxies.
 
 pg_hba sees a proxy's address, which is a member's. So it cannot tell the agents from the proxy's
-clients by address, and demands the host's certificate with the agents' roles.
+clients by address, and demands the host's certificate with the agents' roles. A line after the
+agents' lines rejects all other logins of these roles and of postgres, whatever later lines admit.
 """
 
 import re
@@ -11,7 +12,8 @@ from dataclasses import dataclass
 from typing import Any
 
 from pgregent.config.yaml_edit import overlay
-from pgregent.entry import haproxy
+from pgregent.core.errors import Refused
+from pgregent.entry import haproxy, pgbouncer
 from pgregent.hosts import hba_lines
 from pgregent.hosts.services import (
     CA,
@@ -25,6 +27,7 @@ from pgregent.hosts.services import (
     STATS_PORT,
     Manifest,
 )
+from pgregent.utilities import same_cluster
 
 CLIENTS = "    # The members. Clients of HAProxy arrive from these addresses, too.\n"
 """In agent.yml, this precedes the lines that admit every role through the proxies."""
@@ -32,6 +35,8 @@ CLIENT_CERTIFICATE = "clientcert=verify-ca"
 _PEM = ETC / HOST_PEM
 _OPEN_BIND = re.compile(r"(?m)^ *bind +(?:\*|::|0\.0\.0\.0)?:(\d+)\b.*\n")
 _POOLER_LISTEN = re.compile(r"(?m)^listen_addr *= *(.*)$")
+_POOL_MODE = re.compile(r"(?m)^pool_mode *=.*\n")
+_GUARD = "    # No later line admits these roles through HAProxy or PgBouncer.\n"
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -51,8 +56,13 @@ class Closing:
         own = self.host.address
         return [own, "127.0.0.1", *["::1"] * (":" in own)]
 
+    @property
+    def reserved_roles(self) -> list[str]:
+        """The roles that no client of a proxy may use."""
+        return [*dict.fromkeys((self.superuser, self.replicator, "postgres"))]
+
     def close(self, file: str, text: str) -> str:
-        """Return the text of a file with closed proxies."""
+        """Return the text of a file with closed proxies. Raises Refused."""
         match file:
             case "agent.yml":
                 return self._close_hba(text)
@@ -61,13 +71,15 @@ class Closing:
             case "pgbouncer.ini":
                 rules = f"auth_type = hba\nauth_hba_file = {ETC / POOLER_HBA}\n"
                 text = text.replace("auth_type = scram-sha-256\n", rules)
+                if pgbouncer.RESET not in text:
+                    text = _POOL_MODE.sub(lambda line: line[0] + pgbouncer.RESET, text, 1)
                 return _POOLER_LISTEN.sub(f"listen_addr = {','.join(self.addresses)}", text)
             case _:
                 return text
 
     def pooler_hba(self) -> str:
         """Return the text of PgBouncer's own access rules."""
-        roles = f"{self.superuser},{self.replicator}"
+        roles = ",".join(self.reserved_roles)
         return f"""\
 # PostgreSQL trusts this PgBouncer as it does an agent, so no client may use the agents' roles.
 local all {roles} reject
@@ -85,10 +97,22 @@ host all all ::/0 scram-sha-256
             everybody, agents = _items(address, "all all", of_agents[0])
             # The operator's own lines follow, and may be the same.
             after = after.replace(everybody, "" if agents in before else agents, 1)
-        text = before + after
+        text = self._with_guard(before + after)
         for line in (one for address in self.certified for one in _items(address, *of_agents)):
             text = text.replace(line, f"{line.rstrip()} {CLIENT_CERTIFICATE}\n", 1)
         return text
+
+    def _with_guard(self, text: str) -> str:
+        of_agents = hba_lines.of_agents(self.superuser, self.replicator)
+        lines = [one for address in self.members for one in _items(address, *of_agents)]
+        if missing := [line for line in lines if line not in text]:
+            raise Refused(
+                f"closed proxies need the entry `{missing[0].strip(' -').rstrip()}` of pg_hba in "
+                "the folder's agent.yml: undo your change there, or use --keep-proxies-open",
+                "proxies_open",
+            )
+        end = max(text.index(line) + len(line) for line in lines)
+        return f"{text[:end]}{_GUARD}    - {same_cluster.guard(self.reserved_roles)}\n{text[end:]}"
 
     def _close_haproxy(self, text: str) -> str:
         shared = self.host.virtual_ip
@@ -135,6 +159,14 @@ def with_certificate(file: str, text: str) -> str:
 def pooler_addresses(text: str) -> list[str]:
     """Return the values of listen_addr in pgbouncer.ini."""
     return _POOLER_LISTEN.findall(text)
+
+
+def shares_sessions(file: str, text: str) -> bool:
+    """Whether this file lets a client of PgBouncer get the session of another."""
+    values = dict(re.findall(r"(?m)^(\w+) *= *(.*?) *$", text))
+    if file != "pgbouncer.ini" or values.get("pool_mode", "session") == "session":
+        return False
+    return values.get("server_reset_query_always") != "1" or values.get("server_reset_query") == ""
 
 
 def listens_everywhere(file: str, text: str) -> bool:

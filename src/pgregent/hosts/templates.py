@@ -434,7 +434,7 @@ def _pgbouncer(hold: float, superuser: str) -> str:
         auth_user=superuser,
     )
     return f"""\
-{pgbouncer.render(pooler)}
+{pgbouncer.render(pooler).replace(pgbouncer.RESET, "")}
 client_tls_sslmode = require
 client_tls_cert_file = {_PEM}
 client_tls_key_file = {_PEM}

@@ -5,7 +5,9 @@ from typing import Any
 
 import pytest
 
+from pgregent.comparison.decisions.setup import Rule, Rules, Setup
 from pgregent.doctor.facts import HbaLine
+from pgregent.utilities.same_cluster import guard
 from tests.doctor.checks.access_helpers import PROTECTED
 from tests.doctor.checks.clusters import found, healthy, with_facts, with_server, with_status
 
@@ -70,3 +72,13 @@ def test_open_proxies_are_critical() -> None:
 
 def test_a_member_that_the_drill_may_kill() -> None:
     assert found(with_status(healthy(), "n2", drill=True)) == ["warning drill_enabled n2"]
+
+
+def test_a_member_whose_proxies_refuse_an_admitted_role() -> None:
+    cluster = healthy()
+    for number, member in enumerate(cluster.members, 2):
+        member["host"] = f"192.0.2.{number}"
+    lines = (guard(["postgres"]), "hostssl app app 192.0.2.0/30 scram-sha-256")
+    setup = Setup(hba=Rules(records=tuple(Rule(text=line) for line in lines)))
+    (one,) = found(with_facts(cluster, "n1 n2 n3", setup=setup))
+    assert one.startswith("warning proxy_access_missing")

@@ -11,6 +11,7 @@ from pgregent.config.types import HostPort
 from pgregent.migration.conversion import access
 from pgregent.migration.conversion.changes import Change
 from pgregent.postgres.connections.sql import Credentials
+from pgregent.utilities.same_cluster import guard
 
 APP = "host shop app 10.1.2.0/24 scram-sha-256"
 EVERYWHERE = HostPort("*", 5432)
@@ -177,3 +178,12 @@ def test_no_role_changes_unasked(
 ) -> None:
     wanted = {key: Credentials(user="me", password=password)}
     assert names(access.changed_roles(wanted, {"me": role} if role else {})) == expected
+
+
+def test_postgres_loses_the_members_addresses_only_with_consent() -> None:
+    after = [guard(("pgregent", "postgres"))]
+    members = ["10.1.2.1", "10.1.2.2"]
+    wide = ["host all all 10.1.2.0/24 scram-sha-256"]
+    assert names(access.closed_by_guard(wide, after, members)) == ["pg_hba"]
+    assert not names(access.closed_by_guard([APP], after, members))
+    assert not names(access.closed_by_guard(wide, [], members))

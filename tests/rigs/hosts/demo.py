@@ -147,9 +147,9 @@ class Demo:
         return yaml.safe_load((self.folders / "cluster.yml").read_text())["passwords"][of]
 
     def admit(self, role: str) -> None:
-        """Admit a role through the proxies to all databases, as the manual does."""
+        """Admit a role to all databases, through the proxies and from the hosts' network."""
         command = recipe("operations.md", "Admit an application", "--add-hba")
-        self.primary().sh(command.replace("app app", f"all {role}"))
+        self.primary().sh(command.replace("app app samecluster", f"all {role} 192.0.2.0/24"))
 
     def admit_writer(self) -> dict[str, str]:
         """Create and admit the applications' role, and return its login."""

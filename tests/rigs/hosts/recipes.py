@@ -176,7 +176,7 @@ def admit_a_host_with_its_own_haproxy(demo: Demo) -> None:
     host.sh("mv db1 /etc/pgregent; cp /etc/pgregent/members/* /tmp")
     assert "pg_hba.conf" in host.sh(f"{_ENV}! psql -h {demo.primary().address} -p 5432 -c SELECT")
     admit = recipe("operations.md", "Admit an application", "--add-hba")
-    demo.hosts["db1"].sh(admit.replace("app app 192.0.2.0/24", f"all all {host.address}/32"))
+    demo.hosts["db1"].sh(admit.replace("app app samecluster", f"all all {host.address}/32"))
     config, haproxy, watch = recipe("haproxy.md", "").splitlines()
     host.sh(f"cd /tmp; {config}")
     with _running(host, haproxy), _running(host, watch):

@@ -13,6 +13,7 @@ from pgregent.comparison.decisions.hiding import find_hiding
 from pgregent.comparison.decisions.setup import HBA, Rule
 from pgregent.comparison.decisions.wording import Comparison
 from pgregent.utilities.parameter_names import LIMITS, OF_SITE, is_address_or_tls
+from pgregent.utilities.same_cluster import is_guard
 
 UPSTREAM = "the upstream"
 _LOOPBACK = frozenset({"127.0.0.1", "::1", "localhost"})
@@ -73,7 +74,7 @@ class UpstreamComparison(Comparison):
 
     def _is_for_members(self, rule: Rule) -> bool:
         is_for_agent = rule.is_for_agent_on({*self.hosts, *self.theirs.hosts, *_LOOPBACK})
-        return is_for_agent or rule.open_host in self._proxy_hosts
+        return is_for_agent or rule.open_host in self._proxy_hosts or is_guard(rule.text)
 
     @cached_property
     def _proxy_hosts(self) -> frozenset[str]:

@@ -996,6 +996,12 @@ BY_SUBJECT = {
             "see docs/security.md#dcs",
             private=True,
         ),
+        "proxy_access_missing": Kind(
+            severity=WARNING,
+            summary="a member's proxies refuse clients that the other members' admit",
+            remedy="admit them from `samecluster`; see docs/operations.md#admit-an-application",
+            private=True,
+        ),
         "proxies_open": Kind(
             severity=CRITICAL,
             summary="the proxies admit clients that PostgreSQL would refuse",

@@ -2,6 +2,7 @@
 
 from collections.abc import Iterator
 
+from pgregent.comparison.decisions.proxy_access import find_gap
 from pgregent.core.reports.finding_kinds import NOTE
 from pgregent.doctor.addresses import is_local
 from pgregent.doctor.facts import AccessFacts, Cluster
@@ -16,6 +17,7 @@ def check_access(cluster: Cluster) -> Iterator[Finding]:
             yield finding("old_key", name, facts.old_key)
         if facts.open_proxies:
             yield finding("proxies_open", name, facts.open_proxies)
+    yield from _check_proxies(cluster)
     for name, server in cluster.servers().items():
         for line in server.hba:
             if line.method == "trust" and line.address and not is_local(line.address, line.netmask):
@@ -27,6 +29,16 @@ def check_access(cluster: Cluster) -> Iterator[Finding]:
     for name, status in cluster.answers():
         if status.get("drill"):
             yield finding("drill_enabled", name, "`pgregent drill` may kill and freeze this member")
+
+
+def _check_proxies(cluster: Cluster) -> Iterator[Finding]:
+    """`access_differs` reports a standby whose records differ from the leader's."""
+    facts = cluster.facts.get(cluster.leader or "")
+    if facts is None or facts.setup is None:
+        return
+    hosts = {member["host"] for member in cluster.members}
+    if gap := find_gap(facts.setup.hba, hosts, hosts):
+        yield finding("proxy_access_missing", None, gap.text, remedy=gap.remedy)
 
 
 def _check_agent(name: str, access: AccessFacts) -> Iterator[Finding]:

@@ -5,7 +5,7 @@ import ipaddress
 import re
 from collections.abc import Collection, Hashable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
-from functools import cached_property
+from functools import cached_property, partial
 from itertools import count
 from typing import Self
 
@@ -17,6 +17,7 @@ from pgregent.postgres.conf import hba
 from pgregent.postgres.connections.sql import Credentials
 from pgregent.postgres.queries.roles import is_stored_as
 from pgregent.utilities.candidates import Candidates, prefix, prefixes
+from pgregent.utilities.same_cluster import is_guard
 
 Network = ipaddress.IPv4Network | ipaddress.IPv6Network
 _REPLICATION = hba.Token("replication")
@@ -200,6 +201,22 @@ def opened_by_proxies(lines: Sequence[str], proxies: Collection[str]) -> Iterato
                 "you restrict it or the firewall"
             )
             yield Change(text=text, name="pg_hba")
+
+
+def closed_by_guard(
+    before: Sequence[str], after: Sequence[str], members: Collection[str]
+) -> Iterator[Change]:
+    """Yield the loss of the logins of postgres from the addresses of the `members`' proxies."""
+    login = partial(hba.Login, user="postgres", database="all")
+    lost = [
+        one for one in members if is_address(one) and hba.may_log_in(before, login(address=one))
+    ]
+    if lost and any(map(is_guard, after)):
+        text = (
+            f"postgres can no longer log in from {', '.join(lost)}, where HAProxy "
+            "forwards anybody's connections; the Unix socket and localhost still work"
+        )
+        yield Change(text=text, name="pg_hba")
 
 
 def changed_address(

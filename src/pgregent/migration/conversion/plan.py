@@ -259,6 +259,7 @@ def _of_logins(
     if config.bootstrap.existing_server is not None:
         members = [address.host for address in config.pgregent.peers.values()]
         yield from access.opened_by_proxies(setup.hba, members)
+        yield from access.closed_by_guard(setup.hba, config.postgresql.pg_hba, members)
     if catalog.roles is None:
         yield Change(
             text=f"the role {server.replication.user}, if the stopped server has it, gets the "

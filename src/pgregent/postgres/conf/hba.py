@@ -8,6 +8,7 @@ from enum import Enum
 from pathlib import Path
 
 from pgregent.adapters.dns import is_address
+from pgregent.utilities import same_cluster
 from pgregent.utilities.postgresql_versions import Since
 
 INCLUDE_DEPTH_MAX = 10
@@ -116,7 +117,8 @@ def single_host(fields: Record) -> str:
     try:
         network = ipaddress.ip_network(address, strict=False)
     except ValueError:
-        return "" if fields[3][0].is_keyword("all", "samehost", "samenet") else address
+        is_many = fields[3][0].is_keyword("all", "samehost", "samenet", same_cluster.KEYWORD)
+        return "" if is_many else address
     return str(network.network_address) if network.num_addresses == 1 else ""
 
 

@@ -16,6 +16,7 @@ from typing import Protocol
 from pgregent.core.errors import Refused
 from pgregent.postgres.conf import hba
 from pgregent.postgres.formats.conf_format import AUTO_CONF, HBA_CONF, IDENT_CONF, POSTGRESQL_CONF
+from pgregent.utilities import same_cluster
 from pgregent.utilities.atomic_files import file_errors
 
 _LINES_AT_ONCE = 500
@@ -174,7 +175,7 @@ class _Reader:
     async def records_in(self, lines: Iterable[str], path: str, depth: int) -> list[str]:
         """A line that names no file keeps its spelling and its comment."""
         found: list[str] = []
-        for number, line in enumerate(hba.join_continuations(lines), 1):
+        for number, line in enumerate(same_cluster.collapse(hba.join_continuations(lines)), 1):
             if number % _LINES_AT_ONCE == 0:
                 await asyncio.sleep(0)  # An agent reads its upstream's file on its event loop.
             if not (fields := hba.parse_record(line)):

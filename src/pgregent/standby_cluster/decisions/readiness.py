@@ -9,6 +9,7 @@ import shlex
 from collections.abc import Collection, Iterator, Mapping
 from dataclasses import dataclass
 
+from pgregent.comparison.decisions.proxy_access import find_gap
 from pgregent.comparison.decisions.setup import HBA, IDENT, Setup
 from pgregent.comparison.decisions.with_upstream import UpstreamComparison
 
@@ -143,6 +144,8 @@ def _differences(compared: UpstreamComparison, pending: Collection[str]) -> Iter
         if not one.is_tuning:
             kind = ACCESS_MISSING if one.is_access else SETTING_DIFFERS
             yield shortfall(kind, compared.describe(one), compared.next_step(one, pending))
+    if gap := find_gap(compared.own.hba, compared.theirs.hosts, compared.hosts):
+        yield shortfall(ACCESS_MISSING, gap.text, gap.remedy)
     if tuning := [one for one in differences if one.is_tuning and one.name not in pending]:
         text = "; ".join(map(compared.describe, tuning))
         yield shortfall(DIFFERS, text, f"unless that is intended, {compared.remedy(*tuning)}")
