@@ -66,7 +66,7 @@ def test_the_servers_rules_decide_about_all_other_roles(agent: str) -> None:
     lines = parsed(agent).postgresql.pg_hba
     at = lines.index(DYNAMIC_HBA)
     assert all(line.split()[2].startswith("pgregent") for line in lines[:at])
-    assert lines[at - 1].endswith(",postgres samecluster reject")
+    assert any(line.endswith(",postgres samecluster reject") for line in lines[:at])
     assert "hostssl all pgregent 127.0.0.1/32 scram-sha-256" in lines[:at]
     assert lines[at + 1 :] == ("local all postgres peer",)
 

@@ -12,6 +12,7 @@ from pathlib import Path
 
 import psycopg
 import pytest
+from psycopg.conninfo import make_conninfo
 
 from tests.rigs.chaos import net
 from tests.rigs.hosts import packages
@@ -66,7 +67,7 @@ def cluster(built: packages.Packages, admin: Admin, options: str = "") -> Genera
 
 def connect(address: str, port: int, login: dict[str, str]) -> psycopg.Connection:
     options = {"dbname": "postgres", "sslmode": "require", "connect_timeout": "20", **login}
-    return psycopg.connect(psycopg.conninfo.make_conninfo(host=address, port=port, **options))
+    return psycopg.connect(make_conninfo(host=address, port=port, **options))
 
 
 def admits(address: str, port: int, login: dict[str, str]) -> bool:

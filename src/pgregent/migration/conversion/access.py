@@ -213,7 +213,7 @@ def closed_by_guard(
     ]
     if lost and any(map(is_guard, after)):
         text = (
-            f"postgres can no longer log in from {', '.join(lost)}, where HAProxy "
+            f"postgres will be rejected from {', '.join(lost)}, where HAProxy "
             "forwards anybody's connections; the Unix socket and localhost still work"
         )
         yield Change(text=text, name="pg_hba")
