@@ -701,6 +701,13 @@ BY_SUBJECT = {
             "see docs/operations.md#keep-the-members-equal",
             quotes_errors=True,
         ),
+        "proxy_access_missing": Kind(
+            severity=WARNING,
+            summary="a member's proxies refuse clients that those of the other members admit",
+            remedy="run the command that `pgregent doctor` prints for it; "
+            "see docs/operations.md#admit-an-application",
+            quotes_errors=True,
+        ),
         "tuning_differs": Kind(
             severity=NOTE,
             summary="the members are tuned differently",
@@ -994,12 +1001,6 @@ BY_SUBJECT = {
             summary="the DCS is open to anyone who reaches it",
             remedy="turn on the DCS's authentication, and give the agents a login; "
             "see docs/security.md#dcs",
-            private=True,
-        ),
-        "proxy_access_missing": Kind(
-            severity=WARNING,
-            summary="a member's proxies refuse clients that the other members' admit",
-            remedy="admit them from `samecluster`; see docs/operations.md#admit-an-application",
             private=True,
         ),
         "proxies_open": Kind(
