@@ -29,7 +29,7 @@ from tests.rigs import timeouts
 from tests.rigs.cluster import servers
 
 _DOCKERFILE = Path(__file__).parents[2] / "deploy/compose/Dockerfile"
-_VENV = Path("/opt/pgregent-venv")
+_VENV = Path("/opt/pgregent")
 _PACKAGES = _VENV / "lib" / f"python{sysconfig.get_python_version()}" / "site-packages"
 _PROGRAMS = (
     *("cat", "cp", "env", "grep", "ln", "ls", "mkdir", "mv", "rm", "sleep", "tail", "true"),

@@ -70,6 +70,12 @@ def test_the_image_has_patronis_commands_and_pgbackrest(report: Project) -> None
     assert run("docker", "exec", "pg-slave", "pgbackrest", "version").startswith("pgBackRest")
 
 
+def test_the_image_has_what_the_chart_runs_in_pods(report: Project) -> None:
+    assert run("docker", "exec", "pg-slave", "openssl", "version").startswith("OpenSSL")
+    program = "import sys; print(sys.version)"
+    assert run("docker", "exec", "pg-slave", "python", "-ISc", program).startswith("3.15.")
+
+
 def test_rows_are_replicated_and_the_standby_refuses_writes(report: Project) -> None:
     query(MASTER, "INSERT INTO users (email) VALUES ('test@gmail.com')")
     until(
