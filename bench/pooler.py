@@ -179,7 +179,7 @@ def run(bin_dir: Path, names: list[str], rounds: int) -> str:
             parts = conninfo_to_dict(cluster.dsn) | {"port": second.port, "passfile": passfile}
             dsns = [cluster.dsn, make_conninfo(**parts)]
             with psycopg.connect(cluster.dsn, autocommit=True) as conn:
-                conn.execute(create_table("pooled").encode())
+                conn.execute(create_table("pooled"))
             primary = cluster.wait_healthy(TIMEOUT_S)
             known = lambda: second.name in cluster.status(primary)["poolers"]  # noqa: E731
             until("the second pooler", known, timeout=TIMEOUT_S)

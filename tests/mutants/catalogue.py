@@ -213,8 +213,8 @@ MUTANTS: tuple[Mutant, ...] = (
     Mutant(
         name="barrier committed under other standby names",
         file="postgres/queries/barrier.py",
-        old="current_setting('synchronous_standby_names') = %s",
-        new="%s::text IS NOT NULL",
+        old="current_setting('synchronous_standby_names') = {names}",
+        new="{names}::text IS NOT NULL",
         why="A barrier confirms a sync set that is not in force yet.",
         caught_by=BARRIER,
         says="DID NOT RAISE",

@@ -10,6 +10,7 @@ from pathlib import Path
 from typing import Any
 
 from psycopg import sql
+from psycopg.sql import as_string
 
 from pgregent.drill.writers import create_table
 from tests.rigs.cluster.plain import PlainServer
@@ -48,7 +49,7 @@ class Subscriber:
             wal_receiver_timeout="10s",
         )
         self._server.start()
-        self._sql(create_table(TABLE))
+        self._sql(as_string(create_table(TABLE)))
         self._subscribe(create_slot, copy_data=False)
 
     def subscribe_again(self) -> None:

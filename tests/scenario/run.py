@@ -9,6 +9,8 @@ from pathlib import Path
 from subprocess import TimeoutExpired
 from tempfile import TemporaryDirectory
 
+from psycopg.sql import as_string
+
 from pgregent.drill.writers import Client, Pace, Writers, create_table
 from pgregent.postgres.process import installation
 from tests.rigs.cluster.checkers import clones
@@ -174,7 +176,7 @@ def _build(plan: Plan, machine: Machine, system: System, consumers: Consumers) -
     start("a1")
     for statement in (
         f"CREATE TABLESPACE space LOCATION '{machine.tablespace}'",
-        create_table(TABLE),
+        as_string(create_table(TABLE)),
         *contents.SCHEMA,
         "CREATE TABLE spaced (token text) TABLESPACE space",
         "CREATE TABLE bulk (filler text) TABLESPACE space",

@@ -35,7 +35,6 @@ _DATABASES = r"""
 SELECT oid, decode(replace(datname, '\', '\\'), 'escape') AS name FROM pg_database
 WHERE datallowconn AND datconnlimit <> -2
 """
-_RENAME = "UPDATE pg_database SET datname = %s WHERE oid = %s"
 _ANSWER_S = 60.0
 
 
@@ -117,7 +116,8 @@ async def _drop_amcheck(copy: local_copy.LocalCopy, progress: Progress) -> None:
         names = {row["oid"]: row["name"].decode(errors="replace") for row in rows}
         for oid in [oid for oid, name in names.items() if REPLACEMENT in name]:
             names[oid] = f"database {oid}"  # A name that is not in UTF-8 cannot be sent.
-            await sql.fetch(conn, _RENAME, (names[oid], oid), timeout=_ANSWER_S)
+            query = t"UPDATE pg_database SET datname = {names[oid]} WHERE oid = {oid}"
+            await sql.fetch(conn, query, timeout=_ANSWER_S)
     for count, name in enumerate(names.values()):
         if count % 20 == 0:
             progress(f"preparing each database for pg_amcheck: {count} of {len(names)}")

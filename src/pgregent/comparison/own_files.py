@@ -11,7 +11,7 @@ from collections.abc import Sequence
 from dataclasses import dataclass, field
 from pathlib import Path
 
-from psycopg.sql import SQL, Identifier
+from psycopg.sql import Identifier
 
 from pgregent.agent.settings import build_server_config
 from pgregent.comparison.edited_records import with_records
@@ -99,7 +99,7 @@ class OwnFiles:
         async def reset() -> None:
             async with self.server.local_session() as conn:
                 for name in self._resets:
-                    statement = SQL("ALTER SYSTEM RESET {}").format(Identifier(*name.split(".")))
+                    statement = t"ALTER SYSTEM RESET {Identifier(*name.split('.')):i}"
                     await sql.fetch(conn, statement, timeout=_RESET_S)
 
         if self._resets:

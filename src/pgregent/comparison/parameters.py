@@ -6,7 +6,7 @@ server's value from the session that reads it, as the agent's own options do. Th
 
 from collections.abc import Mapping
 from dataclasses import dataclass
-from typing import Any, LiteralString
+from typing import Any
 
 from pgregent.postgres.connections import sql
 from pgregent.postgres.formats.conf_format import ROLE_CONF
@@ -14,18 +14,19 @@ from pgregent.postgres.formats.parameter_values import canonical
 from pgregent.utilities.parameter_names import ARCHIVER, belongs_to_host
 
 _TIMEOUT_S = 2.0
+_ROLE_FILE = f"%/{ROLE_CONF}"
 _OF_TRANSACTION = ("transaction_isolation", "transaction_read_only", "transaction_deferrable")
 # Unlike `setting`, reset_val does not depend on the session's socket. The default of
 # client_encoding is the database's. pg_settings lacks the parameters that no library has defined.
-_PARAMETERS: LiteralString = """
+_PARAMETERS = t"""
 WITH files AS (
     SELECT DISTINCT ON (1) lower(name) AS name, setting, sourcefile FROM pg_file_settings
-    WHERE name IS NOT NULL AND NOT sourcefile LIKE %s ORDER BY 1, seqno DESC
+    WHERE name IS NOT NULL AND NOT sourcefile LIKE {_ROLE_FILE} ORDER BY 1, seqno DESC
 ), running AS (
     SELECT lower(name) AS name, vartype, unit, context, reset_val,
            CASE WHEN name = 'client_encoding' THEN '' ELSE boot_val END AS boot_val,
            source IN ('global', 'database', 'user', 'database user', 'client', 'session')
-               OR sourcefile LIKE %s AS is_hidden
+               OR sourcefile LIKE {_ROLE_FILE} AS is_hidden
     FROM pg_settings
 )
 SELECT json_agg(json_build_object(
@@ -51,7 +52,7 @@ class Parameter:
 async def read_parameters(conn: sql.Connection) -> dict[str, Parameter]:
     """Return the parameters that are compared, by their lower-case names. `conn` is a superuser's
     session. Raises Refused, Unavailable."""
-    (row,) = await sql.fetch(conn, _PARAMETERS, [f"%/{ROLE_CONF}"] * 2, timeout=_TIMEOUT_S)
+    (row,) = await sql.fetch(conn, _PARAMETERS, timeout=_TIMEOUT_S)
     return {one["name"]: _parameter(one) for one in row["parameters"] if _is_compared(one["name"])}
 
 

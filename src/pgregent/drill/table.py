@@ -4,12 +4,14 @@ The clients may log in as a superuser, and through a pooler; see utilities/super
 """
 
 import time
-from collections.abc import Sequence
 from contextlib import closing
+from string.templatelib import Template
+
+from psycopg.sql import as_string
 
 from pgregent.core.errors import Refused, Unavailable
 from pgregent.drill.session import DefiniteError, InDoubtError, Session
-from pgregent.drill.writers import create_table
+from pgregent.drill.writers import create_table, identifier
 from pgregent.ports.time_limits import time_limit
 
 SCHEMA = "pgregent_drill"
@@ -25,16 +27,16 @@ _ANSWER_S = 10.0
 _RETRY_S = 30.0
 _PAUSE_S = 0.2
 
-_SYSTEM_ID = "SELECT system_identifier FROM pg_catalog.pg_control_system()"
-_LEFTOVER = """
+_SYSTEM_ID = t"SELECT system_identifier FROM pg_catalog.pg_control_system()"
+_LEFTOVER = t"""
 SELECT pg_catalog.obj_description(oid, 'pg_namespace'), (
     SELECT pg_catalog.count(*) FROM pg_catalog.pg_stat_activity
     WHERE pid OPERATOR(pg_catalog.<>) pg_catalog.pg_backend_pid()
-      AND application_name OPERATOR(pg_catalog.=) $1)
-FROM pg_catalog.pg_namespace WHERE nspname OPERATOR(pg_catalog.=) $2
+      AND application_name OPERATOR(pg_catalog.=) {APPLICATION})
+FROM pg_catalog.pg_namespace WHERE nspname OPERATOR(pg_catalog.=) {SCHEMA}
 """
 # The table's owner could add a trigger, which would return to the superuser's role.
-_CREATE = f"""
+_CREATE = t"""
 DO $$ BEGIN
     IF current_user OPERATOR(pg_catalog.<>) session_user AND (
         SELECT rolsuper FROM pg_catalog.pg_roles WHERE rolname OPERATOR(pg_catalog.=) session_user)
@@ -43,9 +45,9 @@ DO $$ BEGIN
               'its sessions: set PGUSER to that role, or PGDATABASE to another database',
               current_user;
     END IF;
-    CREATE SCHEMA {SCHEMA};
-    COMMENT ON SCHEMA {SCHEMA} IS '{MARK}';
-    {create_table(TABLE)};
+    CREATE SCHEMA {SCHEMA:i};
+    COMMENT ON SCHEMA {SCHEMA:i} IS {MARK:l};
+    {create_table(TABLE):q};
 END $$
 """
 
@@ -71,7 +73,7 @@ class Table:
     def create(self) -> None:
         """Create the table, replacing a leftover one. Raises Refused if the schema was not created
         by a drill, or another drill is writing to it."""
-        found = self._run(_LEFTOVER, (APPLICATION, SCHEMA))
+        found = self._run(_LEFTOVER)
         if found and found[0][0] != MARK:
             raise Refused(
                 f"schema {SCHEMA} exists and was not created by a drill: rename it, because a "
@@ -88,21 +90,22 @@ class Table:
         self._run(_CREATE)
 
     def keys(self) -> list[int]:
-        return [int(key or 0) for (key,) in self._run_with_retries(f"SELECT key FROM {TABLE}")]
+        rows = self._run_with_retries(t"SELECT key FROM {identifier(TABLE):i}")
+        return [int(key or 0) for (key,) in rows]
 
     def remove(self) -> None:
         """Remove the table and its schema."""
-        self._run_with_retries(f"DROP TABLE IF EXISTS {TABLE}")
-        self._run_with_retries(f"DROP SCHEMA IF EXISTS {SCHEMA}")
+        self._run_with_retries(t"DROP TABLE IF EXISTS {identifier(TABLE):i}")
+        self._run_with_retries(t"DROP SCHEMA IF EXISTS {SCHEMA:i}")
 
-    def _run(self, statement: str, values: Sequence[str] = ()) -> Rows:
+    def _run(self, statement: Template) -> Rows:
         try:
             with closing(Session(self._conninfo, time_limit(_CONNECT_S))) as session:
-                return session.execute(statement, values, time_limit(_ANSWER_S))
+                return session.execute(as_string(statement), (), time_limit(_ANSWER_S))
         except (DefiniteError, InDoubtError) as error:
             raise Unavailable("entry point", str(error).partition("\n")[0]) from None
 
-    def _run_with_retries(self, statement: str) -> Rows:
+    def _run_with_retries(self, statement: Template) -> Rows:
         """Run an idempotent statement, retrying for up to 30 s."""
         deadline = time.monotonic() + _RETRY_S
         while True:

@@ -4,6 +4,9 @@ import threading
 import time
 from collections.abc import Sequence
 from dataclasses import dataclass, field
+from string.templatelib import Template
+
+from psycopg.sql import Identifier, as_string
 
 from pgregent.drill.history import Attempt
 from pgregent.drill.session import DefiniteError, InDoubtError, Session
@@ -33,11 +36,15 @@ class Client:
     pace: Pace = Pace()
 
 
-def create_table(table: str) -> str:
+def identifier(table: str) -> Identifier:
+    return Identifier(*table.split("."))
+
+
+def create_table(table: str) -> Template:
     """Return the statement that creates the clients' table. The key has no unique index: a
     duplicate row must be detected, not rejected."""
-    columns = "key bigint NOT NULL, path pg_catalog.text NOT NULL"
-    return f"CREATE TABLE IF NOT EXISTS {table} ({columns})"
+    columns = t"key bigint NOT NULL, path pg_catalog.text NOT NULL"
+    return t"CREATE TABLE IF NOT EXISTS {identifier(table):i} ({columns:q})"
 
 
 @dataclass(slots=True)
@@ -108,10 +115,10 @@ class Writers:
     def __init__(self, table: str, clients: Sequence[Client]) -> None:
         self._stop = threading.Event()
         self._began = time.monotonic()
-        insert = (
-            f"INSERT INTO {table} VALUES ($1, $2)"
-            " RETURNING pg_catalog.left("
-            "pg_catalog.pg_walfile_name(pg_catalog.pg_current_wal_insert_lsn()), 8)"
+        insert = as_string(
+            t"INSERT INTO {identifier(table):i} VALUES ($1, $2)"
+            t" RETURNING pg_catalog.left("
+            t"pg_catalog.pg_walfile_name(pg_catalog.pg_current_wal_insert_lsn()), 8)"
         )
         self._writers = [_Writer(client, insert, self._stop) for client in clients]
         self._threads = [threading.Thread(target=w.run, daemon=True) for w in self._writers]

@@ -10,6 +10,8 @@ import socket
 import struct
 from contextlib import ExitStack
 from pathlib import Path
+from string.templatelib import Template
+from typing import LiteralString
 
 Row = dict[str, str]
 
@@ -49,9 +51,9 @@ class Console:
         """Whether PgBouncer has ended the session."""
         return self._reader.at_eof() or self._reader.exception() is not None
 
-    async def run(self, command: str) -> list[Row]:
+    async def run(self, command: LiteralString | Template) -> list[Row]:
         """Run a command, and return its rows. NULL is returned as an empty string."""
-        text = command.encode() + b"\0"
+        text = _as_text(command).encode() + b"\0"
         self._writer.write(b"Q" + struct.pack("!I", len(text) + 4) + text)
         return await self._read_result()
 
@@ -101,6 +103,17 @@ def _connect(path: Path) -> socket.socket:
             sock.close()
             raise
         return sock
+
+
+def _as_text(command: str | Template) -> str:
+    """Quote a template's values, because the console takes no parameters."""
+    if isinstance(command, str):
+        return command
+    return "".join(part if isinstance(part, str) else _quoted(part.value) for part in command)
+
+
+def _quoted(value: object) -> str:
+    return str(value) if isinstance(value, int) else "'" + str(value).replace("'", "''") + "'"
 
 
 def _column_names(body: bytes) -> list[str]:

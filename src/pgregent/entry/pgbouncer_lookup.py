@@ -78,7 +78,7 @@ class UnsafeLookup:
             row = settings["auth_query"]
             if row["value"].removesuffix(_OUTDATED_MARK) in (row["default"], *OUTDATED_QUERIES):
                 query = _SHADOW_QUERY if "pg_shadow" in row["value"] else QUERY
-                await console.run(f"SET auth_query = '{query}'")
+                await console.run(t"SET auth_query = {query}")
                 log.warning(
                     "replaced PgBouncer's auth_query, which can admit a role without a valid "
                     "password; put this line into the section [pgbouncer]: auth_query = %s",

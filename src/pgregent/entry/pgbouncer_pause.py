@@ -72,7 +72,7 @@ class ChangesFile:
 async def undo(socket: Path, changes: Changes, file: ChangesFile) -> None:
     """Restore the pool size, and resume. Raises OSError."""
     with suppress(*NOT_RUNNING), closing(await Console.open(socket)) as console:
-        await console.run(f"SET default_pool_size = {changes.pool_size}")
+        await console.run(t"SET default_pool_size = {changes.pool_size}")
         if changes.paused:
             if not await console.run("SHOW SERVERS"):
                 # This drops the cached server_version and other parameters of the old server.
@@ -131,7 +131,7 @@ class PgBouncerPause:
         (row,) = await console.run("SHOW VERSION")
         version = tuple(map(int, re.findall(r"\d+", row["version"])))
         self._record(self._changes or Changes(int(settings["default_pool_size"])))
-        await console.run(f"SET default_pool_size = {int(version >= _ZERO_IS_UNLIMITED)}")
+        await console.run(t"SET default_pool_size = {int(version >= _ZERO_IS_UNLIMITED)}")
 
     async def _send_pause(self, console: Console, before: Changes) -> None:
         try:

@@ -12,6 +12,8 @@ from collections.abc import Iterable, Iterator
 from pathlib import Path
 from typing import Any
 
+from psycopg.sql import as_string
+
 from pgregent.adapters.dns import is_address
 from pgregent.config.types import HostPort, parse_host_port
 from pgregent.core.errors import Refused
@@ -232,17 +234,17 @@ def write_files(directory: Path, cluster: Cluster, server_ca: str) -> None:
             write_file(first / _SECOND_SITES, "".join(f"{one}\n" for one in (*known, line)))
         return
     roles = (
-        (cluster.superuser, "SUPERUSER", cluster.passwords.superuser),
-        (cluster.replicator, "REPLICATION", cluster.passwords.replication),
+        (cluster.superuser, t"SUPERUSER", cluster.passwords.superuser),
+        (cluster.replicator, t"REPLICATION", cluster.passwords.replication),
     )
     statements = (
-        f"CREATE ROLE {name} LOGIN {privilege} PASSWORD '{offline_verifier(password)}';\n"
+        t"CREATE ROLE {name:i} LOGIN {privilege:q} PASSWORD {offline_verifier(password):l};\n"
         for name, privilege, password in roles
     )
     logins = hba_lines.of_agents(cluster.superuser, cluster.replicator)
     lines = hba_lines.admit(cluster.members.values(), *logins)
     write_file(directory / SERVER_CA, server_ca)
-    write_file(directory / ROLES_FILE, "".join(statements))
+    write_file(directory / ROLES_FILE, "".join(map(as_string, statements)))
     write_file(directory / HBA_FILE, "".join(f"{line}\n" for line in lines))
 
 

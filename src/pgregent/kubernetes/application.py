@@ -11,6 +11,8 @@ import secrets
 from dataclasses import dataclass
 from urllib.parse import quote
 
+lazy from psycopg.sql import as_string
+
 from pgregent.config.connection_strings import DRIVERS, Destination, connection_string
 from pgregent.core.errors import Refused
 from pgregent.kubernetes.chart_values import ChartValues
@@ -27,11 +29,11 @@ SELECT (SELECT shobj_description(oid, 'pg_authid') IS NOT DISTINCT FROM :'commen
 """
 _CREATE_ROLE = """
 BEGIN;
-CREATE ROLE :"name" LOGIN PASSWORD '{verifier}';
+CREATE ROLE :"name" LOGIN PASSWORD :'verifier';
 COMMENT ON ROLE :"name" IS :'comment';
 COMMIT;
 """
-_CHANGE_PASSWORD = """ALTER ROLE :"name" PASSWORD '{verifier}';"""
+_CHANGE_PASSWORD = """ALTER ROLE :"name" PASSWORD :'verifier';"""
 _CREATE_DATABASE = """CREATE DATABASE :"name" OWNER :"name";"""
 _DO_NOT_LOG = """
 SET log_statement = none; SET log_min_duration_statement = -1; SET log_min_error_statement = panic;
@@ -47,7 +49,7 @@ class Existing:
 
 
 def statements(values: ChartValues, found: Existing, *, has_secret: bool) -> list[str]:
-    """Return what must be run, with a placeholder for the password's verifier. Raises Refused."""
+    """Return what must be run, with psql's variable `verifier`. Raises Refused."""
     if not has_secret and False in (found.is_own_role, found.is_own_database):
         raise Refused(
             f"application: the chart has not created the role or the database "
@@ -76,7 +78,8 @@ def create(release: Release, store: SecretStore, values: ChartValues, members: M
     stored = release.api.secret(values.application_secret) or {}
     password = stored.get("password", b"").decode() or secrets.token_hex(16)
     if needed := statements(values, found, has_secret=bool(stored.get("password"))):
-        run("\n".join([_DO_NOT_LOG, *needed]).format(verifier=_verifier(password)))
+        verifier = as_string(t"\\set verifier {_verifier(password):l}")  # Not in psql's argv.
+        run("\n".join([_DO_NOT_LOG, verifier, *needed]))
         release.steps.show(f"set up the role and the database {name}")
     data = {key: text.encode() for key, text in _login(values.host, name, password).items()}
     data[AGENTS_CA] = store.active["ca.crt"]

@@ -209,7 +209,7 @@ class Isolation:
         wanted = self._wanted(self._participation()) or config.rehearsal
         async with config.local_session() as conn:
             differing = await config_queries.differing(conn, wanted.parameters(config.major))
-            if loads_workers(await sql.value(conn, "SELECT current_setting(%s)", PRELOADED)):
+            if loads_workers(await sql.value(conn, t"SELECT current_setting({PRELOADED})")):
                 differing.append(PRELOADED)
             mode = (await archive_queries.status(conn)).mode
         why_not = f"the rehearsal's {', '.join(differing)} is not in effect" if differing else ""

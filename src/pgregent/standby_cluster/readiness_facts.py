@@ -39,11 +39,6 @@ SELECT extract(epoch FROM clock_timestamp())::float8 AS clock,
        AS apply_delay
 FROM pg_current_snapshot() snapshot
 """
-_STREAMING_SLOT: LiteralString = """
-SELECT count(*) > 0 AS exists, count(*) FILTER (WHERE wal_status = 'lost') > 0 AS is_lost,
-       current_setting('max_slot_wal_keep_size') <> '-1' AS is_limited
-FROM pg_replication_slots WHERE slot_name = %s
-"""
 
 
 @dataclass(slots=True)
@@ -111,7 +106,12 @@ async def _progress(conn: sql.Connection, status: status_queries.PgStatus) -> Pr
 async def _streaming_slot(conn: sql.Connection, config: ServerConfig) -> StreamingSlot | None:
     if config.upstream_cluster is None or not (name := config.upstream_cluster.slot):
         return None
-    (row,) = await sql.fetch(conn, _STREAMING_SLOT, [name], timeout=_QUERY_S)
+    query = t"""
+        SELECT count(*) > 0 AS exists, count(*) FILTER (WHERE wal_status = 'lost') > 0 AS is_lost,
+               current_setting('max_slot_wal_keep_size') <> '-1' AS is_limited
+        FROM pg_replication_slots WHERE slot_name = {name}
+    """
+    (row,) = await sql.fetch(conn, query, timeout=_QUERY_S)
     return StreamingSlot(name=name, **row)
 
 

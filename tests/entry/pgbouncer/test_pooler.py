@@ -30,7 +30,7 @@ PACE = Pace(rate=20, connect_timeout=LIMIT_S, query_timeout=LIMIT_S)
 def cluster(bin_dir: Path) -> Iterator[Cluster]:
     with Cluster(bin_dir, arguments=["--pooler"]) as found:
         with psycopg.connect(found.dsn, autocommit=True) as conn:
-            conn.execute(create_table("pooled").encode())
+            conn.execute(create_table("pooled"))
         yield found
 
 

@@ -379,7 +379,7 @@ async def test_an_exit_archives_the_last_commit_with_the_newest_command(
     trio: RealTrio, monkeypatch: pytest.MonkeyPatch, has_checked: bool
 ) -> None:
     if not has_checked:
-        monkeypatch.setattr(archive_queries, "_STATUS", "SELECT no_answer(%s)")
+        monkeypatch.setattr(archive_queries, "_STATUS", "SELECT no_answer()")
     n1, archive = await primary(trio)
     await some_passes(n1)
     name = await current_segment(n1)

@@ -1,6 +1,7 @@
 """Tests for how long an agent keeps looking for idle sessions. test_idle_readers.py has which ones
 it ends."""
 
+from string.templatelib import Template
 from typing import Any
 
 import pytest
@@ -29,8 +30,8 @@ class Sessions:
         self.spared: list[list[int]] = []
         """The sessions that each look has left out."""
 
-    async def fetch(self, _: object, __: str, parameters: Any, **___: object) -> Any:
-        self.spared.append([*parameters[3]])
+    async def fetch(self, _: object, query: Template, **__: object) -> Any:
+        self.spared.append([*query.values[-1]])
         if self.rows is None:
             raise Unavailable("postgres", "it does not answer")
         return self.rows

@@ -26,7 +26,7 @@ async def observe_until(server: LocalServer, parameter: str, wanted: str) -> Non
 
         async def is_set() -> bool:
             await server.observe()
-            return await sql.value(conn, "SELECT current_setting(%s)", parameter) == wanted
+            return await sql.value(conn, t"SELECT current_setting({parameter})") == wanted
 
         await pg.eventually(f"{parameter} is {wanted}", is_set)
 

@@ -3,12 +3,14 @@ member."""
 
 from collections.abc import Mapping
 
+from psycopg.sql import as_string
+
 from pgregent.drill import writers
 from pgregent.drill.writers import ENTRY, Client, Pace, create_table
 from pgregent.ports.time_limits import time_limit
 
 TABLE = "written"
-CREATE = create_table(TABLE)
+CREATE = as_string(create_table(TABLE))
 # A standby refuses each insert: ask it seldom, so that the machine stays free.
 _DIRECT_PACE = Pace(rate=10.0, connect_timeout=1.0, query_timeout=2.0, pause_when_refused=0.1)
 

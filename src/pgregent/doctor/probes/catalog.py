@@ -1,5 +1,6 @@
 """Reads what the shared catalogs, the statistics and the configuration files hold in store."""
 
+from string.templatelib import Template
 from typing import Any, LiteralString
 
 from pgregent.doctor.probe_results import IN_CATALOG, Catalog, ReadOnly
@@ -10,23 +11,10 @@ from pgregent.postgres.server_config import ServerConfig
 from pgregent.utilities.booleans import is_on
 from pgregent.utilities.postgresql_versions import Since
 
-_EXPIRY: LiteralString = """
-SELECT rolname AS name, extract(epoch FROM rolvaliduntil)::float8
-                        - extract(epoch FROM now())::float8 AS left
-FROM pg_authid WHERE rolname = ANY(%s) AND rolvaliduntil < 'infinity' AND rolpassword IS NOT NULL
-"""
 _CHECKSUMS: LiteralString = """
 SELECT coalesce('database "' || datname || '"', 'shared catalogs') AS name, checksum_failures AS n
 FROM pg_stat_database WHERE checksum_failures > 0 ORDER BY 2 DESC LIMIT 100
 """
-DEFAULTS: LiteralString = """
-SELECT coalesce(datname, '') AS database, coalesce(rolname, '') AS role,
-       substr(entry, strpos(entry, '=') + 1) AS value
-FROM pg_db_role_setting CROSS JOIN unnest(setconfig) entry
-LEFT JOIN pg_database d ON d.oid = setdatabase LEFT JOIN pg_roles r ON r.oid = setrole
-WHERE split_part(entry, '=', 1) = %s ORDER BY 1, 2 LIMIT 1000
-"""
-"""The values that ALTER ROLE and ALTER DATABASE have given to one parameter."""
 # The other errors only mean that a change needs a restart. A trial start tests those values.
 _SETTING_ERRORS: LiteralString = """
 SELECT format('line %s of %s: %s', f.sourceline, f.sourcefile, f.error) AS error
@@ -54,14 +42,34 @@ SELECT current_setting('archive_mode') <> 'off' AS archives,
 """
 
 
+def defaults_of(parameter: str) -> Template:
+    """Return the query for the values that ALTER ROLE and ALTER DATABASE have given a parameter."""
+    return t"""
+        SELECT coalesce(datname, '') AS database, coalesce(rolname, '') AS role,
+               substr(entry, strpos(entry, '=') + 1) AS value
+        FROM pg_db_role_setting CROSS JOIN unnest(setconfig) entry
+        LEFT JOIN pg_database d ON d.oid = setdatabase LEFT JOIN pg_roles r ON r.oid = setrole
+        WHERE split_part(entry, '=', 1) = {parameter} ORDER BY 1, 2 LIMIT 1000
+    """
+
+
+def _expiry_of(roles: list[str]) -> Template:
+    return t"""
+        SELECT rolname AS name, extract(epoch FROM rolvaliduntil)::float8
+                                - extract(epoch FROM now())::float8 AS left
+        FROM pg_authid WHERE rolname = ANY({roles}) AND rolvaliduntil < 'infinity'
+          AND rolpassword IS NOT NULL
+    """
+
+
 async def read_catalog(config: ServerConfig) -> tuple[Catalog, str]:
     """Return the facts, and the archive_command in use, which must not leave the agent. Raises
     Refused, Unavailable."""
     roles = (config.superuser, config.replication, config.rewind_role)
     async with config.local_session() as conn:
 
-        async def rows(query: LiteralString, *arguments: object) -> list[dict[str, Any]]:
-            return await sql.fetch(conn, query, arguments, timeout=TIMEOUT_S)
+        async def rows(query: sql.Query) -> list[dict[str, Any]]:
+            return await sql.fetch(conn, query, timeout=TIMEOUT_S)
 
         (settings,) = await rows(_SETTINGS)
         errors = await rows(_SETTING_ERRORS)
@@ -74,15 +82,15 @@ async def read_catalog(config: ServerConfig) -> tuple[Catalog, str]:
                 source=row.get("sourcefile", IN_CATALOG),
             )
             for row in await read_only_files(conn, TIMEOUT_S)
-            + await rows(DEFAULTS, "default_transaction_read_only")
+            + await rows(defaults_of("default_transaction_read_only"))
             if is_on(row["value"])
         ]
         allowed = None
         if settings["plugins"] is not None:
             # A consumer's role or database may have its own list.
-            own = [row["value"] for row in await rows(DEFAULTS, "output_plugin_libraries")]
+            own = [row["value"] for row in await rows(defaults_of("output_plugin_libraries"))]
             allowed = tuple(sorted(set(split_list(",".join([settings["plugins"], *own])))))
-        expiry = await rows(_EXPIRY, [role.user for role in roles if role.password])
+        expiry = await rows(_expiry_of([role.user for role in roles if role.password]))
         catalog = Catalog(
             role_expires_in={row["name"]: max(row["left"], -1e10) for row in expiry},
             checksum_failures={row["name"]: row["n"] for row in await rows(_CHECKSUMS)},

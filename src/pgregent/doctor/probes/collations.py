@@ -3,7 +3,6 @@
 from typing import LiteralString
 
 import psycopg
-from psycopg.sql import SQL, Identifier
 
 from pgregent.core.errors import Refused
 from pgregent.doctor.probes.libraries import TIMEOUT_S
@@ -29,7 +28,6 @@ WHERE collprovider <> 'd' AND CASE
         LIMIT 1) END
 ORDER BY 3 LIMIT 1000
 """
-_USE_COLLATION = SQL("SELECT 'a' < 'b' COLLATE {}, pg_collation_actual_version({}::oid) AS version")
 _OTHER_LIBRARIES: LiteralString = """
 SELECT bool_or(collversion IS DISTINCT FROM pg_collation_actual_version(oid)) FROM (
     SELECT DISTINCT ON (collprovider) oid, collversion FROM pg_collation
@@ -77,7 +75,10 @@ class Collations:
             await self._check_stand_in(conn)
         for row in await sql.fetch(conn, _COLLATIONS, timeout=TIMEOUT_S):
             what = f'collation "{row["name"]}" in database "{database}"'
-            query = _USE_COLLATION.format(Identifier(row["schema"], row["name"]), row["oid"])
+            query = t"""
+                SELECT 'a' < 'b' COLLATE {row["schema"]:i}.{row["name"]:i},
+                       pg_collation_actual_version({row["oid"]:l}::oid) AS version
+            """
             try:
                 (now,) = await sql.fetch(conn, query, timeout=TIMEOUT_S)
             except Refused as refused:

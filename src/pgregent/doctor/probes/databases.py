@@ -7,7 +7,7 @@ from typing import LiteralString
 
 from pgregent.core.errors import Refused, Unavailable
 from pgregent.doctor.probe_results import Databases
-from pgregent.doctor.probes.catalog import DEFAULTS
+from pgregent.doctor.probes.catalog import defaults_of
 from pgregent.doctor.probes.collations import Collations, has_other_libraries
 from pgregent.doctor.probes.invalid_indexes import invalid_indexes
 from pgregent.doctor.probes.libraries import TIMEOUT_S, Libraries, split_list
@@ -115,7 +115,7 @@ async def configured_libraries(conn: sql.Connection) -> dict[str, str]:
     """Return the libraries that roles, databases and the archiver load, each with one user."""
     found: dict[str, str] = {}
     for key in _PRELOADED:
-        for row in await sql.fetch(conn, DEFAULTS, (key,), timeout=TIMEOUT_S):
+        for row in await sql.fetch(conn, defaults_of(key), timeout=TIMEOUT_S):
             user = f'role "{row["role"]}"' if row["role"] else f'database "{row["database"]}"'
             for name in split_list(row["value"]):
                 in_plugins = key.startswith("local") and "/" not in name

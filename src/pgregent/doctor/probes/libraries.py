@@ -13,7 +13,6 @@ _PLACES: LiteralString = """
 SELECT setting AS libdir, current_setting('dynamic_library_path') AS path
 FROM pg_config WHERE name = 'PKGLIBDIR'
 """
-_FILES: LiteralString = "SELECT name FROM pg_ls_dir(%s, true, false) name"
 
 
 class Libraries:
@@ -45,7 +44,8 @@ class Libraries:
     async def _names_in(self, directory: str) -> set[str]:
         place = directory.replace(_LIBDIR, self.libdir, 1)
         if place not in self._listed:
-            rows = await sql.fetch(self._conn, _FILES, (place,), timeout=TIMEOUT_S)
+            query = t"SELECT name FROM pg_ls_dir({place}, true, false) name"
+            rows = await sql.fetch(self._conn, query, timeout=TIMEOUT_S)
             self._listed[place] = {row["name"].removesuffix(_SUFFIX) for row in rows}
         return self._listed[place]
 

@@ -116,8 +116,8 @@ async def _log_in(login: Login) -> str:
         if login.role != "rewind":
             return ""
         query = (
-            "SELECT name FROM unnest(%s::text[]) name "
-            "WHERE NOT has_function_privilege(name, 'EXECUTE')"
+            t"SELECT name FROM unnest({list(REWIND_FUNCTIONS)}::text[]) name "
+            t"WHERE NOT has_function_privilege(name, 'EXECUTE')"
         )
-        denied = await sql.value(conn, query, list(REWIND_FUNCTIONS), timeout=2 * LOGIN_S)
+        denied = await sql.value(conn, query, timeout=2 * LOGIN_S)
     return f"pg_rewind needs EXECUTE on {denied}" if denied else ""

@@ -18,11 +18,13 @@ from pgregent.postgres.connections import sql
 from pgregent.postgres.process.installation import Version
 from pgregent.upgrade.steps import facts
 
-_ALTERED: LiteralString = """
+_PARAMETERS = [*LOADING, LIBRARY_PATH, facts.PLUGINS]
+_ALTERED = t"""
 SELECT lower(name) AS name, setting FROM pg_file_settings
-WHERE lower(name) = ANY(%s) AND sourcefile LIKE '%%/postgresql.auto.conf' ORDER BY seqno
+WHERE lower(name) = ANY({_PARAMETERS}) AND sourcefile LIKE '%/postgresql.auto.conf'
+ORDER BY seqno
 """
-_IN_FORCE: LiteralString = "SELECT name, setting FROM pg_settings WHERE name = ANY(%s)"
+_IN_FORCE = t"SELECT name, setting FROM pg_settings WHERE name = ANY({_PARAMETERS})"
 _DATABASES: LiteralString = (
     "SELECT datname FROM pg_database WHERE datallowconn AND datconnlimit <> -2 ORDER BY 1"
 )
@@ -89,7 +91,7 @@ async def _works(conn: sql.Connection, collation: Collation) -> bool:
         return True
     name = SQL(collation.name)  # pyright: ignore[reportArgumentType]  # The server has quoted it.
     try:
-        await sql.fetch(conn, SQL("SELECT 'a' < 'b' COLLATE ") + name, timeout=facts.TIMEOUT_S)
+        await sql.fetch(conn, t"SELECT 'a' < 'b' COLLATE {name:q}", timeout=facts.TIMEOUT_S)
     except Refused:
         return False
     return True
@@ -98,9 +100,8 @@ async def _works(conn: sql.Connection, collation: Collation) -> bool:
 async def _read_libraries(
     conn: sql.Connection, of_functions: Mapping[str, str], slots: Sequence[facts.Slot]
 ) -> LibraryUse:
-    async def settings(query: LiteralString) -> dict[str, str]:
-        names = [*LOADING, LIBRARY_PATH, facts.PLUGINS]
-        rows = await sql.fetch(conn, query, (names,), timeout=facts.TIMEOUT_S)
+    async def settings(query: sql.Query) -> dict[str, str]:
+        rows = await sql.fetch(conn, query, timeout=facts.TIMEOUT_S)
         return {row["name"]: row["setting"] for row in rows}
 
     stored = {

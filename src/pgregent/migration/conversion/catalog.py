@@ -37,11 +37,6 @@ _ENVIRONMENT: LiteralString = """
 SELECT lower(name) AS name, current_setting(name) AS value FROM pg_settings
 WHERE source = 'environment variable' AND name <> 'max_stack_depth'
 """
-_ROLES: LiteralString = """
-SELECT rolname::text AS name, rolcanlogin AS can_log_in, rolsuper AS is_superuser,
-       rolreplication AS can_replicate, coalesce(rolpassword, '') AS stored
-FROM pg_authid WHERE rolname = ANY(%s)
-"""
 _DATABASES: LiteralString = """
 SELECT datname::text AS name, datcollate::text, datctype::text, datistemplate
 FROM pg_database WHERE datallowconn AND datconnlimit <> -2
@@ -103,7 +98,12 @@ async def read_catalog(connect: Connect, role_names: list[str]) -> Catalog:
         version = conn.info.server_version
         (row,) = await sql.fetch(conn, _SERVER, timeout=_TIMEOUT_S)
         environment = await sql.fetch(conn, _ENVIRONMENT, timeout=_TIMEOUT_S)
-        roles = await sql.fetch(conn, _ROLES, (role_names,), timeout=_TIMEOUT_S)
+        query = t"""
+            SELECT rolname::text AS name, rolcanlogin AS can_log_in, rolsuper AS is_superuser,
+                   rolreplication AS can_replicate, coalesce(rolpassword, '') AS stored
+            FROM pg_authid WHERE rolname = ANY({role_names})
+        """
+        roles = await sql.fetch(conn, query, timeout=_TIMEOUT_S)
         databases = await sql.fetch(conn, _DATABASES, timeout=_TIMEOUT_S)
         spaces = await sql.fetch(conn, _SPACES, timeout=_SIZES_S)
         libraries = {*row["plugins"], *await configured_libraries(conn)}

@@ -11,8 +11,6 @@ from dataclasses import dataclass
 from functools import cached_property
 from typing import Any, LiteralString
 
-from psycopg.sql import SQL
-
 from pgregent.client.output import listed, say
 from pgregent.core.errors import Refused, Unavailable
 from pgregent.hosts import upstream_keys
@@ -31,10 +29,6 @@ from pgregent.postgres.formats.conf_format import AUTO_CONF
 from pgregent.postgres.server_config import cluster_defaults
 from pgregent.utilities.parameter_names import ARCHIVER, NOT_ALTERED
 
-_CREATE_SLOT: LiteralString = """
-SELECT pg_create_physical_replication_slot(name, true) FROM (SELECT %s::name AS name) slot
-WHERE name NOT IN (SELECT slot_name FROM pg_replication_slots)
-"""
 _ONE_AT_A_TIME: LiteralString = "SELECT pg_advisory_lock(hashtextextended('pgregent install', 0))"
 
 
@@ -130,18 +124,23 @@ class PlainServer:
             return await RemoteFiles(conn).read(path) or ""
 
     async def _set_limit(self) -> None:
-        statement = SQL("ALTER SYSTEM SET max_slot_wal_keep_size = {}").format(DEFAULT_LIMIT)
+        statement = t"ALTER SYSTEM SET max_slot_wal_keep_size = {DEFAULT_LIMIT:l}"
         async with self._site.connect() as conn:
             await sql.fetch(conn, statement, timeout=TIMEOUT_S)
             await sql.fetch(conn, "SELECT pg_reload_conf()", timeout=TIMEOUT_S)
-            query = "SELECT source FROM pg_settings WHERE name = %s"
-            if await sql.value(conn, query, SLOT_LIMIT, timeout=TIMEOUT_S) == "command line":
+            query = t"SELECT source FROM pg_settings WHERE name = {SLOT_LIMIT}"
+            if await sql.value(conn, query, timeout=TIMEOUT_S) == "command line":
                 raise Refused(f"the server's command line sets {SLOT_LIMIT} to -1: set a limit")
 
     async def _create_slot(self) -> None:
         async with self._site.connect() as conn:
             await sql.fetch(conn, _ONE_AT_A_TIME, timeout=TIMEOUT_S)
-            await sql.fetch(conn, _CREATE_SLOT, [self._slot], timeout=TIMEOUT_S)
+            query = t"""
+                SELECT pg_create_physical_replication_slot(name, true)
+                FROM (SELECT {self._slot}::name AS name) slot
+                WHERE name NOT IN (SELECT slot_name FROM pg_replication_slots)
+            """
+            await sql.fetch(conn, query, timeout=TIMEOUT_S)
 
     def copy(self) -> Mapping[str, Any]:
         """Return the keys of agent.yml that give the cluster the server's settings and rules."""

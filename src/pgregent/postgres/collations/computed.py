@@ -3,6 +3,7 @@ version of PostgreSQL computes differently. It reads only catalogs, so a standby
 
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import replace
+from string.templatelib import Template
 from typing import Any, LiteralString
 
 from pgregent.postgres.collations import in_use, release_changes
@@ -13,7 +14,7 @@ from pgregent.postgres.connections import sql
 from pgregent.postgres.process.installation import Version
 
 # An object is a relation and a column's number, which is 0 for an index or a partition key.
-_OBJECTS: LiteralString = """
+_OBJECTS = t"""
 containers (type, part) AS MATERIALIZED (
     SELECT oid, greatest(typbasetype, typelem) FROM pg_type
     UNION ALL SELECT reltype, atttypid FROM pg_attribute JOIN pg_class c ON c.oid = attrelid
@@ -37,7 +38,7 @@ containers (type, part) AS MATERIALIZED (
     SELECT object, attnum FROM columns WHERE attgenerated = ''
 )"""
 # The body of a function is text, so every function that it seems to call counts.
-_CALLS: LiteralString = r"""
+_CALLS = rt"""
 classes (object, class) AS (
     SELECT object, unnest(classes::oid[]) FROM objects
     -- An array or a row is compared with the default operator classes of its parts.
@@ -46,7 +47,7 @@ classes (object, class) AS (
           WHERE part <> type AND amname = 'btree'
 ), calls (object, attnum, root, coll) AS (
     SELECT object, attnum, found[1]::oid, found[2]::oid
-    FROM expressions, regexp_matches(trees, 'funcid (\d+) [^{}]*:inputcollid (\d+)', 'g') found
+    FROM expressions, regexp_matches(trees, 'funcid (\d+) [^{{}}]*:inputcollid (\d+)', 'g') found
     UNION SELECT object, 0, amproc::oid, 0 FROM classes JOIN pg_opclass o ON o.oid = class
           JOIN pg_amproc ON amprocfamily = opcfamily WHERE class >= 16384
     UNION SELECT object, attnum, 'to_tsvector(regconfig, text)'::regprocedure, 0 FROM filled
@@ -63,7 +64,7 @@ classes (object, class) AS (
 ), called_bodies AS (
     SELECT object, attnum, body FROM calls JOIN reached USING (root) JOIN bodies USING (function)
 )"""
-_DICTIONARIES: LiteralString = r"""
+_DICTIONARIES = rt"""
 configurations (object, attnum, configuration) AS (
     SELECT object, attnum, refobjid FROM expressions JOIN pg_depend
         ON (classid, objid, objsubid) = (class, id, 0) WHERE refclassid = 'pg_ts_config'::regclass
@@ -86,21 +87,6 @@ configurations (object, attnum, configuration) AS (
     FROM pg_ts_config_map JOIN pg_ts_dict d ON d.oid = mapdict
     JOIN pg_ts_template t ON t.oid = dicttemplate JOIN pg_proc p ON p.oid = tmpllexize
 )"""
-_USES: LiteralString = f"""{DEPENDENTS}, {_OBJECTS}, {_CALLS}, {_DICTIONARIES}, uses AS (
-    SELECT object, attnum, prosrc AS function, coll
-    FROM calls JOIN reached USING (root) JOIN pg_proc p ON p.oid = function
-    WHERE prolang IN (12, 13) AND prosrc ~ %s
-    UNION SELECT object, attnum, function, 0 FROM configurations
-          JOIN dictionaries USING (configuration) WHERE function ~ %s
-)
-SELECT object::int8, relkind = 'i' AS is_index, function,
-       (SELECT CASE collprovider WHEN 'b' THEN to_jsonb(c) ->> 'colllocale' ELSE '' END
-        FROM pg_collation c WHERE c.oid = coll AND collprovider <> 'd') AS builtin,
-       format('%%I.%%I', nspname, relname) AS relation, quote_ident(attname) AS column
-FROM uses JOIN pg_class r ON r.oid = object JOIN pg_namespace n ON n.oid = relnamespace
-LEFT JOIN pg_attribute a ON (attrelid, a.attnum) = (object, uses.attnum)
-ORDER BY relation, attname
-"""
 _DATABASE: LiteralString = """
 SELECT datctype AS ctype, pg_encoding_to_char(encoding) AS encoding,
        pg_encoding_max_length(encoding) > 1 AS is_multibyte
@@ -127,12 +113,31 @@ async def survey(
     return found
 
 
+def _uses_query(pattern: str) -> Template:
+    return t"""
+        {DEPENDENTS:q}, {_OBJECTS:q}, {_CALLS:q}, {_DICTIONARIES:q}, uses AS (
+            SELECT object, attnum, prosrc AS function, coll
+            FROM calls JOIN reached USING (root) JOIN pg_proc p ON p.oid = function
+            WHERE prolang IN (12, 13) AND prosrc ~ {pattern}
+            UNION SELECT object, attnum, function, 0 FROM configurations
+                  JOIN dictionaries USING (configuration) WHERE function ~ {pattern}
+        )
+        SELECT object::int8, relkind = 'i' AS is_index, function,
+               (SELECT CASE collprovider WHEN 'b' THEN to_jsonb(c) ->> 'colllocale' ELSE '' END
+                FROM pg_collation c WHERE c.oid = coll AND collprovider <> 'd') AS builtin,
+               format('%I.%I', nspname, relname) AS relation, quote_ident(attname) AS column
+        FROM uses JOIN pg_class r ON r.oid = object JOIN pg_namespace n ON n.oid = relnamespace
+        LEFT JOIN pg_attribute a ON (attrelid, a.attnum) = (object, uses.attnum)
+        ORDER BY relation, attname
+    """
+
+
 async def affected(conn: sql.Connection, *, old: Version, new: Version) -> Affected | None:
     """Return what `new` reads otherwise than `old` has written it, in the session's database. The
     server may be of either version. Raises Refused, Unavailable."""
     changes = release_changes.between(old, new)
     pattern = f"^({'|'.join(one.functions for one in changes)})$"
-    if not (uses := await sql.fetch(conn, _USES, (pattern, pattern), timeout=in_use.TIMEOUT_S)):
+    if not (uses := await sql.fetch(conn, _uses_query(pattern), timeout=in_use.TIMEOUT_S)):
         return None
     default = await in_use.default_collation(conn)
     (row,) = await sql.fetch(conn, _DATABASE, timeout=in_use.TIMEOUT_S)

@@ -4,9 +4,7 @@ pg_depend does not suffice. It leaves out pinned collations, such as the default
 those within a key's type. The query reads only catalogs, and locks no table of a user.
 """
 
-from typing import LiteralString
-
-DEPENDENTS: LiteralString = r"""
+DEPENDENTS = rt"""
 WITH RECURSIVE objects AS (
     SELECT indexrelid AS object, indrelid AS owner, indkey AS columns, indcollation AS collations,
            indclass AS classes, indnkeyatts AS width, true AS is_ordered,

@@ -24,16 +24,16 @@ NAMED = 20
 
 _RETRIES = 10
 _PROVIDERS = {"c": LIBC, "i": ICU, "b": BUILTIN}
-_IN_USE: LiteralString = f"""{DEPENDENTS}, named AS (
-    SELECT coll, relkind = 'i' AS is_index, format('%%I.%%I', nspname, relname) AS name
+_IN_USE = t"""{DEPENDENTS:q}, named AS (
+    SELECT coll, relkind = 'i' AS is_index, format('%I.%I', nspname, relname) AS name
     FROM dependents JOIN pg_class r ON r.oid = object JOIN pg_namespace n ON n.oid = relnamespace
 ), counted AS (
     SELECT coll, count(*) FILTER (WHERE is_index) AS indexes, count(*) AS objects,
-           (array_agg(name ORDER BY name) FILTER (WHERE is_index))[:%s] AS index_names,
-           (array_agg(name ORDER BY name) FILTER (WHERE NOT is_index))[:%s] AS table_names
+           (array_agg(name ORDER BY name) FILTER (WHERE is_index))[:{NAMED}] AS index_names,
+           (array_agg(name ORDER BY name) FILTER (WHERE NOT is_index))[:{NAMED}] AS table_names
     FROM named GROUP BY coll
 )
-SELECT format('%%I.%%I', nspname, collname) AS name, to_jsonb(c) AS entry, counted.*,
+SELECT format('%I.%I', nspname, collname) AS name, to_jsonb(c) AS entry, counted.*,
        CASE WHEN c.oid <> 100 THEN pg_collation_actual_version(c.oid) END AS actual
 FROM pg_collation c JOIN pg_namespace n ON n.oid = collnamespace LEFT JOIN counted ON coll = c.oid
 WHERE c.oid IN (
@@ -47,15 +47,6 @@ _DATABASE: LiteralString = (
 )
 _DEFAULT_VERSION: LiteralString = """
 SELECT pg_database_collation_actual_version(oid) FROM pg_database WHERE datname = current_database()
-"""
-# All of a C library's locales have the library's version.
-_STAND_IN: LiteralString = """
-SELECT format('pg_catalog.%%I', collname) AS stand_in, collversion AS recorded,
-       coalesce(pg_collation_actual_version(oid), '') AS actual
-FROM pg_collation
-WHERE collprovider = 'c' AND collversion <> '' AND collnamespace = 'pg_catalog'::regnamespace
-  AND collencoding = pg_char_to_encoding(getdatabaseencoding())
-ORDER BY split_part(collcollate, '.', 1) <> split_part(%s, '.', 1), oid LIMIT 1
 """
 _DEFAULTS: LiteralString = """
 SELECT to_jsonb(d) AS entry, pg_database_collation_actual_version(oid) AS actual
@@ -139,7 +130,7 @@ async def collations_in_use(conn: sql.Connection, timeout: float = TIMEOUT_S) ->
     indexes and other objects. Raises Refused, Unavailable."""
     default = await default_collation(conn)
     found: list[Collation] = []
-    for row in await sql.fetch(conn, _IN_USE, (NAMED, NAMED), timeout=timeout):
+    for row in await sql.fetch(conn, _IN_USE, timeout=timeout):
         entry = row["entry"]
         collation = default
         if entry["collprovider"] != "d":
@@ -169,7 +160,18 @@ async def default_collation(conn: sql.Connection) -> Collation:
         return replace(found, recorded=database["datcollversion"] or "", actual=actual or "")
     if not definition.sorts_by_library:
         return found
-    rows = await sql.fetch(conn, _STAND_IN, (definition.locale,), timeout=TIMEOUT_S)
+    # All of a C library's locales have the library's version.
+    query = t"""
+        SELECT format('pg_catalog.%I', collname) AS stand_in, collversion AS recorded,
+               coalesce(pg_collation_actual_version(oid), '') AS actual
+        FROM pg_collation
+        WHERE collprovider = 'c' AND collversion <> ''
+          AND collnamespace = 'pg_catalog'::regnamespace
+          AND collencoding = pg_char_to_encoding(getdatabaseencoding())
+        ORDER BY split_part(collcollate, '.', 1) <> split_part({definition.locale}, '.', 1), oid
+        LIMIT 1
+    """
+    rows = await sql.fetch(conn, query, timeout=TIMEOUT_S)
     return replace(found, **rows[0]) if rows else replace(found, is_unknown=True)
 
 

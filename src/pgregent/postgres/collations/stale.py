@@ -13,10 +13,11 @@ not replicate it.
 
 from collections.abc import Sequence
 from dataclasses import dataclass
+from string.templatelib import Template
 from typing import LiteralString
 
 from psycopg import errors
-from psycopg.sql import SQL, Literal
+from psycopg.sql import SQL
 
 from pgregent.core.errors import Refused
 from pgregent.postgres.collations import computed
@@ -34,30 +35,30 @@ class _Place:
     """The object whose comment has a record, and the SQL expression for that comment."""
 
     target: LiteralString
-    comment: LiteralString
-    label: LiteralString
+    comment: Template
+    label: str
 
     @property
-    def record(self) -> LiteralString:
+    def record(self) -> Template:
         """The SQL expression for the record's words, as in `comment_records.words_of`."""
-        return f"split_part(split_part({self.comment}, '{self.label}', 2), chr(10), 1)"
+        return t"split_part(split_part({self.comment:q}, {self.label:l}, 2), chr(10), 1)"
 
 
 _OF_DATABASE = _Place(
     target='COLLATION pg_catalog."default"',
-    comment="obj_description(100, 'pg_collation')",
+    comment=t"obj_description(100, 'pg_collation')",
     label="pgregent: these indexes have to be rebuilt after an upgrade:",
 )
 _SHARED = _Place(
     target="TABLESPACE pg_global",
-    comment="shobj_description(1664, 'pg_tablespace')",
+    comment=t"shobj_description(1664, 'pg_tablespace')",
     label="pgregent: these databases have had indexes to rebuild:",
 )
-_STALE: LiteralString = f"""
+_STALE = t"""
 WITH listed AS MATERIALIZED (
     SELECT split_part(entry, '/', 1)::int8 AS id, split_part(entry, '/', 2)::int8 AS file,
            split_part(entry, '/', 3)::int8 AS place
-    FROM string_to_table({_OF_DATABASE.record}, ' ') entry
+    FROM string_to_table({_OF_DATABASE.record:q}, ' ') entry
     WHERE entry COLLATE "C" ~ '^[0-9]{{1,10}}/[0-9]{{1,10}}/[0-9]{{1,10}}$'
 ), stale AS (
     -- ALTER TABLE can give an index a new OID, and SET TABLESPACE a new file, without a rebuild.
@@ -67,22 +68,16 @@ WITH listed AS MATERIALIZED (
     WHERE relkind = 'i' AND reltablespace::int8 <> place
 )
 """
-_HAS_RECORD: LiteralString = f"SELECT strpos({_OF_DATABASE.record}, '/') > 0"
-_NAMES: LiteralString = f"""{_STALE}
-SELECT count(*) OVER () AS total, format('%%I.%%I', nspname, relname) AS name
+_HAS_RECORD = t"SELECT strpos({_OF_DATABASE.record:q}, '/') > 0"
+_NAMES = t"""{_STALE:q}
+SELECT count(*) OVER () AS total, format('%I.%I', nspname, relname) AS name
 FROM stale JOIN pg_class c USING (oid) JOIN pg_namespace n ON n.oid = relnamespace
-ORDER BY 2 LIMIT %s
-"""
-_ENTRIES: LiteralString = f"""{DEPENDENTS}
-SELECT string_agg(concat_ws('/', oid, relfilenode, reltablespace), ' ') FROM pg_class
-WHERE relkind = 'i' AND oid IN (
-    SELECT unnest(%s::oid[]) UNION SELECT object FROM dependents
-    WHERE coll IN (SELECT to_regcollation(unnest(%s::text[]))))
+ORDER BY 2 LIMIT {NAMED}
 """
 # A shared catalog tells which databases have a record, so that those can be visited first.
-_DATABASES: LiteralString = f"""
+_DATABASES = t"""
 SELECT oid::text, datname AS name FROM pg_database
-WHERE oid::text = ANY(string_to_array({_SHARED.record}, ' '))
+WHERE oid::text = ANY(string_to_array({_SHARED.record:q}, ' '))
   AND datallowconn AND datconnlimit <> -2 ORDER BY random()
 """
 _OWN_OID: LiteralString = "SELECT oid::text FROM pg_database WHERE datname = current_database()"
@@ -92,13 +87,13 @@ async def stale_indexes(conn: sql.Connection, timeout: float) -> Objects:
     """Return the recorded indexes of the session's database that are neither rebuilt nor gone."""
     if not await sql.value(conn, _HAS_RECORD, timeout=timeout):
         return Objects()
-    rows = await sql.fetch(conn, _NAMES, (NAMED,), timeout=timeout)
+    rows = await sql.fetch(conn, _NAMES, timeout=timeout)
     return Objects(count=rows[0]["total"] if rows else 0, names=tuple(r["name"] for r in rows))
 
 
 async def stale_oids(conn: sql.Connection) -> list[int]:
     """Like `stale_indexes`, but return the OIDs of all, which pg_upgrade keeps."""
-    query = f"{_STALE} SELECT ARRAY(SELECT oid::int8 FROM stale)"
+    query = t"{_STALE:q} SELECT ARRAY(SELECT oid::int8 FROM stale)"
     return await sql.value(conn, query, timeout=TIMEOUT_S)
 
 
@@ -122,7 +117,14 @@ async def record(
     running = computed.version_of(conn.info.server_version)
     if built_by and (affected := await computed.affected(conn, old=built_by, new=running)):
         known += affected.indexes
-    if not (entries := await sql.value(conn, _ENTRIES, known, names, timeout=TIMEOUT_S)):
+    query = t"""
+        {DEPENDENTS:q}
+        SELECT string_agg(concat_ws('/', oid, relfilenode, reltablespace), ' ') FROM pg_class
+        WHERE relkind = 'i' AND oid IN (
+            SELECT unnest({known}::oid[]) UNION SELECT object FROM dependents
+            WHERE coll IN (SELECT to_regcollation(unnest({names}::text[]))))
+    """
+    if not (entries := await sql.value(conn, query, timeout=TIMEOUT_S)):
         return
     databases = {row["oid"] for row in await sql.fetch(conn, _DATABASES, timeout=TIMEOUT_S)}
     databases.add(await sql.value(conn, _OWN_OID, timeout=TIMEOUT_S))
@@ -135,11 +137,11 @@ async def _write(conn: sql.Connection, place: _Place, words: list[str]) -> None:
     text has the encoding of the database in which it was written."""
     unreadable = Refused(f"the comment on {place.target} is not in UTF-8: write it in ASCII")
     try:
-        comment = await sql.value(conn, f"SELECT {place.comment}", timeout=TIMEOUT_S)
+        comment = await sql.value(conn, t"SELECT {place.comment:q}", timeout=TIMEOUT_S)
     except errors.DataError:
         raise unreadable from None
     text = comment_records.with_record(comment, place.label, words)
     if REPLACEMENT in text:
         raise unreadable
-    statement = SQL("COMMENT ON {} IS {}").format(SQL(place.target), Literal(text))
+    statement = t"COMMENT ON {SQL(place.target):q} IS {text:l}"
     await sql.fetch(conn, statement, timeout=TIMEOUT_S)

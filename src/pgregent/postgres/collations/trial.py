@@ -2,18 +2,12 @@
 
 from collections.abc import Iterable
 
-from psycopg.sql import SQL, Identifier
-
 from pgregent.core.errors import Refused
 from pgregent.postgres.collations.model import BUILTIN, ICU, LIBC, Definition, Tried
 from pgregent.postgres.connections import sql
 from pgregent.utilities.postgresql_versions import Since
 
 TIMEOUT_S = 30.0
-# CREATE COLLATION would accept only the locales that suit the encoding of the session's database.
-_DEFINE = SQL(
-    "UPDATE pg_collation SET collprovider = %s, {} = %s WHERE collname = 'POSIX' RETURNING oid"
-)
 
 
 async def try_definitions(
@@ -41,15 +35,20 @@ async def _try(conn: sql.Connection, definition: Definition) -> Tried:
         for locale in (definition.locale, definition.ctype):
             try:  # Like a login, this calls setlocale().
                 await sql.value(
-                    conn, "SELECT set_config('lc_time', %s, true)", locale, timeout=TIMEOUT_S
+                    conn, t"SELECT set_config('lc_time', {locale}, true)", timeout=TIMEOUT_S
                 )
             except Refused:
                 return Tried(error=f'the locale "{locale}" is not installed')
-    define = _DEFINE.format(Identifier(_locale_column(provider, major)))
+    column = _locale_column(provider, major)
     letter = "c" if provider == LIBC else provider[0]
-    (row,) = await sql.fetch(conn, define, (letter, definition.locale), timeout=TIMEOUT_S)
-    query = "SELECT pg_collation_actual_version(%s::oid)"
-    version = await sql.value(conn, query, row["oid"], timeout=TIMEOUT_S)
+    # CREATE COLLATION would accept only the locales that suit this database's encoding.
+    define = t"""
+        UPDATE pg_collation SET collprovider = {letter}, {column:i} = {definition.locale}
+        WHERE collname = 'POSIX' RETURNING oid
+    """
+    (row,) = await sql.fetch(conn, define, timeout=TIMEOUT_S)
+    query = t"SELECT pg_collation_actual_version({row['oid']}::oid)"
+    version = await sql.value(conn, query, timeout=TIMEOUT_S)
     if provider == ICU and not version:
         return Tried(error="this build of PostgreSQL has no ICU")
     return Tried(version=version or "")

@@ -11,14 +11,6 @@ from pgregent.postgres.conf.access_files import without_closing_block
 from pgregent.postgres.connections import sql
 
 _TIMEOUT_S = 5.0
-_READ: LiteralString = """
-SELECT encode(pg_read_binary_file(path, 0, (pg_stat_file(path, true)).size, true), 'hex')
-FROM (SELECT %s::text AS path) file
-"""
-_NAMES: LiteralString = """
-SELECT name FROM (SELECT %s::text AS path) folder, pg_ls_dir(path) name
-WHERE (pg_stat_file(path || '/' || name, true)).isdir IS NOT TRUE
-"""
 _LOCATIONS: LiteralString = """
 SELECT current_setting('data_directory') AS data_directory, current_setting('hba_file') AS hba_file,
        current_setting('config_file') AS config_file, current_setting('ident_file') AS ident_file
@@ -33,13 +25,22 @@ class RemoteFiles:
     conn: sql.Connection
 
     async def read(self, path: str) -> str | None:
-        content: str | None = await sql.value(self.conn, _READ, path, timeout=_TIMEOUT_S)
+        query = t"""
+            SELECT encode(
+                pg_read_binary_file(path, 0, (pg_stat_file(path, true)).size, true), 'hex')
+            FROM (SELECT {path}::text AS path) file
+        """
+        content: str | None = await sql.value(self.conn, query, timeout=_TIMEOUT_S)
         if content is None:
             return None
         return without_closing_block(bytes.fromhex(content).decode("utf-8", "surrogateescape"))
 
     async def names(self, directory: str) -> Sequence[str]:
-        rows = await sql.fetch(self.conn, _NAMES, [directory], timeout=_TIMEOUT_S)
+        query = t"""
+            SELECT name FROM (SELECT {directory}::text AS path) folder, pg_ls_dir(path) name
+            WHERE (pg_stat_file(path || '/' || name, true)).isdir IS NOT TRUE
+        """
+        rows = await sql.fetch(self.conn, query, timeout=_TIMEOUT_S)
         return [row["name"] for row in rows]
 
 

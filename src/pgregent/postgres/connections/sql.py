@@ -16,10 +16,11 @@ from collections.abc import AsyncGenerator, Awaitable, Callable, Coroutine, Mapp
 from contextlib import asynccontextmanager, suppress
 from dataclasses import dataclass, field, replace
 from itertools import product
+from string.templatelib import Template
 from typing import Any, LiteralString, TypeVar, cast
 
 import psycopg
-from psycopg import errors, sql
+from psycopg import errors
 from psycopg.rows import DictRow, dict_row
 
 from pgregent.adapters import dns
@@ -97,6 +98,9 @@ _PERMANENT_ERRORS = (
 )
 
 T = TypeVar("T")
+Query = LiteralString | Template
+"""A statement. In a template string, `{value}` is sent as a parameter. `{name:i}` is quoted as an
+identifier, `{value:l}` as a literal, and `{part:q}` inserts another template."""
 Connection = psycopg.AsyncConnection[DictRow]
 Attempt = Callable[..., Awaitable[Connection]]
 """Opens a connection, given libpq's parameters by name. Raises psycopg.OperationalError."""
@@ -343,23 +347,17 @@ def server_message(error: object) -> str:
     return str(error).rpartition("FATAL:")[2].strip()
 
 
-async def fetch(
-    conn: Connection,
-    query: LiteralString | sql.Composed,
-    arguments: Sequence[Any] = (),
-    *,
-    timeout: float = 1.0,
-) -> list[DictRow]:
+async def fetch(conn: Connection, query: Query, *, timeout: float = 1.0) -> list[DictRow]:
     """Run a statement, and return its rows. Raises Refused, Unavailable."""
 
     async def work() -> list[DictRow]:
-        cursor = await conn.execute(query, arguments or None)
+        cursor = await conn.execute(query)
         return await cursor.fetchall() if cursor.pgresult and cursor.pgresult.nfields else []
 
     return await _run(conn, work(), timeout)
 
 
-async def count_rows(conn: Connection, statement: sql.Composed, *, timeout: float) -> int:
+async def count_rows(conn: Connection, statement: Query, *, timeout: float) -> int:
     """Run a statement, and return how many rows it has processed. Raises Refused, Unavailable."""
     return (await _run(conn, conn.execute(statement), timeout)).rowcount
 
@@ -380,7 +378,7 @@ async def _run(conn: Connection, work: Coroutine[Any, Any, T], timeout: float) -
         raise Refused(f"PostgreSQL rejected the query: {error_text(error)}") from error
 
 
-async def value(conn: Connection, query: LiteralString, *args: object, timeout: float = 1.0) -> Any:
+async def value(conn: Connection, query: Query, *, timeout: float = 1.0) -> Any:
     """Like `fetch`, but return the first column of the first row; None if there is no row."""
-    rows = await fetch(conn, query, args, timeout=timeout)
+    rows = await fetch(conn, query, timeout=timeout)
     return next(iter(rows[0].values())) if rows else None

@@ -59,8 +59,8 @@ SELECT (pg_current_wal_flush_lsn() - '0/0')::int8
 WHERE EXISTS (SELECT FROM pg_stat_get_activity(NULL) WHERE wait_event = 'SyncRep')
 """
 # A checkpointer that looks idle, but does not begin a requested checkpoint, is not running.
-_IS_STILL_NEEDED: LiteralString = """
-SELECT current_setting('synchronous_standby_names') = %s
+_IS_STILL_NEEDED = t"""
+SELECT current_setting('synchronous_standby_names') = {STAND_IN_NAMES}
        AND (count(*) FILTER (WHERE wait_event IN ('CheckpointerMain', 'CheckpointWriteDelay')) = 0
             OR count(*) FILTER (WHERE wait_event = 'CheckpointStart') > 0)
 FROM pg_stat_get_activity(NULL)
@@ -156,7 +156,7 @@ class CommitRelease:
             await asyncio.wait({stream}, timeout=CHECK_EVERY)
             if stream.done():
                 raise Unavailable("postgres", stream.result())
-            if not await self._value(_IS_STILL_NEEDED, STAND_IN_NAMES):
+            if not await self._value(_IS_STILL_NEEDED):
                 return
 
     async def _restore_names(self, role: RoleSettings) -> None:
@@ -168,10 +168,10 @@ class CommitRelease:
         await self._files(conf_files.write_role, self._observer.config, role)
         await self._reload()
 
-    async def _value(self, query: LiteralString, *arguments: str) -> int | None:
+    async def _value(self, query: sql.Query) -> int | None:
         # Waiting commits may have used up the connections, so this opens no session.
         async with self._observer.connection() as conn:
-            return await sql.value(conn, query, *arguments, timeout=TIMEOUT)
+            return await sql.value(conn, query, timeout=TIMEOUT)
 
     async def _log_in(self) -> sql.Connection:
         """Try TCP after the Unix socket, on which pg_hba.conf often allows no replication."""
@@ -189,7 +189,7 @@ class CommitRelease:
         try:
             self._socket = socket.socket(fileno=os.dup(conn.fileno()))
             return start_thread(lambda: _stream(conn.pgconn, flushed), name="commit-release")
-        except (OSError, Refused):
+        except OSError, Refused:
             conn.pgconn.finish()
             raise
 

@@ -14,9 +14,9 @@ from pgregent.utilities.atomic_files import Owner, remove_file, write_file
 
 MARK = "pgregent has created this extension, and drops it if a major upgrade lacks it"
 """The comment on the extension, which pg_upgrade keeps."""
-_CREATE: LiteralString = f"""
+_CREATE = t"""
 CREATE EXTENSION pg_buffercache SCHEMA public;
-COMMENT ON EXTENSION pg_buffercache IS '{MARK}'
+COMMENT ON EXTENSION pg_buffercache IS {MARK:l}
 """
 _EXISTS: LiteralString = "SELECT count(*) > 0 FROM pg_extension WHERE extname = 'pg_buffercache'"
 _DUE = "pg_buffercache.due"

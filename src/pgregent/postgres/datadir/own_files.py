@@ -35,10 +35,6 @@ _FILES_PER_CALL = 500
 _ENTRIES: LiteralString = (
     "SELECT name, (pg_stat_file(name, true)).isdir FROM pg_ls_dir('.', true, false) name"
 )
-_IN_FOLDER: LiteralString = (
-    "SELECT name FROM pg_ls_dir(%s, true, false) name WHERE name ~ '[.]conf$'"
-)
-_CONTENT: LiteralString = "SELECT pg_read_binary_file(%s, 0, 16777216, true)"
 
 log = logging.getLogger("pgregent")
 
@@ -188,10 +184,12 @@ async def _download(config: ServerConfig, conn: sql.Connection, into: Path, mode
             continue
         if entry["isdir"]:
             make_dir(into / name, config.owner)
-            rows = await sql.fetch(conn, _IN_FOLDER, [name], timeout=_TIMEOUT_S)
+            query = t"SELECT name FROM pg_ls_dir({name}, true, false) name WHERE name ~ '[.]conf$'"
+            rows = await sql.fetch(conn, query, timeout=_TIMEOUT_S)
             names += (f"{name}/{row['name']}" for row in rows)
         elif name.endswith(".conf"):
             names.append(name)
     for name in names:
-        if (content := await sql.value(conn, _CONTENT, name, timeout=_TIMEOUT_S)) is not None:
+        query = t"SELECT pg_read_binary_file({name}, 0, 16777216, true)"
+        if (content := await sql.value(conn, query, timeout=_TIMEOUT_S)) is not None:
             write_file(into / name, content, config.owner, mode=mode, durably=False)

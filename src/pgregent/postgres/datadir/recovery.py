@@ -363,7 +363,7 @@ def _role_statements(config: ServerConfig) -> str:
     """Create the agent's roles and set their passwords: the backup may have different ones."""
     text = ""
     for login, attribute in ((config.replication, "REPLICATION"), (config.superuser, "SUPERUSER")):
-        # psycopg 3.1 cannot quote without a connection. Here a line break would end the statement.
+        # psycopg's quoting would keep a line break, which ends the statement here.
         role = hba.quote(login.user)
         secret = f" PASSWORD E{conf_format.conf_value(login.password)}" if login.password else ""
         text += f"CREATE ROLE {role}\nALTER ROLE {role} {attribute} LOGIN{secret}\n"

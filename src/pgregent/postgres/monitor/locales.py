@@ -32,8 +32,6 @@ WHERE own.datname = current_database() AND d.datallowconn AND d.datconnlimit <> 
   AND locale NOT IN ('C', 'POSIX', own.datcollate::text, own.datctype::text)
 GROUP BY locale ORDER BY locale
 """
-# Like a login, this calls setlocale(). The parameters lc_collate and lc_ctype cannot be set.
-_TEST: LiteralString = "SELECT set_config('lc_time', %s, true)"
 
 
 class LocaleMonitor:
@@ -83,7 +81,9 @@ class LocaleMonitor:
 
 async def _is_missing(conn: sql.Connection, locale: str) -> bool:
     try:
-        await sql.fetch(conn, _TEST, (locale,), timeout=TIMEOUT)
+        # Like a login, this calls setlocale(). lc_collate and lc_ctype cannot be set.
+        query = t"SELECT set_config('lc_time', {locale}, true)"
+        await sql.fetch(conn, query, timeout=TIMEOUT)
     except Refused as error:
         if isinstance(error.__cause__, errors.InvalidParameterValue):
             return True

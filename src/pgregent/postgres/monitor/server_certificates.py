@@ -28,7 +28,6 @@ _DEFAULTS = {
     "ssl_ca_file": "",
     "ssl_crl_file": "",
 }
-_QUERY = "SELECT name, setting FROM pg_settings WHERE name = ANY(%s)"
 
 
 class ServerCertificates:
@@ -73,7 +72,10 @@ class ServerCertificates:
         if loaded_at != self._settings_of:
             with contextlib.suppress(Refused, Unavailable):
                 async with self._observer.connection() as conn:
-                    rows = await fetch(conn, _QUERY, ([*_DEFAULTS],), timeout=2.0)
+                    query = (
+                        t"SELECT name, setting FROM pg_settings WHERE name = ANY({[*_DEFAULTS]})"
+                    )
+                    rows = await fetch(conn, query, timeout=2.0)
                 self._settings = {row["name"]: row["setting"] for row in rows}
                 self._settings_of = loaded_at
         if not (files := [*self.files(config).values()]):

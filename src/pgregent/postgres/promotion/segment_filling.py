@@ -58,10 +58,6 @@ SELECT (pg_current_wal_flush_lsn() - '0/0')::int8 AS lsn,
 FROM pg_stat_get_wal_senders() s, pg_stat_get_activity(s.pid) a
 WHERE s.state = 'streaming' AND s.replay_lsn IS NOT NULL AND a.datid IS NULL
 """
-_PAD: LiteralString = """
-SELECT set_config('synchronous_commit', 'local', true),
-       pg_logical_emit_message(true, 'pgregent', repeat(repeat(' ', 256), %s))
-"""
 
 log = logging.getLogger("pgregent")
 
@@ -137,7 +133,12 @@ async def _fill(conn: sql.Connection, wal: Wal, end: int) -> None:
         if began - since > limit / 5 and rest > speed * (since + limit - began):
             raise Unavailable("postgres", _TOO_SLOW)
         # Page headers add about one byte to every 256.
-        await sql.value(conn, _PAD, min(piece, rest) // 257 + 1, timeout=QUERY_TIMEOUT)
+        count = min(piece, rest) // 257 + 1
+        query = t"""
+            SELECT set_config('synchronous_commit', 'local', true),
+                   pg_logical_emit_message(true, 'pgregent', repeat(repeat(' ', 256), {count}))
+        """
+        await sql.value(conn, query, timeout=QUERY_TIMEOUT)
         wal = await _wait_for_standbys(conn, wal.standbys)
         took = now() - began
         fastest = min(fastest, took)

@@ -38,7 +38,7 @@ class Status:
     segment_size: int
 
 
-_STATUS: LiteralString = """
+_STATUS = t"""
 SELECT (SELECT system_identifier FROM pg_control_system()) AS system_id,
        current_setting('archive_mode') AS mode,
        pg_size_bytes(current_setting('wal_segment_size')) AS segment_size,
@@ -52,7 +52,8 @@ SELECT (SELECT system_identifier FROM pg_control_system()) AS system_id,
        last_archived_time > now() - interval '1 min' AS archived_lately,
        CASE WHEN last_failed_time > coalesce(last_archived_time, '-infinity')
             THEN last_failed_wal END AS failing_on,
-       (SELECT coalesce(restart_lsn, '0/0') FROM pg_replication_slots WHERE slot_name = %s) AS slot,
+       (SELECT coalesce(restart_lsn, '0/0') FROM pg_replication_slots
+        WHERE slot_name = {ARCHIVE_SLOT}) AS slot,
        current_setting('max_replication_slots')::int
            - (SELECT count(*) FROM pg_replication_slots) AS free_slots
 FROM pg_stat_archiver, (SELECT pg_is_in_recovery() AS standby OFFSET 0) r
@@ -62,11 +63,11 @@ SELECT current_setting('archive_mode') <> 'off' AS archives,
        extract(epoch FROM last_archived_time)::float8 AS at
 FROM pg_stat_archiver
 """
-_UPSTREAM: LiteralString = """
+_UPSTREAM = t"""
 SELECT current_setting('archive_mode') <> 'off' AS archives,
        pg_size_bytes(current_setting('wal_segment_size')) AS segment_size,
        CASE WHEN NOT pg_is_in_recovery() THEN pg_current_wal_flush_lsn() END AS lsn,
-       (SELECT restart_lsn FROM pg_replication_slots WHERE slot_name = %s) AS slot
+       (SELECT restart_lsn FROM pg_replication_slots WHERE slot_name = {ARCHIVE_SLOT}) AS slot
 """
 _MARKS_CHANGED: LiteralString = """
 SELECT extract(epoch FROM modification)::float8 FROM pg_stat_file('pg_wal/archive_status', true)
@@ -87,7 +88,7 @@ async def last_archived_time(config: ServerConfig) -> tuple[bool, float | None]:
 
 async def status(conn: sql.Connection) -> Status:
     """Query the local server's archiving state. Raises Refused, Unavailable."""
-    (row,) = await sql.fetch(conn, _STATUS, (ARCHIVE_SLOT,), timeout=TIMEOUT)
+    (row,) = await sql.fetch(conn, _STATUS, timeout=TIMEOUT)
     return Status(
         system_id=int(row["system_id"]),
         mode=row["mode"],
@@ -110,7 +111,7 @@ async def oldest_unarchived_segment(conn: sql.Connection, last: LastListing[str]
     standby that does not know. pg_rewind's privileges suffice. `last` belongs to this server.
     Raises Refused, Unavailable."""
     # In this order: a segment is marked .ready before the position or the slot has passed it.
-    (row,) = await sql.fetch(conn, _UPSTREAM, (ARCHIVE_SLOT,), timeout=TIMEOUT)
+    (row,) = await sql.fetch(conn, _UPSTREAM, timeout=TIMEOUT)
     size: int = row["segment_size"]
     found = [lsn_of(lsn) // size for lsn in (row["lsn"], row["slot"]) if lsn]
     archives = row["lsn"] and row["archives"]

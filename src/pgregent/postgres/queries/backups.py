@@ -6,15 +6,13 @@ advisory lock. Only roles that may call the function count. The flag XLP_BKP_REM
 no alternative: it lags by up to wal_buffers, and says nothing about a standby.
 """
 
-from typing import LiteralString
-
 from pgregent.core.errors import Refused
 from pgregent.postgres.connections.sql import APPLICATION_NAME, Connection, fetch, value
 
 _TIMEOUT_S = 2.0
 _WITHOUT_EXCLUSIVE_BACKUPS = 150000
 
-BACKUP_SESSIONS: LiteralString = r"""
+BACKUP_SESSIONS = rt"""
     SELECT pid, may_start,
            may_start AND (state = 'disabled' OR query = '<insufficient privilege>') AS hidden,
            pid IN (SELECT pid FROM pg_stat_get_progress_info('BASEBACKUP'))
@@ -31,11 +29,11 @@ BACKUP_SESSIONS: LiteralString = r"""
                AND has_function_privilege(
                    usesysid, coalesce(to_regproc('pg_backup_start'), to_regproc('pg_start_backup')),
                    'EXECUTE') AS may_start) p
-    WHERE application_name <> %s
+    WHERE application_name <> {APPLICATION_NAME}
 """
-"""The sessions that lack the given application_name, and whether each takes a backup."""
-_SESSIONS: LiteralString = f"""
-SELECT pid, is_backup FROM ({BACKUP_SESSIONS}) s
+"""The sessions of others than pgregent, and whether each takes a backup."""
+_SESSIONS = t"""
+SELECT pid, is_backup FROM ({BACKUP_SESSIONS:q}) s
 WHERE is_backup OR hidden ORDER BY is_backup IS NOT TRUE, pid LIMIT 1
 """
 
@@ -47,7 +45,7 @@ async def find_backup(conn: Connection) -> str:
         conn, "SELECT pg_is_in_backup() AND NOT pg_is_in_recovery()", timeout=_TIMEOUT_S
     ):
         return "exclusive, until pg_stop_backup()"
-    for row in await fetch(conn, _SESSIONS, (APPLICATION_NAME,), timeout=_TIMEOUT_S):
+    for row in await fetch(conn, _SESSIONS, timeout=_TIMEOUT_S):
         if not row["is_backup"]:
             raise Refused(
                 f"the statement of process {row['pid']} is not visible: turn track_activities on, "

@@ -1,7 +1,6 @@
 """The barrier: a commit that proves which synchronous_standby_names are in force."""
 
 import asyncio
-from typing import LiteralString
 
 import psycopg
 from psycopg import errors
@@ -32,8 +31,13 @@ async def commit_barrier(
             warnings.append(diagnostic.message_primary or "")
 
     async def work(conn: sql.Connection) -> DictRow:
-        await conn.execute(_END_EARLIER_BARRIERS, (BARRIER_NAME,))
-        cursor = await conn.execute(_BARRIER, (names, sql.PREFIX))
+        await conn.execute(_END_EARLIER_BARRIERS)
+        query = t"""
+            SELECT CASE WHEN current_setting('synchronous_standby_names') = {names}
+                        THEN pg_logical_emit_message(true, {sql.PREFIX}, 'barrier') END AS lsn,
+                   current_setting('synchronous_standby_names') AS names
+        """
+        cursor = await conn.execute(query)
         return (await cursor.fetchall())[0]
 
     async with sql.session(
@@ -58,12 +62,7 @@ async def commit_barrier(
 
 # Barriers that still wait for standbys would pile up until all connections are in use. Their
 # sessions have committed nothing but pgregent's message, so they may be ended.
-_END_EARLIER_BARRIERS: LiteralString = """
+_END_EARLIER_BARRIERS = t"""
 SELECT pg_terminate_backend(pid) FROM pg_stat_activity
-WHERE application_name = %s AND usename = current_user AND pid <> pg_backend_pid()
-"""
-_BARRIER: LiteralString = """
-SELECT CASE WHEN current_setting('synchronous_standby_names') = %s
-            THEN pg_logical_emit_message(true, %s, 'barrier') END AS lsn,
-       current_setting('synchronous_standby_names') AS names
+WHERE application_name = {BARRIER_NAME} AND usename = current_user AND pid <> pg_backend_pid()
 """

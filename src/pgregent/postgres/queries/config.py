@@ -37,20 +37,21 @@ async def pending_restart(conn: Connection) -> dict[str, tuple[str, str]]:
 async def differing(conn: Connection, wanted: Mapping[str, object]) -> list[str]:
     """Return the parameters that have other values on the server. Numbers are in base units."""
     # With archive_mode = off, the server shows no archive_command.
-    query: LiteralString = (
-        "SELECT s.name FROM json_each_text(%s::json) w JOIN pg_settings s ON s.name = w.key "
-        "WHERE s.setting NOT IN (w.value, '(disabled)') ORDER BY s.name"
+    query = (
+        t"SELECT s.name FROM json_each_text({json.dumps(wanted)}::json) w "
+        t"JOIN pg_settings s ON s.name = w.key "
+        t"WHERE s.setting NOT IN (w.value, '(disabled)') ORDER BY s.name"
     )
-    return [row["name"] for row in await fetch(conn, query, (json.dumps(wanted),), timeout=2.0)]
+    return [row["name"] for row in await fetch(conn, query, timeout=2.0)]
 
 
 async def has_lower_setting(conn: Connection, needed: Mapping[str, int]) -> bool:
     """True if any of these parameters is lower on the server than in `needed`."""
-    query: LiteralString = (
-        "SELECT coalesce(bool_or(current_setting(n.key)::int < n.value::int), false) "
-        "FROM json_each_text(%s::json) n"
+    query = (
+        t"SELECT coalesce(bool_or(current_setting(n.key)::int < n.value::int), false) "
+        t"FROM json_each_text({json.dumps(needed)}::json) n"
     )
-    return await value(conn, query, json.dumps(needed))
+    return await value(conn, query)
 
 
 async def wait_for_walsender_reload(
@@ -68,7 +69,7 @@ async def wait_for_walsender_reload(
     until = loop.time() + terminate_after
     stale = {r["pid"]: r["sent"] for r in await fetch(conn, _STREAMING)}
     await fetch(conn, "SET synchronous_commit = local")
-    await fetch(conn, _EMIT, (PREFIX,), timeout=timeout)
+    await fetch(conn, _EMIT, timeout=timeout)
     while stale:
         sent = {r["pid"]: r["sent"] for r in await fetch(conn, _STREAMING)}
         stale = {pid: at for pid, at in stale.items() if sent.get(pid) == at}
@@ -76,7 +77,8 @@ async def wait_for_walsender_reload(
             raise Unavailable("postgres", f"walsenders {sorted(stale)} did not reload in time")
         if stale and loop.time() >= until:
             # Repeat it: a walsender that cannot send survives the first SIGTERM.
-            await fetch(conn, _TERMINATE, (list(stale),))
+            query = t"SELECT pg_terminate_backend(pid) FROM unnest({list(stale)}::int[]) pid"
+            await fetch(conn, query)
             until = loop.time() + terminate_after
         await asyncio.sleep(POLL_INTERVAL)
 
@@ -87,5 +89,4 @@ _STREAMING: LiteralString = """
 SELECT pid, sent_lsn::text AS sent FROM pg_stat_replication
 WHERE state IN ('streaming', 'stopping') AND application_name LIKE '%@%'
 """
-_EMIT: LiteralString = "SELECT pg_logical_emit_message(true, %s, 'reload')"
-_TERMINATE: LiteralString = "SELECT pg_terminate_backend(pid) FROM unnest(%s::int[]) pid"
+_EMIT = t"SELECT pg_logical_emit_message(true, {PREFIX}, 'reload')"

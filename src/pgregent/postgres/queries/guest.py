@@ -14,6 +14,7 @@ from collections.abc import AsyncGenerator, Awaitable, Callable, Mapping
 from contextlib import asynccontextmanager, suppress
 from dataclasses import dataclass
 from enum import Enum
+from string.templatelib import Template
 from typing import LiteralString
 
 from pgregent.core.errors import Refused, Unavailable
@@ -29,34 +30,43 @@ _FEWEST_SPARE = 2
 _SPARE_SHARE = 0.05
 """The agent leaves this part of a limit free, for the logins between two looks."""
 
-# A limit of -2 marks a half-dropped database. CREATE INDEX CONCURRENTLY waits for the virtual
-# transaction of an ANALYZE of any table.
-_SITUATION: LiteralString = """
-SELECT datname AS name, d.xmin::text AS version, datconnlimit AS own_limit, own_sessions, sessions,
-       current_setting('max_connections')::int
-       - current_setting('superuser_reserved_connections')::int
-       - coalesce(current_setting('reserved_connections', true)::int, 0) AS server_limit,
-       is_locked, is_blocking
-FROM pg_database d, LATERAL (
-    SELECT count(*) AS sessions, count(*) FILTER (WHERE datid = d.oid) AS own_sessions
-    FROM pg_stat_get_activity(NULL) WHERE backend_type = 'client backend') clients, LATERAL (
-    SELECT count(*) FILTER (
-               WHERE locktype = 'object' AND classid = d.tableoid AND objid = d.oid
-                 AND mode IN ('ShareLock', 'AccessExclusiveLock')) > 0 AS is_locked,
-           count(*) FILTER (
-               WHERE CASE WHEN NOT granted AND locktype IN ('relation', 'virtualxid')
-                          THEN %s::int = ANY (pg_blocking_pids(pid)) END) > 0 AS is_blocking
-    FROM pg_locks) locks
-WHERE d.oid = %s::int8::oid AND datallowconn AND datconnlimit <> -2
-"""
 _OWN_SESSION: LiteralString = """
 SELECT pg_backend_pid() AS pid, oid::int8 FROM pg_database WHERE datname = current_database()
 """
-_CANCEL: LiteralString = """
-SELECT pg_cancel_backend(pid) FROM pg_stat_get_activity(%s)
-WHERE pg_get_userbyid(usesysid) = current_user
-"""
 _NO_PID = -1
+
+
+def _situation_query(*, oid: int, pid: int) -> Template:
+    # A limit of -2 marks a half-dropped database. CREATE INDEX CONCURRENTLY waits for the virtual
+    # transaction of an ANALYZE of any table.
+    return t"""
+        SELECT datname AS name, d.xmin::text AS version, datconnlimit AS own_limit,
+               own_sessions, sessions,
+               current_setting('max_connections')::int
+               - current_setting('superuser_reserved_connections')::int
+               - coalesce(current_setting('reserved_connections', true)::int, 0) AS server_limit,
+               is_locked, is_blocking
+        FROM pg_database d, LATERAL (
+            SELECT count(*) AS sessions, count(*) FILTER (WHERE datid = d.oid) AS own_sessions
+            FROM pg_stat_get_activity(NULL) WHERE backend_type = 'client backend'
+        ) clients, LATERAL (
+            SELECT count(*) FILTER (
+                       WHERE locktype = 'object' AND classid = d.tableoid AND objid = d.oid
+                         AND mode IN ('ShareLock', 'AccessExclusiveLock')) > 0 AS is_locked,
+                   count(*) FILTER (
+                       WHERE CASE WHEN NOT granted AND locktype IN ('relation', 'virtualxid')
+                                  THEN {pid}::int = ANY (pg_blocking_pids(pid)) END
+                   ) > 0 AS is_blocking
+            FROM pg_locks) locks
+        WHERE d.oid = {oid}::int8::oid AND datallowconn AND datconnlimit <> -2
+    """
+
+
+def _cancel_query(pid: int) -> Template:
+    return t"""
+        SELECT pg_cancel_backend(pid) FROM pg_stat_get_activity({pid})
+        WHERE pg_get_userbyid(usesysid) = current_user
+    """
 
 
 class Obstacle(Enum):
@@ -147,7 +157,7 @@ class Guest:
                 pid = own["pid"]
                 async with self._watched(conn, pid, lambda: self._look(oid, pid=pid)):
                     yield conn
-        except (Refused, Unavailable):
+        except Refused, Unavailable:
             # A command may have overtaken the login, or ended the session with FORCE.
             if (await self._look(oid)).version != before.version:
                 raise GaveWay(Obstacle.CHANGING) from None
@@ -157,7 +167,7 @@ class Guest:
         """Return the situation in the database `oid`. Raises GaveWay if there is an obstacle."""
         if self.must_leave():
             raise GaveWay(Obstacle.ENDED)
-        rows = await sql.fetch(self.watcher, _SITUATION, (pid, oid), timeout=_ANSWER_S)
+        rows = await sql.fetch(self.watcher, _situation_query(oid=oid, pid=pid), timeout=_ANSWER_S)
         if not rows:
             raise GaveWay(Obstacle.GONE)
         seen = Situation(**rows[0])
@@ -179,14 +189,14 @@ class Guest:
             except Exception as error:
                 sql.hang_up(conn)  # The server notices that within a second.
                 with suppress(Refused, Unavailable):
-                    await sql.value(self.watcher, _CANCEL, pid)
+                    await sql.value(self.watcher, _cancel_query(pid))
                 return error
             return None
 
         watching = asyncio.create_task(watch())
         try:
             yield
-        except (Refused, Unavailable):
+        except Refused, Unavailable:
             has_left.set()
             if cause := await watching:
                 raise cause from None

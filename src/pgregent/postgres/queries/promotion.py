@@ -16,16 +16,15 @@ async def terminate_sessions_blocking_replay(conn: Connection) -> int:
     or Refused on a primary, where waiting commits would become visible."""
     rows = await fetch(
         conn,
-        """
+        t"""
         SELECT pg_is_in_recovery() AS standby, count(*) FILTER (
                    WHERE pg_is_in_recovery() AND pg_terminate_backend(pid)) AS ended
         FROM pg_stat_get_activity(NULL)
         WHERE backend_type = 'client backend' AND pid <> pg_backend_pid()
           AND state IS DISTINCT FROM 'idle'
-          AND NOT (application_name = %s
+          AND NOT (application_name = {APPLICATION_NAME}
                    AND usesysid = (SELECT usesysid FROM pg_stat_get_activity(pg_backend_pid())))
         """,
-        (APPLICATION_NAME,),
     )
     if not rows[0]["standby"]:
         raise Refused("cannot terminate sessions: this server is a primary", "not_standby")
@@ -63,23 +62,24 @@ async def terminate_on_standby(
 ) -> list[int]:
     """Terminate these sessions, unless recovery has ended. Return the pids of those that got the
     signal. Raises Unavailable."""
-    query: LiteralString = """
+    query = t"""
         SELECT pid, CASE WHEN pg_is_in_recovery() THEN pg_terminate_backend(pid) END AS ended
-        FROM pg_stat_get_activity(NULL) WHERE pid::text = ANY (string_to_array(%s, ' '))
+        FROM pg_stat_get_activity(NULL)
+        WHERE pid::text = ANY (string_to_array({" ".join(map(str, pids))}, ' '))
     """
-    rows = await fetch(conn, query, (" ".join(map(str, pids)),), timeout=timeout)
+    rows = await fetch(conn, query, timeout=timeout)
     return [row["pid"] for row in rows if row["ended"]]
 
 
 async def has_promotion_settings(conn: Connection, names: str) -> bool:
     """True if the server has these synchronous_standby_names, no source of WAL, and no delay of
     replay. Raises Unavailable."""
-    query: LiteralString = """
-        SELECT current_setting('synchronous_standby_names') = %s
+    query = t"""
+        SELECT current_setting('synchronous_standby_names') = {names}
            AND current_setting('primary_conninfo') = '' AND current_setting('restore_command') = ''
            AND current_setting('recovery_min_apply_delay') = '0'
     """
-    return await value(conn, query, names)
+    return await value(conn, query)
 
 
 async def promote(
@@ -106,14 +106,14 @@ async def promote(
     raise TimeoutError
 
 
-_TIMELINE: LiteralString = """
+_TIMELINE = t"""
 SELECT CASE WHEN NOT pg_is_in_recovery()
             THEN ('x' || left(pg_walfile_name(pg_current_wal_insert_lsn()), 8))::bit(32)::int
        END AS timeline
 """
 # Polling in the server takes far less CPU time from the promotion than a query for each poll.
-_AWAIT_TIMELINE: LiteralString = f"""
-{_TIMELINE} FROM generate_series(1, 50)
+_AWAIT_TIMELINE = t"""
+{_TIMELINE:q} FROM generate_series(1, 50)
 WHERE CASE WHEN pg_is_in_recovery() THEN pg_sleep(0.002) IS NULL ELSE true END LIMIT 1
 """
 

@@ -6,9 +6,10 @@ import hmac
 import re
 import secrets
 import unicodedata
+from string.templatelib import Template
 from typing import LiteralString
 
-from psycopg import sql
+from psycopg.sql import SQL
 
 from pgregent.postgres.connections.sql import Connection, Credentials, fetch, value
 
@@ -25,14 +26,12 @@ async def ensure_role(
     Waits for synchronous standbys like any commit. Raises Refused, Unavailable.
     """
     verifier = _new_verifier(conn, credentials.user, credentials.password)
-    query = "SELECT 1 FROM pg_roles WHERE rolname = %s"
-    found = await value(conn, query, credentials.user, timeout=_TIMEOUT)
-    statement = sql.SQL("{verb} ROLE {name} LOGIN {repl} {password}").format(
-        verb=sql.SQL("ALTER" if found else "CREATE"),
-        name=sql.Identifier(credentials.user),
-        repl=sql.SQL("REPLICATION" if replication else ""),
-        password=sql.SQL("PASSWORD {}").format(verifier) if credentials.password else sql.SQL(""),
-    )
+    query = t"SELECT 1 FROM pg_roles WHERE rolname = {credentials.user}"
+    found = await value(conn, query, timeout=_TIMEOUT)
+    verb = t"ALTER" if found else t"CREATE"
+    attribute = t"REPLICATION" if replication else t""
+    password = t"PASSWORD {verifier:l}" if credentials.password else t""
+    statement = t"{verb:q} ROLE {credentials.user:i} LOGIN {attribute:q} {password:q}"
     await _run_unlogged(conn, statement)
 
 
@@ -40,8 +39,8 @@ async def ensure_superuser(conn: Connection, credentials: Credentials) -> None:
     """Create the role as a superuser, or make it one with this password. Leave a role alone that
     is right already. The commit waits for no standby. Raises Refused, Unavailable."""
     user = credentials.user
-    query = "SELECT rolsuper AND rolcanlogin FROM pg_roles WHERE rolname = %s"
-    is_superuser = await value(conn, query, user, timeout=_TIMEOUT)
+    query = t"SELECT rolsuper AND rolcanlogin FROM pg_roles WHERE rolname = {user}"
+    is_superuser = await value(conn, query, timeout=_TIMEOUT)
     password = credentials.password
     if is_superuser and (
         not password or is_stored_as(await stored_password(conn, user), user, password)
@@ -49,29 +48,25 @@ async def ensure_superuser(conn: Connection, credentials: Credentials) -> None:
         return
     await fetch(conn, "SET synchronous_commit = local", timeout=_TIMEOUT)
     await ensure_role(conn, credentials)
-    await fetch(
-        conn, sql.SQL("ALTER ROLE {} SUPERUSER").format(sql.Identifier(user)), timeout=_TIMEOUT
-    )
+    await fetch(conn, t"ALTER ROLE {user:i} SUPERUSER", timeout=_TIMEOUT)
 
 
 async def create_missing_superuser(conn: Connection, user: str) -> None:
     """Create a superuser without a password, unless it exists. Raises Refused, Unavailable."""
-    if not await value(conn, "SELECT 1 FROM pg_roles WHERE rolname = %s", user, timeout=_TIMEOUT):
-        create = sql.SQL("CREATE ROLE {} LOGIN SUPERUSER").format(sql.Identifier(user))
-        await fetch(conn, create, timeout=_TIMEOUT)
+    if not await value(conn, t"SELECT 1 FROM pg_roles WHERE rolname = {user}", timeout=_TIMEOUT):
+        await fetch(conn, t"CREATE ROLE {user:i} LOGIN SUPERUSER", timeout=_TIMEOUT)
 
 
 async def set_password(conn: Connection, user: str, password: str) -> None:
     """Like `ensure_role`, but change nothing else."""
-    statement = sql.SQL("ALTER ROLE {} PASSWORD {}")
     verifier = _new_verifier(conn, user, password)
-    await _run_unlogged(conn, statement.format(sql.Identifier(user), verifier))
+    await _run_unlogged(conn, t"ALTER ROLE {user:i} PASSWORD {verifier:l}")
 
 
 async def stored_password(conn: Connection, user: str) -> str:
     """Return the role's rolpassword; empty if it has none. Raises Refused, Unavailable."""
-    query = "SELECT rolpassword FROM pg_authid WHERE rolname = %s AND rolpassword IS NOT NULL"
-    return await value(conn, query, user, timeout=2.0) or ""
+    query = t"SELECT rolpassword FROM pg_authid WHERE rolname = {user} AND rolpassword IS NOT NULL"
+    return await value(conn, query, timeout=2.0) or ""
 
 
 def is_stored_as(stored: str, user: str, password: str) -> bool:
@@ -104,7 +99,7 @@ def _new_verifier(conn: Connection, user: str, password: str) -> str:
     return conn.pgconn.encrypt_password(password.encode(), user.encode(), b"scram-sha-256").decode()
 
 
-async def _run_unlogged(conn: Connection, statement: sql.Composed) -> None:
+async def _run_unlogged(conn: Connection, statement: Template) -> None:
     """Run a statement without logging it, since not even a verifier may get into the log."""
     await fetch(conn, _DISABLE_LOGGING, timeout=_TIMEOUT)
     try:
@@ -128,13 +123,11 @@ async def grant_rewind(conn: Connection, user: str) -> None:
     """Allow the role to run pg_rewind through this database. If the superuser has no password,
     other agents connect as this role, so also allow checkpoints and WAL monitoring. Waits for
     synchronous standbys like any commit. Raises Refused, Unavailable."""
-    grantee = sql.Identifier(user)
-    grant = sql.SQL("GRANT EXECUTE ON FUNCTION pg_catalog.{} TO {}")
     for function in REWIND_FUNCTIONS:
-        await fetch(conn, grant.format(sql.SQL(function), grantee), timeout=_TIMEOUT)
+        grant = t"GRANT EXECUTE ON FUNCTION pg_catalog.{SQL(function):q} TO {user:i}"
+        await fetch(conn, grant, timeout=_TIMEOUT)
     for row in await fetch(conn, _REMOTE_ROLE_GROUPS, timeout=_TIMEOUT):
-        statement = sql.SQL("GRANT {} TO {}").format(sql.Identifier(row["rolname"]), grantee)
-        await fetch(conn, statement, timeout=_TIMEOUT)
+        await fetch(conn, t"GRANT {row['rolname']:i} TO {user:i}", timeout=_TIMEOUT)
 
 
 _REMOTE_ROLE_GROUPS: LiteralString = """
@@ -151,6 +144,5 @@ REWIND_FUNCTIONS: tuple[LiteralString, ...] = (
 
 async def ensure_database(conn: Connection, name: str, owner: str) -> None:
     """Create the database, owned by `owner`, unless it exists. Raises Refused, Unavailable."""
-    if not await value(conn, "SELECT 1 FROM pg_database WHERE datname = %s", name, timeout=60.0):
-        create = sql.SQL("CREATE DATABASE {} OWNER {}")
-        await fetch(conn, create.format(sql.Identifier(name), sql.Identifier(owner)), timeout=60.0)
+    if not await value(conn, t"SELECT 1 FROM pg_database WHERE datname = {name}", timeout=60.0):
+        await fetch(conn, t"CREATE DATABASE {name:i} OWNER {owner:i}", timeout=60.0)

@@ -1,7 +1,5 @@
 """Finds the DDL and the old transactions that a stop of the server would abort."""
 
-from typing import LiteralString
-
 from pgregent.core.errors import Refused, Unavailable
 from pgregent.ports.postgres import RunningSession, RunningWork
 from pgregent.postgres.connections import sql
@@ -23,31 +21,29 @@ _DDL = (
 )
 """Captures nothing but key words, so that no other part of a statement leaves the server."""
 
-# The progress views also show the work of functions, and of statements whose text is cut off.
-_SESSIONS: LiteralString = r"""
-SELECT * FROM (
-    SELECT a.pid, convert_to(a.datname, getdatabaseencoding()) AS database,
-           convert_to(coalesce(a.usename, ''), getdatabaseencoding()) AS "user",
-           coalesce(i.command, c.command, array_to_string(regexp_match(a.query, %s), ' '), '')
-               AS command,
-           extract(epoch FROM now() - least(a.xact_start, a.query_start))::int AS seconds
-    FROM pg_stat_activity a
-    LEFT JOIN pg_stat_progress_create_index i USING (pid)
-    LEFT JOIN pg_stat_progress_cluster c USING (pid)
-    WHERE a.xact_start IS NOT NULL AND a.datname IS NOT NULL AND a.pid <> pg_backend_pid()
-      AND a.backend_type NOT IN ('autovacuum worker', 'parallel worker', 'walsender')
-) sessions
-WHERE command <> '' OR seconds >= %s
-ORDER BY command = '', seconds DESC LIMIT %s
-"""
-
 
 async def find_running_work(config: ServerConfig, old_after: int = OLD_AFTER_S) -> RunningWork:
     """Return the sessions with DDL first, and then the oldest transactions."""
-    values = (_DDL, old_after, SESSIONS_MAX + 1)
+    # The progress views also show the work of functions, and of statements whose text is cut off.
+    query = t"""
+        SELECT * FROM (
+            SELECT a.pid, convert_to(a.datname, getdatabaseencoding()) AS database,
+                   convert_to(coalesce(a.usename, ''), getdatabaseencoding()) AS "user",
+                   coalesce(i.command, c.command,
+                            array_to_string(regexp_match(a.query, {_DDL}), ' '), '') AS command,
+                   extract(epoch FROM now() - least(a.xact_start, a.query_start))::int AS seconds
+            FROM pg_stat_activity a
+            LEFT JOIN pg_stat_progress_create_index i USING (pid)
+            LEFT JOIN pg_stat_progress_cluster c USING (pid)
+            WHERE a.xact_start IS NOT NULL AND a.datname IS NOT NULL AND a.pid <> pg_backend_pid()
+              AND a.backend_type NOT IN ('autovacuum worker', 'parallel worker', 'walsender')
+        ) sessions
+        WHERE command <> '' OR seconds >= {old_after}
+        ORDER BY command = '', seconds DESC LIMIT {SESSIONS_MAX + 1}
+    """
     try:
         async with config.local_session() as conn:
-            rows = await sql.fetch(conn, _SESSIONS, values, timeout=_TIMEOUT_S)
+            rows = await sql.fetch(conn, query, timeout=_TIMEOUT_S)
     except (Refused, Unavailable) as error:
         return RunningWork(failure=str(error))
     sessions = tuple(

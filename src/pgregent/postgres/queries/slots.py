@@ -2,9 +2,8 @@
 
 import logging
 from dataclasses import dataclass
+from string.templatelib import Template
 from typing import LiteralString
-
-from psycopg.sql import SQL, Identifier
 
 from pgregent.postgres.connections import sql
 from pgregent.postgres.queries.status import lsn_of, observe
@@ -22,18 +21,12 @@ MAX_SKIPPED = 1 << 30
 """Bounds, in bytes, on the WAL that a new primary skips. Two segments are always allowed."""
 _FINISH_IF_ABANDONED = "SET client_connection_check_interval = 0"
 """For work that may always take longer than the agent waits."""
-_DROP = "SELECT pg_drop_replication_slot(slot_name) FROM pg_replication_slots WHERE slot_name = %s"
-_WALSENDER_OF_SLOT: LiteralString = (
-    "FROM pg_replication_slots JOIN pg_stat_replication ON pid = active_pid WHERE slot_name = %s"
-)
-_WAITING_FOR_SLOT: LiteralString = (
-    "FROM pg_stat_activity WHERE pid = %s AND wait_event = 'ReplicationSlotDrop'"
-)
 
-_PHYSICAL: LiteralString = """
+_PHYSICAL = t"""
 SELECT slot_name AS name, active, coalesce(restart_lsn - '0/0', 0)::int8 AS restart_lsn,
        coalesce(wal_status, '') AS wal_status, coalesce(xmin, catalog_xmin) IS NOT NULL AS has_xmin
-FROM pg_replication_slots WHERE slot_type = 'physical' AND NOT temporary AND slot_name <> %s
+FROM pg_replication_slots
+WHERE slot_type = 'physical' AND NOT temporary AND slot_name <> {CONFLICT_SLOT}
 ORDER BY slot_name
 """
 # Not all versions have all columns.
@@ -82,7 +75,7 @@ class LogicalSlot:
 
 async def physical_slots(conn: sql.Connection) -> tuple[Slot, ...]:
     """Return the permanent physical slots."""
-    return tuple(Slot(**row) for row in await sql.fetch(conn, _PHYSICAL, (CONFLICT_SLOT,)))
+    return tuple(Slot(**row) for row in await sql.fetch(conn, _PHYSICAL))
 
 
 async def physical_slots_by_name(conn: sql.Connection) -> dict[str, Slot]:
@@ -114,17 +107,16 @@ async def create_slot(conn: sql.Connection, name: str, *, timeout: float = 1.0) 
     """Create a physical slot that reserves WAL immediately, unless it exists."""
     await sql.fetch(
         conn,
-        "SELECT pg_create_physical_replication_slot(%s::name, true) WHERE NOT EXISTS"
-        " (SELECT FROM pg_get_replication_slots() WHERE slot_name = %s)",
-        (name, name),
+        t"SELECT pg_create_physical_replication_slot({name}::name, true) WHERE NOT EXISTS"
+        t" (SELECT FROM pg_get_replication_slots() WHERE slot_name = {name})",
         timeout=timeout,
     )
 
 
 async def duplicate_slot(conn: sql.Connection, name: str, new_name: str) -> None:
     """Create a physical slot that retains the same WAL as `name`, however old that is."""
-    query = "SELECT pg_copy_physical_replication_slot(%s::name, %s::name, false)"
-    await sql.fetch(conn, query, (name, new_name))
+    query = t"SELECT pg_copy_physical_replication_slot({name}::name, {new_name}::name, false)"
+    await sql.fetch(conn, query)
 
 
 async def free_slots(conn: sql.Connection) -> int:
@@ -144,14 +136,14 @@ async def archives_wal(conn: sql.Connection) -> bool:
 async def drop_slot(conn: sql.Connection, name: str, why: str = "") -> None:
     """Drop the slot if it exists, and log `why`, which only the routine work on the agent's own
     slots may omit. Raises Refused if the slot is in use."""
-    if await sql.fetch(conn, _DROP, (name,)) and why:
+    if await sql.fetch(conn, _drop_query(name)) and why:
         log.warning("dropped replication slot %s: %s", name, why)
 
 
 async def drop_idle(conn: sql.Connection, name: str, why: str) -> bool:
     """Drop the slot unless it is in use. Return True if it is gone."""
-    query = "SELECT active FROM pg_replication_slots WHERE slot_name = %s"
-    if await sql.value(conn, query, name):
+    query = t"SELECT active FROM pg_replication_slots WHERE slot_name = {name}"
+    if await sql.value(conn, query):
         return False
     await drop_slot(conn, name, why)
     return True
@@ -160,10 +152,10 @@ async def drop_idle(conn: sql.Connection, name: str, why: str) -> bool:
 async def has_logical_slot_after(conn: sql.Connection, lsn: int) -> bool:
     """True if a logical slot starts after `lsn`. Unlike the view, this locks no catalog."""
     query = (
-        "SELECT 1 FROM pg_get_replication_slots()"
-        " WHERE slot_type = 'logical' AND restart_lsn > %s::pg_lsn"
+        t"SELECT 1 FROM pg_get_replication_slots()"
+        t" WHERE slot_type = 'logical' AND restart_lsn > {format_lsn(lsn)}::pg_lsn"
     )
-    return bool(await sql.value(conn, query, format_lsn(lsn)))
+    return bool(await sql.value(conn, query))
 
 
 async def logical_slots(conn: sql.Connection) -> dict[str, LogicalSlot]:
@@ -190,42 +182,43 @@ async def has_free_walsender(conn: sql.Connection) -> bool:
 
 async def is_streamed(conn: sql.Connection, name: str) -> bool:
     """True if a walsender uses the slot."""
-    return bool(await sql.value(conn, f"SELECT 1 {_WALSENDER_OF_SLOT}", name))
+    return bool(await sql.value(conn, t"SELECT 1 {_walsender_of(name):q}"))
 
 
 async def disconnect_consumer(conn: sql.Connection, name: str) -> int:
     """Terminate the walsender that uses the slot, and wait for it to exit. Return the slot's
     confirmed LSN."""
-    query = f"SELECT pg_terminate_backend(active_pid, 2000) {_WALSENDER_OF_SLOT}"
-    await sql.fetch(conn, query, (name,), timeout=5.0)
+    query = t"SELECT pg_terminate_backend(active_pid, 2000) {_walsender_of(name):q}"
+    await sql.fetch(conn, query, timeout=5.0)
     return (await positions(conn)).get(name, 0)
 
 
 async def waits_for_slot(conn: sql.Connection, pid: int) -> bool:
     """True if this process waits until another one releases a slot."""
-    return bool(await sql.value(conn, f"SELECT 1 {_WAITING_FOR_SLOT}", pid))
+    return bool(await sql.value(conn, t"SELECT 1 {_waiting_for_slot(pid):q}"))
 
 
 async def terminate_waiting(conn: sql.Connection, pid: int) -> None:
     """Terminate this process if it waits for a slot."""
-    await sql.value(conn, f"SELECT pg_terminate_backend(pid) {_WAITING_FOR_SLOT}", pid)
+    await sql.value(conn, t"SELECT pg_terminate_backend(pid) {_waiting_for_slot(pid):q}")
 
 
 async def terminate_holder(conn: sql.Connection, name: str, pid: int, flush_lsn: int) -> bool:
     """Signal the walsender `pid` to exit, if it holds the slot and its standby has confirmed
     exactly `flush_lsn`. True if that was so."""
     query = (
-        "SELECT pg_terminate_backend(w.pid) FROM pg_get_replication_slots() s"
-        " JOIN pg_stat_get_wal_senders() w ON w.pid = s.active_pid"
-        " WHERE s.slot_name = %s AND w.pid = %s AND coalesce(w.flush_lsn, '0/0') = %s::pg_lsn"
+        t"SELECT pg_terminate_backend(w.pid) FROM pg_get_replication_slots() s"
+        t" JOIN pg_stat_get_wal_senders() w ON w.pid = s.active_pid"
+        t" WHERE s.slot_name = {name} AND w.pid = {pid}"
+        t" AND coalesce(w.flush_lsn, '0/0') = {format_lsn(flush_lsn)}::pg_lsn"
     )
-    return bool(await sql.fetch(conn, query, (name, pid, format_lsn(flush_lsn))))
+    return bool(await sql.fetch(conn, query))
 
 
 async def set_failover(conn: sql.Connection, name: str) -> None:
     """Set a slot's `failover` flag, as soon as no other session uses the slot. Needs a replication
     connection to its database."""
-    command = SQL("ALTER_REPLICATION_SLOT {} (FAILOVER true)").format(Identifier(name))
+    command = t"ALTER_REPLICATION_SLOT {name:i} (FAILOVER true)"
     await sql.fetch(conn, command, timeout=2.0)
 
 
@@ -234,28 +227,31 @@ async def create_logical_slot(
 ) -> None:
     """Create a logical slot in the current database. Waits for running write transactions."""
     has_failover = sql.major_of(conn) >= Since.FAILOVER_SLOTS
-    options = ", false, false, true" if has_failover else ""
-    query = f"SELECT pg_create_logical_replication_slot(%s::name, %s::name{options})"
+    options = t", false, false, true" if has_failover else t""
+    query = t"SELECT pg_create_logical_replication_slot({name}::name, {plugin}::name{options:q})"
     await sql.fetch(conn, _FINISH_IF_ABANDONED, timeout=timeout)
-    await sql.fetch(conn, query, (name, plugin), timeout=timeout)
+    await sql.fetch(conn, query, timeout=timeout)
 
 
 async def advance(conn: sql.Connection, name: str, lsn: int) -> None:
     """Advance a slot to `lsn`, at most to the replay LSN. Use a logical slot's own database."""
-    query = "SELECT pg_replication_slot_advance(%s::name, %s::pg_lsn)"
-    await sql.fetch(conn, query, (name, format_lsn(lsn)), timeout=30.0)
+    query = t"SELECT pg_replication_slot_advance({name}::name, {format_lsn(lsn)}::pg_lsn)"
+    await sql.fetch(conn, query, timeout=30.0)
 
 
 async def advance_copy(conn: sql.Connection, name: str, lsn: int) -> None:
     """Like `advance`, but do nothing after promotion: the slot then belongs to its consumer."""
-    query = "SELECT pg_replication_slot_advance(%s::name, %s::pg_lsn) WHERE pg_is_in_recovery()"
+    query = (
+        t"SELECT pg_replication_slot_advance({name}::name, {format_lsn(lsn)}::pg_lsn)"
+        t" WHERE pg_is_in_recovery()"
+    )
     await sql.fetch(conn, _FINISH_IF_ABANDONED, timeout=60.0)
-    await sql.fetch(conn, query, (name, format_lsn(lsn)), timeout=60.0)
+    await sql.fetch(conn, query, timeout=60.0)
 
 
 async def drop_copy(conn: sql.Connection, name: str) -> None:
     """Like `drop_slot`, but do nothing after promotion."""
-    if await sql.fetch(conn, _DROP + " AND pg_is_in_recovery()", (name,)):
+    if await sql.fetch(conn, t"{_drop_query(name):q} AND pg_is_in_recovery()"):
         log.info("dropped the copy of logical slot %s: it is unusable or no longer needed", name)
 
 
@@ -276,26 +272,27 @@ async def advance_idle(conn: sql.Connection, slot: Slot, lsn: int) -> None:
 async def pin_oldest_slot(conn: sql.Connection, names: list[str]) -> None:
     """Retain the catalog rows that these logical slots need, in one temporary slot."""
     query = (
-        "SELECT pg_copy_logical_replication_slot(slot_name,"
-        " ('pgregent_copy_' || pg_backend_pid())::name, true)"
-        " FROM (SELECT slot_name FROM pg_replication_slots WHERE slot_name = ANY(%s)"
-        " ORDER BY age(catalog_xmin) DESC NULLS LAST, restart_lsn LIMIT 1) oldest"
+        t"SELECT pg_copy_logical_replication_slot(slot_name,"
+        t" ('pgregent_copy_' || pg_backend_pid())::name, true)"
+        t" FROM (SELECT slot_name FROM pg_replication_slots WHERE slot_name = ANY({names})"
+        t" ORDER BY age(catalog_xmin) DESC NULLS LAST, restart_lsn LIMIT 1) oldest"
     )
-    await sql.fetch(conn, query, (names,), timeout=5.0)
+    await sql.fetch(conn, query, timeout=5.0)
 
 
 async def read_state(conn: sql.Connection, name: str) -> bytes:
     """Return the content of the slot's state file."""
-    query = "SELECT pg_read_binary_file(%s, 0, 1000000, false)"
-    return await sql.value(conn, query, f"pg_replslot/{name}/state", timeout=5.0)
+    path = f"pg_replslot/{name}/state"
+    query = t"SELECT pg_read_binary_file({path}, 0, 1000000, false)"
+    return await sql.value(conn, query, timeout=5.0)
 
 
 async def read_snapshot(conn: sql.Connection, lsn: int) -> bytes | None:
     """Return the snapshot of the transactions running at `lsn`, if the primary has one. Without it,
     decoding from there omits the commits of those transactions."""
-    query = "SELECT pg_read_binary_file(%s, 0, 100000000, true)"
     path = f"pg_logical/snapshots/{snapshot_name(lsn)}"
-    return await sql.value(conn, query, path, timeout=5.0)
+    query = t"SELECT pg_read_binary_file({path}, 0, 100000000, true)"
+    return await sql.value(conn, query, timeout=5.0)
 
 
 def snapshot_name(lsn: int) -> str:
@@ -316,9 +313,10 @@ async def has_catalog_xmin(conn: sql.Connection, name: str, xmin: str | None) ->
     """True if the standby on this physical slot has reported `xmin` or an older one, or if `xmin`
     is None."""
     query = (
-        "SELECT age(catalog_xmin) >= age(%s::xid) FROM pg_replication_slots WHERE slot_name = %s"
+        t"SELECT age(catalog_xmin) >= age({xmin}::xid) FROM pg_replication_slots"
+        t" WHERE slot_name = {name}"
     )
-    return xmin is None or bool(await sql.value(conn, query, xmin, name, timeout=5.0))
+    return xmin is None or bool(await sql.value(conn, query, timeout=5.0))
 
 
 async def feedback_interval(conn: sql.Connection) -> float:
@@ -335,7 +333,7 @@ _RESTART_LOCK = int.from_bytes(b"pgregent")
 
 async def try_restart_lock(conn: sql.Connection) -> bool:
     """Try to take the session lock that lets one standby at a time restart to copy slots."""
-    return await sql.value(conn, "SELECT pg_try_advisory_lock(%s)", _RESTART_LOCK, timeout=5.0)
+    return await sql.value(conn, t"SELECT pg_try_advisory_lock({_RESTART_LOCK})", timeout=5.0)
 
 
 async def skip_wal(conn: sql.Connection, beyond: int) -> int:
@@ -350,3 +348,21 @@ async def skip_wal(conn: sql.Connection, beyond: int) -> int:
         if ended >= MIN_SKIPPED and reached >= beyond:
             break
     return reached
+
+
+def _drop_query(name: str) -> Template:
+    return t"""
+        SELECT pg_drop_replication_slot(slot_name) FROM pg_replication_slots
+        WHERE slot_name = {name}
+    """
+
+
+def _walsender_of(slot: str) -> Template:
+    return t"""
+        FROM pg_replication_slots JOIN pg_stat_replication ON pid = active_pid
+        WHERE slot_name = {slot}
+    """
+
+
+def _waiting_for_slot(pid: int) -> Template:
+    return t"FROM pg_stat_activity WHERE pid = {pid} AND wait_event = 'ReplicationSlotDrop'"

@@ -204,7 +204,7 @@ async def tablespaces(conn: Connection) -> tuple[Tablespace, ...]:
     """Return the tablespaces located outside the data directory. Raises Unavailable."""
     query = (
         "SELECT oid::int8, spcname AS name, pg_tablespace_location(oid) AS location"
-        " FROM pg_tablespace WHERE pg_tablespace_location(oid) LIKE '/%%' ORDER BY 2"
+        " FROM pg_tablespace WHERE pg_tablespace_location(oid) LIKE '/%' ORDER BY 2"
     )
     return tuple(Tablespace(**row) for row in await fetch(conn, query, timeout=5.0))
 
@@ -214,7 +214,7 @@ async def has_new_tablespace(conn: Connection) -> bool:
     shutdown checkpoint has no oldest active transaction. Raises Unavailable."""
     query = """
         SELECT count(*) > 0 FROM pg_tablespace t, pg_control_checkpoint() c
-        WHERE pg_tablespace_location(t.oid) LIKE '/%%' AND age(t.xmin) BETWEEN 0 AND age(
+        WHERE pg_tablespace_location(t.oid) LIKE '/%' AND age(t.xmin) BETWEEN 0 AND age(
             CASE WHEN c.oldest_active_xid = '0' THEN split_part(c.next_xid, ':', 2)::xid
             ELSE c.oldest_active_xid END)"""
     return await value(conn, query, timeout=5.0)
@@ -222,5 +222,5 @@ async def has_new_tablespace(conn: Connection) -> bool:
 
 async def has_file(conn: Connection, path: str) -> bool:
     """True if `path` exists on the server's host. Raises Unavailable."""
-    query = "SELECT (pg_stat_file(%s, true)).size IS NOT NULL"
-    return await value(conn, query, path, timeout=5.0)
+    query = t"SELECT (pg_stat_file({path}, true)).size IS NOT NULL"
+    return await value(conn, query, timeout=5.0)

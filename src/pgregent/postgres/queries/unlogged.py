@@ -6,8 +6,6 @@ from contextlib import AbstractAsyncContextManager
 from functools import partial
 from typing import LiteralString
 
-from psycopg.sql import SQL, Identifier
-
 from pgregent.core.errors import Refused, Unavailable
 from pgregent.ports.postgres import UnloggedTables
 from pgregent.ports.time_limits import time_limit
@@ -35,22 +33,6 @@ _files = FileRunner("unlogged")
 _DATABASES: LiteralString = """
 SELECT oid::int8, convert_to(datname, getdatabaseencoding()) AS name FROM pg_database
 WHERE (datallowconn OR NOT datistemplate) AND datconnlimit <> -2 ORDER BY datname
-"""
-_NAME: LiteralString = """
-SELECT convert_to(datname, getdatabaseencoding()) FROM pg_database
-WHERE oid = %s::int8::oid AND datconnlimit <> -2
-"""
-# Unlike pg_relation_size(), these functions do not lock the table.
-_WITH_PAGES: LiteralString = """
-SELECT nspname, relname, format('%%I.%%I.%%I', current_database(), nspname, relname) AS name, size
-FROM pg_class c JOIN pg_namespace n ON n.oid = relnamespace, LATERAL (
-    SELECT CASE WHEN relpersistence = 'u' AND relkind = 'r'
-                THEN (pg_stat_file(pg_relation_filepath(c.oid), true)).size END AS size) file
-WHERE size > 0
-LIMIT %s
-"""
-_LIMITS: LiteralString = """
-SELECT set_config('statement_timeout', %s, false), set_config('lock_timeout', '1ms', false)
 """
 
 
@@ -86,7 +68,7 @@ async def find_unlogged_tables(
             oids = await (_databases(connect) if server else _databases_with_pages(config))
             timeout.reschedule(min(until, loop.time() + next_result_s))
             unchecked = dict.fromkeys(oids, late)
-            await asyncio.gather(*map(search, oids, oids.values()))
+            await asyncio.gather(*map(search, oids, oids.values(), strict=True))
         failure = ""
     except TimeoutError:
         failure = late
@@ -121,9 +103,13 @@ async def _search_by_oid(connect: Connect, database: str, oid: int, names: list[
     """Follow a database that was renamed meanwhile. One that was dropped has no rows to lose."""
     try:
         await _search(connect, database, names)
-    except (Refused, Unavailable):
+    except Refused, Unavailable:
         async with connect("") as conn:
-            name = await sql.value(conn, _NAME, oid, timeout=TIMEOUT_S)
+            query = t"""
+                SELECT convert_to(datname, getdatabaseencoding()) FROM pg_database
+                WHERE oid = {oid}::int8::oid AND datconnlimit <> -2
+            """
+            name = await sql.value(conn, query, timeout=TIMEOUT_S)
         if name is None:
             return
         if (renamed := name.decode(errors="replace")) == database:
@@ -135,7 +121,18 @@ async def _search(connect: Connect, database: str, names: list[str]) -> None:
     async with connect(database) as conn:
         await _limit_statements(conn, TIMEOUT_S)
         limit = _READ_MAX + NAMES_MAX + 1
-        tables = await sql.fetch(conn, _WITH_PAGES, (limit,), timeout=TIMEOUT_S)
+        # Unlike pg_relation_size(), these functions do not lock the table.
+        query = t"""
+            SELECT nspname, relname,
+                   format('%I.%I.%I', current_database(), nspname, relname) AS name, size
+            FROM pg_class c JOIN pg_namespace n ON n.oid = relnamespace, LATERAL (
+                SELECT CASE WHEN relpersistence = 'u' AND relkind = 'r'
+                            THEN (pg_stat_file(pg_relation_filepath(c.oid), true)).size END AS size
+            ) file
+            WHERE size > 0
+            LIMIT {limit}
+        """
+        tables = await sql.fetch(conn, query, timeout=TIMEOUT_S)
         await _limit_statements(conn, TIMEOUT_S / _READ_MAX)
         for number, table in enumerate(tables):
             if len(names) > NAMES_MAX:
@@ -147,14 +144,19 @@ async def _search(connect: Connect, database: str, names: list[str]) -> None:
 
 async def _limit_statements(conn: sql.Connection, seconds: float) -> None:
     """Have the server end slow statements itself, because the agent only abandons them."""
-    await sql.fetch(conn, _LIMITS, (f"{time_limit(seconds)}s",), timeout=TIMEOUT_S)
+    limit = f"{time_limit(seconds)}s"
+    query = t"""
+        SELECT set_config('statement_timeout', {limit}, false),
+               set_config('lock_timeout', '1ms', false)
+    """
+    await sql.fetch(conn, query, timeout=TIMEOUT_S)
 
 
 async def _may_have_rows(conn: sql.Connection, schema: str, table: str) -> bool:
     """False if all rows are deleted. A table that is locked or slow to read may have some."""
     # A SELECT could run the owner's code; see utilities/superuser_sessions.py.
-    statement = SQL("COPY {} TO '/dev/null'").format(Identifier(schema, table))
+    statement = t"COPY {schema:i}.{table:i} TO '/dev/null'"
     try:
         return await sql.count_rows(conn, statement, timeout=TIMEOUT_S) > 0
-    except (Refused, Unavailable):
+    except Refused, Unavailable:
         return True

@@ -15,16 +15,17 @@ async def read_wal(
     conn: Connection, name: str, start: int, length: int, *, timeout: float = 60.0
 ) -> bytes:
     """Return part of a file in pg_wal; empty if there is no such file. Raises Unavailable."""
-    query = "SELECT pg_read_binary_file(%s, %s, %s, true)"
-    return await value(conn, query, f"pg_wal/{name}", start, length, timeout=timeout) or b""
+    path = f"pg_wal/{name}"
+    query = t"SELECT pg_read_binary_file({path}, {start}, {length}, true)"
+    return await value(conn, query, timeout=timeout) or b""
 
 
 async def has_wal(conn: Connection, lsn: int) -> bool:
     """True if the server still has the segment that `lsn` ends in. Raises Unavailable."""
     size = (await observe(conn, timeout=5.0)).wal_segment_size
     number = without_timeline(segment_name(1, (lsn - 1) // size, size))
-    query = "SELECT name FROM pg_ls_waldir() WHERE right(name, 16) = %s"
-    return bool(await fetch(conn, query, (number,), timeout=5.0))
+    query = t"SELECT name FROM pg_ls_waldir() WHERE right(name, 16) = {number}"
+    return bool(await fetch(conn, query, timeout=5.0))
 
 
 async def oldest_segment(conn: Connection, size: int) -> int:
@@ -40,17 +41,17 @@ async def keep_wal(conn: Connection, since: str = "") -> str:
     """Retain WAL from `since` until this session ends, within max_slot_wal_keep_size, and return
     the end of WAL. A session's first call omits `since`: it creates the slot at the current
     position. Raises Refused if max_replication_slots is reached, Unavailable."""
-    slot = "('pgregent_copy_' || pg_backend_pid())::name"
+    slot = t"('pgregent_copy_' || pg_backend_pid())::name"
     if since:
         # A slot that was created during a checkpoint can begin after the flushed WAL.
         query = (
-            "SELECT pg_replication_slot_advance(slot_name, lsn)"
-            " FROM pg_get_replication_slots(), CAST(%s AS pg_lsn) AS lsn"
-            f" WHERE slot_name = {slot} AND (restart_lsn >= lsn) IS NOT TRUE"
+            t"SELECT pg_replication_slot_advance(slot_name, lsn)"
+            t" FROM pg_get_replication_slots(), CAST({since} AS pg_lsn) AS lsn"
+            t" WHERE slot_name = {slot:q} AND (restart_lsn >= lsn) IS NOT TRUE"
         )
     else:
-        query = f"SELECT pg_create_physical_replication_slot({slot}, true, true)"
-    await fetch(conn, query, (since,) if since else (), timeout=5.0)
+        query = t"SELECT pg_create_physical_replication_slot({slot:q}, true, true)"
+    await fetch(conn, query, timeout=5.0)
     end = (
         "SELECT CASE WHEN pg_is_in_recovery() THEN pg_last_wal_replay_lsn()"
         " ELSE pg_current_wal_flush_lsn() END::text"

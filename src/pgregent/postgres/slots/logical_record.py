@@ -8,8 +8,6 @@ writes it again from its own list (slot_files.Tracked).
 
 from collections.abc import Set
 
-from psycopg.sql import SQL, Literal
-
 from pgregent.postgres.connections import sql
 from pgregent.postgres.formats import comment_records
 
@@ -27,5 +25,5 @@ async def write(conn: sql.Connection, names: Set[str]) -> None:
     lacks. Raises Refused, Unavailable."""
     comment = comment_records.with_record(await sql.value(conn, _READ), _LABEL, sorted(names))
     await sql.fetch(conn, "SET synchronous_commit = local")
-    statement = SQL("COMMENT ON ROLE pg_database_owner IS {}").format(Literal(comment))
+    statement = t"COMMENT ON ROLE pg_database_owner IS {comment:l}"
     await sql.fetch(conn, statement, timeout=5.0)

@@ -5,8 +5,6 @@ import asyncio
 from contextlib import suppress
 from dataclasses import dataclass
 
-from psycopg.sql import SQL, Literal
-
 from pgregent.core.errors import Refused, Unavailable
 from pgregent.postgres.connections import sql
 from pgregent.postgres.server_config import ServerConfig
@@ -70,7 +68,7 @@ async def _ask_one(
             history = b""
             [system] = await sql.fetch(conn, "IDENTIFY_SYSTEM", timeout=_TIMEOUT_S)
             if 0 < timeline <= int(system["timeline"]):
-                query = SQL("TIMELINE_HISTORY {}").format(Literal(timeline))
+                query = t"TIMELINE_HISTORY {timeline:l}"
                 with suppress(Refused, Unavailable):
                     [file] = await sql.fetch(conn, query, timeout=_TIMEOUT_S)
                     history = str(file["content"]).encode()

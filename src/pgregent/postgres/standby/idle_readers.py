@@ -6,7 +6,7 @@ A session can begin a statement between the look and the signal, and that statem
 
 import asyncio
 import logging
-from typing import LiteralString
+from string.templatelib import Template
 
 from pgregent.core.timing import REPORT_MISSED
 from pgregent.periodic.runner import Runner
@@ -20,24 +20,29 @@ LOOK_EVERY = 0.025
 """Seconds between looks at the sessions of a busy pool, which are idle only briefly."""
 TIMEOUT = 2.0
 
-# No entry point uses a Unix socket. pg_dumpall keeps a session outside a transaction.
-# PostgreSQL does not show that a session has called pg_backup_start() before its last statement.
-# So one that may call it has to show first that it still reads users' tables. Backup tools only
-# read catalogs, and send statements that keep their session alive. A look remembers such a read,
-# because the last statement of an idle session is often COMMIT.
-_END: LiteralString = rf"""
-SELECT pid, is_backup, has_read, state_change > now() - interval '1 s' AS is_busy,
-       CASE WHEN state = 'idle' AND NOT is_backup AND (NOT may_start OR has_read)
-            THEN pg_terminate_backend(pid) END AS has_ended
-FROM ({BACKUP_SESSIONS}) b JOIN pg_stat_get_activity(NULL) USING (pid),
-     to_timestamp(%s) begun_before, LATERAL (
-         SELECT query_start > begun_before AND query ~* '\mfrom\s+["\w]' AND query !~* '\mpg_'
-                OR pid = ANY (%s::int[]) AS has_read) r
-WHERE backend_type = 'client backend' AND client_addr IS NOT NULL AND backend_start < begun_before
-  AND application_name !~ '^(pgregent|pg_dump)' AND pid <> ALL (%s::int[])
-"""
 
 log = logging.getLogger("pgregent")
+
+
+def _end_query(begun_before: float, *, readers: list[int], backups: list[int]) -> Template:
+    # No entry point uses a Unix socket. pg_dumpall keeps a session outside a transaction.
+    # PostgreSQL does not show that a session has called pg_backup_start() before its last
+    # statement. So one that may call it has to show first that it still reads users' tables. Backup
+    # tools only read catalogs, and send statements that keep their session alive. A look remembers
+    # such a read, because the last statement of an idle session is often COMMIT.
+    return rt"""
+        SELECT pid, is_backup, has_read, state_change > now() - interval '1 s' AS is_busy,
+               CASE WHEN state = 'idle' AND NOT is_backup AND (NOT may_start OR has_read)
+                    THEN pg_terminate_backend(pid) END AS has_ended
+        FROM ({BACKUP_SESSIONS:q}) b JOIN pg_stat_get_activity(NULL) USING (pid),
+             to_timestamp({begun_before}) begun_before, LATERAL (
+                 SELECT query_start > begun_before AND query ~* '\mfrom\s+["\w]'
+                        AND query !~* '\mpg_'
+                        OR pid = ANY ({readers}::int[]) AS has_read) r
+        WHERE backend_type = 'client backend' AND client_addr IS NOT NULL
+          AND backend_start < begun_before
+          AND application_name !~ '^(pgregent|pg_dump)' AND pid <> ALL ({backups}::int[])
+    """
 
 
 class IdleReaders:
@@ -85,9 +90,9 @@ class IdleReaders:
     async def _look(self) -> bool:
         """Return whether a busy session is left. Raises Refused, Unavailable."""
         begun_before = self._begun_before
-        parameters = (sql.APPLICATION_NAME, begun_before, self._readers, self._backups)
+        query = _end_query(begun_before, readers=self._readers, backups=self._backups)
         async with self._observer.connection() as conn:
-            rows = await sql.fetch(conn, _END, parameters, timeout=TIMEOUT)
+            rows = await sql.fetch(conn, query, timeout=TIMEOUT)
         self._backups += [row["pid"] for row in rows if row["is_backup"]]
         self._readers = [row["pid"] for row in rows if row["has_read"]]
         if ended := sum(bool(row["has_ended"]) for row in rows):

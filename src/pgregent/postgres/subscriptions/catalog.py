@@ -20,12 +20,6 @@ FROM pg_subscription s JOIN pg_database d ON d.oid = s.subdbid
 WHERE d.datallowconn OR EXISTS (SELECT FROM pg_stat_get_subscription(s.oid))
 ORDER BY s.oid
 """
-# Given a subscription's OID, pg_stat_get_subscription returns only one of its workers.
-_WORKERS: LiteralString = """
-SELECT w.pid, w.relid::int8, w.received_lsn, p.param3 AS copied_rows
-FROM pg_stat_get_subscription(NULL) w LEFT JOIN pg_stat_get_progress_info('COPY') p USING (pid)
-WHERE w.subid = %s::oid
-"""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -69,7 +63,14 @@ async def read_subscriptions(conn: sql.Connection) -> tuple[Subscription, ...]:
 
 async def read_workers(conn: sql.Connection, subscription: Subscription) -> Workers:
     """Raises Refused, Unavailable."""
-    rows = await sql.fetch(conn, _WORKERS, (subscription.oid,), timeout=TIMEOUT)
+    # Given a subscription's OID, pg_stat_get_subscription returns only one of its workers.
+    query = t"""
+        SELECT w.pid, w.relid::int8, w.received_lsn, p.param3 AS copied_rows
+        FROM pg_stat_get_subscription(NULL) w
+        LEFT JOIN pg_stat_get_progress_info('COPY') p USING (pid)
+        WHERE w.subid = {subscription.oid}::oid
+    """
+    rows = await sql.fetch(conn, query, timeout=TIMEOUT)
     applied = (lsn_of(row["received_lsn"]) for row in rows if row["relid"] is None)
     copies = {
         row["relid"]: TableCopy(

@@ -7,8 +7,6 @@ them. The publisher does not send them again after a failover.
 import logging
 from collections.abc import Collection, Mapping
 
-from psycopg.sql import SQL, Identifier
-
 from pgregent.core.backoff import Backoff
 from pgregent.core.errors import Refused, Unavailable
 from pgregent.core.types.observation import PgState, Postgres
@@ -35,7 +33,6 @@ _SETTINGS: Mapping[str, str] = {
     # next commit waits for this one too.
     "synchronous_commit": "local",
 }
-_RAISE = SQL("ALTER SUBSCRIPTION {} SET (synchronous_commit = on)")
 
 log = logging.getLogger("pgregent")
 
@@ -117,7 +114,8 @@ class SubscriptionDurability:
                 if present.synchronous_commit == listed.synchronous_commit:
                     self._in_own_database[listed] = present
                 return
-            await sql.fetch(conn, _RAISE.format(Identifier(present.name)), timeout=TIMEOUT)
+            statement = t"ALTER SUBSCRIPTION {present.name:i} SET (synchronous_commit = on)"
+            await sql.fetch(conn, statement, timeout=TIMEOUT)
         log.warning(
             "raised synchronous_commit of %s from %s to on, so that a failover loses none of its "
             "rows; each of its commits now waits for a standby (see asynchronous_subscriptions)",

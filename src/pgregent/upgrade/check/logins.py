@@ -77,11 +77,14 @@ async def refused_slots(
     found = list[str]()
     for (plugin, allowed), names in alike.items():
         try:
-            query = "SELECT set_config(name, %s, false) FROM pg_settings WHERE name = %s"
+            query = (
+                t"SELECT set_config(name, {allowed}, false) FROM pg_settings"
+                t" WHERE name = {facts.PLUGINS}"
+            )
             if allowed is not None:
-                await facts.rows(conn, query, allowed, facts.PLUGINS)
-            query = "SELECT pg_create_logical_replication_slot('trial', %s::name, true)"
-            await facts.rows(conn, query, plugin)
+                await facts.rows(conn, query)
+            query = t"SELECT pg_create_logical_replication_slot('trial', {plugin}::name, true)"
+            await facts.rows(conn, query)
             await facts.rows(conn, "SELECT pg_drop_replication_slot('trial')")
         except (Refused, Unavailable) as error:
             found.append(

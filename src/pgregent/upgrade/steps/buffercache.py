@@ -22,8 +22,8 @@ def is_own(databases: Sequence[facts.Database]) -> bool:
 
 async def is_installed(conn: sql.Connection) -> bool:
     """Whether the server of `conn` can create pg_buffercache. Raises Refused, Unavailable."""
-    query = "SELECT name FROM pg_available_extensions WHERE name = %s"
-    return bool(await sql.value(conn, query, _NAME, timeout=facts.TIMEOUT_S))
+    query = t"SELECT name FROM pg_available_extensions WHERE name = {_NAME}"
+    return bool(await sql.value(conn, query, timeout=facts.TIMEOUT_S))
 
 
 def leave_out(database: facts.Database) -> facts.Database:

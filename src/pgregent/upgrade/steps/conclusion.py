@@ -2,7 +2,7 @@
 
 from collections.abc import Callable
 
-from psycopg.sql import SQL, Identifier
+from psycopg.sql import Identifier
 
 from pgregent.core.errors import Bug, Refused, Unavailable
 from pgregent.postgres.connections import sql
@@ -75,7 +75,7 @@ async def _analyze(
     if target:
         settings |= {"default_statistics_target": target, "vacuum_cost_delay": "0"}
     has_only = config.major >= Since.ANALYZE_ONLY
-    statement = SQL("ANALYZE ONLY {}" if has_only else "ANALYZE {}")
+    analyze = t"ANALYZE ONLY" if has_only else t"ANALYZE"
     login = (config.local, config.superuser)
     async with sql.session(
         *login, timeout=10.0, dbname=database, settings=settings, superuser=True
@@ -88,16 +88,15 @@ async def _analyze(
                 continue
             if oid not in errors or row["relkind"] != "p":
                 try:
-                    await sql.fetch(
-                        conn, statement.format(Identifier(*table)), timeout=LONG_TIMEOUT_S
-                    )
+                    statement = t"{analyze:q} {Identifier(*table):i}"
+                    await sql.fetch(conn, statement, timeout=LONG_TIMEOUT_S)
                     errors[oid] = ""
                 except (Refused, Unavailable, Bug) as error:
                     if conn.closed:
                         raise
                     errors[oid] = str(error)
-            exists = "SELECT oid FROM pg_class WHERE oid = %s"  # Clients may drop tables.
-            if errors[oid] and await facts.rows(conn, exists, oid):
+            exists = t"SELECT oid FROM pg_class WHERE oid = {oid}"  # Clients may drop tables.
+            if errors[oid] and await facts.rows(conn, exists):
                 what = f"could not analyze {'.'.join(table)} in database {database}"
                 failures[what] = errors[oid]
     return failures

@@ -18,8 +18,8 @@ CONFIRM_TIMEOUT_S = 15.0
 """pg_recvlogical, for one, confirms every 10 s."""
 _CONFIRM_POLL_S = 0.02
 _END_SESSIONS = (
-    "SELECT pg_terminate_backend(pid) FROM pg_stat_activity"
-    " WHERE backend_type = 'client backend' AND application_name <> %s"
+    t"SELECT pg_terminate_backend(pid) FROM pg_stat_activity"
+    t" WHERE backend_type = 'client backend' AND application_name <> {sql.APPLICATION_NAME}"
 )
 _MARK = (
     "SELECT pg_current_xact_id()::text::bigint AS xid,"
@@ -47,7 +47,7 @@ async def drain(conn: sql.Connection) -> Drained:
     until = time.monotonic() + CONFIRM_TIMEOUT_S
     why = ""
     while time.monotonic() < until:
-        await facts.rows(conn, _END_SESSIONS, sql.APPLICATION_NAME)
+        await facts.rows(conn, _END_SESSIONS)
         mark = (await sql.fetch(conn, _MARK, timeout=CONFIRM_TIMEOUT_S))[0]
         why = "a background worker, a superuser's session or a prepared transaction kept writing"
         while mark["oldest"] >= mark["xid"] and time.monotonic() < until:
@@ -68,8 +68,11 @@ async def drain(conn: sql.Connection) -> Drained:
 
 async def create_again(programs: Programs, new: Installed, drained: Drained) -> None:
     """Create the slots in the new cluster. In binary upgrade mode, it changes no linked file."""
-    query = "SELECT pg_create_logical_replication_slot(%s::name, %s::name, false, %s)"
     async with programs.server(new, "-b", "-c fsync=off"):
         for slot in drained.slots:
             async with programs.session(slot.database) as conn:
-                await facts.rows(conn, query, slot.name, slot.plugin, slot.two_phase)
+                query = (
+                    t"SELECT pg_create_logical_replication_slot("
+                    t"{slot.name}::name, {slot.plugin}::name, false, {slot.two_phase})"
+                )
+                await facts.rows(conn, query)

@@ -3,10 +3,9 @@
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from itertools import accumulate
-from typing import Any, LiteralString
+from typing import Any
 
 import psycopg
-from psycopg.sql import SQL, Literal
 
 from pgregent.core.errors import Refused
 from pgregent.postgres.collations import stale
@@ -144,26 +143,26 @@ class Slot:
     confirmed_lsn: int
 
 
-async def rows(conn: sql.Connection, query: LiteralString, *arguments: object) -> list[Any]:
+async def rows(conn: sql.Connection, query: sql.Query) -> list[Any]:
     """Return the first column of each row."""
-    found = await sql.fetch(conn, query, arguments, timeout=TIMEOUT_S)
+    found = await sql.fetch(conn, query, timeout=TIMEOUT_S)
     return [next(iter(row.values())) for row in found]
 
 
 async def cluster(conn: sql.Connection) -> Cluster:
     query = (
-        "SELECT (SELECT rolname FROM pg_roles WHERE oid = 10) AS install_user,"
-        " to_jsonb(d) AS template0, pg_encoding_to_char(encoding) AS encoding,"
-        " (SELECT bytes_per_wal_segment FROM pg_control_init()) AS segment_size,"
+        t"SELECT (SELECT rolname FROM pg_roles WHERE oid = 10) AS install_user,"
+        t" to_jsonb(d) AS template0, pg_encoding_to_char(encoding) AS encoding,"
+        t" (SELECT bytes_per_wal_segment FROM pg_control_init()) AS segment_size,"
         # The agent's own role or database may hide the server's value.
-        " (SELECT jsonb_object_agg(name, CASE WHEN source !~ 'database|user|global' THEN setting"
-        "   ELSE coalesce((SELECT f.setting FROM pg_file_settings f WHERE lower(f.name) = s.name"
-        "    ORDER BY seqno DESC LIMIT 1), boot_val) END)"
-        "  FROM pg_settings s WHERE name = ANY(%s)"
-        "  OR name LIKE '%%.%%' AND source = 'configuration file')"
-        " AS settings FROM pg_database d WHERE datname = 'template0'"
+        t" (SELECT jsonb_object_agg(name, CASE WHEN source !~ 'database|user|global' THEN setting"
+        t"   ELSE coalesce((SELECT f.setting FROM pg_file_settings f WHERE lower(f.name) = s.name"
+        t"    ORDER BY seqno DESC LIMIT 1), boot_val) END)"
+        t"  FROM pg_settings s WHERE name = ANY({_SETTINGS})"
+        t"  OR name LIKE '%.%' AND source = 'configuration file')"
+        t" AS settings FROM pg_database d WHERE datname = 'template0'"
     )
-    (row,) = await sql.fetch(conn, query, (_SETTINGS,), timeout=TIMEOUT_S)
+    (row,) = await sql.fetch(conn, query, timeout=TIMEOUT_S)
     defaults = [Default(**one) for one in await sql.fetch(conn, _DEFAULTS, timeout=TIMEOUT_S)]
     return Cluster(**row, defaults=defaults)
 
@@ -223,7 +222,7 @@ async def database(config: ServerConfig, name: str) -> Database:
 async def load_error(conn: sql.Connection, library: str) -> str:
     """Return why the server cannot load this library; empty if it can."""
     try:
-        await conn.execute(SQL("LOAD {}").format(Literal(library)))
+        await conn.execute(t"LOAD {library:l}")
     except psycopg.Error as error:
         return sql.error_text(error)
     return ""

@@ -17,19 +17,14 @@ from pgregent.utilities.wal_names import format_lsn
 REPLAY_IDLE_S = 2.0
 """Seconds without replay after which a standby gives up, unless replay is merely slow."""
 _END_BLOCKERS = (
-    "SELECT pg_terminate_backend(pid) FROM pg_stat_activity"
-    " WHERE backend_type = 'client backend' AND application_name <> %s AND state <> 'idle'"
-    " AND EXISTS (SELECT FROM pg_stat_activity WHERE backend_type = 'startup'"
-    "  AND (wait_event LIKE 'RecoveryConflict%%' OR wait_event = 'BufferCleanup'"
-    "       OR wait_event_type IN ('Lock', 'BufferPin')))"
+    t"SELECT pg_terminate_backend(pid) FROM pg_stat_activity"
+    t" WHERE backend_type = 'client backend' AND application_name <> {sql.APPLICATION_NAME}"
+    t" AND state <> 'idle'"
+    t" AND EXISTS (SELECT FROM pg_stat_activity WHERE backend_type = 'startup'"
+    t"  AND (wait_event LIKE 'RecoveryConflict%' OR wait_event = 'BufferCleanup'"
+    t"       OR wait_event_type IN ('Lock', 'BufferPin')))"
 )
 """Ends a standby's transactions while replay waits for one. The upgrade would end them anyway."""
-_WILL_ARRIVE = (
-    "SELECT pid FROM pg_stat_activity WHERE backend_type = 'startup'"
-    " AND wait_event IS DISTINCT FROM 'RecoveryApplyDelay' AND NOT pg_is_wal_replay_paused()"
-    " AND pg_last_wal_receive_lsn() - '0/0' > %s"
-)
-"""Has a row if the standby has received this position, and is not told to hold it back."""
 
 
 async def flush(config: ServerConfig, upgrade: Upgrade, observer: Observer) -> ControlData:
@@ -53,8 +48,15 @@ async def wait_for_replay(conn: sql.Connection, record_lsn: int) -> None:
     replayed = -1
     until = 0.0
     while (lsn := (await status_queries.observe(conn)).replay_lsn) <= record_lsn:
-        ended = await facts.rows(conn, _END_BLOCKERS, sql.APPLICATION_NAME)
-        if lsn > replayed or ended or await facts.rows(conn, _WILL_ARRIVE, record_lsn):
+        ended = await facts.rows(conn, _END_BLOCKERS)
+        # Has a row if the standby has received this position, and is not told to hold it back.
+        query = (
+            t"SELECT pid FROM pg_stat_activity WHERE backend_type = 'startup'"
+            t" AND wait_event IS DISTINCT FROM 'RecoveryApplyDelay'"
+            t" AND NOT pg_is_wal_replay_paused()"
+            t" AND pg_last_wal_receive_lsn() - '0/0' > {record_lsn}"
+        )
+        if lsn > replayed or ended or await facts.rows(conn, query):
             replayed = lsn
             until = time.monotonic() + REPLAY_IDLE_S
         if time.monotonic() > until:

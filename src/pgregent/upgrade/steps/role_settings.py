@@ -11,8 +11,9 @@ async def restore(programs: Programs, new: Installed) -> None:
     if not found:
         return
     async with programs.server(new, "-b", "-c fsync=off"), programs.session() as conn:
-        query = "SELECT n FROM unnest(%s::text[]) n WHERE current_setting(n, true) IS NULL"
-        if unknown := await facts.rows(conn, query, [name for name in found if "." not in name]):
+        names = [name for name in found if "." not in name]
+        query = t"SELECT n FROM unnest({names}::text[]) n WHERE current_setting(n, true) IS NULL"
+        if unknown := await facts.rows(conn, query):
             raise Refused(
                 f"the new version does not know {', '.join(unknown)}: run ALTER ROLE ALL RESET "
                 "for each"
@@ -22,4 +23,4 @@ async def restore(programs: Programs, new: Installed) -> None:
             conn, "DELETE FROM pg_db_role_setting WHERE (setdatabase, setrole) = (0, 0)"
         )
         entries = [f"{name}={value}" for name, value in found.items()]
-        await facts.rows(conn, "INSERT INTO pg_db_role_setting VALUES (0, 0, %s::text[])", entries)
+        await facts.rows(conn, t"INSERT INTO pg_db_role_setting VALUES (0, 0, {entries}::text[])")

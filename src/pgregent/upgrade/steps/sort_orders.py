@@ -80,8 +80,14 @@ async def record(programs: Programs, new: Installed, outdated: Outdated) -> None
 async def _keep_old_version(conn: sql.Connection, change: Change) -> None:
     """Record the old version, until the operator checks the partitions and runs REFRESH VERSION."""
     if name := change.collation.name:
-        query = "UPDATE pg_collation SET collversion = %s WHERE oid = to_regcollation(%s)"
-        await facts.rows(conn, query, change.old, name)
+        query = (
+            t"UPDATE pg_collation SET collversion = {change.old}"
+            t" WHERE oid = to_regcollation({name})"
+        )
+        await facts.rows(conn, query)
     else:
-        query = "UPDATE pg_database SET datcollversion = %s WHERE datname = current_database()"
-        await facts.rows(conn, query, change.old)
+        query = (
+            t"UPDATE pg_database SET datcollversion = {change.old}"
+            t" WHERE datname = current_database()"
+        )
+        await facts.rows(conn, query)

@@ -34,7 +34,6 @@ SELECT set_config('session_replication_role', 'origin', false),
        set_config('client_encoding', 'SQL_ASCII', false)
 """
 """The owner's index expressions must not bypass triggers, and names pass in any encoding."""
-_SET: LiteralString = "SELECT set_config(n, v, false) FROM unnest(%s::text[], %s::text[]) s(n, v)"
 _DATABASES: LiteralString = "SELECT oid::int8, datname FROM pg_database WHERE datallowconn"
 _HAS_CHECKPOINT: LiteralString = """
 SELECT left(redo_wal_file, 8) = left(pg_walfile_name(pg_current_wal_lsn()), 8)
@@ -161,7 +160,7 @@ class _Round:
             what = f"{table.name.decode(errors='replace')!r} in {self._describe(task.database)}"
             try:
                 await _run_analyze(conn, table)
-            except (psycopg.errors.LockNotAvailable, psycopg.errors.QueryCanceled):
+            except psycopg.errors.LockNotAvailable, psycopg.errors.QueryCanceled:
                 return
             except psycopg.Error as error:
                 if conn.closed:
@@ -187,6 +186,10 @@ async def _run_analyze(conn: sql.Connection, table: Table) -> None:
     """Analyze a table. PostgreSQL runs its code as its owner, as it does for autovacuum. Raises
     psycopg.Error, Refused, Unavailable."""
     settings = session_settings(table)
-    await sql.fetch(conn, _SET, ([*settings], [*settings.values()]), timeout=TIMEOUT_S)
+    query = t"""
+        SELECT set_config(n, v, false)
+        FROM unnest({[*settings]}::text[], {[*settings.values()]}::text[]) s(n, v)
+    """
+    await sql.fetch(conn, query, timeout=TIMEOUT_S)
     only = b"ONLY " if sql.major_of(conn) >= Since.ANALYZE_ONLY else b""
     await conn.execute(b"ANALYZE " + only + table.name)

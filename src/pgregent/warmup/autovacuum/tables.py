@@ -19,20 +19,6 @@ _SETTINGS: LiteralString = """
 SELECT json_object_agg(name, reset_val) FROM pg_settings
 WHERE name ~ '^((auto)?vacuum_|block_size)'
 """
-_TABLES: LiteralString = """
-SELECT c.oid::int8, coalesce(pg_relation_filepath(c.oid), '') AS path, reltuples, relpages, options,
-       convert_to(format('%%s.%%I', relnamespace::regnamespace, relname), getdatabaseencoding())
-           AS name,
-       (SELECT 1 FROM pg_statistic WHERE starelid = c.oid LIMIT 1) IS NOT NULL AS has_statistics,
-       greatest(pg_stat_get_last_analyze_time(c.oid), pg_stat_get_last_autoanalyze_time(c.oid),
-                '-infinity') >= to_timestamp(%s) AS was_analyzed
-FROM pg_class c, LATERAL (
-    SELECT json_object_agg(option_name, option_value) AS options
-    FROM pg_options_to_table(c.reloptions)) AS own
-WHERE c.oid > %s::int8::oid AND relkind IN ('r', 'm') AND relpersistence = 'p'
-  AND c.oid <> 'pg_statistic'::regclass AND coalesce((options ->> 'autovacuum_enabled')::bool, true)
-ORDER BY c.oid LIMIT %s
-"""
 
 
 async def read_settings(conn: sql.Connection) -> dict[str, str]:
@@ -43,7 +29,25 @@ async def read_tables(
     conn: sql.Connection, settings: dict[str, str], lost_at: float, *, after: int, most: int
 ) -> list[Table]:
     """Return the tables that autovacuum may analyze, in the order of their OIDs."""
-    rows = await sql.fetch(conn, _TABLES, (lost_at, after, most), timeout=TIMEOUT_S)
+    query = t"""
+        SELECT c.oid::int8, coalesce(pg_relation_filepath(c.oid), '') AS path,
+               reltuples, relpages, options,
+               convert_to(format('%s.%I', relnamespace::regnamespace, relname),
+                          getdatabaseencoding()) AS name,
+               (SELECT 1 FROM pg_statistic WHERE starelid = c.oid LIMIT 1) IS NOT NULL
+                   AS has_statistics,
+               greatest(pg_stat_get_last_analyze_time(c.oid),
+                        pg_stat_get_last_autoanalyze_time(c.oid),
+                        '-infinity') >= to_timestamp({lost_at}) AS was_analyzed
+        FROM pg_class c, LATERAL (
+            SELECT json_object_agg(option_name, option_value) AS options
+            FROM pg_options_to_table(c.reloptions)) AS own
+        WHERE c.oid > {after}::int8::oid AND relkind IN ('r', 'm') AND relpersistence = 'p'
+          AND c.oid <> 'pg_statistic'::regclass
+          AND coalesce((options ->> 'autovacuum_enabled')::bool, true)
+        ORDER BY c.oid LIMIT {most}
+    """
+    rows = await sql.fetch(conn, query, timeout=TIMEOUT_S)
     for row in rows:
         row["options"] = ChainMap(row["options"] or {}, settings)
     return [Table(**row) for row in rows]

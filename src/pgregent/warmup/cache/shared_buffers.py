@@ -2,9 +2,8 @@
 kernel drops its copies of them."""
 
 import struct
+from string.templatelib import Template
 from typing import LiteralString
-
-from psycopg.sql import SQL, Identifier
 
 from pgregent.postgres.connections import sql
 from pgregent.postgres.server_config import ServerConfig
@@ -26,17 +25,6 @@ WHERE extname = 'pg_buffercache' AND datname = current_database()
 _IS_INSTALLED: LiteralString = """
 SELECT EXISTS (SELECT FROM pg_available_extensions() WHERE name = 'pg_buffercache')
 """
-_LIST = SQL("""
-DECLARE buffers CURSOR WITH HOLD FOR
-SELECT CASE reltablespace WHEN 1663 THEN 'base' ELSE format('pg_tblspc/%s/PG_%s_%s', reltablespace,
-           {major}, (SELECT catalog_version_no FROM pg_control_system())) END
-       || format('/%s/%s', reldatabase, relfilenode)
-       || (ARRAY['', '_fsm', '_vm'])[relforknumber + 1] AS path, block / {segment} AS segment,
-       string_agg(int4send((block % {segment})::int), '') AS blocks
-FROM (SELECT *, relblocknumber * (SELECT current_setting('block_size')::int) / {block} AS block
-      FROM {view} WHERE usagecount > 1 AND reldatabase <> 0 AND relforknumber < 3) AS hot
-GROUP BY reltablespace, reldatabase, relfilenode, relforknumber, segment
-""")
 _CREATE = "run `CREATE EXTENSION pg_buffercache` in the database postgres"
 
 
@@ -52,13 +40,30 @@ async def find_extension(conn: sql.Connection) -> tuple[str, str]:
     return "", f"install PostgreSQL's contrib modules, and {_CREATE}"
 
 
+def _cursor_query(schema: str, major: int) -> Template:
+    return t"""
+        DECLARE buffers CURSOR WITH HOLD FOR
+        SELECT CASE reltablespace WHEN 1663 THEN 'base'
+                   ELSE format('pg_tblspc/%s/PG_%s_%s', reltablespace, {major:l},
+                               (SELECT catalog_version_no FROM pg_control_system())) END
+               || format('/%s/%s', reldatabase, relfilenode)
+               || (ARRAY['', '_fsm', '_vm'])[relforknumber + 1] AS path,
+               block / {_SEGMENT:l} AS segment,
+               string_agg(int4send((block % {_SEGMENT:l})::int), '') AS blocks
+        FROM (SELECT *, relblocknumber * (SELECT current_setting('block_size')::int) / {BLOCK:l}
+                            AS block
+              FROM {schema:i}.pg_buffercache
+              WHERE usagecount > 1 AND reldatabase <> 0 AND relforknumber < 3) AS hot
+        GROUP BY reltablespace, reldatabase, relfilenode, relforknumber, segment
+    """
+
+
 async def list_blocks(config: ServerConfig, schema: str, pace: Pace) -> dict[str, bytes]:
     """Return each file's packed blocks. Blocks its event loop. Raises Refused, Unavailable,
     Interrupted."""
     found: dict[str, bytes] = {}
-    view = Identifier(schema, "pg_buffercache")
     async with config.local_session() as conn:
-        query = _LIST.format(view=view, major=sql.major_of(conn), segment=_SEGMENT, block=BLOCK)
+        query = _cursor_query(schema, sql.major_of(conn))
         await sql.fetch(conn, query, timeout=_LISTING_S)
         while rows := await sql.fetch(conn, "FETCH 10 FROM buffers", timeout=_LISTING_S):
             for row in rows:
