@@ -1,6 +1,7 @@
 """`python -m tests.checks` checks what describes the source: the manual, the core's docstrings and
 the catalogue of mutants. It also checks the workflows, that the checkers are independent of the
-product, and that no file imports a test file. It prints one line for each mistake.
+product, that no file imports a test file, and that no import blocks the agent's loop.
+It prints one line for each mistake.
 """
 
 import re
@@ -10,7 +11,7 @@ from collections.abc import Iterator
 from pathlib import Path
 
 from tests.mutants.catalogue import MUTANTS
-from tests.tools import independent_checkers, workflows
+from tests.tools import independent_checkers, late_imports, workflows
 from tests.tools.docs import (
     check,
     command_tables,
@@ -77,6 +78,7 @@ def mistakes() -> Iterator[str]:
     yield from outdated_mutants()
     yield from independent_checkers.mistakes(ROOT)
     yield from imports_of_test_files()
+    yield from late_imports.mistakes(ROOT)
     yield from workflows.mistakes()
 
 

@@ -148,8 +148,8 @@ def watcher_sites(name: str, monkeypatch: pytest.MonkeyPatch) -> list[str]:
     def without_tls(*_: object) -> None:
         """The files name certificates in /etc/pgregent."""
 
-    monkeypatch.setattr("pgregent.watchers.haproxy.run_watch", run_watch)
-    monkeypatch.setattr("pgregent.api.tls.client_context", without_tls)
+    monkeypatch.setattr("pgregent.cli.haproxy.run_watch", run_watch)
+    monkeypatch.setattr("pgregent.cli.haproxy.client_context", without_tls)
     run(*words)
     return found
 

@@ -23,7 +23,7 @@ from pgregent.manual.references import with_addresses
 FILE = "pgregent.log"
 _HANDLER_NAME = "pgregent"
 _FORMAT = "%(asctime)s %(levelname)s %(message)s"
-_END = object()
+_END = sentinel("_END")
 _COPY_QUEUE_SIZE = 1000
 FLUSH_S = 1.0
 """Seconds to wait for unwritten lines when a log is closed."""
@@ -195,7 +195,6 @@ def _handler(config: Log) -> logging.Handler:
 def _formatter(config: Log) -> logging.Formatter:
     form = config.format or _FORMAT
     if config.type == "json":
-        # Imported only when used: most agents log no JSON, and an agent has to restart fast.
         from pythonjsonlogger.json import JsonFormatter
 
         renamed: dict[str, str] = {}

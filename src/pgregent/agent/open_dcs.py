@@ -1,4 +1,8 @@
-"""Opens the DCS that a configuration names, for agents and for commands."""
+"""Opens the DCS that a configuration names, for agents and for commands.
+
+The adapters are imported lazily: an agent needs only one, and has to restart fast. It opens that
+one before its loop begins.
+"""
 
 import ssl
 from typing import TYPE_CHECKING, Any
@@ -92,9 +96,6 @@ def tls_context(dcs: Zookeeper | Etcd3 | Consul | Kubernetes | None) -> ssl.SSLC
 def keys(config: AgentConfig) -> Keys:
     """Return the cluster's keys in the DCS."""
     return Keys(f"{config.dcs_path}/pgregent")
-
-
-# Each adapter is imported only when used: an agent needs only one, and has to restart fast.
 
 
 def zookeeper_options(zookeeper: Zookeeper) -> "ZookeeperOptions":

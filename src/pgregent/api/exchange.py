@@ -138,7 +138,7 @@ class Endpoint:
                 return reply
             why = "its response is not encrypted: it was replaced on the way, or the agent is older"
             raise NoAnswer(f"agent {self.name}", f"{why} than release 0.7 and needs an upgrade")
-        from pgregent.api.encryption import AnswerCipher  # Most commands do not need the library.
+        from pgregent.api.encryption import AnswerCipher
 
         cipher = AnswerCipher(key=key, path=path, request=request, status=reply.status)
         if (body := cipher.decrypt(reply.body)) is None:

@@ -68,7 +68,8 @@ def agent(config: str | None, check: bool) -> None:
     loaded = load(path, environ)
     forget_secrets(os.environ)
     memory.share_one_heap()
-    from pgregent.daemon.main import run_agent
+    # Not lazily: the next line has to follow the import.
+    from pgregent.daemon.main import run_agent  # noqa: PLC0415
 
     memory.collect_garbage_early()
     raise SystemExit(run_agent(loaded, lambda: load(path, environ)))

@@ -143,13 +143,13 @@ def _show_round(result: "Round") -> None:
 
 def _finish(drill: "Drill", scope: str, folder: Path) -> int:
     """Print and save the results, and return the exit code."""
-    from pgregent.drill.report import count_rows, read_previous, report
+    from pgregent.drill.report import count_rows, read_previous, report as make_report
     from pgregent.drill.run import INTERRUPTED
     from pgregent.drill.summary import NOT_SYNCHRONOUS, headline, record_summary, row_summary
 
     rows = count_rows(drill)
     if drill.rounds:
-        found = report(drill, scope, read_previous(folder))
+        found = make_report(drill, scope, read_previous(folder))
         _show_table(found)
         _save(found, drill, folder)
         click.echo(record_summary(drill.rounds))

@@ -147,7 +147,7 @@ def command(
 
 def _run_in_directory(directory: str) -> None:
     from pgregent.up.cluster_dir import open_cluster
-    from pgregent.up.gate import run_gate
+    from pgregent.up import gate as gate_of_up
 
     context = click.get_current_context()
     sources = [context.get_parameter_source(name) for name in context.params.keys() - {"directory"}]
@@ -156,7 +156,7 @@ def _run_in_directory(directory: str) -> None:
             f"found both options and the directory {directory!r}; if that is a member, put --agent "
             "before it"
         )
-    run_gate(open_cluster(Path(directory).resolve()))
+    gate_of_up.run_gate(open_cluster(Path(directory).resolve()))
 
 
 def _agent_url(text: str, has_tls: bool) -> str:

@@ -182,10 +182,15 @@ def _fields(cls: type) -> tuple[tuple[str, str, object], ...]:
     """The name, the JSON key and the value that is left out of the JSON, for each field of a
     dataclass except `others`, which holds a newer release's fields."""
     return tuple(
-        (f.name, f.metadata.get("key", f.name), f.default)
+        (f.name, f.metadata.get("key", f.name), _omitted_value(f))
         for f in dataclasses.fields(cls)
         if f.name != "others"
     )
+
+
+def _omitted_value(declared: dataclasses.Field[Any]) -> object:
+    """A mapping is written even if it is empty, as every release has done."""
+    return dataclasses.MISSING if type(declared.default) is frozendict else declared.default
 
 
 @cache

@@ -1,7 +1,12 @@
-"""Applies a reloaded configuration to the parts of the running agent."""
+"""Applies a reloaded configuration to the parts of the running agent.
+
+A reload may switch the log to JSON. That library is imported now, and not then on the loop.
+"""
 
 from dataclasses import dataclass, replace
 from functools import partial
+
+import pythonjsonlogger.json  # noqa: F401  # pyright: ignore[reportUnusedImport]
 
 from pgregent.adapters.peers.keys import derive_keys
 from pgregent.adapters.tls_reload import RenewingContext

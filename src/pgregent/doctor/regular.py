@@ -96,7 +96,7 @@ class RegularChecks:
             await self._sleep_unless_wanted(first_after - EARLIEST_S)
             self._has_begun = True
         # This reads dozens of files, so it happens neither at the start nor on the event loop.
-        for module in ("examine", "probe_schedule", "public"):
+        for module in ("examine", "public"):
             await asyncio.to_thread(importlib.import_module, f"pgregent.doctor.{module}")
         from pgregent.doctor.examine import examine_regularly
         from pgregent.doctor.public import public_checks, public_labels
@@ -120,6 +120,7 @@ class RegularChecks:
             await self._start_due_probes(cluster)
 
     async def _start_due_probes(self, cluster: Cluster) -> None:
+        await asyncio.to_thread(importlib.import_module, "pgregent.doctor.probe_schedule")
         from pgregent.doctor import probe_schedule
 
         state = self._node.state

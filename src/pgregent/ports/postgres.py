@@ -4,8 +4,6 @@ Every call is bounded in time and raises Refused or Unavailable when it was not 
 not known whether it was; the agent checks again either way.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field
 from enum import Enum

@@ -3,6 +3,8 @@
 Anyone may request this report, so it starts no costly work, and omits what would help an attacker.
 """
 
+import asyncio
+import importlib
 import ssl
 from dataclasses import asdict
 from functools import partial
@@ -30,6 +32,8 @@ def routes(node: Node, key: Key, tls: ssl.SSLContext | None) -> list[web.RouteDe
 
 
 async def _public_report(node: Node, key: Key, tls: ssl.SSLContext | None) -> dict[str, Any]:
+    for module in ("doctor.examine", "doctor.public", "web_page.resources"):
+        await asyncio.to_thread(importlib.import_module, f"pgregent.{module}")
     from pgregent.doctor.examine import examine_regularly
     from pgregent.doctor.public import public_report
     from pgregent.web_page.resources import resources

@@ -1,7 +1,5 @@
 """Provides the fixtures of cluster tests, and adds the logs' last lines to a failure's report."""
 
-from __future__ import annotations
-
 from collections.abc import Generator, Iterator
 from pathlib import Path
 from typing import TYPE_CHECKING

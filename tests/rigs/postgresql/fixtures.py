@@ -4,8 +4,6 @@
 configures them from members' files, and `agents` runs them under real agents.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncGenerator, AsyncIterator, Iterator
 from pathlib import Path

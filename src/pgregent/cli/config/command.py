@@ -102,12 +102,12 @@ def _print_summary(file: str, result: "CheckResult", config: "AgentConfig") -> N
 
 
 def _print_settings(result: "CheckResult", config: "AgentConfig") -> None:
-    from pgregent.cli.config.explain import explain
+    from pgregent.cli.config.explain import explain as explain_settings
 
     click.echo(
         "  settings; for an existing cluster's dynamic configuration, run `pgregent show-config`:"
     )
-    for line in explain(result.parsed, config, result.unknown_parameters, result.major):
+    for line in explain_settings(result.parsed, config, result.unknown_parameters, result.major):
         click.echo(f"    {line}")
 
 

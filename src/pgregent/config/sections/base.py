@@ -25,7 +25,7 @@ from pgregent.config.types import (
 )
 from pgregent.config.yaml_document import NO_EFFECT, Keys
 
-RELOADED = object()
+RELOADED = sentinel("RELOADED")
 """Marks a key or a section whose changes take effect on a reload. All other keys need a restart of
 the agent."""
 

@@ -15,8 +15,6 @@ Exit codes: 0 quit, 2 bad usage, 3 another guard holds DIR/guard.lock. Times in 
 on CLOCK_BOOTTIME, which runs on while the machine is suspended.
 """
 
-from __future__ import annotations
-
 import contextlib
 import ctypes
 import errno

@@ -67,4 +67,5 @@ def login(options: ZookeeperOptions) -> Login | None:
             "pip install pgregent[zookeeper]",
             "missing_package",
         )
+    importlib.import_module("puresasl.client")  # Now, because each login runs on the agent's loop.
     return Login(user=user, password=password)
