@@ -67,7 +67,8 @@ def _ask(config: AgentConfig, address: str, folder: Path) -> Server | None:
     }
     # A member may demand the certificate, or else reject it because it trusts another CA.
     pem = str(folder / HOST_PEM)
-    for options in (login, login | {"sslcert": pem, "sslkey": pem}):
+    with_certificate: dict[str, Any] = {**login, "sslcert": pem, "sslkey": pem}
+    for options in (login, with_certificate):
         with suppress(psycopg.Error), psycopg.connect(**options, autocommit=True) as conn:
             return _read(conn, roles.replication.username)
     return None

@@ -71,3 +71,9 @@ def test_an_unusual_record_gets_the_plain_codecs_verdict(old: bytes, new: bytes)
         assert str(raised.value) == str(refused)
     else:
         assert decoder.decode(changed) == expected
+
+
+def test_an_empty_mapping_is_sent_although_it_is_the_default() -> None:
+    sent = Record(N1, 10, PgState.ABSENT)
+    for data in (encode(sent), HeartbeatEncoder().encode(sent)):
+        assert json.loads(data)["heard"] == {}
