@@ -148,7 +148,7 @@ class Window:
     copy_committed: bool
 
     @staticmethod
-    def ending_now(fault: float, load: Load) -> "Window":
+    def ending_now(fault: float, load: Load) -> Window:
         return Window(fault, time.monotonic(), load.rate, load.archived, load.copy_has_committed())
 
     def pauses_ms(self, commits: Sequence[float], round_trip_ms: int) -> float:

@@ -80,7 +80,7 @@ class Case:
     """For each reader whose standby kept running, the lines of errors that it printed."""
 
     @staticmethod
-    def parse(stored: dict[str, Any]) -> "Case":
+    def parse(stored: dict[str, Any]) -> Case:
         effects = [Effect(**effect) for effect in stored["effects"]]
         return Case(**{**stored, "effects": effects})
 
@@ -92,7 +92,7 @@ class Results:
     cases: list[Case] = field(default_factory=list[Case])
 
     @staticmethod
-    def read(file: Path) -> "Results":
+    def read(file: Path) -> Results:
         stored = json.loads(file.read_text())
         return Results(stored["setups"], [Case.parse(case) for case in stored["cases"]])
 

@@ -63,7 +63,7 @@ class Lane:
     After a round that fails, the entrant gets a new cluster, and that fault no more.
     """
 
-    def __init__(self, race: "Race", entrant: Entrant, hosts: Sequence[Host]) -> None:
+    def __init__(self, race: Race, entrant: Entrant, hosts: Sequence[Host]) -> None:
         self._race, self._entrant, self._hosts = race, entrant, hosts
         self._database = entrant.workloads[0]
         self._cluster: Competitor | None = None

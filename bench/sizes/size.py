@@ -13,7 +13,7 @@ class Size:
     backups: int
     waiting_wal_files: int
 
-    def times(self, factor: int) -> "Size":
+    def times(self, factor: int) -> Size:
         return Size(**{name: count * factor for name, count in asdict(self).items()})
 
     def __str__(self) -> str:

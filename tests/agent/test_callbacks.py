@@ -338,6 +338,6 @@ def is_child_sleep(pid: int) -> bool:
     try:
         words = Path(f"/proc/{pid}/stat").read_text().rpartition(") ")[2].split()
         command = Path(f"/proc/{pid}/comm").read_text()
-    except (FileNotFoundError, ProcessLookupError):
+    except FileNotFoundError, ProcessLookupError:
         return False
     return int(words[1]) == os.getpid() and command == "sleep\n" and words[0] != "Z"

@@ -146,7 +146,7 @@ def member(state_dir: Path, dcs: MemoryDcs, clock: Clock) -> tuple[Agent, Listen
 
 
 @asynccontextmanager
-async def running(agent: Agent) -> AsyncGenerator["asyncio.Task[None]"]:
+async def running(agent: Agent) -> AsyncGenerator[asyncio.Task[None]]:
     task = asyncio.create_task(agent.run())
     try:
         async with asyncio.timeout(LIMIT_S):

@@ -27,7 +27,7 @@ def kind(request: pytest.FixtureRequest) -> str:
 
 
 @pytest.fixture
-def servers(kind: str, tmp_path: Path) -> Iterator[dict[str, "subprocess.Popen[bytes]"]]:
+def servers(kind: str, tmp_path: Path) -> Iterator[dict[str, subprocess.Popen[bytes]]]:
     found: dict[str, subprocess.Popen[bytes]] = {}
     try:
         for number, address in enumerate(ADDRESSES):
@@ -42,7 +42,7 @@ def servers(kind: str, tmp_path: Path) -> Iterator[dict[str, "subprocess.Popen[b
 
 
 def test_one_leads_and_another_when_it_is_gone(
-    kind: str, servers: dict[str, "subprocess.Popen[bytes]"]
+    kind: str, servers: dict[str, subprocess.Popen[bytes]]
 ) -> None:
     def leaders() -> list[str]:
         return [address for address in ADDRESSES if DCS[kind].leads(address)]

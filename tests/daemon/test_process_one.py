@@ -41,7 +41,7 @@ class Pod:
     folder: Path
     port: int
 
-    def start(self, before: str = "") -> "subprocess.Popen[str]":
+    def start(self, before: str = "") -> subprocess.Popen[str]:
         namespaces = ("unshare", "--pid", "--fork", "--mount-proc", "--kill-child")
         agent = (*COMMAND, "agent", str(self.folder / "agent.yml"))
         with (self.folder / "agent.log").open("w") as log:

@@ -96,5 +96,5 @@ class Gate:
         cluster.primary_responds = primary is None or primary[0] in servers
         return primary[0] if primary and primary[0] in servers else ""
 
-    def restarted(self, given: str = "") -> "Gate":
+    def restarted(self, given: str = "") -> Gate:
         return Gate(given or " ".join(self.cluster.given), self.cluster.memory)

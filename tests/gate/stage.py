@@ -65,7 +65,7 @@ class Fake:
         self._stopped = asyncio.Event()
         self.key = struct.pack("!I", 4711) + os.urandom(32)
 
-    async def start(self, port: int = 0) -> "Fake":
+    async def start(self, port: int = 0) -> Fake:
         self._server = await asyncio.start_server(self._serve, LOOPBACK, port, backlog=2000)
         self.address: Address = self._server.sockets[0].getsockname()
         return self
@@ -75,7 +75,7 @@ class Fake:
         self.writers.add(writer)
         try:
             await self._talk(reader, writer)
-        except (OSError, asyncio.IncompleteReadError):
+        except OSError, asyncio.IncompleteReadError:
             pass
         finally:
             self.writers.discard(writer)

@@ -46,7 +46,7 @@ class Site:
             confirmed=self.is_confirmed,
         )
 
-    def replaces(self, other: "Site") -> bool:
+    def replaces(self, other: Site) -> bool:
         return self.role == REPLACEMENT and other.term <= self.parent
 
 

@@ -111,7 +111,7 @@ class Postgres:
             return cursor.fetchall() if cursor.description else []
 
     @contextlib.contextmanager
-    def with_ssl(self) -> Generator[None, None, None]:
+    def with_ssl(self) -> Generator[None]:
         key, certificate = self.data / "server.key", self.data / "server.crt"
         self._run(
             *("openssl", "req", "-x509", "-newkey", "rsa:2048", "-nodes", "-days", "2"),
@@ -403,7 +403,7 @@ async def cancelled(postgres: Postgres, connection: Connection) -> None:
 @contextlib.asynccontextmanager
 async def psql_sleeping(
     postgres: Postgres, address: Address, sslmode: str = "prefer"
-) -> AsyncGenerator[asyncio.subprocess.Process, None]:
+) -> AsyncGenerator[asyncio.subprocess.Process]:
     """A psql that cancels at SIGINT as libpq before 17 does: in the clear, on one connection."""
     await eventually("no query runs", lambda: postgres.sql(SLEEPERS) == [(0,)])
     process = await asyncio.create_subprocess_exec(

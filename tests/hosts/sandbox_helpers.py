@@ -91,7 +91,7 @@ class Network:
                 self.add_member(f"db{number}", address)
 
     @contextmanager
-    def connect(self, server: other_hosts.Server, folder: Path) -> Generator["_Link"]:
+    def connect(self, server: other_hosts.Server, folder: Path) -> Generator[_Link]:
         peer = self.peers.get((server.address, server.port))
         if peer is None:
             raise ConnectionRefusedError(111, "Connection refused")

@@ -110,7 +110,7 @@ class Release:
         }
 
     @classmethod
-    def in_new_namespace(cls, cluster: Cluster, namespace: str, name: str = "pg") -> "Release":
+    def in_new_namespace(cls, cluster: Cluster, namespace: str, name: str = "pg") -> Release:
         """Return a release that is not installed yet, and has volumes for three members."""
         cluster.create_namespace(namespace)
         cluster.create_volumes(3)

@@ -29,7 +29,7 @@ def why_not_caught(mutant: Mutant, copy: Path) -> str:
         output = _run(mutant.caught_by, copy)
     try:
         found = json.loads(output.splitlines()[-1])
-    except (IndexError, ValueError):
+    except IndexError, ValueError:
         return f"no result: {output}"
     if found["errors"]:
         return f"not an assertion: {found['errors'][0]}"

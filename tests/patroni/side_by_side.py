@@ -253,7 +253,7 @@ class Story:
             try:
                 if holds():
                     return True
-            except (OSError, http.client.HTTPException, psycopg.OperationalError):
+            except OSError, http.client.HTTPException, psycopg.OperationalError:
                 pass
             assert not ended, f"it has ended before this: {what}"
             return False

@@ -74,7 +74,7 @@ class SecuredCluster(ConfiguredCluster):
         try:
             with urllib.request.urlopen(url, timeout=5, context=self._context) as answer:
                 return dict(json.load(answer))
-        except (OSError, http.client.HTTPException):
+        except OSError, http.client.HTTPException:
             return {}
 
     def report(self, name: str, path: Path) -> Archive:

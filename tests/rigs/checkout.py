@@ -11,7 +11,7 @@ def describe(root: Path = ROOT) -> str:
     try:
         commit = _git(root, "rev-parse", "--short=12", "HEAD")
         changes = _git(root, "status", "--porcelain")
-    except (OSError, subprocess.CalledProcessError):
+    except OSError, subprocess.CalledProcessError:
         return "an unknown commit"
     return f"commit {commit} ({'modified' if changes else 'unmodified'})"
 

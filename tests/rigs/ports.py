@@ -71,7 +71,7 @@ def _free_socket(port: int) -> bool:
             lock.unlink()
         except FileNotFoundError:
             continue
-        except (OSError, ValueError):
+        except OSError, ValueError:
             return False
     return True
 

@@ -40,7 +40,9 @@ class Source:
 
     def _find(self, module: str) -> Path | None:
         path = self._folder.joinpath(*module.split("."))
-        return next((f for f in (path.with_suffix(".py"), path / "__init__.py") if f.exists()), None)
+        return next(
+            (f for f in (path.with_suffix(".py"), path / "__init__.py") if f.exists()), None
+        )
 
     def _parse(self, module: str) -> ast.Module:
         file = self._file(module)

@@ -58,7 +58,7 @@ class Starting:
     def release_clones(self) -> None:
         self._hold.with_suffix(".released").touch()
 
-    def start_unready(self, waiting_for: str) -> "Future[Any]":
+    def start_unready(self, waiting_for: str) -> Future[Any]:
         """Run `up`, and check that it lets the application write, says what it is waiting for, and
         is not ready. Return the future of `ready`."""
         kinds = ("writable", "progress", "ready")

@@ -39,7 +39,7 @@ class Terminals:
             (programs / name).symlink_to(shutil.which(name) or name)
         self._environment = {"PATH": str(programs), "HOME": str(place), **timeouts.environment()}
 
-    def start(self, *lines: str) -> tuple["subprocess.Popen[bytes]", Path]:
+    def start(self, *lines: str) -> tuple[subprocess.Popen[bytes], Path]:
         """Return the shell, which leads a process group, and the file with its output."""
         output = self.place / f"terminal-{len(self.started)}"
         with output.open("wb") as file:
@@ -84,7 +84,7 @@ def terminals(place: Path) -> Iterator[Terminals]:
         shell.wait(LIMIT_S)
 
 
-def press_ctrl_c(shell: "subprocess.Popen[bytes]") -> None:
+def press_ctrl_c(shell: subprocess.Popen[bytes]) -> None:
     os.killpg(shell.pid, signal.SIGINT)
     shell.wait(LIMIT_S)
 
@@ -100,7 +100,7 @@ def test_the_tutorial_does_what_it_says(terminals: Terminals) -> None:
     (sync_set,) = re.findall(r"`(commits wait for [^`]*)`", page)
     (history,) = re.findall(r"`(pgregent history)`", page)
 
-    def start_cluster() -> tuple["subprocess.Popen[bytes]", Path]:
+    def start_cluster() -> tuple[subprocess.Popen[bytes], Path]:
         up, events = terminals.start(make_up)
         until("`ready`", lambda: re.search(r"(?m)^\S+ +ready ", events.read_text()) or up.poll())
         assert up.poll() is None, events.read_text()

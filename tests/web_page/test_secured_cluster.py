@@ -75,7 +75,7 @@ class SecuredCluster(ConfiguredCluster):
         try:
             with urllib.request.urlopen(url, timeout=time_limit(2), context=self._context) as got:
                 return dict(json.load(got))
-        except (OSError, http.client.HTTPException):
+        except OSError, http.client.HTTPException:
             return {}
 
 

@@ -101,7 +101,7 @@ class Callbacks:
         limit = 0.0 if self._role else LAST_LIMIT
         await asyncio.gather(self._changes.close(limit), self._reloads.close(limit))
 
-    def _call(self, runner: "_ScriptRunner", action: str, role: str) -> None:
+    def _call(self, runner: _ScriptRunner, action: str, role: str) -> None:
         if command := self._section.commands.get(action):
             runner.start((*command, action, role, self._scope))
 

@@ -34,7 +34,7 @@ def dcs_survey(config: AgentConfig, dcs: Dcs | None = None) -> DcsSurvey:
             async with asyncio.timeout(time_limit(SURVEY_S)):
                 ask = ask or await asyncio.to_thread(_prepare, config, dcs)
                 return await ask()
-        except (OSError, Refused, Unavailable):
+        except OSError, Refused, Unavailable:
             return configured
 
     return DcsSurvey(configured, ask_in_time)

@@ -97,7 +97,7 @@ class DynamicConfig:
         why_unsuitable: Callable[[Dynamic], str],
         on_saved: Callable[[], Awaitable[None]],
         on_stored: OnStored = _report_nothing,
-    ) -> "DynamicConfig":
+    ) -> DynamicConfig:
         """Return the one that continues from what this one has loaded at the agent's start."""
         made = DynamicConfig(
             self._dcs,

@@ -29,7 +29,7 @@ FLUSH_S = 1.0
 """Seconds to wait for unwritten lines when a log is closed."""
 _named: set[str] = set()
 """The loggers that have a level of their own."""
-_copies: dict[Path, "_ReadableCopy"] = {}
+_copies: dict[Path, _ReadableCopy] = {}
 """The copy that is being written, by its state directory."""
 
 

@@ -98,7 +98,7 @@ def keys(config: AgentConfig) -> Keys:
     return Keys(f"{config.dcs_path}/pgregent")
 
 
-def zookeeper_options(zookeeper: Zookeeper) -> "ZookeeperOptions":
+def zookeeper_options(zookeeper: Zookeeper) -> ZookeeperOptions:
     from pgregent.adapters.dcs.zookeeper.options import ZookeeperOptions
 
     return ZookeeperOptions(
@@ -109,14 +109,14 @@ def zookeeper_options(zookeeper: Zookeeper) -> "ZookeeperOptions":
     )
 
 
-def etcd_options(etcd: Etcd3) -> "EtcdOptions":
+def etcd_options(etcd: Etcd3) -> EtcdOptions:
     from pgregent.adapters.dcs.etcd.options import EtcdOptions
 
     hosts = tuple(map(str, etcd.members))
     return EtcdOptions(hosts, tls_context(etcd), etcd.login, etcd.use_proxies)
 
 
-def etcd_servers(etcd: Etcd3, dcs: Dcs | None) -> "Servers":
+def etcd_servers(etcd: Etcd3, dcs: Dcs | None) -> Servers:
     """Return the addresses that the client `dcs` uses; without a client, the given ones."""
     from pgregent.adapters.dcs.etcd.servers import Servers
     from pgregent.adapters.dcs.etcd.store import EtcdDcs
@@ -124,7 +124,7 @@ def etcd_servers(etcd: Etcd3, dcs: Dcs | None) -> "Servers":
     return dcs.servers if isinstance(dcs, EtcdDcs) else Servers(etcd_options(etcd))
 
 
-def consul_options(consul: Consul) -> "ConsulOptions":
+def consul_options(consul: Consul) -> ConsulOptions:
     from pgregent.adapters.dcs.consul.options import ConsulOptions
 
     return ConsulOptions(
@@ -140,7 +140,7 @@ def consul_options(consul: Consul) -> "ConsulOptions":
     )
 
 
-def kubernetes_options(kubernetes: Kubernetes) -> "KubernetesOptions":
+def kubernetes_options(kubernetes: Kubernetes) -> KubernetesOptions:
     from pgregent.adapters.dcs.kubernetes.options import KubernetesOptions, pod_server_url
 
     return KubernetesOptions(

@@ -38,6 +38,6 @@ def _published_address(state: State, dcs_keys: Keys, entries: Entries) -> tuple[
     key = dcs_keys.member(state.me.name)
     try:
         record = decode(Record, entries[key].value, key)
-    except (KeyError, Refused):
+    except KeyError, Refused:
         return None
     return (record.host, record.port) if record.incarnation == state.me and record.host else None

@@ -180,7 +180,7 @@ async def _get_json(
     try:
         reply = await Endpoint(name, address, tls).send("GET", path, seconds)
         return reply.expect_success().document
-    except (Refused, Unavailable):
+    except Refused, Unavailable:
         return {}
 
 

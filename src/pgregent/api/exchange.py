@@ -181,7 +181,7 @@ class Endpoint:
         try:
             first, *lines = (await reader.readuntil(b"\r\n\r\n")).decode("latin-1").split("\r\n")
             status = int(first.split()[1])
-        except (asyncio.LimitOverrunError, IndexError, ValueError):
+        except asyncio.LimitOverrunError, IndexError, ValueError:
             raise ValueError("the response is not HTTP") from None
         pairs = (line.partition(":") for line in lines if line)
         headers = {name.lower(): value.strip() for name, _, value in pairs}

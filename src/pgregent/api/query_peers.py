@@ -37,6 +37,6 @@ async def get_json(
         url = URL(api_url).join(URL(path)) if path else URL(api_url)
         async with session.get(url, allow_redirects=False) as answer:
             found = cast(object, await answer.json())
-    except (aiohttp.ClientError, OSError, ValueError):
+    except aiohttp.ClientError, OSError, ValueError:
         return {}
     return cast(dict[str, object], found) if isinstance(found, dict) else {}

@@ -133,7 +133,7 @@ class RestartService:
             log.info("starting the restart scheduled for %s", scheduled.at.isoformat())
             self.post(Restart())  # The core announces the reason if it rejects the restart.
 
-    async def _require_return_and(self, wanted: "Conditions") -> None:
+    async def _require_return_and(self, wanted: Conditions) -> None:
         """Check a restart whose sender can neither override that nor name a situation. Raises
         Refused, also if the member has changed during the check."""
         before = own_status(self.node)

@@ -76,7 +76,7 @@ def rejoin(force: bool) -> None:
     click.echo(f"Done. {ensemble.describe()}")
 
 
-def _run(steps: "list[Step]", question: str, force: bool) -> None:
+def _run(steps: list[Step], question: str, force: bool) -> None:
     click.echo("\n".join(f"  {step.text}" for step in steps))
     confirm(question, force)
     progress = Steps()

@@ -46,7 +46,7 @@ class _Plugin(Command):
     def invoke(self, ctx: click.Context) -> Any:
         try:
             return super().invoke(ctx)
-        except (BrokenPipeError, click.ClickException):
+        except BrokenPipeError, click.ClickException:
             raise
         except (Refused, Unavailable, OSError) as error:
             click.echo(f"pgregent: error: {error}", err=True)

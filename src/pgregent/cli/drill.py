@@ -133,7 +133,7 @@ def _progress() -> Generator[Callable[[str], None]]:
         yield lambda text: status.update(Text(text))
 
 
-def _show_round(result: "Round") -> None:
+def _show_round(result: Round) -> None:
     clock = time.strftime("%H:%M:%S", time.localtime(result.at))
     click.echo(
         f"{clock}  {result.fault:<10}  {', '.join(result.members):<6}  write downtime "
@@ -141,9 +141,10 @@ def _show_round(result: "Round") -> None:
     )
 
 
-def _finish(drill: "Drill", scope: str, folder: Path) -> int:
+def _finish(drill: Drill, scope: str, folder: Path) -> int:
     """Print and save the results, and return the exit code."""
-    from pgregent.drill.report import count_rows, read_previous, report as make_report
+    from pgregent.drill.report import count_rows, read_previous
+    from pgregent.drill.report import report as make_report
     from pgregent.drill.run import INTERRUPTED
     from pgregent.drill.summary import NOT_SYNCHRONOUS, headline, record_summary, row_summary
 
@@ -165,7 +166,7 @@ def _finish(drill: "Drill", scope: str, folder: Path) -> int:
     return 0
 
 
-def _show_table(report: "Report") -> None:
+def _show_table(report: Report) -> None:
     def ms(value: float | None) -> str:
         return "" if value is None else f"{value:5.0f} ms"
 
@@ -185,7 +186,7 @@ def _show_table(report: "Report") -> None:
     print_table(f"Drill of {report.scope}", [*rows[0]], rows)
 
 
-def _save(report: "Report", drill: "Drill", folder: Path) -> None:
+def _save(report: Report, drill: Drill, folder: Path) -> None:
     from pgregent.drill.page import page
     from pgregent.drill.report import as_json
     from pgregent.up.cluster_dir import write_file

@@ -161,7 +161,7 @@ def _with_hba(config: dict[str, Any], add: Sequence[str], remove: Sequence[str])
         section: dict[str, Any] = config.get("postgresql") or {}
         lines: list[str] = section.get("pg_hba") or []
         present = [line.split() for line in lines]
-    except (AttributeError, TypeError):
+    except AttributeError, TypeError:
         raise Refused("postgresql.pg_hba: expected a list of lines") from None
     if not all(map(str.strip, add)):
         raise Refused("--add-hba: found an empty line, expected a line of pg_hba.conf")
@@ -220,7 +220,7 @@ def _parse_value(key: str, text: str) -> object:
 
     try:
         value: object = parse_value(text)
-    except (yaml.YAMLError, ValueError, RecursionError):
+    except yaml.YAMLError, ValueError, RecursionError:
         raise Refused(f"{key}: found {text!r}, expected a YAML value") from None
     return _as_json_value(value, key)
 
@@ -249,7 +249,7 @@ def _as_json_value(value: object, where: str) -> object:
     """Return the value after a round trip through JSON, with string keys. Raises Refused."""
     try:
         return cast(object, json.loads(json.dumps(value, allow_nan=False)))
-    except (TypeError, ValueError, RecursionError):
+    except TypeError, ValueError, RecursionError:
         raise Refused(
             f"{where}: found a date or another value that JSON cannot store; put it in quotes"
         ) from None

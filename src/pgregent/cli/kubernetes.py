@@ -207,7 +207,7 @@ def prepare(release: str, stateful_set: str | None, question: str) -> None:
 
     try:
         spec = dict(json.loads(stateful_set or "{}"))
-    except (TypeError, ValueError):
+    except TypeError, ValueError:
         raise Refused("--stateful-set: expected the JSON object that the chart writes") from None
     found = Release(release, Credentials(Path(_CREDENTIALS)), _WAIT_S)
     found.retry(lambda: protection.protect_claims(found.api, release))

@@ -151,7 +151,7 @@ class Commands(Program, click.Group):
             with formatter.section(heading):
                 formatter.write_dl([(name.ljust(width), one[1]) for name, one in entries.items()])
 
-    def shell_complete(self, ctx: click.Context, incomplete: str) -> "list[CompletionItem]":
+    def shell_complete(self, ctx: click.Context, incomplete: str) -> list[CompletionItem]:
         """Complete a command's name without importing the commands, or else an option."""
         from click.shell_completion import CompletionItem
 

@@ -35,7 +35,7 @@ def run(
     Restore(target, poll_agents(target), request, (), False).archive_old_wal()
     try:
         asyncio.run(_make(config, request, place, check))
-    except (KeyboardInterrupt, asyncio.CancelledError):
+    except KeyboardInterrupt, asyncio.CancelledError:
         warn("\nCancelled; the cluster is unchanged.")
         raise SystemExit(1) from None
 

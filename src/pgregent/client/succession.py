@@ -30,7 +30,7 @@ class Succession:
     condition: str | None
 
     @classmethod
-    def of(cls, statuses: Statuses, status: Status) -> "Succession":
+    def of(cls, statuses: Statuses, status: Status) -> Succession:
         """Judge by the register in `status`. Raises Refused if it cannot be read."""
         document = json.dumps({**require_register(status), "v": VERSION}).encode()
         register = decode(Register, document, f"the register of {status['name']}")

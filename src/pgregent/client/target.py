@@ -153,7 +153,7 @@ def target_from(source: Source, cluster: str | None) -> Target:
     )
 
 
-async def _unconverted_host(config: "AgentConfig") -> str:
+async def _unconverted_host(config: AgentConfig) -> str:
     """Return the host of the server that is yet to be converted; else "". Raises Unavailable."""
     from pgregent.agent.open_dcs import keys
 
@@ -165,7 +165,7 @@ async def _unconverted_host(config: "AgentConfig") -> str:
     return "" if keys(config).register in values else existing.host
 
 
-def _tls_context(config: "AgentConfig", insecure: bool) -> ssl.SSLContext | None:
+def _tls_context(config: AgentConfig, insecure: bool) -> ssl.SSLContext | None:
     from pgregent.api.tls import anonymous_context, client_context
 
     ctl = config.ctl.model_copy(update={"insecure": insecure or config.ctl.insecure})
@@ -186,7 +186,7 @@ def _login_of_up(cluster: ClusterDir) -> dict[str, str]:
     return {}
 
 
-def _login_header(config: "AgentConfig") -> dict[str, str]:
+def _login_header(config: AgentConfig) -> dict[str, str]:
     login = config.ctl.authentication or config.restapi.authentication
     if login is None:
         return {}
@@ -195,7 +195,7 @@ def _login_header(config: "AgentConfig") -> dict[str, str]:
 
 
 @asynccontextmanager
-async def opened_dcs(config: "AgentConfig", client: str = "") -> AsyncGenerator[Dcs]:
+async def opened_dcs(config: AgentConfig, client: str = "") -> AsyncGenerator[Dcs]:
     """Open the DCS for the block, by default under a name of this process. Raises Refused."""
     from pgregent.agent.open_dcs import open_dcs
 
@@ -206,7 +206,7 @@ async def opened_dcs(config: "AgentConfig", client: str = "") -> AsyncGenerator[
         await dcs.close()
 
 
-async def read_urls_from_dcs(config: "AgentConfig") -> dict[str, str]:
+async def read_urls_from_dcs(config: AgentConfig) -> dict[str, str]:
     """Return the REST URL of each member that has a key in the DCS. Raises Unavailable."""
     from pgregent.agent.open_dcs import keys
 

@@ -32,7 +32,7 @@ def endangered_tables(target: Target, statuses: Statuses) -> str:
         return ""
     try:
         found = ask_agent(target, primary, FindUnloggedTables(), LOOK_UP_S)
-    except (Refused, Unavailable):
+    except Refused, Unavailable:
         return ""
     if found.names:
         names = [*map(printable, found.names), *["and more"] * found.has_more]

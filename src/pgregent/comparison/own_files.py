@@ -43,7 +43,7 @@ class OwnFiles:
     _resets: list[str] = field(default_factory=list[str])
 
     @classmethod
-    def of(cls, path: Path) -> "OwnFiles":
+    def of(cls, path: Path) -> OwnFiles:
         config = load(path, os.environ).config
         server = build_server_config(config, config.bootstrap.dcs, Path(), None)
         return cls(path=path, server=server)

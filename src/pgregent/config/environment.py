@@ -208,7 +208,7 @@ def _parsed(text: str) -> Any:
     """Parse the text as YAML. Other text (Patroni's `'a:1','b:2'`) is left to the validator."""
     try:
         return parse_value(text)
-    except (yaml.YAMLError, ValueError, RecursionError):
+    except yaml.YAMLError, ValueError, RecursionError:
         return text
 
 

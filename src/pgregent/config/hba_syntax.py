@@ -74,5 +74,5 @@ def _address_bits(text: str) -> int:
         return (
             ipaddress.IPv6Address(text).max_prefixlen if ":" in text else len(inet_aton(text)) * 8
         )
-    except (ValueError, OSError):
+    except ValueError, OSError:
         return 0

@@ -10,7 +10,7 @@ class Reason(str):
 
     code: str
 
-    def __new__(cls, code: str, text: str) -> "Reason":
+    def __new__(cls, code: str, text: str) -> Reason:
         reason = super().__new__(cls, text)
         reason.code = code
         return reason
@@ -18,7 +18,7 @@ class Reason(str):
     def __getnewargs__(self) -> tuple[str, str]:  # pyright: ignore[reportIncompatibleMethodOverride]
         return self.code, str(self)
 
-    def __add__(self, more: str) -> "Reason":  # pyright: ignore[reportIncompatibleMethodOverride]
+    def __add__(self, more: str) -> Reason:  # pyright: ignore[reportIncompatibleMethodOverride]
         return Reason(self.code, f"{self}{more}") if more else self
 
 

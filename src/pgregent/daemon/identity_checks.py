@@ -39,7 +39,7 @@ async def check_name_unused(
     """
     try:
         url = decode(Record, entries[dcs_keys.member(name)].value, dcs_keys.member(name)).api_url
-    except (KeyError, Refused):
+    except KeyError, Refused:
         url = saved_url
     if not url:
         return

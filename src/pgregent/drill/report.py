@@ -156,6 +156,6 @@ def read_previous(folder: Path) -> PreviousReport | None:
             if found["v"] == VERSION:
                 medians = {f["fault"]: float(f["outage_ms"]["median"]) for f in found["faults"]}
                 return PreviousReport(file.name, float(found["outage_ms"]["median"]), medians)
-        except (OSError, ValueError, KeyError, TypeError):
+        except OSError, ValueError, KeyError, TypeError:
             continue
     return None

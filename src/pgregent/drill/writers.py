@@ -123,7 +123,7 @@ class Writers:
         self._writers = [_Writer(client, insert, self._stop) for client in clients]
         self._threads = [threading.Thread(target=w.run, daemon=True) for w in self._writers]
 
-    def __enter__(self) -> "Writers":
+    def __enter__(self) -> Writers:
         for thread in self._threads:
             thread.start()
         return self

@@ -16,7 +16,7 @@ class AuthFile:
         self._loaded = b""
 
     @classmethod
-    async def of(cls, socket: Path) -> "AuthFile":
+    async def of(cls, socket: Path) -> AuthFile:
         """Ask PgBouncer for its file. Raises OSError."""
         with closing(await Console.open(socket)) as console:
             settings = {row["key"]: row["value"] for row in await console.run("SHOW CONFIG")}

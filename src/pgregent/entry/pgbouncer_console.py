@@ -32,7 +32,7 @@ class Console:
         self._writer = writer
 
     @classmethod
-    async def open(cls, path: Path) -> "Console":
+    async def open(cls, path: Path) -> Console:
         """Log in. FileNotFoundError and ConnectionRefusedError mean that nobody listens."""
         console = cls(*await asyncio.open_unix_connection(sock=_connect(path)))
         try:

@@ -42,7 +42,7 @@ class ChangesFile:
     fd: int
 
     @classmethod
-    def lock(cls, socket: Path) -> "ChangesFile":
+    def lock(cls, socket: Path) -> ChangesFile:
         """Open and lock the file. Raises Refused, or Unavailable if another process keeps it."""
         path = socket.with_name(f"pgregent{socket.suffix}.pause")
         try:

@@ -28,7 +28,7 @@ class Resumer:
         self._file = file
         self._child = self._start()
 
-    def _start(self) -> "subprocess.Popen[bytes]":
+    def _start(self) -> subprocess.Popen[bytes]:
         child = subprocess.Popen(
             [sys.executable, "-P", "-m", __name__, str(self._socket), str(self._file.fd)],
             stdin=subprocess.PIPE,

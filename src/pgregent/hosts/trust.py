@@ -49,7 +49,7 @@ def _rejection(server: Server, folder: Path) -> str:
         if error.verify_code == _EXPIRED:
             return ""
         return f"has a certificate that its ca.crt rejects ({error.verify_message})"
-    except (ssl.SSLError, ConnectionResetError):
+    except ssl.SSLError, ConnectionResetError:
         return "does not accept its host.pem"
     except OSError:
         return ""

@@ -129,7 +129,7 @@ async def _do(work: Work[T], job: _Job, *, instead_of: _Job | None) -> T:
     try:
         with file_errors("could not access", name_file=True):
             return await work(job.show)
-    except (Refused, Unavailable):
+    except Refused, Unavailable:
         raise
     except Exception:
         # The command may have been killed, and then no request would report the error.

@@ -67,7 +67,7 @@ class ApiServer:
             host, port = (os.environ[f"KUBERNETES_SERVICE_{name}"] for name in ("HOST", "PORT"))
             self._url = f"https://{HostPort(host, int(port))}"
             self._namespace = (_ACCOUNT / "namespace").read_text().strip()
-        except (KeyError, ValueError, OSError):
+        except KeyError, ValueError, OSError:
             raise Refused(
                 "found no Kubernetes service account; this command works only in the Helm chart's "
                 "pods"

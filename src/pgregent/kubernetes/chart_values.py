@@ -72,5 +72,5 @@ def read_values(file: Path) -> ChartValues:
     """Read the file of --values. Raises Refused."""
     try:
         return ChartValues.model_validate_json(file.read_bytes())
-    except (OSError, ValidationError):
+    except OSError, ValidationError:
         raise Refused(f"--values: {file} is not the file that the Helm chart writes") from None

@@ -24,7 +24,7 @@ def read_site(file: Path) -> str:
     """Return the site in the file. Raises Refused."""
     try:
         return str(json.loads(file.read_bytes())["site"])
-    except (OSError, ValueError, LookupError, TypeError):
+    except OSError, ValueError, LookupError, TypeError:
         raise Refused(f"{file} is not a file that `pgregent kubernetes site` has written") from None
 
 

@@ -59,5 +59,5 @@ def decode(saved: bytes) -> frozenset[Key] | None:
     """Return what `encode` was given; None if `saved` is empty or damaged."""
     try:
         return frozenset(map(tuple, json.loads(saved)))
-    except (TypeError, ValueError):
+    except TypeError, ValueError:
         return None

@@ -16,7 +16,7 @@ class Situation:
     role: Literal["primary", "standby_leader", "standby"]
 
     @classmethod
-    def of(cls, status: Status, member: str) -> "Situation":
+    def of(cls, status: Status, member: str) -> Situation:
         """Return the member's situation according to any agent's status."""
         term = status["term"]
         if member == status["standby_leader"]:

@@ -206,7 +206,7 @@ class ServerConfig:
     running_address: Server | None = None
     """The running server's address, if it differs from the configured one."""
 
-    def with_reloadable(self, new: "ServerConfig") -> "ServerConfig":
+    def with_reloadable(self, new: ServerConfig) -> ServerConfig:
         """Return a copy with the values of `new` that can change without a restart."""
         return replace(
             self,
@@ -239,7 +239,7 @@ class ServerConfig:
             start_timeout=new.start_timeout,
         )
 
-    def with_role(self, role: Credentials) -> "ServerConfig":
+    def with_role(self, role: Credentials) -> ServerConfig:
         """Return a copy in which every use of this role has its passwords."""
 
         def updated(one: Credentials) -> Credentials:
@@ -252,7 +252,7 @@ class ServerConfig:
             rewind=self.rewind and updated(self.rewind),
         )
 
-    def with_bin_dir(self, bin_dir: Path) -> "ServerConfig":
+    def with_bin_dir(self, bin_dir: Path) -> ServerConfig:
         """Return a copy for another version, which again has all configured parameters."""
         parameters = {**self.unknown_parameters, **self.parameters}
         return replace(self, bin_dir=bin_dir, parameters=parameters, unknown_parameters={})
@@ -284,7 +284,7 @@ class ServerConfig:
             return self.needs_logical_wal or self.major >= Since.DECODING_ON_DEMAND
         return False
 
-    def as_started(self) -> "ServerConfig":
+    def as_started(self) -> ServerConfig:
         """Return a copy with the running server's config_dir, address and port. Raises OSError."""
         options = (self.data_dir / "postmaster.opts").read_text()
         named = re.search(rf'"--config_file=([^"]*)/{POSTGRESQL_CONF}"', options)

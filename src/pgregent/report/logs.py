@@ -130,7 +130,7 @@ def read_log(
 def _parse(log: Log, line: str) -> Entry | None:
     try:
         entry = log.parse(json.loads(line))
-    except (ValueError, KeyError, TypeError):
+    except ValueError, KeyError, TypeError:
         return None
     return entry if 0 <= entry.at < _YEAR_9999 else None
 

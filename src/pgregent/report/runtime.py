@@ -28,6 +28,6 @@ def _openssl_of_libpq() -> str:
     prototype = ctypes.CFUNCTYPE(ctypes.c_char_p, ctypes.c_int)
     try:
         version = prototype(("OpenSSL_version", ctypes.CDLL(module.__file__)))
-    except (AttributeError, OSError):
+    except AttributeError, OSError:
         return "unknown"
     return version(_VERSION_STRING).decode()

@@ -99,7 +99,7 @@ def fetch_pending_restart(
         return known
     try:
         answer = ask_agent(target, name, ShowConfig(pending_restart=True), _APPLY_TIMEOUT_S)
-    except (Refused, Unavailable):
+    except Refused, Unavailable:
         if needed:
             raise
         return known

@@ -84,7 +84,7 @@ class JsonPrinter:
         try:
             self.out.write(json.dumps(event, ensure_ascii=False) + "\n")
             self.out.flush()
-        except (BrokenPipeError, ValueError):
+        except BrokenPipeError, ValueError:
             self.out = open(os.devnull, "w")  # noqa: SIM115
 
     def close(self) -> None:

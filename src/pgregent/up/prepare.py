@@ -38,7 +38,7 @@ def prepare(path: Path, options: plan.UpOptions) -> tuple[ClusterDir, Lock]:
         if plan.find_cluster(path) is not None:
             raise Refused(f"another `pgregent up` has just created {path}: try again")
         return make_cluster(cluster), lock
-    except (Refused, OSError):
+    except Refused, OSError:
         if not cluster_file(path).exists():
             _undo_create(path, made, lock)
         raise

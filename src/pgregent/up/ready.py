@@ -48,7 +48,7 @@ async def make_writable(cluster: ClusterDir, statuses: Statuses) -> str | None:
     try:
         try:
             await _write_as_app(cluster)
-        except (Refused, Unavailable):
+        except Refused, Unavailable:
             await _make_app(cluster, statuses.primary)
             await _write_as_app(cluster)
     except (Refused, Unavailable) as error:

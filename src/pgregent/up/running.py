@@ -89,10 +89,10 @@ class ClusterSupervisor:
 
     async def _wait_for_shutdown(
         self,
-        signalled: "asyncio.Task[Any]",
-        all_ended: "asyncio.Future[Any]",
-        entry: "list[asyncio.Task[None]]",
-        ready: "asyncio.Task[Any]",
+        signalled: asyncio.Task[Any],
+        all_ended: asyncio.Future[Any],
+        entry: list[asyncio.Task[None]],
+        ready: asyncio.Task[Any],
     ) -> None:
         """Wait for a signal, or until nothing is left to supervise. Re-raises a task's error."""
         watched: set[asyncio.Future[Any]] = {signalled, all_ended, *entry, ready}
@@ -171,9 +171,7 @@ class ClusterSupervisor:
             obstacle = failover_obstacle(statuses)
         return statuses
 
-    async def _stop(
-        self, all_ended: "asyncio.Future[Any]", entry: "list[asyncio.Task[None]]"
-    ) -> int:
+    async def _stop(self, all_ended: asyncio.Future[Any], entry: list[asyncio.Task[None]]) -> int:
         """Stop the agents with PostgreSQL, then the rest, with timeouts. Return the exit code."""
         for agent in self._agents.values():
             agent.stop(signal.SIGINT)

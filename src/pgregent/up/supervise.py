@@ -91,7 +91,7 @@ class Supervised:
         self._wake.set()
         self.send(number)
 
-    def _adopt_or_start(self) -> "subprocess.Popen[bytes] | None":
+    def _adopt_or_start(self) -> subprocess.Popen[bytes] | None:
         # This is the agent's state directory. An operator may have moved it away together with the
         # data directory, to have the member recloned.
         self.spec.lock.parent.mkdir(mode=0o711, exist_ok=True)
@@ -123,7 +123,7 @@ class Supervised:
         self.pid = holder
         self.emit(self._event("started", f"adopted, running as process {holder}"))
 
-    def _start(self, lock: Lock) -> "subprocess.Popen[bytes]":
+    def _start(self, lock: Lock) -> subprocess.Popen[bytes]:
         if _size(self.spec.log) > _LOG_BYTES_MAX:
             self.spec.log.rename(self.spec.log.with_suffix(".log.1"))
         flags = os.O_WRONLY | os.O_APPEND | os.O_CREAT | os.O_CLOEXEC | os.O_NOFOLLOW
@@ -147,9 +147,7 @@ class Supervised:
             signal.pthread_sigmask(signal.SIG_UNBLOCK, {signal.SIGINT})
             os.close(log)
 
-    async def _wait_for_exit(
-        self, child: "subprocess.Popen[bytes] | None"
-    ) -> tuple[int | None, str]:
+    async def _wait_for_exit(self, child: subprocess.Popen[bytes] | None) -> tuple[int | None, str]:
         """Wait until the process exits. Return its exit code, if known, and a description."""
         loop = asyncio.get_running_loop()
         gone = asyncio.Event()

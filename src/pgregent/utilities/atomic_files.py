@@ -83,7 +83,7 @@ def exists(path: Path) -> bool:
     """Whether the path exists. Raises OSError if unknown, unlike Path.exists."""
     try:
         path.stat()
-    except (FileNotFoundError, NotADirectoryError):
+    except FileNotFoundError, NotADirectoryError:
         return False
     return True
 
@@ -94,7 +94,7 @@ def list_dir(directory: Path, pattern: str = "*") -> list[Path]:
     with file_errors(f"could not list {directory}"):
         try:
             return sorted(path for path in directory.iterdir() if path.match(pattern))
-        except (FileNotFoundError, NotADirectoryError):
+        except FileNotFoundError, NotADirectoryError:
             return []
 
 

@@ -31,7 +31,7 @@ def parse_time(
         if len(readings) == 1:
             readings[0].astimezone(UTC)  # This overflows at the ends of the calendar.
             return readings[0]
-    except (ValueError, OverflowError):
+    except ValueError, OverflowError:
         raise Refused(
             f"{option}: found {text!r}, expected {otherwise and f'{otherwise}, or '}a date and a "
             "time with its zone or its offset from UTC, as in '2026-12-18 16:52:00+00' or "

@@ -79,6 +79,6 @@ class Subscriber:
             with suppress(asyncio.CancelledError):
                 await task
 
-    def _stop_after_failure(self, task: "asyncio.Task[None]") -> None:
+    def _stop_after_failure(self, task: asyncio.Task[None]) -> None:
         if not task.cancelled() and task.exception():
             self._stop.set()

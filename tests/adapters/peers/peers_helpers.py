@@ -29,7 +29,7 @@ class Node:
         self.events.append(event)
         self.times.append(time.monotonic())
 
-    async def start(self, port: int = 0, host: str = "127.0.0.1") -> "Node":
+    async def start(self, port: int = 0, host: str = "127.0.0.1") -> Node:
         app = web.Application()
         app.add_routes(self.channel.routes())
         self.runner = web.AppRunner(app, access_log=None, shutdown_timeout=1)

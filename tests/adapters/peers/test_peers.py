@@ -51,7 +51,7 @@ def quiet_links_stay(monkeypatch: pytest.MonkeyPatch) -> None:
 
 
 @pytest.fixture
-async def nodes() -> AsyncIterator[Callable[..., "asyncio.Future[Node]"]]:
+async def nodes() -> AsyncIterator[Callable[..., asyncio.Future[Node]]]:
     """Start nodes with it; it stops them all."""
     started: list[Node] = []
 
@@ -83,7 +83,7 @@ class Child:
         self._reader = asyncio.create_task(self._read())
 
     @classmethod
-    async def start(cls, name: str, peers: dict[str, int], **options: object) -> "Child":
+    async def start(cls, name: str, peers: dict[str, int], **options: object) -> Child:
         process = await asyncio.create_subprocess_exec(
             sys.executable,
             *("-m", "tests.adapters.peers.test_peers"),
@@ -116,7 +116,7 @@ class Child:
 
 
 @pytest.fixture
-async def children() -> AsyncIterator[Callable[..., "asyncio.Future[Child]"]]:
+async def children() -> AsyncIterator[Callable[..., asyncio.Future[Child]]]:
     started: list[Child] = []
 
     async def start(name: str, peers: dict[str, int], **options: object) -> Child:
@@ -549,7 +549,7 @@ class Proxy:
         self.attacks = 0
         self._writers: list[asyncio.StreamWriter] = []
 
-    async def start(self) -> "Proxy":
+    async def start(self) -> Proxy:
         self._server = await asyncio.start_server(self._accept, "127.0.0.1", 0)
         self.port = self._server.sockets[0].getsockname()[1]
         return self

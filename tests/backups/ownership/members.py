@@ -42,7 +42,7 @@ class Member:
         self.scope = "demo"
         self._has_run = False
 
-    def create_data(self) -> "Member":
+    def create_data(self) -> Member:
         data_dir = self.place / "data"
         for folder in ("data/global", "data/pg_wal", "data.pgregent"):
             (self.place / folder).mkdir(parents=True)
@@ -50,14 +50,14 @@ class Member:
         (data_dir / "global/pg_control").write_bytes(SYSTEM_ID.to_bytes(8, sys.byteorder))
         return self
 
-    def restored_copy(self) -> "Member":
+    def restored_copy(self) -> Member:
         """Return a new cluster that was restored from a backup of this one."""
         copy = Member(self.place.with_name("copy")).create_data()
         history = with_takeover(b"1\t0/3000000\tno recovery target\n", 2, datetime.now(UTC))
         (copy.place / "data/pg_wal/00000002.history").write_bytes(history)
         return copy
 
-    def cloned_machine(self) -> "Member":
+    def cloned_machine(self) -> Member:
         """Return a member with all files of this one, but with another address and DCS."""
         clone = Member(shutil.copytree(self.place, self.place.with_name("clone")))
         clone._has_run = True

@@ -94,7 +94,7 @@ class Restore:
 class Host:
     """One member of a cluster."""
 
-    cluster: "Hosts"
+    cluster: Hosts
     name: str
 
     @property

@@ -47,7 +47,7 @@ class Server:
     timeline: int
 
     @staticmethod
-    def at(conninfo: str) -> "Server":
+    def at(conninfo: str) -> Server:
         def values(query: str) -> list[Any]:
             return [value for (value,) in execute(conninfo, query)]
 

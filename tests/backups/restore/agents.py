@@ -79,7 +79,7 @@ class Agent(RestoreService):
     """`outcomes` has the result or the error of each action. `own` and `reported` override fields
     of the member's entry in its status, and of that status."""
 
-    def __init__(self, cluster: "Agents", state: State, config: ServerConfig) -> None:
+    def __init__(self, cluster: Agents, state: State, config: ServerConfig) -> None:
         self.name = config.name
         self.config = config
         self.node = node_of(state)

@@ -72,7 +72,7 @@ class Wal:
         self.end += -self.end % SIZE
         return lsn
 
-    def fork(self, timeline: int, *, restored_at: float | None = None) -> "Wal":
+    def fork(self, timeline: int, *, restored_at: float | None = None) -> Wal:
         """Return a timeline that leaves this one here: by a failover, or by a restore."""
         new = copy.deepcopy(self)
         new.timeline = timeline

@@ -85,7 +85,7 @@ class Project:
         named = [part for file in (*self._files, self._override) for part in ("-f", str(file))]
         self._compose = ["docker-compose", "-p", name, *named]
 
-    def __enter__(self) -> "Project":
+    def __enter__(self) -> Project:
         self._turn = os.open(DEPLOY, os.O_RDONLY)
         fcntl.flock(self._turn, fcntl.LOCK_EX)
         try:
@@ -152,7 +152,7 @@ def _ask(address: str, path: str) -> tuple[int, bytes]:
             connection.request("GET", path)
             answer = connection.getresponse()
             return answer.status, answer.read()
-    except (OSError, HTTPException):
+    except OSError, HTTPException:
         return 0, b""
 
 

@@ -98,7 +98,7 @@ def _can_write() -> bool:
     try:
         for _ in (MASTER, SLAVE):
             query(ENTRY_PORT, "INSERT INTO users (email) VALUES ('entry@gmail.com')")
-    except (psycopg.OperationalError, psycopg.errors.ReadOnlySqlTransaction):
+    except psycopg.OperationalError, psycopg.errors.ReadOnlySqlTransaction:
         return False
     return True
 

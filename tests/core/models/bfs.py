@@ -78,7 +78,7 @@ def _search(
 
 
 @contextmanager
-def _no_garbage_collector() -> Generator[None, None, None]:
+def _no_garbage_collector() -> Generator[None]:
     """States hold no cycles, and walking over a million of them again and again takes long."""
     gc.disable()
     try:

@@ -41,7 +41,7 @@ def _die_with_tests() -> None:
     _libc.prctl(1, signal.SIGKILL)
 
 
-def spawn(command: list[str], log: Path) -> "subprocess.Popen[bytes]":
+def spawn(command: list[str], log: Path) -> subprocess.Popen[bytes]:
     with log.open("ab") as out:
         return subprocess.Popen(
             command,
@@ -51,7 +51,7 @@ def spawn(command: list[str], log: Path) -> "subprocess.Popen[bytes]":
         )
 
 
-def end(process: "subprocess.Popen[bytes]", number: signal.Signals = signal.SIGKILL) -> None:
+def end(process: subprocess.Popen[bytes], number: signal.Signals = signal.SIGKILL) -> None:
     process.send_signal(number)
     process.wait(LIMIT_S)
 
@@ -144,8 +144,8 @@ class Cluster:
     folder: Path
     seq: int = 0
     haproxy_options: tuple[str, ...] = ()
-    haproxy: "subprocess.Popen[bytes] | None" = None
-    watch: "subprocess.Popen[bytes] | None" = None
+    haproxy: subprocess.Popen[bytes] | None = None
+    watch: subprocess.Popen[bytes] | None = None
 
     @property
     def nodes(self) -> list[Node]:

@@ -107,7 +107,7 @@ class Rig:
         async with await self.connect() as conn:
             await conn.execute("SELECT 1")
 
-    async def held_query(self) -> "asyncio.Task[None]":
+    async def held_query(self) -> asyncio.Task[None]:
         """Start a query, and see it wait in PgBouncer."""
         task = asyncio.create_task(self.query())
         await eventually("a client waits", lambda: task.done() or self.count("cl_waiting"))
@@ -121,12 +121,12 @@ class Rig:
         rows = self.pooler.console("SHOW CONFIG")
         return next(row["value"] for row in rows if row["key"] == "default_pool_size")
 
-    async def pause(self, limit: float = 600.0) -> "asyncio.Task[None]":
+    async def pause(self, limit: float = 600.0) -> asyncio.Task[None]:
         self.primary.request(limit)
         await self.primary.drained()
         return await self.held_query()
 
-    async def resumes(self, query: "asyncio.Task[None]") -> None:
+    async def resumes(self, query: asyncio.Task[None]) -> None:
         await eventually("the client is served", query.done)
         query.result()
 

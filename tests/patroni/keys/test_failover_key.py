@@ -38,8 +38,8 @@ class Member:
 
     key: FailoverKey
     node: Node
-    posted: "asyncio.Queue[Event]"
-    announced: "asyncio.Queue[Announce]"
+    posted: asyncio.Queue[Event]
+    announced: asyncio.Queue[Announce]
 
     def shown(self) -> Any:
         """What GET /cluster says of it."""

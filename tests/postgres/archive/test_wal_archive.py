@@ -50,7 +50,7 @@ class Archive:
     def fetch_command(self) -> str:
         return f"{self.program} wal-archive fetch --archive {self.root} %f %p"
 
-    def spawn(self, pg: Pg, *arguments: str | Path, **env: str) -> "subprocess.Popen[str]":
+    def spawn(self, pg: Pg, *arguments: str | Path, **env: str) -> subprocess.Popen[str]:
         return subprocess.Popen(
             [self.program, "wal-archive", *arguments],
             cwd=pg.data_dir,

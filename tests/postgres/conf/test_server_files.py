@@ -267,7 +267,7 @@ async def with_config_dir(members: Members, name: str) -> LocalServer:
     return await members.add(name, postgresql=section)
 
 
-def process_of(owner: Owner | None) -> "subprocess.Popen[bytes]":
+def process_of(owner: Owner | None) -> subprocess.Popen[bytes]:
     """Some other process of PostgreSQL's user."""
     return subprocess.Popen(["sleep", "600"], user=owner.uid if owner is not None else None)
 

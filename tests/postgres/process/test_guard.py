@@ -60,7 +60,7 @@ SIGNAL_S = 20.0
 """The limit for a signal to take effect. It is short because the mutants of the guard expire it."""
 
 
-def spawn(*command: str, **options: Any) -> "subprocess.Popen[bytes]":
+def spawn(*command: str, **options: Any) -> subprocess.Popen[bytes]:
     return subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, **options)
 
 
@@ -669,7 +669,7 @@ async def test_guard_of_another_version_is_refused(tmp_path: Path) -> None:
 # Emptying a data directory
 
 
-def _sleeper(server: Server, **options: Any) -> "subprocess.Popen[bytes]":
+def _sleeper(server: Server, **options: Any) -> subprocess.Popen[bytes]:
     account = {} if USER is None else {"user": USER, "extra_groups": []}
     return subprocess.Popen(
         ["sleep", "600"], cwd=server.data_dir, start_new_session=True, **account, **options

@@ -103,7 +103,7 @@ def _etcd_leads(address: str) -> bool:
         connection.request("POST", "/v3/maintenance/status", b"{}")
         status = json.loads(connection.getresponse().read())
         return "leader" in status and status["leader"] == status["header"]["member_id"]
-    except (OSError, HTTPException):
+    except OSError, HTTPException:
         return False
     finally:
         connection.close()
@@ -133,7 +133,7 @@ def _consul_leads(address: str) -> bool:
     try:
         connection.request("GET", "/v1/status/leader")
         return connection.getresponse().read().startswith(f'"{address}:'.encode())
-    except (OSError, HTTPException):
+    except OSError, HTTPException:
         return False
     finally:
         connection.close()

@@ -126,7 +126,7 @@ class Net:
         self._bridge = f"{self._prefix}-{_BRIDGE}"
         self._relays = ExitStack()
 
-    def __enter__(self) -> "Net":
+    def __enter__(self) -> Net:
         run("ip", "netns", "add", self._bridge)
         run("ip", "-n", self._bridge, "link", "add", "br0", "type", "bridge")
         run("ip", "-n", self._bridge, "link", "set", "br0", "up")

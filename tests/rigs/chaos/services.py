@@ -28,7 +28,7 @@ class Service:
     command: Sequence[str]
     log: Path
     environment: Mapping[str, str] = field(default_factory=dict[str, str])
-    process: "subprocess.Popen[bytes] | None" = None
+    process: subprocess.Popen[bytes] | None = None
     ended_at: float | None = None
     starts: int = 0
 

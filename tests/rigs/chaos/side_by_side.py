@@ -14,7 +14,7 @@ class SideBySide:
     def __init__(self, bin_dir: Path, settings: Iterable[Settings]) -> None:
         self._threads = {ChaosCluster(bin_dir, one): ThreadPoolExecutor(1) for one in settings}
 
-    def __enter__(self) -> "SideBySide":
+    def __enter__(self) -> SideBySide:
         try:
             self.each(ChaosCluster.start)
         except BaseException:

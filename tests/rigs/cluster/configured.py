@@ -274,7 +274,7 @@ class ConfiguredCluster(Nodes):
         answer."""
         try:
             code, text = self._request(name, "GET", path, None, time_limit(5))
-        except (OSError, http.client.HTTPException):
+        except OSError, http.client.HTTPException:
             return 0, {}
         return code, json.loads(text)
 

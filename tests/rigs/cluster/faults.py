@@ -100,7 +100,7 @@ class HeldSession:
         assert row
         return int(row[0])
 
-    def __enter__(self) -> "HeldSession":
+    def __enter__(self) -> HeldSession:
         return self
 
     def __exit__(self, *_: object) -> None:

@@ -58,7 +58,7 @@ class Events:
             for line in stream:
                 try:
                     self._seen.append(Event(time.monotonic(), dict(json.loads(line))))
-                except (ValueError, TypeError):
+                except ValueError, TypeError:
                     self.foreign.append(line.decode(errors="replace"))
 
     def mark(self) -> int:
@@ -298,7 +298,7 @@ class Nodes(ABC):
             url = f"{self.members[name].api_url}/pgregent/status"
             with urllib.request.urlopen(url, timeout=time_limit(2)) as answer:
                 return dict(json.load(answer))
-        except (OSError, http.client.HTTPException):
+        except OSError, http.client.HTTPException:
             return {}
 
     def unhealthy(self) -> str:

@@ -126,7 +126,7 @@ class PlainServer:
             (self.data_dir / "pg_hba.conf").write_text("".join(rules))
         self.configure()
 
-    def clone_of(self, source: "PlainServer") -> None:
+    def clone_of(self, source: PlainServer) -> None:
         """Replace the data directory by a copy of `source`'s, as its standby."""
         shutil.rmtree(self.data_dir, ignore_errors=True)
         self.run(
@@ -135,7 +135,7 @@ class PlainServer:
         )  # fmt: skip
         self.make_standby_of(source)
 
-    def rewind_to(self, source: "PlainServer") -> None:
+    def rewind_to(self, source: PlainServer) -> None:
         """Make this stopped server a standby of `source`, which has run a checkpoint since its
         promotion."""
         self.run(
@@ -143,14 +143,14 @@ class PlainServer:
         )
         self.make_standby_of(source)
 
-    def make_standby_of(self, source: "PlainServer") -> None:
+    def make_standby_of(self, source: PlainServer) -> None:
         """Make this stopped server a standby of `source`, which has all its WAL."""
         (self.data_dir / "postgresql.auto.conf").write_text("")
         (self.data_dir / "standby.signal").touch(0o600)
         own(self.data_dir / "standby.signal")
         self.follow(source)
 
-    def follow(self, source: "PlainServer") -> None:
+    def follow(self, source: PlainServer) -> None:
         """Write the settings of a standby of `source`. A running server needs a reload."""
         self.configure(primary_conninfo=f"{source.upstream} application_name={self.name}")
 
@@ -256,7 +256,7 @@ class PlainCluster:
             for number, host in enumerate(hosts or [None] * nodes, start=1)
         ]
 
-    def __enter__(self) -> "PlainCluster":
+    def __enter__(self) -> PlainCluster:
         try:
             first, *others = self.servers
             first.initdb(f"--wal-segsize={self._segment_mb}")

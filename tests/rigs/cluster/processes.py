@@ -29,7 +29,7 @@ def read_process(pid: int) -> Process | None:
     """Return the process, or None if it has exited or is a zombie."""
     try:
         stat = Path(f"/proc/{pid}/stat").read_text()
-    except (OSError, ValueError):
+    except OSError, ValueError:
         return None
     fields = stat[stat.rindex(")") + 2 :].split()
     if fields[0] in "ZX":

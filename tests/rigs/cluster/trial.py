@@ -7,9 +7,7 @@ import time
 from collections.abc import Generator
 from contextlib import contextmanager
 from pathlib import Path
-from typing import Generic
-
-from typing_extensions import TypeVar
+from typing import Generic, TypeVar
 
 from pgregent.drill.downtime import Downtime, measure_downtime
 from pgregent.drill.history import Attempt

@@ -37,7 +37,7 @@ class VipManager:
         self._process: subprocess.Popen[bytes] | None = None
         self._server: ThreadingHTTPServer | None = None
 
-    def __enter__(self) -> "VipManager":
+    def __enter__(self) -> VipManager:
         try:
             self._start()
         except BaseException:

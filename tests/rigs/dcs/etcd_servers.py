@@ -162,7 +162,7 @@ class Peers:
                 return
             self._open[task] = sender, to
             await self._pass_on(head, to, reader, writer)
-        except (OSError, asyncio.IncompleteReadError, asyncio.CancelledError):
+        except OSError, asyncio.IncompleteReadError, asyncio.CancelledError:
             pass
         finally:
             self._open.pop(task, None)

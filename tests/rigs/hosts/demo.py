@@ -170,7 +170,7 @@ class Demo:
         """Return the members that a host's agent reports, or [] if it does not answer."""
         try:
             return list(self.ask(host, "/cluster")["members"])
-        except (OSError, http.client.HTTPException):
+        except OSError, http.client.HTTPException:
             return []
 
     def leaders(self) -> set[str]:

@@ -234,7 +234,7 @@ class Hosts:
         self._stack = ExitStack()
         self.by_name: dict[str, Host] = {}
 
-    def __enter__(self) -> "Hosts":
+    def __enter__(self) -> Hosts:
         leftovers.remove_leftovers()
         _remove_left_cgroups()
         with ExitStack() as stack:

@@ -38,7 +38,7 @@ class Agent:
     file: Path
     log: Path
     port: int
-    process: "subprocess.Popen[bytes]"
+    process: subprocess.Popen[bytes]
     pids: set[int] = field(default_factory=set[int])
 
     async def get(self, path: str) -> tuple[int, Any]:
@@ -52,7 +52,7 @@ class Agent:
                 session.get(url) as answer,
             ):
                 return answer.status, json.loads(await answer.read())
-        except (aiohttp.ClientError, TimeoutError):
+        except aiohttp.ClientError, TimeoutError:
             assert self.process.poll() is None, self.log.read_text()[-3000:]
             return 0, None
 
@@ -147,7 +147,7 @@ class Agents:
         return self.made[-1]
 
 
-def _run(config: Path, log: Path) -> "subprocess.Popen[bytes]":
+def _run(config: Path, log: Path) -> subprocess.Popen[bytes]:
     with log.open("ab") as out:
         return subprocess.Popen(
             (*PROGRAM, str(config)),

@@ -105,7 +105,7 @@ class Pg:
     data_dir: Path
     owner: Owner | None
     port: int = field(default_factory=free_port)
-    process: "subprocess.Popen[bytes] | None" = None
+    process: subprocess.Popen[bytes] | None = None
 
     @property
     def server(self) -> sql.Server:
@@ -119,7 +119,7 @@ class Pg:
     def log(self) -> Path:
         return self.data_dir.with_name(f"{self.name}.log")
 
-    def upstream(self, other: "Pg") -> conf_format.Upstream:
+    def upstream(self, other: Pg) -> conf_format.Upstream:
         """Write this server's password file, and return its settings for streaming from `other`."""
         entry = conf_format.PassEntry(host="127.0.0.1", port="*", user=SUPERUSER, password=PASSWORD)
         write_file(self.passfile, conf_format.pass_file([entry]), self.owner)

@@ -53,7 +53,7 @@ class Write:
 class Trio(ABC):
     """The servers n1, n2 and n3; none has a data directory yet."""
 
-    servers: "Mapping[str, LocalServer | FakeServer]"
+    servers: Mapping[str, LocalServer | FakeServer]
     deadline: float | None = None
 
     @abstractmethod
@@ -238,7 +238,7 @@ async def end(server: LocalServer) -> None:
         async with asyncio.timeout(LIMIT_S):
             await server.quit()
         await eventually("the guard ends", lambda: not any(map(_runs, pids)))
-    except (Unavailable, TimeoutError, AssertionError):
+    except Unavailable, TimeoutError, AssertionError:
         await server.close()
     finally:
         _kill(pids)

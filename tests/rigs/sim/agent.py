@@ -97,7 +97,7 @@ SILENT_AFTER = 0.25
 class SimAgent:
     """Simulates one agent process, which passes events to the core and carries out its effects."""
 
-    def __init__(self, node: "Node") -> None:
+    def __init__(self, node: Node) -> None:
         self.node, self.world = node, node.world
         self.proc = Proc(f"{node.name} agent")
         now = node.clock()

@@ -96,7 +96,7 @@ class Chaos:
         """Open these network paths again, except those that have been cut permanently."""
         self.world.net.blocked -= ways - self._cut_for_good
 
-    def strike(self, name: str, fault: "Callable[[Chaos], bool]") -> None:
+    def strike(self, name: str, fault: Callable[[Chaos], bool]) -> None:
         """Inject the fault, and count it if it hit anything."""
         if fault(self):
             self.world.hit(name)

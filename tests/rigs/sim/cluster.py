@@ -27,7 +27,7 @@ class Gate:
     keeps_routes = False
     """True for a gate, which keeps its last routes without news. HAProxy holds its clients then."""
 
-    def __init__(self, cluster: "Cluster", name: str) -> None:
+    def __init__(self, cluster: Cluster, name: str) -> None:
         self.cluster, self.name, self.world = cluster, name, cluster.world
         self.records: dict[str, TimedRecord] = {}
         self.newest: Register | None = None

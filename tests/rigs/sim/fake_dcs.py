@@ -23,7 +23,7 @@ class FakeDcs:
     """Simulates a linearizable DCS that can be unavailable to all members, or cut off from one."""
 
     world: World
-    checker: "Checker"
+    checker: Checker
 
     def __post_init__(self) -> None:
         self.register: Register | None = None

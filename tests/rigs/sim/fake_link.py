@@ -16,7 +16,7 @@ FAST = 0.005
 class Link:
     """Simulates one replication connection, with its walsender and its walreceiver."""
 
-    def __init__(self, upstream: "Server", standby: "Server", label: str) -> None:
+    def __init__(self, upstream: Server, standby: Server, label: str) -> None:
         self.upstream, self.standby, self.label = upstream, standby, label
         self.world = upstream.world
         upstream.walsenders_started += 1

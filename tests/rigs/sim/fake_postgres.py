@@ -42,7 +42,7 @@ class Server:
     idle_readers: tuple[float, ...] = ()
     """These are the times at which the idle sessions began, by the wall clock."""
 
-    def __init__(self, node: "Node", number: int) -> None:
+    def __init__(self, node: Node, number: int) -> None:
         self.node, self.world = node, node.world
         self.disk: Disk = node.disk
         self.number = number
@@ -292,7 +292,7 @@ class Server:
             self.disk.histories[n] = self.disk.histories.get(n, False) or real
         self.receiver.begin()
 
-    def _streams(self, up: "Server") -> type[Link] | None:
+    def _streams(self, up: Server) -> type[Link] | None:
         """Return the kind of link that connecting to `up` would give, or None if that fails."""
         world, names = self.world, (self.node.name, up.node.name)
         running = up.accepts_logins and not up.stopping and self.can_fork

@@ -67,7 +67,7 @@ class UpgradeFiles:
 class Upgrader:
     """Carries out the steps of an upgrade for one agent."""
 
-    def __init__(self, node: "Node") -> None:
+    def __init__(self, node: Node) -> None:
         self.node, self.world = node, node.world
         self.offered: Bundle | None = None
 

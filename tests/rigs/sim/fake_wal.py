@@ -69,7 +69,7 @@ class Disk:
     slots: set[str] = field(default_factory=set[str])
     conf: Conf = field(default_factory=Conf)
     standby: bool = True
-    beside: "Disk | None" = None
+    beside: Disk | None = None
     """This is a finished clone that lies next to the data directory, and is not installed yet."""
     major: int = FIRST_MAJOR
     disabled: bool = False

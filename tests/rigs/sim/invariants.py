@@ -47,7 +47,7 @@ def _may_lack(register: Register) -> bool:
 class Checker:
     """Records commits, timelines and elections, and stops the run if an invariant is violated."""
 
-    def __init__(self, world: "World") -> None:
+    def __init__(self, world: World) -> None:
         self.world = world
         self.nodes: dict[str, Node] = {}
         self.violations: list[str] = []
@@ -196,14 +196,14 @@ class Checker:
         if self.appointed.get(new.term) != new.primary:
             self.broken(f"S7: {new.primary} was given term {new.term} by a restored register")
 
-    def gives_up(self, node: "Node") -> None:
+    def gives_up(self, node: Node) -> None:
         """Accept the loss of the commits that this member lacks, and of no others."""
         # The undo of a restore brings back what the restore had given up.
         log = node.disk.log
         still_lost = [record for record in self.given_up if not holds(log, len(log), record)]
         self.given_up = still_lost + self._forget_lost(node)
 
-    def _forget_lost(self, node: "Node") -> list[Wal]:
+    def _forget_lost(self, node: Node) -> list[Wal]:
         """Stop expecting the commits that this member lacks, and return the newest of them."""
         log, lost = node.disk.log, list[Wal]()
         for records in (self.newest_acked, self.read_records):
@@ -219,7 +219,7 @@ class Checker:
 
     # --- writes (S1, S2, S4, S5) ---------------------------------------------------------------
 
-    def wrote(self, node: "Node", record: Wal) -> None:
+    def wrote(self, node: Node, record: Wal) -> None:
         """Check that the node which wrote this record was elected for its timeline (S4, S5)."""
         if self._by_hand(node, record) or self._of_another_cluster(node):
             return
@@ -236,7 +236,7 @@ class Checker:
         if appointed is None and record.timeline > 1:
             self.broken(f"S4: {who} writes timeline {record.timeline}, without being elected")
 
-    def _of_another_cluster(self, node: "Node") -> bool:
+    def _of_another_cluster(self, node: Node) -> bool:
         """Return whether the node's data is from a bootstrap that began while the existing
         cluster's members were down. Such a server writes WAL before it accepts connections."""
         register = self.forgotten or self.register
@@ -248,12 +248,12 @@ class Checker:
             and node.server.closed
         )
 
-    def _by_hand(self, node: "Node", record: Wal) -> bool:
+    def _by_hand(self, node: Node, record: Wal) -> bool:
         """Return whether the server was promoted manually, and not elected for this timeline."""
         by_hand = node.server is not None and node.server.by_hand
         return by_hand and self.appointed.get(record.timeline) != node.store.incarnation
 
-    def acknowledged(self, node: "Node", record: Wal) -> None:
+    def acknowledged(self, node: Node, record: Wal) -> None:
         """Record an acknowledged commit, and check that no later term has begun without it (S2)."""
         if self._is_waived(node, record):
             return
@@ -278,7 +278,7 @@ class Checker:
         assert self.register is not None
         self._only_faulty = self.register.primary.name, self.register.term
 
-    def _check_not_alone(self, node: "Node", record: Wal) -> None:
+    def _check_not_alone(self, node: Node, record: Wal) -> None:
         """Check that a new primary commits nothing alone beside a healthy standby (S13)."""
         if self._only_faulty is None or not node.settings.synchronous:
             return
@@ -289,7 +289,7 @@ class Checker:
         if healthy and is_alone and record.timeline > term and node.name != faulty:
             self.broken(f"S13: {node.name} commits alone beside the healthy {healthy[0]}")
 
-    def _is_waived(self, node: "Node", record: Wal) -> bool:
+    def _is_waived(self, node: Node, record: Wal) -> bool:
         """Return whether this commit may be lost. That is so if a rollback gives it up, or if a
         replaced asynchronous primary made it before its guard could check the clock."""
         if record.timeline in self._rolled_back:
@@ -319,7 +319,7 @@ class Checker:
                         f"not in term {term}, which had begun"
                     )
 
-    def received(self, node: "Node") -> None:
+    def received(self, node: Node) -> None:
         """Check that a standby which has flushed WAL has not voted in the running election (S4). A
         voter may only catch up from another voter."""
         self.note_end(node)
@@ -332,11 +332,11 @@ class Checker:
         if link.receiving and link.standby.alive:
             self.broken(f"L14: the live walsender of {link.standby.node.name} is terminated")
 
-    def note_end(self, node: "Node") -> None:
+    def note_end(self, node: Node) -> None:
         member, end = node.store.incarnation, node.disk.position
         self.reached[member] = max(end, self.reached.get(member, end))
 
-    def _sealed(self, node: "Node", did: str) -> None:
+    def _sealed(self, node: Node, did: str) -> None:
         state = node.agent.state if node.agent is not None else None
         if node.server is not None and node.server.by_hand:
             return  # Its agent promised nothing of what others do to its server.
@@ -359,7 +359,7 @@ class Checker:
         if self.world.now - self.opened_at[newest] > lease + STALE_ROUTE:
             self.broken(f"S6: routed to term {term} long after term {newest} began to serve")
 
-    def stepped(self, node: "Node", state: State) -> None:
+    def stepped(self, node: Node, state: State) -> None:
         """Check that a member has a reason for its state after a step of its core (L3)."""
         if not state.why or (
             state.why == "starting" and state.now - state.started_at > TOLD_WHY_AFTER
@@ -371,7 +371,7 @@ class Checker:
         if state.server.vote is not None:
             self.voted[node.name] = state.server.vote.round
 
-    def published(self, node: "Node", state: State, record: Record) -> None:
+    def published(self, node: Node, state: State, record: Record) -> None:
         """Check a member's new heartbeat. If it asks the entry point for clients, the member must
         have all commits (S1, S3)."""
         server, register, term = node.server, record.register, 0
@@ -387,7 +387,7 @@ class Checker:
         if term and state.settings.cross_site.promises_two_sites and not self._is_stale(term):
             self._check_two_sites(node, state, record)
 
-    def _check_two_sites(self, node: "Node", state: State, said: Record) -> None:
+    def _check_two_sites(self, node: Node, state: State, said: Record) -> None:
         """Check that every acknowledged commit is also outside the primary's site (S11).
 
         The check is skipped while the primary reports that this is not so, or has not yet learned a
@@ -411,7 +411,7 @@ class Checker:
             if not any(holds(n.disk.log, len(n.disk.log), record) for n in others):
                 self.broken(f"S11: write {record.write} is only in the site of {node.name}")
 
-    def _opens(self, node: "Node", term: int) -> None:
+    def _opens(self, node: Node, term: int) -> None:
         restore = node.store.register.restore if node.store.register else None
         if restore is not None and restore.term == term and term not in self.opened_at:
             self.gives_up(node)
@@ -430,7 +430,7 @@ class Checker:
                 self.world.call(after, None, self._deposed, name, term, self._thaws.get(name))
 
     @staticmethod
-    def _missing(node: "Node", records: dict[int, Wal], term: int) -> str:
+    def _missing(node: Node, records: dict[int, Wal], term: int) -> str:
         """Describe the records up to this term that the node lacks, or return "" if it has all."""
         log = node.disk.log
         return ", ".join(
@@ -439,7 +439,7 @@ class Checker:
             if t <= term and not holds(log, len(log), r)
         )
 
-    def thawed(self, node: "Node") -> None:
+    def thawed(self, node: Node) -> None:
         """Note that a frozen node resumes, so that it is excused until its guard can react."""
         self._thaws[node.name] = self._thaws.get(node.name, 0) + 1
         self._thawed_at[node.name] = self.world.now
@@ -470,7 +470,7 @@ class Checker:
 
     # --- copies (S8) ---------------------------------------------------------------------------
 
-    def destroyed(self, node: "Node", how: str) -> None:
+    def destroyed(self, node: Node, how: str) -> None:
         """Check that the WAL which a rewind or clone is about to discard is not needed (S8, S9)."""
         self.ways.add(how)
         if self.register is not None and self.register.kept_member == node.name:
@@ -492,23 +492,23 @@ class Checker:
         if mine:
             self.broken(f"S8: the {how} of {node.name} destroys the last copy of the writes {mine}")
 
-    def announced(self, node: "Node", effect: Announce) -> None:
+    def announced(self, node: Node, effect: Announce) -> None:
         if effect.how:
             self.ways.add(effect.how)
 
-    def needs_storage(self, node: "Node", does: str) -> None:
+    def needs_storage(self, node: Node, does: str) -> None:
         """Check that the node has all its disks for the action that `does` names (S12)."""
         if node.unmounted or node.disk.lacks_changes:
             self.broken(f"S12: {node.name} {does} on a part of its storage")
 
     # --- major upgrades (S9) -------------------------------------------------------------------
 
-    def uses_data(self, node: "Node") -> None:
+    def uses_data(self, node: Node) -> None:
         """Check that the node's programs may run on its data directory now (S9)."""
         if not node.can_read_data or node.disk.has_private_server:
             self.broken(f"S9: {node.name} uses a data directory that is not ready for its version")
 
-    def installs(self, node: "Node") -> None:
+    def installs(self, node: Node) -> None:
         """Check that the old cluster is stopped and unchanged before the upgraded one replaces it,
         because the two share their table files (S9)."""
         rows = node.files.rows
@@ -519,7 +519,7 @@ class Checker:
             self.broken(f"S9: {node.name} installs files that the old version has changed since")
 
     @staticmethod
-    def _upgrade_settled(register: Register, expected: list["Node"]) -> str:
+    def _upgrade_settled(register: Register, expected: list[Node]) -> str:
         """Return "" if every member has reverted or finished the upgrade, or else what is left."""
         phase = register.upgrade.phase if register.upgrade is not None else ""
         if register.pending_upgrade is not None or phase == ANALYZING:
@@ -570,7 +570,7 @@ class Checker:
         return self._upgrade_settled(register, expected) or self._reasons(register, expected)
 
     @staticmethod
-    def _reasons(register: Register, expected: list["Node"]) -> str:
+    def _reasons(register: Register, expected: list[Node]) -> str:
         """Return "" if each member of the healthy cluster reports its true state, or else the
         first wrong report. This is the invariant L3 of README.md."""
         name, term = register.primary.name, register.term

@@ -55,14 +55,14 @@ class Ledger:
     current: frozenset[Permit] = frozenset()
     past: tuple[tuple[Permit, Position], ...] = ()
 
-    def with_successor(self, end: Position, *, lossy: bool) -> "Ledger":
+    def with_successor(self, end: Position, *, lossy: bool) -> Ledger:
         """Return the ledger after the choice of a new primary whose WAL ends at `end`. With `lossy`
         it may lack commits of asynchronous primaries, so `end` does not limit those."""
         entries = (*self.past, *((permit, UNKNOWN) for permit in self.current))
         past = ((p, old if lossy and p.is_asynchronous else min(old, end)) for p, old in entries)
         return Ledger(past=tuple(past))
 
-    def with_register(self, register: Register) -> "Ledger":
+    def with_register(self, register: Register) -> Ledger:
         """Return the ledger after the DCS has stored this register of the newest term."""
         listed = [Permit(rule.primary, rule.k, rule.members) for rule in register.sync_sets]
         past = tuple(entry for entry in self.past if entry[0] in listed)

@@ -29,7 +29,7 @@ Snapshot = tuple[Disk, Durable, UpgradeFiles]
 class Guard:
     """Simulates the guard process, which suspends or kills PostgreSQL when its lease ends."""
 
-    def __init__(self, node: "Node") -> None:
+    def __init__(self, node: Node) -> None:
         self.node = node
         self.proc = Proc(f"{node.name} guard")
         self.deadline: float | None = None
@@ -107,7 +107,7 @@ class Guard:
 class Node:
     """Simulates a machine, whose name and disks outlast the processes that run on it."""
 
-    def __init__(self, cluster: "Cluster", name: str, settings: Settings) -> None:
+    def __init__(self, cluster: Cluster, name: str, settings: Settings) -> None:
         self.cluster_, self.name, self.settings = cluster, name, settings
         self.world: World = cluster.world
         self.checker: Checker = cluster.checker
@@ -168,7 +168,7 @@ class Node:
         return EPOCH + self.clock() + self.wall_offset
 
     @property
-    def cluster(self) -> "Mapping[str, Node]":
+    def cluster(self) -> Mapping[str, Node]:
         return self.cluster_.nodes
 
     def stranger(self) -> Durable:

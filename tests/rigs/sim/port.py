@@ -52,7 +52,7 @@ REAPED = 0.01
 class Port:
     """Lets one agent observe and control the simulated server on its node."""
 
-    def __init__(self, node: "Node") -> None:
+    def __init__(self, node: Node) -> None:
         self.node, self.world = node, node.world
         self.stopping = self.knows_suspension = self.is_resting = False
         self._version = 0
@@ -167,7 +167,7 @@ class Port:
         has_rows = self.node.disk.has_unlogged_rows or (own is not None and own.has_unlogged)
         return LossesFound(effect=effect, backup=backup, has_unlogged=effect.unlogged and has_rows)
 
-    def _reaches(self, other: "Node") -> bool:
+    def _reaches(self, other: Node) -> bool:
         answers = other.server is not None and other.server.accepts_logins
         return answers and self.world.net.both("sql", self.node.name, other.name)
 

@@ -37,7 +37,7 @@ CLONE_ERROR = "pg_basebackup: could not open file: Permission denied"
 class SickPort(Port):
     """Extends Port so that new logins can fail while the agent's open connection still works."""
 
-    def __init__(self, node: "Node") -> None:
+    def __init__(self, node: Node) -> None:
         super().__init__(node)
         self._connected_to: Server | None = None
         self._began = self.world.now
@@ -154,7 +154,7 @@ class SickPort(Port):
                 raise Unavailable("postgres", LOCKED if server.can_fork else CANNOT_FORK)
             yield 0.05
 
-    def _wait_for_tablespace(self, node: "Node") -> Work:
+    def _wait_for_tablespace(self, node: Node) -> Work:
         """Wait while a tablespace of the node hangs, because a checkpoint syncs every
         tablespace."""
         while node.tablespace_hangs:

@@ -17,7 +17,7 @@ if TYPE_CHECKING:
 TABLESPACE, WAL, DATA = PARTS = ("a tablespace", "pg_wal", "the data directory")
 
 
-def storage_of(node: "Node") -> Storage | None:
+def storage_of(node: Node) -> Storage | None:
     if node.unmounted:
         text = f"{node.unmounted} is missing"
         return Storage(StorageCondition.MISSING, text, has_wal=node.unmounted == TABLESPACE)
@@ -26,13 +26,13 @@ def storage_of(node: "Node") -> Storage | None:
     return None
 
 
-def with_storage(node: "Node", seen: Postgres) -> Postgres:
+def with_storage(node: Node, seen: Postgres) -> Postgres:
     if (storage := storage_of(node)) is None:
         return seen
     seen = Postgres(PgState.ABSENT) if node.unmounted == DATA else seen
     return replace(seen, storage=storage, problems=(*seen.problems, storage_problem(storage)))
 
 
-def require_storage(node: "Node") -> None:
+def require_storage(node: Node) -> None:
     if (storage := storage_of(node)) is not None:
         raise Refused(storage.text)

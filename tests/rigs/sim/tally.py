@@ -38,7 +38,7 @@ class Tally:
             )
         )
 
-    def add(self, other: "Tally") -> None:
+    def add(self, other: Tally) -> None:
         """Add the totals of `other`."""
         self.schedules += other.schedules
         self.events += other.events

@@ -67,7 +67,7 @@ class Tape:
         text = f"{self.seed} {name}".encode()
         return int.from_bytes(hashlib.blake2b(text, digest_size=8).digest(), "big")
 
-    def recorded(self) -> "Tape":
+    def recorded(self) -> Tape:
         """Return a tape that repeats this run. It omits the choices that have their mildest
         value."""
         choices = {n: v for n, v in self.choices.items() if self.calmest.get(n) != v}

@@ -22,7 +22,7 @@ def pytest_addoption(parser: pytest.Parser) -> None:
 @pytest.hookimpl(wrapper=True)
 def pytest_collection_modifyitems(
     config: pytest.Config, items: list[pytest.Item]
-) -> Generator[None, None, None]:
+) -> Generator[None]:
     yield
     if path := config.getoption("only"):
         places = {test: place for place, test in enumerate(path.read_text().splitlines())}

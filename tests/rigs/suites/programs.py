@@ -65,7 +65,7 @@ def pytest_configure(config: pytest.Config) -> None:
         sys.addaudithook(_audit_newest)
 
 
-def _watch(item: pytest.Item) -> Generator[None, None, None]:
+def _watch(item: pytest.Item) -> Generator[None]:
     global _declared  # noqa: PLW0603 (an audit hook gets no other argument)
     _complaints.clear()
     _declared = needs_of(item)
@@ -79,10 +79,10 @@ def _watch(item: pytest.Item) -> Generator[None, None, None]:
 
 
 @pytest.hookimpl(wrapper=True)
-def pytest_runtest_setup(item: pytest.Item) -> Generator[None, None, None]:
+def pytest_runtest_setup(item: pytest.Item) -> Generator[None]:
     yield from _watch(item)
 
 
 @pytest.hookimpl(wrapper=True)
-def pytest_runtest_call(item: pytest.Item) -> Generator[None, None, None]:
+def pytest_runtest_call(item: pytest.Item) -> Generator[None]:
     yield from _watch(item)

@@ -196,7 +196,7 @@ def _refuse_skip(report: pytest.TestReport | pytest.CollectReport) -> None:
 @pytest.hookimpl(wrapper=True, tryfirst=True)
 def pytest_terminal_summary(
     terminalreporter: pytest.TerminalReporter, config: pytest.Config
-) -> Generator[None, None, None]:
+) -> Generator[None]:
     """Print the counts of left-out tests just above pytest's last line, which has the total."""
     yield
     if left_out := config.stash[LEFT_OUT]:

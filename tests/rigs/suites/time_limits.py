@@ -37,7 +37,7 @@ def pytest_timeout_set_timer(item: pytest.Item, settings: Settings) -> Generator
 
 
 @pytest.hookimpl(wrapper=True, tryfirst=True)
-def pytest_runtest_teardown(item: pytest.Item) -> Generator[None, None, None]:
+def pytest_runtest_teardown(item: pytest.Item) -> Generator[None]:
     """Restart the timer, so that the teardown gets the full time limit too."""
     if settings := item.stash.get(_SETTINGS, None):
         item.config.hook.pytest_timeout_cancel_timer(item=item)

@@ -76,7 +76,7 @@ class Server:
     async def advance(self, work: CatchUp, pace: Pace | None = None) -> bool:
         return await work.advance(self.config, pace or Pace(share=1.0))
 
-    async def start_slow_analyze(self, work: CatchUp, pace: Pace) -> "asyncio.Task[bool]":
+    async def start_slow_analyze(self, work: CatchUp, pace: Pace) -> asyncio.Task[bool]:
         self.add_table("slow", "PERFORM pg_sleep(3600)")
         task = asyncio.create_task(self.advance(work, pace))
         await eventually("ANALYZE runs", lambda: task.done() or self.sleepers())

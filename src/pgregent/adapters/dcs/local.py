@@ -79,7 +79,7 @@ class LocalDcs:
         self._poller: Future[None] | None = None
 
     @classmethod
-    async def open(cls, path: Path) -> "LocalDcs":
+    async def open(cls, path: Path) -> LocalDcs:
         """Open the file, or create it with mode 0600 (as root: owned by the directory's owner).
 
         Raises Refused (no directory, no permission, not a DCS file, another format), and
@@ -185,7 +185,7 @@ class LocalDcs:
                 try:
                     job = partial(_poll_changes, self._watchers, None if was_unavailable else known)
                     changes = file.use(job, 0)
-                except (sqlite3.Error, OSError, Refused):
+                except sqlite3.Error, OSError, Refused:
                     self._was_unavailable = True
                     continue
                 if changes is not None:
@@ -397,7 +397,7 @@ class _Worker:
         finally:
             answer.cancel()
 
-    def close(self) -> "Future[None]":
+    def close(self) -> Future[None]:
         """Accept no more jobs; the future is done when the thread has ended."""
         self._closed = True
         with suppress(queue.Full):
@@ -410,7 +410,7 @@ class _Worker:
         self._at_end()
 
 
-def _run(job: Callable[[], T], future: "Future[T]") -> None:
+def _run(job: Callable[[], T], future: Future[T]) -> None:
     if not future.set_running_or_notify_cancel():
         return
     try:
@@ -419,7 +419,7 @@ def _run(job: Callable[[], T], future: "Future[T]") -> None:
         future.set_exception(error)
 
 
-def _spawn(name: str, main: Callable[[], None]) -> "Future[None]":
+def _spawn(name: str, main: Callable[[], None]) -> Future[None]:
     ended: Future[None] = Future()
     threading.Thread(target=_run, args=(main, ended), name=name, daemon=True).start()
     return ended

@@ -111,7 +111,7 @@ class Connection(Claim, asyncio.Protocol):
                 self._add(_TLS_BYTES)
             if self._is_refused:
                 raise ConnectionAbortedError
-        except (ConnectionAbortedError, asyncio.CancelledError):
+        except ConnectionAbortedError, asyncio.CancelledError:
             self._port.budget.remove(self)
             self._socket.close()
             return

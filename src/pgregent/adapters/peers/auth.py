@@ -104,13 +104,13 @@ def check_welcome(key: bytes, challenge: bytes, hello: bytes, frame: bytes) -> N
         raise Refused("the peer does not hold the cluster's key")
 
 
-def dialer_session(key: bytes, challenge: bytes, hello: bytes) -> tuple["Direction", "Direction"]:
+def dialer_session(key: bytes, challenge: bytes, hello: bytes) -> tuple[Direction, Direction]:
     """Return the dialer's direction for sending, and that for receiving."""
     up, down = (Direction(_mac(key, label, challenge, hello)) for label in _DIRECTIONS)
     return up, down
 
 
-def acceptor_session(key: bytes, challenge: bytes, hello: bytes) -> tuple["Direction", "Direction"]:
+def acceptor_session(key: bytes, challenge: bytes, hello: bytes) -> tuple[Direction, Direction]:
     """Return the acceptor's direction for sending, and that for receiving."""
     up, down = dialer_session(key, challenge, hello)
     return down, up

@@ -340,7 +340,7 @@ class PeerChannel:
             if hellos.last_sent_at != sent_at:
                 await wire.discard_until_closed(patience_s)
                 return None
-        except (Ended, Refused):
+        except Ended, Refused:
             if hellos.last_sent_at == sent_at:
                 hellos.failures = failures + 1
             raise
@@ -386,7 +386,7 @@ class PeerChannel:
         return ws
 
     @contextlib.contextmanager
-    def _track_unauthenticated(self, transport: asyncio.Transport) -> Generator[None, None, None]:
+    def _track_unauthenticated(self, transport: asyncio.Transport) -> Generator[None]:
         self._unauthenticated.add(transport)
         try:
             yield

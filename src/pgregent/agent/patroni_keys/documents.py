@@ -102,7 +102,7 @@ def parse(value: str | bytes) -> Any:
     """Return a key's JSON; None if it is not JSON."""
     try:
         return json.loads(value)
-    except (ValueError, RecursionError):
+    except ValueError, RecursionError:
         return None
 
 

@@ -118,6 +118,6 @@ class SignedPromotion:
             return False
         try:
             own = await asyncio.to_thread(read_history, config.data_dir, promotion.term)
-        except (Refused, OSError):
+        except Refused, OSError:
             return False  # A major upgrade has removed it.
         return own in histories

@@ -325,7 +325,7 @@ class ArchiveGuard:
         try:
             read = partial(read_archives, config, member.system_id)
             archives = await in_own_loop(config.data_dir, read)
-        except (Refused, Unavailable, OSError):
+        except Refused, Unavailable, OSError:
             archives = []  # The finding repository_unreadable or archive_failing has the cause.
         member = replace(
             member,

@@ -114,7 +114,7 @@ class StanzaBackups:
         try:
             same = config.major == backup.major
             model = (config.data_dir / "global" / "pg_control").read_bytes() if same else b""
-        except (OSError, ValueError):
+        except OSError, ValueError:
             model = b""
         if (content := _with_system_id(model, backup.system_id)) is None:
             await tools.initdb(

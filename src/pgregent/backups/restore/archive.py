@@ -24,7 +24,7 @@ class Archive(ArchiveListing):
     @staticmethod
     async def read(
         repository: Repository, sample: Backup, scratch: Path, names: ArchivedNames | None = None
-    ) -> "Archive":
+    ) -> Archive:
         """Fetch an archive's names, unless the caller has listed them, and its history files."""
         names = names or await repository.archived(sample)
         wanted = sorted(filter(HISTORY_NAME.fullmatch, names.others))

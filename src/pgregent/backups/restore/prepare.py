@@ -193,7 +193,7 @@ class Source:
     @staticmethod
     async def open(
         member: ServerConfig, plan: RestorePlan, scratch: Path, progress: Progress
-    ) -> "Source":
+    ) -> Source:
         repository = sources.repository(member, plan.request, scratch)
         backup = next((b for b in await repository.backups() if b.name == plan.backup), None)
         if backup is None:

@@ -77,7 +77,7 @@ def check(files: tuple[str, ...], explain: bool) -> None:
         raise Refused("\n".join(errors))
 
 
-def _print_summary(file: str, result: "CheckResult", config: "AgentConfig") -> None:
+def _print_summary(file: str, result: CheckResult, config: AgentConfig) -> None:
     from pgregent.config.default_mode import describe_default_mode, uses_default_mode
     from pgregent.postgres.storage import tablespaces
 
@@ -101,7 +101,7 @@ def _print_summary(file: str, result: "CheckResult", config: "AgentConfig") -> N
         click.echo(f"  warning: {file}: {found}")
 
 
-def _print_settings(result: "CheckResult", config: "AgentConfig") -> None:
+def _print_settings(result: CheckResult, config: AgentConfig) -> None:
     from pgregent.cli.config.explain import explain as explain_settings
 
     click.echo(
@@ -111,7 +111,7 @@ def _print_settings(result: "CheckResult", config: "AgentConfig") -> None:
         click.echo(f"    {line}")
 
 
-def _print_downtime(config: "AgentConfig") -> None:
+def _print_downtime(config: AgentConfig) -> None:
     from pgregent.config.default_mode import with_default_mode
     from pgregent.config.downtime import HAPROXY_NOTE, TAKEOVER_NOTE, estimate_downtime
     from pgregent.config.timers import member_timing
@@ -124,7 +124,7 @@ def _print_downtime(config: "AgentConfig") -> None:
         click.echo(f"    {note}")
 
 
-def _describe_dcs(config: "AgentConfig") -> str:
+def _describe_dcs(config: AgentConfig) -> str:
     if config.zookeeper is not None:
         return f"ZooKeeper {config.zookeeper.connect_string}"
     if config.etcd3 is not None:
@@ -136,7 +136,7 @@ def _describe_dcs(config: "AgentConfig") -> str:
     return f"SQLite file {config.local.path}" if config.local is not None else ""
 
 
-def _describe_tolerance(config: "AgentConfig") -> str:
+def _describe_tolerance(config: AgentConfig) -> str:
     from pgregent.config.default_mode import with_default_mode
     from pgregent.config.timers import member_timing
     from pgregent.core.reports.tolerance import describe_tolerance
@@ -144,7 +144,7 @@ def _describe_tolerance(config: "AgentConfig") -> str:
     return describe_tolerance(member_timing(config, with_default_mode(config)))
 
 
-def _describe_commit_mode(config: "AgentConfig") -> str:
+def _describe_commit_mode(config: AgentConfig) -> str:
     from pgregent.config.default_mode import with_default_mode
 
     dcs = with_default_mode(config)

@@ -95,7 +95,7 @@ def _validate(file: str | None, ignore_listen_port: bool, show: bool) -> None:
         echo_data(as_yaml(_without_secrets(_as_given(file))), nl=False)
 
 
-def _ports_in_use(config: "AgentConfig") -> Iterator[tuple[str, str]]:
+def _ports_in_use(config: AgentConfig) -> Iterator[tuple[str, str]]:
     """Yield each section whose `listen` address accepts connections, with a message."""
     listening = {"restapi": config.restapi.listen, "postgresql": config.postgresql.listen}
     for section, listen in listening.items():

@@ -22,7 +22,7 @@ class Ensemble:
     """The number of voting servers that the DCS reports; 0 if it does not tell."""
 
     @staticmethod
-    def unchecked(hosts: Iterable[str]) -> "Ensemble":
+    def unchecked(hosts: Iterable[str]) -> Ensemble:
         return Ensemble(tuple(Server(host) for host in hosts))
 
 

@@ -84,7 +84,7 @@ class State:
         self.update_role()
 
     @classmethod
-    def at_start(cls, settings: Settings, durable: Durable, now: float, epoch: float) -> "State":
+    def at_start(cls, settings: Settings, durable: Durable, now: float, epoch: float) -> State:
         """The state of an agent that starts. Its heartbeat numbers are above those of earlier
         agents, even if the clock was set back, so peers never take an old record for a new one."""
         beat = max(int(epoch * 1000), durable.beats)

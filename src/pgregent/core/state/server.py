@@ -41,7 +41,7 @@ class ShortLease:
         return self.suspend_at is not None and float("-inf") < self.suspend_at <= now
 
     @classmethod
-    def inherited(cls, durable: Durable, now: float) -> "ShortLease":
+    def inherited(cls, durable: Durable, now: float) -> ShortLease:
         """A new agent's initial state for a server that may already be running. If this member is
         an asynchronous primary, assume that the previous agent has just promised every standby to
         freeze PostgreSQL soon after losing contact (the short lease)."""

@@ -372,7 +372,7 @@ class Register(Stored):
             {self.primary, *(m for r in self.sync_sets for m in (r.primary, *r.members))}
         )
 
-    def is_copy_of(self, other: "Register") -> bool:
+    def is_copy_of(self, other: Register) -> bool:
         """Whether both objects are copies of the same version of the register. Only the fields of
         the first storage format are compared, since a copy from an older release lacks the newer
         fields."""

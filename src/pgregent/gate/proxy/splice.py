@@ -107,7 +107,7 @@ class Splice:
         if self._client.is_dead(after_seconds) or self._server.is_dead(server_after):
             self.abort()
 
-    def on_closed(self, end: "_End") -> None:
+    def on_closed(self, end: _End) -> None:
         """Note that `end` is closed, and close the other end, too."""
         if end.other.lost:
             self._on_end()

@@ -59,7 +59,7 @@ class Rule:
         except ValueError:
             return address
 
-    def covers(self, other: "Rule") -> bool:
+    def covers(self, other: Rule) -> bool:
         """Whether this line applies to every login that `other` applies to."""
         kinds = (other.kind,) if other.kind == "local" else (other.kind, "host")
         databases, users = ({*self.head[at]} for at in (1, 2))

@@ -177,7 +177,7 @@ class OldTimelineArchiver:
                 with open(config.data_dir / "pg_wal" / name, "rb") as file:
                     check_segment(file, name, system_id)
                 here.append(name)
-            except (Refused, OSError):
+            except Refused, OSError:
                 gone.append(name)
         return here, gone
 

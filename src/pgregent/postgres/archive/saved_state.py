@@ -21,7 +21,7 @@ class ArchiveState:
     guessed: bool = False
     """True if the upstream could not be queried, so that lower segments may not be archived."""
 
-    def of_cluster(self, system_id: int) -> "ArchiveState":
+    def of_cluster(self, system_id: int) -> ArchiveState:
         """Return this state, or an empty one if it describes another cluster's archive."""
         return self if self.system_id == system_id else ArchiveState(system_id=system_id)
 

@@ -215,7 +215,7 @@ async def _read_command(config: ServerConfig, seen: Status | None) -> str:
         if await _read_parameter(config, "archive_library", is_optional=True):
             return ""
         return await _read_parameter(config, "archive_command")
-    except (Refused, Unavailable):
+    except Refused, Unavailable:
         if seen is None:
             raise
         return seen.command

@@ -17,7 +17,7 @@ def read(config: ServerConfig, base: Path, name: str) -> str:
     try:
         mtime = base.stat().st_mtime_ns
         return _ask_parser(config.bin_dir, config.data_dir, config.owner, (base, mtime), name)
-    except (OSError, Refused, Unavailable):
+    except OSError, Refused, Unavailable:
         return ""
 
 

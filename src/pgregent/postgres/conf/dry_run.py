@@ -83,7 +83,7 @@ async def find_start_error(config: ServerConfig, *, server_stopped: bool = False
     """
     try:
         return await run_trial(config, server_stopped=server_stopped)
-    except (OSError, Refused, Unavailable):
+    except OSError, Refused, Unavailable:
         return ""
 
 

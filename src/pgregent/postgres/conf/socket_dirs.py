@@ -25,7 +25,7 @@ def _is_usable(directory: Path, config: ServerConfig) -> bool:
         if not may_write(directory, config.owner):
             return False
         return not lock.exists() or _is_ours(lock, config) or not _is_holder_alive(lock)
-    except (OSError, ValueError):
+    except OSError, ValueError:
         return False
 
 

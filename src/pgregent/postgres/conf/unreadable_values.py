@@ -27,7 +27,7 @@ async def unreadable_values(bin_dir: Path, errors: str) -> frozenset[str]:
 def _numbers_and_enums(bin_dir: Path) -> set[str]:
     try:
         described = capture(bin_dir / "postgres", "--describe-config", timeout=_TIMEOUT_S).stdout
-    except (Refused, Unavailable):
+    except Refused, Unavailable:
         return set()
     rows = (line.split("\t") for line in described.splitlines())
     return {row[0].lower() for row in rows if {"INTEGER", "REAL", "ENUM"} & {*row[3:4]}}

@@ -148,7 +148,7 @@ class Credentials:
         """True if the role has a password or a client certificate."""
         return bool(self.password) or "sslcert" in self.options
 
-    def renewed(self, new: "Credentials") -> "Credentials":
+    def renewed(self, new: Credentials) -> Credentials:
         """Return `new`, which tries the old password first until the role is known to have the new
         one. Ignore a new role: that needs a restart."""
         if new.user != self.user:
@@ -162,11 +162,11 @@ class Credentials:
         other = self.new_password or self.other_password
         return replace(new, other_password=other if old == new.password else old)
 
-    def swapped(self) -> "Credentials":
+    def swapped(self) -> Credentials:
         """Return a copy with the two passwords exchanged."""
         return replace(self, password=self.other_password, other_password=self.password)
 
-    def for_replication(self, mode: str = "true") -> "Credentials":
+    def for_replication(self, mode: str = "true") -> Credentials:
         """Return a copy that opens a physical replication connection, or with "database" a logical
         one."""
         return replace(self, options={**self.options, "replication": mode})
@@ -321,7 +321,7 @@ async def with_timeout(work: Coroutine[Any, Any, T], timeout: float, conn: Conne
     return task.result()
 
 
-def _discard(task: "asyncio.Task[Any]") -> None:
+def _discard(task: asyncio.Task[Any]) -> None:
     # Close a connection that arrived too late, and ignore errors of abandoned work.
     if task.cancelled() or task.exception() is not None:
         return

@@ -146,7 +146,7 @@ def completed_clone(config: ServerConfig) -> CloneInfo | None:
     info = state_files.load(config.state_dir / INFO_FILE, CloneInfo)
     try:
         label = (new_data_dir(config) / BACKUP_LABEL).read_text()
-    except (OSError, ValueError):
+    except OSError, ValueError:
         return None
     return info if info is not None and info.label == label else None
 

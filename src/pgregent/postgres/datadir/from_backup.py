@@ -259,9 +259,7 @@ class _Archive:
     missing: tuple[int, ...] = restore_command.NOT_FOUND_CODES
 
     @staticmethod
-    async def open(
-        config: ServerConfig, place: Path, command: str, *, is_script: bool
-    ) -> "_Archive":
+    async def open(config: ServerConfig, place: Path, command: str, *, is_script: bool) -> _Archive:
         """Learn a script's exit code for a missing file, by asking for one that cannot exist."""
         archive = _Archive(config, place, command, is_script)
         try:

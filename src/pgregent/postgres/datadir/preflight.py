@@ -360,7 +360,7 @@ class _ParseResult:
 async def _parse(config: ServerConfig, content: bytes) -> _ParseResult:
     try:
         return await asyncio.to_thread(_run_parser, config.bin_dir / "postgres", content)
-    except (OSError, Refused, Unavailable):
+    except OSError, Refused, Unavailable:
         return _ParseResult()
 
 

@@ -69,7 +69,7 @@ class _OwnWal:
         self._restored: list[str] = []
 
     @classmethod
-    async def read(cls, config: ServerConfig, control: ControlData) -> "_OwnWal":
+    async def read(cls, config: ServerConfig, control: ControlData) -> _OwnWal:
         timeline = control.newest_timeline
         lineage = Lineage(
             system_id=control.system_identifier,

@@ -19,7 +19,7 @@ async def other_bin_dir(config: ServerConfig, source: Upstream) -> Path | None:
     try:
         async with upstream_host.session(config, source) as conn:
             major = (await status_queries.observe(conn)).version // 10000
-    except (Refused, Unavailable):
+    except Refused, Unavailable:
         return None
     return await asyncio.to_thread(_choose, config, source.name, major)
 

@@ -115,7 +115,7 @@ class CollationMonitor:
                 try:
                     async with guest.visit(row["oid"]) as conn:
                         misordered[name] = await in_use.misordered(conn, TIMEOUT)
-                except (GaveWay, Refused, Unavailable):
+                except GaveWay, Refused, Unavailable:
                     if watcher.closed:
                         raise
                     # `doctor` reports a database that stays closed to the agent.

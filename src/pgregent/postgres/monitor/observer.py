@@ -554,7 +554,7 @@ class Observer:
             self._compared_at = now()
             try:
                 control = await asyncio.to_thread(self.config.control_data)
-            except (Refused, Unavailable):
+            except Refused, Unavailable:
                 return  # The server itself has responded.
             minimums = control.standby_minimums
             self._settings_too_low = await config_queries.has_lower_setting(conn, minimums)

@@ -176,7 +176,7 @@ class Guard:
         state_dir: Path,
         on_event: Callable[[GuardEvent], None] = lambda event: None,
         timeout_s: float | None = None,
-    ) -> "Guard":
+    ) -> Guard:
         """Connect to the running guard of `state_dir`."""
         timeout_s = timeout_s or time_limit(CALL_TIMEOUT_S)
         try:
@@ -213,7 +213,7 @@ class Guard:
         user: str | None = None,
         on_event: Callable[[GuardEvent], None] = lambda event: None,
         timeout_s: float = 30.0,
-    ) -> "Guard":
+    ) -> Guard:
         """Connect to the guard of the existing `state_dir`. If there is none, kill all processes
         that use the data directory, then spawn a guard that outlives this process.
 
@@ -421,7 +421,7 @@ def is_guard_running(state_dir: Path) -> bool:
     """True if a guard of `state_dir` is running or starting. Raises Refused."""
     try:
         lock = os.open(state_dir / "guard.lock", os.O_RDONLY | os.O_NOFOLLOW | os.O_CLOEXEC)
-    except (FileNotFoundError, NotADirectoryError):
+    except FileNotFoundError, NotADirectoryError:
         return False
     except OSError as error:
         raise file_error(error, f"could not open {error.filename}") from None
@@ -444,16 +444,14 @@ def _exit_message(state_dir: Path, code: int) -> str:
     return f"exited at startup with exit code {code}"
 
 
-_spawned: "list[subprocess.Popen[bytes]]" = []
+_spawned: list[subprocess.Popen[bytes]] = []
 
 
 def _reap_spawned() -> None:
     _spawned[:] = [process for process in _spawned if process.poll() is None]
 
 
-def _spawn(
-    state_dir: Path, data_dir: Path, user: str | None, lock: int
-) -> "subprocess.Popen[bytes]":
+def _spawn(state_dir: Path, data_dir: Path, user: str | None, lock: int) -> subprocess.Popen[bytes]:
     command = [sys.executable, "-I", "-S", str(GUARD_SCRIPT)]
     command += ["--state-dir", str(state_dir.absolute()), "--data-dir", str(data_dir.absolute())]
     command += ["--lock-fd", str(lock)] + (["--user", user] if user is not None else [])

@@ -163,7 +163,7 @@ def _title(pid: str) -> bytes:
     """Return a process's title; empty if it has ended. Raises OSError."""
     try:
         return Path(f"/proc/{pid}/cmdline").read_bytes()
-    except (FileNotFoundError, ProcessLookupError):
+    except FileNotFoundError, ProcessLookupError:
         return b""
 
 

@@ -114,7 +114,7 @@ class ArchivedTimelines:
                 self._found[number] = path.read_bytes()
                 found_at = time.monotonic()
                 path.unlink()
-            except (Refused, OSError):
+            except Refused, OSError:
                 if time.monotonic() - found_at > GAP_SEARCH_S:
                     return
             except Unavailable:

@@ -291,7 +291,7 @@ class WaitingCommits:
                 self._suspend(wait)
                 return True
             return wait.verify(status)
-        except (FileNotFoundError, ProcessLookupError):
+        except FileNotFoundError, ProcessLookupError:
             return False
         except OSError:  # A lack of memory or descriptors does not show that the wait has ended.
             return wait.verified_after is not None

@@ -127,7 +127,7 @@ class WalFiles:
         self._number = -1
         self._file: BinaryIO = io.BytesIO()
 
-    def __enter__(self) -> "WalFiles":
+    def __enter__(self) -> WalFiles:
         return self
 
     def __exit__(self, *_: object) -> None:

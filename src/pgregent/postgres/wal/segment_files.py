@@ -131,7 +131,7 @@ class NewSegment:
             self._temporary.unlink(missing_ok=True)
             self._file = create_file(self._temporary, owner)
 
-    def __enter__(self) -> "NewSegment":
+    def __enter__(self) -> NewSegment:
         return self
 
     def __exit__(self, *_: object) -> None:

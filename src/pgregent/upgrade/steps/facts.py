@@ -66,7 +66,7 @@ class Cluster:
         holders = (self.settings[n] for n in ("max_connections", "max_prepared_transactions"))
         return int(self.settings["max_locks_per_transaction"]) * sum(map(int, holders))
 
-    def parallel_dumps(self, databases: Sequence["Database"], cpus: int) -> int:
+    def parallel_dumps(self, databases: Sequence[Database], cpus: int) -> int:
         """Return how many databases pg_upgrade can dump at once without filling the lock table."""
         largest_first = sorted((d.tables for d in databases), reverse=True)
         sums = enumerate(accumulate(largest_first[:cpus]))

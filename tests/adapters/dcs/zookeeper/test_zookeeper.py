@@ -96,7 +96,7 @@ class Pgbench:
             stderr=subprocess.STDOUT,
         )
 
-    def __enter__(self) -> "Pgbench":
+    def __enter__(self) -> Pgbench:
         return self
 
     def __exit__(self, *_: object) -> None:

@@ -30,7 +30,7 @@ class Link:
     def wrap_callback(self, happened: Callable[[Any], None]) -> Callable[[Any], None]:
         return happened
 
-    def send(self, call: Callable[[Client], tuple[str, str]]) -> "asyncio.Future[Any]":
+    def send(self, call: Callable[[Client], tuple[str, str]]) -> asyncio.Future[Any]:
         answer: asyncio.Future[Any] = asyncio.get_running_loop().create_future()
         self.open.append((call(Client()), answer))
         return answer

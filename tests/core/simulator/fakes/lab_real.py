@@ -60,7 +60,7 @@ END $$
 class RealSession(Session):
     """One connection; what it commits is a task that outlives a wait."""
 
-    def __init__(self, lab: "RealLab", server: Pg, conn: sql.Connection) -> None:
+    def __init__(self, lab: RealLab, server: Pg, conn: sql.Connection) -> None:
         self._lab, self._pg, self._conn = lab, server, conn
         self._warnings: list[str] = []
         conn.add_notice_handler(lambda notice: self._warnings.append(notice.message_primary or ""))
@@ -362,7 +362,7 @@ class RealLab(Lab):
         upstream = target.upstream(self._pgs[source])
         try:
             rewound = await run_pg_rewind(bin_dir, target.data_dir, upstream, self._servers.owner)
-        except (Refused, Unavailable):
+        except Refused, Unavailable:
             return Rewind.FAILED
         return Rewind.DONE if rewound else Rewind.NOT_REQUIRED
 

@@ -24,7 +24,7 @@ TRIES = 3.0
 class FakeSession(Session):
     """The fake has no connections; what matters of one is when it was made."""
 
-    def __init__(self, lab: "SimulatedLab", server: Server) -> None:
+    def __init__(self, lab: SimulatedLab, server: Server) -> None:
         self._lab, self._server = lab, server
 
     async def commit(self) -> Commit:

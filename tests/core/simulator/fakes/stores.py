@@ -102,7 +102,7 @@ class Store(ABC):
 
 
 class FakeClient(Client):
-    def __init__(self, store: "FakeStore", name: str) -> None:
+    def __init__(self, store: FakeStore, name: str) -> None:
         self._store, self._name = store, name
 
     async def read(self) -> View:

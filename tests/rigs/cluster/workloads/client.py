@@ -65,7 +65,7 @@ class Client:
         self._standby = standby
         self._session: Session | None = None
 
-    async def __aenter__(self) -> "Client":
+    async def __aenter__(self) -> Client:
         return self
 
     async def __aexit__(self, *_: object) -> None:

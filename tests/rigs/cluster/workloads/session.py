@@ -170,7 +170,7 @@ def describe(error: Exception) -> str:
     return lines[0] if lines else type(error).__name__
 
 
-def _discard(task: "asyncio.Future[Any]") -> None:
+def _discard(task: asyncio.Future[Any]) -> None:
     # Ignore the error of an abandoned call, and close a connection that was opened too late.
     if task.cancelled() or task.exception() is not None:
         return

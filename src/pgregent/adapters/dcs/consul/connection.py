@@ -122,7 +122,7 @@ class Link(HttpLink):
             index = int(response.headers[_INDEX])
             items: Any = () if response.status == 404 else response.json()
             return index, {f"/{item['Key']}": entry_of(item) for item in items}
-        except (KeyError, TypeError, ValueError):
+        except KeyError, TypeError, ValueError:
             raise self._not_consul(response) from None
 
     def _denied(self, error: str, path: str) -> Unavailable:

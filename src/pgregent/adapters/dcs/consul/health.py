@@ -40,7 +40,7 @@ async def _ask_about_servers(link: Link) -> DcsFacts:
             for one in report["Servers"]
         ]
         voters = sum(one["Voter"] for one in report["Servers"])
-    except (KeyError, TypeError):
+    except KeyError, TypeError:
         return _unchecked(link, "Consul has no report on them")
     servers = tuple(
         DcsServer(

@@ -41,7 +41,7 @@ class Watcher(TaskWatcher[Link]):
             deadline = started + WAIT_S * _JITTER + time_limit(CALL_TIMEOUT_S)
             try:
                 newest, entries = await link.list(self.prefix, deadline, query)
-            except (Unavailable, OutcomeUnknown):
+            except Unavailable, OutcomeUnknown:
                 # Reads fail as well, and report the reason.
                 newest = 0
                 entries = None

@@ -181,7 +181,7 @@ class Link(HttpLink):
             ):
                 first = await anext(stream)
             return self._note_identity(first["result"]["header"])
-        except (OutcomeUnknown, TimeoutError, StopAsyncIteration, LookupError, TypeError):
+        except OutcomeUnknown, TimeoutError, StopAsyncIteration, LookupError, TypeError:
             self.end("it has not told which etcd cluster it belongs to")
             raise OutcomeUnknown(self.why) from None
 

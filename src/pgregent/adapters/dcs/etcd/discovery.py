@@ -68,7 +68,7 @@ class Discovery:
                 deadline = time.monotonic() + connect_timeout()
                 identity = link.identity or await link.identify(deadline)
                 return _Listing(identity.cluster, await _read_members(link, deadline))
-            except (Unavailable, OutcomeUnknown):
+            except Unavailable, OutcomeUnknown:
                 continue  # The client reports a DCS that is unreachable.
             finally:
                 await link.close()

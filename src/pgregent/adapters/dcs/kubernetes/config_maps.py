@@ -70,7 +70,7 @@ def entries_of(listed: Object) -> dict[str, Entry]:
         if (key := key_of(item)) is not None:
             try:
                 value = base64.b64decode(item["data"]["base64"], validate=True)
-            except (KeyError, ValueError):
+            except KeyError, ValueError:
                 value = b""  # Its reader rejects that, and the other keys stay usable.
             found[key] = Entry(revision_of(item), value)
     return found

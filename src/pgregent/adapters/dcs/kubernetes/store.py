@@ -80,7 +80,7 @@ class KubernetesDcs(NetworkDcs[Link]):
         """Raise Unavailable if the key's ConfigMap exists, but no read would show it."""
         try:
             found = await call.link.request("GET", _path(key), call.deadline)
-        except (Unavailable, OutcomeUnknown):
+        except Unavailable, OutcomeUnknown:
             return
         label = config_maps.LABEL
         value = config_maps.label_value(self._scope)

@@ -32,7 +32,7 @@ class Feed:
         self._revisions: dict[str, int] | None = None
         """The keys as the watchers know them; None until a list has succeeded."""
 
-    def add(self, watcher: "Watcher", link: Link) -> None:
+    def add(self, watcher: Watcher, link: Link) -> None:
         self._watchers.add(watcher)
         if link is not self._link:
             self._stop()
@@ -41,7 +41,7 @@ class Feed:
         elif self._revisions is not None:
             watcher.complete.set()
 
-    def discard(self, watcher: "Watcher") -> None:
+    def discard(self, watcher: Watcher) -> None:
         self._watchers.discard(watcher)
         if not self._watchers:
             self._stop()

@@ -125,7 +125,7 @@ class Link:
     def why(self) -> str:
         return f"{self.name}: {self._reason or self._last_error.text or 'no answer'}"
 
-    def send(self, request: Request) -> "asyncio.Future[Answer]":
+    def send(self, request: Request) -> asyncio.Future[Answer]:
         """Send a request after all earlier ones; the future's result may be an exception.
 
         The future stays pending if kazoo misses the end of the connection: wait with a timeout.
@@ -164,7 +164,7 @@ class Link:
             self._handler.disconnect()
             self._dispose()
 
-    def _dispose(self) -> "asyncio.Future[None]":
+    def _dispose(self) -> asyncio.Future[None]:
         stopped: asyncio.Future[None] = self._loop.create_future()
 
         def stop() -> None:
@@ -194,7 +194,7 @@ class Link:
             self._loop.call_soon_threadsafe(function, *args)
 
 
-def _set_result(answer: "asyncio.Future[Answer]", result: Any) -> None:
+def _set_result(answer: asyncio.Future[Answer], result: Any) -> None:
     if not answer.done():
         answer.set_result(result.exception or result.value)
 

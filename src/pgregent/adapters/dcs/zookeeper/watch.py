@@ -63,7 +63,7 @@ class Watcher(network.Watcher[Link]):
         self,
         link: Link,
         path: str,
-        answer: "asyncio.Future[Answer]",
+        answer: asyncio.Future[Answer],
         handle: Callable[[Link, str, Answer], None],
     ) -> None:
         self._pending += 1

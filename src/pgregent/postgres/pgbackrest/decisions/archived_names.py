@@ -17,7 +17,7 @@ class ArchivedNames:
     """The history files and the .partial files."""
 
     @staticmethod
-    def union(parts: Iterable["ArchivedNames"]) -> "ArchivedNames":
+    def union(parts: Iterable[ArchivedNames]) -> ArchivedNames:
         directories: dict[str, int] = {}
         others: set[str] = set()
         for part in parts:

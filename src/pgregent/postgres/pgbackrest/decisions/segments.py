@@ -35,7 +35,7 @@ class Run:
     def is_whole(self) -> bool:
         return not self.fork and not self.suffix
 
-    def between(self, first: int, stop: int | None) -> "Run":
+    def between(self, first: int, stop: int | None) -> Run:
         end = self.numbers.stop if stop is None else min(stop, self.numbers.stop)
         return replace(self, numbers=range(max(first, self.numbers.start), end))
 
@@ -48,7 +48,7 @@ class Segments(Sequence[Segment]):
         self._size = size
         self._offsets = [0, *accumulate(len(run.numbers) for run in self.runs)]
 
-    def between(self, first: int = 0, stop: int | None = None) -> "Segments":
+    def between(self, first: int = 0, stop: int | None = None) -> Segments:
         """Return those whose number is at least `first`, and below `stop`."""
         return Segments((run.between(first, stop) for run in self.runs), self._size)
 
@@ -65,7 +65,7 @@ class Segments(Sequence[Segment]):
                 number = run.numbers.stop
         return number
 
-    def without(self, others: "Segments") -> "Segments":
+    def without(self, others: Segments) -> Segments:
         """Return those that are not among `others`."""
         runs = self.runs
         for other in others.runs:
@@ -90,9 +90,9 @@ class Segments(Sequence[Segment]):
     def __getitem__(self, index: int) -> Segment: ...
 
     @overload
-    def __getitem__(self, index: slice) -> "Segments": ...
+    def __getitem__(self, index: slice) -> Segments: ...
 
-    def __getitem__(self, index: int | slice) -> "Segment | Segments":
+    def __getitem__(self, index: int | slice) -> Segment | Segments:
         """Return one segment, or a slice, which must have no step."""
         indexes = range(len(self))
         if isinstance(index, slice):

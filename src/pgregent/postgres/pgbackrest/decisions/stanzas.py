@@ -137,7 +137,7 @@ class Stanza:
     def listed_in(self, repository: int) -> list[ListedBackup]:
         return [backup for backup in self.listed if backup.repository == repository]
 
-    def narrowed_to(self, repository: int) -> "Stanza":
+    def narrowed_to(self, repository: int) -> Stanza:
         """Return the stanza as if it had no other repository."""
         kept = tuple(one for one in self.repositories if one.key == repository)
         return replace(self, repositories=kept, listed=tuple(self.listed_in(repository)))
