@@ -11,7 +11,7 @@ import sys
 from collections.abc import Callable, Sequence
 from contextlib import suppress
 from pathlib import Path
-from typing import Any, TypeVar
+from typing import Any
 
 import psycopg
 import yaml
@@ -27,7 +27,6 @@ from tests.rigs.cluster.plain import as_servers_user, own
 from tests.rigs.cluster.processes import send
 from tests.rigs.waiting import until
 
-T = TypeVar("T")
 TIMERS = {"ttl": 30, "loop_wait": 10, "retry_timeout": 10}
 DATA = Path("/run/harm")
 NETWORK = "192.0.2"
@@ -39,7 +38,7 @@ _SITES = {"n1": "east", "n2": "east", "n3": "west"}
 _CONFIRMING = "SELECT host(client_addr) FROM pg_stat_replication WHERE sync_state = 'quorum'"
 
 
-def wait(what: str, condition: Callable[[], T | None], timeout: float) -> T:
+def wait[T](what: str, condition: Callable[[], T | None], timeout: float) -> T:
     """Return the first true result of `condition`, for which a server may be unreachable at times.
     Raises AssertionError after the timeout."""
 

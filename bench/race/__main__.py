@@ -7,7 +7,6 @@ import argparse
 import sys
 from collections.abc import Mapping, Sequence
 from pathlib import Path
-from typing import TypeVar
 
 from bench.orphans import continue_under_reaper
 from bench.race import results
@@ -21,7 +20,6 @@ from bench.signals import exit_on_sigterm
 from bench.workloads import DELAYS, EMPTY, SCALE, Workload
 from tests.rigs.page import PAGE, fill
 
-T = TypeVar("T")
 PICTURE = PAGE.parent / "race.svg"
 README = PAGE.parents[1] / "README.md"
 _COMPETITORS = {kind.name: kind for kind in COMPETITORS}
@@ -82,7 +80,7 @@ def parse(arguments: Sequence[str]) -> tuple[argparse.Namespace, Plan]:
         parser.error(str(error))
 
 
-def _select(what: str, names: str, known: Mapping[str, T]) -> list[T]:
+def _select[T](what: str, names: str, known: Mapping[str, T]) -> list[T]:
     wanted = dict.fromkeys(names.split(","))
     if unknown := [name for name in wanted if name not in known]:
         raise ValueError(f'unknown {what} "{unknown[0]}": choose from {", ".join(known)}')

@@ -8,7 +8,7 @@ from collections.abc import Callable, Mapping, Sequence
 from contextlib import AbstractContextManager, nullcontext
 from dataclasses import dataclass, field
 from pathlib import Path
-from typing import Any, Self, TypeVar
+from typing import Any, Self
 
 import psycopg
 
@@ -23,7 +23,6 @@ from tests.rigs.cluster.processes import belonging_to, kill_all_of, send, workin
 from tests.rigs.ports import free_port
 from tests.rigs.waiting import until
 
-T = TypeVar("T")
 HOST = "127.0.0.1"
 _LOGIN = f"user={SUPERUSER} dbname=postgres"
 _TIMEOUT_S = 90.0
@@ -255,7 +254,7 @@ class Competitor(ABC):
         rows = self.run_query(writable[0], STREAMING)
         return writable[0] if len(rows) == 2 and all(row[0] in states for row in rows) else None
 
-    def wait_for(self, what: str, condition: Callable[[], T | None], every: float = 0.02) -> T:
+    def wait_for[T](self, what: str, condition: Callable[[], T | None], every: float = 0.02) -> T:
         """Return the first true result of `condition`. Raises AssertionError after a timeout."""
         return until(what, condition, timeout=_TIMEOUT_S, every=every)
 

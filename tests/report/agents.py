@@ -8,7 +8,7 @@ from collections.abc import Coroutine, Iterable, Mapping
 from contextlib import AsyncExitStack
 from dataclasses import dataclass, replace
 from pathlib import Path
-from typing import Any, TypeVar
+from typing import Any
 from uuid import uuid4
 
 import yaml
@@ -32,8 +32,6 @@ from tests.rigs.api import members
 from tests.rigs.api.events import GivenEvents
 from tests.rigs.ports import free_ports
 from tests.rigs.report_archives import Archive, unpack
-
-T = TypeVar("T")
 
 NAMES = ("n1", "n2", "n3")
 KEY = "the cluster's own key"
@@ -81,7 +79,7 @@ class Agents:
         self._thread.join()
         self._loop.close()
 
-    def _call(self, work: Coroutine[Any, Any, T]) -> T:
+    def _call[T](self, work: Coroutine[Any, Any, T]) -> T:
         return asyncio.run_coroutine_threadsafe(work, self._loop).result()
 
     def url(self, name: str) -> str:

@@ -8,9 +8,7 @@ import asyncio
 import inspect
 import time
 from collections.abc import Awaitable, Callable
-from typing import TypeVar
 
-T = TypeVar("T")
 Errors = type[Exception] | tuple[type[Exception], ...]
 
 LIMIT_S = 90.0
@@ -32,7 +30,7 @@ class _Wait:
         return self._every or min(max(0.01, (now - self._began) / 10, 2 * (now - asked)), 0.3)
 
 
-def until(
+def until[T](
     what: str,
     condition: Callable[[], T | None],
     *,
@@ -53,7 +51,7 @@ def until(
         time.sleep(wait.pause(asked, result))
 
 
-async def eventually(
+async def eventually[T](
     what: str,
     condition: Callable[[], Awaitable[T | None] | T | None],
     *,

@@ -7,7 +7,7 @@ import urllib.request
 from collections.abc import Callable, Mapping, Sequence
 from contextlib import nullcontext, suppress
 from pathlib import Path
-from typing import Any, TypeVar
+from typing import Any
 
 import psycopg
 
@@ -20,7 +20,6 @@ from tests.rigs.waiting import until
 from tests.scenario.backups import Backups
 from tests.scenario.hosts import Machine
 
-T = TypeVar("T")
 WITHIN_S = 120.0
 CLUSTER_SLOT = "other_cluster"
 TAGS = {"a3": {"replicatefrom": "a2"}, "a4": {"nostream": True}}
@@ -49,7 +48,7 @@ def say(text: str) -> None:
     print(f"{time.strftime('%H:%M:%S')} {time.monotonic() - _BEGAN:5.0f} s  {text}", flush=True)
 
 
-def wait_through_errors(
+def wait_through_errors[T](
     what: str, condition: Callable[[], T | None], timeout: float = WITHIN_S
 ) -> T:
     """Wait until the condition is true. A psycopg error counts as false, as servers may be down."""

@@ -4,7 +4,7 @@ page."""
 import asyncio
 import ssl
 from collections.abc import Callable, Iterable, Sequence
-from typing import Protocol, TypeVar, cast
+from typing import Protocol, cast
 
 from aiohttp import web
 
@@ -16,8 +16,6 @@ from pgregent.api.server import read_routes
 from pgregent.history.decisions.entries import without_copies
 from pgregent.messages.events import Event, EventsDocument, LoggedEvent
 from pgregent.utilities.threads import wait_for_thread
-
-T = TypeVar("T")
 
 VERSION = 1
 MAX_LIMIT = 2000
@@ -83,7 +81,7 @@ class Events:
             return web.json_response(await self._in_thread(lambda: self._read(limit)))
         return web.json_response(self._document(self._own.recent()))
 
-    async def _in_thread(self, work: Callable[[], T]) -> T:
+    async def _in_thread[T](self, work: Callable[[], T]) -> T:
         """Anybody may ask, and must occupy neither the agent's loop nor all its threads."""
         async with self._working:
             return await wait_for_thread(asyncio.to_thread(work))

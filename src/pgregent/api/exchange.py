@@ -8,7 +8,7 @@ import ssl
 from collections.abc import Mapping
 from contextlib import suppress
 from dataclasses import dataclass, field, replace
-from typing import Any, Self, TypeVar
+from typing import Any, Self
 
 from pgregent.adapters import dns
 from pgregent.core.errors import Refused, Unavailable
@@ -18,8 +18,6 @@ from pgregent.messages.signing import ENCRYPTED_HEADER, HEADER, is_signed, sign_
 from pgregent.ports.keyring import Key, accepted
 from pgregent.ports.time_limits import time_limit
 from pgregent.utilities.json_objects import parse_object
-
-A = TypeVar("A")
 
 CODE_HEADER = "Pgregent-Code"
 _BYTES_MAX = 32 << 20
@@ -98,7 +96,7 @@ class Reply:
         return f"{self.status}: {self.body[:500].decode(errors='replace')}"
 
 
-def parse_answer(name: str, request: Request[A], document: Mapping[str, Any]) -> A:
+def parse_answer[A](name: str, request: Request[A], document: Mapping[str, Any]) -> A:
     """Return the answer to `request` in the JSON from the agent `name`. Raises Unavailable."""
     try:
         return read_answer(request.answer_type(), document)

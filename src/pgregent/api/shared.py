@@ -3,12 +3,10 @@
 import asyncio
 import time
 from collections.abc import Callable, Coroutine
-from typing import Any, Generic, TypeVar
-
-T = TypeVar("T")
+from typing import Any
 
 
-class Shared(Generic[T]):
+class Shared[T]:
     """Does some work once for all who ask while it runs, or up to `fresh_s` seconds later."""
 
     def __init__(self, work: Callable[[], Coroutine[Any, Any, T]], fresh_s: float) -> None:

@@ -2,7 +2,6 @@
 
 import secrets
 from functools import partial
-from typing import TypeVar
 
 from aiohttp import web
 
@@ -28,8 +27,6 @@ from pgregent.jobs.messages import JobState
 from pgregent.jobs.table import JobTable, Work
 from pgregent.ports.keyring import Key
 from pgregent.postgres.pgbackrest.decisions.stanzas import StoredBackup
-
-T = TypeVar("T")
 
 _TICKETS_KEPT = 100
 
@@ -75,7 +72,7 @@ class SignedBackup:
         self._tickets[ticket] = None
         return Ticket(ticket=ticket)
 
-    async def _run(self, request: BackupJob[JobState[T]], work: Work[T]) -> JobState[T]:
+    async def _run[T](self, request: BackupJob[JobState[T]], work: Work[T]) -> JobState[T]:
         ticket = request.ticket
         if ticket not in self._tickets:
             raise _unknown_ticket()

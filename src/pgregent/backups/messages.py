@@ -4,7 +4,7 @@ from dataclasses import dataclass
 
 from pgregent.jobs.messages import JobState
 from pgregent.messages import signing
-from pgregent.messages.request import A_co, Request
+from pgregent.messages.request import Request
 from pgregent.postgres.pgbackrest.decisions.stanzas import StoredBackup
 
 
@@ -75,7 +75,7 @@ class FetchTicket(Request[Ticket]):
 
 
 @dataclass(frozen=True, kw_only=True)
-class BackupJob(Request[A_co]):
+class BackupJob[A](Request[A]):
     """The base class of the requests that concern the job of a ticket."""
 
     path = signing.BACKUP

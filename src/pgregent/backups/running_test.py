@@ -3,11 +3,9 @@
 import asyncio
 from collections.abc import AsyncGenerator, Callable, Coroutine
 from contextlib import asynccontextmanager
-from typing import Any, TypeVar
+from typing import Any
 
 from pgregent.core.errors import Refused
-
-T = TypeVar("T")
 
 _CLEAN_UP_S = 120.0
 """How long other work waits for a test to remove its copy, which may hang in a lost mount."""
@@ -21,7 +19,7 @@ class RunningTest:
         self._test: asyncio.Task[Any] | None = None
         self._exclusions = 0
 
-    async def run(self, test: Callable[[], Coroutine[Any, Any, T]]) -> T:
+    async def run[T](self, test: Callable[[], Coroutine[Any, Any, T]]) -> T:
         """Return the result of `test`. Raises Refused if it has to give way."""
         if self._exclusions:
             raise Refused(_GIVES_WAY, "cancelled")

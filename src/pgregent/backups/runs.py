@@ -8,7 +8,7 @@ from collections import defaultdict
 from collections.abc import Awaitable, Callable, Coroutine, Mapping
 from dataclasses import replace
 from functools import partial
-from typing import Any, TypeVar
+from typing import Any
 
 from pgregent.api.node import Node
 from pgregent.backups import take
@@ -24,7 +24,6 @@ from pgregent.postgres.system.own_thread import in_own_loop
 
 log = logging.getLogger("pgregent")
 
-T = TypeVar("T")
 
 _ROLE_EVERY_S = 0.5
 _LEASE_WAIT_S = 30.0
@@ -188,7 +187,7 @@ class BackupRuns:
                 raise Refused(f"{self._server.config.name} is not a running primary", "not_primary")
             await asyncio.sleep(_ROLE_EVERY_S)
 
-    async def _while_primary(self, work: Callable[[], Coroutine[Any, Any, T]]) -> T:
+    async def _while_primary[T](self, work: Callable[[], Coroutine[Any, Any, T]]) -> T:
         """Run `work` in its own thread, and kill its programs when another member takes over. A
         lease that lapses for a moment must not end a backup that takes a day."""
         task = asyncio.create_task(in_own_loop(self._server.config.data_dir, work))

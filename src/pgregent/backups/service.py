@@ -5,7 +5,6 @@ import logging
 import time
 from contextlib import suppress
 from functools import partial
-from typing import TypeVar
 
 from pgregent.api.exchange import parse_answer
 from pgregent.api.forward import SignedClient
@@ -41,8 +40,6 @@ from pgregent.postgres.system.own_thread import in_own_loop
 
 log = logging.getLogger("pgregent")
 
-T = TypeVar("T")
-
 
 class BackupService:
     """Methods raise Refused and Unavailable."""
@@ -68,7 +65,7 @@ class BackupService:
     def system_id(self) -> str:
         return self._node.state.register.system_id if self._node.state.register else ""
 
-    async def run_on(self, api_url: str, kind: type[BackupJob[JobState[T]]]) -> T:
+    async def run_on[T](self, api_url: str, kind: type[BackupJob[JobState[T]]]) -> T:
         """Run a job on another agent, and return its result."""
         request = kind(ticket=(await self._ask(api_url, FetchTicket())).ticket)
         while True:
@@ -76,7 +73,7 @@ class BackupService:
             if state.result is not None:
                 return state.result
 
-    async def _ask(self, api_url: str, request: Request[T]) -> T:
+    async def _ask[T](self, api_url: str, request: Request[T]) -> T:
         if (reply := await self._client.send(api_url, request)).status == 200:
             return parse_answer(reply.name, request, reply.document)
         raise Unavailable("peer", f"the agent at {api_url} returned {reply}")

@@ -1,7 +1,6 @@
 """`pgregent backup`: list, take and test pgBackRest's backups."""
 
 from datetime import UTC, datetime
-from typing import TypeVar
 
 import click
 
@@ -25,8 +24,6 @@ from pgregent.jobs.messages import JobState
 from pgregent.messages.json_format import write_answer
 from pgregent.postgres.pgbackrest.decisions import usable
 from pgregent.postgres.pgbackrest.decisions.stanzas import StoredBackup
-
-T = TypeVar("T")
 
 _COLUMNS = ("Backup", "Type", "Finished", "TL", "Database size", "Note")
 
@@ -136,7 +133,7 @@ def test_backup(target: Target, member: str | None) -> None:
     say(f"Its last commit is from {result.last_commit}, and pg_amcheck found no corruption.")
 
 
-def _run_job(
+def _run_job[T](
     target: Target, name: str, kind: type[BackupJob[JobState[T]]], *, quiet: bool = False
 ) -> T:
     """Show the steps of an agent's job, and return its result. Ctrl-C cancels the job."""

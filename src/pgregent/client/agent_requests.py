@@ -1,7 +1,7 @@
 """Sends signed requests to agents."""
 
 import asyncio
-from typing import Any, TypeVar
+from typing import Any
 
 from pgregent.api.exchange import parse_answer
 from pgregent.client.patroni_routes import call_patroni_route
@@ -10,13 +10,11 @@ from pgregent.client.target import Target
 from pgregent.core.errors import Refused
 from pgregent.messages.request import Request
 
-A = TypeVar("A")
-
 TIMEOUT_S = 5.0
 """Seconds to wait for an agent to accept a request that only starts an operation."""
 
 
-def ask_agent(target: Target, name: str, request: Request[A], limit: float = TIMEOUT_S) -> A:
+def ask_agent[A](target: Target, name: str, request: Request[A], limit: float = TIMEOUT_S) -> A:
     """Send a request to the agent of member `name`, and return its answer within `limit` seconds.
     Without the cluster's secret, use Patroni's route if there is one. Raises Refused with the
     agent's reason, and Unavailable."""

@@ -13,7 +13,7 @@ import re
 from collections.abc import Callable, Iterable, Mapping
 from dataclasses import fields, is_dataclass, replace
 from functools import cache, lru_cache
-from typing import Any, TypeVar, cast
+from typing import Any, cast
 
 from pgregent.config.dynamic import Dcs
 from pgregent.config.masking import KnownSecrets, map_texts
@@ -29,7 +29,6 @@ from pgregent.config.shown_values import (
 )
 from pgregent.core.reasons import Reason
 
-T = TypeVar("T")
 Mask = Callable[[str], str]
 
 _ORDINARY_WORD = re.compile(r"[a-z]{1,9}")
@@ -70,7 +69,7 @@ def secrets_of(config: AgentConfig, dynamic: Dcs) -> frozenset[str]:
     return frozenset(distinct | passwords) - _GUESSED_PASSWORDS
 
 
-def with_masked_sentences(value: T, mask: Mask) -> T:
+def with_masked_sentences[T](value: T, mask: Mask) -> T:
     """Return a dataclass, or a tuple of them, with the sentences in it masked. A field has a
     sentence if it is named like `text`, `why` or `error`. An unchanged value is not copied."""
     if isinstance(value, tuple):

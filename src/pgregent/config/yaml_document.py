@@ -4,7 +4,7 @@ import json
 import re
 from collections.abc import Mapping
 from dataclasses import dataclass, field
-from typing import Any, TypeVar, cast
+from typing import Any, cast
 
 import yaml
 
@@ -18,7 +18,6 @@ _VALUES_MAX = 100_000
 _CHARS_MAX = 4 << 20
 _NO_BREAK_SPACE = "\xa0"
 
-T = TypeVar("T")
 Keys = tuple[str | int, ...]
 
 
@@ -124,13 +123,13 @@ class Document:
         self.put(new, self.pop(old), old)
 
 
-def _nearest_around(known: Mapping[Keys, T], keys: Keys) -> T | None:
+def _nearest_around[T](known: Mapping[Keys, T], keys: Keys) -> T | None:
     while keys and keys not in known:
         keys = keys[:-1]
     return known.get(keys)
 
 
-def _copy_below(places: dict[Keys, T], old: Keys, new: Keys) -> None:
+def _copy_below[T](places: dict[Keys, T], old: Keys, new: Keys) -> None:
     if (around := _nearest_around(places, old)) is not None:
         places[new] = around
     below = {new + keys[len(old) :]: at for keys, at in places.items() if keys[: len(old)] == old}

@@ -21,7 +21,7 @@ from dataclasses import dataclass
 from enum import Enum
 from functools import cache, lru_cache
 from operator import attrgetter
-from typing import Any, TypeVar, cast
+from typing import Any, cast
 
 from pgregent.core.errors import Refused
 from pgregent.core.types.record import Record
@@ -37,7 +37,6 @@ BEAT_FIELDS = ("beat", "heard", "answered_ago")
 WAL_FIELDS = ("position", "replay_lsn", "flushed_lsn", "high_water_marks", "reported_wal_ends")
 """The fields of a Record that change when WAL is written."""
 
-T = TypeVar("T")
 _Readers = Mapping[str, tuple[str, Callable[[Any], Any]]]
 """For each JSON key of a dataclass, the field's name and the function that parses its value."""
 
@@ -53,7 +52,7 @@ def encode(value: object) -> bytes:
     return _to_json({"v": VERSION, **plain(value)}).encode()
 
 
-def decode(cls: type[T], data: bytes, where: str) -> T:
+def decode[T](cls: type[T], data: bytes, where: str) -> T:
     """Parse the JSON `data` into the dataclass `cls`. If it is corrupt or has an unknown format
     version, raise Refused with a message that names its source, `where`."""
     try:

@@ -4,7 +4,6 @@ import asyncio
 import ssl
 from collections.abc import Mapping
 from dataclasses import replace
-from typing import TypeVar
 
 from pgregent.api.client import fetch_statuses, with_checked_dcs
 from pgregent.api.exchange import Endpoint, NoAnswer
@@ -20,8 +19,6 @@ from pgregent.health.findings import Finding, finding, worst_first
 from pgregent.messages.request import Request
 from pgregent.ports.keyring import Key
 from pgregent.ports.unchecked import Unchecked
-
-T = TypeVar("T", Facts, Probes)
 
 _ANSWERS = {
     Facts: (7.0, "more than its status"),
@@ -100,7 +97,7 @@ async def _gather(
     return defects, replace(cluster, unsupported=statuses.unsupported)
 
 
-async def _ask_all(
+async def _ask_all[T: (Facts, Probes)](
     asked: Request[T], agents: Mapping[str, tuple[str, int]], key: Key, tls: ssl.SSLContext | None
 ) -> tuple[dict[str, T], list[Finding]]:
     """Return each agent's answer, and a finding for each one that failed because of a bug."""
@@ -116,7 +113,7 @@ async def _ask_all(
     return dict(zip(agents, await asyncio.gather(*map(ask, agents)), strict=True)), defects
 
 
-async def _fetch(asked: Request[T], agent: Endpoint, key: Key) -> T:
+async def _fetch[T: (Facts, Probes)](asked: Request[T], agent: Endpoint, key: Key) -> T:
     """Return an agent's answer, or one that says why there is none. Raises _AgentDefect."""
     cls = asked.answer_type()
     limit, what = _ANSWERS[cls]

@@ -6,7 +6,6 @@ import threading
 import time
 from collections.abc import Awaitable, Callable, Mapping
 from dataclasses import replace
-from typing import TypeVar
 
 from pgregent.adapters.certificates import expiry_times
 from pgregent.adapters.dcs.network import host_of
@@ -53,8 +52,6 @@ _PARAMETERS = (
     *UNSAFE,
 )
 _WARNED_OF = ("archive_command", "password_encryption")
-
-T = TypeVar("T")
 
 
 async def gather_facts(
@@ -121,7 +118,7 @@ async def gather_facts(
     )
 
 
-async def attempt(
+async def attempt[T](
     what: str, work: Awaitable[T], limit: float, unchecked: list[Unchecked]
 ) -> T | None:
     """Return the result of `work`, or add to `unchecked` why there is none."""
@@ -198,7 +195,7 @@ def _dcs_access(config: AgentConfig) -> tuple[tuple[str, ...], bool]:
     return (), config.kubernetes is not None
 
 
-async def in_own_thread(work: Callable[[], T], name: str) -> T:
+async def in_own_thread[T](work: Callable[[], T], name: str) -> T:
     """Run `work`, which a disk may block permanently, in at most one thread of this name. It must
     not use up the threads that monitor the server, or keep the agent from exiting. Raises Refused.
     """

@@ -11,7 +11,7 @@ from collections.abc import Callable, Collection, Generator
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass
 from pathlib import Path
-from typing import Any, TypeVar, cast
+from typing import Any, cast
 
 import yaml
 
@@ -28,8 +28,6 @@ ETCD = "etcd"
 ZOOKEEPER = "zookeeper"
 TIMEOUT_S = 3.0
 _START_S = 60.0
-S = TypeVar("S")
-T = TypeVar("T")
 _NOBODY_THERE = (errno.ECONNREFUSED, errno.EHOSTUNREACH, errno.EHOSTDOWN, errno.ENETUNREACH)
 _DCS_FILES = {
     ETCD: ("etcd.env", r"=https://(\S+?):2380\b", 2379),
@@ -79,7 +77,7 @@ def _server(service: str, text: object) -> Server:
     return Server(service=service, address=address.strip("[]"), port=int(port))
 
 
-def ask(servers: Collection[S], question: Callable[[S], T]) -> dict[S, T]:
+def ask[S, T](servers: Collection[S], question: Callable[[S], T]) -> dict[S, T]:
     """Return each server's answer. All are asked at once."""
     with ThreadPoolExecutor() as pool:
         return dict(zip(servers, pool.map(question, servers), strict=True))

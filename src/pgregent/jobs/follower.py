@@ -4,7 +4,6 @@ import time
 from collections.abc import Callable, Generator, Iterable, Mapping
 from contextlib import contextmanager
 from dataclasses import dataclass
-from typing import TypeVar
 
 from pgregent.api.exchange import NoAnswer
 from pgregent.client.agent_requests import ask_agent
@@ -14,8 +13,6 @@ from pgregent.core.errors import Refused, Unavailable
 from pgregent.jobs.messages import JobAnswer
 from pgregent.messages.request import Request
 from pgregent.ports.time_limits import time_limit
-
-T = TypeVar("T")
 
 _AGAIN_S = 0.5
 
@@ -32,7 +29,7 @@ class Follower:
     repeat_s: float = 0.0
     """Seconds for which a request without an answer is repeated."""
 
-    def ask(self, name: str, request: Request[T]) -> T:
+    def ask[T](self, name: str, request: Request[T]) -> T:
         """Return the answer of the member's agent to a single request."""
         deadline = time.monotonic() + time_limit(self.repeat_s)
         while True:
@@ -44,11 +41,11 @@ class Follower:
                 self.show(name, f"{error.reason}; asking again")
                 time.sleep(_AGAIN_S)
 
-    def run(self, name: str, request: Request[JobAnswer[T]]) -> T:
+    def run[T](self, name: str, request: Request[JobAnswer[T]]) -> T:
         """Run a job on this member, and return its result."""
         return self.run_all({name: request})[name]
 
-    def run_all(self, requests: Mapping[str, Request[JobAnswer[T]]]) -> dict[str, T]:
+    def run_all[T](self, requests: Mapping[str, Request[JobAnswer[T]]]) -> dict[str, T]:
         """Run a job on each of these members at the same time. Return the results, sorted by the
         members' names."""
         results: dict[str, T] = {}

@@ -5,7 +5,7 @@ import logging
 import time
 from collections.abc import Awaitable, Callable
 from dataclasses import dataclass, field
-from typing import Any, TypeVar
+from typing import Any
 
 from pgregent.core.errors import Refused, Unavailable
 from pgregent.jobs.messages import JobState
@@ -13,8 +13,7 @@ from pgregent.utilities.atomic_files import file_errors
 
 log = logging.getLogger("pgregent")
 
-T = TypeVar("T")
-Work = Callable[[Callable[[str], None]], Awaitable[T]]
+type Work[T] = Callable[[Callable[[str], None]], Awaitable[T]]
 """Does a job and returns its result. It reports each step to the function that it is given."""
 
 POLL_S = 0.5
@@ -70,7 +69,7 @@ class JobTable:
             return False
         return self._clock() - job.polled_at < WATCHED_FOR_S
 
-    async def run(
+    async def run[T](
         self, key: str, work: Work[T], *, owner: str, subject: object = None
     ) -> JobState[T]:
         """Start the job unless it exists, and `poll` it.
@@ -117,7 +116,7 @@ class JobTable:
         self._jobs.pop(key, None)
 
 
-async def _do(work: Work[T], job: _Job, *, instead_of: _Job | None) -> T:
+async def _do[T](work: Work[T], job: _Job, *, instead_of: _Job | None) -> T:
     if instead_of is not None:
         instead_of.cancel()
         try:

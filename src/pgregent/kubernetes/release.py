@@ -7,7 +7,6 @@ import time
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass
 from functools import cached_property
-from typing import TypeVar
 
 from pgregent.adapters.peers.keys import derive_keys
 from pgregent.api.client import Status
@@ -18,7 +17,6 @@ from pgregent.kubernetes.api_server import ApiServer, Object
 from pgregent.kubernetes.credentials import AGENT_PORT, Credentials
 from pgregent.ports.keyring import Secrets
 
-T = TypeVar("T")
 _POLL_S = 0.5
 _MAIN_CONTAINERS = ("postgres", "gate")
 
@@ -114,11 +112,11 @@ class Release:
         leader = statuses.standby_leader or statuses.primary or ""
         return Members(pods, target, statuses.by_node, leader)
 
-    def wait_for(self, attempt: Callable[[Members], T]) -> T:
+    def wait_for[T](self, attempt: Callable[[Members], T]) -> T:
         """Like `retry`, with the members' present state for each attempt."""
         return self.retry(lambda: attempt(self.members()))
 
-    def retry(self, attempt: Callable[[], T]) -> T:
+    def retry[T](self, attempt: Callable[[], T]) -> T:
         """Repeat `attempt` while it raises Unavailable, and print why. Raises Unavailable."""
         deadline = time.monotonic() + self.timeout
         while True:

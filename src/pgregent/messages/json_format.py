@@ -12,12 +12,10 @@ from contextlib import suppress
 from dataclasses import MISSING, Field, field, fields, is_dataclass
 from functools import cache
 from types import NoneType, UnionType
-from typing import Any, Literal, TypeVar, Union, cast, get_args, get_origin, get_type_hints
+from typing import Any, Literal, Union, cast, get_args, get_origin, get_type_hints
 
 from pgregent.core.errors import Bug
 from pgregent.messages.request import Request
-
-T = TypeVar("T")
 
 _OMIT_NONE = "omit_none"
 _NAMES: Mapping[object, str] = {
@@ -57,14 +55,14 @@ def write_answer(answer: object) -> dict[str, Any]:
     return _write(answer, is_request=False)
 
 
-def read_request(kind: type[T], document: Mapping[str, Any]) -> T:
+def read_request[T](kind: type[T], document: Mapping[str, Any]) -> T:
     """Parse a request. Raises Malformed, and whatever the dataclass raises for an invalid value."""
     if getattr(kind, "action", ""):
         document = {key: value for key, value in document.items() if key != "action"}
     return _read(kind, document, "", is_request=True)
 
 
-def read_answer(kind: type[T], document: object) -> T:
+def read_answer[T](kind: type[T], document: object) -> T:
     """Parse an answer. Raises Malformed."""
     return _read(kind, document, "", is_request=False)
 

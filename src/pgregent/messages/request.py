@@ -9,14 +9,12 @@ agents of the previous release leave it out.
 """
 
 from dataclasses import dataclass
-from typing import Any, ClassVar, Generic, TypeVar, get_args
-
-A_co = TypeVar("A_co", covariant=True)
+from typing import Any, ClassVar, get_args
 
 
 @dataclass(frozen=True, kw_only=True)
-class Request(Generic[A_co]):
-    """A request whose answer has the type `A_co`. Requests that share a `path` differ in their
+class Request[A]:
+    """A request whose answer has the type `A`. Requests that share a `path` differ in their
     `action`, which the JSON has as a field."""
 
     path: ClassVar[str]
@@ -26,7 +24,7 @@ class Request(Generic[A_co]):
     encrypted, and fits only this request."""
 
     @classmethod
-    def answer_type(cls) -> type[A_co]:
+    def answer_type(cls) -> type[A]:
         """Return the type in the brackets of the nearest base class that has one."""
         bases: tuple[Any, ...] = getattr(cls, "__orig_bases__", ())
         return get_args(bases[0])[0]

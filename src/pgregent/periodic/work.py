@@ -7,7 +7,6 @@ from collections.abc import Awaitable, Callable, Generator
 from contextlib import contextmanager
 from dataclasses import dataclass
 from functools import partial
-from typing import ParamSpec
 
 from pgregent.core.backoff import Backoff, shortened
 from pgregent.core.errors import Refused, Unavailable
@@ -22,7 +21,6 @@ USUAL_PAUSES = Backoff(first=1.0, limit=30.0)
 NO_PAUSES = Backoff(first=0.0, limit=0.0)
 """For work that must react to events at once. Its usual wait then spaces the attempts."""
 
-P = ParamSpec("P")
 Turn = Callable[[], Awaitable[object]]
 
 log = logging.getLogger("pgregent")
@@ -99,7 +97,7 @@ class Work:
         self._started_at = -math.inf
         self._not_before = now() + after
 
-    def start(
+    def start[**P](
         self, turn: Callable[P, Awaitable[object]], *args: P.args, **kwargs: P.kwargs
     ) -> None:
         """Start a turn in the background, unless one runs, or the work pauses after a failure."""
@@ -107,7 +105,7 @@ class Work:
             self._started_at = self._active_at = now()
             self._task = asyncio.create_task(self._run(partial(turn, *args, **kwargs)))
 
-    def start_if_due(
+    def start_if_due[**P](
         self, turn: Callable[P, Awaitable[object]], *args: P.args, **kwargs: P.kwargs
     ) -> None:
         if self.is_due():

@@ -10,7 +10,7 @@ import time
 from collections.abc import Awaitable, Callable, Iterable, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from functools import partial
-from typing import Any, TypeVar, cast
+from typing import Any, cast
 
 from pgregent.agent.open_dcs import keys
 from pgregent.agent.state_file import StateFile
@@ -44,8 +44,6 @@ from pgregent.report.place import Place, is_dcs_file_missing
 from pgregent.stalls.decisions.record import Summary
 from pgregent.utilities.json_objects import parse_object
 from pgregent.utilities.threads import start_thread
-
-T = TypeVar("T")
 
 ANSWER_S = 3.0
 STATUS_S = 4.0
@@ -139,7 +137,7 @@ class _Collector:
         await self._learn_members_secrets()
         return self._found
 
-    async def _attempt(self, what: str, work: Awaitable[T], limit: float) -> T | None:
+    async def _attempt[T](self, what: str, work: Awaitable[T], limit: float) -> T | None:
         """Return the result of `work`, or note why `what` is missing."""
         try:
             async with asyncio.timeout(time_limit(limit)):
@@ -290,7 +288,7 @@ class _Collector:
             answer = await self._ask(name, FindSecrets(pieces=pieces))
             self._found.secrets.update(batch[span.start : span.end] for span in answer.spans)
 
-    async def _ask(self, name: str, asked: Request[T]) -> T:
+    async def _ask[T](self, name: str, asked: Request[T]) -> T:
         if not self._target.has_secret:
             raise Refused(_NO_KEY)
         document = _document_of(await self._agent(name).post(self._target.key(), asked, MEMBER_S))

@@ -6,13 +6,10 @@ from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
 from functools import partial
-from typing import ParamSpec, Self, TypeVar
+from typing import Self
 
 POLL_INTERVAL = 0.005
 """Seconds between the rounds of a loop that a failover waits for."""
-
-P = ParamSpec("P")
-T = TypeVar("T")
 
 
 def now() -> float:
@@ -74,6 +71,6 @@ class FileRunner:
     def __init__(self, name: str) -> None:
         self._thread = ThreadPoolExecutor(1, name)
 
-    async def __call__(self, work: Callable[P, T], *args: P.args, **kwargs: P.kwargs) -> T:
+    async def __call__[**P, T](self, work: Callable[P, T], *args: P.args, **kwargs: P.kwargs) -> T:
         loop = asyncio.get_running_loop()
         return await loop.run_in_executor(self._thread, partial(work, *args, **kwargs))

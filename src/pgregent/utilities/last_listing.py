@@ -1,15 +1,12 @@
 """Spares the repeated listing of a large directory that has not changed."""
 
 import time
-from typing import Generic, TypeVar
-
-T = TypeVar("T")
 
 SETTLE_S = 2.5
 """Changes that are less than this many seconds apart may leave the same modification time."""
 
 
-class LastListing(Generic[T]):
+class LastListing[T]:
     """Keeps what a listing has found, while the directory keeps its modification time. Call `get`
     before each listing, and `keep` after it."""
 

@@ -4,14 +4,12 @@ import json
 from dataclasses import asdict
 from functools import cache
 from pathlib import Path
-from typing import Any, TypeVar
+from typing import Any
 
 from pydantic import TypeAdapter
 
 from pgregent.utilities.atomic_files import write_file
 from pgregent.utilities.failure_log import warn_once
-
-T = TypeVar("T")
 
 
 @cache
@@ -19,7 +17,7 @@ def _adapter(kind: Any) -> TypeAdapter[Any]:
     return TypeAdapter(kind)
 
 
-def load(path: Path, kind: type[T]) -> T | None:
+def load[T](path: Path, kind: type[T]) -> T | None:
     """Return the value in the file; None if it is missing or damaged. Fields that only a newer
     release knows are ignored."""
     try:

@@ -4,14 +4,11 @@ import asyncio
 import threading
 from collections.abc import Awaitable, Callable
 from concurrent.futures import Future
-from typing import TypeVar
 
 from pgregent.core.errors import Refused
 
-T = TypeVar("T")
 
-
-def start_thread(work: Callable[[], T], name: str) -> asyncio.Future[T]:
+def start_thread[T](work: Callable[[], T], name: str) -> asyncio.Future[T]:
     """Call `work` in a new thread, which does not keep the agent from exiting. Raises Refused."""
     result = Future[T]()
     result.set_running_or_notify_cancel()
@@ -29,7 +26,7 @@ def start_thread(work: Callable[[], T], name: str) -> asyncio.Future[T]:
     return asyncio.wrap_future(result)
 
 
-async def wait_for_thread(work: Awaitable[T]) -> T:
+async def wait_for_thread[T](work: Awaitable[T]) -> T:
     """Return a thread's result. A cancelled caller waits for it too, and thus keeps a lock that
     limits the number of threads."""
     running = asyncio.ensure_future(work)

@@ -4,11 +4,8 @@ import asyncio
 import threading
 import time
 from collections.abc import Callable
-from typing import TypeVar
 
 from pgregent.utilities.threads import start_thread
-
-T = TypeVar("T")
 
 _STEER_EVERY_S = 0.1
 _SHORTEST_REST_S = 0.02
@@ -48,7 +45,7 @@ class Pace:
         if self.ended.is_set():
             raise Interrupted
 
-    async def run(self, work: Callable[[], T], may_continue: Callable[[], bool]) -> T:
+    async def run[T](self, work: Callable[[], T], may_continue: Callable[[], bool]) -> T:
         """Return the result of `work`. `may_continue` runs on the loop, and may change the pace."""
 
         def measured() -> T:

@@ -5,9 +5,6 @@ import gc
 from collections.abc import Callable, Generator, Iterable
 from contextlib import contextmanager
 from dataclasses import dataclass
-from typing import TypeVar
-
-S = TypeVar("S")
 
 
 @dataclass(frozen=True, slots=True)
@@ -26,7 +23,7 @@ class Result:
         return f"{head}\n{self.broken}{steps}" if self.broken else head
 
 
-def search(
+def search[S](
     initial: Iterable[S],
     actions: Callable[[S], Iterable[tuple[str, S]]],
     broken: Callable[[S], str | None],
@@ -44,7 +41,7 @@ def search(
         return _search(initial, actions, broken, max_states, mirror)
 
 
-def _search(
+def _search[S](
     initial: Iterable[S],
     actions: Callable[[S], Iterable[tuple[str, S]]],
     broken: Callable[[S], str | None],
@@ -87,7 +84,7 @@ def _no_garbage_collector() -> Generator[None]:
         gc.enable()
 
 
-def _path(
+def _path[S](
     came_from: dict[S, S | None], actions: Callable[[S], Iterable[tuple[str, S]]], last: S
 ) -> tuple[str, ...]:
     """Labels are not stored (memory); the steps are made again."""

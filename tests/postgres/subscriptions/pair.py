@@ -3,7 +3,7 @@
 from collections.abc import AsyncGenerator, Awaitable, Callable
 from contextlib import asynccontextmanager
 from dataclasses import dataclass, replace
-from typing import Any, TypeVar
+from typing import Any
 
 import psycopg
 import pytest
@@ -14,8 +14,6 @@ from pgregent.postgres.server import LocalServer
 from tests.postgres.monitor.liveness_helpers import primary
 from tests.rigs.postgresql import pg
 from tests.rigs.postgresql.members import Members
-
-T = TypeVar("T")
 
 _WORKER = """
 CREATE FUNCTION worker() RETURNS text LANGUAGE sql AS $$
@@ -88,7 +86,7 @@ class Pair:
     async def configure(self, **changed: Any) -> None:
         await self.server.reconfigure(replace(self.server.config, **changed))
 
-    async def observe_until(self, what: str, condition: Callable[[], Awaitable[T]]) -> T:
+    async def observe_until[T](self, what: str, condition: Callable[[], Awaitable[T]]) -> T:
         """Let the agent's tasks run until the condition is true."""
 
         async def attempt() -> T:

@@ -7,7 +7,6 @@ import time
 from collections.abc import Generator
 from contextlib import contextmanager
 from pathlib import Path
-from typing import Generic, TypeVar
 
 from pgregent.drill.downtime import Downtime, measure_downtime
 from pgregent.drill.history import Attempt
@@ -19,13 +18,12 @@ from tests.rigs.cluster.nodes import Event, Nodes, execute
 from tests.rigs.cluster.writers import CREATE, TABLE, Writers, patient_pace
 from tests.rigs.waiting import LIMIT_S, until
 
-C = TypeVar("C", bound=Nodes, default=Cluster)
 _ENOUGH = 25
 _TEST_RATE = 15.0
 """The rate at which tests write. Benchmarks write faster, to measure short downtimes."""
 
 
-class Trial(Generic[C]):
+class Trial[C: Nodes = Cluster]:
     """A test's view of a running trial. `primary` and `standbys` are the roles before the fault.
     All times come from `time.monotonic()`."""
 
@@ -85,7 +83,7 @@ class Trial(Generic[C]):
         return [a for a in self.history if a.path == path and a.outcome != "ok"]
 
 
-class Trials(Generic[C]):
+class Trials[C: Nodes = Cluster]:
     """Runs one trial after another on a cluster.
 
     With `strict`, each trial also checks the rows of earlier ones, and a violation raises

@@ -9,7 +9,6 @@ from contextlib import contextmanager
 from dataclasses import dataclass
 from functools import partial
 from pathlib import Path
-from typing import TypeVar
 
 from tests.rigs import places
 from tests.rigs.planting.bugs import Bug, bugs_in
@@ -17,8 +16,6 @@ from tests.rigs.planting.survey import Survey, Surveyed
 from tests.rigs.planting.trial import Result, try_tests
 from tests.rigs.planting.workplace import Workplace
 from tests.rigs.suites.record import folder_in
-
-T = TypeVar("T")
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -46,12 +43,12 @@ class _Workers:
         for place in workplaces:
             self._free.put(place)
 
-    def run(self, pieces: Iterable[Callable[[Workplace], T]]) -> Iterator[T]:
+    def run[T](self, pieces: Iterable[Callable[[Workplace], T]]) -> Iterator[T]:
         """Yield each result as soon as it is there."""
         futures = [self._pool.submit(self._in_free_place, piece) for piece in pieces]
         return (future.result() for future in as_completed(futures))
 
-    def _in_free_place(self, piece: Callable[[Workplace], T]) -> T:
+    def _in_free_place[T](self, piece: Callable[[Workplace], T]) -> T:
         place = self._free.get()
         try:
             return piece(place)

@@ -12,7 +12,7 @@ from collections.abc import AsyncGenerator, Awaitable, Callable, Mapping
 from contextlib import asynccontextmanager
 from dataclasses import dataclass
 from pathlib import Path
-from typing import Any, TypeVar
+from typing import Any
 
 import psycopg
 
@@ -36,7 +36,6 @@ from tests.rigs.sim.port import Port
 from tests.rigs.sim.world import Proc, Task, Work
 from tests.rigs.waiting import LIMIT_S, eventually
 
-T = TypeVar("T")
 NAMES = ("n1", "n2", "n3")
 SERVERS_END_AFTER = 600.0
 """The seconds after which the guards stop their servers, in case the tests have been killed."""
@@ -79,7 +78,7 @@ class Trio(ABC):
         with waiting commits, which its readers do not see."""
 
     @abstractmethod
-    async def eventually(self, what: str, check: Callable[[], Awaitable[T]]) -> T:
+    async def eventually[T](self, what: str, check: Callable[[], Awaitable[T]]) -> T:
         """Repeat `check` until its result is true, and return that result."""
 
     async def has_all_of(self, name: str, other: str) -> None:
@@ -218,7 +217,7 @@ class RealTrio(Trio):
             cursor = await conn.execute("SELECT number FROM writes")
             return {int(row["number"]) for row in await cursor.fetchall()}
 
-    async def eventually(self, what: str, check: Callable[[], Awaitable[T]]) -> T:
+    async def eventually[T](self, what: str, check: Callable[[], Awaitable[T]]) -> T:
         return await pg.eventually(what, check)
 
     async def open(self) -> None:
@@ -393,7 +392,7 @@ class FakeTrio(Trio):
     async def held(self, name: str) -> set[int]:
         return self.cluster[name].disk.writes()
 
-    async def eventually(self, what: str, check: Callable[[], Awaitable[T]]) -> T:
+    async def eventually[T](self, what: str, check: Callable[[], Awaitable[T]]) -> T:
         until = self.world.now + 15.0
         while self.world.now < until:
             if result := await check():

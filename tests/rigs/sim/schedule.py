@@ -31,7 +31,7 @@ from tests.rigs.sim.outages import REMEDIES, OutageWatch
 from tests.rigs.sim.phases import phases_of
 from tests.rigs.sim.snapshot import restore
 from tests.rigs.sim.tape import Strike, Tape
-from tests.rigs.sim.world import Rates, Story, T, transcript
+from tests.rigs.sim.world import Rates, Story, transcript
 
 HEAL_LIMIT = 150.0
 """The cluster has to be healthy this many seconds after the faults end. That allows for a shutdown
@@ -551,7 +551,7 @@ class Schedule:
         has_dcs = not self.cluster.dcs.away and self.world.net.both("dcs", primary.name, "dcs")
         return not has_dcs and state.now - state.dcs.register_seen_at > 4.5
 
-    def _apart(self, what: str, do: Callable[[], T]) -> T:
+    def _apart[T](self, what: str, do: Callable[[], T]) -> T:
         return self.world.apart(f"{self.tape.seed} {what}", do)
 
     def _core(self) -> Mapping[str, Node] | None:

@@ -4,7 +4,6 @@ import re
 import time
 from collections.abc import Callable
 from dataclasses import replace
-from typing import TypeVar
 
 from tests.rigs.sim.schedule import replay
 from tests.rigs.sim.tape import Tape
@@ -13,7 +12,6 @@ NOISES = 4
 """A shorter tape is tried with this many seeds for its delays, because removing a fault shifts the
 timing on which the failure may depend."""
 
-Item = TypeVar("Item")
 Shows = Callable[[Tape], str]
 """A function of this type plays a tape, and returns its problem, or "" if it passes."""
 
@@ -71,7 +69,7 @@ class _Search:
                 return True
         return False
 
-    def _fewer(self, items: list[Item], made: Callable[[list[Item]], Tape]) -> None:
+    def _fewer[Item](self, items: list[Item], made: Callable[[list[Item]], Tape]) -> None:
         """Remove the items that the failure does not need. Try without all of them, then without
         each half, each quarter, and so on down to single items."""
         size = len(items)

@@ -6,11 +6,10 @@ from collections import Counter
 from collections.abc import Callable, Generator, Iterable
 from dataclasses import dataclass, field
 from heapq import heappop, heappush
-from typing import Any, TypeVar
+from typing import Any
 
 from pgregent.core.errors import Refused, Unavailable
 
-T = TypeVar("T")
 Work = Generator[Any, Any, Any]
 """Simulated work is a generator that yields seconds to sleep, or a Signal to wait for."""
 
@@ -131,7 +130,7 @@ class World:
         self._count += 1
         heappush(self._heap, (max(time, self.now), self._count, None, fn, args))
 
-    def apart(self, seed: int | str, do: Callable[[], T]) -> T:
+    def apart[T](self, seed: int | str, do: Callable[[], T]) -> T:
         """Run with a separate random generator, whose draws do not affect the rest of the run."""
         before, self.random = self.random, random.Random(seed)
         try:

@@ -3,14 +3,13 @@ of that file, or when a test fails."""
 
 from collections.abc import Callable
 from contextlib import AbstractContextManager, ExitStack
-from typing import Any, TypeVar
+from typing import Any
 
-T = TypeVar("T")
 _running: dict[object, Any] = {}
 _stack = ExitStack()
 
 
-def get(start: Callable[[], AbstractContextManager[T]]) -> T:
+def get[T](start: Callable[[], AbstractContextManager[T]]) -> T:
     """Return the server that `start` makes, which is started at the first call."""
     if start not in _running:
         _running[start] = _stack.enter_context(start())

@@ -1,16 +1,13 @@
 """Asks a server of a DCS that speaks HTTP about its health, on a connection of its own."""
 
 from collections.abc import Awaitable, Callable
-from typing import TypeVar
 
 from pgregent.adapters.dcs.http_link import HttpLink
 from pgregent.core.errors import Unavailable
 from pgregent.ports.health import DcsFacts, DcsServer
 
-L = TypeVar("L", bound=HttpLink)
 
-
-async def examine(
+async def examine[L: HttpLink](
     kind: str, link: L, ask: Callable[[L], Awaitable[DcsFacts]] | None = None
 ) -> DcsFacts:
     """Return what `ask` learns on the link, or only whether it connects. Closes the link."""

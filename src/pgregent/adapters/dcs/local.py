@@ -18,7 +18,6 @@ from contextlib import closing, suppress
 from dataclasses import dataclass
 from functools import partial
 from pathlib import Path
-from typing import TypeVar
 from urllib.parse import quote
 
 from pgregent.adapters.dcs.network import CALL_TIMEOUT_S, OutcomeUnknown, as_unavailable
@@ -55,8 +54,6 @@ SCHEMA = f"""
 """
 # "0" is the character after "/".
 UNDER_PREFIX = "(key = ?1 OR (key >= ?2 || '/' AND key < ?2 || '0'))"
-
-T = TypeVar("T")
 
 
 class LocalDcs:
@@ -299,7 +296,7 @@ class _File:
         self._wait_s = 0.0
         self._checkpoint_not_before = 0.0
 
-    def use(self, job: Callable[[sqlite3.Connection, float], T], deadline: float) -> T:
+    def use[T](self, job: Callable[[sqlite3.Connection, float], T], deadline: float) -> T:
         """Run the job with a connection that waits for locks until shortly before the deadline."""
         try:
             return job(self.connection(deadline), deadline)
@@ -369,7 +366,7 @@ class _Worker:
         self._closed = False
         self._ended = _spawn(name, self._main)
 
-    async def call(self, job: Callable[[float], T]) -> T:
+    async def call[T](self, job: Callable[[float], T]) -> T:
         """Run job(deadline in time.monotonic() seconds).
 
         Raises Unavailable if the job had no effect, OutcomeUnknown if it runs past the deadline,
@@ -410,7 +407,7 @@ class _Worker:
         self._at_end()
 
 
-def _run(job: Callable[[], T], future: Future[T]) -> None:
+def _run[T](job: Callable[[], T], future: Future[T]) -> None:
     if not future.set_running_or_notify_cancel():
         return
     try:

@@ -12,7 +12,7 @@ import time
 from abc import ABC, abstractmethod
 from collections.abc import AsyncIterator, Callable, Generator, Sequence
 from contextlib import contextmanager
-from typing import Generic, NamedTuple, Protocol, Self, TypeVar
+from typing import NamedTuple, Protocol, Self
 from urllib.parse import urlsplit
 
 from pgregent.adapters import dns
@@ -109,17 +109,14 @@ class Link(Protocol):
         """Close the connection, which may have ended already, within a bounded time."""
 
 
-L = TypeVar("L", bound=Link)
-
-
-class Call(NamedTuple, Generic[L]):
+class Call[L: Link](NamedTuple):
     """One call's link, and its deadline in time.monotonic() seconds."""
 
     link: L
     deadline: float
 
 
-class Watcher(ABC, Generic[L]):
+class Watcher[L: Link](ABC):
     """The state of one `watch`, which moves from link to link."""
 
     def __init__(self, prefix: str) -> None:
@@ -139,7 +136,7 @@ class Watcher(ABC, Generic[L]):
         """Stop watching."""
 
 
-class TaskWatcher(Watcher[L]):
+class TaskWatcher[L: Link](Watcher[L]):
     """A watcher that follows each link in a task."""
 
     _task: asyncio.Task[None] | None = None
@@ -158,7 +155,7 @@ class TaskWatcher(Watcher[L]):
         """Watch until the link ends."""
 
 
-class NetworkDcs(Dcs, Generic[L]):
+class NetworkDcs[L: Link](Dcs):
     """A client that uses one server at a time, through a link of type L.
 
     Every call ends within the link's limit. If the server has not answered by then, the client

@@ -2,7 +2,7 @@
 
 from collections.abc import Awaitable, Callable, Mapping
 from dataclasses import dataclass, field
-from typing import Any, Generic, TypeVar, cast, get_origin
+from typing import Any, cast, get_origin
 
 from aiohttp import web
 
@@ -23,11 +23,9 @@ from pgregent.messages.signing import (
 )
 from pgregent.ports.keyring import Key, reload_key
 
-R = TypeVar("R", bound=Request[object])
-
 
 @dataclass(frozen=True, slots=True)
-class Served(Generic[R]):
+class Served[R: Request[object]]:
     """A type of request, and the function that returns its answer, `Data`, or a response of its
     own. That function may raise Refused and Unavailable."""
 
@@ -81,7 +79,9 @@ def signed_route(key: Key, *served: Served[Any], refused: int = 409) -> web.Rout
     return web.post(path, json_errors(handle, refused))
 
 
-async def respond(served: Served[R], body: Body, key: bytes = b"") -> web.Response:
+async def respond[R: Request[object]](
+    served: Served[R], body: Body, key: bytes = b""
+) -> web.Response:
     """Answer a request whose sender is authorized. `key` is the sender's, which signs `Data`."""
     try:
         request = read_request(served.kind, body)

@@ -5,7 +5,6 @@ If the command is killed and run again with the same options, it takes over its 
 
 from collections.abc import Awaitable, Callable
 from functools import partial
-from typing import TypeVar
 
 from aiohttp import web
 
@@ -35,9 +34,6 @@ from pgregent.jobs.table import JobTable, Work
 from pgregent.messages.request import Started
 from pgregent.ports.keyring import Key
 from pgregent.postgres.server import LocalServer
-
-R = TypeVar("R", bound=RestoreStep[object])
-T = TypeVar("T")
 
 _WORKSPACE = "workspace"
 """The key of the jobs that write or remove the recovered data, which must not run together."""
@@ -72,7 +68,7 @@ class SignedRestore:
         )
         return [route]
 
-    def _unless_outdated(
+    def _unless_outdated[R: RestoreStep[object]](
         self, kind: type[R], answer: Callable[[R], Awaitable[object]]
     ) -> Served[R]:
         async def check_and_answer(request: R) -> object:
@@ -116,7 +112,7 @@ class SignedRestore:
         work = partial(self._service.prepare, request)
         return await self._run(_WORKSPACE, request, work, subject)
 
-    async def _run(
+    async def _run[T](
         self, key: str, request: RestoreStep[JobState[T]], work: Work[T], subject: object
     ) -> JobState[T]:
         if self._jobs.is_busy(key, asker=request.run):

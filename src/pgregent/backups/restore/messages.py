@@ -6,7 +6,7 @@ from dataclasses import dataclass, field
 from pgregent.backups.restore.request import RestoreRequest
 from pgregent.jobs.messages import Done, JobState
 from pgregent.messages import signing
-from pgregent.messages.request import A_co, Request, Started
+from pgregent.messages.request import Request, Started
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -87,7 +87,7 @@ class ArchiveOutcome:
 
 
 @dataclass(frozen=True, kw_only=True)
-class RestoreStep(Request[A_co]):
+class RestoreStep[A](Request[A]):
     """The base class of the requests. An option that chooses the backup or the recovery target
     belongs in `RestoreRequest`."""
 
@@ -104,7 +104,7 @@ class RestoreStep(Request[A_co]):
 
 
 @dataclass(frozen=True, kw_only=True)
-class RecoveryStep(RestoreStep[A_co]):
+class RecoveryStep[A](RestoreStep[A]):
     """The base class of the requests that concern the backup."""
 
     wanted: RestoreRequest

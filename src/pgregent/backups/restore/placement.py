@@ -9,7 +9,6 @@ import uuid
 from collections.abc import Awaitable, Callable, Generator, Sequence
 from contextlib import contextmanager, suppress
 from pathlib import Path
-from typing import TypeVar
 
 from pgregent.backups.decisions.route import Backup
 from pgregent.backups.restore.workspace import directory_of_test, leftovers
@@ -24,8 +23,6 @@ from pgregent.utilities.sizes import format_size
 _CLOCK_TICK_S = 0.02
 """How far the time of a file can be behind the clock."""
 _WATCH_EVERY_S = 0.1
-
-T = TypeVar("T")
 
 
 def location(config: ServerConfig, space: Tablespace) -> Path:
@@ -114,7 +111,7 @@ def _margin_of_copy(place: Path) -> int:
     return reserve(shutil.disk_usage(place).total, server_runs=True) // 2
 
 
-async def watching_space(
+async def watching_space[T](
     work: Awaitable[T],
     places: Sequence[Path] | Callable[[], Sequence[Path]],
     *,

@@ -10,7 +10,6 @@ import shutil
 from collections.abc import AsyncGenerator, Awaitable, Callable, Mapping, Sequence
 from dataclasses import dataclass, replace
 from pathlib import Path
-from typing import TypeVar
 
 from pgregent.backups.decisions import coverage, timeline_choice
 from pgregent.backups.decisions.route import Backup, Route
@@ -50,7 +49,6 @@ DYNAMIC_CONFIG_FILES = ("pgregent.dynamic.json", "patroni.dynamic.json")
 _PLANNED = "pgregent.planned"
 """The file in the data directory that lists the segments to fetch."""
 
-T = TypeVar("T")
 Warnings = tuple[str, ...]
 
 
@@ -76,7 +74,7 @@ async def prepare(
     return await with_intact_backup(config, plan, attempt, progress)
 
 
-async def with_intact_backup(
+async def with_intact_backup[T](
     config: ServerConfig,
     plan: RestorePlan,
     attempt: Callable[[RestorePlan], Awaitable[T]],
@@ -310,7 +308,7 @@ async def _fetch_partial(config: ServerConfig, place: Path, archive: Archive, ro
         write_file(path.parent / "archive_status" / f"{path.name}.done", "", config.owner)
 
 
-async def _copy(
+async def _copy[T](
     copy: Awaitable[T], places: Sequence[Path], plan: RestorePlan, progress: Progress
 ) -> T:
     total = f" of {format_size(plan.size)}" if plan.size else ""

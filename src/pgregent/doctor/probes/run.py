@@ -4,7 +4,6 @@ import asyncio
 from collections.abc import Awaitable, Callable, Iterator
 from contextlib import nullcontext
 from dataclasses import replace
-from typing import TypeVar
 
 from pgregent.agent.open_dcs import tls_context
 from pgregent.agent.settings import build_server_config, load_custom_conf
@@ -46,8 +45,6 @@ REGULAR_SEARCH_S = 0.25
 _RUNNING = (PgState.PRIMARY, PgState.STANDBY)
 _THREAD = "probes"
 
-T = TypeVar("T")
-
 
 async def run_probes(
     config: AgentConfig,
@@ -80,11 +77,11 @@ async def run_probes(
 
     turn = asyncio.Lock() if is_regular else nullcontext()
 
-    async def step(what: str, work: Awaitable[T], limit: float = STEP_S) -> T | None:
+    async def step[T](what: str, work: Awaitable[T], limit: float = STEP_S) -> T | None:
         async with turn:
             return await attempt(what, work, limit, unchecked)
 
-    def read_files(what: str, work: Callable[[], T]) -> Awaitable[T | None]:
+    def read_files[T](what: str, work: Callable[[], T]) -> Awaitable[T | None]:
         return step(what, in_own_thread(work, _THREAD), FILES_S)
 
     def read_disks() -> tuple[tuple[str, ...], ServerConfig | None, str]:

@@ -10,7 +10,6 @@ import time
 import uuid
 from collections.abc import Mapping
 from dataclasses import dataclass
-from typing import TypeVar
 
 from pgregent.agent.open_dcs import keys
 from pgregent.config.schema import AgentConfig
@@ -26,7 +25,6 @@ POLL_S = 0.5
 REQUEST = "request"
 QUESTION = "question"
 ANSWER_S = 30.0
-T = TypeVar("T")
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -71,10 +69,10 @@ class Exchange:
     def entry(self, name: str) -> Versioned | None:
         return self._entries.get(self._folder + name)
 
-    def get(self, name: str, kind: type[T]) -> T | None:
+    def get[T](self, name: str, kind: type[T]) -> T | None:
         return self._decoded(self._folder + name, kind)
 
-    def _decoded(self, key: str, kind: type[T]) -> T | None:
+    def _decoded[T](self, key: str, kind: type[T]) -> T | None:
         found = self._entries.get(key)
         return decode(kind, found.value, f"the DCS key {key}") if found else None
 

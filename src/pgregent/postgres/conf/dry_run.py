@@ -21,7 +21,6 @@ from collections.abc import AsyncGenerator, Callable, Iterable, Mapping, Sequenc
 from dataclasses import replace
 from functools import partial
 from pathlib import Path
-from typing import TypeVar
 
 from pgregent.core.errors import Refused, Unavailable
 from pgregent.ports.time_limits import time_limit
@@ -42,8 +41,6 @@ from pgregent.utilities.atomic_files import Owner, set_owner, write_file
 from pgregent.utilities.booleans import is_off, is_on
 from pgregent.utilities.postgresql_versions import Since
 from pgregent.utilities.threads import start_thread
-
-T = TypeVar("T")
 
 TIMEOUT_S = 10.0
 TRIAL_TTL_S = 600.0
@@ -123,7 +120,7 @@ async def run_trial(
     return wal_sizes.size_problem(await effective_values(config, wal_sizes.BUILT_IN_MB), size)
 
 
-async def _with_time_limit(work: Callable[[], T]) -> T:
+async def _with_time_limit[T](work: Callable[[], T]) -> T:
     """Run `work`, which follows paths to other disks. Raises Unavailable if one of them hangs."""
     try:
         async with asyncio.timeout(time_limit(TIMEOUT_S)):

@@ -17,7 +17,7 @@ from contextlib import asynccontextmanager, suppress
 from dataclasses import dataclass, field, replace
 from itertools import product
 from string.templatelib import Template
-from typing import Any, LiteralString, TypeVar, cast
+from typing import Any, LiteralString, cast
 
 import psycopg
 from psycopg import errors
@@ -97,7 +97,6 @@ _PERMANENT_ERRORS = (
     errors.ObjectNotInPrerequisiteState,
 )
 
-T = TypeVar("T")
 Query = LiteralString | Template
 """A statement. In a template string, `{value}` is sent as a parameter. `{name:i}` is quoted as an
 identifier, `{value:l}` as a literal, and `{part:q}` inserts another template."""
@@ -302,7 +301,9 @@ def hang_up(conn: Connection) -> None:
         duplicate.shutdown(socket.SHUT_RDWR)
 
 
-async def with_timeout(work: Coroutine[Any, Any, T], timeout: float, conn: Connection | None) -> T:
+async def with_timeout[T](
+    work: Coroutine[Any, Any, T], timeout: float, conn: Connection | None
+) -> T:
     """Return the result of `work`, or raise TimeoutError promptly after `timeout` seconds."""
     task = asyncio.ensure_future(work)
     finished = False
@@ -362,7 +363,7 @@ async def count_rows(conn: Connection, statement: Query, *, timeout: float) -> i
     return (await _run(conn, conn.execute(statement), timeout)).rowcount
 
 
-async def _run(conn: Connection, work: Coroutine[Any, Any, T], timeout: float) -> T:
+async def _run[T](conn: Connection, work: Coroutine[Any, Any, T], timeout: float) -> T:
     timeout = time_limit(timeout)
     try:
         return await with_timeout(work, timeout, conn)

@@ -12,7 +12,6 @@ from collections.abc import Awaitable, Callable, Mapping, Sequence
 from dataclasses import dataclass, replace
 from datetime import UTC, datetime
 from pathlib import Path
-from typing import TypeVar
 
 from pgregent.core.errors import Refused
 from pgregent.postgres.conf import conf_files, hba
@@ -80,7 +79,6 @@ _FOR_EACH_DATABASE = {"archive_mode": "off", "wal_keep_size": "1TB", "shared_pre
 """With archiving, every shutdown would begin another segment. See `_leave_for_archiver`."""
 
 Progress = Callable[[str], None]
-T = TypeVar("T")
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -234,7 +232,7 @@ async def set_passwords(
     return answers
 
 
-async def reporting(work: Awaitable[T], measure: Callable[[], str], progress: Progress) -> T:
+async def reporting[T](work: Awaitable[T], measure: Callable[[], str], progress: Progress) -> T:
     """Return the result of `work`. Meanwhile call `measure` in a thread, and report its text."""
     task = asyncio.ensure_future(work)
     loop = asyncio.get_running_loop()

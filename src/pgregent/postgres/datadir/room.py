@@ -16,7 +16,6 @@ from collections.abc import Awaitable, Iterable, Iterator, Sequence
 from contextlib import suppress
 from dataclasses import dataclass
 from pathlib import Path
-from typing import TypeVar
 
 from pgregent.core.errors import Refused, Unavailable
 from pgregent.core.reasons import no_room
@@ -35,7 +34,6 @@ _WATCH_EVERY_S = 0.05
 _COMPRESSING = ("zfs", "btrfs", "bcachefs")
 """File systems on which files may take much less space than their size."""
 
-T = TypeVar("T")
 log = logging.getLogger("pgregent")
 
 
@@ -195,7 +193,7 @@ def _files_of(data_dir: Path) -> Iterator[str]:
         yield from map(str, data_dir.glob("pg_wal/*"))
 
 
-async def watched(config: ServerConfig, work: Awaitable[T], data_dir: Path) -> T:
+async def watched[T](config: ServerConfig, work: Awaitable[T], data_dir: Path) -> T:
     """Return the result of `work`, which fills `data_dir`. Cancel it and raise NoRoom if one of
     that directory's disks is about to fill. The caller removes what was written."""
     working = asyncio.ensure_future(work)

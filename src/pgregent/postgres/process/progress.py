@@ -7,7 +7,6 @@ import re
 import time
 from collections.abc import Awaitable, Callable
 from pathlib import Path
-from typing import TypeVar
 
 from pgregent.postgres.system.postmaster import children_titled, with_descendants
 
@@ -21,8 +20,6 @@ _PROC = Path("/proc")
 _SEGMENT_NAME = 24
 _COPIED_BYTES = 64 << 20
 """Far more than a startup process logs while it waits for WAL."""
-
-T = TypeVar("T")
 
 
 class Progress:
@@ -99,7 +96,7 @@ def _transferred(io_file: str) -> tuple[int, int]:
     return int(words[1]), int(words[3])
 
 
-async def wait_while_progressing(
+async def wait_while_progressing[T](
     work: Awaitable[T],
     postmaster: int | None,
     timeout: float,

@@ -10,19 +10,17 @@ import os
 from collections.abc import Callable, Coroutine
 from contextvars import ContextVar
 from pathlib import Path
-from typing import Any, TypeVar
+from typing import Any
 
 from pgregent.core.errors import Refused, Unavailable
 from pgregent.postgres.system.postmaster import postmaster_of
 from pgregent.utilities.threads import start_thread
 
-T = TypeVar("T")
-
 program_niceness = ContextVar[int | None]("program_niceness", default=None)
 """The nice value of the programs that the current task runs. None: that of the agent."""
 
 
-async def in_own_loop(data_dir: Path, work: Callable[[], Coroutine[Any, Any, T]]) -> T:
+async def in_own_loop[T](data_dir: Path, work: Callable[[], Coroutine[Any, Any, T]]) -> T:
     """Run `work` on a new event loop in a new thread, so that it may block.
 
     It must not use the agent's state, nor its connections, locks or tasks. A cancellation is passed

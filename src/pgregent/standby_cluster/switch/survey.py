@@ -3,7 +3,6 @@
 from collections.abc import Iterable
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass, replace
-from typing import TypeVar
 
 from pgregent.api.client import Statuses
 from pgregent.client.agent_requests import ask_agent
@@ -14,8 +13,6 @@ from pgregent.messages.request import Request
 from pgregent.standby_cluster.switch.decisions.situation import Site, Situation
 from pgregent.standby_cluster.switch.messages import LookAround, ReportProgress
 from pgregent.standby_cluster.upstream_agents import NoAgents, find_upstream_agents
-
-A = TypeVar("A")
 
 ANSWER_S = 30.0
 
@@ -115,7 +112,7 @@ def _with_progress(survey: Survey) -> Survey:
     return replace(survey, situation=replace(situation, new=replace(new.site, progress=progress)))
 
 
-def ask_each(
+def ask_each[A](
     reading: Reading, request: Request[A], names: Iterable[str] | None = None
 ) -> tuple[dict[str, A], dict[str, str]]:
     """Ask these members, or all, as far as their agents run. Return the answers, and why the others

@@ -7,7 +7,7 @@ from collections.abc import Callable
 from contextlib import suppress
 from dataclasses import dataclass, field, replace
 from pathlib import Path
-from typing import LiteralString, TypeVar
+from typing import LiteralString
 
 from pgregent.api.exchange import Reply
 from pgregent.api.forward import SignedClient
@@ -30,8 +30,6 @@ from pgregent.warmup.cache.memory import find_room
 from pgregent.warmup.cache.survey import write_map
 from pgregent.warmup.cache.transfer import fetch_map
 from pgregent.warmup.pace import Interrupted, Pace
-
-T = TypeVar("T")
 
 _CPU_S_PER_INTERVAL = 0.24
 """Costly rounds become rarer. By default, this is 0.8 % of a core."""
@@ -271,7 +269,7 @@ class CacheWarmer:
     async def _has_large_map(self) -> bool:
         return await start_thread(lambda: block_map.is_large(self.map_path), "warmup")
 
-    async def _in_thread(self, role: _Role, pace: Pace, work: Callable[[], T]) -> T:
+    async def _in_thread[T](self, role: _Role, pace: Pace, work: Callable[[], T]) -> T:
         """Run `work` in a thread, as long as the role lasts. Raises Interrupted."""
         noted_at = pace.active_at
 

@@ -8,9 +8,6 @@ from collections.abc import AsyncGenerator, Awaitable, Callable, Iterable
 from contextlib import AbstractAsyncContextManager, asynccontextmanager
 from dataclasses import dataclass
 from enum import Enum
-from typing import TypeVar
-
-T = TypeVar("T")
 
 
 @dataclass
@@ -245,7 +242,7 @@ class Lab(ABC):
     # Waiting
 
     @abstractmethod
-    async def eventually(self, what: str, check: Callable[[], Awaitable[T]]) -> T:
+    async def eventually[T](self, what: str, check: Callable[[], Awaitable[T]]) -> T:
         """The first true result of `check`."""
 
     async def acked(self, commit: Commit) -> None:

@@ -7,7 +7,6 @@ from collections.abc import AsyncGenerator, Awaitable, Callable, Mapping
 from contextlib import asynccontextmanager, suppress
 from itertools import count
 from pathlib import Path
-from typing import TypeVar
 
 import psycopg
 
@@ -28,7 +27,6 @@ from tests.rigs.postgresql import pg
 from tests.rigs.postgresql.pg import Pg, Servers
 from tests.rigs.waiting import LIMIT_S
 
-T = TypeVar("T")
 SETTINGS: Mapping[str, conf_format.Value] = {
     "fsync": False,
     # What is killed leaves nothing outside its folder then.
@@ -460,7 +458,7 @@ class RealLab(Lab):
             await conn.execute("SELECT pg_logical_emit_message(true, 'test', 'mark')")
             return (await status_queries.observe(conn)).flush_lsn
 
-    async def eventually(self, what: str, check: Callable[[], Awaitable[T]]) -> T:
+    async def eventually[T](self, what: str, check: Callable[[], Awaitable[T]]) -> T:
         return await pg.eventually(what, check)
 
 

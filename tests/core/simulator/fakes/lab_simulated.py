@@ -2,7 +2,6 @@
 
 from collections.abc import AsyncGenerator, Awaitable, Callable
 from contextlib import AbstractAsyncContextManager, asynccontextmanager
-from typing import TypeVar
 
 from pgregent.core.errors import Refused, Unavailable
 from pgregent.core.types.observation import PgState
@@ -14,7 +13,6 @@ from tests.rigs.sim.node import Guard, Node
 from tests.rigs.sim.port import Port
 from tests.rigs.sim.world import Proc, Task, Work
 
-T = TypeVar("T")
 NAMES = {"a": "n1", "b": "n2", "c": "n3"}
 TIMEOUT = 60.0
 TRIES = 3.0
@@ -280,7 +278,7 @@ class SimulatedLab(Lab):
     async def mark(self, name: str) -> int:
         return self._server(name).append().lsn
 
-    async def eventually(
+    async def eventually[T](
         self, what: str, check: Callable[[], Awaitable[T]], every: float = 0.01
     ) -> T:
         until = self.world.now + TIMEOUT

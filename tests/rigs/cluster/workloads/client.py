@@ -4,7 +4,7 @@ import asyncio
 import time
 from collections.abc import Awaitable, Callable
 from dataclasses import dataclass
-from typing import Any, Generic, TypedDict, TypeVar
+from typing import Any, TypedDict
 
 from psycopg.pq import TransactionStatus
 
@@ -20,7 +20,6 @@ from tests.rigs.cluster.workloads.session import (
     open_session,
 )
 
-T = TypeVar("T")
 _REPAIRABLE = (TransactionStatus.IDLE, TransactionStatus.INERROR, TransactionStatus.INTRANS)
 
 
@@ -36,7 +35,7 @@ class Facts(TypedDict):
 
 
 @dataclass(frozen=True, slots=True)
-class Done(Generic[T]):
+class Done[T]:
     """The result of a transaction. `value` is what its body returned, or None if the body
     failed."""
 
@@ -71,7 +70,7 @@ class Client:
     async def __aexit__(self, *_: object) -> None:
         await self._close()
 
-    async def transact(self, isolation: str, body: Callable[[Session], Awaitable[T]]) -> Done[T]:
+    async def transact[T](self, isolation: str, body: Callable[[Session], Awaitable[T]]) -> Done[T]:
         """Run `body` between BEGIN and COMMIT. If it raises one of FAILURES, roll back."""
         start, value = time.monotonic(), None
         try:
@@ -136,7 +135,7 @@ class Client:
             await session.close()
 
 
-def _ok(session: Session, start: float, value: T) -> Done[T]:
+def _ok[T](session: Session, start: float, value: T) -> Done[T]:
     facts = Facts(
         start=start,
         end=time.monotonic(),

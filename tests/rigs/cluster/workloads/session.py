@@ -9,7 +9,7 @@ import contextlib
 import time
 from collections.abc import Awaitable, Callable, Coroutine
 from dataclasses import dataclass
-from typing import Any, TypeVar
+from typing import Any
 
 import psycopg
 from psycopg import errors
@@ -18,7 +18,6 @@ from psycopg.pq import TransactionStatus
 from pgregent.drill.session import DefiniteError, InDoubtError
 from pgregent.postgres.connections.sql import hang_up
 
-T = TypeVar("T")
 Connection = psycopg.AsyncConnection[Any]
 Connect = Callable[[], Awaitable[Connection]]
 Row = tuple[Any, ...]
@@ -124,7 +123,7 @@ class Session:
         with contextlib.suppress(psycopg.Error):
             await self._conn.close()
 
-    async def _bounded(self, work: Coroutine[Any, Any, T]) -> T:
+    async def _bounded[T](self, work: Coroutine[Any, Any, T]) -> T:
         task = asyncio.ensure_future(work)
         done: set[asyncio.Task[T]] = set()
         try:

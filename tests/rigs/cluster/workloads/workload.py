@@ -7,13 +7,12 @@ import time
 from abc import ABC, abstractmethod
 from collections.abc import Awaitable, Callable, Coroutine, Mapping, Sequence
 from random import Random
-from typing import Any, TypeVar, cast
+from typing import Any, cast
 
 from tests.rigs.cluster.checkers import Answered, terms
 from tests.rigs.cluster.workloads.client import Client, Done, Facts
 from tests.rigs.cluster.workloads.session import Connect, Session, Timeouts
 
-T = TypeVar("T")
 Turn = Callable[[Client], Awaitable[bool]]
 Work = Coroutine[Any, Any, None]
 # Clients with short timeouts soon notice that a fault has healed, whereas TCP resends a lost packet
@@ -127,7 +126,7 @@ class Workload(ABC):
                     async with asyncio.timeout(self.random.uniform(0, longest)):
                         await stop.wait()
 
-    async def _insist(
+    async def _insist[T](
         self, what: str, connect: Connect, body: Callable[[Session], Awaitable[T]]
     ) -> T:
         deadline = time.monotonic() + _PREPARE_S
