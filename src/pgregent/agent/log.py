@@ -14,6 +14,8 @@ from logging.handlers import QueueHandler, RotatingFileHandler
 from pathlib import Path
 from typing import Any
 
+lazy from pythonjsonlogger.json import JsonFormatter
+
 from pgregent import __version__
 from pgregent.agent.log_copy import LogCopy
 from pgregent.config.sections.log import Log
@@ -195,8 +197,6 @@ def _handler(config: Log) -> logging.Handler:
 def _formatter(config: Log) -> logging.Formatter:
     form = config.format or _FORMAT
     if config.type == "json":
-        from pythonjsonlogger.json import JsonFormatter
-
         renamed: dict[str, str] = {}
         if isinstance(form, tuple):
             renamed = {name: shown for name, shown in form if name != shown}

@@ -5,7 +5,7 @@ one before its loop begins.
 """
 
 import ssl
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 from pgregent.adapters.dcs.network import NetworkDcs
 from pgregent.adapters.dcs.tls import client_context
@@ -18,13 +18,17 @@ from pgregent.core.codec import Keys
 from pgregent.core.errors import Refused
 from pgregent.periodic.runner import Runner
 from pgregent.ports.dcs import Dcs
-
-if TYPE_CHECKING:
-    from pgregent.adapters.dcs.consul.options import ConsulOptions
-    from pgregent.adapters.dcs.etcd.options import EtcdOptions
-    from pgregent.adapters.dcs.etcd.servers import Servers
-    from pgregent.adapters.dcs.kubernetes.options import KubernetesOptions
-    from pgregent.adapters.dcs.zookeeper.options import ZookeeperOptions
+lazy from pgregent.adapters.dcs.consul.options import ConsulOptions
+lazy from pgregent.adapters.dcs.consul.store import ConsulDcs
+lazy from pgregent.adapters.dcs.etcd.compaction import Compactor
+lazy from pgregent.adapters.dcs.etcd.options import EtcdOptions
+lazy from pgregent.adapters.dcs.etcd.servers import FILE, Servers
+lazy from pgregent.adapters.dcs.etcd.store import EtcdDcs
+lazy from pgregent.adapters.dcs.kubernetes.options import KubernetesOptions, pod_server_url
+lazy from pgregent.adapters.dcs.kubernetes.store import KubernetesDcs
+lazy from pgregent.adapters.dcs.local import LocalDcs
+lazy from pgregent.adapters.dcs.zookeeper.options import ZookeeperOptions
+lazy from pgregent.adapters.dcs.zookeeper.store import ZookeeperDcs
 
 
 async def open_dcs(
@@ -38,8 +42,6 @@ async def open_dcs(
     Refused, and Unavailable if the file of `local` is locked.
     """
     if config.local is not None:
-        from pgregent.adapters.dcs.local import LocalDcs
-
         return await LocalDcs.open(config.local.path)
     dcs = await _network_client(config, client, is_agent).open(wait_for_dns=not skip_dns)
     if not skip_dns:
@@ -49,21 +51,12 @@ async def open_dcs(
 
 def _network_client(config: AgentConfig, client: str, is_agent: bool) -> NetworkDcs[Any]:
     if config.zookeeper is not None:
-        from pgregent.adapters.dcs.zookeeper.store import ZookeeperDcs
-
         return ZookeeperDcs(zookeeper_options(config.zookeeper), client)
     if config.etcd3 is not None:
-        from pgregent.adapters.dcs.etcd.servers import FILE
-        from pgregent.adapters.dcs.etcd.store import EtcdDcs
-
         return EtcdDcs(etcd_options(config.etcd3), client, config.state_dir / FILE, learns=is_agent)
     if config.consul is not None:
-        from pgregent.adapters.dcs.consul.store import ConsulDcs
-
         return ConsulDcs(options=consul_options(config.consul), base=config.dcs_path, client=client)
     if config.kubernetes is not None:
-        from pgregent.adapters.dcs.kubernetes.store import KubernetesDcs
-
         return KubernetesDcs(
             options=kubernetes_options(config.kubernetes), scope=config.scope, client=client
         )
@@ -71,8 +64,6 @@ def _network_client(config: AgentConfig, client: str, is_agent: bool) -> Network
 
 
 def keep_etcd_compact(runner: Runner, section: Etcd3) -> None:
-    from pgregent.adapters.dcs.etcd.compaction import Compactor
-
     Compactor(etcd_options(section)).start(runner)
 
 
@@ -99,8 +90,6 @@ def keys(config: AgentConfig) -> Keys:
 
 
 def zookeeper_options(zookeeper: Zookeeper) -> ZookeeperOptions:
-    from pgregent.adapters.dcs.zookeeper.options import ZookeeperOptions
-
     return ZookeeperOptions(
         hosts=tuple(str(host) for host in zookeeper.hosts),
         tls=tls_context(zookeeper),
@@ -110,23 +99,16 @@ def zookeeper_options(zookeeper: Zookeeper) -> ZookeeperOptions:
 
 
 def etcd_options(etcd: Etcd3) -> EtcdOptions:
-    from pgregent.adapters.dcs.etcd.options import EtcdOptions
-
     hosts = tuple(map(str, etcd.members))
     return EtcdOptions(hosts, tls_context(etcd), etcd.login, etcd.use_proxies)
 
 
 def etcd_servers(etcd: Etcd3, dcs: Dcs | None) -> Servers:
     """Return the addresses that the client `dcs` uses; without a client, the given ones."""
-    from pgregent.adapters.dcs.etcd.servers import Servers
-    from pgregent.adapters.dcs.etcd.store import EtcdDcs
-
     return dcs.servers if isinstance(dcs, EtcdDcs) else Servers(etcd_options(etcd))
 
 
 def consul_options(consul: Consul) -> ConsulOptions:
-    from pgregent.adapters.dcs.consul.options import ConsulOptions
-
     return ConsulOptions(
         url=consul.connect_string,
         token=consul.token.get_secret_value() if consul.token is not None else None,
@@ -141,8 +123,6 @@ def consul_options(consul: Consul) -> ConsulOptions:
 
 
 def kubernetes_options(kubernetes: Kubernetes) -> KubernetesOptions:
-    from pgregent.adapters.dcs.kubernetes.options import KubernetesOptions, pod_server_url
-
     return KubernetesOptions(
         namespace=kubernetes.namespace,
         labels=kubernetes.labels,

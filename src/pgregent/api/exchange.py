@@ -18,6 +18,7 @@ from pgregent.messages.signing import ENCRYPTED_HEADER, HEADER, is_signed, sign_
 from pgregent.ports.keyring import Key, accepted
 from pgregent.ports.time_limits import time_limit
 from pgregent.utilities.json_objects import parse_object
+lazy from pgregent.api.encryption import AnswerCipher
 
 CODE_HEADER = "Pgregent-Code"
 _BYTES_MAX = 32 << 20
@@ -136,8 +137,6 @@ class Endpoint:
                 return reply
             why = "its response is not encrypted: it was replaced on the way, or the agent is older"
             raise NoAnswer(f"agent {self.name}", f"{why} than release 0.7 and needs an upgrade")
-        from pgregent.api.encryption import AnswerCipher
-
         cipher = AnswerCipher(key=key, path=path, request=request, status=reply.status)
         if (body := cipher.decrypt(reply.body)) is None:
             raise NoAnswer(f"agent {self.name}", "its encrypted response was changed on the way")

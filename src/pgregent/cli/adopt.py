@@ -7,6 +7,11 @@ import click
 from pgregent.cli.help_text import Command
 from pgregent.cli.options import accept_change_option, failover_timeout_option
 from pgregent.core.errors import Refused
+lazy from pgregent.migration.adopt import adopt_host
+lazy from pgregent.migration.check import show_changes
+lazy from pgregent.migration.conversion.standalone import adopt_standalone
+lazy from pgregent.migration.release import release_host
+lazy from pgregent.migration.scope import check_patroni_dcs, load_member_config
 
 
 @click.command(
@@ -63,16 +68,10 @@ def adopt(
     if accepted and not standalone:
         raise Refused("--accept-change applies only with --standalone: leave it out")
     if standalone:
-        from pgregent.migration.conversion.standalone import adopt_standalone
-
         asyncio.run(adopt_standalone(file, failover_timeout, accepted, only_check=check))
     elif check:
-        from pgregent.migration.check import show_changes
-
         asyncio.run(show_changes(file, failover_timeout))
     else:
-        from pgregent.migration.adopt import adopt_host
-
         asyncio.run(adopt_host(file, failover_timeout))
 
 
@@ -104,9 +103,6 @@ def release(file: str, standalone: bool) -> None:
     The agent's state directory is renamed, and an agent that is started by accident exits with code
     2. If the command is interrupted, run it again. To undo it, use `pgregent adopt`.
     """
-    from pgregent.migration.release import release_host
-    from pgregent.migration.scope import check_patroni_dcs, load_member_config
-
     config = load_member_config(file)
     as_plain = standalone or config.bootstrap.existing_server is not None
     if not as_plain:

@@ -14,6 +14,16 @@ from pgregent.cli.options import dir_option
 from pgregent.core.errors import Refused, Unavailable
 from pgregent.ports.time_limits import time_limit
 from pgregent.utilities.attempts import attempts
+lazy from pgregent.agent import memory
+lazy from pgregent.api.client import fetch_statuses
+lazy from pgregent.client.replacement import check_replacement
+lazy from pgregent.client.target import Source, target_from
+lazy from pgregent.config.environment import forget_secrets
+lazy from pgregent.config.load import load
+lazy from pgregent.config.lockfile import lock_holder
+lazy from pgregent.daemon.container_init import fork_agents
+lazy from pgregent.up import processes
+lazy from pgregent.up.cluster_dir import open_cluster, resolve_dir
 
 _TIMEOUT_S = 45.0
 
@@ -56,14 +66,8 @@ def agent(config: str | None, check: bool) -> None:
         click.echo(f"pgregent {__version__} can replace this member's agent")
         return
     if os.getpid() == 1:
-        from pgregent.daemon.container_init import fork_agents
-
         fork_agents()
     gc.disable()
-    from pgregent.agent import memory
-    from pgregent.config.environment import forget_secrets
-    from pgregent.config.load import load
-
     environ = dict(os.environ)
     loaded = load(path, environ)
     forget_secrets(os.environ)
@@ -78,10 +82,6 @@ def agent(config: str | None, check: bool) -> None:
 def _check_replacement(path: Path | None) -> None:
     """Raise Refused if this release rejects the member's configuration, or cannot run beside the
     cluster's agents or the member's guard."""
-    from pgregent.client.replacement import check_replacement
-    from pgregent.client.target import Source, target_from
-    from pgregent.config.load import load
-
     state_dir = load(path, os.environ).config.state_dir
     for name in check_replacement(target_from(Source(path), None), state_dir):
         click.echo(f"note: the agent of {name} does not answer, so its release was not checked")
@@ -103,11 +103,6 @@ def agent_restart(name: str, directory: str | None) -> None:
     configuration file has an error, or an agent or the member's guard is too old for this release,
     the command fails and the agent is not restarted.
     """
-    from pgregent.api.client import fetch_statuses
-    from pgregent.config.lockfile import lock_holder
-    from pgregent.up import processes
-    from pgregent.up.cluster_dir import open_cluster, resolve_dir
-
     cluster = open_cluster(resolve_dir(None, directory))
     node = cluster.node(name)
     if processes.up_pid(cluster) is None:

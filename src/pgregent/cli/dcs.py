@@ -1,7 +1,5 @@
 """`pgregent dcs`: recover from the loss of the DCS's data, or of most of its servers."""
 
-from typing import TYPE_CHECKING
-
 import click
 
 from pgregent.api.client import Statuses
@@ -16,9 +14,8 @@ from pgregent.client.target import Target, poll_agents_or_fail
 from pgregent.core.errors import Refused, Unavailable
 from pgregent.core.quorum import satisfies_all
 from pgregent.messages.status import Status
-
-if TYPE_CHECKING:
-    from pgregent.hosts.step import Step
+lazy from pgregent.hosts.dcs_rebuild import Ensemble
+lazy from pgregent.hosts.step import Step
 
 
 @click.group("dcs", cls=Group)
@@ -42,8 +39,6 @@ def rebuild(force: bool) -> None:
     The lost servers must stay off, or they would form a second DCS. Bring each back with `pgregent
     dcs rejoin`, or install a new host in its place.
     """
-    from pgregent.hosts.dcs_rebuild import Ensemble
-
     ensemble = Ensemble.installed()
     lost = " and ".join(server.address for server in ensemble.others)
     _run(ensemble.plan_rebuild(), f"Will the DCS servers on {lost} stay off? Rebuild?", force)
@@ -69,8 +64,6 @@ def rejoin(force: bool) -> None:
     With ZooKeeper, also run it on the host of `dcs rebuild`, after the first of the other hosts.
     There it keeps the data.
     """
-    from pgregent.hosts.dcs_rebuild import Ensemble
-
     ensemble = Ensemble.installed()
     _run(ensemble.plan_rejoin(), "Make these changes?", force)
     click.echo(f"Done. {ensemble.describe()}")

@@ -6,9 +6,10 @@ from collections.abc import Callable, Generator, Sequence
 from contextlib import contextmanager
 from dataclasses import replace
 from pathlib import Path
-from typing import TYPE_CHECKING
 
 import click
+lazy from rich.console import Console
+lazy from rich.text import Text
 
 from pgregent.cli.help_text import Command
 from pgregent.cli.options import print_table
@@ -16,11 +17,15 @@ from pgregent.cli.target import target_options
 from pgregent.client.target import Target, poll_agents
 from pgregent.core.errors import Refused
 from pgregent.drill.faults import FAULTS
-
-if TYPE_CHECKING:
-    from pgregent.drill.report import Report
-    from pgregent.drill.rounds import Round
-    from pgregent.drill.run import Drill
+lazy from pgregent.drill.cluster import check
+lazy from pgregent.drill.page import page
+lazy from pgregent.drill.report import Report, as_json, count_rows, read_previous
+lazy from pgregent.drill.report import report as make_report
+lazy from pgregent.drill.rounds import Round
+lazy from pgregent.drill.run import INTERRUPTED, Drill, run
+lazy from pgregent.drill.summary import NOT_SYNCHRONOUS, headline, record_summary, row_summary
+lazy from pgregent.drill.table import APPLICATION
+lazy from pgregent.up.cluster_dir import write_file
 
 _EXIT_NOT_HEALTHY = 1
 _EXIT_LOST = 3
@@ -79,10 +84,6 @@ def command(target: Target, faults: Sequence[str], rounds: int) -> None:
     row was lost and the cluster is healthy again, 1 if the cluster did not recover fully, and 3 if
     rows are lost or wrong.
     """
-    from pgregent.drill.cluster import check
-    from pgregent.drill.run import run
-    from pgregent.drill.table import APPLICATION
-
     possible = _possible_faults(target)
     if impossible := set(faults) - set(possible):
         raise Refused(
@@ -122,9 +123,6 @@ def _client_conninfo(target: Target) -> str:
 @contextmanager
 def _progress() -> Generator[Callable[[str], None]]:
     """Yield a function that updates a status line, if standard error is a terminal."""
-    from rich.console import Console
-    from rich.text import Text
-
     console = Console(stderr=True)
     if not console.is_terminal:
         yield lambda _: None
@@ -143,11 +141,6 @@ def _show_round(result: Round) -> None:
 
 def _finish(drill: Drill, scope: str, folder: Path) -> int:
     """Print and save the results, and return the exit code."""
-    from pgregent.drill.report import count_rows, read_previous
-    from pgregent.drill.report import report as make_report
-    from pgregent.drill.run import INTERRUPTED
-    from pgregent.drill.summary import NOT_SYNCHRONOUS, headline, record_summary, row_summary
-
     rows = count_rows(drill)
     if drill.rounds:
         found = make_report(drill, scope, read_previous(folder))
@@ -187,10 +180,6 @@ def _show_table(report: Report) -> None:
 
 
 def _save(report: Report, drill: Drill, folder: Path) -> None:
-    from pgregent.drill.page import page
-    from pgregent.drill.report import as_json
-    from pgregent.up.cluster_dir import write_file
-
     folder.mkdir(exist_ok=True)
     name = time.strftime("%Y%m%dT%H%M%SZ", time.gmtime(drill.began))
     write_file(folder / f"{name}.json", as_json(report))

@@ -18,6 +18,7 @@ from pgregent.config.connection_strings import (
     connection_string,
 )
 from pgregent.core.errors import Refused
+lazy from pgregent.hosts.services import CA, MANIFEST, READ_ONLY_PORT, READ_WRITE_PORT
 
 
 @click.command(
@@ -125,8 +126,6 @@ def _all_members(statuses: Statuses, read_only: bool) -> Destination:
 
 def _installed_proxies(target: Target, read_only: bool) -> Destination | None:
     """Return every member's HAProxy, also of members that are down, if `init` made the file."""
-    from pgregent.hosts.services import CA, MANIFEST, READ_ONLY_PORT, READ_WRITE_PORT
-
     if not (isinstance(target.origin, Path) and (target.origin.parent / MANIFEST).exists()):
         return None
     port = READ_ONLY_PORT if read_only else READ_WRITE_PORT

@@ -7,6 +7,7 @@ from pathlib import Path
 from typing import Any, cast
 
 import click
+lazy import yaml
 
 from pgregent.cli.help_text import Command
 from pgregent.cli.options import confirm, force_option
@@ -26,6 +27,8 @@ from pgregent.client.dynamic_config import (
 from pgregent.client.output import as_yaml
 from pgregent.client.target import Target
 from pgregent.core.errors import Refused
+lazy from pgregent.agent.dynamic_config import merge_patch
+lazy from pgregent.config.yaml_document import parse_value, parse_yaml
 
 
 @click.command(
@@ -120,8 +123,6 @@ def edit_config(
     The command then checks each member, and warns of whatever overrides or delays the change. The
     exit code is still 0, but 1 if --add-hba or --remove-hba may not be in effect on every member.
     """
-    from pgregent.agent.dynamic_config import merge_patch
-
     stored = read_stored(target)
     pairs = (*settings, *(f"postgresql.parameters.{pair.lstrip()}" for pair in parameters))
     after = stored.config if replace_file is None else merge_patch({}, read_mapping(replace_file))
@@ -214,10 +215,6 @@ def _with_value(section: Mapping[str, Any], keys: Sequence[str], value: object) 
 
 
 def _parse_value(key: str, text: str) -> object:
-    import yaml
-
-    from pgregent.config.yaml_document import parse_value
-
     try:
         value: object = parse_value(text)
     except yaml.YAMLError, ValueError, RecursionError:
@@ -237,8 +234,6 @@ def read_mapping(file: str) -> dict[str, Any]:
 
 def parse_mapping(text: str, where: str) -> dict[str, Any]:
     """Parse the YAML mapping in `text`. Raises Refused, naming `where` as the source."""
-    from pgregent.config.yaml_document import parse_yaml
-
     document = parse_yaml(text)
     if mistakes := (*document.errors, *document.duplicates):
         raise Refused("\n".join(mistake.format(where) for mistake in mistakes))

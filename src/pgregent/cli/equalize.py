@@ -7,6 +7,7 @@ from pgregent.cli.options import confirm, force_option
 from pgregent.cli.target import target_options
 from pgregent.client.output import listed
 from pgregent.client.target import Target
+lazy from pgregent.comparison.equalize import carry_out, make_plan, report_rest
 
 
 @click.command(
@@ -49,8 +50,6 @@ def command(target: Target, settings: tuple[str, ...], upstream: bool, force: bo
 
     Exit code 1 if a difference remains; the command prints the next step for each.
     """
-    from pgregent.comparison.equalize import carry_out, make_plan, report_rest
-
     names = [name.lower() for name in settings]
     plan = make_plan(target, names, of_upstream=upstream)
     if plan.steps:

@@ -11,6 +11,10 @@ from click.core import ParameterSource
 from pgregent.cli.help_text import Command
 from pgregent.cli.values import HOLD_TIMEOUT
 from pgregent.core.errors import Refused
+lazy from pgregent.gate.main import GateOptions, run_gate
+lazy from pgregent.hosts import gate_service
+lazy from pgregent.up import gate as gate_of_up
+lazy from pgregent.up.cluster_dir import open_cluster
 
 _FILE = click.Path(path_type=Path)
 _HOST = r"(?P<host>\[[0-9a-fA-F:.]+\]|[\w-]{1,63}(?:\.[\w-]{1,63})*\.?)"
@@ -134,21 +138,14 @@ def command(
     for name in ("listen_pooler", "listen_status"):
         given = options[name]
         options[name] = _address(f"--{name.replace('_', '-')}", given) if given else None
-    from pgregent.gate.main import GateOptions, run_gate
-
     checked = GateOptions(agents=agents, listen=read_write, listen_read_only=read_only, **options)
     if install:
-        from pgregent.hosts import gate_service
-
         gate_service.install(checked, click.echo)
     else:
         run_gate(checked)
 
 
 def _run_in_directory(directory: str) -> None:
-    from pgregent.up.cluster_dir import open_cluster
-    from pgregent.up import gate as gate_of_up
-
     context = click.get_current_context()
     sources = [context.get_parameter_source(name) for name in context.params.keys() - {"directory"}]
     if ParameterSource.COMMANDLINE in sources:

@@ -1,6 +1,7 @@
 """`pgregent haproxy`: generate haproxy.cfg, and run the HAProxy watcher."""
 
 from typing import Any
+lazy import socket
 
 import click
 
@@ -8,6 +9,13 @@ from pgregent.cli.help_text import Group
 from pgregent.cli.member_files import files_argument, output_option, port_option, write_output
 from pgregent.cli.values import HOLD_TIMEOUT
 from pgregent.core.errors import Refused
+lazy from pgregent.api.tls import client_context
+lazy from pgregent.config.downtime import common_hold_timeout
+lazy from pgregent.core.types.settings import site_key
+lazy from pgregent.entry.haproxy import Entry, render
+lazy from pgregent.hosts.haproxy import agents_tls, nodes_of
+lazy from pgregent.hosts.member_files import load_members, watcher_keys
+lazy from pgregent.watchers.haproxy import run_watch
 
 _socket_option = click.option(
     "--socket",
@@ -65,11 +73,6 @@ def config_command(
     **listening: Any,
 ) -> None:
     """Generate haproxy.cfg."""
-    from pgregent.config.downtime import common_hold_timeout
-    from pgregent.entry.haproxy import Entry, render
-    from pgregent.hosts.haproxy import agents_tls, nodes_of
-    from pgregent.hosts.member_files import load_members
-
     configs = load_members(files)
     if hold is None:
         hold = common_hold_timeout(files, configs, ", or --hold")
@@ -104,12 +107,6 @@ def watch_command(
     the new one as soon as it accepts writes. Without it, HAProxy's health checks do the same, with
     more write downtime. It runs in the foreground.
     """
-    from pgregent.api.tls import client_context
-    from pgregent.core.types.settings import site_key
-    from pgregent.hosts.haproxy import nodes_of
-    from pgregent.hosts.member_files import load_members, watcher_keys
-    from pgregent.watchers.haproxy import run_watch
-
     configs = load_members(files)
     sites = sorted({config.site for config in configs if config.site})
     if site and site_key(site) not in map(site_key, sites):
@@ -122,8 +119,6 @@ def watch_command(
 
 def has_ipv6() -> bool:
     """True if this machine's kernel supports IPv6."""
-    import socket
-
     try:
         socket.socket(socket.AF_INET6).close()
     except OSError:

@@ -4,13 +4,11 @@ their paths."""
 import inspect
 import re
 from collections.abc import Mapping
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 import click
 from click.types import StringParamType
-
-if TYPE_CHECKING:
-    from click.shell_completion import CompletionItem
+lazy from click.shell_completion import CompletionItem
 
 _NAMES_A_PATH = re.compile(r"FILE|DIR|PATH|FOLDER|CONFIG|OUT\b")
 
@@ -21,8 +19,6 @@ class _PathText(StringParamType):
     def shell_complete(
         self, ctx: click.Context, param: click.Parameter, incomplete: str
     ) -> list[CompletionItem]:
-        from click.shell_completion import CompletionItem
-
         return [CompletionItem(incomplete, type="file")]
 
 

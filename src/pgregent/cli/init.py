@@ -7,6 +7,7 @@ import click
 
 from pgregent.cli.help_text import Command
 from pgregent.cli.options import failover_timeout_option, keep_option, wal_segment_size_option
+lazy from pgregent.hosts import cluster_checks, cluster_file, folders, second_site, sites
 
 
 @click.command(
@@ -168,8 +169,6 @@ def command(
     DIR/cluster.yml. It keeps the passwords, the CA, the DCS servers, and your changes in the
     folders.
     """
-    from pgregent.hosts import cluster_checks, cluster_file, folders, second_site, sites
-
     directory = Path(output)
     request = cluster_file.Request(**given)
     before = cluster_file.read(directory)

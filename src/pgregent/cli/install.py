@@ -8,6 +8,11 @@ import click
 from pgregent.cli.help_text import Command
 from pgregent.cli.options import accept_change_option, confirm, force_option, keep_option
 from pgregent.core.errors import Refused, Unavailable
+lazy from pgregent.client.dynamic_config import find_unapplied, format_unapplied
+lazy from pgregent.client.target import Source, target_from
+lazy from pgregent.hosts.steps import check_result, plan
+lazy from pgregent.migration.conversion import installation
+lazy from pgregent.migration.second_site.link import plan_link
 
 
 @click.command(
@@ -65,10 +70,6 @@ def command(
     PostgreSQL or HAProxy. It fails if the agent does not start or rejects its new file, and warns
     of PostgreSQL's settings that are not in effect.
     """
-    from pgregent.hosts.steps import check_result, plan
-    from pgregent.migration.conversion import installation
-    from pgregent.migration.second_site.link import plan_link
-
     if close_proxies and keep_proxies_open:
         raise Refused("--close-proxies and --keep-proxies-open exclude each other; omit one")
     wish = "closed" if close_proxies else "kept" if keep_proxies_open else None
@@ -107,9 +108,6 @@ def command(
 def check_reload(file: Path, name: str) -> None:
     """Ask the agent for the result of a reload, because systemd only sends a signal. Raises
     Unavailable if the agent has rejected `file`."""
-    from pgregent.client.dynamic_config import find_unapplied, format_unapplied
-    from pgregent.client.target import Source, target_from
-
     try:
         found = find_unapplied(target_from(Source(file), None), {name: True}, dynamic=False)
     except (Refused, Unavailable) as error:

@@ -10,6 +10,17 @@ from pgregent.cli.help_text import Group
 from pgregent.cli.values import HOLD_TIMEOUT, VOLUME_SIZE, duration
 from pgregent.core.errors import Refused
 from pgregent.kubernetes.credentials import Credentials
+lazy from pgregent.cli.backup import take_backup, test_backup
+lazy from pgregent.cli.edit_config import read_mapping
+lazy from pgregent.kubernetes import access, protection, volumes
+lazy from pgregent.kubernetes.api_server import ApiServer
+lazy from pgregent.kubernetes.chart_values import parse_image_change, read_values
+lazy from pgregent.kubernetes.gate import run_gate
+lazy from pgregent.kubernetes.image_check.check import require_fitting_image
+lazy from pgregent.kubernetes.node_site import read_site, save_site
+lazy from pgregent.kubernetes.release import Members, Release, check_user
+lazy from pgregent.kubernetes.stateful_set import keep_immutable_fields
+lazy from pgregent.kubernetes.update import update_release
 
 _CREDENTIALS = "/etc/pgregent-client"
 _WAIT_S = 300.0
@@ -56,9 +67,6 @@ def gate(release: str, directory: Path, hold_timeout: float | None, site_file: P
     Port 5432 leads to the primary, and port 5433 to the standbys. The ports open when the first
     agent has answered. A change of primary closes all sessions on the old primary.
     """
-    from pgregent.kubernetes.gate import run_gate
-    from pgregent.kubernetes.node_site import read_site
-
     own_site = read_site(site_file) if site_file else ""
     run_gate(release, Credentials(directory), hold_timeout, own_site)
 
@@ -86,8 +94,6 @@ def site(file: Path, node: str, label: str, value: str) -> None:
 
     An existing FILE is kept, so that a pod can start again without the API server.
     """
-    from pgregent.kubernetes.node_site import save_site
-
     click.echo(f"the site is {save_site(file, node, label, value)}")
 
 
@@ -138,11 +144,6 @@ def update(
     the new pods are stored after those. The command can be repeated; exit code 0 means that nothing
     is outdated.
     """
-    from pgregent.cli.edit_config import read_mapping
-    from pgregent.kubernetes.chart_values import read_values
-    from pgregent.kubernetes.release import Release, check_user
-    from pgregent.kubernetes.update import update_release
-
     check_user()
     wanted = read_mapping(str(dynamic_config))
     with tempfile.TemporaryDirectory() as directory:
@@ -172,10 +173,6 @@ def check_image(release: str, change: str) -> None:
     The command compares the image's major versions, libraries and collations with those that the
     running members use, and changes nothing. If no member runs, it succeeds with a warning.
     """
-    from pgregent.kubernetes.chart_values import parse_image_change
-    from pgregent.kubernetes.image_check.check import require_fitting_image
-    from pgregent.kubernetes.release import Release, check_user
-
     wanted = parse_image_change(change)
     check_user()
     require_fitting_image(Release(release, Credentials(Path(_CREDENTIALS)), _API_WAIT_S), wanted)
@@ -201,10 +198,6 @@ def check_image(release: str, change: str) -> None:
 )
 def prepare(release: str, stateful_set: str | None, question: str) -> None:
     """Protect the claims and Secrets of the Helm release RELEASE from Argo CD's pruning."""
-    from pgregent.kubernetes import access, protection
-    from pgregent.kubernetes.release import Release
-    from pgregent.kubernetes.stateful_set import keep_immutable_fields
-
     try:
         spec = dict(json.loads(stateful_set or "{}"))
     except TypeError, ValueError:
@@ -233,9 +226,6 @@ def grow(release: str, size: str, member: str | None) -> None:
 
     The command only requests the size: `kubectl get pvc` shows when the volumes have grown.
     """
-    from pgregent.kubernetes import volumes
-    from pgregent.kubernetes.api_server import ApiServer
-
     api = ApiServer()
     if member:
         members = [member]
@@ -261,8 +251,6 @@ def grow(release: str, size: str, member: str | None) -> None:
 )
 def backup(release: str, directory: Path, kind: str) -> None:
     """Have the agents of the Helm release RELEASE take or test a backup."""
-    from pgregent.cli.backup import take_backup, test_backup
-    from pgregent.kubernetes.release import Members, Release
 
     def with_primary(members: Members) -> Members:
         members.leader_status()

@@ -7,9 +7,10 @@ import os
 import re
 import sys
 from collections.abc import Mapping
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 import click
+lazy from click.shell_completion import CompletionItem
 
 from pgregent import __version__
 from pgregent.cli.terminal import Program
@@ -17,9 +18,7 @@ from pgregent.config.closest_name import did_you_mean
 from pgregent.core.errors import Refused, Unavailable
 from pgregent.manual.references import ROUTE, folder
 from pgregent.ports.time_limits import timeout_factor
-
-if TYPE_CHECKING:
-    from click.shell_completion import CompletionItem
+lazy from pgregent.report.runtime import runtime_versions
 
 Entries = Mapping[str, tuple[str, str]]
 """Each command's module and function (by default `command`), and its summary. A test compares the
@@ -153,8 +152,6 @@ class Commands(Program, click.Group):
 
     def shell_complete(self, ctx: click.Context, incomplete: str) -> list[CompletionItem]:
         """Complete a command's name without importing the commands, or else an option."""
-        from click.shell_completion import CompletionItem
-
         names = [
             CompletionItem(name, help=summary)
             for name, (_, summary) in self.modules.items()
@@ -214,8 +211,6 @@ def _show_versions(context: click.Context, _option: click.Parameter, is_given: b
     """Programs parse the standard output, so it has only pgregent's own version."""
     if not is_given or context.resilient_parsing:
         return
-    from pgregent.report.runtime import runtime_versions
-
     click.echo(f"pgregent, version {__version__}")
     for program, version in runtime_versions().items():
         click.echo(f"{program} {version}", err=True)

@@ -6,6 +6,7 @@ from typing import Any
 import click
 
 from pgregent.core.errors import Refused
+lazy from pgregent.up.cluster_dir import write_file
 
 files_argument = click.argument(
     "files",
@@ -34,8 +35,6 @@ def port_option(name: str, default: int | tuple[int], help_text: str) -> Any:
 
 def write_output(text: str, output: str | None) -> None:
     """Write the generated file to `output`, or print it. Raises Refused."""
-    from pgregent.up.cluster_dir import write_file
-
     if output is None:
         click.echo(text, nl=False)
         return

@@ -5,6 +5,9 @@ from collections.abc import Callable, Mapping, Sequence
 from typing import Any
 
 import click
+lazy from rich import box
+lazy from rich.console import Console
+lazy from rich.table import Table
 
 from pgregent.cli.terminal import as_printed, echo_data
 from pgregent.cli.values import FAILOVER_TIMEOUT, WAL_SEGMENT_SIZE, duration
@@ -101,10 +104,6 @@ def print_rows(form: str, columns: Sequence[str], rows: Sequence[Mapping[str, An
 
 
 def print_table(title: str, columns: Sequence[str], rows: Sequence[Mapping[str, Any]]) -> None:
-    from rich import box
-    from rich.console import Console
-    from rich.table import Table
-
     table = Table(title=title, title_justify="left", box=box.ASCII2)
     for column in columns:
         numeric = column == "TL" or column.endswith(("LSN", "Lag", "Term"))

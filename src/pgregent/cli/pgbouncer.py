@@ -3,12 +3,18 @@
 import re
 from pathlib import Path
 from typing import Any
+lazy import socket
 
 import click
 
 from pgregent.cli.help_text import Group
 from pgregent.cli.member_files import files_argument, output_option, port_option, write_output
 from pgregent.core.errors import Refused
+lazy from pgregent.api.tls import client_context
+lazy from pgregent.config.downtime import common_hold_timeout
+lazy from pgregent.entry.pgbouncer import Pooler, render
+lazy from pgregent.hosts.member_files import load_members, watcher_keys
+lazy from pgregent.watchers.pgbouncer import run_watch
 
 _HOST = r"[\w.:-]+"
 _ABSOLUTE = r"/.*(?<!\s)", "an absolute path"
@@ -79,10 +85,6 @@ def config_command(files: tuple[str, ...], output: str | None, **settings: Any) 
 
     PgBouncer pools transactions, and connects to the entry point, which finds the primary.
     """
-    from pgregent.config.downtime import common_hold_timeout
-    from pgregent.entry.pgbouncer import Pooler, render
-    from pgregent.hosts.member_files import load_members
-
     for key, (pattern, expected) in _SETTINGS.items():
         if settings[key] is not None:
             _check(f"--{key.replace('_', '-')}", settings[key], pattern, expected)
@@ -109,12 +111,6 @@ def watch_command(files: tuple[str, ...], port: int, socket_dir: str, name: str 
     its PgBouncer. Clients then wait instead of failing. Run one watcher next to each PgBouncer, as
     PgBouncer's user. It runs in the foreground.
     """
-    import socket
-
-    from pgregent.api.tls import client_context
-    from pgregent.hosts.member_files import load_members, watcher_keys
-    from pgregent.watchers.pgbouncer import run_watch
-
     name = f"{socket.gethostname()}:{port}" if name is None else name
     _check("--name", name, r"[\w.:-]{1,100}", "at most 100 letters, digits and . : _ -")
     configs = load_members(files)

@@ -18,6 +18,9 @@ from pgregent.core.errors import Refused, Unavailable
 from pgregent.core.reports.verdict import RELEASE_COMMAND
 from pgregent.messages.operations import RemoveMember
 from pgregent.messages.status import Status
+lazy from pgregent.config.load import parse_stored
+lazy from pgregent.config.sections.slots import ANY, ignored_names, physical_slots
+lazy from pgregent.postgres.server_config import member_slot_name
 
 _TIMEOUT_S = 30.0
 
@@ -127,10 +130,6 @@ def _end_strict_mode(target: Target) -> None:
 
 def _warn_of_kept_slot(target: Target, name: str, status: Status) -> None:
     """Raises Refused, Unavailable."""
-    from pgregent.config.load import parse_stored
-    from pgregent.config.sections.slots import ANY, ignored_names, physical_slots
-    from pgregent.postgres.server_config import member_slot_name
-
     dynamic = parse_stored(json.dumps(read_stored(target).config), "the dynamic configuration").dcs
     register = status["register"]
     slot = member_slot_name(name, is_plain=register is None or register.get("plain_slots", False))

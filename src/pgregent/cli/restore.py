@@ -13,6 +13,7 @@ from pgregent.cli.target import target_options
 from pgregent.client.target import Target, poll_agents_or_fail
 from pgregent.core.errors import Refused, Unavailable
 from pgregent.core.reasons import code_of
+lazy from pgregent.cli import restore_copy
 
 
 def _not_empty(context: click.Context, option: click.Parameter, value: str | None) -> str:
@@ -178,8 +179,6 @@ def command(
             raise Refused(
                 "--copy changes no cluster: omit --undo, --stopped and --original-is-gone"
             )
-        from pgregent.cli import restore_copy
-
         restore_copy.run(target, request, copy, member=member, check=check)
         return
     statuses = poll_agents_or_fail(target)

@@ -15,6 +15,7 @@ from pgregent.core.types.problem_kinds import REPLACED
 from pgregent.core.types.register import REHEARSAL, REPLACEMENT
 from pgregent.messages.operations import PromotionKind
 from pgregent.standby_cluster import promotion, rehearsal
+lazy from pgregent.config.sections.standby_cluster import has_port
 
 
 @click.command(
@@ -207,8 +208,6 @@ def demote_cluster(target: Target, force: bool, **options: object) -> None:
 
     A rehearsal needs no options: its commits are discarded, and it follows its former upstream.
     """
-    from pgregent.config.sections.standby_cluster import has_port
-
     given = {name: value for name, value in options.items() if value is not None}
     if not given and rehearsal.is_announced(statuses := poll_agents_or_fail(target)):
         _end_rehearsal(target, statuses, force)

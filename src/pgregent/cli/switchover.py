@@ -21,6 +21,7 @@ from pgregent.client.unlogged import endangered_tables, primary_checks_losses, r
 from pgregent.comparison.client import warn_of_differences
 from pgregent.core.errors import Refused, Unavailable
 from pgregent.core.reasons import UNLOGGED_REMEDY
+lazy from pgregent.cli.accept_loss import accept_loss as make_primary
 
 _empty_option = click.option(
     "--empty-unlogged-tables",
@@ -195,8 +196,6 @@ def failover(
     lost too. The command shows what would be lost, as far as is known, before it asks.
     """
     if accept_loss:
-        from pgregent.cli.accept_loss import accept_loss as make_primary
-
         make_primary(target, candidate, force)
         return
     statuses = poll_agents_or_fail(target)

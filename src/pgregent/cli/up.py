@@ -7,6 +7,11 @@ import click
 
 from pgregent.cli.help_text import Command
 from pgregent.cli.options import dir_option, failover_timeout_option, wal_segment_size_option
+lazy from pgregent.up.cluster_dir import resolve_dir
+lazy from pgregent.up.event_log import JsonPrinter, PrettyPrinter
+lazy from pgregent.up.plan import UpOptions
+lazy from pgregent.up.prepare import prepare
+lazy from pgregent.up.running import run_cluster
 
 
 @click.command(
@@ -81,12 +86,6 @@ def command(
     failover would work. While no failover is possible yet, it prints `writable` with the connection
     string, and then what is missing.
     """
-    from pgregent.up.cluster_dir import resolve_dir
-    from pgregent.up.event_log import JsonPrinter, PrettyPrinter
-    from pgregent.up.plan import UpOptions
-    from pgregent.up.prepare import prepare
-    from pgregent.up.running import run_cluster
-
     if wished["bin_dir"] is not None:
         wished["bin_dir"] = Path(wished["bin_dir"]).expanduser().absolute()
     cluster, lock = prepare(resolve_dir(directory_argument, directory), UpOptions(**wished))

@@ -13,6 +13,7 @@ from pgregent.client.target import Target
 from pgregent.core.errors import Refused
 from pgregent.upgrade.client import major, minor, rebuild, rollback, sort_orders
 from pgregent.upgrade.client.checks import check_members, print_notes
+lazy from pgregent.postgres.process import installation
 
 
 @click.command(
@@ -150,8 +151,6 @@ def _bin_dir(target: Target, given: str) -> str:
     path = Path(os.path.abspath(os.path.expanduser(given)))
     if target.directory is None:
         return str(path)
-    from pgregent.postgres.process import installation
-
     try:
         path = installation.find_bin_dir(path)
     except Refused as refused:

@@ -7,6 +7,7 @@ import click
 
 from pgregent.cli.help_text import Command, Group
 from pgregent.core.errors import Refused
+lazy from pgregent.postgres.archive import directory as wal_archive
 
 _EXIT_FAILED = 1
 _EXIT_ABSENT = 1
@@ -70,8 +71,6 @@ def push(archive: str, system_id: int | None, path: str) -> None:
     Succeeds if the archive already has an identical file. Exit code 1: the file was not archived,
     and PostgreSQL retries.
     """
-    from pgregent.postgres.archive import directory as wal_archive
-
     try:
         note = wal_archive.push(archive, path, system_id)
     except Refused as error:
@@ -100,8 +99,6 @@ def fetch(archive: str, system_id: int | None, name: str, path: str) -> None:
     Exit code 1: the file is not in the archive, or an error occurred on a standby, which retries.
     Exit code 200: any other error; PostgreSQL aborts recovery instead of completing it too early.
     """
-    from pgregent.postgres.archive import directory as wal_archive
-
     # Ctrl-C reaches all processes of a terminal, and click would exit with 1: "not in the archive".
     signal.signal(signal.SIGINT, signal.SIG_DFL)
     try:

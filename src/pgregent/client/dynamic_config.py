@@ -16,6 +16,8 @@ from pgregent.client.target import Target, poll_agents_or_fail
 from pgregent.core.errors import Refused, Unavailable
 from pgregent.core.types.unapplied import LOCAL, OVERRIDDEN, Unapplied
 from pgregent.messages.configuration import EditConfig, FindUnapplied, ShowConfig
+lazy from pgregent.config.downtime import timing_warnings
+lazy from pgregent.config.load import parse_stored
 
 STORE_S = 30.0
 """Seconds to wait for the agent, which validates the parameters with PostgreSQL."""
@@ -95,9 +97,6 @@ def find_unapplied(
 
 def stored_warnings(before: Mapping[str, Any], after: Mapping[str, Any]) -> list[str]:
     """Return the warnings that a change of the configuration has added."""
-    from pgregent.config.downtime import timing_warnings
-    from pgregent.config.load import parse_stored
-
     with suppress(Refused):  # The agent has accepted it, and may be of a newer release.
         old, new = (
             parse_stored(json.dumps(one), "the dynamic configuration") for one in (before, after)

@@ -4,6 +4,8 @@ import sys
 import time
 from collections.abc import Iterable
 
+lazy import yaml
+
 _YAML_WIDTH = 200
 
 
@@ -47,8 +49,6 @@ class Steps:
 
 def as_yaml(value: object) -> str:
     """Return the value as YAML for people to read and edit."""
-    import yaml
-
     return yaml.safe_dump(value, sort_keys=False, allow_unicode=True, width=_YAML_WIDTH)
 
 

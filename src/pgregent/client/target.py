@@ -8,7 +8,6 @@ from collections.abc import AsyncGenerator, Callable, Mapping
 from contextlib import asynccontextmanager, suppress
 from dataclasses import dataclass
 from pathlib import Path
-from typing import TYPE_CHECKING
 
 from pgregent.adapters.peers.keys import derive_keys
 from pgregent.api.client import FORECAST_S, TIMEOUT_S, Statuses, fetch_statuses, with_checked_dcs
@@ -20,9 +19,13 @@ from pgregent.ports.dcs import Dcs
 from pgregent.ports.keyring import Key
 from pgregent.ports.time_limits import time_limit
 from pgregent.up.cluster_dir import ClusterDir, open_cluster, resolve_dir
-
-if TYPE_CHECKING:
-    from pgregent.config.schema import AgentConfig
+lazy from pgregent.agent.open_dcs import keys, open_dcs
+lazy from pgregent.api.tls import anonymous_context, client_context
+lazy from pgregent.config.client import load_client
+lazy from pgregent.config.environment import apply_environment
+lazy from pgregent.config.files import read_document
+lazy from pgregent.config.load import load
+lazy from pgregent.config.schema import AgentConfig
 
 INSTALLED_FILE = "/etc/pgregent/agent.yml"
 Agents = Mapping[str, tuple[str, int]]
@@ -106,9 +109,6 @@ def file_from_environment() -> str | None:
 
 
 def _has_scope(path: Path) -> bool:
-    from pgregent.config.environment import apply_environment
-    from pgregent.config.files import read_document
-
     document = read_document(path)
     apply_environment(document, os.environ)
     return document.at(("scope",)) is not None
@@ -116,8 +116,6 @@ def _has_scope(path: Path) -> bool:
 
 def target_from(source: Source, cluster: str | None) -> Target:
     """Return the cluster of this name, or else the one that the source names. Raises Refused."""
-    from pgregent.config.client import load_client
-
     client = load_client(source.path, os.environ, cluster, source.dcs_url)
     config = client.config
     agents: dict[str, tuple[str, int]] = {
@@ -155,8 +153,6 @@ def target_from(source: Source, cluster: str | None) -> Target:
 
 async def _unconverted_host(config: AgentConfig) -> str:
     """Return the host of the server that is yet to be converted; else "". Raises Unavailable."""
-    from pgregent.agent.open_dcs import keys
-
     existing = config.bootstrap.existing_server
     if existing is None or config.bootstrap.method is not None:
         return ""
@@ -166,8 +162,6 @@ async def _unconverted_host(config: AgentConfig) -> str:
 
 
 def _tls_context(config: AgentConfig, insecure: bool) -> ssl.SSLContext | None:
-    from pgregent.api.tls import anonymous_context, client_context
-
     ctl = config.ctl.model_copy(update={"insecure": insecure or config.ctl.insecure})
     certfile = config.restapi.certfile or ctl.certfile
     if certfile is not None:
@@ -178,8 +172,6 @@ def _tls_context(config: AgentConfig, insecure: bool) -> ssl.SSLContext | None:
 
 def _login_of_up(cluster: ClusterDir) -> dict[str, str]:
     """Return the header of the first readable agent.yml, in which the user may have changed it."""
-    from pgregent.config.load import load
-
     for node in cluster.nodes:
         with suppress(Refused):
             return _login_header(load(cluster.agent_file(node.name), os.environ).config)
@@ -197,8 +189,6 @@ def _login_header(config: AgentConfig) -> dict[str, str]:
 @asynccontextmanager
 async def opened_dcs(config: AgentConfig, client: str = "") -> AsyncGenerator[Dcs]:
     """Open the DCS for the block, by default under a name of this process. Raises Refused."""
-    from pgregent.agent.open_dcs import open_dcs
-
     dcs = await open_dcs(config, client or f"cli-{os.getpid()}")
     try:
         yield dcs
@@ -208,8 +198,6 @@ async def opened_dcs(config: AgentConfig, client: str = "") -> AsyncGenerator[Dc
 
 async def read_urls_from_dcs(config: AgentConfig) -> dict[str, str]:
     """Return the REST URL of each member that has a key in the DCS. Raises Unavailable."""
-    from pgregent.agent.open_dcs import keys
-
     async with opened_dcs(config) as dcs:
         values = await dcs.read(keys(config).members)
     records = (decode(Record, value.value, f"the DCS key {key}") for key, value in values.items())

@@ -44,6 +44,7 @@ from pgregent.postgres.process import upgraded_bin_dir
 from pgregent.postgres.process.guard_client import is_guard_running
 from pgregent.postgres.server_config import ServerConfig
 from pgregent.postgres.storage import tablespaces
+lazy from pgregent.migration.conversion.waiting import wait_for_cluster
 
 log = logging.getLogger("pgregent")
 
@@ -60,8 +61,6 @@ def _lock_and_run(loaded: Loaded, load_config: Callable[[], Loaded]) -> int:
     configure_log(config.log)
     log_config_warnings(loaded.warnings, loaded.harmless)
     if config.bootstrap.existing_server is not None:
-        from pgregent.migration.conversion.waiting import wait_for_cluster
-
         config = wait_for_cluster(config, lambda: load_config().config)
     _check_mount_point(config.postgresql.data_dir)
     if watchdog_problem := watchdog_error(config):

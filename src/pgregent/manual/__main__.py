@@ -5,6 +5,7 @@ import sys
 
 from pgregent.manual.names import STYLE, path_of, style_sheet
 from pgregent.manual.references import EXIT_NOT_FOUND, FILES
+lazy from pgregent.manual.render import render
 
 _NICENESS = 10
 
@@ -18,8 +19,6 @@ def main(name: str) -> int:
     elif (path := path_of(name)) is None:
         return EXIT_NOT_FOUND
     elif path.endswith(".md"):
-        from pgregent.manual.render import render
-
         content = render(path).encode()
     else:
         content = (FILES / path).read_bytes()

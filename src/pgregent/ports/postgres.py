@@ -7,16 +7,14 @@ not known whether it was; the agent checks again either way.
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field
 from enum import Enum
-from typing import TYPE_CHECKING, Protocol
+from typing import Protocol
 
 from pgregent.core.errors import Refused
 from pgregent.core.types.missing_wal import MissingWal
 from pgregent.core.types.observation import Postgres
 from pgregent.core.types.register import Position, Restore, Upgrade
-
-if TYPE_CHECKING:  # Every command that reads a configuration file loads this module.
-    from pgregent.core.effects import FindLosses
-    from pgregent.core.events import LossesFound, Promoted, Sealed, SuspensionChanged, Upgraded
+lazy from pgregent.core.effects import FindLosses
+lazy from pgregent.core.events import LossesFound, Promoted, Sealed, SuspensionChanged, Upgraded
 
 FOLLOWED = "the other cluster"
 """The name of the Upstream that a standby cluster follows."""

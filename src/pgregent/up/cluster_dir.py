@@ -22,6 +22,7 @@ from pgregent.config.connection_strings import Destination, connection_string
 from pgregent.core.errors import Refused
 from pgregent.ports.keyring import AgentKeys, Secrets
 from pgregent.utilities.atomic_files import fsync_dir
+lazy from pgregent.config.load import load
 
 FORMAT = 1
 DEFAULT_DIR = "pgregent-data"
@@ -158,8 +159,6 @@ class ClusterDir:
     def keys(self) -> AgentKeys:
         """Return the agents' keys. They come from the first readable agent.yml, because the user
         may have changed its secrets."""
-        from pgregent.config.load import load
-
         for node in self.nodes:
             with contextlib.suppress(Refused):
                 return derive_keys(load(self.agent_file(node.name), os.environ).config.secrets)

@@ -10,6 +10,9 @@ from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any, TextIO, cast
 
+lazy from rich.console import Console
+lazy from rich.text import Text
+
 from pgregent.history.decisions.entries import length_of
 from pgregent.messages import events
 from pgregent.utilities.json_objects import parse_object
@@ -95,16 +98,12 @@ class PrettyPrinter:
     """Prints one line of text per event. On a terminal, progress overwrites a status line."""
 
     def __init__(self) -> None:
-        from rich.console import Console
-
         self._console = Console(highlight=False, markup=False, soft_wrap=True)
         self._status = self._console.status("starting") if self._console.is_terminal else None
         self._pipe_closed = False
         self._printed_at: dict[tuple[str, str], float] = {}
 
     def show(self, event: Event) -> None:
-        from rich.text import Text
-
         kind = str(event.get("event", "?"))
         why = str(event.get("why", ""))
         if kind == "progress" and self._status is not None:

@@ -1,16 +1,25 @@
 """`pgregent config check`: validate configuration files, and summarize them."""
 
 import os
-from typing import TYPE_CHECKING
 
 import click
 
 from pgregent.cli.help_text import Group
 from pgregent.core.errors import Refused
-
-if TYPE_CHECKING:
-    from pgregent.cli.config.check import CheckResult
-    from pgregent.config.schema import AgentConfig
+lazy from pgregent.cli.config.check import CheckResult, check_file
+lazy from pgregent.cli.config.explain import explain as explain_settings
+lazy from pgregent.config.addresses import check_distinct_addresses
+lazy from pgregent.config.default_mode import (
+    describe_default_mode,
+    uses_default_mode,
+    with_default_mode,
+)
+lazy from pgregent.config.downtime import HAPROXY_NOTE, TAKEOVER_NOTE, estimate_downtime
+lazy from pgregent.config.load import format_errors
+lazy from pgregent.config.schema import AgentConfig
+lazy from pgregent.config.timers import member_timing
+lazy from pgregent.core.reports.tolerance import describe_tolerance
+lazy from pgregent.postgres.storage import tablespaces
 
 
 @click.group("config", cls=Group)
@@ -47,10 +56,6 @@ def check(files: tuple[str, ...], explain: bool) -> None:
     As for `pgregent agent`, FILE may be a directory, and environment variables override it. Exit
     code 2 if a file has errors, or if two members have the same address.
     """
-    from pgregent.cli.config.check import check_file
-    from pgregent.config.addresses import check_distinct_addresses
-    from pgregent.config.load import format_errors
-
     errors: list[str] = []
     configs: dict[str, AgentConfig] = {}
     for file in files:
@@ -78,9 +83,6 @@ def check(files: tuple[str, ...], explain: bool) -> None:
 
 
 def _print_summary(file: str, result: CheckResult, config: AgentConfig) -> None:
-    from pgregent.config.default_mode import describe_default_mode, uses_default_mode
-    from pgregent.postgres.storage import tablespaces
-
     click.echo(f"{file}: member {config.name} of {config.scope}")
     click.echo(
         f"  DCS         {_describe_dcs(config)}, keys under {config.namespace}/{config.scope}"
@@ -102,8 +104,6 @@ def _print_summary(file: str, result: CheckResult, config: AgentConfig) -> None:
 
 
 def _print_settings(result: CheckResult, config: AgentConfig) -> None:
-    from pgregent.cli.config.explain import explain as explain_settings
-
     click.echo(
         "  settings; for an existing cluster's dynamic configuration, run `pgregent show-config`:"
     )
@@ -112,10 +112,6 @@ def _print_settings(result: CheckResult, config: AgentConfig) -> None:
 
 
 def _print_downtime(config: AgentConfig) -> None:
-    from pgregent.config.default_mode import with_default_mode
-    from pgregent.config.downtime import HAPROXY_NOTE, TAKEOVER_NOTE, estimate_downtime
-    from pgregent.config.timers import member_timing
-
     dcs = with_default_mode(config)
     click.echo("  typical write downtime with these settings, for one failure at a time:")
     for outage in estimate_downtime(member_timing(config, dcs), dcs):
@@ -137,16 +133,10 @@ def _describe_dcs(config: AgentConfig) -> str:
 
 
 def _describe_tolerance(config: AgentConfig) -> str:
-    from pgregent.config.default_mode import with_default_mode
-    from pgregent.config.timers import member_timing
-    from pgregent.core.reports.tolerance import describe_tolerance
-
     return describe_tolerance(member_timing(config, with_default_mode(config)))
 
 
 def _describe_commit_mode(config: AgentConfig) -> str:
-    from pgregent.config.default_mode import with_default_mode
-
     dcs = with_default_mode(config)
     if dcs.synchronous_mode == "off":
         return (

@@ -3,7 +3,7 @@
 import os
 from collections.abc import Iterator, Mapping
 from pathlib import Path
-from typing import TYPE_CHECKING, Any, cast
+from typing import Any, cast
 
 import click
 
@@ -12,9 +12,15 @@ from pgregent.cli.terminal import Program, echo_data
 from pgregent.core.errors import Refused
 from pgregent.ports.time_limits import time_limit
 from pgregent.utilities.tcp_ports import accepts
-
-if TYPE_CHECKING:
-    from pgregent.config.schema import AgentConfig
+lazy from pgregent.cli.config.check import check_file
+lazy from pgregent.cli.patroni_names.version import print_version
+lazy from pgregent.client.output import as_yaml
+lazy from pgregent.config.environment import apply_environment, full_config_text
+lazy from pgregent.config.files import read_document
+lazy from pgregent.config.load import format_errors
+lazy from pgregent.config.redact import HIDDEN, is_secret_name, mask_secrets
+lazy from pgregent.config.schema import AgentConfig
+lazy from pgregent.config.yaml_document import Document, parse_yaml
 
 _CONNECT_S = 2.0
 _LOOPBACK = {"*": "localhost", "0.0.0.0": "127.0.0.1", "::": "::1"}
@@ -60,8 +66,6 @@ def command(
     PATRONI_CONFIGURATION, or else consists of the variables PATRONI_….
     """
     if version:
-        from pgregent.cli.patroni_names.version import print_version
-
         print_version("patroni")
     elif validate_config:
         try:
@@ -76,10 +80,6 @@ def command(
 
 
 def _validate(file: str | None, ignore_listen_port: bool, show: bool) -> None:
-    from pgregent.cli.config.check import check_file
-    from pgregent.client.output import as_yaml
-    from pgregent.config.load import format_errors
-
     result = check_file(file, os.environ, is_being_deployed=True)
     where = result.parsed.where
     config = result.parsed.config
@@ -106,10 +106,6 @@ def _ports_in_use(config: AgentConfig) -> Iterator[tuple[str, str]]:
 
 def _as_given(file: str | None) -> object:
     """Return the file's keys with those of the environment, before any is moved or dropped."""
-    from pgregent.config.environment import apply_environment, full_config_text
-    from pgregent.config.files import read_document
-    from pgregent.config.yaml_document import Document, parse_yaml
-
     if file is None and (text := full_config_text(os.environ)[1]):
         return parse_yaml(text).value
     document = Document(value={}) if file is None else read_document(Path(file))
@@ -118,8 +114,6 @@ def _as_given(file: str | None) -> object:
 
 
 def _without_secrets(value: object, name: str = "") -> object:
-    from pgregent.config.redact import HIDDEN, is_secret_name, mask_secrets
-
     is_secret = name in ("auth", "auth_data", "key") or (is_secret_name(name) and name != "pgpass")
     match value:
         case _ if is_secret and value is not None:

@@ -16,6 +16,7 @@ from pgregent.cli.help_text import Command
 from pgregent.cli.main import COMMANDS, Commands
 from pgregent.cli.options import confirm
 from pgregent.client.variables import PATRONICTL_VARIABLE
+lazy from pgregent.client.target import Source
 
 _SHARED = {
     "topology": ("Show the replication topology.", "main"),
@@ -139,8 +140,6 @@ def command(
     ctx: click.Context, config_file: str | None, dcs_url: str | None, insecure: bool
 ) -> None:
     """Show or change a pgregent cluster with Patroni's commands. `pgregent --help` has more."""
-    from pgregent.client.target import Source
-
     default = Path(click.get_app_dir("patroni"), "patronictl.yaml")
     path = Path(config_file).absolute() if config_file else default
     is_absent = path == default and not os.access(path, os.R_OK)

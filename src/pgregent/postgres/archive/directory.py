@@ -12,10 +12,14 @@ import struct
 import time
 from contextlib import suppress
 from typing import BinaryIO, NamedTuple
+lazy from pathlib import Path
 
 from pgregent.core.errors import Refused
 from pgregent.postgres.wal.layout import CHUNK, check_segment, common_length, page_header
 from pgregent.utilities.wal_names import timeline_of
+lazy from pgregent.utilities.atomic_files import file_error
+lazy from pgregent.utilities.timeline_history import fork_point, is_stub
+lazy from pgregent.utilities.wal_names import format_lsn
 
 INCOMING = "incoming"
 """The directory for files that are still being written. Leftovers of killed runs can be found there
@@ -111,8 +115,6 @@ def _is_real_history(path: str) -> bool:
 
 
 def _is_stub(file: BinaryIO) -> bool:
-    from pgregent.utilities.timeline_history import is_stub
-
     file.seek(0)
     try:
         return is_stub(file.read())
@@ -249,11 +251,6 @@ def _rename_back(aside: str, target: str) -> None:
 def _fork_within(path: str, name: _Name, source: BinaryIO, common: int) -> str:
     """Return the LSN at which a later timeline forked from this segment's, if it is within the
     first `common` bytes; otherwise ""."""
-    from pathlib import Path
-
-    from pgregent.utilities.timeline_history import fork_point
-    from pgregent.utilities.wal_names import format_lsn
-
     here = Path(os.path.dirname(path))
     contents = (here.joinpath(history.text).read_bytes() for history in _histories(str(here)))
     forks = (fork_point(content, name.timeline) for content in contents)
@@ -417,8 +414,6 @@ def _require_system_id(system_id: int | None, path: str) -> int:
 
 
 def _refusal(error: OSError, doing: str) -> Refused:
-    from pgregent.utilities.atomic_files import file_error
-
     # An error from link or rename names both source and target.
     names = (str(name) for name in (error.filename, error.filename2) if name is not None)
     return file_error(error, ": ".join((doing, *names)))

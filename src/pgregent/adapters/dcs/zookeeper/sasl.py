@@ -11,6 +11,7 @@ from typing import Any
 
 from kazoo.exceptions import AuthFailedError, SessionClosedRequireSaslError
 from kazoo.protocol.serialization import SASL
+lazy from puresasl.client import SASLClient
 
 AUTH_FAILED = "SASL authentication failed: check the user and password in zookeeper.auth_data"
 
@@ -51,8 +52,6 @@ async def authenticate(login: Login, send: Callable[[Any], Awaitable[Any]]) -> N
 
 
 def _digest_client(login: Login) -> Any:
-    from puresasl.client import SASLClient
-
     make: Any = SASLClient
     return make(
         # Every ZooKeeper server uses this name in the digest.
