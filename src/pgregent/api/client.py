@@ -9,7 +9,7 @@ import json
 import re
 import ssl
 from collections.abc import Mapping
-from dataclasses import dataclass, field, replace
+from dataclasses import dataclass, replace
 from typing import cast
 
 from pgregent import __version__
@@ -40,7 +40,7 @@ class Statuses:
     """Each member's status; None if its agent did not respond in time."""
 
     by_node: Mapping[str, Status | None]
-    unsupported: Mapping[str, str] = field(default_factory=dict[str, str])
+    unsupported: Mapping[str, str] = frozendict()
     """Why each of these agents is too old to work with. Its status in `by_node` is None."""
 
     @property

@@ -56,7 +56,7 @@ class Node:
     """Patroni's ttl: a member without a heartbeat for this many seconds is no longer listed."""
     hold_timeout: float = 30.0
     """Seconds for which entry points should hold a new connection."""
-    tags: Mapping[str, object] = field(default_factory=dict[str, object])
+    tags: Mapping[str, object] = frozendict()
     proxy: str = ""
     """Host and port of a connection pooler in front of this member's PostgreSQL."""
     dcs_survey: DcsSurvey = field(default_factory=DcsSurvey)
@@ -64,12 +64,10 @@ class Node:
     """Whether `pgregent drill` may kill and freeze this member."""
     has_own_hba: bool = False
     """Whether the member's file sets postgresql.pg_hba."""
-    pending_restart: Mapping[str, tuple[str, str]] = field(
-        default_factory=dict[str, tuple[str, str]]
-    )
+    pending_restart: Mapping[str, tuple[str, str]] = frozendict()
     pending_since: float | None = None
     """The start time of the server that `pending_restart` describes."""
-    certificate_expiry: Mapping[str, float] = field(default_factory=dict[str, float])
+    certificate_expiry: Mapping[str, float] = frozendict()
     """For each setting that names certificates, the Unix time at which the next one expires."""
     trusted_cas: tuple[str, ...] = ()
     """The SHA-256 of each CA by which this agent verifies other agents."""

@@ -1,7 +1,7 @@
 """The requests with which commands compare members, and make them equal."""
 
 from collections.abc import Mapping, Sequence
-from dataclasses import dataclass, field
+from dataclasses import dataclass
 
 from pgregent.comparison.decisions.setup import Setup
 from pgregent.messages import signing
@@ -37,7 +37,7 @@ class Originals:
     setup: Setup
     values: Mapping[str, str]
     files: Mapping[str, AccessFile]
-    roles: Mapping[str, str] = field(default_factory=dict[str, str])
+    roles: Mapping[str, str] = frozendict()
     """The role with which the agents log in to each database of another member."""
 
 

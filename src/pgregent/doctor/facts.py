@@ -114,7 +114,7 @@ class Facts:
     """The version of the installed PostgreSQL binaries, such as 150004; 0 if it is unknown."""
     purge_risks: tuple[str, ...] = ()
     """How purging the package of another version of PostgreSQL would delete the member's data."""
-    commands: Mapping[str, str] = field(default_factory=dict[str, str])
+    commands: Mapping[str, str] = frozendict()
     """Maps each setting that holds a command to a hash of its value, or to an empty string if it is
     unset. Members are compared by hashes because a command may contain a secret."""
     old_key: str = ""
@@ -157,9 +157,9 @@ class Cluster:
     statuses: Mapping[str, Status | None]
     """Each agent's own status; None if it did not answer."""
     problems: Mapping[str, list[ProblemStatus]]
-    facts: Mapping[str, Facts] = field(default_factory=dict[str, Facts])
-    probes: Mapping[str, Probes] = field(default_factory=dict[str, Probes])
-    unsupported: Mapping[str, str] = field(default_factory=dict[str, str])
+    facts: Mapping[str, Facts] = frozendict()
+    probes: Mapping[str, Probes] = frozendict()
+    unsupported: Mapping[str, str] = frozendict()
     """Why each of these agents is too old to be checked."""
 
     @property

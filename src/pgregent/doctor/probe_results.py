@@ -6,7 +6,7 @@ They reveal faults that would otherwise show only after a restart or a failover.
 
 import re
 from collections.abc import Mapping
-from dataclasses import dataclass, field
+from dataclasses import dataclass
 
 from pgregent.core.types.unapplied import Unapplied
 from pgregent.ports.unchecked import Unchecked
@@ -71,8 +71,8 @@ class Catalog:
 class Databases:
     """The problems that the agent found by connecting to each database."""
 
-    login_errors: Mapping[str, str] = field(default_factory=dict[str, str])
-    missing_libraries: Mapping[str, str] = field(default_factory=dict[str, str])
+    login_errors: Mapping[str, str] = frozendict()
+    missing_libraries: Mapping[str, str] = frozendict()
     """Maps each library that is needed but not installed to one object that needs it."""
     changed_collations: tuple[str, ...] = ()
     misordered: tuple[str, ...] = ()
@@ -109,7 +109,7 @@ class Probes:
     """Why the agent would not start again, although its configuration file is valid."""
     load_error: str = ""
     """Why an installed library of a role, a database, the archiver or a slot cannot be loaded."""
-    missing_programs: Mapping[str, str] = field(default_factory=dict[str, str])
+    missing_programs: Mapping[str, str] = frozendict()
     """Each program that cannot be run, and the setting that names it."""
     archive_obstacles: tuple[str, ...] = ()
     """Why archive_command would fail on this member."""
@@ -120,7 +120,7 @@ class Probes:
     failed_logins: tuple[FailedLogin, ...] = ()
     catalog: Catalog | None = None
     databases: Databases | None = None
-    blocked_poolers: Mapping[str, str] = field(default_factory=dict[str, str])
+    blocked_poolers: Mapping[str, str] = frozendict()
     """Maps each connection pooler that does not serve its clients to the reason. Only the leader's
     agent checks the poolers."""
     unchecked: tuple[Unchecked, ...] = ()

@@ -2,7 +2,7 @@
 
 import json
 from collections.abc import Mapping
-from dataclasses import asdict, dataclass, field
+from dataclasses import asdict, dataclass
 from pathlib import Path
 from typing import Self
 
@@ -55,10 +55,10 @@ class Service:
     user: str
     files: tuple[str, ...] = ()
     """Its files in ETC, which only `user` can read."""
-    after_change: Mapping[str, str] = field(default_factory=dict[str, str])
+    after_change: Mapping[str, str] = frozendict()
     """What it needs after a change of each file or directory."""
     ports: tuple[int, ...] = ()
-    programs: Mapping[str, str] = field(default_factory=dict[str, str])
+    programs: Mapping[str, str] = frozendict()
     """The files that it runs, each with Debian's package."""
 
 

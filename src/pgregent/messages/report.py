@@ -1,7 +1,7 @@
 """The requests of `pgregent report` to an agent."""
 
 from collections.abc import Mapping, Sequence
-from dataclasses import dataclass, field
+from dataclasses import dataclass
 from typing import Any
 
 from pgregent.messages.request import Request
@@ -25,15 +25,15 @@ class MemberPart:
 
     name: str
     host: str = ""
-    versions: Mapping[str, str] = field(default_factory=dict[str, str])
+    versions: Mapping[str, str] = frozendict()
     """The versions of `pgregent`, `Python`, the `OS` and `PostgreSQL`, if they are known."""
     configuration: dict[str, Any] | None = None
     dynamic_configuration: dict[str, Any] | None = None
     """The member's copy."""
-    documents: Mapping[str, Any] = field(default_factory=dict[str, Any])
+    documents: Mapping[str, Any] = frozendict()
     """The contents of JSON files in the state directory, by their names in the archive."""
     entries: Sequence[Entry] = ()
-    server_logs: Mapping[str, str] = field(default_factory=dict[str, str])
+    server_logs: Mapping[str, str] = frozendict()
     """The ends of PostgreSQL's log files, by their names."""
     missing: Sequence[str] = ()
     """What could not be read or was cut, each with the reason."""

@@ -5,7 +5,7 @@ not known whether it was; the agent checks again either way.
 """
 
 from collections.abc import Callable, Mapping
-from dataclasses import dataclass, field
+from dataclasses import dataclass
 from enum import Enum
 from typing import Protocol
 
@@ -62,7 +62,7 @@ class Donor:
 class KeptSlots:
     """The replication slots that an agent keeps on its server."""
 
-    positions: Mapping[str, int] = field(default_factory=dict[str, int])
+    positions: Mapping[str, int] = frozendict()
     """How far the reader of each slot has come."""
     of_members: tuple[str, ...] = ()
     own: str = ""

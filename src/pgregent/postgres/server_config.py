@@ -5,7 +5,7 @@ import os
 import re
 from collections.abc import Mapping
 from contextlib import AbstractAsyncContextManager, suppress
-from dataclasses import dataclass, field, replace
+from dataclasses import dataclass, replace
 from pathlib import Path
 
 from pgregent.ports.postgres import BackupBootstrap, ReplicaMethod, Upstream
@@ -134,15 +134,15 @@ class ServerConfig:
     replication: Credentials
     owner: Owner | None
     user: str | None
-    parameters: Mapping[str, str] = field(default_factory=dict[str, str])
-    unknown_parameters: Mapping[str, str] = field(default_factory=dict[str, str])
+    parameters: Mapping[str, str] = frozendict()
+    unknown_parameters: Mapping[str, str] = frozendict()
     """Configured parameters that this version does not know; a newer one may."""
     pg_hba: tuple[str, ...] = ()
     """The lines of pg_hba.conf; empty if the operator manages the file."""
     pg_ident: tuple[str, ...] = ()
     pg_hosts: tuple[str, ...] = ()
     """The configured lines; conf/hosts_file.py says whether they apply."""
-    initdb_auth: Mapping[str, str] = field(default_factory=dict[str, str])
+    initdb_auth: Mapping[str, str] = frozendict()
     """The methods that `bootstrap.initdb` states for the connection types `local` and `host`."""
     bootstrap_hba: tuple[str, ...] = ()
     config_dir: Path | None = None
@@ -160,9 +160,7 @@ class ServerConfig:
     """See Register."""
     physical_slots: frozenset[str] = frozenset()
     """Physical slots that pgregent keeps although they belong to no member."""
-    logical_slots: Mapping[str, LogicalSlotConfig] = field(
-        default_factory=dict[str, LogicalSlotConfig]
-    )
+    logical_slots: Mapping[str, LogicalSlotConfig] = frozendict()
     """Logical slots that pgregent keeps, by name."""
     ignored_slots: frozenset[str] = frozenset()
     """Physical slots that pgregent does not drop when no member needs them; "*": all."""

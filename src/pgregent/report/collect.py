@@ -87,7 +87,7 @@ class Collected:
     dynamic_configuration: dict[str, Any] | None = None
     """As the DCS has it, with its secrets."""
     dcs: DcsFacts | None = None
-    outputs: Mapping[str, str] = field(default_factory=dict[str, str])
+    outputs: Mapping[str, str] = frozendict()
     """What commands print, by file name."""
     secrets: set[str] = field(default_factory=set[str])
     missing: list[str] = field(default_factory=list[str])

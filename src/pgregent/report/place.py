@@ -4,7 +4,7 @@ import asyncio
 import os
 from collections.abc import Mapping
 from contextlib import suppress
-from dataclasses import dataclass, field, replace
+from dataclasses import dataclass, replace
 from pathlib import Path
 
 from pgregent.adapters.dcs.etcd import servers
@@ -32,7 +32,7 @@ class Place:
     target: Target
     dcs: AgentConfig | None = None
     """A configuration that names the DCS."""
-    members: Mapping[str, Member] = field(default_factory=dict[str, Member])
+    members: Mapping[str, Member] = frozendict()
     """The members whose configuration files are on this host. Their data may be elsewhere."""
     secrets: frozenset[str] = frozenset()
     missing: tuple[str, ...] = ()

@@ -42,7 +42,7 @@ class Request:
     method: str
     path: str
     body: bytes | None = field(default=None, repr=False)
-    headers: Mapping[str, str] = field(default_factory=dict[str, str], repr=False)
+    headers: Mapping[str, str] = field(default=frozendict(), repr=False)
 
 
 @dataclass(frozen=True, slots=True)

@@ -1,7 +1,7 @@
 """The route of a signed request: checks its signature and its body, and protects the answer."""
 
 from collections.abc import Awaitable, Callable, Mapping
-from dataclasses import dataclass, field
+from dataclasses import dataclass
 from typing import Any, cast, get_origin
 
 from aiohttp import web
@@ -39,7 +39,7 @@ class Data:
 
     body: bytes
     context: str
-    headers: Mapping[str, str] = field(default_factory=dict[str, str])
+    headers: Mapping[str, str] = frozendict()
 
     def response(self, key: bytes) -> web.Response:
         signature = sign(key, self.context, self.body)

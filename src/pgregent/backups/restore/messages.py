@@ -1,7 +1,7 @@
 """The requests of `pgregent restore`, and their answers."""
 
 from collections.abc import Mapping
-from dataclasses import dataclass, field
+from dataclasses import dataclass
 
 from pgregent.backups.restore.request import RestoreRequest
 from pgregent.jobs.messages import Done, JobState
@@ -26,13 +26,13 @@ class RestorePlan:
     """The timeline to recover along."""
     newest_timeline: int = 0
     """The highest timeline in the archive."""
-    target: Mapping[str, str] = field(default_factory=dict[str, str])
+    target: Mapping[str, str] = frozendict()
     """PostgreSQL's parameters for the target; none for the end of the archive."""
     last_archived_commit: str = ""
     """The time of the last commit on `timeline`, if the archive has one after the backup's start,
     and the target is a time or the end."""
     warnings: tuple[str, ...] = ()
-    damaged: Mapping[str, str] = field(default_factory=dict[str, str])
+    damaged: Mapping[str, str] = frozendict()
     """The backups that are passed over, each with its message."""
     other_major: int = 0
     """The major version of the data if the member runs another one, and else 0."""

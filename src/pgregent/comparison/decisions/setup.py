@@ -1,7 +1,7 @@
 """What a server gives its clients, without secrets. This is JSON that other releases read."""
 
 from collections.abc import Collection, Iterable, Mapping
-from dataclasses import dataclass, field
+from dataclasses import dataclass
 
 HBA = "pg_hba"
 IDENT = "pg_ident"
@@ -61,10 +61,10 @@ class Setup:
     """A server's access rules, and its parameters except those that belong to its host. Names are
     in lower case, and each value has one spelling."""
 
-    values: Mapping[str, str] = field(default_factory=dict[str, str])
-    digests: Mapping[str, str] = field(default_factory=dict[str, str])
+    values: Mapping[str, str] = frozendict()
+    digests: Mapping[str, str] = frozendict()
     """Stands for each value that may be a secret, and is therefore not in `values`."""
-    sources: Mapping[str, str] = field(default_factory=dict[str, str])
+    sources: Mapping[str, str] = frozendict()
     """Where each parameter is set; it is left out if it has its default."""
     hba: Rules = Rules()
     ident: Rules = Rules()

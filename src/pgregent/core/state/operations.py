@@ -108,7 +108,7 @@ class Upgrading(Shutdown):
     drained: bool = False
     stopped: bool = False
     result: Upgraded | None = None
-    progress: Mapping[str, tuple[int, int]] = field(default_factory=dict[str, tuple[int, int]])
+    progress: Mapping[str, tuple[int, int]] = frozendict()
     progressed_at: float = 0.0
     """When pg_upgrade ended, or the `progress` of the standbys that are not ready last changed."""
     enough_at: float = float("inf")

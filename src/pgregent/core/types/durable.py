@@ -86,8 +86,8 @@ class Durable(Stored):
     restored: int = 0
     """The id of the last restore of the cluster that this member has caught up with: the member no
     longer uses any data from before that restore."""
-    api_urls: Mapping[str, str] = field(default_factory=dict[str, str])
+    api_urls: Mapping[str, str] = frozendict()
     """The address of each member's agent, by name, for a start without the DCS."""
-    absences: Mapping[str, Absence] = field(default_factory=dict[str, Absence])
+    absences: Mapping[str, Absence] = frozendict()
     """The members that are absent, by name, so that a new agent does not extend the time for which
     their slots are kept."""

@@ -133,7 +133,7 @@ class Record:
     grant: int = 0
     """The term whose primary the sender still accepts; 0 while the sender takes part in an
     election. The primary renews its lease, its time-limited right to serve, from these grants."""
-    heard: Mapping[str, int] = field(default_factory=dict[str, int])
+    heard: Mapping[str, int] = frozendict()
     """The number of the last heartbeat that the sender has received from each connected member, by
     name."""
     requests_failover: bool = field(default=False, metadata=stored_as("down"))
@@ -175,12 +175,12 @@ class Record:
     """A standby sets this to the primary's term to confirm that it waits for the announced restart
     of the primary's agent; else 0."""
     high_water_marks: Mapping[str, Position] = field(
-        default_factory=dict[str, Position], metadata=stored_as("proved")
+        default=frozendict(), metadata=stored_as("proved")
     )
     """The WAL position that each member is known to have reached, by incarnation id. A member whose
     WAL later ends before that position has lost data."""
     reported_wal_ends: Mapping[str, Position] = field(
-        default_factory=dict[str, Position], metadata=stored_as("told")
+        default=frozendict(), metadata=stored_as("told")
     )
     """The last end of WAL that each asynchronous primary has reported, by incarnation id. It shows
     how much WAL a failover would lose."""

@@ -56,7 +56,7 @@ class Stored:
     """A value in the DCS or on disk that members of several releases may change in turn."""
 
     others: Mapping[str, object] = field(
-        default_factory=dict[str, object], compare=False, repr=False, kw_only=True
+        default=frozendict(), compare=False, repr=False, kw_only=True
     )
     """Unknown fields of a newer release. This one ignores them, and writes them back."""
 

@@ -1,7 +1,7 @@
 """Times each period without writes that ends with this member as the primary."""
 
 from collections.abc import Mapping
-from dataclasses import dataclass, field, replace
+from dataclasses import dataclass, replace
 from math import inf
 
 from pgregent.core.events import Event, SuspensionChanged
@@ -29,7 +29,7 @@ class Downtime:
     ended_at: float
     cause: Cause
     by_opening: bool = False
-    phases_ms: Mapping[str, int] = field(default_factory=dict[str, int])
+    phases_ms: Mapping[str, int] = frozendict()
 
 
 class DowntimeWatch:

@@ -59,7 +59,7 @@ class Catalog:
     loaded_at: float = float("inf")
     """When the server last read its files, in epoch seconds."""
     pending_restart: tuple[str, ...] = ()
-    from_environment: Mapping[str, str] = field(default_factory=dict[str, str])
+    from_environment: Mapping[str, str] = frozendict()
     clients: tuple[str, ...] = ()
     physical_slots: tuple[str, ...] = ()
     usage: Usage = field(default_factory=Usage)

@@ -2,7 +2,6 @@
 
 from collections.abc import Mapping
 from dataclasses import replace
-from types import MappingProxyType
 
 from pgregent.core.errors import Refused
 from pgregent.ports.postgres import Upstream
@@ -20,7 +19,7 @@ class SlotActions(ServerLifecycle):
         self,
         members: tuple[str, ...],
         downstreams: tuple[str, ...] = (),
-        cascading: Mapping[str, int] = MappingProxyType({}),
+        cascading: Mapping[str, int] = frozendict(),
         primary: Upstream | None = None,
     ) -> None:
         self._primary = primary

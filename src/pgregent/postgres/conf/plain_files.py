@@ -9,7 +9,7 @@ import os
 import posixpath
 import re
 from collections.abc import Iterable, Iterator, Mapping, Sequence
-from dataclasses import dataclass, field
+from dataclasses import dataclass
 from pathlib import Path
 from typing import Protocol
 
@@ -78,7 +78,7 @@ def _read_file(path: Path) -> str | None:
 class Setup:
     """What a server's files and its command line say."""
 
-    settings: Mapping[str, str] = field(default_factory=dict[str, str])
+    settings: Mapping[str, str] = frozendict()
     """The value that counts for each parameter that is set, by its name in lower case."""
     hba: tuple[str, ...] = ()
     ident: tuple[str, ...] = ()
@@ -94,7 +94,7 @@ class Start:
     data_dir: str
     directory: str
     """The argument of -D: the default place of the configuration files."""
-    options: Mapping[str, str] = field(default_factory=dict[str, str])
+    options: Mapping[str, str] = frozendict()
     """The settings on the command line."""
 
     @property

@@ -130,7 +130,7 @@ class Credentials:
 
     user: str
     password: str = field(repr=False)
-    options: Mapping[str, str] = field(default_factory=dict[str, str])
+    options: Mapping[str, str] = frozendict()
     other_password: str = field(default="", repr=False)
     """The one to try second. During a password change the role may have the old or the new one,
     because the agent's file and ALTER ROLE do not take effect together."""

@@ -8,7 +8,7 @@ the server runs.
 
 import re
 from collections.abc import Iterable, Mapping
-from dataclasses import dataclass, field
+from dataclasses import dataclass
 from pathlib import Path
 
 from pgregent.core.errors import Bug, Refused
@@ -56,7 +56,7 @@ class Upstream:
     user: str
     passfile: Path
     application_name: str
-    options: Mapping[str, str] = field(default_factory=dict[str, str])
+    options: Mapping[str, str] = frozendict()
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

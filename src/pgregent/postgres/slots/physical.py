@@ -3,7 +3,7 @@
 import logging
 from collections.abc import Callable, Mapping
 from contextlib import AbstractAsyncContextManager, suppress
-from dataclasses import dataclass, field
+from dataclasses import dataclass
 
 from pgregent.core.errors import Refused, Unavailable
 from pgregent.ports.postgres import KeptSlots
@@ -42,7 +42,7 @@ class SlotMembers:
 
     members: tuple[str, ...]
     downstream: tuple[str, ...] = ()
-    cascaded_lsns: Mapping[str, int] = field(default_factory=dict[str, int])
+    cascaded_lsns: Mapping[str, int] = frozendict()
 
 
 async def maintain(

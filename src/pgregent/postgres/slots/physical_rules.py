@@ -1,7 +1,7 @@
 """Decides which physical slots a server has, and which copies. It uses no I/O."""
 
 from collections.abc import Iterable, Mapping, Set
-from dataclasses import dataclass, field
+from dataclasses import dataclass
 
 from pgregent.postgres.monitor.disks import MIN_FREE_BYTES
 from pgregent.postgres.queries.retained_wal import Retention
@@ -34,7 +34,7 @@ class Owners:
 class Changes:
     """What a server has to do with its slots, in this order."""
 
-    drop: Mapping[str, str] = field(default_factory=dict[str, str])
+    drop: Mapping[str, str] = frozendict()
     """Each slot with the reason."""
     release: Set[str] = frozenset()
     """The slots of members that do not stream from this standby."""

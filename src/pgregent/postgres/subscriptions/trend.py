@@ -1,7 +1,7 @@
 """Decides from regular samples whether a subscription's lag keeps growing. Uses no I/O."""
 
 from collections.abc import Mapping
-from dataclasses import dataclass, field
+from dataclasses import dataclass
 from itertools import pairwise
 
 from pgregent.postgres.subscriptions.catalog import TableCopy
@@ -17,7 +17,7 @@ class Sample:
     """The publisher's end of WAL."""
     reached_lsn: int
     """How far the subscription has got in that WAL."""
-    copies: Mapping[int, TableCopy] = field(default_factory=dict[int, TableCopy])
+    copies: Mapping[int, TableCopy] = frozendict()
 
     @property
     def lag(self) -> int:

@@ -7,7 +7,7 @@
 from bisect import bisect_left
 from collections import Counter
 from collections.abc import Iterable, Mapping, Sequence
-from dataclasses import dataclass, field, replace
+from dataclasses import dataclass, replace
 
 from pgregent.core.timing import GONE_AFTER
 
@@ -71,8 +71,8 @@ class Day:
     each member was observed, and `counts` its stalls in each bucket."""
 
     at: float
-    watched: Mapping[str, float] = field(default_factory=dict[str, float])
-    counts: Mapping[str, tuple[int, ...]] = field(default_factory=dict[str, tuple[int, ...]])
+    watched: Mapping[str, float] = frozendict()
+    counts: Mapping[str, tuple[int, ...]] = frozendict()
     longest: tuple[Stall, ...] = ()
 
 

@@ -2,7 +2,7 @@
 
 import asyncio
 from collections.abc import Mapping, Sequence
-from dataclasses import dataclass, field
+from dataclasses import dataclass
 
 from pgregent.postgres.collations import changes, computed, in_use, stale, trial
 from pgregent.postgres.collations.changes import Change
@@ -22,8 +22,8 @@ class Outdated:
     left stale."""
 
     changed: Sequence[Change] = ()
-    earlier: Mapping[str, Sequence[int]] = field(default_factory=dict[str, Sequence[int]])
-    built_by: Mapping[str, Version] = field(default_factory=dict[str, Version])
+    earlier: Mapping[str, Sequence[int]] = frozendict()
+    built_by: Mapping[str, Version] = frozendict()
     """The old version, for each database with indexes that the new one reads differently."""
 
 

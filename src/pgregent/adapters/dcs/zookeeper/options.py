@@ -27,8 +27,8 @@ class ZookeeperOptions:
 
     hosts: tuple[str, ...]
     tls: ssl.SSLContext | None = None
-    set_acls: Mapping[str, tuple[str, ...]] = field(default_factory=dict[str, tuple[str, ...]])
-    auth_data: Mapping[str, str] = field(default_factory=dict[str, str], repr=False)
+    set_acls: Mapping[str, tuple[str, ...]] = frozendict()
+    auth_data: Mapping[str, str] = field(default=frozendict(), repr=False)
 
 
 def acl(options: ZookeeperOptions) -> list[Any] | None:

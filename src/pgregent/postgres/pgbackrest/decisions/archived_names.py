@@ -2,7 +2,7 @@
 
 import re
 from collections.abc import Iterable, Iterator, Mapping
-from dataclasses import dataclass, field
+from dataclasses import dataclass
 
 from pgregent.utilities.wal_names import SEGMENT_NAME, segment_number, timeline_of
 
@@ -12,7 +12,7 @@ class ArchivedNames:
     """A directory is the first 16 digits of a segment's name, by which pgBackRest groups them.
     Bit N of its value is set if it has the segment whose last 8 digits are N."""
 
-    directories: Mapping[str, int] = field(default_factory=dict[str, int])
+    directories: Mapping[str, int] = frozendict()
     others: frozenset[str] = frozenset()
     """The history files and the .partial files."""
 

@@ -68,7 +68,7 @@ class Contents:
     """It must have all archived files from the start of a backup on for that to be judged."""
     timelines: Set[int] = frozenset()
     """Those of which the archive has WAL."""
-    histories: Mapping[int, bytes] = field(default_factory=dict[int, bytes])
+    histories: Mapping[int, bytes] = frozendict()
     """The history files of the cluster's timelines from that of a backup on, for that to be judged,
     and of timelines above the cluster's."""
     path: str = ""

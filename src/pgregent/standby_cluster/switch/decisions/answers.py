@@ -1,7 +1,7 @@
 """What agents answer to the requests of `switch-cluster`."""
 
 from collections.abc import Mapping, Sequence
-from dataclasses import dataclass, field
+from dataclasses import dataclass
 
 from pgregent.core.types.gate_status import GateStatus
 
@@ -39,7 +39,7 @@ class Progress:
     """True if recovery waits for more WAL."""
     shutdown_lsn: int = 0
     """Where the last replayed record begins, if it is a shutdown checkpoint."""
-    slots: Mapping[str, int] = field(default_factory=dict[str, int])
+    slots: Mapping[str, int] = frozendict()
     """The confirmed LSN of each usable logical slot."""
 
 

@@ -1,7 +1,7 @@
 """What the command knows of both sites when it decides."""
 
 from collections.abc import Mapping, Sequence
-from dataclasses import dataclass, field
+from dataclasses import dataclass
 from typing import Any, Self
 
 from pgregent.core.types.cluster_switch import Phase
@@ -49,7 +49,7 @@ class Site:
     register: Register
     status: Status
     by_node: Mapping[str, Status | None]
-    progress: Mapping[str, Progress] = field(default_factory=dict[str, Progress])
+    progress: Mapping[str, Progress] = frozendict()
     """That of the members that were asked, and have answered."""
 
     @property
