@@ -148,7 +148,7 @@ def test_an_installed_cluster_fails_over(origin: str, place: Path) -> None:
     environment = place / "environment"
     succeed(fetch(place / "python"), "-m", "venv", environment)
     python, command = environment / "bin" / "python", environment / "bin" / "pgregent"
-    pip = (python, "-m", "pip", "install", "--quiet")
+    pip = (python, "-m", "pip", "install", "--quiet", "--no-compile")
     succeed(*pip, f"pgregent[embedded,zookeeper] @ {origin}", timeout=_INSTALL_S)
     assert succeed(python, "-I", "-c", _IMPORT_ALL).startswith(str(environment))
     [bin_dir] = {p.resolve() for p in environment.glob("lib/*/site-packages/*/pginstall18/bin")}
