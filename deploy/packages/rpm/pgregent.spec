@@ -10,7 +10,7 @@ Summary: High availability for PostgreSQL
 License: MIT
 # rpm would offer the package's own Python and OpenSSL to other packages, and require its interpreter.
 AutoReqProv: no
-Requires: glibc >= @GLIBC@, libgcc, libstdc++, ca-certificates, tzdata, openssl
+Requires: glibc >= @GLIBC@, libgcc, libstdc++, ca-certificates, tzdata
 Requires: diffutils, iproute, procps-ng, util-linux
 Requires(pre): shadow-utils
 Requires(posttrans): coreutils, diffutils, findutils, grep, util-linux
