@@ -158,6 +158,10 @@ class Demo:
         if not _sql(host, "SELECT 1 FROM pg_roles WHERE rolname = 'writer'"):
             _sql(host, "CREATE ROLE writer LOGIN SUPERUSER PASSWORD 'secret'")
         self.admit("writer")
+        # The agents apply a change after `edit-config` has stored it.
+        login = f"PGPASSWORD=secret psql -qAtX -h {host.address} -p 5432 -U writer postgres"
+        query = f". /etc/pgregent/env; {login} -c 'SELECT 1'"
+        until("the role is admitted", lambda: host.sh(query), ignoring=AssertionError)
         return WRITER
 
     def ask(self, host: Host, route: str) -> Any:
