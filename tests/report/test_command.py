@@ -8,6 +8,7 @@ import platform
 import re
 import shutil
 import socket
+import ssl
 import stat
 import time
 import urllib.error
@@ -67,7 +68,8 @@ def test_a_healthy_cluster(agents: Agents) -> None:
     assert "n1 is primary" in archive.section("State")[0]
     members = archive.section("Members")
     assert members[0].startswith(f"n1 on {socket.gethostname()}: leader")
-    versions = f"pgregent {__version__}, PostgreSQL 15.4, Python {platform.python_version()}, OS "
+    versions = f"pgregent {__version__}, PostgreSQL 15.4, Python {platform.python_version()}, "
+    versions += f"OpenSSL {ssl.OPENSSL_VERSION.split()[1]}, "
     assert sum(line.startswith(versions) for line in members) == 3
     assert format_time(BEGAN) in members[2]
     assert re.fullmatch(r"SQLite: version 3[\d.]+", *archive.section("DCS"))

@@ -4,7 +4,9 @@ import asyncio
 import contextlib
 import logging
 import math
-from collections.abc import Callable, Coroutine, Mapping
+from collections.abc import Callable, Mapping
+from types import CoroutineType
+from typing import Any
 
 from pgregent.core.effects import (
     AdmitClients,
@@ -160,7 +162,7 @@ class Executor:
                 kind = type(effect) if isinstance(effect, ConcurrentEffect) else None
                 self._replace(kind, self._run(effect))
 
-    def _replace(self, kind: type | None, work: Coroutine[None, None, None]) -> None:
+    def _replace(self, kind: type | None, work: CoroutineType[Any, Any, None]) -> None:
         if kind in self._latest:
             self._latest[kind].cancel()
         self._latest[kind] = start_task(_task_name(work), work, hangs_after=math.inf)
@@ -432,7 +434,7 @@ class Executor:
 
 def spawn(
     tasks: set[asyncio.Task[None]],
-    work: Coroutine[None, None, None],
+    work: CoroutineType[Any, Any, None],
     *,
     hangs_after: float = HANGS_AFTER_S,
 ) -> None:
@@ -442,7 +444,7 @@ def spawn(
     task.add_done_callback(tasks.discard)
 
 
-def _task_name(work: Coroutine[None, None, None]) -> str:
+def _task_name(work: CoroutineType[Any, Any, None]) -> str:
     return f"the task {work.__qualname__}"
 
 
