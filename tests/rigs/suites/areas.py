@@ -154,7 +154,7 @@ IN_CI = (
     "releases/test_key_releases.py",
     "api/test_cluster.py::test_agents_with_tls_are_asked_with_it",
     "cli/test_cli.py::test_a_port_that_is_taken_names_its_process",
-    "client/test_old_agents.py::test_the_agent_of_release_0_5",
+    "client/test_old_agents.py::test_the_agent_of_release_0_6_is_recognized",
     "config/test_long_names.py",
     "daemon/test_container_output.py",
     "daemon/test_process_one.py::test_a_state_directory_outside_the_volume_is_refused",
