@@ -10,7 +10,6 @@ from typing import Any
 
 import pytest
 
-from pgregent.adapters.certificates import expiry_times
 from tests.api.forecast_helpers import on_hosts
 from tests.doctor.checks.clusters import found, healthy, with_facts
 from tests.doctor.host_and_dcs_helpers import ROLE, findings, gather
@@ -69,9 +68,6 @@ def test_certificates(tmp_path: Path) -> None:
             **etcd,
         },
     }
-    # An agent has read them since its start, outside the time limit of the checks.
-    for file in (authority.file, bundle, *(Path(certificate) for certificate, _ in pairs.values())):
-        expiry_times(file)
     found = findings(tmp_path, "certificate_", **sections)
     assert [(one.severity, one.text.split(" (")[0], one.text.split(") ")[1]) for one in found] == [
         ("critical", "the certificate in restapi.certfile", "expires in 24 h"),

@@ -10,7 +10,6 @@ from pathlib import Path
 import pytest
 
 from pgregent.adapters import x509
-from pgregent.adapters.certificates import expiry_times
 from pgregent.hosts import certificates
 from pgregent.hosts.certificates import Ca
 from pgregent.kubernetes import authority
@@ -159,20 +158,17 @@ def test_expiry_times_are_read_from_each_form_of_a_certificate(tmp_path: Path) -
     ca = made_with(STORED["with the serial number 0"], tmp_path)
     trusted = openssl("x509 -addtrust serverAuth", ca.certificates, tmp_path)
     (file := tmp_path / "all.pem").write_text(ca.certificates + trusted + for_host(ca))
-    days = [round((at - time.time()) / 86400) for at in expiry_times(file)]
+    days = [round((at - time.time()) / 86400) for at in x509.read_expiry_times(file)]
     assert days == [9, 9, certificates.HOST_DAYS]
     for text in (ca.key, ssl.DER_cert_to_PEM_cert(b"damaged")):
         file.write_text(text)
         with pytest.raises(ValueError, match="certificate"):
-            expiry_times(file)
+            x509.read_expiry_times(file)
 
 
-def test_an_agent_reads_them_without_loading_the_library(tmp_path: Path) -> None:
-    (file := tmp_path / "ca.crt").write_text(of_hosts("pg").certificates)
-    program = f"""
-import pathlib, sys, pgregent.daemon.main, pgregent.daemon.wiring
-from pgregent.agent.certificates import expiry_times
-assert expiry_times(pathlib.Path({str(file)!r}))
+def test_an_agent_starts_without_the_library() -> None:
+    program = """
+import sys, pgregent.daemon.main, pgregent.daemon.wiring
 assert "cryptography.x509" not in sys.modules
 """
     subprocess.run([sys.executable, "-c", program], check=True)

@@ -1,18 +1,16 @@
 """Creates CAs, and issues and reads certificates, for hosts and for pods. All texts are in PEM.
 
-Agents do not import this module, whose library would take 2 MB for as long as they run. They start
-it as a program, which prints the expiry times of the certificates on its standard input.
+Only an agent that has certificates imports this module, in a thread, because its library is large.
 """
 
 import ipaddress
-import json
 import os
 import ssl
-import sys
 import warnings
 from collections.abc import Generator, Sequence
 from contextlib import contextmanager, suppress
 from datetime import UTC, datetime, timedelta
+from pathlib import Path
 from typing import cast
 
 from cryptography import x509
@@ -140,6 +138,13 @@ def expiry_times(pem: str) -> list[float]:
         raise ValueError("a certificate is damaged") from None
 
 
+def read_expiry_times(path: Path) -> list[float]:
+    """Return `expiry_times` of a file. This blocks. Raises OSError, ValueError."""
+    if not (times := expiry_times(path.read_text(errors="replace"))):
+        raise ValueError("it contains no PEM certificate")
+    return times
+
+
 def _certificates(pem: str) -> list[x509.Certificate]:
     # Some public roots have the serial number 0.
     with warnings.catch_warnings(action="ignore", category=CryptographyDeprecationWarning):
@@ -227,10 +232,3 @@ def _as_file(text: str) -> Generator[str]:
         yield f"/dev/fd/{read_end}"
     finally:
         os.close(read_end)
-
-
-if __name__ == "__main__":
-    try:
-        print(json.dumps(expiry_times(sys.stdin.read())))
-    except ValueError:
-        print("null")

@@ -6,7 +6,7 @@ import time
 from collections.abc import Iterator, Mapping
 from pathlib import Path
 
-from pgregent.adapters.certificates import expiry_times, fingerprints
+from pgregent.adapters.certificates import fingerprints
 from pgregent.adapters.tls_reload import Stamp, stamp
 from pgregent.api.node import Node
 from pgregent.config.schema import AgentConfig
@@ -89,10 +89,12 @@ class _Reader:
         self.fingerprints: dict[Path, tuple[str, ...]] = {}
 
     def read(self, paths: set[Path]) -> None:
-        """Raises Unavailable, and then reads that file again the next time."""
+        """This blocks, also for its import."""
+        from pgregent.adapters.x509 import read_expiry_times
+
         for path in paths:
             if (found := stamp(path)) != self._stamps.get(path):
                 with contextlib.suppress(OSError, ValueError):
-                    self.times[path] = expiry_times(path)
+                    self.times[path] = read_expiry_times(path)
                     self.fingerprints[path] = fingerprints(path.read_bytes())
                 self._stamps[path] = found

@@ -7,7 +7,6 @@ import time
 from collections.abc import Awaitable, Callable, Mapping
 from dataclasses import replace
 
-from pgregent.adapters.certificates import expiry_times
 from pgregent.adapters.dcs.network import host_of
 from pgregent.agent.certificates import SERVER_FILES, certificate_files, is_ca_setting
 from pgregent.api.access import Access
@@ -239,7 +238,7 @@ def _read_files(
         try:
             now = time.time()
             is_ca = is_ca_setting(key)
-            left = tuple(at - now for at in expiry_times(path))
+            left = tuple(at - now for at in _expiry_times(path))
             certificates.append(
                 CertificateFile(
                     key=key,
@@ -249,7 +248,14 @@ def _read_files(
                     changed_ago=now - path.stat().st_mtime,
                 )
             )
-        except (OSError, ValueError, Unavailable) as error:
+        except (OSError, ValueError) as error:
             why = error.strerror if isinstance(error, OSError) else error
             unchecked.append(Unchecked(what=f"{key} ({path})", why=str(why)))
     return replace(facts, certificates=tuple(certificates), unchecked=tuple(unchecked))
+
+
+def _expiry_times(path: Path) -> list[float]:
+    """This blocks, also for its import."""
+    from pgregent.adapters.x509 import read_expiry_times
+
+    return read_expiry_times(path)
