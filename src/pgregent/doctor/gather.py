@@ -6,6 +6,7 @@ import threading
 import time
 from collections.abc import Awaitable, Callable, Mapping
 from dataclasses import replace
+from pathlib import Path
 
 from pgregent.adapters.dcs.network import host_of
 from pgregent.agent.certificates import SERVER_FILES, certificate_files, is_ca_setting
