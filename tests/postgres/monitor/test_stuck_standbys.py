@@ -155,9 +155,12 @@ async def test_the_written_end_lies_behind_damage_and_before_a_torn_record(
     members: Members,
 ) -> None:
     server = await primary(members, autovacuum="off")
-    message = "SELECT (pg_logical_emit_message(false, 'x', repeat('x', %s)) - '0/0')::int8"
+    messages = [
+        t"SELECT (pg_logical_emit_message(false, 'x', repeat('x', {size})) - '0/0')::int8"
+        for size in (10, 10, 10, 5 * PAGE)
+    ]
     async with server.config.local_session() as conn:
-        ends = [await sql.value(conn, message, size) for size in (10, 10, 10, 5 * PAGE)]
+        ends = [await sql.value(conn, message) for message in messages]
     await server.stop(immediate=False)
     data, whole = server.config.data_dir, (await server.read_wal_end(1)).position
     damage_record(server, ends[0])

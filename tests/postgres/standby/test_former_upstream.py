@@ -15,7 +15,8 @@ async def test_an_unlisted_primary_and_the_history_of_a_promoted_standby_are_fou
     await members.start_standby(n2, n1)
     config = n1.config
     listed = "127.0.0.1,,127.0.0.1", f"{free_port()},{config.port},{n2.config.port}"
-    found = await former_upstream.ask_with_senders(config, *listed)
+    found, all_answered = await former_upstream.ask_with_senders(config, *listed)
+    assert not all_answered
     roles = [(int(one.server.port), one.accepts_writes, one.history) for one in found]
     assert roles == [(n2.config.port, False, b""), (config.port, True, b"")]
 
