@@ -90,8 +90,8 @@ def superuser_conninfo(server: LocalServer) -> str:
 async def test_the_agents_sessions_ignore_the_databases_settings(server: LocalServer) -> None:
     await as_owner(server, f'ALTER DATABASE "{DATABASE}" SET role = mallory')
     async with server.config.local_session(DATABASE) as conn:
-        query = "SELECT current_database() WHERE current_user = %s::name"
-        assert await sql.value(conn, query, pg.SUPERUSER) == DATABASE
+        query = t"SELECT current_database() WHERE current_user = {pg.SUPERUSER}::name"
+        assert await sql.value(conn, query) == DATABASE
         assert (await stale.stale_indexes(conn, 5.0)).count == 0
 
 
@@ -144,8 +144,9 @@ async def test_an_upgrades_script_calls_only_postgresqls_functions(
 ) -> None:
     async with server.config.local_session(DATABASE) as conn:
         await conn.execute("CREATE TABLE public.users (id int PRIMARY KEY)")
-        query = "SELECT concat_ws('/', oid, relfilenode, 0) FROM pg_class WHERE relname = %s"
-        entry = await sql.value(conn, query, "users_pkey")
+        index = "users_pkey"
+        query = t"SELECT concat_ws('/', oid, relfilenode, 0) FROM pg_class WHERE relname = {index}"
+        entry = await sql.value(conn, query)
         text = f"pgregent: these indexes have to be rebuilt after an upgrade: {entry}"
         await conn.execute(f"""COMMENT ON COLLATION "default" IS '{text}'""".encode())
         assert (await stale.stale_indexes(conn, 5.0)).count == 1

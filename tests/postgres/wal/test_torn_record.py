@@ -35,6 +35,12 @@ BULK = {"wal_writer_delay": "10s", "wal_writer_flush_after": "1GB", "wal_buffers
 """A long transaction's WAL is then flushed only at the end of each segment."""
 
 
+async def _emit(conn: sql.Connection, size: int) -> int:
+    """Write a record of about this size, and return where it ends."""
+    query = t"SELECT pg_logical_emit_message(false, 'x', repeat('x', {size}))::text"
+    return parse_lsn(await sql.value(conn, query))
+
+
 async def _fill_segment(trio: Trio, in_last_page: bool) -> int:
     """Leave a record half-way from one segment to the next; returns where that one begins. A record
     that begins `in_last_page` is torn only after all of the next segment."""
@@ -49,10 +55,9 @@ async def _fill_segment(trio: Trio, in_last_page: bool) -> int:
             " FROM generate_series(1, %s)",
             ((border - at - 300_000) // 8100,),
         )
-        emit = "SELECT pg_logical_emit_message(false, 'x', repeat('x', %s))::text"
-        while in_last_page and parse_lsn(await sql.value(conn, emit, 4000)) < border - 6000:
+        while in_last_page and await _emit(conn, 4000) < border - 6000:
             pass
-        await conn.execute(emit, (SEGMENT_SIZE + 100_000 if in_last_page else 1_000_000,))
+        await _emit(conn, SEGMENT_SIZE + 100_000 if in_last_page else 1_000_000)
         assert await _flushed(conn) == border + in_last_page * SEGMENT_SIZE
         return border
     finally:
