@@ -14,12 +14,12 @@ from deploy.interpreter import fetch
 from tests.rigs.waiting import LIMIT_S
 
 _HANDSHAKE = """
-import socket, ssl, sys, threading
+import concurrent.futures, socket, ssl, sys
 server = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
 server.load_cert_chain(*sys.argv[1:])
 near, far = socket.socketpair()
 accepting = server.wrap_socket(far, server_side=True, do_handshake_on_connect=False)
-threading.Thread(target=accepting.do_handshake, daemon=True).start()
+concurrent.futures.ThreadPoolExecutor().submit(accepting.do_handshake)
 try:
     ssl.create_default_context().wrap_socket(near, server_hostname="db")
 except ssl.SSLCertVerificationError:
