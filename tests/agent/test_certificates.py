@@ -15,6 +15,7 @@ from pgregent.postgres.connections.sql import Credentials
 from tests.agent.parts import file
 from tests.rigs.api.members import node, primary
 from tests.rigs.certificates import Authority
+from tests.rigs.lenient_der import with_a_default_written_out
 from tests.rigs.waiting import eventually
 
 DAY = 86400
@@ -76,4 +77,7 @@ async def test_a_renewed_certificate_is_noticed(
     assert sorted(days_left().values()) == [2, 5] and len(subject.trusted_cas) == 1
     authority.issue("n1", days=9)
     await eventually("it is read again", lambda: days_left()["certfile"] == 9)
+    with authority.file.open("a") as trusted:
+        trusted.write(with_a_default_written_out(authority.file.read_text()))
+    await eventually("a CA without a date is trusted", lambda: len(subject.trusted_cas) == 2)
     await runner.end()

@@ -31,7 +31,7 @@ def test_what_could_not_be_checked_is_reported(tmp_path: Path) -> None:
     server, *files = findings(tmp_path, "not_checked", local=local(tmp_path), ctl=ctl)
     assert (server.severity, "could not connect" in server.text) == ("unknown", True)
     assert [one.text.rpartition(": ")[2] for one in files] == [
-        "a certificate is damaged",
+        "a certificate is damaged, or not in strict DER",
         "No such file or directory",
     ]
     assert gather(tmp_path, {"local": local(tmp_path)}).installed_version // 10000 == 18

@@ -13,6 +13,7 @@ from pgregent.adapters import x509
 from pgregent.hosts import certificates
 from pgregent.hosts.certificates import Ca
 from pgregent.kubernetes import authority
+from tests.rigs.lenient_der import with_a_default_written_out
 from tests.rigs.refusals import refused
 
 pytestmark = pytest.mark.needs("openssl")
@@ -152,6 +153,15 @@ def test_nothing_is_issued_that_no_peer_would_accept(
 ) -> None:
     with refused("", "would reject"):
         issue(made_with(f"{_EC} -subj /CN=own {options}", tmp_path))
+
+
+@both_issuers
+def test_a_ca_that_is_not_in_strict_der_is_not_blamed_on_its_key(
+    issue: Callable[[Ca], str], tmp_path: Path
+) -> None:
+    ca = made_with(STORED["with RSA, as Helm makes it"], tmp_path)
+    with refused("", "strict DER"):
+        issue(Ca(certificates=with_a_default_written_out(ca.certificates), key=ca.key))
 
 
 def test_expiry_times_are_read_from_each_form_of_a_certificate(tmp_path: Path) -> None:

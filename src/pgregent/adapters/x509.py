@@ -66,6 +66,7 @@ def sign(
     """Return a certificate for these host names and addresses, after checking that a peer which
     trusts `roots` accepts it. `issuer` has the certificate of `key`, and those between it and its
     root. Raises Refused."""
+    require_readable(issuer)
     if not is_key_of(issuer, key):
         raise Refused("the CA's key is missing, encrypted, or not that of its certificate")
     usages = [ExtendedKeyUsageOID.SERVER_AUTH]
@@ -91,6 +92,17 @@ def sign(
     if why := why_rejected(_text_of(twin_key) + twin + issuer, roots):
         raise Refused(f"peers would reject the certificate: {why}")
     return certificate
+
+
+def require_readable(ca: str) -> None:
+    """Raise Refused if the library cannot read the CA. It is stricter than OpenSSL."""
+    try:
+        _certificates(ca)
+    except _UNUSABLE as error:
+        raise Refused(
+            f"the CA's certificate is damaged, or not in strict DER ({error}): restore it from "
+            "your backup, or change to another CA"
+        ) from None
 
 
 def is_key_of(certificate: str, key: str) -> bool:
@@ -135,7 +147,7 @@ def expiry_times(pem: str) -> list[float]:
     try:
         return [one.not_valid_after_utc.timestamp() for one in _certificates(pem)]
     except _UNUSABLE:
-        raise ValueError("a certificate is damaged") from None
+        raise ValueError("a certificate is damaged, or not in strict DER") from None
 
 
 def read_expiry_times(path: Path) -> list[float]:

@@ -95,6 +95,8 @@ class _Reader:
         for path in paths:
             if (found := stamp(path)) != self._stamps.get(path):
                 with contextlib.suppress(OSError, ValueError):
+                    # These come first: OpenSSL also trusts CAs whose dates cannot be read here.
+                    if in_file := fingerprints(path.read_bytes()):
+                        self.fingerprints[path] = in_file
                     self.times[path] = read_expiry_times(path)
-                    self.fingerprints[path] = fingerprints(path.read_bytes())
                 self._stamps[path] = found
