@@ -114,6 +114,7 @@ def check_table(demo: Demo, writer: dict[str, str], superuser: str, replicator: 
     for address in (*(host.address for host in demo.hosts.values()), VIRTUAL):
         for port in (5435, 5436, 6432):
             until(f"{address}:{port} serves", lambda a=address, p=port: admits(a, p, writer))
+            assert admits(address, port, writer | certificate)
         assert not listens(address, 7000)
         for who, logins in callers.items():
             for proxy, ports in PORTS.items():

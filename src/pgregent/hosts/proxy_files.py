@@ -149,7 +149,9 @@ def with_certificate(file: str, text: str) -> str:
         case "pgbouncer.ini":
             line = "server_tls_ca_file = "
             own = f"server_tls_cert_file = {_PEM}\nserver_tls_key_file = {_PEM}\n"
-            return text.replace(line, own + line)
+            # PgBouncer verifies any certificate that a client shows, even if it demands none.
+            of_clients = f"client_tls_ca_file = {ETC / CA}\n"
+            return text.replace(line, of_clients + own + line)
         case _ if file == SHELL:
             return f"{text}export PGSSLCERT={_PEM}\nexport PGSSLKEY={_PEM}\n"
         case _:
