@@ -108,6 +108,8 @@ def lose_a_commit_that_no_standby_has(
     with psycopg.connect(cluster.superuser(old), dbname="app", autocommit=True) as conn:
         conn.execute("INSERT INTO t VALUES (1)")
         until("the first row", rows)
+        if version < 17:
+            until("the note", lambda: "[slot_unprotected]" in cluster.cli("doctor").out)
         senders = "SELECT active_pid FROM pg_replication_slots WHERE active AND plugin IS NULL"
         held = "SELECT FROM pg_stat_activity WHERE wait_event = 'WaitForStandbyConfirmation'"
         with frozen([pid for (pid,) in conn.execute(senders)]):
@@ -116,7 +118,6 @@ def lose_a_commit_that_no_standby_has(
             conn.execute("INSERT INTO t VALUES (2)")
             if version < 17:
                 until("the second row", lambda: 2 in rows())
-                assert "receive commits before the standbys" in cluster.cli("why").out
             else:
                 until("a waiting walsender", lambda: conn.execute(held).rowcount)
             kill_node(cluster, old)
