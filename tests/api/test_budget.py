@@ -49,7 +49,6 @@ def small_budget_without_timeouts(monkeypatch: pytest.MonkeyPatch) -> None:
     for name in ("IDLE_S", "WRITE_S"):
         monkeypatch.setattr(server, name, 3600.0)
     monkeypatch.setattr(body, "BODY_S", 3600.0)
-    monkeypatch.setattr(connection, "TURN_S", 3600.0)
     monkeypatch.setattr("pgregent.adapters.peers.channel.HANDSHAKE_S", 3600.0)
 
 
@@ -263,17 +262,25 @@ async def test_another_address_does_not_wait_for_a_burst() -> None:
     order: list[str] = []
 
     async def call(address: str) -> None:
-        assert await turns.take(address, LIMIT_S)
+        await turns.take(address)
         order.append(address)
 
     await asyncio.gather(*map(call, "a" * 100 + "b" + "a" * 100))
     assert order.index("b") < 10
 
 
-async def test_a_turn_that_comes_too_late_is_refused() -> None:
-    turns = Turns()
-    taken = await asyncio.gather(*(turns.take("a", 0) for _ in range(100)))
-    assert taken[0] and not all(taken)
+@pytest.mark.event_loops("asyncio")
+async def test_a_stalled_agent_refuses_nobody(monkeypatch: pytest.MonkeyPatch) -> None:
+    loop = asyncio.get_running_loop()
+    clock = loop.time
+
+    async def stall(_: web.Request) -> web.Response:
+        monkeypatch.setattr(loop, "time", lambda: clock() + LIMIT_S / 3)
+        return web.Response()
+
+    async with served(node(primary()), [web.get("/stall", stall)]) as port:
+        statuses = await asyncio.gather(*(status_of(port, "/stall") for _ in range(PLACES // 2)))
+    assert set(statuses) == {200}
 
 
 async def test_a_refused_request_keeps_its_lock_until_its_thread_ends() -> None:

@@ -20,10 +20,7 @@ from aiohttp import web
 
 from pgregent.adapters.listener.budget import CONNECTION_BYTES, Budget, Claim
 from pgregent.adapters.listener.turns import Turns
-from pgregent.ports.time_limits import time_limit
 
-TURN_S = 2.0
-"""Seconds after which a connection or a request that still waits for its turn is refused."""
 _TLS_BYTES = 448 << 10
 """What a caller can make the buffers of OpenSSL and of the event loop hold, unseen from here."""
 _STREAM_RECEIVE_BYTES = 4096
@@ -106,7 +103,7 @@ class Connection(Claim, asyncio.Protocol):
         try:
             self._task = asyncio.current_task()
             self._add(CONNECTION_BYTES)
-            await self._take_turn()
+            await self._port.turns.take(self.address)
             if tls is not None:
                 self._add(_TLS_BYTES)
             if self._is_refused:
@@ -133,7 +130,7 @@ class Connection(Claim, asyncio.Protocol):
         self._request = request
         self._task = asyncio.current_task()
         try:
-            await self._take_turn()
+            await self._port.turns.take(self.address)
             if self._is_refused or self._transport is None:
                 raise asyncio.CancelledError
             return await handler(request)
@@ -207,10 +204,6 @@ class Connection(Claim, asyncio.Protocol):
         if not self._is_verified and not self._is_refused:
             for claim in self._port.budget.add(self, size):
                 cast(Connection, claim)._refuse()
-
-    async def _take_turn(self) -> None:
-        if not await self._port.turns.take(self.address, time_limit(TURN_S)):
-            self._refuse()
 
     def _refuse(self) -> None:
         """Respond with 503 if that is still possible, and free everything."""

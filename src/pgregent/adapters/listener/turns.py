@@ -16,27 +16,24 @@ class Turns:
         self._left = _PER_ROUND
         self._waiting: dict[str, dict[asyncio.Future[None], None]] = {}
 
-    async def take(self, address: str, seconds: float) -> bool:
-        """Wait for a turn; False if there is none within `seconds`."""
+    async def take(self, address: str) -> None:
+        """Wait for a turn. The budget limits how many callers wait. A time limit would also refuse
+        the few callers of an agent whose host has stalled."""
         loop = asyncio.get_running_loop()
         if self._left:
             if self._left == _PER_ROUND:
                 loop.call_soon(self._end_round, time.monotonic())
             self._left -= 1
-            return True
+            return
         turn = loop.create_future()
         self._waiting.setdefault(address, {})[turn] = None
         try:
-            async with asyncio.timeout(seconds):
-                await turn
-        except TimeoutError:
-            return False
+            await turn
         finally:
             if turn in (turns := self._waiting.get(address, {})):
                 del turns[turn]
                 if not turns:
                     del self._waiting[address]
-        return True
 
     def _end_round(self, began: float) -> None:
         if self._waiting:
