@@ -108,7 +108,7 @@ def print_result(
     if is_other_cluster and prepared.has_dynamic_config:
         notes.append(
             "the dynamic configuration is the backup's, except for pg_hba, pg_ident, TLS, and "
-            "archiving: check `pgregent show-config`"
+            "archiving: check `pgregent show-config`, and admit your applications again"
         )
     elif is_other_cluster:
         notes.append("the backup has no dynamic configuration: repeat your `pgregent edit-config`")

@@ -41,6 +41,7 @@ def all_hosts_are_lost(demo: Demo, applications: Applications) -> None:
     demo.follow("2. Install")
     demo.wait_healthy()
     demo.standby().sh(recipe("backup.md", "Recover from the loss of all hosts"), "y\n")
+    demo.admit_writer()
     applications.given_up = since, time.monotonic()
     assert backup.rows(demo) == rows
     assert demo.standby().sh(". /etc/pgregent/env; psql -XAtc 'SHOW work_mem'").strip() == "12MB"
