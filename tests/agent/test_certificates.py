@@ -1,5 +1,6 @@
 """Tests which certificates' expiry an agent reports."""
 
+import ssl
 import time
 from collections.abc import Mapping
 from pathlib import Path
@@ -81,3 +82,14 @@ async def test_a_renewed_certificate_is_noticed(
         trusted.write(with_a_default_written_out(authority.file.read_text()))
     await eventually("a CA without a date is trusted", lambda: len(subject.trusted_cas) == 2)
     await runner.end()
+
+
+@pytest.mark.needs("openssl")
+def test_a_ca_file_that_openssl_rejects_changes_no_trust(tmp_path: Path) -> None:
+    trusted = Authority(tmp_path).file
+    reader = certificates._Reader()
+    reader.read({trusted})
+    [before] = reader.fingerprints[trusted]
+    trusted.write_text(trusted.read_text() + ssl.DER_cert_to_PEM_cert(b"damaged"))
+    reader.read({trusted})
+    assert reader.fingerprints[trusted] == (before,)

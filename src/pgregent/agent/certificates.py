@@ -2,6 +2,7 @@
 
 import asyncio
 import contextlib
+import ssl
 import time
 from collections.abc import Iterator, Mapping
 from pathlib import Path
@@ -95,8 +96,9 @@ class _Reader:
         for path in paths:
             if (found := stamp(path)) != self._stamps.get(path):
                 with contextlib.suppress(OSError, ValueError):
-                    # These come first: OpenSSL also trusts CAs whose dates cannot be read here.
-                    if in_file := fingerprints(path.read_bytes()):
-                        self.fingerprints[path] = in_file
                     self.times[path] = read_expiry_times(path)
+                with contextlib.suppress(OSError, ValueError):
+                    # OpenSSL decides which CAs are trusted, and it accepts more than strict DER.
+                    ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT).load_verify_locations(path)
+                    self.fingerprints[path] = fingerprints(path.read_bytes())
                 self._stamps[path] = found
