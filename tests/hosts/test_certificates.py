@@ -160,7 +160,7 @@ def test_a_ca_that_is_not_in_strict_der_is_not_blamed_on_its_key(
     issue: Callable[[Ca], str], tmp_path: Path
 ) -> None:
     ca = made_with(STORED["with RSA, as Helm makes it"], tmp_path)
-    with refused("", "strict DER"):
+    with refused("", "strict DER", "ca.key" if issue is for_host else "CA"):
         issue(Ca(certificates=with_a_default_written_out(ca.certificates), key=ca.key))
 
 

@@ -66,7 +66,7 @@ def sign(
     """Return a certificate for these host names and addresses, after checking that a peer which
     trusts `roots` accepts it. `issuer` has the certificate of `key`, and those between it and its
     root. Raises Refused."""
-    require_readable(issuer)
+    require_readable(issuer, "the CA's certificate")
     if not is_key_of(issuer, key):
         raise Refused("the CA's key is missing, encrypted, or not that of its certificate")
     usages = [ExtendedKeyUsageOID.SERVER_AUTH]
@@ -94,14 +94,14 @@ def sign(
     return certificate
 
 
-def require_readable(ca: str) -> None:
+def require_readable(ca: str, name: str) -> None:
     """Raise Refused if the library cannot read the CA. It is stricter than OpenSSL."""
     try:
         _certificates(ca)
     except _UNUSABLE as error:
         raise Refused(
-            f"the CA's certificate is damaged, or not in strict DER ({error}): restore it from "
-            "your backup, or change to another CA"
+            f"{name} is damaged, or not in strict DER ({error}): restore it from your backup, or "
+            "change to another CA"
         ) from None
 
 

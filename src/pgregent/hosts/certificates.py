@@ -66,7 +66,7 @@ def find_issuer(ca: Ca, key_file: Path) -> str:
             if have_expired(one):
                 raise Refused(f"the CA of {key_file} has expired: run `pgregent init --new-ca`")
             return one
-    x509.require_readable(ca.certificates)
+    x509.require_readable(ca.certificates, f"the certificate of {key_file}")
     raise Refused(
         f"{key_file} is missing, encrypted, or not the key of ca.crt: restore both from your "
         "backup, or change to a new CA with `pgregent init --new-ca`"
