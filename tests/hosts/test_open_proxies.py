@@ -10,7 +10,7 @@ from pgregent.agent.settings import build_server_config
 from pgregent.config.dynamic import Dcs
 from pgregent.config.load import load_config
 from pgregent.hosts.proxy_choice import what_is_open
-from pgregent.hosts.proxy_clients import Server
+from pgregent.hosts.proxy_clients import Server, Session
 from pgregent.postgres.conf import hba
 from tests.hosts.init_helpers import FOURTH, edit
 from tests.hosts.sandbox_helpers import DB1, DB2, DB3, Host, host
@@ -87,6 +87,44 @@ def test_a_kept_file_that_listens_everywhere_is_not_called_closed(old: Host) -> 
     file = old.etc / "haproxy.cfg"
     edit(file, "bind *:5435", "bind *:5435 backlog 9")
     old.refuses("install", str(old.out / "db1"), "--force", CLOSE, "--keep", str(file))
+
+
+@pytest.mark.parametrize(
+    "lines", ["", "    - host all,replication postgres,replicator samecluster reject\n"]
+)
+def test_a_kept_pg_hba_that_admits_everybody_is_not_called_closed(old: Host, lines: str) -> None:
+    old.servers["db2"] = Server(ca_file="/etc/ssl/clients.crt")
+    file = old.etc / "agent.yml"
+    last = f"    - hostssl all all {DB3}/32 scram-sha-256\n"
+    edit(file, last, f"{last}    - hostssl app app 10.0.0.0/8 scram-sha-256\n{lines}")
+    said = old.refuses("install", str(old.out / "db1"), "--force", CLOSE, "--keep", str(file))
+    assert "samecluster reject" in said
+
+
+def test_a_pooler_that_admits_the_agents_roles_is_not_called_closed(old: Host) -> None:
+    edit(old.out / "db1/pgbouncer.ini", "auth_type = scram-sha-256", "auth_type = md5")
+    assert "auth_type = hba" in old.refuses("install", str(old.out / "db1"), "--force", CLOSE)
+
+
+def test_a_kept_pooler_without_its_certificate_is_not_locked_out(old: Host) -> None:
+    file = old.etc / "pgbouncer.ini"
+    rules = f"auth_type = hba\nauth_hba_file = {old.etc}/pgbouncer-hba.conf\n"
+    edit(file, "auth_type = scram-sha-256\n", rules)
+    edit(file, "listen_addr = *", f"listen_addr = {DB1}")
+    edit(file, "pool_mode = transaction", "pool_mode = session")
+    said = old.refuses("install", str(old.out / "db1"), "--force", CLOSE, "--keep", str(file))
+    assert "server_tls_cert_file" in said and "auth_type" not in said
+
+
+def test_nothing_is_closed_while_an_agent_takes_samecluster_for_a_host(old: Host) -> None:
+    old.servers["db2"] = Server(has_unexpanded_rule=True)
+    assert "db2" in old.refuses("install", str(old.out / "db1"), "--force", CLOSE)
+    old.install(KEEP)
+
+
+def test_the_line_for_a_client_of_physical_replication_has_the_keyword(old: Host) -> None:
+    old.servers["db2"] = Server(sessions=(Session(role="barman", database=None, address=DB1),))
+    assert "hostssl replication " in old.install("--check")
 
 
 def test_the_agents_roles_do_not_change_in_an_installed_cluster(old: Host) -> None:

@@ -205,8 +205,11 @@ def test_an_older_cluster_is_closed_host_by_host(built: packages.Packages, tmp_p
         assert shares_sessions(primary.address, writer)
         unlisted = {"user": "unlisted", "password": "secret"}
         with connect(primary.address, 5435, writer) as staying:
-            with connect(public(standby), 5435, unlisted):
+            primary.sh(_PSQL, "CREATE ROLE consumer LOGIN REPLICATION PASSWORD 'secret'")
+            consumer = {"user": "consumer", "password": "secret", "replication": "database"}
+            with connect(public(standby), 5435, unlisted), connect(primary.address, 5435, consumer):
                 said = standby.sh(f"! pgregent install --force {standby.name}")
+            assert "role consumer" in said and "role replicator" not in said
             assert "unlisted" in said and f"198.51.100.{CLIENT}" in said and "writer" not in said
             for host in (primary, standby, primary):
                 assert is_reported(demo)

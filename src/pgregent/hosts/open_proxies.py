@@ -67,8 +67,11 @@ def require_nothing_to_keep(host: Manifest, wish: Wish | None) -> None:
         )
 
 
-def require_closed(updates: Mapping[str, Update]) -> None:
-    """Raise Refused if the operator's version of a file would undo the closing."""
+def require_closed(
+    updates: Mapping[str, Update], closing: Closing, *, shows_certificate: bool
+) -> None:
+    """Raise Refused if the operator's version of a file would undo the closing, or would lock out
+    this host's agent or PgBouncer."""
     for file, update in updates.items():
         if proxy_files.listens_everywhere(file, update.text):
             raise Refused(
@@ -83,6 +86,15 @@ def require_closed(updates: Mapping[str, Update]) -> None:
                 "use --keep-proxies-open",
                 "proxies_open",
             )
+        missing = closing.missing_lines(file, update.text)
+        if shows_certificate:
+            missing += proxy_files.missing_certificate_settings(file, update.text)
+        if missing:
+            remedy = (
+                "add them, in pg_hba before the lines for all roles, or use --keep-proxies-open"
+            )
+            lines = (f"your version of {update.path} lacks these settings: {remedy}", *missing)
+            raise Refused("\n  ".join(lines), "proxies_open")
 
 
 def plan(host: Manifest, config: AgentConfig, folder: Path, wish: Wish | None) -> Proxies:
@@ -94,6 +106,8 @@ def plan(host: Manifest, config: AgentConfig, folder: Path, wish: Wish | None) -
         _require_tls(config)
     is_settled = before is not None and before.proxies == wanted and not before.awaited(host)
     servers = {} if is_settled else proxy_clients.ask_members(config, folder)
+    if wanted == "closed":
+        _require_upgraded(servers)
     choice = before if before and is_settled else _choose(host, config, wanted, before, servers)
     closing = _closing(host, config, choice)
     notes = () if is_settled or wanted == "kept" else _notes(closing, config, choice, servers)
@@ -116,6 +130,16 @@ def _require_tls(config: AgentConfig) -> None:
             "with closed proxies, pg_hba admits the agents only with TLS: remove `sslmode: "
             "disable` from their roles, or use --keep-proxies-open",
             "proxies_open",
+        )
+
+
+def _require_upgraded(servers: Mapping[str, Server]) -> None:
+    if old := [name for name, server in servers.items() if server.has_unexpanded_rule]:
+        raise Refused(
+            f"on {', '.join(old)}, an agent of release 0.7 takes `{same_cluster.KEYWORD}` in "
+            "pg_hba for a host name, so closing would lock out the roles that you have admitted: "
+            "first upgrade all agents, as docs/operations.md#upgrade-pgregent says",
+            "old_release",
         )
 
 
@@ -227,14 +251,18 @@ def _unadmitted(closing: Closing, config: AgentConfig, servers: Collection[Serve
     for one in (one for server in servers for one in server.sessions):
         if one.address not in closing.members:
             continue
-        who = f"the role {one.role} in the database {one.database}"
-        login = hba.Login(user=one.role, database=one.database, address=one.address)
+        place = f"in the database {one.database}" if one.database else "with physical replication"
+        who = f"the role {one.role} {place}"
+        login = hba.Login(
+            user=one.role, database=one.database or "replication", address=one.address
+        )
         if one.role == closing.superuser:
             found[f"{who}, except from {ETC}/env: give the application a role of its own"] = None
         elif one.role in closing.reserved_roles:
             found[f"{who}: give the application a role of its own"] = None
         elif not hba.may_log_in(lines, login):
-            names = f"{hba.quote(one.database)} {hba.quote(one.role)}"
+            database = hba.quote(one.database) if one.database else "replication"
+            names = f"{database} {hba.quote(one.role)}"
             line = shlex.quote(f"hostssl {names} {same_cluster.KEYWORD} scram-sha-256")
             found[f"{who}; to admit it, run: pgregent edit-config --add-hba {line}"] = None
     return [*found]

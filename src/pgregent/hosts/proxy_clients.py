@@ -12,13 +12,16 @@ import psycopg
 from pgregent.config.schema import AgentConfig
 from pgregent.hosts import other_hosts
 from pgregent.hosts.services import HOST_PEM, POSTGRESQL_PORT
+from pgregent.utilities import same_cluster
 from pgregent.utilities.atomic_files import file_errors
 
 _SESSIONS = """
 SELECT DISTINCT usename::text, datname::text, host(client_addr) FROM pg_stat_activity
-WHERE backend_type = 'client backend' AND client_addr IS NOT NULL
-AND application_name NOT LIKE 'pgregent%' ORDER BY 1, 2, 3
+WHERE backend_type IN ('client backend', 'walsender') AND client_addr IS NOT NULL
+AND NOT starts_with(application_name, 'pgregent')
+AND NOT (datname IS NULL AND split_part(application_name, '@', 1) = ANY(%s)) ORDER BY 1, 2, 3
 """
+"""The parameter has the members' names, with which their standbys' application_name begins."""
 _RULES = """
 SELECT address, database, user_name, coalesce(options, '{}') FROM pg_hba_file_rules
 WHERE address IS NOT NULL AND auth_method <> 'reject'
@@ -28,19 +31,23 @@ _OPTIONS = "-c search_path=pg_catalog -c role=none -c statement_timeout=5s"
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Session:
+    """`database` is None for physical replication."""
+
     role: str
-    database: str
+    database: str | None
     address: str
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Server:
     """What a member's PostgreSQL has answered. `certified` has the addresses from which it demands
-    a certificate with the agents' roles."""
+    a certificate with the agents' roles. `has_unexpanded_rule` means that its pg_hba.conf has
+    `samecluster` as a host name, as an agent of release 0.7 writes it."""
 
     sessions: tuple[Session, ...] = ()
     certified: frozenset[str] = frozenset()
     ca_file: str = ""
+    has_unexpanded_rule: bool = False
 
 
 def ask_members(config: AgentConfig, folder: Path) -> dict[str, Server]:
@@ -70,20 +77,27 @@ def _ask(config: AgentConfig, address: str, folder: Path) -> Server | None:
     with_certificate: dict[str, Any] = {**login, "sslcert": pem, "sslkey": pem}
     for options in (login, with_certificate):
         with suppress(psycopg.Error), psycopg.connect(**options, autocommit=True) as conn:
-            return _read(conn, roles.replication.username)
+            return _read(conn, roles.replication.username, [*config.pgregent.peers])
     return None
 
 
-def _read(conn: psycopg.Connection, replicator: str) -> Server:
-    sessions = (Session(role=r, database=d, address=a) for r, d, a in conn.execute(_SESSIONS))
+def _read(conn: psycopg.Connection, replicator: str, members: list[str]) -> Server:
+    rows = conn.execute(_SESSIONS, [members])
+    sessions = (Session(role=r, database=d, address=a) for r, d, a in rows)
+    rules = conn.execute(_RULES).fetchall()
     certified = (
         address
-        for address, databases, roles, options in conn.execute(_RULES)
+        for address, databases, roles, options in rules
         if (databases, roles) == (["replication"], [replicator])
         and any(option.startswith("clientcert") for option in options)
     )
     ((ca_file,),) = conn.execute("SHOW ssl_ca_file")
-    return Server(sessions=tuple(sessions), certified=frozenset(certified), ca_file=ca_file)
+    return Server(
+        sessions=tuple(sessions),
+        certified=frozenset(certified),
+        ca_file=ca_file,
+        has_unexpanded_rule=any(address == same_cluster.KEYWORD for address, *_ in rules),
+    )
 
 
 def at_other_addresses(staying: Mapping[int, Collection[str]]) -> Iterator[str]:

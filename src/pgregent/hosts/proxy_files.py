@@ -77,6 +77,23 @@ class Closing:
             case _:
                 return text
 
+    def missing_lines(self, file: str, text: str) -> list[str]:
+        """Return what the operator's version of a file lacks, to keep the reserved roles out."""
+        match file:
+            case "agent.yml":
+                of_agents = hba_lines.of_agents(self.superuser, self.replicator)
+                certified = hba_lines.admit(self.certified, *of_agents)
+                needed = [f"{line} {CLIENT_CERTIFICATE}" for line in certified]
+                needed.append(same_cluster.guard(self.reserved_roles))
+                # PostgreSQL takes the first line that matches.
+                for everybody in hba_lines.admit(self.members, "all all"):
+                    text = text.partition(f"- {everybody}")[0]
+                return _not_in(text, needed)
+            case "pgbouncer.ini":
+                return _not_in(text, ["auth_type = hba", f"auth_hba_file = {ETC / POOLER_HBA}"])
+            case _:
+                return []
+
     def pooler_hba(self) -> str:
         """Return the text of PgBouncer's own access rules."""
         roles = ",".join(self.reserved_roles)
@@ -131,6 +148,21 @@ host all all ::/0 scram-sha-256
 
 def _items(address: str, *logins: str) -> list[str]:
     return [f"    - {line}\n" for line in hba_lines.admit([address], *logins)]
+
+
+def _not_in(text: str, parts: Collection[str]) -> list[str]:
+    """Return the parts that the text lacks, apart from its comments."""
+    active = " ".join(re.sub(r"(?m)^\s*[#;].*", "", text).split())
+    return [part for part in parts if part not in active]
+
+
+def missing_certificate_settings(file: str, text: str) -> list[str]:
+    """Return what the operator's version of a file lacks of `with_certificate`."""
+    needed = {
+        "agent.yml": ("sslcert:", "sslkey:", "ssl_ca_file:"),
+        "pgbouncer.ini": (f"server_tls_cert_file = {_PEM}", f"server_tls_key_file = {_PEM}"),
+    }
+    return _not_in(text, needed.get(file, ()))
 
 
 def with_certificate(file: str, text: str) -> str:

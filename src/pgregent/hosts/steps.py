@@ -165,7 +165,9 @@ def _plan_files(
     for file, text in proxies.added_files().items():
         updates[file] = plan_update(_place(file), _BASES / file, text, keep)
     if proxies.closing and proxies.steps:
-        open_proxies.require_closed(updates)
+        open_proxies.require_closed(
+            updates, proxies.closing, shows_certificate=proxies.shows_certificate
+        )
     return updates
 
 
