@@ -63,13 +63,12 @@ NOT_IN_CI = frozenset({"debian-13"})
 """Building this area's root would take too much of the time of `.ci/run`."""
 
 IN_CI = (
-    # Fixed seeds, the remaining stories, and the mutants of the safety rules.
-    "core/simulator/schedules/test_schedules.py::test_the_first_200",
+    # The seeds that once failed, and the remaining stories.
     "core/simulator/schedules/test_regressions.py",
     "core/simulator/schedules/test_sim.py::test_false_alarms_break_no_invariant",
     "core/simulator/schedules/test_cli.py",
     "core/simulator/stories/",
-    "mutants/test_mutants.py::test_a_broken_safety_rule_is_caught",
+    "mutants/test_mutants.py::test_only_the_expected_assertion_catches_a_mutant",
     # Failovers on real servers.
     "failover/test_asynchronous.py",
     "failover/test_lost_winner.py",

@@ -23,8 +23,7 @@ _MARKS = {
     "timing": "has a timer as its subject: it gets the product's default timeouts, and runs alone",
 }
 _SAFETY_CATCHERS = frozenset(mutant.caught_by for mutant in MUTANTS if mutant.breaks_safety)
-"""A catcher also fails with its mutant if the source is broken already. So `.ci/run`, which runs
-these mutants, also runs their catchers without them."""
+"""These tests fail if a safety rule is broken, so `.ci/run` runs them all."""
 LEFT_OUT = pytest.StashKey[dict[str, int]]()
 """The number of tests that were left out: by area for `make test`, and by need for `--without`."""
 
