@@ -1,8 +1,6 @@
-"""Tests how often an agent polls its server. A standby that rests leaves out every second poll and
-every second DCS read."""
+"""Tests how often an agent polls its server, logs in to it, and reads the DCS."""
 
 import asyncio
-from collections.abc import Callable
 from dataclasses import replace
 from types import SimpleNamespace
 from typing import Any
@@ -14,10 +12,10 @@ from pgregent.agent.dcs_link import DcsLink
 from pgregent.agent.execute import Executor
 from pgregent.agent.server_poller import ServerPoller
 from pgregent.core.events import Observed
-from pgregent.core.resting import allows_rest
 from pgregent.core.state import State
 from pgregent.core.state.peer import Peer
 from pgregent.core.state.roles import Standby
+from pgregent.core.timing import HEARTBEAT, with_failover_timeout
 from pgregent.core.types.observation import Fault, PgState, Postgres, Problem
 from pgregent.core.types.problem_kinds import SLOT_UNPROTECTED
 from pgregent.core.types.record import Suspicion
@@ -41,39 +39,33 @@ from tests.rigs.api.members import (
 
 CAUGHT_UP = replace(STANDBY, position=Position(3, END), replay_lsn=END)
 HANGS = Fault(text="it hangs", seconds=0.1, of_disk=True)
-RESTING = (1.0, True)
-USUAL = (0.5, False)
-OFTEN = (0.04, False)
+SELDOM = (1.0, 9.0)
+USUAL = (0.5, 3.0)
+OFTEN = (0.04, 3.0)
 DETACHED = replace(STANDBY, streaming=False)
 
 
-def follower(postgres: Postgres = CAUGHT_UP) -> State:
-    state = standby(postgres=postgres)
-    hear_primary(state, PRIMARY)
+def settled(state: State, *, timeout: float = 6.0, interval: float = 0.5) -> State:
+    """Return the state with this failover timeout, and with peers that report this interval."""
+    state.settings = with_failover_timeout(state.settings, timeout)
+    state.agent.settled = True
+    for peer in state.peers.values():
+        peer.record = peer.record and replace(peer.record, interval=interval)
     return state
 
 
-def hear_primary(state: State, postgres: Postgres) -> None:
-    sender = primary()
-    sender.postgres = postgres
-    state.peers["n1"].record = record(N1, postgres, serving=True, allows_rest=allows_rest(sender))
-
-
-async def next_poll(
-    state: State, meanwhile: Callable[[ServerPoller], None] = lambda _: None
-) -> tuple[float, bool]:
-    """Return the seconds that a poller waits after its first poll, and whether the next poll may
-    leave out a login. `meanwhile` is called during each wait."""
+async def next_poll(state: State) -> tuple[float, float]:
+    """Return the seconds that a poller waits after its first poll, and the interval of its login
+    checks."""
     waits: list[float] = []
 
     class Poller(ServerPoller):
         async def _wait(self, seconds: float) -> None:
             waits.append(seconds)
-            meanwhile(self)
 
-    async def observe(*, is_resting: bool) -> Postgres:
+    async def observe(*, login_every: float) -> Postgres:
         if waits:
-            raise EOFError(is_resting)
+            raise EOFError(login_every)
         return state.postgres
 
     parts: Any = SimpleNamespace(
@@ -84,39 +76,32 @@ async def next_poll(
     return sum(waits), second_poll.value.args[0]
 
 
-async def test_only_a_standby_rests() -> None:
-    assert await next_poll(follower()) == RESTING
-    assert await next_poll(primary()) == USUAL
+async def test_only_a_standby_with_a_long_timeout_is_polled_seldom() -> None:
+    assert await next_poll(settled(standby())) == SELDOM
+    assert await next_poll(settled(standby(), timeout=1.0)) == USUAL
+    assert await next_poll(settled(primary())) == USUAL
 
 
-@pytest.mark.parametrize(
-    "postgres", [STANDBY, replace(CAUGHT_UP, fault=HANGS)], ids=["replay", "fault"]
-)
-async def test_a_standby_with_work_or_trouble_does_not_rest(postgres: Postgres) -> None:
-    assert await next_poll(follower(postgres)) == USUAL
+async def test_a_sign_of_a_fault_on_either_side_shortens_a_standbys_intervals() -> None:
+    assert await next_poll(settled(standby(postgres=replace(STANDBY, fault=HANGS)))) == USUAL
+    assert await next_poll(settled(standby(), interval=HEARTBEAT)) == USUAL
 
 
-@pytest.mark.parametrize(
-    "news", [{"position": Position(3, END + 8)}, {"fault": HANGS}, {"is_login_late": True}]
-)
-async def test_new_wal_or_trouble_on_the_primary_ends_the_rest(news: dict[str, Any]) -> None:
-    state = follower()
-    assert await next_poll(state, lambda _: hear_primary(state, replace(PRIMARY, **news))) == USUAL
-
-
-async def test_a_standby_does_not_rest_unless_the_primary_allows_it() -> None:
-    assert await next_poll(standby(postgres=CAUGHT_UP)) == USUAL
-
-
-async def test_a_call_for_a_poll_ends_the_rest() -> None:
-    assert await next_poll(follower(), ServerPoller.poll_soon) == USUAL
+def test_new_wal_on_the_primary_calls_for_a_poll() -> None:
+    state = settled(standby())
+    unused: Any = None
+    poller = ServerPoller(state, unused, unused, Clock(), unused)
+    state.server.observed_at = NOW - 0.5
+    assert not poller.is_wanted_after(record(N1, PRIMARY))
+    state.peers["n1"].advanced_at = NOW
+    assert poller.is_wanted_after(record(N1, PRIMARY))
 
 
 @pytest.mark.parametrize(("is_settled", "expected"), [(False, 1.0), (True, 2.0)])
-async def test_a_resting_standby_reads_the_dcs_half_as_often(
+async def test_a_settled_member_reads_the_dcs_half_as_often(
     is_settled: bool, expected: float
 ) -> None:
-    state = follower()
+    state = settled(standby(), timeout=9.0)
     waits: list[float] = []
 
     class Link(DcsLink):
@@ -148,7 +133,7 @@ async def test_a_primary_whose_consumers_can_be_ahead_of_its_standbys_is_polled_
     state = primary()
     problems = Problem(kind="another", text=""), Problem(kind=SLOT_UNPROTECTED, text="")
     state.postgres = replace(PRIMARY, problems=problems)
-    assert await next_poll(state) == (0.1, False)
+    assert await next_poll(state) == (0.1, 3.0)
     state.postgres = replace(PRIMARY, problems=problems[:1])
     assert await next_poll(state) == USUAL
 
@@ -199,7 +184,7 @@ async def test_in_a_large_cluster_only_members_that_nobody_waits_for_slow_down(
     state: State, factor: int
 ) -> None:
     state.peers = {f"n{number}": Peer() for number in (1, *range(3, 8))}
-    assert await next_poll(state) == (pytest.approx(factor * OFTEN[0]), False)
+    assert await next_poll(state) == (pytest.approx(factor * OFTEN[0]), 3.0)
 
 
 def test_only_heartbeats_that_involve_the_primary_call_for_a_poll() -> None:
@@ -219,7 +204,7 @@ def test_only_heartbeats_that_involve_the_primary_call_for_a_poll() -> None:
 async def test_a_poll_follows_the_running_effect_and_each_call_for_one(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
-    monkeypatch.setattr(server_poller, "POLL_STABLE_S", 3600.0)
+    monkeypatch.setattr(server_poller, "poll_interval", lambda _: 3600.0)
     monkeypatch.setattr(server_poller, "POLL_UNSTABLE_S", 3600.0)
     monkeypatch.setattr(server_poller, "POLL_SOON_S", 0.0)
     state, posted, effect = primary(), list[object](), asyncio.Future[None]()

@@ -13,7 +13,7 @@ NAMES = ("n1", "n2", "n3")
 
 
 @pytest.mark.timing
-def test_resting_standbys_notice_in_time_that_all_logins_hang(bin_dir: Path) -> None:
+def test_standbys_notice_in_time_that_all_logins_hang(bin_dir: Path) -> None:
     """This needs an idle machine, because agents excuse slow logins while the CPUs are busy."""
     dynamic = {"synchronous_mode": "quorum", "failover_timeout": 10}
     with ConfiguredCluster(bin_dir, NAMES, dynamic) as cluster, ExitStack() as stack:

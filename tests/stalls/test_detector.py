@@ -39,16 +39,16 @@ def test_a_silence_that_the_timeout_tolerates_is_no_outage() -> None:
     assert member.stalls() == [("n2", "silent", 130)]
 
 
-def test_relaxed_heartbeats_may_come_later() -> None:
+def test_silence_counts_from_the_end_of_the_interval() -> None:
     member = Member(primary())
-    member.own = replace(member.own, is_relaxed=True)
+    member.own = replace(member.own, interval=0.5)
     member.detector.note_sent(member.own)
-    member.hear("n2", "n3", is_relaxed=True)
-    member.run(5, every=0.5)
+    member.hear("n2", "n3", interval=0.5)
+    member.run(5, every=0.7)
     assert member.found == []
-    member.run(3, without="n2", every=0.3)
+    member.run(3, without="n2", every=0.5)
     member.hear("n2")
-    assert member.stalls() == [("n2", "silent", 2.8)]
+    assert member.stalls() == [("n2", "silent", 2.5)]
 
 
 def test_only_another_standby_may_send_slow_heartbeats() -> None:

@@ -18,7 +18,7 @@ from pgregent.core.events import (
     RegisterChanged,
     RegisterRead,
 )
-from pgregent.core.resting import skips_read
+from pgregent.core.intervals import read_interval
 from pgregent.core.state import State
 from pgregent.core.timing import READ_EVERY
 from pgregent.core.types.record import Record
@@ -169,11 +169,11 @@ class DcsLink:
             except Unavailable as error:
                 self._post(DcsFailed(error.reason))
                 await asyncio.sleep(0.2)
-            # A read renews the lease: read often enough that one read may fail.
-            wait = min(READ_EVERY, self._state.settings.lease / 3)
-            await self._wait_for_change(wait)
-            if skips_read(self._state):
-                await self._wait_for_change(wait)
+            # A member that meanwhile misses a peer needs a read, to know that it is not cut off.
+            first = min(READ_EVERY, read_interval(self._state))
+            await self._wait_for_change(first)
+            if (rest := read_interval(self._state) - first) > 0:
+                await self._wait_for_change(rest)
 
     async def _wait_for_change(self, seconds: float) -> None:
         await wait_at_most(self._read_now, seconds)

@@ -232,7 +232,7 @@ class Agent:
             self._duplicate_addresses.check(event.record)
             if (position := event.record.position) is not None:
                 self._heard_timeline = max(self._heard_timeline, position.timeline)
-            if not self.state.agent.settled and self._poller.is_wanted_after(event.record):
+            if self._poller.is_wanted_after(event.record):
                 self._poller.poll_soon()
 
     def _schedule_tick(self) -> None:
@@ -318,7 +318,7 @@ class Agent:
             for name, url in state.durable.api_urls.items()
             if name != state.me.name and (address := _address_of(url)) is not None
         }
-        heard = [n for n, peer in state.peers.items() if now - peer.heard_at < HEARD_WITHIN]
+        heard = [n for n, peer in state.peers.items() if now - peer.unheard_since < HEARD_WITHIN]
         addresses = self._peer_addresses.choose(recorded, heard, now)
         if addresses != self._addresses:
             self._addresses = addresses

@@ -8,18 +8,14 @@ from pgregent.agent.execute import Executor
 from pgregent.core.events import Event, Observed
 from pgregent.core.failover.suspicion import wants_probe
 from pgregent.core.heartbeats.heartbeat import serving
-from pgregent.core.resting import resting_position
+from pgregent.core.intervals import awaits_poll, login_interval, poll_interval
 from pgregent.core.state import State
-from pgregent.core.timing import POLL_EVERY
 from pgregent.core.types.observation import PgState
 from pgregent.core.types.problem_kinds import SLOT_UNPROTECTED
 from pgregent.core.types.record import Record
-from pgregent.core.types.register import Position
 from pgregent.ports.clock import Clock
 from pgregent.ports.postgres import PostgresServer
 
-POLL_STABLE_S = POLL_EVERY
-"""A resting standby leaves out every second poll; see core/resting.py."""
 POLL_UNSTABLE_S = 0.04
 POLL_SOON_S = 0.01
 """Seconds between an event that calls for a poll and that poll."""
@@ -61,25 +57,21 @@ class ServerPoller:
 
     async def run(self) -> None:
         """Poll until cancelled."""
-        position = None
         while True:
             await self._executor.wait_until_idle(POLL_POSTPONED_S)
-            is_resting = self._rests_at(position)
             self._now.clear()
             count = self._state.process.effects_done
-            position = resting_position(self._state)
-            self._post(Observed(await self._server.observe(is_resting=is_resting), count))
-            exposed = any(p.kind == SLOT_UNPROTECTED for p in self._state.postgres.problems)
-            stable_interval = POLL_CONSUMERS_S if exposed else POLL_STABLE_S
-            wait = stable_interval if self._is_stable() else POLL_UNSTABLE_S * slowdown(self._state)
-            await self._wait(wait)
-            if self._rests_at(position):
-                await self._wait(wait)
+            observed = await self._server.observe(login_every=login_interval(self._state))
+            self._post(Observed(observed, count))
+            await self._wait(self._interval())
 
-    def _rests_at(self, position: Position | None) -> bool:
-        """Whether this standby still rests at this position, and nothing has called for a poll."""
-        is_unchanged = position is not None and position == resting_position(self._state)
-        return is_unchanged and not self._now.is_set() and self._is_stable()
+    def _interval(self) -> float:
+        state = self._state
+        if not self._is_stable():
+            return POLL_UNSTABLE_S * slowdown(state)
+        if any(problem.kind == SLOT_UNPROTECTED for problem in state.postgres.problems):
+            return POLL_CONSUMERS_S
+        return poll_interval(state)
 
     async def _wait(self, seconds: float) -> None:
         """Wait this long, or until shortly after a call of `poll_soon`."""
@@ -98,6 +90,8 @@ class ServerPoller:
         not, and a standby would poll more often the more members there are."""
         register = self._state.register
         from_primary = register is not None and record.incarnation == register.primary
+        if self._state.agent.settled:
+            return from_primary and awaits_poll(self._state)
         return (from_primary or self._state.is_primary) and not self._is_stable()
 
     def _is_stable(self) -> bool:

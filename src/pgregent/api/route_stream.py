@@ -78,7 +78,7 @@ class RouteStream:
         urgent = urgent_part(record)
         now = self._node.state.now
         if urgent != self._urgent or now >= self._due_at:
-            self._due_at = now + KEEP_ALIVE_S
+            self._due_at = now + KEEP_ALIVE_S - record.interval / 2
             self._due.set()
         self._urgent = urgent
 

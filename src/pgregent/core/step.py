@@ -99,6 +99,7 @@ from pgregent.core.fitness.isolation import note_contact
 from pgregent.core.fitness.scripts import handle_script_result, review_script
 from pgregent.core.heartbeats.heartbeat import is_beat_due, publish
 from pgregent.core.heartbeats.problems import note_long_scripts, note_problems
+from pgregent.core.intervals import longest_gap_after
 from pgregent.core.operations.accepted_loss import begin_accepted_loss, plan_accepted_loss
 from pgregent.core.operations.failback import plan_failback
 from pgregent.core.operations.promotion import declare_promotion
@@ -121,7 +122,6 @@ from pgregent.core.state import State
 from pgregent.core.state.roles import Primary, Standby
 from pgregent.core.storage.plan import explain_storage, stop_without_storage
 from pgregent.core.synchronous.sync_sets import check_standby_names, note_walsenders
-from pgregent.core.timing import HEARD_WITHIN
 from pgregent.core.types.durable import Stage
 from pgregent.core.types.observation import PgState, Postgres
 from pgregent.core.types.register import Register
@@ -140,7 +140,7 @@ def step(
     """Apply one event to `state`, and return the actions to carry out. `now` is monotonic time;
     `epoch` is Unix time, used for timestamps. `following` is the next event, if one is queued."""
     agent = state.agent
-    if now - state.now > HEARD_WITHIN:  # Ticks come much more often, so this process was frozen.
+    if now - state.now > longest_gap_after(state.heartbeats.published):  # This process was frozen.
         agent.awake_since = now
         agent.frozen_for = now - state.now
         # Earlier silence counts, or an agent that often stalls would never report a hung server.
@@ -164,7 +164,8 @@ def step(
         agent.decided_at = now
         if not agent.exiting:
             _decide(state)
-    if acts or not agent.settled:  # In a steady state, a renewed lease can wait for the heartbeat.
+    # In a steady state, a renewed lease can wait for the heartbeat, unless a watchdog counts on it.
+    if acts or not agent.settled or state.settings.has_watchdog:
         instruct_guard(state)
     if not acts:
         return state.out

@@ -1,5 +1,6 @@
 """Runs the real core in virtual time, as agent/loop.py and agent/execute.py do in production."""
 
+import math
 from collections import deque
 from collections.abc import Callable
 from typing import TYPE_CHECKING, Any
@@ -73,16 +74,16 @@ from pgregent.core.events import (
 )
 from pgregent.core.failover.suspicion import wants_probe
 from pgregent.core.heartbeats.heartbeat import serving
+from pgregent.core.intervals import awaits_poll, login_interval, poll_interval, read_interval
 from pgregent.core.pace import next_tick
 from pgregent.core.reasons import Reason
 from pgregent.core.replication.upstream import REMOTE
-from pgregent.core.resting import resting_position, skips_read
 from pgregent.core.state import State
 from pgregent.core.step import step
 from pgregent.core.synchronous.sync_sets import placeholder_names, synchronous_standby_names
 from pgregent.core.timing import HEARTBEAT, READ_EVERY
 from pgregent.core.types.record import Record
-from pgregent.core.types.register import Incarnation, Position, Register
+from pgregent.core.types.register import Incarnation, Register
 from tests.rigs.sim.assertions import broken_rules
 from tests.rigs.sim.fake_upgrade import Upgrader
 from tests.rigs.sim.world import Proc, Task, Work
@@ -183,8 +184,14 @@ class SimAgent:
         for effect in effects:
             self._perform(effect)
         self._published = self.state.heartbeats.published
-        if self._published is not before and isinstance(event, PeerHeard):
-            self._look_soon()
+        if isinstance(event, PeerHeard):
+            has_answered = self._published is not before and not self._beats_slowly()
+            if has_answered or awaits_poll(self.state):
+                self._look_soon()
+
+    def _beats_slowly(self) -> bool:
+        last = self.state.heartbeats.published
+        return last is not None and last.interval > HEARTBEAT
 
     def _crashes(self) -> bool:
         """Crash the agent at random between a decision, its fsync and its effects. Return whether
@@ -468,10 +475,11 @@ class SimAgent:
     # --- loops ---------------------------------------------------------------------------------
 
     def _tick(self) -> None:
-        last = self.state.heartbeats.published
-        is_relaxed = last is not None and last.is_relaxed
-        if not is_relaxed or next_tick(self.state) < self.node.clock() + HEARTBEAT / 2:
-            self.post(Tick())
+        left = next_tick(self.state) - self.node.clock() if self._beats_slowly() else 0.0
+        if left > 0.001:
+            self.world.call(min(left, HEARTBEAT) / self.node.clock_rate, self.proc, self._tick)
+            return
+        self.post(Tick())
         # Never more often than a real agent, whose ticks are finer during a failover.
         is_crowded = self.state.crowding > 1 and not self.state.is_primary
         every = HEARTBEAT if self.state.agent.settled or is_crowded else TICK
@@ -515,12 +523,12 @@ class SimAgent:
         if self._read_again:
             self._read()
         else:
-            wait = min(READ_EVERY, self.state.settings.lease / 3)
+            wait = min(READ_EVERY, read_interval(self.state))
             self.world.call(wait, self.proc, self._read_due, self._read_timer, wait)
 
-    def _read_due(self, timer: int, rest: float) -> None:
-        if rest and skips_read(self.state):
-            self.world.call(rest, self.proc, self._read_due, timer, 0.0)
+    def _read_due(self, timer: int, waited: float) -> None:
+        if (rest := read_interval(self.state) - waited) > 0:
+            self.world.call(rest, self.proc, self._read_due, timer, math.inf)
         elif timer == self._read_timer:
             self._read()
 
@@ -537,28 +545,18 @@ class SimAgent:
         waits = (self.state.running or self.state.stopped) and not self.state.is_primary
         return 0.04 * (self.state.crowding - 1) if waits else 0.0
 
-    def _look(self, timer: int, rested_at: Position | None = None) -> None:
+    def _look(self, timer: int) -> None:
         if timer == self._look_timer and self.node.guard is None:
             self._look_timer += 1
             self._spawn(self.port.connect_guard(), lambda r, e: self._look_soon())
         elif timer == self._look_timer:
-            self.port.is_resting = self._rests_at(rested_at)
+            self.port.login_every = login_interval(self.state)
             count = self.state.process.effects_done
             delay = self.world.between(0.001, 0.01)
             self.world.call(delay, self.proc, self._looked, count, self.port.look())
             self._look_timer += 1
-            wait = 0.5 if self._settled() else 0.03 + self._hesitation()
-            position = resting_position(self.state)
-            self.world.call(delay + wait, self.proc, self._look_or_rest, self._look_timer, position)
-
-    def _look_or_rest(self, timer: int, position: Position | None) -> None:
-        if self._rests_at(position):
-            self.world.call(0.5, self.proc, self._look, timer, position)
-        else:
-            self._look(timer)
-
-    def _rests_at(self, position: Position | None) -> bool:
-        return position is not None and position == resting_position(self.state) and self._settled()
+            wait = poll_interval(self.state) if self._settled() else 0.03 + self._hesitation()
+            self.world.call(delay + wait, self.proc, self._look, self._look_timer)
 
     def _looked(self, count: int, postgres: Any) -> None:
         self.post(Observed(postgres, count))

@@ -186,7 +186,7 @@ _MEANWHILE = (
 """Each run of the themes SUCCESSORS, RESTORES and MOUNTS also gets two of these faults."""
 _TIMERS = ("suspect_after", "lease", "silence_timeout", "isolation_timeout")
 _LONG_TIMEOUTS: dict[str, Any] = {"suspect_after": 5.0, "lease": 5.0, "kill_after": 30.0}
-"""If all members have these settings, their heartbeats are relaxed."""
+"""If all members have these settings, they send heartbeats at the longest interval."""
 _KILLS = ("kill agent", "kill node", "kill primary's node", "leave")
 _SLOW = ("false alarms", "slow DCS", "hanging disks", SHORT_LEASES)
 """These themes have long faults and busy clients, so that a replaced primary keeps working for as

@@ -54,10 +54,12 @@ CONNECT_S = 2.0
 """For TCP, TLS and the upgrade to a WebSocket: up to four round trips."""
 HANDSHAKE_S = 2.0
 RETRY_S = (0.1, 0.2)
-STUCK_AFTER_S = 0.5
-"""Agents publish ten times a second, or every 0.3 s if their timeouts are long."""
-SLOW_STUCK_AFTER_S = 0.7
-"""The same for two agents that skip each other in two of three times."""
+STUCK_AFTER_S = 0.7
+"""Agents publish at least twice a second."""
+PATIENT = "patient"
+REPEAT_AFTER_S = 0.3
+"""Watchers of release 0.7 take a link for stuck after 0.5 s. They dial without the query PATIENT,
+and get each payload once more after this time, unless a newer one has followed."""
 REDIAL_S = 0.4
 """The interval between attempts that get no answer. They overlap, each for up to CONNECT_S."""
 STALLED_S = 10.0
@@ -92,7 +94,7 @@ class _Link:
         self.over = asyncio.Event()
         self.reason = ""
         self.received_at = time.monotonic()
-        self.skipped_at = -math.inf
+        self.needs_repeats = False
         self.sending_since = math.inf
         self.task = asyncio.current_task()
         self._alarm: asyncio.Timeout | None = None
@@ -118,9 +120,7 @@ class _Link:
         """Return the seconds until it counts as stuck, in either direction; at most 0 if it is."""
         if self.wire.is_backing_off() or self.find_better_key():
             return 0.0
-        is_slow = self.received_at - self.skipped_at < SLOW_STUCK_AFTER_S
-        limit = SLOW_STUCK_AFTER_S if is_slow else STUCK_AFTER_S
-        return self.received_at + limit - time.monotonic()
+        return self.received_at + STUCK_AFTER_S - time.monotonic()
 
 
 class _Hellos:
@@ -177,10 +177,14 @@ class PeerChannel:
             raise Bug(f"a payload of {len(payload)} bytes; at most {MAX_PAYLOAD_BYTES} fit")
         self._latest = payload
         for link in self._links.values():
-            if link.name in skipped and link.role is Role.PEER:
-                link.skipped_at = time.monotonic()
-            else:
+            if link.name not in skipped or link.role is Role.SUBSCRIBER:
                 link.unsent.set()
+            if link.needs_repeats:
+                asyncio.get_running_loop().call_later(REPEAT_AFTER_S, self._repeat, link, payload)
+
+    def _repeat(self, link: _Link, payload: bytes) -> None:
+        if payload is self._latest:
+            link.unsent.set()
 
     def report(self, payload: bytes, to: Collection[str]) -> None:
         """As a subscriber, send `payload` to those of these agents that are connected now."""
@@ -290,7 +294,7 @@ class PeerChannel:
         try:
             async with asyncio.timeout(_attempt_limit(CONNECT_S)):
                 ws = await session.ws_connect(
-                    URL.build(scheme=scheme, host=host, port=port, path=PATH),
+                    URL.build(scheme=scheme, host=host, port=port, path=PATH, query_string=PATIENT),
                     # Type checkers do not see the parameters of ClientWSTimeout.
                     timeout=aiohttp.ClientWSTimeout(ws_close=CLOSE_TIMEOUT_S),  # pyright: ignore
                     autoping=False,
@@ -375,6 +379,7 @@ class PeerChannel:
             with self._track_unauthenticated(transport):
                 link = await self._authenticate(wire)
             mark_verified(request)
+            link.needs_repeats = link.role is Role.SUBSCRIBER and PATIENT not in request.query
             reason = await self._serve(link)
         except Refused as error:
             reason = str(error)

@@ -10,14 +10,13 @@ from pgregent.core.failover.asynchronous import note_reported_wal_ends
 from pgregent.core.failover.damping import note_heartbeat
 from pgregent.core.fencing.agent_restart import awaited_term, may_be_suspended
 from pgregent.core.fencing.short_lease import note_promise
+from pgregent.core.intervals import delay_after, longest_gap_after
 from pgregent.core.operations.removal import forget_removed
-from pgregent.core.relaxed_pace import delay_after
 from pgregent.core.replication.cascading import streams_from_primary
 from pgregent.core.state import State
 from pgregent.core.state.dcs import RegisterLoss
 from pgregent.core.state.peer import Peer
 from pgregent.core.state.roles import Standby
-from pgregent.core.timing import HEARD_WITHIN
 from pgregent.core.types.durable import Stage
 from pgregent.core.types.observation import PgState
 from pgregent.core.types.record import Record
@@ -173,7 +172,7 @@ def _is_duplicate_or_foreign(state: State, record: Record) -> bool:
     known = peer.record
     if known is None or _agent_identity(known) == _agent_identity(record) or known.agent_restarts:
         return False
-    if peer.closed or state.now - peer.heard_at > HEARD_WITHIN:
+    if peer.closed or state.now - peer.heard_at > longest_gap_after(known):
         return False
     # This may also be the member's next agent. Then the one before is not heard again.
     peer.duplicate = _describe_agent(record)

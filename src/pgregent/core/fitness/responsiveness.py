@@ -20,7 +20,6 @@ from pgregent.core.timing import (
     LOGIN_EVERY,
     LOGIN_HANGS_AFTER,
     RESPONSE_TIMEOUT,
-    RESTING_LOGIN_EVERY,
     UNKNOWN_AFTER,
 )
 from pgregent.core.types.observation import Fault
@@ -130,19 +129,13 @@ def excuse_late_query(
 # --- logins ------------------------------------------------------------------------------------
 
 
-def login_interval(*, in_doubt: bool, is_resting: bool) -> float:
-    """Seconds between the agent's login checks: fewer if the server's health is in doubt."""
-    if in_doubt:
-        return RESPONSE_TIMEOUT
-    return RESTING_LOGIN_EVERY if is_resting else LOGIN_EVERY
-
-
-def is_login_due(facts: Responses, now: float, *, ready: bool, is_resting: bool = False) -> bool:
-    """True if the agent should begin another login check. It checks sooner if the last login has
-    failed, if the disk may be hanging, or if postmaster.pid does not show the server as `ready`."""
+def is_login_due(facts: Responses, now: float, *, ready: bool, every: float = LOGIN_EVERY) -> bool:
+    """True if the agent should begin another login check. It checks sooner than `every` so many
+    seconds if the last login has failed, if the disk may be hanging, or if postmaster.pid does not
+    show the server as `ready`."""
     failed = facts.login_unanswered or facts.session_error is not None
     flush_hangs = now - facts.flush_waits_since >= RESPONSE_TIMEOUT
-    interval = login_interval(in_doubt=failed or flush_hangs or not ready, is_resting=is_resting)
+    interval = RESPONSE_TIMEOUT if failed or flush_hangs or not ready else every
     return now - facts.login_began_at >= interval
 
 

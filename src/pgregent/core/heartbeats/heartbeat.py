@@ -30,14 +30,13 @@ from pgregent.core.heartbeats.announced_work import (
 )
 from pgregent.core.heartbeats.audience import accepts_slow_beats, slow_heartbeat_peers
 from pgregent.core.heartbeats.problems import problems, release_problems
+from pgregent.core.intervals import delay_after, interval, until_next_beat
 from pgregent.core.minor_releases import minor_release_problems
 from pgregent.core.pace import is_settled
 from pgregent.core.primary.admission import admits_clients
 from pgregent.core.primary.in_place_restore import has_restored_data, is_restored
-from pgregent.core.relaxed_pace import beat_interval, delay_after, has_long_timeouts, may_relax
 from pgregent.core.replacement import in_force
 from pgregent.core.replication.stale_walsenders import lacks_stream
-from pgregent.core.resting import allows_rest
 from pgregent.core.retries import awaits_clone, failing_work
 from pgregent.core.routing.poolers import pause_request
 from pgregent.core.routing.readers import takes_reads
@@ -48,6 +47,7 @@ from pgregent.core.timing import (
     EARLY,
     HEARD_WITHIN,
     HEARTBEAT,
+    LATE_AFTER,
     PUT_EVERY,
     RESPONSE_GAP,
     RETRY_AFTER,
@@ -163,9 +163,7 @@ def record_of(state: State) -> Record:
         pooler_check=state.poolers.check,
         upgrade=state.operations.upgrade_work.report,
         slow_beats=accepts_slow_beats(state),
-        accepts_relaxed=has_long_timeouts(settings),
-        is_relaxed=may_relax(state) and is_settled(state) and not is_stalled(state),
-        allows_rest=allows_rest(state),
+        interval=interval(state) if is_settled(state) else HEARTBEAT,
         failover_timeout=settings.failover_timeout,
         watchdog=own_watchdog_tolerance(state),
         restored=state.durable.restored,
@@ -247,7 +245,8 @@ def _restarts_in(state: State) -> int:
 
 def is_beat_due(state: State) -> bool:
     """Whether it is time for the next heartbeat."""
-    return state.now - state.heartbeats.published_at >= EARLY * beat_interval(state)
+    early = (1 - EARLY) * HEARTBEAT
+    return state.now - state.heartbeats.published_at >= until_next_beat(state) - early
 
 
 def publish(state: State) -> None:
@@ -270,7 +269,7 @@ def publish(state: State) -> None:
         del state.heartbeats.sent_at[next(iter(state.heartbeats.sent_at))]
     distant = slow_heartbeat_peers(state)
     is_broadcast_due = state.now - state.heartbeats.broadcast_at >= SLOW_HEARTBEAT - HEARTBEAT / 2
-    if is_news or is_broadcast_due or record.is_relaxed:
+    if is_news or is_broadcast_due or record.interval > HEARTBEAT:
         state.heartbeats.broadcast_at = state.now
         state.out.append(Publish(record))
     else:
@@ -376,8 +375,7 @@ def _is_equivalent(stored: Record | None, record: Record, mark_delegated: bool) 
         sessions_fail=record.sessions_fail,
         slow=record.slow,
         is_position_old=record.is_position_old,
-        is_relaxed=record.is_relaxed,
-        allows_rest=record.allows_rest,
+        interval=record.interval,
         short_lease=record.short_lease,
         short_lease_for=record.short_lease_for,
     )
@@ -417,18 +415,19 @@ def _failover_depends_on_dcs_heartbeat(state: State) -> bool:
 
 def _may_be_unheard(state: State, distant: frozenset[str]) -> bool:
     """Whether another member that may be running has failed to confirm this member's recent
-    heartbeats. Members in `distant` get heartbeats less often, and so have more time. So do
-    all members while heartbeats are relaxed."""
+    heartbeats. Members in `distant` get heartbeats less often, and so have more time."""
     for name, peer in state.peers.items():
         if state.now - max(peer.seen_at, state.started_at) > 3 * PUT_EVERY:
             continue  # It is down, or does not reach the DCS either.
         confirmed = peer.record.heard.get(state.me.name, -1) if peer.record is not None else -1
-        sent = min(state.heartbeats.sent_at.get(confirmed, float("-inf")), peer.heard_at)
+        sent = state.heartbeats.sent_at.get(confirmed, float("-inf"))
+        sent = min(sent + delay_after(state.heartbeats.published), peer.heard_at) + peer.beat_delay
         if name in distant:
             sent += 2 * (SLOW_HEARTBEAT - HEARTBEAT)  # Both the heartbeat and its echo are rarer.
-        else:
-            sent += delay_after(state.heartbeats.published) + peer.beat_delay
-        if peer.closed or state.now - sent > EARLY / 2 * state.settings.suspect_after:
+        # A write shows this member that it is not isolated, so a long interval must not delay it.
+        limit = EARLY / 2 * state.settings.suspect_after
+        limit -= min(peer.beat_delay, max(0.0, limit - LATE_AFTER))
+        if peer.closed or state.now - sent > limit:
             return True
     return False
 

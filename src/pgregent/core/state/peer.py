@@ -29,7 +29,7 @@ class Peer:
     heard_at: float = float("-inf")
     beat_delay: float = 0.0
     """How many seconds later than usual the next heartbeat may come, according to the one that
-    arrived at `heard_at`; see core/relaxed_pace.py."""
+    arrived at `heard_at`; see core/intervals.py."""
     returned_at: float = float("-inf")
     """When a heartbeat of the peer last ended a silence of `suspect_after` or more, during which
     the peer's host had not closed the connection."""
@@ -115,8 +115,8 @@ class Peer:
 
     @property
     def unheard_since(self) -> float:
-        """The time from which the lack of direct heartbeats counts as silence. After a relaxed
-        heartbeat, that is a little later than its arrival, and so may lie in the future."""
+        """The time from which the lack of direct heartbeats counts as silence. With a long
+        interval, that is later than the last one's arrival, and so may lie in the future."""
         return self.heard_at + self.beat_delay
 
     @property

@@ -4,6 +4,7 @@ Changes: process, server.
 """
 
 from dataclasses import replace
+from math import inf
 
 from pgregent.core.fitness.health import is_stalled
 from pgregent.core.fitness.isolation import may_be_own_isolation
@@ -445,9 +446,10 @@ def _may_leave(state: State, member: Incarnation, met: bool) -> bool:
         return max(missing, state.silent_for(member.name)) >= state.settings.standby_grace
     if _is_connecting(state, member) or (record and _starts_new_version(state, record)):
         return missing >= connect_wait(state.settings)
-    if _reports_fault(state, member):
-        # Its agent has noticed that later than this one would notice silence.
-        missing = max(missing, _unconfirmed_for(state, member) - STALL)
+    # A report of a fault, or the end of a long interval, comes later than this agent would notice
+    # silence at the shortest interval. Commits must not wait longer for that.
+    delay = inf if _reports_fault(state, member) else state.peer(member.name).beat_delay
+    missing = max(missing, min(missing + delay, _unconfirmed_for(state, member) - STALL))
     is_down = is_known_down(state, member) and not _site_may_be_failing(state, member)
     return is_down or missing >= state.settings.suspect_after
 

@@ -105,7 +105,7 @@ class Diversion:
 
 @large_value
 class Record:
-    """A heartbeat: the state of one member, the sender. It goes to the other agents up to about ten
+    """A heartbeat: the state of one member, the sender. It goes to the other agents two to ten
     times a second and at every important change, and less often to the sender's key in the DCS."""
 
     incarnation: Incarnation
@@ -252,14 +252,9 @@ class Record:
     slow_beats: bool = False
     """Whether other standbys may send the sender fewer routine heartbeats: one per
     SLOW_HEARTBEAT."""
-    accepts_relaxed: bool = False
-    """Whether the sender's timeouts are so long that all members may send it relaxed heartbeats;
-    see core/relaxed_pace.py."""
-    is_relaxed: bool = False
-    """Whether the sender's next heartbeat may follow only after SLOW_HEARTBEAT."""
-    allows_rest: bool = False
-    """Whether this primary has no sign of a fault that its standbys may share; see
-    core/resting.py."""
+    interval: float = 0.0
+    """After about how many seconds the sender's next heartbeat follows at the latest; see
+    core/intervals.py. 0 up to release 0.7."""
     failover_timeout: float | None = None
     """The sender's value of this setting; 0 if it is not set. Release 0.7 takes an agent that
     sends None for an unsupported one."""

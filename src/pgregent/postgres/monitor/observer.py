@@ -15,7 +15,7 @@ from typing import Any, LiteralString
 from pgregent.core.errors import Refused, Unavailable
 from pgregent.core.fitness import responsiveness
 from pgregent.core.fitness.responsiveness import Responses, SessionError
-from pgregent.core.timing import BUSY_LIMIT, RESPONSE_TIMEOUT
+from pgregent.core.timing import BUSY_LIMIT, LOGIN_EVERY, RESPONSE_TIMEOUT
 from pgregent.core.types.observation import Fault, PgState, Postgres, Problem
 from pgregent.core.types.problem_kinds import CATALOG_LOCKED, CPU_THROTTLED
 from pgregent.core.types.register import Position
@@ -320,7 +320,7 @@ class Observer:
                 return await sql.value(conn, query, timeout=BUSY_LIMIT)
         return None
 
-    async def observe(self, *, is_resting: bool = False) -> Postgres:
+    async def observe(self, *, login_every: float = LOGIN_EVERY) -> Postgres:
         """Return the server's current state. Never raises."""
         if self.postmaster is None:
             try:
@@ -328,7 +328,7 @@ class Observer:
             except (Refused, Unavailable) as error:
                 return Postgres(PgState.STOPPED, control_error=str(error))
         self._facts.postmaster_ran_before = self._facts.postmaster_ran_at
-        self._start_login_check(is_resting=is_resting)
+        self._start_login_check(login_every)
         responded_before = self._facts.responded_at
         seen = await self._poll()
         await self._check_cpu_limit()
@@ -385,7 +385,7 @@ class Observer:
         if self.postmaster is not None and self._cpu_limit.competes_with_agent(self.postmaster):
             await asyncio.to_thread(make_server_nicer, self.postmaster)
 
-    def _start_login_check(self, *, is_resting: bool) -> None:
+    def _start_login_check(self, every: float) -> None:
         """Start a login check, if one is due."""
         if self._conn is None or self._login.is_running:
             return
@@ -394,7 +394,7 @@ class Observer:
             self._drop_connection()  # A smart shutdown is in progress, and waits for all sessions.
             return
         ready = state == "ready"
-        if responsiveness.is_login_due(self._facts, now(), ready=ready, is_resting=is_resting):
+        if responsiveness.is_login_due(self._facts, now(), ready=ready, every=every):
             self._login.start(self._require_login)
 
     async def _require_login(self) -> None:

@@ -11,14 +11,15 @@ its own, and excuses the others for that time.
 from collections.abc import Callable
 from dataclasses import dataclass
 
-from pgregent.core.relaxed_pace import delay_after
+from pgregent.core.intervals import delay_after
 from pgregent.core.state import State
 from pgregent.core.timing import (
     DCS_FRESH,
     HEARD_WITHIN,
+    HEARTBEAT,
     LATE_AFTER,
     RECONNECT_TIME,
-    RELAXED_DELAY,
+    SLOW_HEARTBEAT,
     replaced_after,
 )
 from pgregent.core.types.record import Record
@@ -81,7 +82,8 @@ class Detector:
         # Two standbys may send each other fewer heartbeats; see core/heartbeats/audience.py.
         register = state.register
         may_be_slow = register is not None and register.primary.name not in (name, state.me.name)
-        link.silent_since = now + RELAXED_DELAY if may_be_slow else peer.unheard_since
+        delay = SLOW_HEARTBEAT - HEARTBEAT if may_be_slow else 0.0
+        link.silent_since = max(now + delay, peer.unheard_since)
         link.record = record
         link.heard_at = now
         link.excused = 0.0

@@ -109,8 +109,8 @@ def test_login_due(seen: Responses, ready: bool, due: bool) -> None:
         (facts(session_error=CANNOT_FORK), True),
     ],
 )
-def test_a_resting_standby_logs_in_less_often(seen: Responses, due: bool) -> None:
-    assert r.is_login_due(seen, NOW, ready=True, is_resting=True) is due
+def test_a_long_login_interval_applies_only_without_a_fault(seen: Responses, due: bool) -> None:
+    assert r.is_login_due(seen, NOW, ready=True, every=9.0) is due
 
 
 @pytest.mark.parametrize(

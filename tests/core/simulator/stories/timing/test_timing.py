@@ -28,13 +28,17 @@ LONGER = {
         t.MIN_SHORT_LEASE / 2,
         t.guard_step(t.MIN_SHORT_LEASE) + t.HEARTBEAT,
     ),
-    "a relaxed standby is not late, even if the primary is": (
-        t.LATE_AFTER + t.RELAXED_DELAY,
-        t.SLOW_HEARTBEAT + t.RELAXED_SLACK + t.STANDBY_SLACK,
+    "a member that waits in vain for a poll is not late": (
+        t.LATE_AFTER,
+        t.BEAT_SLACK + t.STANDBY_SLACK,
     ),
-    "a relaxed member counts neither as frozen nor as disconnected": (
-        t.HEARD_WITHIN,
-        t.SLOW_HEARTBEAT + t.RELAXED_SLACK + t.STANDBY_SLACK,
+    "a member that gets heartbeats is not isolated": (
+        t.ISOLATED_AFTER,
+        t.LONGEST_INTERVAL + t.LATE_AFTER,
+    ),
+    "a watchdog knows the lease of the last heartbeat": (
+        t.WATCHDOG_STEP + t.HEARD_WITHIN,
+        t.LONGEST_INTERVAL + 2 * t.BEAT_SLACK,
     ),
     "a watcher is not missed after one lost report": (t.REPORT_MISSED, 2 * t.READ_EVERY),
     "standbys try a login before their primary gives up": (t.give_up_fault_after(0), t.LOGIN_EVERY),

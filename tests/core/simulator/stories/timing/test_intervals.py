@@ -12,6 +12,7 @@ from tests.rigs.sim.story import Story
 
 LONG: dict[str, Any] = {"suspect_after": 5.0}
 ASYNCHRONOUS: dict[str, Any] = {"synchronous": False, "silence_timeout": 5.0}
+DEFAULT: dict[str, Any] = {"failover_timeout": 6.0, "silence_timeout": 6.0, "lease": 5.48}
 PATIENT = pytest.mark.parametrize("settings", [LONG, ASYNCHRONOUS], ids=["sync", "async"])
 NAMES = ("n1", "n2", "n3")
 
@@ -22,12 +23,11 @@ def state_of(story: Story, name: str) -> State:
     return agent.state
 
 
-def paces(story: Story) -> set[str]:
-    """Run for three seconds, and return the paces at which the members have sent heartbeats."""
+def paces(story: Story) -> set[int]:
+    """Run for four seconds, and return how many heartbeats the members have sent each second."""
     before = {name: state_of(story, name).heartbeats.beat for name in NAMES}
-    story.run(3.0)
-    counts = (state_of(story, name).heartbeats.beat - before[name] for name in NAMES)
-    return {"relaxed" if n <= 12 else "usual" if n >= 25 else f"{n} in 3 s" for n in counts}
+    story.run(4.0)
+    return {round((state_of(story, name).heartbeats.beat - before[name]) / 4) for name in NAMES}
 
 
 def change_settings(story: Story, name: str, **changes: Any) -> None:
@@ -45,32 +45,49 @@ def run_until_heard(story: Story) -> None:
 @pytest.mark.parametrize(
     ("settings", "pace"),
     [
-        ({}, "usual"),
-        (LONG, "relaxed"),
-        (LONG | {"lease": 2.0}, "usual"),
-        ({"silence_timeout": 20.7}, "usual"),
-        (ASYNCHRONOUS, "relaxed"),
-        (ASYNCHRONOUS | {"silence_timeout": 1.3}, "usual"),
+        ({}, 10),
+        (LONG, 2),
+        ({"suspect_after": 20.0, "lease": 25.0}, 2),
+        (LONG | {"lease": 1.5}, 10),
+        ({"silence_timeout": 20.7}, 10),
+        (ASYNCHRONOUS | {"silence_timeout": 20.7}, 2),
+        (ASYNCHRONOUS | {"silence_timeout": 1.3}, 10),
     ],
 )
-def test_only_long_timeouts_relax_the_heartbeats(settings: dict[str, Any], pace: str) -> None:
+def test_the_interval_follows_the_timeout(settings: dict[str, Any], pace: int) -> None:
     assert paces(Story(clients=False, **settings)) == {pace}
 
 
-@pytest.mark.parametrize("name", ["n1", "n3"])
-def test_the_pace_follows_the_member_with_the_shortest_timeout(name: str) -> None:
+def test_a_cluster_that_commits_all_the_time_sends_no_more_heartbeats() -> None:
+    story = Story(**LONG)
+    story.run(2.0)
+    assert paces(story) == {2}
+
+
+def test_the_standbys_follow_the_primarys_interval() -> None:
     story = Story(clients=False, **LONG)
-    change_settings(story, name, suspect_after=0.5)
+    change_settings(story, "n1", suspect_after=0.5)
     story.run(0.7)
-    assert paces(story) == {"usual"}
-    change_settings(story, name, **LONG)
+    assert paces(story) == {10}
+    change_settings(story, "n1", **LONG)
     story.run(0.7)
-    assert paces(story) == {"relaxed"}
+    assert paces(story) == {2}
     story.silent("suspect")
 
 
+@pytest.mark.parametrize("phase", [0.0, 0.1, 0.2, 0.3, 0.4])
+def test_a_lost_standby_delays_commits_for_less_than_two_seconds(phase: float) -> None:
+    story = Story(2, **DEFAULT)
+    story.run(2.0)
+    run_until_heard(story)
+    story.run(phase)
+    story["n2"].freeze()
+    took = story.until("n1 does without n2", lambda: story.register.sync_set.k == 0, 1.9)
+    assert took > 1.2
+
+
 @PATIENT
-def test_relaxed_members_stay_settled_and_leave_the_dcs_alone(settings: dict[str, Any]) -> None:
+def test_members_stay_settled_and_leave_the_dcs_alone(settings: dict[str, Any]) -> None:
     story = Story(2, clients=False, **settings)
     story.run(10.0)
     stored = dict(story.dcs.members)
@@ -83,7 +100,7 @@ def test_relaxed_members_stay_settled_and_leave_the_dcs_alone(settings: dict[str
 
 
 @PATIENT
-def test_new_wal_is_reported_at_the_usual_pace(settings: dict[str, Any]) -> None:
+def test_new_wal_is_reported_at_once(settings: dict[str, Any]) -> None:
     story = Story(clients=False, **settings)
     primary = state_of(story, "n1")
     heard = state_of(story, "n2").peer("n1")
@@ -98,10 +115,10 @@ def test_new_wal_is_reported_at_the_usual_pace(settings: dict[str, Any]) -> None
 
 @PATIENT
 def test_the_timeout_counts_from_when_the_next_heartbeat_was_due(settings: dict[str, Any]) -> None:
-    """At the usual pace, a fault begins at most 0.1 s after a heartbeat. Here it is 0.25 s."""
+    """At the shortest interval, a fault begins at most 0.1 s after a heartbeat."""
     story = Story(clients=False, **settings)
     run_until_heard(story)
-    story.run(0.25)
+    story.run(0.38)
     story["n1"].freeze()
     took = story.until("n1 is replaced", lambda: story.register.term == 2, 5.5)
     assert took > 4.9
@@ -158,9 +175,9 @@ def test_a_shorter_lease_reaches_the_guard_at_once() -> None:
     assert guard.deadline <= node.clock() + 4.5
 
 
-def test_a_fault_of_the_primarys_server_ends_the_relaxed_pace() -> None:
+def test_a_fault_of_the_primarys_server_shortens_the_interval() -> None:
     """The primary has to learn soon whether its standbys have the same fault."""
     story = Story(clients=False, **ASYNCHRONOUS)
     story.observes("n1", fault=Fault(text="no login works", seconds=1.0, of_disk=False))
     story.run(1.0)
-    assert paces(story) == {"usual"}
+    assert paces(story) == {10}

@@ -1,5 +1,5 @@
-"""Tests the relaxed pace of the heartbeats, and failovers, in a real cluster with long timeouts
-that has a member of the previous release."""
+"""Tests the interval of the heartbeats, and failovers, in a real cluster with long timeouts that
+has a member of the previous release."""
 
 import time
 from pathlib import Path
@@ -48,31 +48,27 @@ def seconds_until_replaced(cluster: ConfiguredCluster, primary: str) -> float:
     return time.monotonic() - began
 
 
-def test_long_timeouts_hold_at_the_relaxed_pace(bin_dir: Path, tmp_path: Path) -> None:
+def test_long_timeouts_hold_beside_the_previous_release(bin_dir: Path, tmp_path: Path) -> None:
     older = source_of(PREVIOUS, tmp_path)
     with PatientCluster(bin_dir, ("n1", "n2", "n3"), {"synchronous_mode": "quorum"}) as cluster:
-
-        def wait_for_pace(name: str) -> None:
-            until("the pace", lambda: seconds_for_ten_heartbeats(cluster, name) >= 2)
-
         cluster.start("n1").wait_passing("/primary")
-        cluster.start("n2").start("n3", release=older)
+        cluster.start("n2")
+        until("a long interval", lambda: seconds_for_ten_heartbeats(cluster, "n1") >= 4)
+        cluster.start("n3", release=older)
         assert wait_ready(cluster) == "n1"
-        wait_for_pace("n1")
-        wait_for_pace("n2")
+        assert seconds_for_ten_heartbeats(cluster, "n1") < 2
+        assert seconds_for_ten_heartbeats(cluster, "n2") < 2
         with HeldSession(cluster.superuser("n1")) as session:
             with frozen(sorted(cluster.all_processes_of("n1"))):
                 time.sleep(TIMEOUT - 1.0)  # This is the fault's length.
-            wait_for_pace("n1")
+            assert wait_ready(cluster) == "n1"
             assert session.intact()
-        assert wait_ready(cluster) == "n1"
 
         with frozen(sorted(cluster.all_processes_of("n1"))):
             after_freeze = seconds_until_replaced(cluster, "n1")
         assert after_freeze > TIMEOUT - 0.2
 
         primary = wait_ready(cluster)
-        wait_for_pace(primary)
         cluster.kill(primary)
         after_crash = seconds_until_replaced(cluster, primary)
         assert after_crash < TIMEOUT / 2

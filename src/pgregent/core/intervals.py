@@ -1,0 +1,117 @@
+"""How often an agent sends a heartbeat, polls its PostgreSQL, logs in to it, and reads the DCS.
+
+All of these follow from one interval; see `steady_interval` in core/timing.py. It applies while the
+member is settled (see core/pace.py) and has no sign of a fault. Otherwise it is HEARTBEAT. The
+primary sends a heartbeat after each poll, and its standbys answer it, so they follow its interval.
+News is sent at once, and the closed connections of a crash need no heartbeat.
+
+Each heartbeat states its interval, and a receiver counts silence only from when the next one is
+due, whatever its own settings are. So a timeout tolerates the same faults with every interval, and
+settings may change at any time. Leases count from the heartbeats that were really confirmed.
+"""
+
+from pgregent.core.state import State
+from pgregent.core.timing import (
+    BEAT_SLACK,
+    HEARD_WITHIN,
+    HEARTBEAT,
+    LATE_AFTER,
+    LOGIN_EVERY,
+    POLL_EVERY,
+    READ_EVERY,
+    steady_interval,
+)
+from pgregent.core.types.record import Record
+
+BEATS_PER_POLL = 2
+BEATS_PER_LOGIN = 18
+"""These two apply to a standby. A primary's polls and logins decide about a failover."""
+BEATS_PER_READ = 4
+
+
+def interval(state: State) -> float:
+    """The seconds between this member's routine heartbeats, if it is settled.
+
+    If all members have a fault, the standbys have to know that before the primary steps down. The
+    primary's first sign of one shortens their interval too, so they log in within 2.5 s of the
+    start of a login that hangs on the primary."""
+    register = state.register
+    if register is None or state.postgres.fault or state.postgres.is_login_late:
+        return HEARTBEAT
+    seconds = steady_interval(state.settings)
+    for name, peer in state.peers.items():
+        if (record := peer.record) is None:
+            continue
+        if not record.interval:
+            return HEARTBEAT  # An agent of release 0.7 would take longer gaps for silence.
+        if name == register.primary.name:
+            seconds = min(seconds, record.interval)
+    return seconds
+
+
+def _present_interval(state: State) -> float:
+    return interval(state) if state.agent.settled else HEARTBEAT
+
+
+def delay_after(record: Record | None) -> float:
+    """By how many seconds the next heartbeat may follow this one later than after HEARTBEAT."""
+    if record is None or record.interval <= HEARTBEAT:
+        return 0.0
+    return record.interval + BEAT_SLACK - HEARTBEAT
+
+
+def longest_gap_after(record: Record | None) -> float:
+    """After how many seconds without a further heartbeat this one's sender is presumed to have been
+    frozen, stopped or disconnected."""
+    return max(HEARD_WITHIN, record.interval + LATE_AFTER if record is not None else 0.0)
+
+
+def until_next_beat(state: State) -> float:
+    """The seconds from this member's last heartbeat to its next one, unless there is news."""
+    last = state.heartbeats.published
+    if last is None or last.interval <= HEARTBEAT or _present_interval(state) < last.interval:
+        return HEARTBEAT
+    return HEARTBEAT if _is_prompted(state, last) else last.interval + BEAT_SLACK
+
+
+def _is_prompted(state: State, last: Record) -> bool:
+    """Whether the primary has polled its server since its heartbeat `last`, or a standby has to
+    answer the primary or to report new WAL."""
+    register = state.register
+    sent_at = state.heartbeats.published_at
+    if register is None or register.primary.name == state.me.name:
+        return state.server.observed_at > sent_at
+    is_asked = state.peer(register.primary.name).heard_at > sent_at
+    return last.position != state.postgres.position or (is_asked and not awaits_poll(state))
+
+
+def awaits_poll(state: State) -> bool:
+    """Whether the primary has reported new WAL since this standby's last poll. The standby then
+    polls before it answers, so that the two positions can be compared."""
+    register = state.register
+    if register is None or register.primary.name == state.me.name:
+        return False
+    has_new_wal = state.peer(register.primary.name).advanced_at > state.server.observed_at
+    return has_new_wal and _present_interval(state) > HEARTBEAT
+
+
+def poll_interval(state: State) -> float:
+    """The seconds between the polls of a stable server."""
+    return _for_standby(state, POLL_EVERY, BEATS_PER_POLL)
+
+
+def login_interval(state: State) -> float:
+    """The seconds between the login checks of a server without a sign of a fault."""
+    return _for_standby(state, LOGIN_EVERY, BEATS_PER_LOGIN)
+
+
+def _for_standby(state: State, shortest: float, beats: int) -> float:
+    if state.is_primary or state.is_standby_leader:
+        return shortest
+    return max(shortest, beats * _present_interval(state))
+
+
+def read_interval(state: State) -> float:
+    """The seconds between routine reads of the DCS. A read renews the lease, so one may fail."""
+    seconds = BEATS_PER_READ * _present_interval(state) if state.dcs.ok else 0.0
+    return min(max(READ_EVERY, seconds), state.settings.lease / 3)
