@@ -77,8 +77,9 @@ async def next_poll(state: State) -> tuple[float, float]:
 
 
 async def test_only_a_standby_with_a_long_timeout_is_polled_seldom() -> None:
-    assert await next_poll(settled(standby())) == SELDOM
-    assert await next_poll(settled(standby(), timeout=1.0)) == USUAL
+    assert await next_poll(settled(standby(postgres=CAUGHT_UP))) == SELDOM
+    assert await next_poll(settled(standby(postgres=CAUGHT_UP), timeout=1.0)) == USUAL
+    assert await next_poll(settled(standby())) == (USUAL[0], SELDOM[1])  # It has WAL to replay.
     assert await next_poll(settled(primary())) == USUAL
 
 
@@ -97,6 +98,15 @@ def test_new_wal_on_the_primary_calls_for_a_poll() -> None:
     assert poller.is_wanted_after(record(N1, PRIMARY))
 
 
+def test_a_shorter_interval_of_the_primary_ends_a_long_wait_for_the_next_poll() -> None:
+    unused: Any = None
+    for interval in (0.5, HEARTBEAT):
+        state = settled(standby(), interval=interval)
+        state.server.observed_at = NOW - 0.7
+        poller = ServerPoller(state, unused, unused, Clock(), unused)
+        assert poller.is_wanted_after(record(N1, PRIMARY)) is (interval == HEARTBEAT)
+
+
 @pytest.mark.parametrize(("is_settled", "expected"), [(False, 1.0), (True, 2.0)])
 async def test_a_settled_member_reads_the_dcs_half_as_often(
     is_settled: bool, expected: float
@@ -113,9 +123,10 @@ async def test_a_settled_member_reads_the_dcs_half_as_often(
             waits.append(seconds)
 
     unused: Any = None
+    clock: Any = SimpleNamespace(now=lambda: sum(waits))
     state.agent.settled = is_settled
     with pytest.raises(EOFError):
-        await Link(state, unused, unused, unused, unused, check_unused=unused).read_forever()
+        await Link(state, unused, unused, clock, unused, check_unused=unused).read_forever()
     assert sum(waits) == expected
 
 
@@ -195,10 +206,12 @@ def test_only_heartbeats_that_involve_the_primary_call_for_a_poll() -> None:
 
     opening, new = primary(), standby()
     opening.server.opened = False
+    stable = standby()
+    stable.server.observed_at = NOW
     new.durable = replace(new.durable, register=None)
     assert wanted_after(standby(postgres=DETACHED)) == [True, False]
     assert wanted_after(opening) == [True, True]
-    assert wanted_after(standby()) == wanted_after(primary()) == wanted_after(new) == [False] * 2
+    assert wanted_after(stable) == wanted_after(primary()) == wanted_after(new) == [False] * 2
 
 
 async def test_a_poll_follows_the_running_effect_and_each_call_for_one(

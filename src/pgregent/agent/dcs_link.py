@@ -164,15 +164,15 @@ class DcsLink:
         """Read all keys at intervals, and after each change."""
         while True:
             self._read_now.clear()
+            began = self._clock.now()
             try:
                 await self._read()
             except Unavailable as error:
                 self._post(DcsFailed(error.reason))
                 await asyncio.sleep(0.2)
             # A member that meanwhile misses a peer needs a read, to know that it is not cut off.
-            first = min(READ_EVERY, read_interval(self._state))
-            await self._wait_for_change(first)
-            if (rest := read_interval(self._state) - first) > 0:
+            await self._wait_for_change(min(READ_EVERY, read_interval(self._state)))
+            if (rest := began + read_interval(self._state) - self._clock.now()) > 0:
                 await self._wait_for_change(rest)
 
     async def _wait_for_change(self, seconds: float) -> None:

@@ -90,9 +90,10 @@ class ServerPoller:
         not, and a standby would poll more often the more members there are."""
         register = self._state.register
         from_primary = register is not None and record.incarnation == register.primary
-        if self._state.agent.settled:
-            return from_primary and awaits_poll(self._state)
-        return (from_primary or self._state.is_primary) and not self._is_stable()
+        if from_primary and awaits_poll(self._state):
+            return True
+        is_involved = from_primary or self._state.is_primary
+        return is_involved and not self._state.agent.settled and not self._is_stable()
 
     def _is_stable(self) -> bool:
         state = self._state

@@ -10,6 +10,8 @@ due, whatever its own settings are. So a timeout tolerates the same faults with 
 settings may change at any time. Leases count from the heartbeats that were really confirmed.
 """
 
+from math import inf
+
 from pgregent.core.state import State
 from pgregent.core.timing import (
     BEAT_SLACK,
@@ -38,7 +40,10 @@ def interval(state: State) -> float:
     register = state.register
     if register is None or state.postgres.fault or state.postgres.is_login_late:
         return HEARTBEAT
-    seconds = steady_interval(state.settings)
+    short_lease = state.server.short_lease
+    seconds = steady_interval(
+        state.settings, short_lease.seconds if short_lease.promised_at else inf
+    )
     for name, peer in state.peers.items():
         if (record := peer.record) is None:
             continue
@@ -86,18 +91,23 @@ def _is_prompted(state: State, last: Record) -> bool:
 
 
 def awaits_poll(state: State) -> bool:
-    """Whether the primary has reported new WAL since this standby's last poll. The standby then
-    polls before it answers, so that the two positions can be compared."""
+    """Whether this standby should poll its server after a heartbeat of the primary. That may have
+    shortened the interval, or reported new WAL. The standby then polls before it answers, so that
+    the two positions can be compared."""
     register = state.register
     if register is None or register.primary.name == state.me.name:
         return False
-    has_new_wal = state.peer(register.primary.name).advanced_at > state.server.observed_at
-    return has_new_wal and _present_interval(state) > HEARTBEAT
+    observed_at = state.server.observed_at
+    if _present_interval(state) > HEARTBEAT:
+        return state.peer(register.primary.name).advanced_at > observed_at
+    return state.now - observed_at > POLL_EVERY + HEARTBEAT
 
 
 def poll_interval(state: State) -> float:
     """The seconds between the polls of a stable server."""
-    return _for_standby(state, POLL_EVERY, BEATS_PER_POLL)
+    postgres = state.postgres
+    is_replaying = postgres.position is not None and postgres.replay_lsn < postgres.position.lsn
+    return POLL_EVERY if is_replaying else _for_standby(state, POLL_EVERY, BEATS_PER_POLL)
 
 
 def login_interval(state: State) -> float:

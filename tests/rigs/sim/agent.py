@@ -186,7 +186,9 @@ class SimAgent:
         self._published = self.state.heartbeats.published
         if isinstance(event, PeerHeard):
             has_answered = self._published is not before and not self._beats_slowly()
-            if has_answered or awaits_poll(self.state):
+            register = self.state.register
+            is_primarys = register is not None and event.record.incarnation == register.primary
+            if has_answered or (is_primarys and awaits_poll(self.state)):
                 self._look_soon()
 
     def _beats_slowly(self) -> bool:
@@ -524,11 +526,11 @@ class SimAgent:
             self._read()
         else:
             wait = min(READ_EVERY, read_interval(self.state))
-            self.world.call(wait, self.proc, self._read_due, self._read_timer, wait)
+            self.world.call(wait, self.proc, self._read_due, self._read_timer, asked_at)
 
-    def _read_due(self, timer: int, waited: float) -> None:
-        if (rest := read_interval(self.state) - waited) > 0:
-            self.world.call(rest, self.proc, self._read_due, timer, math.inf)
+    def _read_due(self, timer: int, asked_at: float) -> None:
+        if (rest := asked_at + read_interval(self.state) - self.node.clock()) > 0:
+            self.world.call(rest, self.proc, self._read_due, timer, -math.inf)
         elif timer == self._read_timer:
             self._read()
 

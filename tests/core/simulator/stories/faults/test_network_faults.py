@@ -7,6 +7,7 @@ import pytest
 
 from pgregent.core.events import ResetDamping
 from pgregent.core.failover.damping import is_damped
+from pgregent.core.timing import steady_interval
 from tests.core.simulator.stories.failover.accepted_loss_helpers import ask
 from tests.core.simulator.stories.failover.asynchronous_helpers import settle_on, state_of
 from tests.core.simulator.stories.faults.network_faults_helpers import (
@@ -79,7 +80,7 @@ def test_one_setting_chooses_the_tolerance(timeout: float) -> None:
     story.isolate("n1")
     story.run(timeout - 0.2)
     assert story.register.term == 1
-    assert failover_time(story) < 0.8
+    assert failover_time(story) < 0.5 + steady_interval(story["n1"].settings)
 
 
 @pytest.mark.parametrize("after", [8.0, 15.0])

@@ -181,3 +181,12 @@ def test_a_fault_of_the_primarys_server_shortens_the_interval() -> None:
     story.observes("n1", fault=Fault(text="no login works", seconds=1.0, of_disk=False))
     story.run(1.0)
     assert paces(story) == {10}
+
+
+def test_a_short_lease_that_cannot_be_revoked_keeps_the_interval_short() -> None:
+    story = Story(clients=False, **ASYNCHRONOUS | {"silence_timeout": 1.3})
+    story.run(2.0)
+    story.dcs.away = True
+    for name in NAMES:
+        change_settings(story, name, silence_timeout=20.7)
+    assert paces(story) == {10}
