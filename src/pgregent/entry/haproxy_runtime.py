@@ -17,12 +17,13 @@ from pgregent.utilities.asyncio_tasks import wait_at_most
 
 log = logging.getLogger("pgregent")
 
-REFRESH_S = 0.25
+REFRESH_S = 0.5
 """Seconds until the states are sent again; the table's entries expire much later."""
 RETRY_S = 0.02
 SETTLE_S = 0.02
 TIMEOUT_S = 2.0
 LOST_AFTER_S = 2.0
+PROBE_EVERY_S = 0.25
 _CLEAR = f"clear table {WATCH_TABLE}"
 
 
@@ -170,7 +171,7 @@ class HaproxyEntry:
         async def probe(server: Address) -> None:
             try:
                 async with asyncio.timeout(time_limit(LOST_AFTER_S)):
-                    await wait_for_response(server, REFRESH_S)
+                    await wait_for_response(server, PROBE_EVERY_S)
             except TimeoutError:
                 self._lost.add(server)
 

@@ -23,7 +23,8 @@ from pgregent.ports.peers import PeerEvent, PeerMessage
 from pgregent.utilities.asyncio_tasks import wait_at_most
 
 STALE_AFTER = 3.0
-REFRESH_S = 0.25
+REFRESH_S = 1.0
+"""Only silence needs a timer: news changes the routes at once."""
 NO_ROUTES = Routes(primary=None, term=0, reason="no agent has been reached yet")
 
 

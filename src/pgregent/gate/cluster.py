@@ -80,13 +80,18 @@ class FollowedCluster:
             self._feed.drop_server((report.member.host, report.member.port))
 
     def receive(self, url: str, report: RouteReport) -> None:
-        """Use this agent's report, which is new or still holds."""
+        """Use this agent's new report."""
         self.reports[url] = report
         self._untried.discard(url)
         self._lost.pop(url, None)
         if url in self.own_reports:
             self._route([report])
         self.decide()
+
+    def renew(self, url: str) -> None:
+        """Note that this agent's last report still holds."""
+        if (report := self.own_reports.get(url)) is not None:
+            self._pass_on([report])
 
     def lose(self, url: str) -> None:
         """Set aside the report of an agent that cannot be used at present."""
@@ -169,6 +174,10 @@ class FollowedCluster:
         self.why_none = why_none
 
     def _route(self, reports: Collection[RouteReport]) -> None:
+        self._pass_on(reports)
+        self._feed.refresh()
+
+    def _pass_on(self, reports: Collection[RouteReport]) -> None:
         if (known := self.known) is not None:
             self._feed.note_register(known.register, time.monotonic())
         reached = {report.member.incarnation.name for report in self.own_reports.values()}
@@ -179,4 +188,3 @@ class FollowedCluster:
                 records.append(primary)
             for record in records:
                 self._feed.receive(replace(record, register=report.register), time.monotonic())
-        self._feed.refresh()

@@ -36,6 +36,7 @@ DRAIN_S = 8.0
 STATUS_BUDGET_BYTES = 8 << 20
 _STATUS_IDLE_S = 10.0
 _HAND_OVER_S = 2.0
+_AWAIT_AGENT_S = 0.1
 _SIGNALS = (signal.SIGTERM, signal.SIGINT, signal.SIGUSR1)
 
 Job = Callable[[], Coroutine[None, None, None]]
@@ -160,7 +161,7 @@ class _Process:
         while options.awaits_agent and not (self._feed.recent_members() or gate.routes.primary):
             if not signals.empty():
                 return
-            await asyncio.sleep(REFRESH_S)
+            await asyncio.sleep(_AWAIT_AGENT_S)
         await gate.start(
             options.listen,
             options.listen_read_only,

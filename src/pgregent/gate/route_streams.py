@@ -21,6 +21,7 @@ from pgregent.entry.route_feed import REFRESH_S, STALE_AFTER
 from pgregent.gate.cluster import FollowedCluster
 from pgregent.gate.clusters import reports_of
 from pgregent.ports.time_limits import time_limit
+from pgregent.utilities.asyncio_tasks import wait_at_most
 
 log = logging.getLogger("pgregent")
 
@@ -58,6 +59,8 @@ class RouteStreams:
         self._status = status
         self._problems: dict[str, set[str]] = {}
         self._numbers: dict[str, int] = {}
+        self._has_news = asyncio.Event()
+        """Set by a new report, which may name further agents."""
 
     @property
     def number(self) -> int:
@@ -76,6 +79,7 @@ class RouteStreams:
             asyncio.TaskGroup() as group,
         ):
             while True:
+                self._has_news.clear()
                 wanted = self._wanted()
                 for url in tasks.keys() - wanted:
                     tasks.pop(url).cancel()
@@ -83,7 +87,7 @@ class RouteStreams:
                     self._numbers.pop(url, None)
                 for url in wanted - tasks.keys():
                     tasks[url] = group.create_task(self._follow(session, url))
-                await asyncio.sleep(REFRESH_S)
+                await wait_at_most(self._has_news, REFRESH_S)
 
     def _wanted(self) -> frozenset[str]:
         """Return the agents' URLs to follow. Given ones stay: a name may lead to a new member."""
@@ -173,17 +177,18 @@ class RouteStreams:
     def _receive(self, url: str, line: bytes) -> None:
         """Pass a line on to the cluster. Raises Refused if it is no report of a wanted scope."""
         cluster = self._cluster
-        report = cluster.reports.get(url)
         if line.strip():
             report = decode(RouteReport, line, "its response")
             cluster.check_address(report)
-        if report is None:
+            cluster.receive(url, _require_scope(report, self._scopes))
+            self._has_news.set()
+            if self._problems.pop(url, None):
+                log.info("connected to the agent at %s", url)
+        elif url in cluster.reports:
+            cluster.renew(url)
+        else:
             self._log_problem(url, _NOT_JOINED)
             cluster.lose(url)
-            return
-        cluster.receive(url, _require_scope(report, self._scopes))
-        if self._problems.pop(url, None):
-            log.info("connected to the agent at %s", url)
 
     def _log_problem(self, url: str, cause: str) -> None:
         """Log each cause once per outage."""

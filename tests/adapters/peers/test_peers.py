@@ -15,11 +15,13 @@ import time
 from collections.abc import AsyncIterator, Callable
 from functools import partial
 from pathlib import Path
+from typing import Any
 
 import aiohttp
 import pytest
 import uvloop
 from aiohttp import WSMsgType, web
+from yarl import URL
 
 from pgregent.adapters.peers import auth, channel
 from pgregent.adapters.peers.channel import MAX_PAYLOAD_BYTES, PATH, PeerChannel
@@ -220,6 +222,27 @@ async def test_a_subscriber_receives_all_and_is_not_a_peer(nodes):
     await eventually("the gate's successor receives from n1", lambda: again.payloads("n1"))
     with pytest.raises(Bug, match="does not publish"):
         gate.channel.publish(b"x")
+
+
+class WithoutQuery:
+    """Builds URLs as release 0.7 does."""
+
+    @staticmethod
+    def build(**parts: Any) -> URL:
+        return URL.build(**parts).with_query(None)
+
+
+async def test_only_a_watcher_of_the_previous_release_gets_a_payload_again(nodes, monkeypatch):
+    agent = await nodes("n1")
+    watchers = [await nodes(name, subscriber=True) for name in ("new", "old")]
+    for watcher in watchers:
+        watcher.know(n1=agent.port)
+        await eventually("it connects", lambda watcher=watcher: watcher.connected("n1"))
+        monkeypatch.setattr(channel, "URL", WithoutQuery)
+    new, old = watchers
+    agent.channel.publish(b"one")
+    await eventually("the payload is repeated", lambda: old.payloads("n1") == [b"one"] * 2)
+    assert new.payloads("n1") == [b"one"]
 
 
 @pytest.mark.parametrize("role", ["peer", "subscriber"])
