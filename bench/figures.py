@@ -33,7 +33,8 @@ COMMANDS = {
     "subscription": "bench.subscription",
     "archiving": "bench.archiving --segments 32",
     "forwarding": "bench.forwarding --rounds 2 --seconds 5",
-    "idle": "bench.idle --seconds 20 --cases etcd-sync patroni",
+    "idle": "bench.idle --seconds 20 --cases etcd-sync etcd-sync-busy etcd-sync-entry-points"
+    " patroni patroni-busy",
     "dcs-writes": "bench.dcs_writes --seconds 30",
     "large": "bench.large --gigabytes 2 --only size --full-size --rounds 2 --without switchover"
     " --without failover --json docs/proof/large.json",

@@ -1,13 +1,12 @@
-"""Measure the memory and CPU use of idle clusters of three, and the startup time of `up`.
+"""Measure the memory and CPU use of clusters of three, and the startup time of `up`.
 
 python -m bench.idle --seconds 15
-python -m bench.idle --against 00767c99 --seconds 60 --cases etcd-sync etcd-sync-patient etcd-async
+python -m bench.idle --against c77320fb --seconds 60 --cases etcd-sync etcd-sync-busy
 
 A member's CPU time is that of its agent and guard, or of Patroni, and of their sessions in
-PostgreSQL. Patroni runs with its default timers, and is measured for a whole number of its loops.
-Most of an agent's time goes to ten heartbeats and two status queries a second; fewer would delay
-detection, or tolerate only shorter network faults. With long timeouts, as in the asynchronous and
-the patient cases, an agent sends a third of those heartbeats, and a standby half of those queries.
+PostgreSQL. Both have their default timers, and Patroni is measured for a whole number of its loops.
+In the busy cases, one client commits 50 times a second; its session is not counted. The case with
+entry points also measures a gate, and the watchers of HAProxy and PgBouncer.
 
 `--against` compares the CPU time with that of an earlier commit. Both clusters run at the same
 time, so that other load on the machine affects them alike.
@@ -21,7 +20,7 @@ import sys
 import tempfile
 import time
 from collections.abc import Mapping, Sequence
-from contextlib import ExitStack, suppress
+from contextlib import AbstractContextManager, ExitStack, suppress
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
@@ -31,29 +30,31 @@ from bench.cpu_time import cpu_seconds, ended_children_cpu_seconds
 from bench.signals import exit_on_sigterm
 from bench.tables import markdown, print_progress, show_logs_on_failure
 from bench.timeout import SHORT_TIMEOUT
-from pgregent.core.timing import DEFAULT_TIMEOUT
 from tests.rigs.cluster import servers
 from tests.rigs.cluster.cluster import Cluster
-from tests.rigs.cluster.configured import ConfiguredCluster
+from tests.rigs.cluster.configured import HOST, ConfiguredCluster
+from tests.rigs.cluster.local_gate import local_gate
+from tests.rigs.cluster.local_haproxy import local_haproxy, running
+from tests.rigs.cluster.pooler import Pooler
 from tests.rigs.cluster.processes import command_line, descendants, pss_bytes
 from tests.rigs.releases import source_of
 from tests.rigs.waiting import until
 
-TARGET_MB = 50.0
-"""For one agent with its guard."""
-TARGET_RATIO = 30
-"""Of a member's CPU time to that under Patroni."""
 SETTLE_S = 6.0
 FIRST_CHECKS_S = 80.0
-"""A comparison waits this much longer, until both clusters have run their first checks and probes.
-Those are no idle cost, and might count against only one of them."""
+"""Agents get this long for their first checks and probes, which are no idle cost."""
 PATRONI_LOOP_S = 10
 UP = "local-sync"
 """The case that `pgregent up` runs."""
-PATRONI, LIKE_PATRONI = "patroni", "etcd-sync"
-PATIENT = "etcd-sync-patient"
-"""The synchronous case with the default failover timeout. The others have one of 1 s."""
-CASES = (UP, "local-async", LIKE_PATRONI, PATIENT, "etcd-async", PATRONI)
+SYNCHRONOUS = "etcd-sync"
+BUSY = "etcd-sync-busy"
+IMPATIENT = "etcd-sync-1s"
+"""The case with a failover timeout of 1 s."""
+ENTRY_POINTS = "etcd-sync-entry-points"
+PATRONI = "patroni"
+PATRONI_BUSY = "patroni-busy"
+CASES = (UP, SYNCHRONOUS, BUSY, IMPATIENT, ENTRY_POINTS, "etcd-async", PATRONI, PATRONI_BUSY)
+_COMMITS_PER_S = 50
 _KINDS = ("agent", "guard", "postmaster")
 _NAMES = ("n1", "n2", "n3")
 
@@ -119,8 +120,7 @@ def _of_members(members: Mapping[str, Mapping[str, int]]) -> dict[str, int]:
 
 
 def _measure_up(bin_dir: Path, seconds: float, idle: Idle) -> None:
-    timeout = [f"--failover-timeout={SHORT_TIMEOUT['failover_timeout']}"]
-    with Cluster(bin_dir, arguments=timeout) as cluster, show_logs_on_failure(cluster):
+    with Cluster(bin_dir) as cluster, show_logs_on_failure(cluster):
         idle.ready_s["new cluster"] = cluster.ready_after
         cluster.wait_healthy()
         cluster.stop()
@@ -128,7 +128,7 @@ def _measure_up(bin_dir: Path, seconds: float, idle: Idle) -> None:
         idle.ready_s["resumed"] = cluster.ready_after
         cluster.wait_healthy()
         ps = cluster.ps()
-        pids = {"gate": ps["gate"], "up": ps["up"], **_of_members(ps["members"])}
+        pids = {"up": ps["up"], **_of_members(ps["members"])}
         idle.costs[UP] = measure(pids, seconds)
 
 
@@ -138,19 +138,47 @@ def _start_agents(
     """Start a cluster that runs until `stack` is closed, and return its processes."""
     store, mode = case.split("-")[:2]
     dynamic: dict[str, Any] = {"synchronous_mode": "quorum" if mode == "sync" else False}
-    if mode == "sync":
-        dynamic |= {"failover_timeout": DEFAULT_TIMEOUT} if case == PATIENT else SHORT_TIMEOUT
+    if case == IMPATIENT:
+        dynamic |= SHORT_TIMEOUT
     dcs = "etcd" if store == "etcd" else "local"
     cluster = stack.enter_context(ConfiguredCluster(bin_dir, _NAMES, dynamic, dcs=dcs))
     cluster.start(release=release)
     until("two standbys", lambda: len(cluster.passes("/replica")) == 2, timeout=60)
     members = {name: cluster.get(name, "/pgregent/status")[1]["processes"] for name in _NAMES}
-    return _of_members(members)
+    if case == BUSY:
+        stack.enter_context(_commits(cluster))
+    return _of_members(members) | (
+        _start_entry_points(stack, cluster) if case == ENTRY_POINTS else {}
+    )
+
+
+def _commits(cluster: ConfiguredCluster) -> AbstractContextManager[int]:
+    """Run a client that commits, in another database than that of the agents' sessions."""
+    script = cluster.base / "commit.sql"
+    script.write_text("SELECT pg_logical_emit_message(true, 'bench', '')")
+    options = ("--no-vacuum", f"--rate={_COMMITS_PER_S}", "--time=3600", f"--file={script}")
+    target = cluster.with_password(dbname="template1")
+    return running(cluster.base / "pgbench.log", cluster.bin_dir / "pgbench", *options, target)
+
+
+def _start_entry_points(stack: ExitStack, cluster: ConfiguredCluster) -> dict[str, int]:
+    agents = (f"--agent={HOST}:{port}" for port in cluster.rest.values())
+    gate = stack.enter_context(local_gate(cluster.base, *agents))
+    haproxy = stack.enter_context(local_haproxy(cluster))
+    files = [cluster.file(name) for name in _NAMES]
+    pooler = stack.enter_context(Pooler(files, haproxy.port, {"postgres": cluster.password}))
+    return {
+        "gate": gate.pid,
+        "HAProxy's watcher": haproxy.watcher_pid,
+        "PgBouncer's watcher": pooler.watcher.pid,
+    }
 
 
 def _measure_agents(bin_dir: Path, seconds: float, case: str) -> dict[str, Cost]:
     with ExitStack() as stack:
-        return measure(_start_agents(stack, bin_dir, case), seconds)
+        pids = _start_agents(stack, bin_dir, case)
+        time.sleep(FIRST_CHECKS_S)
+        return measure(pids, seconds)
 
 
 def _compare_case(bin_dir: Path, seconds: float, case: str, release: Path) -> list[str]:
@@ -181,9 +209,9 @@ def compare(bin_dir: Path, seconds: float, cases: Sequence[str], commit: str) ->
     return markdown(["CPU % of a core", commit, "this checkout", "ratio"], rows)
 
 
-def _measure_patroni(bin_dir: Path, seconds: float) -> dict[str, Cost]:
-    dynamic = {"synchronous_mode": True, **SHORT_TIMEOUT}
-    with ConfiguredCluster(bin_dir, _NAMES, dynamic, dcs="etcd") as cluster:
+def _measure_patroni(bin_dir: Path, seconds: float, case: str) -> dict[str, Cost]:
+    dynamic = {"synchronous_mode": True}
+    with ConfiguredCluster(bin_dir, _NAMES, dynamic, dcs="etcd") as cluster, ExitStack() as stack:
         cluster.start_patroni(*_NAMES)
         until("two standbys", lambda: len(cluster.passes("/replica")) == 2, timeout=90)
         until("a synchronous standby", lambda: cluster.passes("/sync"), timeout=60)
@@ -192,6 +220,8 @@ def _measure_patroni(bin_dir: Path, seconds: float) -> dict[str, Cost]:
             if (patroni := cluster.node(name).agent) is None:
                 raise RuntimeError(f"Patroni has ended on {name}")
             pids[f"agent {name}"] = patroni
+        if case == PATRONI_BUSY:
+            stack.enter_context(_commits(cluster))
         return measure(pids, math.ceil(seconds / PATRONI_LOOP_S) * PATRONI_LOOP_S)
 
 
@@ -204,8 +234,8 @@ def run(bin_dir: Path, seconds: float, cases: Sequence[str] = CASES) -> Idle:
         print_progress(f"measuring {case}")
         if case == UP:
             _measure_up(bin_dir, seconds, idle)
-        elif case == PATRONI:
-            idle.costs[case] = _measure_patroni(bin_dir, seconds)
+        elif case in (PATRONI, PATRONI_BUSY):
+            idle.costs[case] = _measure_patroni(bin_dir, seconds, case)
         else:
             idle.costs[case] = _measure_agents(bin_dir, seconds, case)
     return idle
@@ -214,26 +244,25 @@ def run(bin_dir: Path, seconds: float, cases: Sequence[str] = CASES) -> Idle:
 def report(idle: Idle) -> str:
     """Return the Markdown tables."""
     rows = [[case, *_members_row(costs)] for case, costs in idle.costs.items()]
-    rows.append(["target", f"{TARGET_MB:.1f}", "", "", "", ""])
     header = [
-        "idle member",
+        "member",
         "PSS MB",
         "the guard's part",
         "CPU % of a core",
+        "their mean",
         "the sessions' part",
         "wake-ups/s",
     ]
     tables = [markdown(header, rows)]
-    if {PATRONI, LIKE_PATRONI} <= idle.costs.keys():
-        ours, theirs = (
-            statistics.mean(_cpu_of_members(idle.costs[case])) for case in (LIKE_PATRONI, PATRONI)
-        )
-        row = [f"{ours:.2f}", f"{theirs:.2f}", f"{ours / theirs:.1f}", str(TARGET_RATIO)]
-        tables.append(markdown([f"mean CPU %: {LIKE_PATRONI}", PATRONI, "ratio", "target"], [row]))
+    others = [
+        [title, f"{cost.pss_mb:.1f}", f"{cost.cpu_percent:.2f}", f"{cost.wake_ups:.0f}"]
+        for costs in idle.costs.values()
+        for title, cost in costs.items()
+        if title.split()[0] not in _KINDS
+    ]
+    if others:
+        tables.append(markdown(["idle process", "PSS MB", "CPU % of a core", "wake-ups/s"], others))
     if UP in idle.costs:
-        others = {name: idle.costs[UP][name] for name in ("gate", "up")}
-        rows = [[name, f"{c.pss_mb:.1f}", f"{c.cpu_percent:.2f}"] for name, c in others.items()]
-        tables.append(markdown(["idle process", "PSS MB", "CPU % of a core"], rows))
         rows = [[name, f"{seconds:.1f}"] for name, seconds in idle.ready_s.items()]
         tables.append(markdown(["from `up` to ready", "seconds"], rows))
     return "\n".join(tables)
@@ -262,6 +291,7 @@ def _members_row(costs: Mapping[str, Cost]) -> list[str]:
         f"{min(memory):.1f}–{max(memory):.1f}",
         f"{guards:.1f}",
         f"{min(cpu):.2f}–{max(cpu):.2f}",
+        f"{statistics.mean(cpu):.2f}",
         f"{sessions:.2f}",
         f"{min(wake_ups):.0f}–{max(wake_ups):.0f}",
     ]
@@ -275,12 +305,12 @@ def main() -> None:
     parser.add_argument("--bin-dir", type=Path, default=servers.preferred())
     options = parser.parse_args()
     if options.against is None:
-        cases = options.cases or (UP, LIKE_PATRONI, PATRONI)
+        cases = options.cases or (UP, SYNCHRONOUS, PATRONI)
         sys.stdout.write(report(run(options.bin_dir, options.seconds, cases)))
         return
-    cases = options.cases or (LIKE_PATRONI, PATIENT)
-    if PATRONI in cases:
-        parser.error(f"--against cannot compare the case {PATRONI}")
+    cases = options.cases or (SYNCHRONOUS, BUSY)
+    if others := sorted({PATRONI, PATRONI_BUSY, ENTRY_POINTS}.intersection(cases)):
+        parser.error(f"--against cannot compare the case {others[0]}")
     sys.stdout.write(compare(options.bin_dir, options.seconds, cases, options.against))
 
 

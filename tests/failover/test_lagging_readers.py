@@ -1,7 +1,6 @@
 """Tests that the connections of pools leave a real standby that stays behind, through each entry
 point."""
 
-import subprocess
 from collections.abc import Generator, Iterator
 from contextlib import ExitStack, closing, contextmanager
 from pathlib import Path
@@ -9,12 +8,12 @@ from pathlib import Path
 import psycopg
 import pytest
 
-from tests.rigs.cluster.command import COMMAND, clean_environment, run_cli
 from tests.rigs.cluster.configured import HOST, ConfiguredCluster
 from tests.rigs.cluster.local_gate import local_gate
+from tests.rigs.cluster.local_haproxy import local_haproxy, running
 from tests.rigs.cluster.plain import as_servers_user
-from tests.rigs.ports import free_port, free_ports
-from tests.rigs.waiting import LIMIT_S, until
+from tests.rigs.ports import free_port
+from tests.rigs.waiting import until
 
 pytestmark = pytest.mark.needs("haproxy", "pgbouncer")
 
@@ -26,30 +25,10 @@ CREATE TABLE counter AS SELECT 0 AS n; GRANT SELECT ON counter TO reader
 
 
 @contextmanager
-def running(log: Path, *command: str | Path) -> Generator[None]:
-    with log.open("wb") as out:
-        process = subprocess.Popen(command, env=clean_environment(), stdout=out, stderr=out)
-    try:
-        yield
-    finally:
-        process.terminate()
-        process.wait(LIMIT_S)
-
-
-@contextmanager
 def haproxy(cluster: ConfiguredCluster) -> Generator[int]:
     """Run HAProxy and its watcher, and yield the read-only port."""
-    ports = free_ports(4)
-    options = ("--port", "--ro-port", "--stats-port", "--check-port")
-    chosen = (f"{option}={port}" for option, port in zip(options, ports, strict=True))
-    file = cluster.base / "haproxy.cfg"
-    common = (f"--socket={cluster.base}/admin.sock", *(str(cluster.file(n)) for n in cluster.names))
-    assert run_cli("haproxy", "config", *chosen, f"--output={file}", *common).code == 0
-    with (
-        running(cluster.base / "haproxy.log", "haproxy", "-db", "-f", file),
-        running(cluster.base / "watcher.log", *COMMAND, "haproxy", "watch", *common),
-    ):
-        yield ports[1]
+    with local_haproxy(cluster) as entry:
+        yield entry.read_only_port
 
 
 @contextmanager
