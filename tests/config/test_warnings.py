@@ -22,6 +22,7 @@ NO_EFFECT: list[tuple[str, Any, Any]] = [
     ("bootstrap.dcs.primary_race_backoff", 2, -1),
     ("bootstrap.dcs.check_timeline", True, "maybe"),
     ("bootstrap.dcs.failsafe_mode", True, "maybe"),
+    ("bootstrap.dcs.warmup.autovacuum", False, "maybe"),
 ]
 
 

@@ -44,7 +44,6 @@ from pgregent.standby_cluster.readiness_facts import UpstreamReader
 from pgregent.standby_cluster.replacement import notices
 from pgregent.standby_cluster.switch.endpoints import SignedSwitch
 from pgregent.upgrade.endpoints import SignedUpgrade
-from pgregent.warmup.autovacuum.service import AutovacuumKeeper
 from pgregent.warmup.cache.endpoints import CacheEndpoints
 from pgregent.warmup.cache.service import CacheWarmer
 from pgregent.web_page import doctor_report
@@ -209,7 +208,6 @@ class Features:
             part.start(runner)
         RegularChecks(runner, self._examined, node, parts.key, parts.tls).start()
         self._warmer.start()
-        AutovacuumKeeper(node, lambda: server.config, self._warmer.settings, runner).start()
 
 
 def _processes(server: LocalServer) -> ProcessIds:

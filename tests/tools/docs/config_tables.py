@@ -83,7 +83,7 @@ def key_lists() -> str:
         else:
             sections.setdefault(_section_of(key), {}).setdefault(key, row)
     parts = [_section(title, keys) for title, keys in sections.items()]
-    ignored = f"These keys of Patroni get a warning that says why: {', '.join(no_effect)}."
+    ignored = f"These keys get a warning that says why: {', '.join(no_effect)}."
     return "\n\n".join((*parts, "### Keys without effect", ignored))
 
 

@@ -6,6 +6,7 @@ from pydantic import Field
 
 from pgregent.config.sections.base import Flag, Section
 from pgregent.config.types import integer, seconds
+from pgregent.config.yaml_document import NO_EFFECT
 
 
 class Warmup(Section):
@@ -14,8 +15,7 @@ class Warmup(Section):
     cache: Flag = Field(default=True, description="keep [the standbys' caches warm](warmup.md)")
     autovacuum: Flag = Field(
         default=True,
-        description="after a change of primary, [make up for the statistics](warmup.md#autovacuum) "
-        "that autovacuum has lost",
+        description=f"{NO_EFFECT}: the agent no longer analyzes tables after a change of primary",
     )
     wait: Annotated[float, seconds(0, 86400)] = Field(
         default=120, description="seconds that a switchover may wait for a warm cache"
