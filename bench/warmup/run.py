@@ -114,13 +114,13 @@ def _steady_cost(cluster: LimitedCluster, rounds: int) -> str:
         ):
             for is_on in turns:
                 print_progress(f"steady state, {'on' if is_on else 'off'}")
-                cluster.set_warmup(cache=is_on, autovacuum=is_on, interval=2)
+                cluster.set_warmup(cache=is_on, interval=2)
                 time.sleep(2 + _ROUND_S)
                 began = time.monotonic() - _ROUND_S
                 found["commits/s"][is_on].append(writer.rate(began, _ROUND_S))
                 found["the standby's queries/s"][is_on].append(readers.rate(began, _ROUND_S))
         for is_on in turns:
-            cluster.set_warmup(cache=is_on, autovacuum=is_on, interval=None)
+            cluster.set_warmup(cache=is_on, interval=None)
             primary, standby = cluster.settle()
             asked = time.monotonic()
             cluster.switch_over(primary, standby)
@@ -149,7 +149,7 @@ def _idle_cost(cluster: LimitedCluster) -> str:
     percents = defaultdict[str, float](float)
     reads = defaultdict[str, list[str]](list)
     for is_on in (False, True):
-        cluster.set_warmup(cache=is_on, autovacuum=is_on, interval=_SHORT_INTERVAL_S)
+        cluster.set_warmup(cache=is_on, interval=_SHORT_INTERVAL_S)
         if is_on:
             cluster.sql(primary, "CHECKPOINT")
             time.sleep(_IDLE_S)  # The first rounds have work to do.

@@ -672,7 +672,7 @@ groups:
         for: 30m
         labels: {severity: warning, kind: warmup_failing}
         annotations:
-          summary: "{{ $labels.scope }}{{ with $labels.member }}, {{ . }}{{ end }}: a cache cannot be warmed, or tables miss their vacuum after a failover"
+          summary: "{{ $labels.scope }}{{ with $labels.member }}, {{ . }}{{ end }}: a cache cannot be warmed"
           remedy: "run `pgregent doctor` for the details; remove the cause that the finding names"
           runbook: '{{ with printf "pgregent_manual_info{scope=%q} or pgregent_manual_info" $labels.scope | query }}{{ (first .).Labels.url }}/warmup{{ else }}warmup.md in the folder that `pgregent --help` names{{ end }}'
 

@@ -51,16 +51,6 @@ SERVICE_MUTANTS: tuple[Mutant, ...] = (
     ),
     # The warmup
     Mutant(
-        name="catch-up ignores autovacuum's limits",
-        file="warmup/autovacuum/decisions.py",
-        old="own if table.option(own) >= 0 else name",
-        new="own if table.option(own) < 0 else name",
-        why="The commands run unthrottled on a new primary.",
-        caught_by="tests/warmup/autovacuum/test_decisions.py::test_analyze_has_autovacuums_limits",
-        says="not throttled as autovacuum",
-        breaks_safety=False,
-    ),
-    Mutant(
         name="warmup goes on beside a lagging replay",
         file="warmup/cache/service.py",
         old="_REPLAY_LAG = 64 << 20",

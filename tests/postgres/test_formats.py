@@ -22,7 +22,6 @@ from pgregent.postgres.wal.segments import segment_size
 from pgregent.utilities.booleans import as_shown
 from pgregent.utilities.postgresql_versions import MAJORS, Major, Since
 from pgregent.utilities.wal_names import format_lsn, parse_lsn, segment_name
-from pgregent.warmup.autovacuum.tables import read_pages
 from tests.rigs.cluster.nodes import execute
 from tests.rigs.cluster.plain import PlainCluster, PlainServer
 
@@ -119,16 +118,6 @@ def test_a_slots_file(server: PlainServer) -> None:
     status = "SELECT wal_status FROM pg_replication_slots WHERE slot_name = 's'"
     assert run(server, status) == ("lost",)
     assert slot_files.usable_logical_slots(server.data_dir) == {}
-
-
-def test_the_visibility_map(server: PlainServer) -> None:
-    rows = "SELECT n, repeat('x', 1000) FROM generate_series(1, {}) n"
-    run(server, f"CREATE TABLE t WITH (fillfactor = 10) AS {rows.format(101)}", "VACUUM FREEZE t")
-    run(server, "DELETE FROM t WHERE n IN (1, 50)", f"INSERT INTO t {rows.format(7)}")
-    query = "SELECT pg_relation_filepath(oid), relpages, relallvisible FROM pg_class"
-    path, total, visible = run(server, "ANALYZE t", "CHECKPOINT", f"{query} WHERE relname = 't'")
-    pages = read_pages(server.data_dir, path, 8192)
-    assert (pages.total, pages.changed) == (total, total - visible)
 
 
 def test_a_setting_in_the_catalogs_file(server: PlainServer) -> None:

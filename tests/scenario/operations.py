@@ -19,7 +19,7 @@ from tests.rigs.cluster import sickness
 from tests.rigs.cluster.faults import HeldSession
 from tests.rigs.cluster.processes import belonging_to, send, working_in
 from tests.rigs.waiting import until
-from tests.scenario import cluster_stop, copies, findings, forgotten_rows, repair
+from tests.scenario import cluster_stop, copies, findings, repair
 from tests.scenario.backups import PgBackRest
 from tests.scenario.consumers import TABLE, Consumers
 from tests.scenario.contents import stored_keys
@@ -150,9 +150,14 @@ class Operations:
 
     def warmup(self) -> None:
         self._start_absent()
-        candidate = self._random.choice(self._candidates(self._system.active))
-        with forgotten_rows.found_again(self._system, candidate):
-            self._switch_to(candidate)
+        cluster = self._system.active
+        candidate = self._random.choice(self._candidates(cluster))
+        cluster.configure({"warmup": {"interval": 2}})
+        wait_through_errors(
+            "a warm cache", lambda: cluster.status(candidate)["warmup"]["warm_bytes"]
+        )
+        self._switch_to(candidate)
+        cluster.configure({"warmup": None})
 
     def stop(self) -> None:
         """Stop the primary's agent, as a reboot does, and start it again."""

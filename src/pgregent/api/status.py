@@ -158,10 +158,7 @@ def status(node: Node, processes: Processes) -> Status:
             "failure_code": code_of(state.operations.restore_work.failure),
         },
         "work": _work(state),
-        "warmup": {
-            "warm_bytes": node.warmup.warm_bytes,
-            "autovacuum_pending": node.warmup.is_catching_up,
-        },
+        "warmup": {"warm_bytes": node.warmup.warm_bytes},
         "processes": processes(),
         "checks": node.last_checks.document(node.clock(), node.checks.valid_until),
     }

@@ -122,7 +122,6 @@ class WorkStatus(TypedDict):
 
 class WarmupFields(TypedDict):
     warm_bytes: int
-    autovacuum_pending: bool
 
 
 class HistoryEntry(TypedDict):

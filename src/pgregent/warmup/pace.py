@@ -9,6 +9,7 @@ from pgregent.utilities.threads import start_thread
 
 _STEER_EVERY_S = 0.1
 _SHORTEST_REST_S = 0.02
+_LONGEST_REST_S = 10.0
 
 
 class Interrupted(Exception):
@@ -30,13 +31,13 @@ class Pace:
         self._since = time.monotonic()
         self._read = 0
 
-    def rest(self, read: int = 0, *, longest: float = 10.0) -> None:
+    def rest(self, read: int = 0) -> None:
         """Note that `read` bytes were read, and wait if that is due. Raises Interrupted."""
         self._read += read
         worked = time.monotonic() - self._since
         due = max(worked / self.share, self._read / self.rate) - worked
         if due >= _SHORTEST_REST_S or self.is_paused:
-            self.ended.wait(min(due, longest))
+            self.ended.wait(min(due, _LONGEST_REST_S))
             while self.is_paused and not self.ended.wait(_STEER_EVERY_S):
                 self.active_at = time.monotonic()
             self._since = time.monotonic()

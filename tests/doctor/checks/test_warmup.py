@@ -9,10 +9,9 @@ from tests.doctor.checks.clusters import found, healthy, with_facts
 @pytest.mark.parametrize(
     ("status", "expected"),
     [
-        (WarmupStatus(warm_bytes=1, is_catching_up=True), []),
+        (WarmupStatus(warm_bytes=1), []),
         (WarmupStatus(cache_note="no extension"), ["note cache_cold n2"]),
         (WarmupStatus(cache_failure="denied"), ["warning warmup_failing n2"]),
-        (WarmupStatus(autovacuum_failure="denied"), ["warning warmup_failing n2"]),
     ],
 )
 def test_a_members_warmup(status: WarmupStatus, expected: list[str]) -> None:

@@ -22,7 +22,6 @@ pytestmark = pytest.mark.needs("git")
 KINDS = STATE_FILES | {
     "backup-tests.json": "BackupTests",
     "copy.json": "CloneInfo",
-    "lost-statistics.json": "Loss",
     "restore.prepared.json": "Prepared",
     "stalls.json": "StallRecord",
     "storage.json": "DataDisk",

@@ -62,7 +62,6 @@ from pgregent.standby_cluster.replacement import notices
 from pgregent.up.cluster_dir import open_cluster, save_cluster
 from pgregent.upgrade.steps import directories
 from pgregent.utilities import state_files
-from pgregent.warmup.autovacuum.decisions import Loss
 from pgregent.warmup.cache import block_map
 from tests.releases.stored.fixtures import FIXTURES, Fixture
 from tests.releases.stored.values import assert_whole
@@ -74,6 +73,7 @@ NOT_READ = {
     "state/*.log": "a program's output, for people",
     "state/*.out": "a program's output, for people",
     "state/log.jsonl": "the agent's log, for people",
+    "state/lost-statistics.json": "only releases up to 0.7 analyzed tables after a promotion",
     "state/postmaster.pid": "PostgreSQL's format, which is only compared with its own file",
     "state/upgrade.bundle": "only the agent that has written or downloaded it reads it",
     "data/pgregent.fetched": "only the recovery that has written it reads it",
@@ -394,7 +394,6 @@ READERS: dict[str, Check] = {
     "state/copy.begun": has_name(clone.STARTED_FILE),
     "state/copy.json": state_file(clone.INFO_FILE, clone.CloneInfo),
     "state/events.jsonl": check_events,
-    "state/lost-statistics.json": state_file("lost-statistics.json", Loss),
     "state/passwords.json": json_of(saved_passwords._read),
     "state/restore.places": has_name(workspace.PLACES_FILE),
     "state/restore.prepared.json": state_file(workspace.PREPARED_FILE, workspace.Prepared),

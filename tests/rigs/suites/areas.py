@@ -137,7 +137,6 @@ IN_CI = (
     "postgres/test_postgres_port.py::test_a_diverged_primary_is_rewound_and_follows",
     "kubernetes/test_node.py::test_a_killed_primary_is_replaced_without_losing_a_commit",
     "core/models/test_model_quorum.py",
-    "warmup/autovacuum/test_clusters.py::test_tables_get_what_was_due[pg15-failover",
     "warmup/cache/test_warm_cache.py::test_a_switchover_waits_for_a_warm_candidate",
     "monitoring/test_dashboard.py::test_a_healthy_cluster_raises_no_alert",
     "packaging/test_wheel.py::test_every_module_finds_what_it_imports",

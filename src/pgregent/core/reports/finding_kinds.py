@@ -219,7 +219,7 @@ BY_SUBJECT = {
         ),
         "warmup_failing": Kind(
             severity=WARNING,
-            summary="a cache cannot be warmed, or tables miss their vacuum after a failover",
+            summary="a cache cannot be warmed",
             details_from="doctor",
             remedy="remove the cause that the finding names; see docs/warmup.md",
             quotes_errors=True,

@@ -12,5 +12,5 @@ def check_warmup(cluster: Cluster) -> Iterator[Finding]:
         if status.cache_note:
             text = f"a new primary's cache may be cold: {status.cache_note}"
             yield finding("cache_cold", member, text)
-        for failure in filter(None, (status.cache_failure, status.autovacuum_failure)):
-            yield finding("warmup_failing", member, failure)
+        if status.cache_failure:
+            yield finding("warmup_failing", member, status.cache_failure)

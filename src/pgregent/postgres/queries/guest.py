@@ -78,7 +78,6 @@ class Obstacle(Enum):
     CROWDED = "too few connections are free"
     CHANGING = "a command drops, renames or copies it"
     BLOCKING = "another session has waited for the agent's lock"
-    ENDED = "the work has ended"
 
 
 class GaveWay(Exception):
@@ -128,15 +127,14 @@ def _is_crowded(sessions: int, limit: int) -> bool:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Guest:
-    """Visits one database at a time. `timeout` is for a login, and `must_leave` is called at each
-    look. With `enters_limited`, it also visits a database with a connection limit that has room."""
+    """Visits one database at a time. `timeout` is for a login. With `enters_limited`, it also
+    visits a database with a connection limit that has room."""
 
     config: ServerConfig
     watcher: sql.Connection
     settings: Mapping[str, str]
     timeout: float
     enters_limited: bool = False
-    must_leave: Callable[[], bool] = bool
 
     @asynccontextmanager
     async def visit(self, oid: int) -> AsyncGenerator[sql.Connection]:
@@ -165,8 +163,6 @@ class Guest:
 
     async def _look(self, oid: int, *, logins: int = 0, pid: int = _NO_PID) -> Situation:
         """Return the situation in the database `oid`. Raises GaveWay if there is an obstacle."""
-        if self.must_leave():
-            raise GaveWay(Obstacle.ENDED)
         rows = await sql.fetch(self.watcher, _situation_query(oid=oid, pid=pid), timeout=_ANSWER_S)
         if not rows:
             raise GaveWay(Obstacle.GONE)

@@ -16,6 +16,7 @@ from pgregent.config.sections.warmup import Warmup
 from pgregent.core.backoff import Backoff
 from pgregent.core.errors import Refused, Unavailable
 from pgregent.core.types.settings import site_key
+from pgregent.core.types.warmup_status import WarmupStatus
 from pgregent.messages.warmup import FetchBlockMap, WarmupProgress
 from pgregent.periodic.runner import Runner
 from pgregent.periodic.work import Plan
@@ -384,8 +385,7 @@ class CacheWarmer:
         role = self._role
         rounds = self._rounds
         unknown = role.buffers_note and f"the hottest blocks are unknown: {role.buffers_note}"
-        self._node.warmup = replace(
-            self._node.warmup,
+        self._node.warmup = WarmupStatus(
             warm_bytes=role.warm_bytes,
             cache_note=_PAUSED if self._is_paused else role.note or unknown,
             cache_failure=rounds.trouble if rounds.is_left_to_owner else "",
