@@ -10,6 +10,3 @@ class WarmupStatus:
     cache_note: str = ""
     """Why the cache cannot be warm."""
     cache_failure: str = ""
-    is_catching_up: bool = False
-    """True while tables wait for the work that autovacuum has forgotten."""
-    autovacuum_failure: str = ""
