@@ -36,9 +36,4 @@ _CALM = Situation(
 def test_a_login_leaves_room_and_waits_for_commands(
     changes: dict[str, Any], obstacle: Obstacle | None
 ) -> None:
-    assert replace(_CALM, **changes).obstacle(logins=1, enters_limited=True) is obstacle
-
-
-@pytest.mark.parametrize(("limit", "obstacle"), [(-1, None), (0, Obstacle.LIMITED)])
-def test_lasting_work_avoids_a_database_with_a_limit(limit: int, obstacle: Obstacle | None) -> None:
-    assert replace(_CALM, own_limit=limit).obstacle(logins=1, enters_limited=False) is obstacle
+    assert replace(_CALM, **changes).obstacle(logins=1) is obstacle

@@ -134,7 +134,6 @@ class _Visits:
             watcher=conn,
             settings={"lock_timeout": "1s", "statement_timeout": f"{time_limit(TIMEOUT_S):g}s"},
             timeout=2 * TIMEOUT_S,
-            enters_limited=True,
         )
         self._libraries = libraries
         self.errors: dict[str, str] = {}

@@ -108,7 +108,6 @@ class CollationMonitor:
                 watcher=watcher,
                 settings={"lock_timeout": "1s"},
                 timeout=TIMEOUT,
-                enters_limited=True,
             )
             for row in await sql.fetch(watcher, _DATABASES, timeout=TIMEOUT):
                 name = row["name"]

@@ -1,9 +1,8 @@
 """Opens a session in a user's database, and ends it as soon as it is in somebody's way.
 
-Unlike an autovacuum worker, such a session counts towards `max_connections` and the database's
-CONNECTION LIMIT, and no command cancels it. So a second session, the watcher, looks before the
-login and then twice a second. It stays in the maintenance database. Databases are known by their
-OIDs, because their names change.
+Such a session counts towards `max_connections` and the database's CONNECTION LIMIT, and no command
+cancels it. So a second session, the watcher, looks before the login and then twice a second. It
+stays in the maintenance database. Databases are known by their OIDs, because their names change.
 
 A logical replication connection would count towards neither limit. It was rejected because it takes
 a walsender, which a standby or a consumer may need.
@@ -38,7 +37,7 @@ _NO_PID = -1
 
 def _situation_query(*, oid: int, pid: int) -> Template:
     # A limit of -2 marks a half-dropped database. CREATE INDEX CONCURRENTLY waits for the virtual
-    # transaction of an ANALYZE of any table.
+    # transaction of any query with an older snapshot.
     return t"""
         SELECT datname AS name, d.xmin::text AS version, datconnlimit AS own_limit,
                own_sessions, sessions,
@@ -74,7 +73,6 @@ class Obstacle(Enum):
 
     GONE = "it was dropped, or accepts no connections"
     UNREADABLE_NAME = "its name is not in UTF-8"
-    LIMITED = "it has a connection limit"
     CROWDED = "too few connections are free"
     CHANGING = "a command drops, renames or copies it"
     BLOCKING = "another session has waited for the agent's lock"
@@ -102,13 +100,10 @@ class Situation:
     is_locked: bool
     is_blocking: bool
 
-    def obstacle(self, *, logins: int, enters_limited: bool) -> Obstacle | None:
+    def obstacle(self, *, logins: int) -> Obstacle | None:
         """Return what speaks against the agent's session, which needs so many further logins."""
-        is_limited = self.own_limit >= 0
         if REPLACEMENT in self.name:
             return Obstacle.UNREADABLE_NAME
-        if is_limited and not enters_limited:
-            return Obstacle.LIMITED
         if self.is_locked:
             return Obstacle.CHANGING
         if self.is_blocking:
@@ -127,14 +122,12 @@ def _is_crowded(sessions: int, limit: int) -> bool:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Guest:
-    """Visits one database at a time. `timeout` is for a login. With `enters_limited`, it also
-    visits a database with a connection limit that has room."""
+    """Visits one database at a time. `timeout` is for a login."""
 
     config: ServerConfig
     watcher: sql.Connection
     settings: Mapping[str, str]
     timeout: float
-    enters_limited: bool = False
 
     @asynccontextmanager
     async def visit(self, oid: int) -> AsyncGenerator[sql.Connection]:
@@ -167,7 +160,7 @@ class Guest:
         if not rows:
             raise GaveWay(Obstacle.GONE)
         seen = Situation(**rows[0])
-        if obstacle := seen.obstacle(logins=logins, enters_limited=self.enters_limited):
+        if obstacle := seen.obstacle(logins=logins):
             raise GaveWay(obstacle)
         return seen
 
