@@ -1,5 +1,6 @@
 """The `pgregent` command. Each subcommand is imported only when it is used."""
 
+import atexit
 import errno
 import gc
 import importlib
@@ -183,6 +184,8 @@ class Commands(Program, click.Group):
     def invoke(self, ctx: click.Context) -> Any:
         # Imports create no garbage, and collecting would take a sixth of a command's time.
         gc.set_threshold(_OBJECTS_BETWEEN_COLLECTIONS)
+        # So would the collections at the exit, which free nothing that the kernel does not.
+        atexit.register(gc.freeze)
         try:
             timeout_factor()  # Rejects an invalid factor before the command has changed anything.
             return super().invoke(ctx)
