@@ -108,6 +108,19 @@ def test_roles():
     assert of("leader", None) == ""
 
 
+def test_a_table_aligns_wide_characters_and_numbers(capsys: pytest.CaptureFixture[str]):
+    print_table("Title", ["Host", "TL"], [{"Host": "日本\r\né", "TL": 3}, {"TL": 1234}])
+    assert capsys.readouterr().out.splitlines() == [
+        "Title",
+        "+---------+------+",
+        "| Host    |   TL |",
+        "+---------+------+",
+        "| 日本  é |    3 |",
+        "|         | 1234 |",
+        "+---------+------+",
+    ]
+
+
 def test_a_table_shows_an_ipv6_address_as_it_is(capsys: pytest.CaptureFixture[str]):
     """`:100:` and `:ab:` are also names of emoji."""
     print_table("Cluster: demo", ["Host"], [{"Host": "[fd00:100:1:ab::1]:5432"}])

@@ -1,19 +1,17 @@
 """Options, prompts and output formats that several commands share."""
 
 import json
+import re
 from collections.abc import Callable, Mapping, Sequence
 from typing import Any
 
 import click
-lazy from rich import box
-lazy from rich.console import Console
-lazy from rich.table import Table
+lazy from rich.cells import cell_len
 
 from pgregent.cli.terminal import as_printed, echo_data
 from pgregent.cli.values import FAILOVER_TIMEOUT, WAL_SEGMENT_SIZE, duration
 from pgregent.client.output import as_yaml
 
-_TABLE_WIDTH_MAX = 500
 FORMATS = ("pretty", "json", "yaml", "yml", "tsv")
 
 dir_option = click.option(
@@ -104,18 +102,24 @@ def print_rows(form: str, columns: Sequence[str], rows: Sequence[Mapping[str, An
 
 
 def print_table(title: str, columns: Sequence[str], rows: Sequence[Mapping[str, Any]]) -> None:
-    table = Table(title=title, title_justify="left", box=box.ASCII2)
-    for column in columns:
-        numeric = column == "TL" or column.endswith(("LSN", "Lag", "Term"))
-        table.add_column(column, justify="right" if numeric else "left", no_wrap=True)
-    for row in rows:
-        table.add_row(*(as_printed(_cell(row.get(column))) for column in columns))
-    # Let the terminal wrap long lines: rich would truncate the columns until they are unreadable.
-    Console(markup=False, emoji=False, highlight=False, width=_TABLE_WIDTH_MAX).print(table)
+    """Print whole cells, and let the terminal wrap long lines. Rich's tables would truncate them,
+    and are slow to import."""
+    cells = [[as_printed(_cell(row.get(column))) for column in columns] for row in rows]
+    widths = [max(map(cell_len, texts)) for texts in zip(columns, *cells, strict=True)]
+    border = "+".join(("", *("-" * (width + 2) for width in widths), ""))
+    lines = (map(_aligned, texts, columns, widths, strict=True) for texts in (columns, *cells))
+    header, *body = (f"| {' | '.join(line)} |" for line in lines)
+    click.echo("\n".join((title, border, header, border, *body, border)))
+
+
+def _aligned(text: str, column: str, width: int) -> str:
+    padding = " " * (width - cell_len(text))
+    is_numeric = column == "TL" or column.endswith(("LSN", "Lag", "Term"))
+    return padding + text if is_numeric else text + padding
 
 
 def _cell(value: object) -> str:
-    return "" if value is None else str(value).replace("\t", " ").replace("\n", " ")
+    return "" if value is None else re.sub(r"[\t-\r]", " ", str(value))
 
 
 wal_segment_size_option = click.option(
