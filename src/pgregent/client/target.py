@@ -118,37 +118,54 @@ def target_from(source: Source, cluster: str | None) -> Target:
     """Return the cluster of this name, or else the one that the source names. Raises Refused."""
     client = load_client(source.path, os.environ, cluster, source.dcs_url)
     config = client.config
-    agents: dict[str, tuple[str, int]] = {
-        name: (address.host, address.port) for name, address in config.pgregent.peers.items()
-    }
+    peers = {name: (address.host, address.port) for name, address in config.pgregent.peers.items()}
+    own: Agents = {}
+    tls = None
+    if client.is_member:
+        own = {config.name: (config.restapi.address.host, config.restapi.address.port)}
+        tls = _tls_context(config, source.insecure) if config.restapi.certfile else None
+    own_status = asyncio.run(fetch_statuses(own, tls))
     unconverted_host = ""
     try:
-        urls = asyncio.run(read_urls_from_dcs(config))
+        urls = _urls_read_by(own_status, config.scope) or asyncio.run(read_urls_from_dcs(config))
         if not urls:
             unconverted_host = asyncio.run(_unconverted_host(config))
     except Unavailable:
-        if not (agents or client.is_member):
+        if not (peers or own):
             raise
         urls = {}
-    agents |= {name: address for name, url in urls.items() if (address := api_address(url))}
-    if client.is_member:
-        agents[config.name] = (config.restapi.address.host, config.restapi.address.port)
-    uses_tls = config.restapi.certfile is not None
-    if urls and not client.is_member:
-        uses_tls = any(url.startswith("https:") for url in urls.values())
-    tls = _tls_context(config, source.insecure) if uses_tls else None
+    if not client.is_member and _uses_tls(config, urls):
+        tls = _tls_context(config, source.insecure)
+    listed = peers | {name: at for name, url in urls.items() if (at := api_address(url))}
+    others = {name: address for name, address in listed.items() if name not in own}
     # An unreachable or wiped DCS lists no members, but the agents that answer know the others.
-    agents = {**known_agents(asyncio.run(fetch_statuses(agents, tls))), **agents}
+    known = {**known_agents(asyncio.run(fetch_statuses(others, tls))), **known_agents(own_status)}
     return Target(
         scope=config.scope,
         origin=source.path or "the environment",
-        agents=agents,
+        agents={**known, **listed, **own},
         key=lambda: derive_keys(config.secrets),
         tls=tls,
         has_secret=client.is_member or bool(config.secret),
         login=lambda: _login_header(config),
         unconverted_host=unconverted_host,
     )
+
+
+def _urls_read_by(agent: Statuses, scope: str) -> dict[str, str]:
+    """Return the members' REST URLs according to an agent that follows this cluster's keys in the
+    DCS; else nothing. Loading a client for the DCS would take a quarter of a command's time."""
+    status = agent.best
+    if status is None or status["scope"] != scope or not status["dcs"]["ok"]:
+        return {}
+    return {member["name"]: member["api_url"] for member in status["members"]}
+
+
+def _uses_tls(config: AgentConfig, urls: Mapping[str, str]) -> bool:
+    """Whether the agents use TLS, for a file that is not a member's."""
+    if urls:
+        return any(url.startswith("https:") for url in urls.values())
+    return config.restapi.certfile is not None
 
 
 async def _unconverted_host(config: AgentConfig) -> str:
