@@ -120,7 +120,7 @@ def test_a_file_is_checked(venv: Path) -> None:
 
 def test_the_guard_runs_as_a_script(venv: Path) -> None:
     """Agents start it by its path, without the site's packages."""
-    [script] = venv.glob("lib/python*/site-packages/pgregent/postgres/process/guard.py")
+    [script] = venv.glob("lib/python*/site-packages/pgregent/postgres/process/run_guard.py")
     done = run(venv / "bin" / "python", "-I", "-S", script)
     assert done.returncode == 2
     assert "guard: found no arguments" in done.stderr

@@ -749,7 +749,8 @@ async def test_guard_is_small(site: Site) -> None:
 
 
 async def test_children_are_found_without_the_children_file() -> None:
-    spec = importlib.util.spec_from_file_location("guard_script", guard_client.GUARD_SCRIPT)
+    file = guard_client.GUARD_SCRIPT.with_name("guard.py")
+    spec = importlib.util.spec_from_file_location("guard_script", file)
     assert spec is not None
     assert spec.loader is not None
     script = importlib.util.module_from_spec(spec)

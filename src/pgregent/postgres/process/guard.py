@@ -1,7 +1,7 @@
 """The guard: the process that owns one PostgreSQL server and stops it at the agent's deadline.
 It suspends the server with SIGSTOP, which keeps the sessions, or kills it.
 
-Run as a script (`python -I -S guard.py --state-dir DIR --data-dir DATA [--user NAME]`); it imports
+Run as `python -I -S run_guard.py --state-dir DIR --data-dir DATA [--user NAME]`; it imports
 only waiting_commits/suspension.py of pgregent. The guard is the postmaster's parent and a
 subreaper, so every orphan of the server becomes its child. Once waitpid says that the guard has no
 children (ECHILD), no process of the server is left. The guard makes no remote call, and while a
@@ -882,7 +882,7 @@ def take_lock(inherited: int | None) -> None:
 
 
 def usage(found: str) -> NoReturn:
-    expected = "guard.py --state-dir DIR --data-dir DATA [--user NAME] [--lock-fd N]"
+    expected = "run_guard.py --state-dir DIR --data-dir DATA [--user NAME] [--lock-fd N]"
     print(f"guard: found {found}, expected {expected}", file=sys.stderr)
     sys.exit(2)
 
@@ -916,7 +916,3 @@ def main(argv: list[str]) -> None:
     os.chmod("guard.sock", 0o600)
     listener.listen(16)
     Guard(data_dir, account, listener).run()
-
-
-if __name__ == "__main__":
-    main(sys.argv[1:])

@@ -28,7 +28,7 @@ from pgregent.utilities.file_locks import try_flock
 VERSION = 1
 MIN_VERSION = 1
 GUARD_ENV = ("PATH", "LD_LIBRARY_PATH", "LANG")  # the rest may hold passwords
-GUARD_SCRIPT = Path(__file__).with_name("guard.py")
+GUARD_SCRIPT = Path(__file__).with_name("run_guard.py")
 LINE_LIMIT_BYTES = 1 << 20
 CALL_TIMEOUT_S = 5.0
 CONNECT_RETRY_S = 0.02
