@@ -13,7 +13,8 @@ from pathlib import Path
 import psycopg
 import pytest
 
-from pgregent.adapters.faults import frozen, locked
+from pgregent.adapters.faults import frozen
+from pgregent.drill.dcs_lock import locked
 from pgregent.drill.downtime import measure_downtime
 from pgregent.drill.history import acknowledged
 from pgregent.drill.session import DefiniteError, InDoubtError, Session

@@ -2,20 +2,15 @@
 
 import os
 import signal
-import sqlite3
 import subprocess
 import time
 from collections.abc import Generator, Iterable
 from contextlib import contextmanager, suppress
-from pathlib import Path
 
 from pgregent.adapters.processes import descendants
-from pgregent.core.errors import Unavailable
 from pgregent.messages.status import ProcessIds
-from pgregent.ports.time_limits import time_limit
 from pgregent.utilities.process_stat import process_stat
 
-_LOCK_TIMEOUT_S = 5.0
 # `read` returns when this process closes the pipe or dies.
 _HEAL = 'read -r _; kill -CONT "$@"'
 _FREEZE = 'kill -STOP "$@"; sleep "$0"; kill -CONT "$@"'
@@ -74,23 +69,6 @@ def freeze(pids: Iterable[int], seconds: float) -> None:
         stderr=subprocess.DEVNULL,
         start_new_session=True,
     )
-
-
-@contextmanager
-def locked(database: Path) -> Generator[float]:
-    """Lock an SQLite file against other writers, and yield the time just before. Raises Unavailable
-    if the lock is not granted within 5 s."""
-    conn = sqlite3.connect(database, timeout=time_limit(_LOCK_TIMEOUT_S), isolation_level=None)
-    try:
-        moment = time.monotonic()
-        try:
-            conn.execute("BEGIN EXCLUSIVE")
-        except sqlite3.OperationalError as error:
-            raise Unavailable("dcs", f"could not lock {database}: {error}") from None
-        yield moment
-        conn.execute("ROLLBACK")
-    finally:
-        conn.close()
 
 
 def _not_stopped(pids: Iterable[int]) -> list[int]:

@@ -3,11 +3,12 @@ DCS is a file, and into a staging cluster through each member's own agent."""
 
 from contextlib import AbstractContextManager, nullcontext
 
-from pgregent.adapters.faults import frozen, kill_at_once, locked, victims
+from pgregent.adapters.faults import frozen, kill_at_once, victims
 from pgregent.client.agent_requests import ask_agent
 from pgregent.client.members import require_status
 from pgregent.client.target import Target, poll_agents
 from pgregent.core.errors import Refused, Unavailable
+from pgregent.drill.dcs_lock import locked
 from pgregent.messages.operations import FREEZE_S, EndDamping, InjectFault, StartSwitchover
 from pgregent.messages.status import ProcessIds
 from pgregent.up import processes
