@@ -1,7 +1,12 @@
-"""An agent's work on backups: it lists, takes and tests them, for a command or the schedule."""
+"""An agent's work on backups: it lists, takes and tests them, for a command or the schedule.
+
+Lists and tests need most of the code of a restore. Their first use imports it, in a thread.
+"""
 
 import asyncio
+import importlib
 import logging
+import os
 import time
 from contextlib import suppress
 from functools import partial
@@ -9,7 +14,6 @@ from functools import partial
 from pgregent.api.exchange import parse_answer
 from pgregent.api.forward import SignedClient
 from pgregent.api.node import Node, is_silent, primary_record
-from pgregent.backups.inventory import list_backups
 from pgregent.backups.messages import (
     ArchivedWal,
     ArchiveForTest,
@@ -22,10 +26,10 @@ from pgregent.backups.messages import (
     FetchTicket,
 )
 from pgregent.backups.ownership.guard import ArchiveGuard
+from pgregent.backups.restore.workspace import directory_of_test
 from pgregent.backups.results import add_tests
 from pgregent.backups.running_test import RunningTest
 from pgregent.backups.runs import BackupRuns
-from pgregent.backups.verify import remove_copy, verify_backup
 from pgregent.core.errors import Refused, Unavailable
 from pgregent.jobs.messages import JobState
 from pgregent.messages.request import Request
@@ -36,6 +40,7 @@ from pgregent.postgres.pgbackrest.mounts import add_directories, seen_directorie
 from pgregent.postgres.pgbackrest.stanza import require_call
 from pgregent.postgres.queries.status import observe
 from pgregent.postgres.server import LocalServer
+from pgregent.postgres.server_config import ServerConfig
 from pgregent.postgres.system.own_thread import in_own_loop
 
 log = logging.getLogger("pgregent")
@@ -106,6 +111,9 @@ class BackupService:
             return await asyncio.to_thread(add_tests, self._server.config, self.system_id, new)
 
     async def list_backups(self, progress: Progress) -> BackupList:
+        await asyncio.to_thread(importlib.import_module, "pgregent.backups.inventory")
+        from pgregent.backups.inventory import list_backups
+
         config = self._server.config
         is_primary = self._node.serving
         work = partial(list_backups, config, self.system_id, progress, is_primary=is_primary)
@@ -136,6 +144,9 @@ class BackupService:
         return test
 
     async def _test(self, progress: Progress) -> BackupTest:
+        await asyncio.to_thread(importlib.import_module, "pgregent.backups.verify")
+        from pgregent.backups.verify import verify_backup
+
         config = self._server.config
         own = self.system_id
         primary = primary_record(self._node.state)
@@ -160,4 +171,13 @@ class BackupService:
         """Remove the copy of a test during which the previous agent ended."""
         config = self._server.config
         async with self._copy:
-            await in_own_loop(config.data_dir, partial(remove_copy, config))
+            await in_own_loop(config.data_dir, partial(_remove_any_copy, config))
+
+
+async def _remove_any_copy(config: ServerConfig) -> None:
+    """Blocks."""
+    if os.path.exists(directory_of_test(config)):
+        await asyncio.to_thread(importlib.import_module, "pgregent.backups.verify")
+        from pgregent.backups.verify import remove_copy
+
+        await remove_copy(config)

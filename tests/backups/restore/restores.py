@@ -12,6 +12,7 @@ from typing import Any
 import pytest
 
 from pgregent.backups.restore import prepare, workspace
+from pgregent.backups.restore.cut_over import record_cut_over
 from pgregent.backups.restore.messages import RestorePlan
 from pgregent.backups.restore.plan import plan
 from pgregent.backups.restore.request import RestoreRequest
@@ -116,7 +117,7 @@ class Site:
     def swap_in(self, done: Prepared) -> Path:
         """Replace the stopped server's directory, and return where that was moved."""
         data = self.config.data_dir
-        prepare.record_cut_over(self.config, time.time())
+        record_cut_over(self.config, time.time())
         aside = data.rename(f"{data}.before-{done.timeline}")
         done.path.rename(data)
         return aside

@@ -8,8 +8,13 @@ from pathlib import Path
 
 import pytest
 
-from pgregent.backups.restore import ownership, prepare, workspace
-from pgregent.backups.restore.cut_over import old_data_dir, set_aside, undo_warnings
+from pgregent.backups.restore import ownership, workspace
+from pgregent.backups.restore.cut_over import (
+    old_data_dir,
+    record_cut_over,
+    set_aside,
+    undo_warnings,
+)
 from pgregent.postgres.archive import saved_state
 from pgregent.postgres.archive.admission import Admission, load_admission
 from pgregent.postgres.conf import tls_files
@@ -74,7 +79,7 @@ def test_the_old_data_is_set_aside_although_the_restored_data_is_gone(config: Se
     write(config.data_dir, OLD)
     assert set_aside(config, RESTORE, install=True) == old_data_dir(config, RESTORE)
     with refused("", config.name):
-        prepare.record_cut_over(config, RESTORE.at)
+        record_cut_over(config, RESTORE.at)
 
 
 @pytest.mark.parametrize("exists", [False, True])

@@ -7,8 +7,8 @@ from datetime import UTC, datetime
 from pathlib import Path
 
 from pgregent.backups.restore import ownership
-from pgregent.backups.restore.prepare import record_cut_over
 from pgregent.backups.restore.workspace import Prepared, prepared
+from pgregent.core.errors import Refused
 from pgregent.core.types.register import Restore
 from pgregent.postgres.archive import saved_state
 from pgregent.postgres.archive.admission import Admission, save_admission
@@ -18,6 +18,7 @@ from pgregent.postgres.process import upgraded_bin_dir
 from pgregent.postgres.saved import slot_files
 from pgregent.postgres.server_config import ServerConfig
 from pgregent.postgres.storage import tablespaces
+from pgregent.postgres.wal import takeovers
 from pgregent.utilities.atomic_files import file_errors, fsync_dir, remove_file, write_file
 
 
@@ -70,6 +71,14 @@ def set_aside(config: ServerConfig, restore: Restore, install: bool) -> Path | N
             new.path.rename(data)
         fsync_dir(data.parent)
     return aside
+
+
+def record_cut_over(config: ServerConfig, epoch: float) -> None:
+    """Note in the prepared directory's history file when it replaces the cluster's data. Call this
+    before the directory is moved; a later call replaces the note."""
+    if (found := prepared(config)) is None:
+        raise Refused(f"{config.name} has no prepared data directory: repeat the restore")
+    takeovers.note_takeover(found.path, found.timeline, epoch, config.owner)
 
 
 def _remember_programs(config: ServerConfig) -> None:

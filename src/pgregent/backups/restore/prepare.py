@@ -37,7 +37,7 @@ from pgregent.postgres.datadir.recovery import Progress, Recovered, Recovery
 from pgregent.postgres.pgbackrest.programs import run, scratch_dir
 from pgregent.postgres.server_config import ServerConfig
 from pgregent.postgres.system.postmaster import postmaster_of
-from pgregent.postgres.wal import takeovers, timelines
+from pgregent.postgres.wal import timelines
 from pgregent.utilities.atomic_files import file_errors, fsync_dir, remove_file, write_file
 from pgregent.utilities.sizes import format_size
 from pgregent.utilities.wal_names import format_lsn
@@ -124,14 +124,6 @@ async def prepare_undo(
     output_file = config.state_dir / OUTPUT_FILE
     done = await recovery.recover(config, set_aside, wanted, progress, output_file)
     return await asyncio.to_thread(_finish, config, set_aside, done, ())
-
-
-def record_cut_over(config: ServerConfig, epoch: float) -> None:
-    """Note in the prepared directory's history file when it replaces the cluster's data. Call this
-    before the directory is moved; a later call replaces the note."""
-    if (found := prepared(config)) is None:
-        raise Refused(f"{config.name} has no prepared data directory: repeat the restore")
-    takeovers.note_takeover(found.path, found.timeline, epoch, config.owner)
 
 
 async def _with_method(
