@@ -1,7 +1,8 @@
 """Checks that no import can block the event loop of an agent, a gate or a watcher.
 
 A lazy import reads files wherever its name is first used. So in these programs, and in what their
-threads import, it may only name a type, or a module that the program has loaded at its start.
+threads import, it may only name a type, or a module that the program has loaded at its start. The
+exception is a name in a call of `routes_on_demand`, which has imported that module in a thread.
 """
 
 import ast
@@ -67,7 +68,25 @@ class Source:
             for statement in _imports(tree) if with_functions else filter(_is_import, tree.body):
                 if not statement.is_lazy:
                     due += (self.target(statement, alias) for alias in statement.names)
+            if with_functions:
+                due += _loaded_on_demand(tree)
         return found
+
+
+def _module_on_demand(node: ast.AST) -> str:
+    """Return the module that this call of `routes_on_demand` imports; empty for any other node."""
+    match node:
+        case ast.Call(ast.Name("routes_on_demand"), [ast.Constant(str(module)), ast.Lambda(), *_]):
+            return module
+        case _:
+            return ""
+
+
+@cache
+def _loaded_on_demand(tree: ast.AST) -> list[str]:
+    if not any(statement.is_lazy for statement in _imports(tree)):
+        return []
+    return [*filter(None, map(_module_on_demand, ast.walk(tree)))]
 
 
 def _is_import(node: ast.AST) -> bool:
@@ -87,21 +106,25 @@ def _imports(tree: ast.AST) -> list[Import]:
     return [*filter(_is_import, _statements(tree))]
 
 
-def _evaluated_names(node: ast.AST) -> Iterator[str]:
+def _evaluated_names(node: ast.AST, target: str) -> Iterator[str]:
+    """Yield the names that may be evaluated before the module `target` is loaded."""
     if isinstance(node, ast.Name):
         yield node.id
+    if _module_on_demand(node) == target:
+        return
     annotation = getattr(node, "annotation", None) or getattr(node, "returns", None)
     for child in ast.iter_child_nodes(node):
         if child is not annotation:
-            yield from _evaluated_names(child)
+            yield from _evaluated_names(child, target)
 
 
 def _lazy_targets(source: Source, module: str) -> Iterator[str]:
     tree = source.tree(module)
     for statement in _imports(tree):
         for alias in statement.names if statement.is_lazy else ():
-            if (alias.asname or alias.name).partition(".")[0] in _evaluated_names(tree):
-                yield source.target(statement, alias)
+            target = source.target(statement, alias)
+            if (alias.asname or alias.name).partition(".")[0] in _evaluated_names(tree, target):
+                yield target
 
 
 @cache

@@ -19,6 +19,9 @@ IN_A_THREAD = "await asyncio.to_thread(importlib.import_module, 'heavy')"
         ("import part", f"async def run(): {IN_A_THREAD}; import heavy", False),
         ("import part", "lazy from heavy import Work\ndef run(work: Work) -> Work: ...", False),
         ("import heavy, part", "lazy import heavy\ndef run(): heavy.work()", False),
+        ("import part", "lazy import heavy\nroutes_on_demand('heavy', lambda: heavy.a())", False),
+        ("import part", "lazy import heavy\nroutes_on_demand('other', lambda: heavy.a())", True),
+        ("import part", "lazy import heavy\nroutes_on_demand('heavy', heavy.a)", True),
         ("import other", "lazy import heavy\ndef run(): heavy.work()", False),
     ],
 )

@@ -61,7 +61,7 @@ from pgregent.stalls.recorder import StallRecorder
 from pgregent.standby_cluster.isolation import Isolation
 from pgregent.standby_cluster.replacement.notices import ReplacementNotices
 from pgregent.standby_cluster.switch.problems import switch_problems
-from pgregent.upgrade.endpoints import fetch_bundle
+from pgregent.upgrade.fetch_catalogs import fetch_bundle
 from pgregent.upgrade.steps.upgrader import Upgrader
 
 

@@ -17,12 +17,12 @@ from pgregent.api.events import Events
 from pgregent.api.restart import RestartService
 from pgregent.api.signed import drill, key_proof, passwords, storage, wal
 from pgregent.api.signed.config import SignedConfig
+from pgregent.api.signed.on_demand import routes_on_demand
 from pgregent.api.signed.operations import SignedOperations
 from pgregent.api.signed.promotion import SignedPromotion
 from pgregent.api.switchover import SwitchoverService
 from pgregent.backups.endpoints import SignedBackup
 from pgregent.backups.ownership import endpoints as ownership
-from pgregent.backups.restore.endpoints import SignedRestore
 from pgregent.backups.schedule import BackupScheduler
 from pgregent.backups.service import BackupService
 from pgregent.backups.watch import BackupWatch
@@ -34,6 +34,7 @@ from pgregent.doctor.dcs_health import DcsHealth
 from pgregent.doctor.member import ExaminedMember
 from pgregent.doctor.regular import RegularChecks
 from pgregent.loss_reports import sharing
+from pgregent.messages import signing
 from pgregent.messages.status import ProcessIds
 from pgregent.postgres.queries.running_work import find_running_work
 from pgregent.postgres.queries.unlogged import find_unlogged_tables
@@ -42,13 +43,14 @@ from pgregent.report.endpoints import SignedReport
 from pgregent.standby_cluster import isolation, readiness_request
 from pgregent.standby_cluster.readiness_facts import UpstreamReader
 from pgregent.standby_cluster.replacement import notices
-from pgregent.standby_cluster.switch.endpoints import SignedSwitch
-from pgregent.upgrade.endpoints import SignedUpgrade
 from pgregent.warmup.cache.endpoints import CacheEndpoints
 from pgregent.warmup.cache.service import CacheWarmer
 from pgregent.web_page import doctor_report
 from pgregent.web_page.manual import Manual
 from pgregent.web_page.site import Site
+lazy from pgregent.backups.restore.endpoints import SignedRestore
+lazy from pgregent.standby_cluster.switch.endpoints import SignedSwitch
+lazy from pgregent.upgrade.endpoints import SignedUpgrade
 
 
 class Features:
@@ -138,13 +140,6 @@ class Features:
         config = SignedConfig(
             key, parts.dynamic_config, reload.reload_file, reload.wait_for_pending_restart, check
         )
-        switch = SignedSwitch(
-            node=node,
-            key=key,
-            server=server,
-            gates=lambda: parts.gates.gates,
-            check_owner=parts.archive_guard.why_foreign,
-        )
         processes = partial(_processes, server)
         return [
             *status.routes(node, processes),
@@ -167,15 +162,12 @@ class Features:
                 find_work=lambda: find_running_work(server.config),
             ),
             *passwords.routes(key, partial(_configured_passwords, server)),
-            *SignedUpgrade(node, key, server, parts.upgrader, post).routes(),
             *self._backup_jobs.routes(),
             *ownership.routes(node, key, parts.archive_guard),
-            *SignedRestore(node, key, server, post).routes(),
             *self._promotion.routes(),
             *notices.routes(key, parts.replacements),
             *isolation.routes(key, parts.isolation),
             *sharing.routes(key, parts.incidents),
-            *switch.routes(),
             *parts.gates.routes(),
             *cache.routes(),
             *self._site.routes(),
@@ -186,7 +178,40 @@ class Features:
             *doctor.routes(key, self._examined),
             *SignedReport(key, lambda: reload.config, parts.start.load_config).routes(),
             *drill.routes(node, key, processes),
+            *self._routes_of_rare_operations(),
         ]
+
+    def _routes_of_rare_operations(self) -> list[web.RouteDef]:
+        parts = self._parts
+        node = parts.node
+        key = parts.key
+        server = parts.server
+        post = parts.agent.post
+        upgrade = routes_on_demand(
+            "pgregent.upgrade.endpoints",
+            lambda: SignedUpgrade(node, key, server, parts.upgrader, post).routes(),
+            signing.UPGRADE,
+            signing.UPGRADE_CHECK,
+            signing.UPGRADE_FILES,
+            signing.BIN_DIR,
+        )
+        restore = routes_on_demand(
+            "pgregent.backups.restore.endpoints",
+            lambda: SignedRestore(node, key, server, post).routes(),
+            signing.RESTORE,
+        )
+        switch = routes_on_demand(
+            "pgregent.standby_cluster.switch.endpoints",
+            lambda: SignedSwitch(
+                node=node,
+                key=key,
+                server=server,
+                gates=lambda: parts.gates.gates,
+                check_owner=parts.archive_guard.why_foreign,
+            ).routes(),
+            signing.SWITCH_CLUSTER,
+        )
+        return [*upgrade, *restore, *switch]
 
     def start_work(self) -> None:
         """Start the features' background work."""

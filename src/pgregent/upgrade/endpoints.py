@@ -7,11 +7,10 @@ from pathlib import Path
 
 from aiohttp import web
 
-from pgregent.api.forward import SignedClient
 from pgregent.api.node import Node
 from pgregent.api.signed.route import Data, Served, signed_route
 from pgregent.api.status import require_same_run
-from pgregent.core.errors import Refused, Unavailable
+from pgregent.core.errors import Refused
 from pgregent.core.events import AbortUpgrade, Event, FinishUpgrade, RollBackUpgrade, StartUpgrade
 from pgregent.core.reasons import not_possible
 from pgregent.core.upgrade.primary import upgrade_refusal
@@ -168,17 +167,3 @@ class SignedUpgrade:
         """Respond with a signed chunk, or with 202 if pg_upgrade has not ended yet."""
         chunk = await self._upgrader.read_bundle(request.id, request.offset)
         return Started() if chunk is None else Data(body=chunk, context=request.signed_context)
-
-
-async def fetch_bundle(
-    client: SignedClient, api_url: str, upgrade_id: int, offset: int
-) -> bytes | None:
-    """See upgrade.steps.upgrader.FetchBundle. Raises Unavailable."""
-    request = FetchCatalogs(id=upgrade_id, offset=offset)
-    reply = await client.send(api_url, request)
-    if reply.status == 202:
-        return None
-    if reply.has_signed_data(request.signed_context):
-        return reply.body
-    why = "the response has a wrong signature" if reply.status == 200 else reply
-    raise Unavailable("peer", f"could not fetch the new catalogs from the primary: {why}")

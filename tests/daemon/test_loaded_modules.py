@@ -1,0 +1,37 @@
+"""Tests that an ordinary agent on etcd does not load what it does not use."""
+
+import subprocess
+import sys
+
+IN_USE = (
+    "cli.main",
+    "cli.agent",
+    "daemon.main",
+    "adapters.dcs.etcd.store",
+    # The regular checks load these later.
+    "doctor.examine",
+    "doctor.gather",
+    "doctor.probes.run",
+    "doctor.public",
+)
+UNUSED_LIBRARIES = ("kazoo", "markdown_it", "rich", "sqlite3", "tarfile")
+UNUSED = (
+    "adapters.dcs.consul",
+    "adapters.dcs.kubernetes",
+    "adapters.dcs.zookeeper",
+    "backups.inventory",
+    "backups.restore.plan",
+    "kubernetes",
+    "report.member",
+    "standby_cluster.switch.endpoints",
+    "upgrade.check.job",
+    "web_page.operations",
+)
+
+
+def test_an_agent_on_etcd_loads_no_other_dcs_and_no_rare_operation() -> None:
+    imports = ", ".join(f"pgregent.{name}" for name in IN_USE)
+    program = f"import sys, {imports}; print(*sys.modules)"
+    loaded = set(subprocess.check_output([sys.executable, "-c", program], text=True).split())
+    assert "pgregent.core.step" in loaded
+    assert not loaded & {*UNUSED_LIBRARIES, *(f"pgregent.{name}" for name in UNUSED)}
