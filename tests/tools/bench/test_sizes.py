@@ -1,12 +1,14 @@
 """Tests that `python -m bench.sizes` misses no command or route, its tables, and a tiny run."""
 
+import shutil
 import sys
+from dataclasses import replace
 from pathlib import Path
 
 import click
 import pytest
 
-from bench.sizes import commands, routes
+from bench.sizes import backup_commands, commands, routes
 from bench.sizes.cluster import SizedCluster
 from bench.sizes.meter import Cost, Meter
 from bench.sizes.results import IDLE, PAGE, Results, read
@@ -90,3 +92,17 @@ def test_everything_is_timed_on_a_cluster_of_the_size(bin_dir: Path) -> None:
     assert (databases, roles, slots, len(backups)) == (2, 3, 2, 3) and waiting >= 4
     assert costs.keys() == LABELS
     assert all(cost.cpu_ms > 0 for cost in costs.values())
+
+
+@pytest.mark.exhaustive
+@pytest.mark.postgresql(15)
+@pytest.mark.needs("pgbackrest")
+def test_the_backup_commands_are_timed_beside_the_bare_ones(bin_dir: Path) -> None:
+    pgbackrest = Path(shutil.which("pgbackrest") or "")
+    size = replace(USUAL, backups=5)
+    with SizedCluster(bin_dir=bin_dir, pgbackrest=pgbackrest, size=size) as cluster:
+        cluster.add_backups()
+        costs = list(backup_commands.costs(cluster, rounds=1))
+        fulls = list(cluster.work_dir.glob("repository/backup/*/*F"))
+    assert len(costs) == 3 and all(own.cpu_ms > 0 < bare.cpu_ms for _, own, bare in costs)
+    assert len(fulls) == 6, "the last backup has made the oldest expire"
