@@ -47,7 +47,6 @@ class BackupRuns:
         self._before_writing = before_writing
         self._for_choice = Surveyor(before_changes=True, only_newest=True)
         """The type of the next backup depends only on the newest ones."""
-        self._for_expiry = Surveyor(before_changes=True)
         self._running = asyncio.Lock()
         self._is_backing_up = False
         self._replaced_at: defaultdict[int, list[float]] = defaultdict(list)
@@ -64,7 +63,7 @@ class BackupRuns:
         async with self._running:
             taken: list[StoredBackup] = []
             errors: list[str] = []
-            for found in await self._survey(self._for_choice, progress):
+            for found in await self._survey(progress):
                 try:
                     taken.append(await self._attempt(found, kind, progress))
                 except Unavailable as error:
@@ -79,7 +78,7 @@ class BackupRuns:
         async with self._running:
             errors: list[str] = []
             again_at = math.inf
-            for found in await self._survey(self._for_choice, lambda _: None):
+            for found in await self._survey(lambda _: None):
                 replaced_at = self._replaced_at[found.key]
                 types = backup_plan.types_to_try(found, due_times, time.time(), replaced_at)
                 is_scheduled = bool(due_types(found.own, due_times))
@@ -102,7 +101,7 @@ class BackupRuns:
     def _system_id(self) -> str:
         return self._node.state.register.system_id if self._node.state.register else ""
 
-    async def _survey(self, surveyor: Surveyor, progress: Progress) -> list[Assessment]:
+    async def _survey(self, progress: Progress) -> list[Assessment]:
         """Assess the repositories, the first one last: a restore takes the newest backup."""
         await self._require_right_to_write()
         config = self._server.config
@@ -111,7 +110,7 @@ class BackupRuns:
         async def work() -> list[Assessment]:
             stanza = await take.prepare_stanza(config, system_id, progress)
             own = await own_history(config, system_id, is_primary=True)
-            return await surveyor.survey(config, stanza, own)
+            return await self._for_choice.survey(config, stanza, own)
 
         return (await self._while_primary(work))[::-1]
 
@@ -150,13 +149,14 @@ class BackupRuns:
         backup, retention = await self._while_primary(work)
         log.info("took the backup %s in repo%d", backup.label, found.key)
         self._note_retention(found.key, has_retention="full" in retention)
-        # The survey also checks that this member still has the right to write.
         progress("checking the files of the backups")
-        surveyed = await self._survey(self._for_expiry, progress)
-        now = next((one for one in surveyed if one.key == found.key), found)
+        await self._require_serving()
+        assess = partial(take.assess_for_expiry, config, self._system_id, found.key, retention)
+        now = await self._while_primary(assess)
+        # This also records the owner in a new full backup.
+        await self._require_right_to_write()
         if backup_plan.may_expire(now, backup.label):
             progress(f"expiring old backups in repo{found.key}")
-            await self._require_right_to_write()
             await self._while_primary(partial(take.expire, config, now, retention))
         else:
             log.warning("nothing expires after the backup %s: see `pgregent doctor`", backup.label)

@@ -23,6 +23,7 @@ from pgregent.postgres.pgbackrest.decisions.stanzas import Stanza, StoredBackup
 from pgregent.postgres.pgbackrest.decisions.usable import Assessment
 from pgregent.postgres.pgbackrest.mounts import remember_directory, require_new
 from pgregent.postgres.pgbackrest.stanza import read_own_stanza, read_stanza, require_call
+from pgregent.postgres.pgbackrest.survey import Surveyor, own_history
 from pgregent.postgres.queries import archive as archive_queries
 from pgregent.postgres.server_config import ServerConfig
 from pgregent.utilities import state_files
@@ -88,12 +89,25 @@ async def take_backup(
     return new[-1], retention
 
 
+async def assess_for_expiry(
+    config: ServerConfig, system_id: str, key: int, retention: Mapping[str, str]
+) -> Assessment:
+    """Assess one repository afresh, with those of its full backups on which `expire` relies."""
+    stanza = (await read_own_stanza(config, system_id)).narrowed_to(key)
+    own = await own_history(config, system_id, is_primary=True)
+    count = backup_plan.fulls_to_check(stanza.backups, backup_plan.retention_count(retention))
+    surveyor = Surveyor(before_changes=True, only_newest=True, sound_fulls=count)
+    found = await surveyor.survey(config, stanza, own)
+    return found[0] if found else Assessment(key=key, error="it is no longer configured")
+
+
 async def expire(config: ServerConfig, found: Assessment, retention: Mapping[str, str]) -> None:
-    """Apply the repository's retention, unless the operator has turned expire-auto off."""
+    """Apply the repository's retention, unless the operator has turned expire-auto off. `found` is
+    a result of `assess_for_expiry`."""
     call = require_call(config)
     if not await call.expires_automatically():
         return
-    if "full" in retention and retention.get("full-type") != "time":
-        count = min(backup_plan.retention(found, int(retention["full"])), _MAX_RETENTION)
+    if configured := backup_plan.retention_count(retention):
+        count = min(backup_plan.retention(found, configured), _MAX_RETENTION)
         retention = {**retention, "full": str(count)}
     await call.expire(found.key, retention)

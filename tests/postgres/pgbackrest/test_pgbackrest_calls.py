@@ -2,6 +2,7 @@
 
 import shutil
 from dataclasses import replace
+from typing import Any
 
 import pytest
 
@@ -60,29 +61,37 @@ async def test_missing_files_are_found_and_spoil_the_backups_that_need_them(
     first, second = await source.backups()
     assert not await source.tablespaces(second)
 
+    stanza = await repository.stanza()
+
+    async def files_of(backup: ListedBackup, check: Any = check_files) -> Files:
+        return (await check(call, stanza, [backup]))[backup.stored.label]
+
     regular, slow = RepeatedChecks(), RepeatedChecks()
     monkeypatch.setattr(completeness, "_CHEAP_S", LIMIT_S)
-    assert await regular.check(call, "main", diff, afresh=False) is Files.COMPLETE
+    assert await files_of(diff, regular.check) is Files.COMPLETE
     with monkeypatch.context() as patch:
         patch.setattr(completeness, "_CHEAP_S", 0.0)
         patch.setattr(completeness, "_PAUSE_FACTOR", 10**6)
-        assert await slow.check(call, "main", diff, afresh=False) is Files.COMPLETE
+        assert await files_of(diff, slow.check) is Files.COMPLETE
     next(repository.backups.glob(f"{diff.stored.label}/pg_data/backup_label*")).unlink()
-    assert await regular.check(call, "main", diff, afresh=False) is Files.INCOMPLETE
-    assert await slow.check(call, "main", diff, afresh=False) is Files.COMPLETE
+    assert await files_of(diff, regular.check) is Files.INCOMPLETE
+    assert await files_of(diff, slow.check) is Files.COMPLETE
     assert not slow.was_incomplete(diff) and not slow.was_incomplete(full)
-    assert await slow.check(call, "main", diff, afresh=True) is Files.INCOMPLETE
+    with monkeypatch.context() as patch:
+        patch.setattr(completeness, "_FEW", 0)
+        at_once = await check_files(call, stanza, [full, diff])
+    assert at_once == {full.stored.label: Files.COMPLETE, diff.stored.label: Files.INCOMPLETE}
     for kept, is_known in ((diff, True), (full, False)):
-        slow.keep_only([kept])
-        assert slow.was_incomplete(diff) is is_known
+        regular.keep_only([kept])
+        assert regular.was_incomplete(diff) is is_known
     assert not await source.tablespaces(first)
 
     (repository.backups / full.stored.label / "bundle/1").unlink()
-    assert await check_files(call, "main", full) is Files.INCOMPLETE
+    assert await files_of(full) is Files.INCOMPLETE
     with pytest.raises(DamagedBackup, match=f"files of {full.stored.label} "):
         await source.tablespaces(second)
     shutil.rmtree(repository.backups / full.stored.label)
-    assert await check_files(call, "main", full) is Files.GONE
+    assert await files_of(full) is Files.GONE
 
 
 async def test_a_backup_reports_its_progress_and_retention_and_expires_nothing(

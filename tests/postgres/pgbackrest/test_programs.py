@@ -2,13 +2,14 @@
 
 import json
 import shutil
+from collections.abc import Mapping
 from pathlib import Path
 
 import pytest
 
 from pgregent.backups.repositories.repository import DamagedBackup, reading
 from pgregent.core.errors import Refused
-from pgregent.postgres.pgbackrest.listing import read_names, read_size
+from pgregent.postgres.pgbackrest.listing import read_names, read_sizes
 from pgregent.postgres.pgbackrest.programs import run, scratch_dir
 from pgregent.postgres.process.tools import CommandFailed
 from tests.backups.restore.files import member_in, write
@@ -75,12 +76,36 @@ async def test_an_archive_is_read_from_a_directory_or_from_a_listing(tmp_path: P
         await read_names(tmp_path / "absent")
 
 
+MANIFEST = {"backup.manifest": {"type": "file", "size": 90}}
+DATA = {"pg_data": {"type": "path"}, "pg_data/1": {"type": "file", "size": 5}}
+
+
+async def sizes_in(folder: Path, *lines: str) -> dict[str, int | None]:
+    found: dict[str, int | None] = {}
+    write(folder, {"listing": "".join(lines)})
+    await read_sizes(folder / "listing", found.__setitem__, print)
+    return found
+
+
+def listing_of(entries: Mapping[str, object]) -> str:
+    return json.dumps(entries, separators=(",", ":")) + "\n"
+
+
 async def test_only_the_data_counts_for_the_size_of_a_backup(tmp_path: Path) -> None:
-    listing = tmp_path / "listing"
-    data = {"pg_data": {"type": "path"}, "pg_data/1": {"type": "file", "size": 5}}
-    for more, size in (({"backup.manifest": {"type": "file", "size": 90}}, 5), ({}, None)):
-        listing.write_text(f"WARN: of the configuration\n{json.dumps(data | more)}\n")
-        assert await read_size(listing) == size
-    listing.write_text("{ is cut off")
-    with refused("", "could not list"):
-        await read_size(listing)
+    whole = ("backup A\n", "WARN: of the configuration\n", listing_of(DATA | MANIFEST))
+    found = await sizes_in(tmp_path, *whole, "backup B\n", listing_of(DATA))
+    assert found == {"A": 5, "B": None}
+
+
+async def test_a_listing_that_is_cut_off_has_no_result(tmp_path: Path) -> None:
+    whole = listing_of(MANIFEST | DATA)
+    assert await sizes_in(tmp_path, "backup A\n", whole[:-2]) == {}
+    assert await sizes_in(tmp_path, "backup A\n", whole[:-2], "backup B\n", whole) == {}
+
+
+@pytest.mark.parametrize("ending", ["", "},", '},"x'])
+async def test_a_long_listing_of_a_stanza_is_read_in_pieces(tmp_path: Path, ending: str) -> None:
+    files = {f"bundle/{number}{ending}": {"type": "file", "size": 3} for number in range(5000)}
+    backups = {"A": MANIFEST | files, "B": files, "C": files | DATA | MANIFEST}
+    entries = {f"{label}/{name}": one[name] for label, one in backups.items() for name in one}
+    assert await sizes_in(tmp_path, listing_of(entries)) == {"A": 15000, "C": 15005}

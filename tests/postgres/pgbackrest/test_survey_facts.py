@@ -1,5 +1,6 @@
 """What a survey, and the choice of a backup, read from a repository and from the member."""
 
+import os
 import shutil
 import time
 from dataclasses import replace
@@ -9,7 +10,7 @@ from unittest.mock import AsyncMock, Mock
 
 import pytest
 
-from pgregent.backups import runs
+from pgregent.backups import runs, take
 from pgregent.backups.decisions import backup_plan
 from pgregent.core.errors import Refused, Unavailable
 from pgregent.core.types.backup_status import BackupStatus
@@ -20,7 +21,12 @@ from pgregent.postgres.datadir import backup_check
 from pgregent.postgres.pgbackrest import completeness, replica_backup, survey
 from pgregent.postgres.pgbackrest.calls import Call
 from pgregent.postgres.pgbackrest.decisions import usable
-from pgregent.postgres.pgbackrest.decisions.stanzas import ListedBackup, Stanza, StanzaRepository
+from pgregent.postgres.pgbackrest.decisions.stanzas import (
+    ListedBackup,
+    Stanza,
+    StanzaRepository,
+    StoredBackup,
+)
 from pgregent.postgres.pgbackrest.decisions.usable import Assessment, OwnHistory
 from pgregent.postgres.pgbackrest.replica_backup import NO_PRIMARY, NoUsableBackup
 from pgregent.postgres.pgbackrest.stanza import require_call
@@ -95,6 +101,32 @@ def repository(tmp_path: Path) -> Repository:
     return Repository(tmp_path)
 
 
+class Calls:
+    """Records each call of the real pgBackRest."""
+
+    def __init__(self, folder: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+        self._file = folder / "calls"
+        script = f'#!/bin/sh\necho "$*" >> {self._file}\nexec {shutil.which("pgbackrest")} "$@"\n'
+        write(folder, {"calls": "", "pgbackrest": script})
+        (folder / "pgbackrest").chmod(0o755)
+        monkeypatch.setenv("PATH", f"{folder}:{os.environ['PATH']}")
+
+    def take(self) -> list[str]:
+        """Return the calls since the last time."""
+        found = self._file.read_text().splitlines()
+        self._file.write_text("")
+        return found
+
+    def take_listed(self) -> list[str]:
+        """Return the labels of the backups that were listed singly since the last time."""
+        return [label for line in self.take() if (label := line.partition("backup/main/")[2])]
+
+
+@pytest.fixture
+def calls(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Calls:
+    return Calls(tmp_path / "recorded", monkeypatch)
+
+
 async def test_without_a_backup_only_a_foreign_timeline_is_found(repository: Repository) -> None:
     repository.push(1, 2)
     found = await repository.assess(cluster(3))
@@ -163,38 +195,144 @@ async def test_the_newest_full_backup_is_listed_even_if_it_is_unusable(
     assert backup_plan.effective_type(await repository.assess(cluster(3)), "diff") == "full"
 
 
-async def test_a_new_backup_lists_older_ones_only_for_the_expiry(
+async def run_backup(repository: Repository, number: int, kind: str, **retention: str) -> str:
+    """Return the count of full backups that the expiry keeps; empty if there is no expiry. The
+    repository has only names and sizes, so the backup and the expiry are not real."""
+    fulls = [one.stored.label for one in repository.stanza.listed if one.stored.type == "full"]
+
+    async def take_backup(*_: object, **__: object) -> tuple[StoredBackup, dict[str, str]]:
+        references = () if kind == "full" else fulls[-1:]
+        return repository.back_up(taken(number, kind), *references).stored, retention
+
+    with pytest.MonkeyPatch.context() as patch:
+        for module in (runs, take):
+            patch.setattr(module, "own_history", AsyncMock(return_value=cluster(number + 1)))
+        for name in ("prepare_stanza", "read_own_stanza"):
+            patch.setattr(take, name, AsyncMock(side_effect=lambda *_: repository.stanza))
+        patch.setattr(take, "take_backup", take_backup)
+        patch.setattr(Call, "expire", expire := AsyncMock())
+        node = Mock(backups=BackupStatus())
+        taker = runs.BackupRuns(node, Mock(config=repository.config), AsyncMock(), lambda _: "")
+        await taker.take(kind, print)
+    return expire.call_args.args[1]["full"] if expire.called else ""
+
+
+async def test_an_expiry_checks_older_full_backups_until_enough_are_sound(
+    repository: Repository, calls: Calls
+) -> None:
+    repository.push(*range(1, 7))
+    backups = [repository.back_up(taken(number)) for number in range(1, 6)]
+    for backup in backups[3:]:
+        repository.damage(backup)
+    assert await run_backup(repository, 6, "full", full="2") == "4"
+    for_choice, for_expiry = ["5", "4", "3"], ["5", "6", "4", "3"]
+    assert calls.take_listed() == for_choice + for_expiry
+
+
+async def test_nothing_expires_after_a_backup_that_is_not_usable(repository: Repository) -> None:
+    repository.push(1)
+    repository.back_up(taken(1))
+    assert await run_backup(repository, 2, "full", full="1") == ""
+
+
+@pytest.mark.parametrize("retention", [{"full": "3"}, {"full": "1", "full-type": "time"}])
+async def test_no_older_backup_is_listed_if_the_expiry_does_not_depend_on_it(
+    repository: Repository, calls: Calls, retention: dict[str, str]
+) -> None:
+    repository.push(1, 2, 3, 4)
+    for number in (1, 2, 3):
+        repository.back_up(taken(number))
+    assert await run_backup(repository, 4, "diff", **retention) == retention["full"]
+    assert calls.take_listed() == ["3", "3", "4"]
+
+
+async def flaws_of_all(repository: Repository, own: OwnHistory) -> dict[str, str]:
+    stanza = repository.stanza
+    found = await survey.whole_contents(
+        repository.config, stanza, repository.repository, own, print
+    )
+    flaws = {one.stored.label: usable.flaw_of(one, own, found) for one in stanza.listed}
+    return {label: flaw for label, flaw in flaws.items() if flaw}
+
+
+async def test_the_number_of_calls_does_not_grow_with_the_backups(
+    tmp_path: Path, calls: Calls
+) -> None:
+    async def count_calls(size: int) -> list[int]:
+        repository = Repository(tmp_path / str(size))
+        repository.push(*range(1, size + 3))
+        backups = [repository.back_up(taken(number)) for number in range(1, size + 1)]
+        repository.damage(backups[0])
+        assert await flaws_of_all(repository, cluster(size + 1)) == {"1": usable.LOST}
+        counts = [len(calls.take())]
+        assert await run_backup(repository, size + 1, "diff", full=str(size)) == str(size)
+        counts.append(len(calls.take()))
+        assert await run_backup(repository, size + 2, "full", full=str(size)) == str(size)
+        return [*counts, len(calls.take())]
+
+    assert await count_calls(6) == await count_calls(60) == [3, 8, 8]
+
+
+async def test_a_listing_of_the_stanza_judges_like_those_of_single_backups(
+    repository: Repository, tmp_path: Path
+) -> None:
+    repository.push(*range(1, 8))
+    _, cut, gone, bare, moved, _ = [repository.back_up(taken(n)) for n in range(1, 7)]
+    repository.back_up(taken(7, "diff"), "2")
+    repository.damage(cut)
+    shutil.rmtree(repository.files_of(gone))
+    (repository.files_of(bare) / "backup.manifest").unlink()
+    repository.files_of(moved).symlink_to(repository.files_of(moved).rename(tmp_path / "moved"))
+    (repository.root / "backup/main/latest").symlink_to("7")
+    write(repository.root / "backup/main", {"backup.info": "", "20/pg_data/running": "12345"})
+    assert await flaws_of_all(repository, cluster(8)) == dict.fromkeys("2347", usable.LOST)
+
+
+async def test_a_failed_listing_of_the_stanza_is_repeated_for_each_backup(
+    repository: Repository, calls: Calls, tmp_path: Path
+) -> None:
+    def fail_for(path: str) -> None:
+        program = tmp_path / "recorded/pgbackrest"
+        failure = f'case "$*" in *{path}) echo unreadable >&2; exit 53;; esac\nexec '
+        program.write_text(program.read_text().replace("exec ", failure))
+
+    repository.push(*range(1, 7))
+    backups = [repository.back_up(taken(number)) for number in range(1, 7)]
+    repository.damage(backups[1])
+    fail_for("backup/main")
+    assert await flaws_of_all(repository, cluster(7)) == {"2": usable.LOST}
+    assert calls.take_listed() == list("123456")
+    fail_for("backup/main/4")
+    with refused("", "unreadable"):
+        await flaws_of_all(repository, cluster(7))
+
+
+async def test_a_listing_without_output_is_no_result(
+    repository: Repository, calls: Calls, tmp_path: Path
+) -> None:
+    backup = repository.back_up(taken(1))
+    (tmp_path / "recorded/pgbackrest").write_text("#!/bin/sh\n")
+    with refused("", "incomplete"):
+        await completeness.check_files(require_call(repository.config), repository.stanza, [backup])
+
+
+async def test_a_listing_ends_if_its_reader_does_not_start(
     repository: Repository, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """The repository has only names and sizes, so the backup and the expiry are not real."""
-    check_files = AsyncMock(wraps=completeness.check_files)
-    monkeypatch.setattr(completeness, "check_files", check_files)
-    monkeypatch.setattr(runs, "own_history", AsyncMock(return_value=cluster(5)))
-    take = AsyncMock()
-    take.prepare_stanza.side_effect = lambda *_: repository.stanza
-    take.take_backup.side_effect = lambda *_, **__: (repository.back_up(taken(4)).stored, {})
-    monkeypatch.setattr(runs, "take", take)
-    repository.push(1, 2, 3, 4)
-    oldest, *_ = [repository.back_up(taken(number)) for number in (1, 2, 3)]
-    repository.damage(oldest)
-    node = Mock(backups=BackupStatus())
-    taker = runs.BackupRuns(node, Mock(config=repository.config), AsyncMock(), lambda _: "")
-
-    await taker.take("full", print)
-
-    listed = [call.args[2].stored.label for call in check_files.call_args_list]
-    assert listed == ["3", "1", "2", "3", "4"]
-    assert take.expire.call_args.args[1].broken == [oldest.stored]
+    repository.back_up(taken(1))
+    monkeypatch.setattr("sys.executable", "/bin/false")
+    assert "could not list" in (await repository.assess(cluster(2))).error
 
 
-async def test_judging_all_backups_shows_progress(repository: Repository) -> None:
-    for number in (1, 2):
+@pytest.mark.parametrize("count", [2, 6])
+async def test_judging_all_backups_shows_progress(repository: Repository, count: int) -> None:
+    for number in range(count):
         repository.back_up(taken(number))
     steps: list[str] = []
     await survey.whole_contents(
         repository.config, repository.stanza, repository.repository, cluster(3), steps.append
     )
-    assert len(set(steps)) == 2
+    assert len(set(steps)) == count
 
 
 @pytest.mark.parametrize("before_changes", [True, False])
@@ -440,67 +578,46 @@ async def test_without_a_primary_the_backup_of_a_stopped_server_is_passed_over(
 
 
 async def test_a_choice_lists_neither_older_backups_nor_their_wal(
-    repository: Repository, monkeypatch: pytest.MonkeyPatch
+    repository: Repository, calls: Calls
 ) -> None:
-    asked, real = list[str](), Call._argv
-
-    def noting(call: Call, *arguments: str, **more: Any) -> list[str]:
-        asked.extend(arguments)
-        return real(call, *arguments, **more)
-
-    monkeypatch.setattr(Call, "_argv", noting)
     for number in (7, 300):
         repository.push(number)
         repository.back_up(taken(number))
     assert await repository.chosen() == "300"
     old = ("backup/main/7", segment_name(1, 7, SIZE)[:16])
-    assert "backup/main/300" in " ".join(asked) and not any(one in " ".join(asked) for one in old)
+    asked = " ".join(calls.take())
+    assert "backup/main/300" in asked and not any(one in asked for one in old)
 
 
 async def test_a_survey_does_not_seem_to_hang_while_it_lists_a_large_backup(
     repository: Repository, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    allowed, real = list[float](), completeness.check_files
+    allowed, real = list[float](), Call.measure_backups
 
-    async def noting(*arguments: Any) -> completeness.Files:
+    async def noting(*arguments: Any) -> None:
         allowed.append(repository.surveyor.progress_at - time.monotonic())
-        return await real(*arguments)
+        await real(*arguments)
 
-    monkeypatch.setattr(completeness, "check_files", noting)
+    monkeypatch.setattr(Call, "measure_backups", noting)
     repository.back_up(taken(1))
     await repository.assess(cluster(1))
     assert min(allowed) > survey.TIMEOUT_S
 
 
 async def test_many_backups_are_listed_in_turn_and_the_newest_each_time(
-    repository: Repository, monkeypatch: pytest.MonkeyPatch
+    repository: Repository, calls: Calls, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    listed: list[str] = []
-
-    async def noting(call: Call, stanza: str, backup: ListedBackup) -> completeness.Files:
-        listed.append(backup.stored.label)
-        return await check_files(call, stanza, backup)
-
-    async def survey_again() -> Assessment:
-        listed.clear()
-        return await repository.assess(cluster(8))
-
-    check_files = completeness.check_files
-    monkeypatch.setattr(completeness, "check_files", noting)
     monkeypatch.setattr(completeness, "IN_TURN", 2)
     monkeypatch.setattr(completeness, "_CHEAP_S", float("inf"))
     repository.push(*range(1, 8))
     *older, newest = (repository.back_up(taken(number)) for number in range(1, 8))
-    await survey_again()
-    assert len(listed) == 7
+    await repository.assess(cluster(8))
+    assert len(calls.take_listed()) == 7
     repository.damage(older[-1])
     for expected in ([], [], ["6"]):
-        assert (await survey_again()).incomplete == expected
+        assert (await repository.assess(cluster(8))).incomplete == expected
+        listed = calls.take_listed()
         assert len(listed) == 3 and "7" in listed
     repository.damage(newest)
-    found = await survey_again()
+    found = await repository.assess(cluster(8))
     assert found.incomplete == ["6", "7"] and found.usable and found.usable.label == "5"
-    repository.surveyor = Surveyor(before_changes=True)
-    for _ in range(2):
-        await survey_again()
-        assert len(listed) == 7

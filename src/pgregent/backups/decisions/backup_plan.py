@@ -51,6 +51,18 @@ def may_expire(found: Assessment, new: str) -> bool:
     return found.usable is not None and found.usable.label == new and not found.has_foreign_backup
 
 
+def retention_count(options: Mapping[str, str]) -> int:
+    """Return how many full backups pgBackRest's retention `options` keep; 0 if they count none."""
+    return int(options.get("full", 0)) if options.get("full-type") != "time" else 0
+
+
+def fulls_to_check(backups: Sequence[StoredBackup], configured: int) -> int:
+    """Return how many of a repository's newest full backups must be known to be sound before an
+    expiry. `retention` depends on no older one. If the repository has no more full backups than
+    `configured`, none of them expires, whatever their condition."""
+    return configured if sum(backup.type == "full" for backup in backups) > configured else 0
+
+
 def unsound_fulls(found: Assessment) -> list[StoredBackup]:
     """Return the full backups that must not count towards the retention."""
     damaged = (backup for backup in found.own if backup.has_checksum_errors)

@@ -86,13 +86,13 @@ class StanzaBackups:
 
     async def tablespaces(self, backup: Backup) -> Sequence[Tablespace]:
         listed = self._listed(backup)
-        name = self._stanza.name
-        for part in self._stanza.listed_in(listed.repository):
-            label = part.stored.label
-            is_needed = label in listed.needed_labels
-            if is_needed and await check_files(self._call, name, part) is not Files.COMPLETE:
+        stanza = self._stanza
+        stored = stanza.listed_in(listed.repository)
+        needed = [one for one in stored if one.stored.label in listed.needed_labels]
+        for label, files in (await check_files(self._call, stanza, needed)).items():
+            if files is not Files.COMPLETE:
                 raise DamagedBackup(backup.name, f"files of {label} are missing")
-        return await self._call.tablespaces(name, listed)
+        return await self._call.tablespaces(stanza.name, listed)
 
     async def archived(self, backup: Backup) -> ArchivedNames:
         clusters = [c for c in self._stanza.clusters if c.system_id == str(backup.system_id)]

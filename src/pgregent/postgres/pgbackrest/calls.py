@@ -24,7 +24,7 @@ from pgregent.postgres.pgbackrest.decisions.stanzas import (
     StanzaCluster,
     Tablespace,
 )
-from pgregent.postgres.pgbackrest.listing import read_names, read_size
+from pgregent.postgres.pgbackrest.listing import OnSize, read_names, read_sizes
 from pgregent.postgres.pgbackrest.output import (
     OWNER_ANNOTATION,
     parse_info,
@@ -41,7 +41,7 @@ _STANZA_UPGRADE_OPTIONS = (*SHARED_OPTIONS, r"pg\d", "log-", "lock-path")
 """stanza-upgrade accepts more of the options of archive-push."""
 _STANZA_UPGRADE_TIMEOUT_S = 300.0
 LISTING_TIMEOUT_S = 1800.0
-"""For the files of one backup. An object store lists a thousand with each request."""
+"""For a listing of backups without progress. An object store lists a thousand with each request."""
 IS_LOCKED = 50
 """The exit code of a command whose lock another one holds."""
 _NEEDS_REPOSITORY_HOST = 72
@@ -128,13 +128,45 @@ class Call:
         text, _ = await self._ask(["repo-ls", f"--repo={repository}", path], timeout=timeout)
         return os.fsdecode(text).splitlines()
 
-    async def stored_bytes(self, stanza: str, backup: ListedBackup) -> int | None:
-        """Return what the backup's own files take now; None if its manifest is gone. `info` reads
-        only backup.info."""
-        path = f"backup/{stanza}/{backup.stored.label}"
-        arguments = ["repo-ls", f"--repo={backup.repository}", "--recurse", "--output=json", path]
-        async with self._output(arguments, timeout=LISTING_TIMEOUT_S) as (output, _):
-            return await read_size(output)
+    async def measure_backups(
+        self, stanza: str, repository: int, labels: Sequence[str], on_size: OnSize
+    ) -> None:
+        """Report what the own files of each of these backups take now, as soon as that is known.
+        `info` reads only backup.info. repo-ls takes only one directory."""
+        call = shlex.join(self._listing_argv(repository, f"backup/{stanza}/"))
+        script = f'for label; do echo "backup $label" && {call}"$label" || exit; done'
+        await self._measure(["/bin/sh", "-c", script, "sh", *labels], on_size, lambda _: None)
+
+    async def measure_stanza(
+        self, stanza: str, repository: int, on_size: OnSize, on_reached: Callable[[str], object]
+    ) -> None:
+        """Like `measure_backups`, with one call for all directories that have a manifest. It
+        follows no link. `on_reached` gets the name of each entry in the stanza's directory."""
+        await self._measure(self._listing_argv(repository, f"backup/{stanza}"), on_size, on_reached)
+
+    def _listing_argv(self, repository: int, path: str) -> list[str]:
+        return self._argv("repo-ls", f"--repo={repository}", "--recurse", "--output=json", path)
+
+    async def _measure(
+        self, argv: Sequence[str], on_size: OnSize, on_reached: Callable[[str], object]
+    ) -> None:
+        """Pass the listings through a pipe, because they could fill the data directory's disk."""
+        async with scratch_dir(self.config) as scratch:
+            os.mkfifo(pipe := scratch / "output", 0o600)
+            if owner := self.config.owner:
+                os.chown(pipe, owner.uid, owner.gid, follow_symlinks=False)
+            failure = "`pgbackrest repo-ls` failed"
+            listing = run(self.config, argv, failure, output=pipe, idle=LISTING_TIMEOUT_S)
+            writer = asyncio.create_task(listing)
+            reader = asyncio.create_task(read_sizes(pipe, on_size, on_reached))
+            try:
+                said, _ = await asyncio.gather(writer, reader)
+            finally:
+                # If one has failed to start, the other would wait for it forever.
+                writer.cancel()
+                reader.cancel()
+                await asyncio.gather(writer, reader, return_exceptions=True)
+        _log_warnings("\n".join(said).encode())
 
     async def history(self, repository: int, path: str) -> bytes:
         """Return an archived history file, which pgBackRest does not compress."""

@@ -6,12 +6,15 @@ read them all.
 """
 
 import time
-from collections.abc import Iterable
+from collections.abc import Callable, Iterable, Sequence
+from contextlib import suppress
 from dataclasses import dataclass
 from enum import Enum, auto
 
+from pgregent.core.errors import Refused
 from pgregent.postgres.pgbackrest.calls import Call
-from pgregent.postgres.pgbackrest.decisions.stanzas import ListedBackup
+from pgregent.postgres.pgbackrest.decisions.stanzas import ListedBackup, Stanza
+from pgregent.postgres.process.tools import CommandFailed
 
 _CHEAP_S = 2.0
 """A listing that took at most this long may be repeated at once."""
@@ -20,6 +23,8 @@ _PAUSE_FACTOR = 200
 IN_TURN = 8
 """How many of a repository's older complete backups each survey lists again, and how many of those
 that have lacked files."""
+_FEW = 4
+"""So many backups are always listed singly, which leaves out a running one and backup.history."""
 
 
 class Files(Enum):
@@ -29,9 +34,69 @@ class Files(Enum):
     """The manifest is missing, so pgBackRest forgets the backup before it takes or expires one."""
 
 
-async def check_files(call: Call, stanza: str, backup: ListedBackup) -> Files:
-    """Check the backup's own files. Raises Refused, Unavailable."""
-    if (size := await call.stored_bytes(stanza, backup)) is None:
+async def check_files(
+    call: Call,
+    stanza: Stanza,
+    backups: Sequence[ListedBackup],
+    on_progress: Callable[[str], object] = lambda _: None,
+) -> dict[str, Files]:
+    """Check the own files of some backups of one repository, and return the results by label.
+    `on_progress` gets each label at least once. Raises Refused, Unavailable."""
+    found: dict[str, Files] = {}
+    if len(backups) > _FEW and len(backups) > len(stanza.listed_in(backups[0].repository)) / 2:
+        found = await _check_at_once(call, stanza.name, backups, on_progress)
+
+    def on_checked(backup: ListedBackup, files: Files) -> None:
+        found[backup.stored.label] = files
+        on_progress(backup.stored.label)
+
+    others = [backup for backup in backups if backup.stored.label not in found]
+    await _check_singly(call, stanza.name, others, on_checked)
+    return found
+
+
+async def _check_at_once(
+    call: Call, stanza: str, backups: Sequence[ListedBackup], on_progress: Callable[[str], object]
+) -> dict[str, Files]:
+    """List the whole stanza. The result lacks the backups that are gone or behind a link. It is
+    empty if that listing fails, since the cause may be a directory that is none of these."""
+    by_label = {backup.stored.label: backup for backup in backups}
+    found: dict[str, Files] = {}
+
+    def on_size(label: str, size: int | None) -> None:
+        if label in by_label:
+            found[label] = _files(by_label[label], size)
+
+    def on_reached(name: str) -> None:
+        if name in by_label:
+            on_progress(name)
+
+    with suppress(CommandFailed):
+        await call.measure_stanza(stanza, backups[0].repository, on_size, on_reached)
+        return found
+    return {}
+
+
+async def _check_singly(
+    call: Call,
+    stanza: str,
+    backups: Sequence[ListedBackup],
+    on_checked: Callable[[ListedBackup, Files], None],
+) -> None:
+    waiting = {backup.stored.label: backup for backup in backups}
+
+    def on_size(label: str, size: int | None) -> None:
+        if backup := waiting.pop(label, None):
+            on_checked(backup, _files(backup, size))
+
+    if backups:
+        await call.measure_backups(stanza, backups[0].repository, list(waiting), on_size)
+    if waiting:  # pgBackRest ignores a failure to write its output.
+        raise Refused(f"the output of `pgbackrest repo-ls` for {min(waiting)} is incomplete")
+
+
+def _files(backup: ListedBackup, size: int | None) -> Files:
+    if size is None:
         return Files.GONE
     return Files.INCOMPLETE if size < backup.own_bytes else Files.COMPLETE
 
@@ -46,22 +111,34 @@ class _Result:
 
 
 class RepeatedChecks:
-    """Repeats `check_files` so rarely that large or many backups take little of the time."""
+    """Repeats each check so rarely that large or many backups take little of the time."""
 
     def __init__(self) -> None:
         self._results: dict[tuple[int, str], _Result] = {}
 
-    async def check(self, call: Call, stanza: str, backup: ListedBackup, *, afresh: bool) -> Files:
-        """Check the backup's files, or reuse a recent result. Raises Refused, Unavailable."""
+    async def check(
+        self,
+        call: Call,
+        stanza: Stanza,
+        backups: Sequence[ListedBackup],
+        on_progress: Callable[[str], object] = lambda _: None,
+    ) -> dict[str, Files]:
+        """Like `check_files`, but reuse recent results. The backups are listed singly, so that the
+        duration of each is known."""
         began = time.monotonic()
-        result = self._results.get(_key(backup))
-        if afresh or result is None or result.serves_until <= began:
-            files = await check_files(call, stanza, backup)
+
+        def on_checked(backup: ListedBackup, files: Files) -> None:
+            nonlocal began
             took = time.monotonic() - began
             until = began + (took * _PAUSE_FACTOR if took > _CHEAP_S else 0)
-            result = _Result(files=files, listed_at=began, serves_until=until)
-            self._results[_key(backup)] = result
-        return result.files
+            self._results[_key(backup)] = _Result(files=files, listed_at=began, serves_until=until)
+            began += took
+            on_progress(backup.stored.label)
+
+        serving = {key for key, result in self._results.items() if result.serves_until > began}
+        due = [backup for backup in backups if _key(backup) not in serving]
+        await _check_singly(call, stanza.name, due, on_checked)
+        return {backup.stored.label: self._results[_key(backup)].files for backup in backups}
 
     def not_due(self, backups: Iterable[ListedBackup]) -> dict[str, Files]:
         """Return, by label, the last results of those backups of a repository whose turn it is not.

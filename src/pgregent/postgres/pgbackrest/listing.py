@@ -1,16 +1,20 @@
-"""Reads the listing of a WAL archive, or of a backup, in a child process.
+"""Reads the listing of a WAL archive, or of backups, in a child process.
 
 An archive has millions of names. In the agent, they would take hundreds of megabytes, and hold the
 GIL for so long that the primary could lose its lease.
 """
 
 import sys
+from collections.abc import Callable
 from pathlib import Path
 
 from pgregent.core.errors import Refused
 from pgregent.postgres.pgbackrest.decisions.archived_names import ArchivedNames
 from pgregent.postgres.pgbackrest.programs import READ_TIMEOUT_S
 from pgregent.postgres.process import tools
+
+type OnSize = Callable[[str, int | None], object]
+"""Gets a backup's label, and its bytes of data; None if its manifest is gone."""
 
 
 async def read_names(path: Path) -> ArchivedNames:
@@ -28,21 +32,33 @@ async def read_names(path: Path) -> ArchivedNames:
             case _:
                 pass
 
-    await _reduce("reduce_listing.py", path, on_line)
+    await _reduce("reduce_listing.py", path, on_line, idle=READ_TIMEOUT_S)
     return ArchivedNames(directories, frozenset(others))
 
 
-async def read_size(path: Path) -> int | None:
-    """Return the bytes of data in this listing of a backup; None if it has no manifest. Raises
+async def read_sizes(path: Path, on_size: OnSize, on_reached: Callable[[str], object]) -> None:
+    """Read listings of backups, as `reduce_sizes.py` describes them. `path` may be a pipe. Raises
     Refused, Unavailable."""
-    lines: list[str] = []
-    await _reduce("reduce_sizes.py", path, lines.append)
-    return int(lines[-1]) if lines[-1].isdecimal() else None
+
+    def on_line(line: str) -> None:
+        match line.split():
+            case ["reached", label]:
+                on_reached(label)
+            case ["bytes", label, number]:
+                on_size(label, int(number))
+            case ["gone", label]:
+                on_size(label, None)
+            case _:
+                pass
+
+    await _reduce("reduce_sizes.py", path, on_line, idle=tools.IDLE_TIMEOUT_S)
 
 
-async def _reduce(program: str, path: Path, on_line: tools.OnLine) -> None:
+async def _reduce(program: str, path: Path, on_line: tools.OnLine, *, idle: float) -> None:
     script = Path(__file__).with_name(program)
     argv = [sys.executable, "-I", "-S", str(script), str(path.absolute())]
-    ended = await tools.run(argv, owner=None, timeout=READ_TIMEOUT_S, on_line=on_line)
+    ended = await tools.run(
+        argv, owner=None, timeout=tools.NO_TIMEOUT_S, idle=idle, on_line=on_line
+    )
     if ended.code:
         raise Refused(f"could not list {path}: {ended.output_tail}")

@@ -35,7 +35,7 @@ async def run(
     """
     words = [str(word) for word in argv]
     if output is not None:
-        words = ["/bin/sh", "-c", f"exec {shlex.join(words)} > {shlex.quote(str(output))}"]
+        words = ["/bin/sh", "-c", f'exec "$@" > {shlex.quote(str(output))}', "sh", *words]
     full_env = {**script_environment(config.owner), **(env or {})}
     ended = await tools.run(words, owner=config.owner, timeout=timeout, idle=idle, env=full_env)
     if ended.code:

@@ -65,10 +65,14 @@ async def whole_contents(
     Raises Refused, Unavailable."""
     call = require_call(config)
     backups = stanza.listed_in(repository.key)
-    files: dict[str, Files] = {}
-    for number, backup in enumerate(backups, 1):
-        progress(f"checking the files of backup {number} of {len(backups)} in repo{repository.key}")
-        files[backup.stored.label] = await check_files(call, stanza.name, backup)
+    reached: set[str] = set()
+
+    def on_progress(label: str) -> None:
+        reached.add(label)
+        place = f"{len(reached)} of {len(backups)} in repo{repository.key}"
+        progress(f"checking the files of backup {place}")
+
+    files = await check_files(call, stanza, backups, on_progress)
     clusters = [one for one in repository.clusters if one.system_id == stanza.system_id]
     oldest = next((one for one in backups if usable.is_in_history(one, own)), None)
     histories: dict[int, bytes] = {}
@@ -105,11 +109,15 @@ class Surveyor:
     complete, because a busy database fills a thousand in a day. Run one survey at a time.
 
     With `before_changes`, no earlier listing of a backup's files is relied on. While
-    `only_newest` is set, the files of older full backups are not listed."""
+    `only_newest` is set, the files of older full backups are listed only until `sound_fulls` of
+    them have been found without a flaw."""
 
-    def __init__(self, *, before_changes: bool = False, only_newest: bool = False) -> None:
+    def __init__(
+        self, *, before_changes: bool = False, only_newest: bool = False, sound_fulls: int = 0
+    ) -> None:
         self.only_newest = only_newest
         self._before_changes = before_changes
+        self._sound_fulls = sound_fulls
         self._files = RepeatedChecks()
         self._complete: dict[tuple[int, str], list[str]] = {}
         """For each repository and archive; the one that was listed longest ago comes first."""
@@ -150,7 +158,7 @@ class Surveyor:
         """Read enough of a repository to judge its `newest_candidate`, and all later backups.
         Raises Refused, Unavailable."""
         key = repository.key
-        contents = await self._check_backups(call, stanza.name, stanza.listed_in(key), own)
+        contents = await self._check_backups(call, stanza, stanza.listed_in(key), own)
         newest = usable.newest_candidate(own, contents)
         parts: list[ArchivedNames] = []
         with_wal: set[int] = set()
@@ -168,7 +176,7 @@ class Surveyor:
         return replace(contents, names=names, timelines=with_wal, histories=histories)
 
     async def _check_backups(
-        self, call: Call, stanza: str, backups: Sequence[ListedBackup], own: OwnHistory
+        self, call: Call, stanza: Stanza, backups: Sequence[ListedBackup], own: OwnHistory
     ) -> Contents:
         """Check the files of all backups that the newest usable one needs. The full backups, which
         the retention counts, and those that have lacked files before, are checked in turn."""
@@ -177,24 +185,29 @@ class Surveyor:
             # pgBackRest bases the next backup on this one, even if it is unusable.
             ours = [backup for backup in ours if backup.stored.type == "full"][-1:]
         watched = [b for b in ours if b.stored.type == "full" or self._files.was_incomplete(b)]
-        earlier = {} if self._before_changes else self._files.not_due(watched)
-        due = [backup for backup in watched if backup.stored.label not in earlier]
+        earlier = self._files.not_due(watched)
+        in_turn = {backup.stored.label for backup in watched} - earlier.keys()
         files: dict[str, Files] = {}
         while True:
-            for backup in due:
-                self.progress_at = time.monotonic() + LISTING_TIMEOUT_S
-                try:
-                    state = await self._files.check(
-                        call, stanza, backup, afresh=self._before_changes
-                    )
-                finally:
-                    self.progress_at = time.monotonic()
-                files[backup.stored.label] = state
             contents = _with_files(backups, earlier | files)
-            newest = usable.newest_candidate(own, contents)
-            unchecked = set(newest.needed_labels if newest else ()) - files.keys()
+            wanted = in_turn | usable.relied_on(own, contents, self._sound_fulls)
+            unchecked = wanted - files.keys()
             if not (due := [backup for backup in backups if backup.stored.label in unchecked]):
                 return contents
+            files |= await self._check_files(call, stanza, due)
+
+    async def _check_files(
+        self, call: Call, stanza: Stanza, backups: Sequence[ListedBackup]
+    ) -> dict[str, Files]:
+        def allow_slow_listing(_label: str = "") -> None:
+            self.progress_at = time.monotonic() + LISTING_TIMEOUT_S
+
+        check = check_files if self._before_changes else self._files.check
+        allow_slow_listing()
+        try:
+            return await check(call, stanza, backups, allow_slow_listing)
+        finally:
+            self.progress_at = time.monotonic()
 
     async def _segments(
         self, call: Call, key: int, path: str, wanted: set[str], size: int

@@ -179,6 +179,16 @@ def newest_candidate(own: OwnHistory, contents: Contents) -> ListedBackup | None
     return max(candidates, key=lambda b: b.wal.start_lsn if b.wal else 0, default=None)
 
 
+def relied_on(own: OwnHistory, contents: Contents, sound_fulls: int) -> set[str]:
+    """Return the labels of the backups whose files have to be checked: those that the
+    `newest_candidate` needs, and the newest `sound_fulls` full backups without a known flaw. If one
+    of them turns out to lack files, an older one takes its place."""
+    newest = newest_candidate(own, contents)
+    fulls = (backup for backup in reversed(contents.backups) if backup.stored.type == "full")
+    sound = [one.stored.label for one in fulls if not _flaw_in_itself(one, own, contents)]
+    return {*(newest.needed_labels if newest else ()), *sound[:sound_fulls]}
+
+
 def assess(key: int, own: OwnHistory, contents: Contents) -> Assessment:
     flaws = {b: _flaw_in_itself(b, own, contents) for b in contents.backups}
     taken = [b.stored for b, flaw in flaws.items() if flaw in ("", DAMAGED)]
