@@ -3,6 +3,7 @@ with many full backups."""
 
 import argparse
 import compileall
+import re
 import shutil
 import tempfile
 from collections.abc import Iterator
@@ -12,6 +13,7 @@ from pathlib import Path
 import pgregent
 from bench.large.steps import run_program
 from bench.signals import exit_on_sigterm
+from bench.sizes import routes
 from bench.sizes.cluster import LIMIT_S, SizedCluster
 from bench.sizes.meter import Cost, Meter
 from bench.sizes.size import FACTOR, USUAL
@@ -19,6 +21,7 @@ from bench.tables import markdown, print_progress
 from tests.rigs import places
 from tests.rigs.cluster.command import COMMAND, run_command
 from tests.rigs.cluster.servers import bin_dir_of
+from tests.rigs.waiting import until
 
 _PAIRS = (
     ("backup list", "info"),
@@ -26,6 +29,7 @@ _PAIRS = (
     ("backup run --type=full", "backup --type=full"),
 )
 """Each command, and that of pgBackRest. All full backups but the first make the oldest expire."""
+_LAST_BACKUP = re.compile(r"^pgregent_last_backup_timestamp_seconds.* (\S+)$", re.MULTILINE)
 _HEADER = ("milliseconds", "wall time", "bare", "target", "CPU time", "bare")
 
 
@@ -55,6 +59,7 @@ def main() -> None:
 def costs(cluster: SizedCluster, rounds: int) -> Iterator[tuple[str, Cost, Cost]]:
     """Yield each command with its cost, and that of the bare command."""
     primary = cluster.wait_whole()["primary"]
+    _wait_for_first_survey(cluster.members[primary].api_url)
     guards = (cluster.node(name).guard for name in cluster.members)
     meter = Meter(cluster.up_pid, *filter(None, guards))
     for own, bare in _PAIRS:
@@ -73,6 +78,15 @@ def costs(cluster: SizedCluster, rounds: int) -> Iterator[tuple[str, Cost, Cost]
         cluster.wait_archived()
         bare_cost = meter.measure(run_bare, rounds=rounds)
         yield own, meter.measure(run_own, rounds=rounds), bare_cost
+
+
+def _wait_for_first_survey(api_url: str) -> None:
+    """The primary's agent lists every full backup once, which is no part of any command."""
+
+    def reports_backup() -> bool:
+        return any(map(float, _LAST_BACKUP.findall(routes.get(api_url, "/metrics").decode())))
+
+    until("the primary reports a backup", reports_backup, timeout=LIMIT_S, every=1)
 
 
 def _row(command: str, own: Cost, bare: Cost) -> list[str]:
