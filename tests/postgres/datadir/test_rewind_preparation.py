@@ -5,14 +5,17 @@ import signal
 from dataclasses import replace
 from typing import Any
 
+import psycopg
 import pytest
 
 from pgregent.core.errors import Unavailable
 from pgregent.core.reasons import UNCLEAN_SHUTDOWN
 from pgregent.ports.postgres import Upstream
+from pgregent.postgres.conf.passfile import prepare_tools_login
 from pgregent.postgres.datadir import pg_rewind, rewind_archive
 from pgregent.postgres.datadir.rewind import Rewinder
 from pgregent.postgres.formats import conf_format
+from pgregent.postgres.process import tools
 from pgregent.utilities.atomic_files import make_dir, write_file
 from tests.postgres.archive.restore_command_helpers import add, recycle_wal
 from tests.postgres.datadir.diverging import follows, fork, start_pair
@@ -51,6 +54,17 @@ async def test_a_crashed_primary_is_not_recovered_for_a_login_that_fails(members
     with pytest.raises(Unavailable, match="rewinder"):
         await n1.prepare_rewind(upstream(n2))
     assert not n1.config.control_data().shut_down
+
+
+async def test_the_source_does_not_compile_the_queries_of_pg_rewind(members: Members) -> None:
+    n1, n2 = await diverged(members)
+    await run(n2, "ALTER ROLE rewinder SET jit = on")
+    config = n1.config
+    login = await prepare_tools_login(
+        config, upstream(n2), config.rewind_role, config.tools_passfile
+    )
+    with psycopg.connect(tools.tool_conninfo(login, "pgregent_rewind")) as conn:
+        assert conn.execute("SHOW jit").fetchone() == ("off",)
 
 
 async def test_the_look_into_the_archive_leaves_no_file(members: Members) -> None:

@@ -47,6 +47,9 @@ _PROGRAM_OPTIONS: Mapping[str, str] = {
     "idle_session_timeout": "0",
     "idle_in_transaction_session_timeout": "0",
     "exit_on_error": "off",
+    # Compiling pg_rewind's query for the list of files takes half a second. Planner settings can
+    # make even a status query look costly enough.
+    "jit": "off",
 }
 """Settings that the sessions of PostgreSQL's programs, such as pg_rewind, need too."""
 _OPTIONS: Mapping[str, str] = {
@@ -63,8 +66,7 @@ _OPTIONS: Mapping[str, str] = {
     "IntervalStyle": "postgres",
     "bytea_output": "hex",
     "extra_float_digits": "1",
-    # Planner settings can make even a status query look costly enough for these.
-    "jit": "off",
+    # Planner settings can make even a status query look costly enough for parallel workers.
     "max_parallel_workers_per_gather": "0",
 }
 """Settings of every pgregent session. They override server, database and role defaults."""
