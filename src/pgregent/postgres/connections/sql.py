@@ -360,6 +360,19 @@ async def fetch(conn: Connection, query: Query, *, timeout: float = 1.0) -> list
     return await _run(conn, work(), timeout)
 
 
+async def fetch_bytes(conn: Connection, query: Query, *, timeout: float) -> bytes:
+    """Return the one bytea value of a query; empty for NULL. As text, it would have twice the size.
+    Raises Refused, Unavailable."""
+
+    async def work() -> bytes:
+        cursor = await conn.execute(query, binary=True)
+        [row] = await cursor.fetchall()
+        [content] = row.values()
+        return content or b""
+
+    return await _run(conn, work(), timeout)
+
+
 async def count_rows(conn: Connection, statement: Query, *, timeout: float) -> int:
     """Run a statement, and return how many rows it has processed. Raises Refused, Unavailable."""
     return (await _run(conn, conn.execute(statement), timeout)).rowcount

@@ -1,6 +1,6 @@
 """Reads and retains another server's WAL and timeline history over SQL."""
 
-from pgregent.postgres.connections.sql import Connection, fetch, value
+from pgregent.postgres.connections.sql import Connection, fetch, fetch_bytes, value
 from pgregent.postgres.queries.status import observe
 from pgregent.utilities.timeline_history import history_name
 from pgregent.utilities.wal_names import segment_name, segment_number, without_timeline
@@ -17,7 +17,7 @@ async def read_wal(
     """Return part of a file in pg_wal; empty if there is no such file. Raises Unavailable."""
     path = f"pg_wal/{name}"
     query = t"SELECT pg_read_binary_file({path}, {start}, {length}, true)"
-    return await value(conn, query, timeout=timeout) or b""
+    return await fetch_bytes(conn, query, timeout=timeout)
 
 
 async def has_wal(conn: Connection, lsn: int) -> bool:
