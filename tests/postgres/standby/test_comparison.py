@@ -222,6 +222,18 @@ async def test_a_starting_server_lacks_wal_only_if_it_keeps_waiting_for_a_remove
     assert await divergence.awaited_removed_segment(standby.config, standby, SOURCE) == expected
 
 
+async def test_the_open_files_of_a_server_that_has_started_are_not_listed(
+    site: Site, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    standby = site.standby
+    standby.postmaster = 1
+    standby.starting = False
+    listings: list[object] = []
+    monkeypatch.setattr(divergence.end_of_wal, "awaited_segment", lambda *_: listings.append(1))
+    assert await divergence.awaited_segment(standby.config, standby) is None
+    assert not listings
+
+
 @pytest.mark.parametrize(
     ("second", "chosen"),
     [

@@ -145,7 +145,7 @@ async def awaited_segment(config: ServerConfig, observer: Observer) -> int | Non
     postmaster = observer.postmaster
     awaited = set[int | None]()
     for _ in range(CHECKS):
-        if postmaster is None:
+        if postmaster is None or not observer.is_starting():
             return None
         awaited.add(await asyncio.to_thread(end_of_wal.awaited_segment, config, postmaster))
         await asyncio.sleep(AWAITED_CHECK_INTERVAL)
