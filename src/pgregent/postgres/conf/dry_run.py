@@ -104,7 +104,7 @@ async def run_trial(
     """Like `find_start_error`, but raise OSError, Refused or Unavailable if it cannot tell.
     `also_preload`: libraries to load after the configured ones."""
     async with _temporary_data_dir(config) as folder:
-        major = (await asyncio.to_thread(installation.postgres_version, config.bin_dir)).major
+        major = await asyncio.to_thread(installation.installed_major, config.bin_dir, config.owner)
         size = await asyncio.to_thread(wal_sizes.segment_size, config)
         # Each trial writes a segment, so keep it small: the real size can be 1 GB.
         await _write_control_file(folder, config, major, min(size, wal_sizes.INITDB_DEFAULT))
@@ -138,7 +138,7 @@ async def _temporary_data_dir(config: ServerConfig) -> AsyncGenerator[Path]:
     await asyncio.to_thread(_remove_stale, data.parent, prefix)
     folder = Path(await asyncio.to_thread(tempfile.mkdtemp, prefix=prefix, dir=data.parent))
     try:
-        major = (await asyncio.to_thread(installation.postgres_version, config.bin_dir)).major
+        major = await asyncio.to_thread(installation.installed_major, config.bin_dir, config.owner)
         await asyncio.to_thread(_make_skeleton, folder, config.owner, major)
         yield folder
     finally:

@@ -26,7 +26,9 @@ def major_of(data_dir: Path) -> int | None:
 
 def bin_dir_for(config: ServerConfig, major: int | None, what: str) -> Path:
     """Return the member's own programs if they have this version or it is unknown. Blocks."""
-    if major is None or (own := installation.postgres_version(config.bin_dir).major) == major:
+    if major is None:
+        return config.bin_dir
+    if (own := installation.installed_major(config.bin_dir, config.owner)) == major:
         return config.bin_dir
     differs = f"{what} is of PostgreSQL {major}, but {config.name} has {own} in {config.bin_dir}"
     if major not in MAJORS:

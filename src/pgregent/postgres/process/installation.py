@@ -205,6 +205,11 @@ def installed_version(bin_dir: Path, owner: Owner | None) -> int:
     return _version_number(bin_dir, owner, (file.st_ino, file.st_ctime_ns))
 
 
+def installed_major(bin_dir: Path, owner: Owner | None) -> int:
+    """Like `installed_version`, but return the major version."""
+    return installed_version(bin_dir, owner) // 10000
+
+
 @lru_cache(maxsize=8)
 def _version_number(bin_dir: Path, owner: Owner | None, _file: tuple[int, int]) -> int:
     return postgres_version(bin_dir, owner).number
