@@ -92,8 +92,9 @@ async def choose(
         if not (backups := _up_to(label, backups) if label else backups):
             continue
         narrowed = replace(stanza, listed=tuple(backups))
+        surveyor = Surveyor(before_changes=True, only_newest=True)
         with reading_repository():
-            contents = await Surveyor(only_newest=True).contents(call, narrowed, repository, own)
+            contents = await surveyor.contents(call, narrowed, repository, own)
         backup = (None if label else usable.newest_candidate(own, contents)) or backups[-1]
         if not (flaw := usable.flaw_of(backup, own, contents)):
             return backup
