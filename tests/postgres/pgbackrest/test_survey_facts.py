@@ -589,6 +589,18 @@ async def test_a_choice_lists_neither_older_backups_nor_their_wal(
     assert "backup/main/300" in asked and not any(one in asked for one in old)
 
 
+async def test_a_choice_lists_a_long_chain_of_backups_in_one_call(
+    repository: Repository, calls: Calls
+) -> None:
+    repository.push(*range(1, 9))
+    labels: list[str] = []
+    for number in range(1, 9):
+        backup = taken(number, "incr" if labels else "full")
+        labels.append(repository.back_up(backup, *labels).stored.label)
+    assert await repository.chosen() == "8"
+    assert sum("backup/main" in line for line in calls.take()) == 1
+
+
 async def test_a_survey_does_not_seem_to_hang_while_it_lists_a_large_backup(
     repository: Repository, monkeypatch: pytest.MonkeyPatch
 ) -> None:
