@@ -92,16 +92,24 @@ async def following(
 ) -> AsyncGenerator[tuple[list[Routes], list[Memory]]]:
     routes, known = list[Routes](), list[Memory]()
     urls, feed = [one.url for one in agents], RouteFeed(routes.append)
-    streams = RouteStreams(
-        FollowedCluster(urls, feed, saved, known.append), new_context(), scopes=scope.split()
-    )
-    task = asyncio.create_task(streams.run())
+    cluster = FollowedCluster(urls, feed, saved, known.append)
+    streams = RouteStreams(cluster, new_context(), scopes=scope.split())
+
+    async def refresh() -> None:
+        """Do as a gate does, but only after its first route, for which the tests wait."""
+        while True:
+            await asyncio.sleep(0.05)
+            if cluster.known is not None and cluster.reports:
+                cluster.refresh()
+
+    tasks = [asyncio.create_task(job) for job in (streams.run(), refresh())]
     try:
         await eventually("a route", lambda: routes)
         yield routes, known
     finally:
-        task.cancel()
-        await asyncio.wait([task])
+        for task in tasks:
+            task.cancel()
+        await asyncio.wait(tasks)
 
 
 async def test_the_agent_hears_of_a_gate_that_diverts_its_readers() -> None:

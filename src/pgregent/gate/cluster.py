@@ -100,8 +100,13 @@ class FollowedCluster:
         self._untried.discard(url)
         self.decide()
 
+    def refresh(self) -> None:
+        """Call this regularly, because members and whole clusters fall silent."""
+        self.decide()
+        self._feed.refresh()
+
     def decide(self) -> None:
-        """Choose the cluster to follow. Also call this regularly, because clusters fall silent."""
+        """Choose the cluster to follow."""
         now = self._clock()
         self._lost = {url: one for url, one in self._lost.items() if now - one[1] <= STALE_AFTER}
         before = self.memory

@@ -139,8 +139,7 @@ class _Process:
     async def _refresh(self) -> None:
         """Recompute the routes regularly, so that members that fall silent lose theirs."""
         while True:
-            self._cluster.decide()
-            self._feed.refresh()
+            self._cluster.refresh()
             self._gate.set_number(self._streams.number)
             await asyncio.sleep(REFRESH_S)
 
