@@ -63,6 +63,7 @@ async def member_file(place: Path, changes: dict[str, Any]) -> AsyncIterator[Pat
     [
         ({}, {"n1", "n2"}),
         ({"dcs": DCS_OK | {"ok": False}}, {"n1", "n2", "n3"}),
+        ({"dcs": DCS_OK | {"lost": "waiting for n2"}}, {"n1", "n2", "n3"}),
         ({"scope": "other"}, {"n1", "n2", "n3"}),
         ({"name": "stranger"}, {"n1", "n3"}),
         ({"version": "0.6.0"}, {"n1", "n3"}),

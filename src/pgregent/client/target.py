@@ -114,8 +114,10 @@ def _has_scope(path: Path) -> bool:
     return document.at(("scope",)) is not None
 
 
-def target_from(source: Source, cluster: str | None) -> Target:
-    """Return the cluster of this name, or else the one that the source names. Raises Refused."""
+def target_from(source: Source, cluster: str | None, *, reads_dcs: bool = False) -> Target:
+    """Return the cluster of this name, or else the one that the source names. A command that
+    changes the DCS itself `reads_dcs`, because the member's agent may still use another one. Raises
+    Refused."""
     client = load_client(source.path, os.environ, cluster, source.dcs_url)
     config = client.config
     peers = {name: (address.host, address.port) for name, address in config.pgregent.peers.items()}
@@ -127,7 +129,8 @@ def target_from(source: Source, cluster: str | None) -> Target:
     own_status = asyncio.run(fetch_statuses(own, tls))
     unconverted_host = ""
     try:
-        urls = _urls_read_by(own_status, config.scope) or asyncio.run(read_urls_from_dcs(config))
+        urls = {} if reads_dcs else _urls_read_by(own_status, config.scope)
+        urls = urls or asyncio.run(read_urls_from_dcs(config))
         if not urls:
             unconverted_host = asyncio.run(_unconverted_host(config))
     except Unavailable:
@@ -156,7 +159,9 @@ def _urls_read_by(agent: Statuses, scope: str) -> dict[str, str]:
     """Return the members' REST URLs according to an agent that follows this cluster's keys in the
     DCS; else nothing. Loading a client for the DCS would take a quarter of a command's time."""
     status = agent.best
-    if status is None or status["scope"] != scope or not status["dcs"]["ok"]:
+    if status is None or status["scope"] != scope:
+        return {}
+    if not status["dcs"]["ok"] or status["dcs"]["lost"]:
         return {}
     return {member["name"]: member["api_url"] for member in status["members"]}
 

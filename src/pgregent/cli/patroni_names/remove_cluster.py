@@ -39,7 +39,7 @@ def command(source: Source, cluster: str, form: str) -> None:
     """
     config = load_client(source.path, os.environ, cluster, source.dcs_url).config
     leader = asyncio.run(_read_leader(config))
-    target = target_from(source, cluster)
+    target = target_from(source, cluster, reads_dcs=True)
     statuses = poll_agents(target)
     print_members(target, statuses, form)
     check_recreatable(statuses)
