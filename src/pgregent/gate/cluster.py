@@ -91,7 +91,7 @@ class FollowedCluster:
     def renew(self, url: str) -> None:
         """Note that this agent's last report still holds."""
         if (report := self.own_reports.get(url)) is not None:
-            self._pass_on([report])
+            self._route([report])
 
     def lose(self, url: str) -> None:
         """Set aside the report of an agent that cannot be used at present."""
@@ -179,10 +179,6 @@ class FollowedCluster:
         self.why_none = why_none
 
     def _route(self, reports: Collection[RouteReport]) -> None:
-        self._pass_on(reports)
-        self._feed.refresh()
-
-    def _pass_on(self, reports: Collection[RouteReport]) -> None:
         if (known := self.known) is not None:
             self._feed.note_register(known.register, time.monotonic())
         reached = {report.member.incarnation.name for report in self.own_reports.values()}
@@ -193,3 +189,4 @@ class FollowedCluster:
                 records.append(primary)
             for record in records:
                 self._feed.receive(replace(record, register=report.register), time.monotonic())
+        self._feed.refresh()
