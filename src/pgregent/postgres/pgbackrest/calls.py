@@ -34,6 +34,7 @@ from pgregent.postgres.pgbackrest.output_warnings import split_warnings
 from pgregent.postgres.pgbackrest.programs import READ_TIMEOUT_S, run, scratch_dir
 from pgregent.postgres.process import tools
 from pgregent.postgres.process.environment import script_environment
+from pgregent.postgres.process.progress import family_counters
 from pgregent.postgres.server_config import ServerConfig
 from pgregent.utilities.failure_log import warn_once
 
@@ -151,14 +152,27 @@ class Call:
         self, argv: Sequence[str], on_size: OnSize, on_reached: Callable[[str], object]
     ) -> None:
         """Pass the listings through a pipe, because they could fill the data directory's disk."""
+        last_reached = ""
+
+        def note_reached(name: str) -> None:
+            nonlocal last_reached
+            last_reached = name
+            on_reached(name)
+
+        def activity(pid: int) -> object:
+            """An agent in a container may be unable to read the program's counters."""
+            return last_reached, family_counters(pid)
+
         async with scratch_dir(self.config) as scratch:
             os.mkfifo(pipe := scratch / "output", 0o600)
             if owner := self.config.owner:
                 os.chown(pipe, owner.uid, owner.gid, follow_symlinks=False)
             failure = "`pgbackrest repo-ls` failed"
-            listing = run(self.config, argv, failure, output=pipe, idle=LISTING_TIMEOUT_S)
+            listing = run(
+                self.config, argv, failure, output=pipe, idle=LISTING_TIMEOUT_S, activity=activity
+            )
             writer = asyncio.create_task(listing)
-            reader = asyncio.create_task(read_sizes(pipe, on_size, on_reached))
+            reader = asyncio.create_task(read_sizes(pipe, on_size, note_reached))
             try:
                 said, _ = await asyncio.gather(writer, reader)
             finally:

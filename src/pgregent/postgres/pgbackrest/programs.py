@@ -6,12 +6,13 @@ import re
 import shlex
 import shutil
 import tempfile
-from collections.abc import AsyncGenerator, Mapping, Sequence
+from collections.abc import AsyncGenerator, Callable, Mapping, Sequence
 from contextlib import asynccontextmanager
 from pathlib import Path
 
 from pgregent.postgres.process import tools
 from pgregent.postgres.process.environment import script_environment
+from pgregent.postgres.process.progress import family_counters
 from pgregent.postgres.server_config import ServerConfig
 from pgregent.utilities.atomic_files import file_errors, set_owner
 
@@ -29,6 +30,7 @@ async def run(
     env: Mapping[str, str] | None = None,
     timeout: float = tools.NO_TIMEOUT_S,
     idle: float | None = None,
+    activity: Callable[[int], object] = family_counters,
 ) -> Sequence[str]:
     """Run a program as PostgreSQL's user, and return its last messages. Its standard output goes to
     the file `output`: many lines would hold up the agent's loop. Raises CommandFailed, Unavailable.
@@ -37,7 +39,9 @@ async def run(
     if output is not None:
         words = ["/bin/sh", "-c", f'exec "$@" > {shlex.quote(str(output))}', "sh", *words]
     full_env = {**script_environment(config.owner), **(env or {})}
-    ended = await tools.run(words, owner=config.owner, timeout=timeout, idle=idle, env=full_env)
+    ended = await tools.run(
+        words, owner=config.owner, timeout=timeout, idle=idle, activity=activity, env=full_env
+    )
     if ended.code:
         # pgBackRest quotes a malformed line of its configuration, which may have a passphrase.
         said = re.sub(r"(\[029\]: .*? at line \d+): .*", r"\1", ended.output_tail)
