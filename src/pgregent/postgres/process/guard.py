@@ -916,3 +916,7 @@ def main(argv: list[str]) -> None:
     os.chmod("guard.sock", 0o600)
     listener.listen(16)
     Guard(data_dir, account, listener).run()
+
+
+if __name__ == "__main__":
+    main(sys.argv[1:])
