@@ -28,7 +28,7 @@ LONGER = {
         t.MIN_SHORT_LEASE / 2,
         t.guard_step(t.MIN_SHORT_LEASE) + t.HEARTBEAT,
     ),
-    "a member that waits in vain for a poll is not late": (
+    "a member whose poll is late still sends its heartbeat in time": (
         t.LATE_AFTER,
         t.BEAT_SLACK + t.STANDBY_SLACK,
     ),
