@@ -122,8 +122,10 @@ def _reported_stop(
     if record.is_stopping or not (record.serving or record.admits_clients):
         return Stop(earliest=worked_at, latest=now, cause=_why_not_serving(record))
     if record.answered_ago > ANSWER_AGE:
-        latest = answer_heard_at + POLL_EVERY  # The next poll got no answer.
-        return Stop(earliest=now - record.answered_ago, latest=latest, cause=Cause.HANG)
+        # The next poll got no answer. An answer that closely follows another may have gone unseen.
+        answered_at = now - record.answered_ago
+        latest = max(answer_heard_at + POLL_EVERY, answered_at + ANSWER_AGE)
+        return Stop(earliest=answered_at, latest=latest, cause=Cause.HANG)
     if record.stalled and not record.sessions_fail:
         return Stop(earliest=now - DISK_PROBE_EVERY - ANSWER_AGE, latest=now, cause=Cause.DISK)
     if record.blocked_for:
