@@ -116,8 +116,8 @@ def _has_scope(path: Path) -> bool:
 
 def target_from(source: Source, cluster: str | None, *, reads_dcs: bool = False) -> Target:
     """Return the cluster of this name, or else the one that the source names. A command that
-    changes the DCS itself `reads_dcs`, because the member's agent may still use another one. Raises
-    Refused."""
+    examines or changes the DCS itself `reads_dcs`, because the member's agent may still use another
+    one. Raises Refused."""
     client = load_client(source.path, os.environ, cluster, source.dcs_url)
     config = client.config
     peers = {name: (address.host, address.port) for name, address in config.pgregent.peers.items()}

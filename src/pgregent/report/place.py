@@ -10,7 +10,14 @@ from pathlib import Path
 from pgregent.adapters.dcs.etcd import servers
 from pgregent.adapters.peers.keys import derive_keys
 from pgregent.api.tls import client_context
-from pgregent.client.target import Target, file_from_environment, find_target, read_urls_from_dcs
+from pgregent.client.target import (
+    Source,
+    Target,
+    file_from_environment,
+    find_target,
+    read_urls_from_dcs,
+    target_from,
+)
 from pgregent.config.client import load_client
 from pgregent.config.schema import AgentConfig
 from pgregent.core.codec import api_address
@@ -73,7 +80,7 @@ def _place_of_file(path: Path) -> Place:
             listed = {name: at for name, url in urls.items() if (at := api_address(url))}
             target = replace(target, agents=listed | {**target.agents})
         elif not is_dcs_file_missing(config):
-            target = find_target(None, str(path))
+            target = target_from(Source(path.absolute()), None, reads_dcs=True)
     except (Refused, Unavailable) as error:
         missing = (*missing, f"the DCS's list of members: {error}")
     return Place(
@@ -106,7 +113,7 @@ def _target_without_dcs(path: Path, config: AgentConfig, *, is_member: bool) -> 
     if is_member:
         addresses[config.name] = config.restapi.address
     tls = None
-    with suppress(Refused):  # `find_target` fails for the same reason, which is then noted.
+    with suppress(Refused):  # `target_from` fails for the same reason, which is then noted.
         tls = client_context(config.restapi, config.ctl)
     return Target(
         scope=config.scope,
