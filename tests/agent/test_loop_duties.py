@@ -117,7 +117,7 @@ async def member(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> AsyncIterat
     monkeypatch.setattr(loop, "step", made.step)
     monkeypatch.setattr(loop, "next_tick", lambda _: made.tick_at)
     monkeypatch.setattr(ServerPoller, "poll_soon", made.note_poll)
-    monkeypatch.setattr(server_poller, "POLL_STABLE_S", 3600.0)
+    monkeypatch.setattr(server_poller, "poll_interval", lambda _: 3600.0)
     await settle()
     yield made
     await made.decide(do.Detach())
@@ -193,6 +193,7 @@ async def test_a_standby_that_waits_for_wal_polls_after_news_of_its_primary(memb
     member.state.postgres = replace(STANDBY, streaming=False)
     await member.decide(do.Probe("n1"), on=PeerHeard(record(N3, STANDBY)))
     assert member.polls == 1
+    member.state.server.observed_at = member.state.now
     for is_settled in (False, True):
         member.state.agent.settled = is_settled
         await member.decide(on=PeerHeard(record(N1, PRIMARY)))

@@ -47,7 +47,7 @@ SERVING = {
     "serving": True,
     "verdict": WRITABLE,
     "register": {"seq": 7, "round": 4, "term": 3},
-    "members": [{"name": "n1", "why": "it is the primary", "problems": []}],
+    "members": [{"name": "n1", "why": "it is the primary", "problems": [], "api_url": ""}],
 }
 
 

@@ -11,6 +11,9 @@ from pydantic import BaseModel
 NOT_KEPT = {
     "v": "the codec's version",
     "outage": "a field of the heartbeat that no decision reads",
+    "accepts_relaxed": "about the pace of a running agent, whose successor states its own",
+    "is_relaxed": "the same",
+    "allows_rest": "the same",
 }
 """The stored keys that today's readers drop."""
 _ONLY_FOR_0_6 = "knows_leases"
