@@ -181,7 +181,8 @@ class SimAgent:
     def _go_on(self, effects: list[Effect], event: Event) -> None:
         before = self._published
         self.node.checker.stepped(self.node, self.state)
-        for effect in effects:
+        # A real agent that exits still sends this step's heartbeat before it disconnects.
+        for effect in sorted(effects, key=lambda one: isinstance(one, Exit)):
             self._perform(effect)
         self._published = self.state.heartbeats.published
         if isinstance(event, PeerHeard):
