@@ -77,7 +77,7 @@ def test_the_wal_of_an_earlier_primary_hides_no_lag() -> None:
     story.block("sql", new, late)
     for _ in range(25):
         story.acknowledges(new)
-    story.run(0.5)
+    story.run(0.7)  # The standbys learn of this WAL with the heartbeat after the next poll.
     blocked = story.world.net.blocked
     blocked -= {way for way in blocked if "n1" in way and new not in way}
     story[new].kill(silently=True)
