@@ -339,7 +339,7 @@ k < 0 and (k or""",
         new="register.newest_term",
         why="Two timelines get the same number.",
         caught_by=ELECTIONS + "test_a_manually_promoted_member_is_not_elected",
-        says="timeline 2 is on n2's disk",
+        says="S1: ",
     ),
     Mutant(
         name="vote with a manually promoted timeline",
@@ -1425,7 +1425,7 @@ state.dcs.read_at = state.now
         new="",
         why="Two nodes acknowledge commits.",
         caught_by=SHORT_LEASE + "test_a_standby_cannot_use_an_expired_promise",
-        says="S1: ",
+        says="S2: ",
     ),
     Mutant(
         name="promise forgotten without a write",
