@@ -24,7 +24,7 @@ from pgregent.postgres.pgbackrest.decisions.stanzas import (
     StanzaCluster,
     Tablespace,
 )
-from pgregent.postgres.pgbackrest.listing import OnSize, read_names, read_sizes
+from pgregent.postgres.pgbackrest.listing import OnSize, measure_listings, read_names
 from pgregent.postgres.pgbackrest.output import (
     OWNER_ANNOTATION,
     parse_info,
@@ -34,15 +34,12 @@ from pgregent.postgres.pgbackrest.output_warnings import split_warnings
 from pgregent.postgres.pgbackrest.programs import READ_TIMEOUT_S, run, scratch_dir
 from pgregent.postgres.process import tools
 from pgregent.postgres.process.environment import script_environment
-from pgregent.postgres.process.progress import family_counters
 from pgregent.postgres.server_config import ServerConfig
 from pgregent.utilities.failure_log import warn_once
 
 _STANZA_UPGRADE_OPTIONS = (*SHARED_OPTIONS, r"pg\d", "log-", "lock-path")
 """stanza-upgrade accepts more of the options of archive-push."""
 _STANZA_UPGRADE_TIMEOUT_S = 300.0
-LISTING_TIMEOUT_S = 1800.0
-"""For a listing of backups without progress. An object store lists a thousand with each request."""
 IS_LOCKED = 50
 """The exit code of a command whose lock another one holds."""
 _NEEDS_REPOSITORY_HOST = 72
@@ -151,35 +148,7 @@ class Call:
     async def _measure(
         self, argv: Sequence[str], on_size: OnSize, on_reached: Callable[[str], object]
     ) -> None:
-        """Pass the listings through a pipe, because they could fill the data directory's disk."""
-        last_reached = ""
-
-        def note_reached(name: str) -> None:
-            nonlocal last_reached
-            last_reached = name
-            on_reached(name)
-
-        def activity(pid: int) -> object:
-            """An agent in a container may be unable to read the program's counters."""
-            return last_reached, family_counters(pid)
-
-        async with scratch_dir(self.config) as scratch:
-            os.mkfifo(pipe := scratch / "output", 0o600)
-            if owner := self.config.owner:
-                os.chown(pipe, owner.uid, owner.gid, follow_symlinks=False)
-            failure = "`pgbackrest repo-ls` failed"
-            listing = run(
-                self.config, argv, failure, output=pipe, idle=LISTING_TIMEOUT_S, activity=activity
-            )
-            writer = asyncio.create_task(listing)
-            reader = asyncio.create_task(read_sizes(pipe, on_size, note_reached))
-            try:
-                said, _ = await asyncio.gather(writer, reader)
-            finally:
-                # If one has failed to start, the other would wait for it forever.
-                writer.cancel()
-                reader.cancel()
-                await asyncio.gather(writer, reader, return_exceptions=True)
+        said = await measure_listings(self.config, argv, on_size, on_reached)
         _log_warnings("\n".join(said).encode())
 
     async def history(self, repository: int, path: str) -> bytes:

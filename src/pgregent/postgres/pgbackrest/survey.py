@@ -7,13 +7,14 @@ from dataclasses import dataclass, replace
 from pgregent.core.errors import Refused, Unavailable
 from pgregent.postgres.archive import saved_state
 from pgregent.postgres.conf import wal_sizes
-from pgregent.postgres.pgbackrest.calls import LISTING_TIMEOUT_S, Call
+from pgregent.postgres.pgbackrest.calls import Call
 from pgregent.postgres.pgbackrest.completeness import Files, RepeatedChecks, check_files
 from pgregent.postgres.pgbackrest.decisions import usable
 from pgregent.postgres.pgbackrest.decisions.archived_names import ArchivedNames
 from pgregent.postgres.pgbackrest.decisions.lineage import Lineage
 from pgregent.postgres.pgbackrest.decisions.stanzas import ListedBackup, Stanza, StanzaRepository
 from pgregent.postgres.pgbackrest.decisions.usable import Assessment, Contents, OwnHistory
+from pgregent.postgres.pgbackrest.listing import LISTING_TIMEOUT_S
 from pgregent.postgres.pgbackrest.stanza import require_call
 from pgregent.postgres.queries import archive as archive_queries
 from pgregent.postgres.server_config import ServerConfig
