@@ -93,7 +93,7 @@ class NoServer:
     async def open(self, on_exit: Any, on_suspension: Any) -> None:
         pass
 
-    async def observe(self, *, login_every: float) -> Postgres:
+    async def observe(self) -> Postgres:
         return Postgres(PgState.ABSENT)
 
 

@@ -39,9 +39,9 @@ from tests.rigs.api.members import (
 
 CAUGHT_UP = replace(STANDBY, position=Position(3, END), replay_lsn=END)
 HANGS = Fault(text="it hangs", seconds=0.1, of_disk=True)
-SELDOM = (1.0, 9.0)
-USUAL = (0.5, 3.0)
-OFTEN = (0.04, 3.0)
+SELDOM = 1.0
+USUAL = 0.5
+OFTEN = 0.04
 DETACHED = replace(STANDBY, streaming=False)
 
 
@@ -54,32 +54,31 @@ def settled(state: State, *, timeout: float = 6.0, interval: float = 0.5) -> Sta
     return state
 
 
-async def next_poll(state: State) -> tuple[float, float]:
-    """Return the seconds that a poller waits after its first poll, and the interval of its login
-    checks."""
+async def next_poll(state: State) -> float:
+    """Return the seconds that a poller waits after its first poll."""
     waits: list[float] = []
 
     class Poller(ServerPoller):
         async def _wait(self, seconds: float) -> None:
             waits.append(seconds)
 
-    async def observe(*, login_every: float) -> Postgres:
+    async def observe() -> Postgres:
         if waits:
-            raise EOFError(login_every)
+            raise EOFError
         return state.postgres
 
     parts: Any = SimpleNamespace(
         observe=observe, wait_until_idle=lambda _: asyncio.sleep(0), now=lambda: NOW
     )
-    with pytest.raises(EOFError) as second_poll:
+    with pytest.raises(EOFError):
         await Poller(state, parts, parts, parts, lambda _: None).run()
-    return sum(waits), second_poll.value.args[0]
+    return sum(waits)
 
 
 async def test_only_a_standby_with_a_long_timeout_is_polled_seldom() -> None:
     assert await next_poll(settled(standby(postgres=CAUGHT_UP))) == SELDOM
     assert await next_poll(settled(standby(postgres=CAUGHT_UP), timeout=1.0)) == USUAL
-    assert await next_poll(settled(standby())) == (USUAL[0], SELDOM[1])  # It has WAL to replay.
+    assert await next_poll(settled(standby())) == USUAL  # It has WAL to replay.
     assert await next_poll(settled(primary())) == USUAL
 
 
@@ -144,7 +143,7 @@ async def test_a_primary_whose_consumers_can_be_ahead_of_its_standbys_is_polled_
     state = primary()
     problems = Problem(kind="another", text=""), Problem(kind=SLOT_UNPROTECTED, text="")
     state.postgres = replace(PRIMARY, problems=problems)
-    assert await next_poll(state) == (0.1, 3.0)
+    assert await next_poll(state) == 0.1
     state.postgres = replace(PRIMARY, problems=problems[:1])
     assert await next_poll(state) == USUAL
 
@@ -195,7 +194,7 @@ async def test_in_a_large_cluster_only_members_that_nobody_waits_for_slow_down(
     state: State, factor: int
 ) -> None:
     state.peers = {f"n{number}": Peer() for number in (1, *range(3, 8))}
-    assert await next_poll(state) == (pytest.approx(factor * OFTEN[0]), 3.0)
+    assert await next_poll(state) == pytest.approx(factor * OFTEN)
 
 
 def test_only_heartbeats_that_involve_the_primary_call_for_a_poll() -> None:

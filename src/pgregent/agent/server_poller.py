@@ -8,7 +8,7 @@ from pgregent.agent.execute import Executor
 from pgregent.core.events import Event, Observed
 from pgregent.core.failover.suspicion import wants_probe
 from pgregent.core.heartbeats.heartbeat import serving
-from pgregent.core.intervals import awaits_poll, login_interval, poll_interval
+from pgregent.core.intervals import awaits_poll, poll_interval
 from pgregent.core.state import State
 from pgregent.core.types.observation import PgState
 from pgregent.core.types.problem_kinds import SLOT_UNPROTECTED
@@ -61,7 +61,7 @@ class ServerPoller:
             await self._executor.wait_until_idle(POLL_POSTPONED_S)
             self._now.clear()
             count = self._state.process.effects_done
-            observed = await self._server.observe(login_every=login_interval(self._state))
+            observed = await self._server.observe()
             self._post(Observed(observed, count))
             await self._wait(self._interval())
 

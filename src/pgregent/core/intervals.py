@@ -1,4 +1,4 @@
-"""How often an agent sends a heartbeat, polls its PostgreSQL, logs in to it, and reads the DCS.
+"""How often an agent sends a heartbeat, polls its PostgreSQL, and reads the DCS.
 
 All of these follow from one interval; see `steady_interval` in core/timing.py. It applies while the
 member is settled (see core/pace.py) and has no sign of a fault. Otherwise it is HEARTBEAT. The
@@ -18,7 +18,6 @@ from pgregent.core.timing import (
     HEARD_WITHIN,
     HEARTBEAT,
     LATE_AFTER,
-    LOGIN_EVERY,
     POLL_EVERY,
     READ_EVERY,
     steady_interval,
@@ -26,19 +25,15 @@ from pgregent.core.timing import (
 from pgregent.core.types.record import Record
 
 BEATS_PER_POLL = 2
-BEATS_PER_LOGIN = 18
-"""These two apply to a standby. A primary's polls and logins decide about a failover."""
+"""This applies to a standby. A primary's polls decide about a failover."""
 BEATS_PER_READ = 4
 
 
 def interval(state: State) -> float:
-    """The seconds between this member's routine heartbeats, if it is settled.
-
-    If all members have a fault, the standbys have to know that before the primary steps down. The
-    primary's first sign of one shortens their interval too, so they log in within 2.5 s of the
-    start of a login that hangs on the primary."""
+    """The seconds between this member's routine heartbeats, if it is settled. The primary's first
+    sign of a fault shortens the interval of its standbys too."""
     register = state.register
-    if register is None or state.postgres.fault or state.postgres.is_login_late:
+    if register is None or state.postgres.fault:
         return HEARTBEAT
     short_lease = state.server.short_lease
     seconds = steady_interval(
@@ -107,18 +102,9 @@ def poll_interval(state: State) -> float:
     """The seconds between the polls of a stable server."""
     postgres = state.postgres
     is_replaying = postgres.position is not None and postgres.replay_lsn < postgres.position.lsn
-    return POLL_EVERY if is_replaying else _for_standby(state, POLL_EVERY, BEATS_PER_POLL)
-
-
-def login_interval(state: State) -> float:
-    """The seconds between the login checks of a server without a sign of a fault."""
-    return _for_standby(state, LOGIN_EVERY, BEATS_PER_LOGIN)
-
-
-def _for_standby(state: State, shortest: float, beats: int) -> float:
-    if state.is_primary or state.is_standby_leader:
-        return shortest
-    return max(shortest, beats * _present_interval(state))
+    if is_replaying or state.is_primary or state.is_standby_leader:
+        return POLL_EVERY
+    return max(POLL_EVERY, BEATS_PER_POLL * _present_interval(state))
 
 
 def read_interval(state: State) -> float:

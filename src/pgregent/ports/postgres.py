@@ -10,7 +10,6 @@ from enum import Enum
 from typing import Protocol
 
 from pgregent.core.errors import Refused
-from pgregent.core.timing import LOGIN_EVERY
 from pgregent.core.types.missing_wal import MissingWal
 from pgregent.core.types.observation import Postgres
 from pgregent.core.types.register import Position, Restore, Upgrade
@@ -174,9 +173,8 @@ class PostgresServer(Protocol):
         `on_suspension` when a suspension is found, begins or ends."""
         ...
 
-    async def observe(self, *, login_every: float = LOGIN_EVERY) -> Postgres:
-        """Observe the server, or the data directory if none runs. `login_every` is the interval of
-        the login checks. Never raises."""
+    async def observe(self) -> Postgres:
+        """Observe the server, or the data directory if none runs. Never raises."""
         ...
 
     async def start(

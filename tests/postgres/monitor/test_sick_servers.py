@@ -252,14 +252,8 @@ async def test_logins_that_hang_are_a_fault(
 ) -> None:
     server = await primary(members)
     monkeypatch.setattr(responsiveness, "LOGIN_HANGS_AFTER", 1.0)
-    assert not (await server.observe()).is_login_late
     await run(server, "ALTER SYSTEM SET pre_auth_delay = 60")
     await run(server, "SELECT pg_reload_conf()")
-
-    async def is_late() -> bool:
-        return (await server.observe()).is_login_late
-
-    await pg.eventually("a login is late", is_late)
     await has_fault(server, "every new session fails (no response)")
     assert (await server.observe()).state is PgState.PRIMARY
 

@@ -74,7 +74,7 @@ from pgregent.core.events import (
 )
 from pgregent.core.failover.suspicion import wants_probe
 from pgregent.core.heartbeats.heartbeat import serving
-from pgregent.core.intervals import awaits_poll, login_interval, poll_interval, read_interval
+from pgregent.core.intervals import awaits_poll, poll_interval, read_interval
 from pgregent.core.pace import next_tick
 from pgregent.core.reasons import Reason
 from pgregent.core.replication.upstream import REMOTE
@@ -553,7 +553,6 @@ class SimAgent:
             self._look_timer += 1
             self._spawn(self.port.connect_guard(), lambda r, e: self._look_soon())
         elif timer == self._look_timer:
-            self.port.login_every = login_interval(self.state)
             count = self.state.process.effects_done
             delay = self.world.between(0.001, 0.01)
             self.world.call(delay, self.proc, self._looked, count, self.port.look())

@@ -12,7 +12,6 @@ from pgregent.core.errors import Refused, Unavailable
 from pgregent.core.events import LossesFound, Promoted, Sealed
 from pgregent.core.fitness.responsiveness import is_state_unknown
 from pgregent.core.reasons import CANNOT_REWIND, REWIND_NOT_BEGUN, UNCLEAN_SHUTDOWN
-from pgregent.core.timing import LOGIN_EVERY
 from pgregent.core.types.large_value import updated
 from pgregent.core.types.observation import (
     NEEDS_CLONE,
@@ -56,7 +55,6 @@ class Port:
     def __init__(self, node: Node) -> None:
         self.node, self.world = node, node.world
         self.stopping = self.knows_suspension = False
-        self.login_every = LOGIN_EVERY
         self._version = 0
         self._made_at = self._answered_at = 0.0
         self._closed_since = float("inf")

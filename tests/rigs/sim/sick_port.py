@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING
 from pgregent.core.errors import Refused, Unavailable
 from pgregent.core.fitness.responsiveness import SessionError, session_fault
 from pgregent.core.synchronous.sync_sets import placeholder_names
-from pgregent.core.timing import RESPONSE_TIMEOUT
+from pgregent.core.timing import LOGIN_EVERY, RESPONSE_TIMEOUT
 from pgregent.core.types.observation import PgState, Postgres, Problem, Stuck
 from pgregent.core.types.problem_kinds import (
     CATALOG_LOCKED,
@@ -114,7 +114,7 @@ class SickPort(Port):
             error = CANNOT_FORK if not server.can_fork else LOCKED if server.is_locked else ""
             if error != self._login_error:
                 self._login_error, self._fails_since = error, now
-            self._login_due = now + (RESPONSE_TIMEOUT if error else self.login_every)
+            self._login_due = now + (RESPONSE_TIMEOUT if error else LOGIN_EVERY)
 
     def _problems(self) -> list[Problem]:
         node = self.node

@@ -129,19 +129,14 @@ def excuse_late_query(
 # --- logins ------------------------------------------------------------------------------------
 
 
-def is_login_due(facts: Responses, now: float, *, ready: bool, every: float = LOGIN_EVERY) -> bool:
-    """True if the agent should begin another login check. It checks sooner than `every` so many
-    seconds if the last login has failed, if the disk may be hanging, or if postmaster.pid does not
-    show the server as `ready`."""
+def is_login_due(facts: Responses, now: float, *, ready: bool) -> bool:
+    """True if the agent should begin another login check. It checks sooner than usual if the last
+    login has failed, if the disk may be hanging, or if postmaster.pid does not show the server as
+    `ready`."""
     failed = facts.login_unanswered or facts.session_error is not None
     flush_hangs = now - facts.flush_waits_since >= RESPONSE_TIMEOUT
-    interval = RESPONSE_TIMEOUT if failed or flush_hangs or not ready else every
+    interval = RESPONSE_TIMEOUT if failed or flush_hangs or not ready else LOGIN_EVERY
     return now - facts.login_began_at >= interval
-
-
-def is_login_late(facts: Responses, now: float, *, login_pending: bool) -> bool:
-    """True if the latest login check is late or got no response, whatever the cause."""
-    return facts.login_unanswered or (login_pending and not has_recent_login(facts, now))
 
 
 def has_recent_login(facts: Responses, now: float) -> bool:

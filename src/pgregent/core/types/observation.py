@@ -186,8 +186,6 @@ class Postgres:
     login_error: str = ""
     """Why the server rejects new connections of its agent; empty if it does not. Such a server is
     alive, and the other fields are from the last successful observation."""
-    is_login_late: bool = False
-    """Whether the agent's latest login check is late. That is no fault yet."""
     postmaster_runs: bool = False
     """Whether the postmaster is neither frozen nor known to leave new connections unanswered."""
     wrote_wal_at: float = 0.0

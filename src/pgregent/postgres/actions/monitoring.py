@@ -9,7 +9,6 @@ from pgregent.core.effects import FindLosses
 from pgregent.core.errors import Refused, Unavailable
 from pgregent.core.events import LossesFound
 from pgregent.core.replacement import without_consequences
-from pgregent.core.timing import LOGIN_EVERY
 from pgregent.core.types.large_value import updated
 from pgregent.core.types.observation import PgState, Postgres
 from pgregent.periodic.runner import Runner
@@ -82,7 +81,7 @@ class Monitoring(ServerLifecycle):
         self.subscription_gaps.cancel()
         self._upstream_login.cancel()
 
-    async def observe(self, *, login_every: float = LOGIN_EVERY) -> Postgres:
+    async def observe(self) -> Postgres:
         supervisor = self._supervisor
         watchdog = self._supervisor.watchdog
         is_ending = supervisor.closing or supervisor.is_exiting
@@ -91,7 +90,7 @@ class Monitoring(ServerLifecycle):
                 await watchdog.set_up(await supervisor.connect(), self.config.watchdog)
         with contextlib.suppress(Unavailable):
             await supervisor.find_started_server()
-        observed = await self._observer.observe(login_every=login_every)
+        observed = await self._observer.observe()
         self._stall_reports.start_due_task(observed)
         self._live.commit_release.start_due_task(observed)
         observed = self._live.commit_release.without_stand_in(observed)

@@ -15,7 +15,7 @@ from typing import Any, LiteralString
 from pgregent.core.errors import Refused, Unavailable
 from pgregent.core.fitness import responsiveness
 from pgregent.core.fitness.responsiveness import Responses, SessionError
-from pgregent.core.timing import BUSY_LIMIT, LOGIN_EVERY, RESPONSE_TIMEOUT
+from pgregent.core.timing import BUSY_LIMIT, RESPONSE_TIMEOUT
 from pgregent.core.types.observation import Fault, PgState, Postgres, Problem
 from pgregent.core.types.problem_kinds import CATALOG_LOCKED, CPU_THROTTLED
 from pgregent.core.types.register import Position
@@ -320,7 +320,7 @@ class Observer:
                 return await sql.value(conn, query, timeout=BUSY_LIMIT)
         return None
 
-    async def observe(self, *, login_every: float = LOGIN_EVERY) -> Postgres:
+    async def observe(self) -> Postgres:
         """Return the server's current state. Never raises."""
         if self.postmaster is None:
             try:
@@ -328,7 +328,7 @@ class Observer:
             except (Refused, Unavailable) as error:
                 return Postgres(PgState.STOPPED, control_error=str(error))
         self._facts.postmaster_ran_before = self._facts.postmaster_ran_at
-        self._start_login_check(login_every)
+        self._start_login_check()
         responded_before = self._facts.responded_at
         seen = await self._poll()
         await self._check_cpu_limit()
@@ -348,10 +348,8 @@ class Observer:
                 wrote_wal_at = self._wal_writes.changed_at(self.config.data_dir)
                 seen = Postgres(PgState.UNKNOWN, wrote_wal_at=wrote_wal_at)
         lock = self._lock_wait.message if self._conn is None else ""
-        pending = self._login.is_running
         return replace(
             seen,
-            is_login_late=responsiveness.is_login_late(self._facts, now(), login_pending=pending),
             answered_at=self._facts.responded_at,
             login_error=self.login_error or lock,
             postmaster_runs=runs,
@@ -385,7 +383,7 @@ class Observer:
         if self.postmaster is not None and self._cpu_limit.competes_with_agent(self.postmaster):
             await asyncio.to_thread(make_server_nicer, self.postmaster)
 
-    def _start_login_check(self, every: float) -> None:
+    def _start_login_check(self) -> None:
         """Start a login check, if one is due."""
         if self._conn is None or self._login.is_running:
             return
@@ -394,7 +392,7 @@ class Observer:
             self._drop_connection()  # A smart shutdown is in progress, and waits for all sessions.
             return
         ready = state == "ready"
-        if responsiveness.is_login_due(self._facts, now(), ready=ready, every=every):
+        if responsiveness.is_login_due(self._facts, now(), ready=ready):
             self._login.start(self._require_login)
 
     async def _require_login(self) -> None:

@@ -102,18 +102,6 @@ def test_login_due(seen: Responses, ready: bool, due: bool) -> None:
 
 
 @pytest.mark.parametrize(
-    ("seen", "due"),
-    [
-        (facts(login_began_at=92), False),
-        (facts(login_began_at=91), True),
-        (facts(session_error=CANNOT_FORK), True),
-    ],
-)
-def test_a_long_login_interval_applies_only_without_a_fault(seen: Responses, due: bool) -> None:
-    assert r.is_login_due(seen, NOW, ready=True, every=9.0) is due
-
-
-@pytest.mark.parametrize(
     ("took", "pending", "locked", "hangs"),
     [
         (0, True, False, True),
