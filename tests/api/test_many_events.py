@@ -9,7 +9,7 @@ from typing import Any
 from aiohttp import web
 from aiohttp.test_utils import TestClient, TestServer
 
-from pgregent.api.client import EVENTS_PATH
+from pgregent.api.event_client import EVENTS_PATH
 from pgregent.api.events import MAX_LIMIT, Events
 from pgregent.api.server import application
 from pgregent.config.public_texts import PublicTexts

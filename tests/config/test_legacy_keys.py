@@ -9,7 +9,7 @@ from pgregent.config.load import check_config
 from pgregent.config.schema import AgentConfig
 from pgregent.config.types import HostPort
 from pgregent.config.yaml_document import NO_EFFECT
-from pgregent.ports.postgres import ReplicaMethod
+from pgregent.ports.replica_methods import ReplicaMethod
 from tests.config.load_helpers import MINIMAL
 
 LISTEN = "listen: 127.0.0.1:5432"

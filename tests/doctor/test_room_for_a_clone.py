@@ -11,7 +11,7 @@ from pathlib import Path
 import pytest
 
 from pgregent.doctor.probes.clone_room import small_disks
-from pgregent.ports.postgres import ReplicaMethod
+from pgregent.ports.replica_methods import ReplicaMethod
 from pgregent.postgres.server_config import ServerConfig
 from tests.rigs.cluster.configured import ConfiguredCluster
 from tests.rigs.cluster.plain import own

@@ -9,10 +9,10 @@ from pgregent.agent.loop import Agent
 from pgregent.api.access import Access
 from pgregent.config.load import Loaded
 from pgregent.config.schema import AgentConfig
-from pgregent.core.codec import api_address
 from pgregent.core.errors import Refused
 from pgregent.messages.signing import SIGNED
 from pgregent.ports.keyring import AgentKeys, Keyring
+from pgregent.utilities.api_urls import api_address
 
 
 def build_access(config: AgentConfig, agent: Agent, key: Keyring, hosts: list[str]) -> Access:

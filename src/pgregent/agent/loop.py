@@ -15,7 +15,7 @@ from pgregent.agent.inbox import Inbox
 from pgregent.agent.peer_addresses import PeerAddresses
 from pgregent.agent.server_poller import ServerPoller
 from pgregent.agent.state_file import StateFile
-from pgregent.core.codec import HeartbeatEncoder, Keys, api_address, decode
+from pgregent.core.codec import HeartbeatEncoder, Keys, decode
 from pgregent.core.effects import (
     Announce,
     Detach,
@@ -51,6 +51,7 @@ from pgregent.ports.peers import Introduction, Introductions, Peers
 from pgregent.ports.postgres import PostgresServer, Upgrades
 from pgregent.ports.time_limits import time_limit
 from pgregent.stalls.recorder import StallRecorder
+from pgregent.utilities.api_urls import api_address
 
 PROMOTION_WAIT_S = 10.0
 """Seconds for which a member that exits waits to see its successor promoted."""

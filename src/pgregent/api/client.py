@@ -1,10 +1,9 @@
-"""Fetches the status and the events of all agents in parallel.
+"""Fetches the status of all agents in parallel.
 
 A fetch takes at most TIMEOUT_S times the timeout factor, once the hosts' names have been resolved.
 """
 
 import asyncio
-import contextlib
 import json
 import re
 import ssl
@@ -14,19 +13,14 @@ from typing import cast
 
 from pgregent import __version__
 from pgregent.api.exchange import Endpoint
-from pgregent.core import codec
 from pgregent.core.errors import Refused, Unavailable
 from pgregent.core.types.problem_kinds import REPLACED
-from pgregent.core.types.register import Register
-from pgregent.history.decisions.entries import without_copies
-from pgregent.messages.events import Event
 from pgregent.messages.status import MemberStatus, ProblemStatus, Status
-from pgregent.stalls.decisions.record import Summary
+lazy from pgregent.core import codec
+lazy from pgregent.core.types.register import Register
 
 TIMEOUT_S = 1.0
-EVENTS_PATH = "/pgregent/events"
 FORECAST_PATH = "/pgregent/forecast"
-STALLS_PATH = "/pgregent/stalls"
 RENEW = "renew"
 """The query of a reader who would like newer findings next time."""
 FORECAST_S = 6.0
@@ -156,7 +150,7 @@ async def with_checked_dcs(
     best = statuses.best
     if name is None or best is None or not best["hosts"] or not best["dcs"]["ok"]:
         return statuses
-    status = await _get_json(name, agents[name], FORECAST_PATH, tls, seconds)
+    status = await get_json(name, agents[name], FORECAST_PATH, tls, seconds)
     if status.get("name") != name:
         return statuses
     return replace(statuses, by_node={**statuses.by_node, name: cast(Status, status)})
@@ -165,11 +159,11 @@ async def with_checked_dcs(
 async def _fetch_status(
     name: str, address: tuple[str, int], path: str, tls: ssl.SSLContext | None
 ) -> Status | None:
-    status = await _get_json(name, address, path, tls, TIMEOUT_S)
+    status = await get_json(name, address, path, tls, TIMEOUT_S)
     return cast(Status, status) if status.get("name") == name else None
 
 
-async def _get_json(
+async def get_json(
     name: str,
     address: tuple[str, int],
     path: str,
@@ -182,59 +176,3 @@ async def _get_json(
         return reply.expect_success().document
     except Refused, Unavailable:
         return {}
-
-
-async def fetch_events(
-    agents: Mapping[str, tuple[str, int]], tls: ssl.SSLContext | None = None
-) -> list[Event]:
-    """Fetch the recent events and the history of all members, newest first."""
-    answers = await asyncio.gather(
-        *(_get_json(name, agents[name], EVENTS_PATH, tls) for name in agents)
-    )
-    by_member = (parse_events(name, answer) for name, answer in zip(agents, answers, strict=True))
-    return without_copies(event for events in by_member for event in events)
-
-
-async def fetch_stalls(
-    agents: Mapping[str, tuple[str, int]], tls: ssl.SSLContext | None = None
-) -> dict[str, Summary]:
-    """Fetch the records of stalls from those agents that answer."""
-    answers = await asyncio.gather(
-        *(_get_json(name, agents[name], STALLS_PATH, tls) for name in agents)
-    )
-    found: dict[str, Summary] = {}
-    for name, answer in zip(agents, answers, strict=True):
-        with contextlib.suppress(Refused):
-            found[name] = codec.decode(Summary, json.dumps(answer).encode(), f"{name}'s stalls")
-    return found
-
-
-def parse_events(member: str, answer: Mapping[str, object]) -> list[Event]:
-    """Return the valid events in an agent's response, which may come from another release. Those of
-    its history that are older than the others come first."""
-    recent = _valid_events(member, answer.get("events"))
-    history = _valid_events(member, answer.get("history"))
-    return [*(event for event in history if event not in recent), *recent]
-
-
-def _valid_events(member: str, events: object) -> list[Event]:
-    found = cast(list[object], events) if isinstance(events, list) else []
-    return [{**event, "member": member} for one in found if (event := _valid_event(one))]
-
-
-def _valid_event(value: object) -> Event | None:
-    if not isinstance(value, dict):
-        return None
-    event = cast(Event, value)
-    expected = (
-        (event.get("ts"), int | float),
-        (event.get("event"), str),
-        (event.get("why"), str),
-        (event.get("term"), int),
-        (event.get("outage_ms", 0), int),
-        (event.get("outage_min_ms", 0), int),
-        (event.get("cause", ""), str),
-        (event.get("keys", []), list),
-        (event.get("config_version", 0), int),
-    )
-    return event if all(isinstance(found, kind) for found, kind in expected) else None

@@ -9,7 +9,7 @@ from typing import Protocol, cast
 from aiohttp import web
 
 from pgregent.api.body import invalid_value
-from pgregent.api.client import EVENTS_PATH, parse_events
+from pgregent.api.event_client import EVENTS_PATH, parse_events
 from pgregent.api.node import Node
 from pgregent.api.query_peers import query_peers
 from pgregent.api.server import read_routes

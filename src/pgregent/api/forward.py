@@ -5,12 +5,12 @@ from dataclasses import dataclass
 
 from pgregent.adapters.http import SYSTEM_CAS
 from pgregent.api.exchange import Endpoint, Reply
-from pgregent.core.codec import api_address
 from pgregent.core.errors import Refused, Unavailable
 from pgregent.core.events import Switchover
 from pgregent.messages.operations import StartSwitchover
 from pgregent.messages.request import Request, Started
 from pgregent.ports.keyring import Key
+from pgregent.utilities.api_urls import api_address
 
 TIMEOUT_S = 5.0
 

@@ -7,7 +7,6 @@ from pgregent.api.dcs_survey import DcsSurvey
 from pgregent.api.last_checks import LastChecks
 from pgregent.api.schedule import ScheduledRestart, ScheduledSwitchover
 from pgregent.config.public_texts import PublicTexts, public_tags
-from pgregent.core.codec import api_address
 from pgregent.core.effects import Clone, Initdb, Start, Stop
 from pgregent.core.fencing.lease import lease_end
 from pgregent.core.heartbeats.heartbeat import record_of, serving
@@ -25,6 +24,7 @@ from pgregent.core.types.warmup_status import WarmupStatus
 from pgregent.history.totals import Totals
 from pgregent.ports.postgres import KeptSlots
 from pgregent.stalls.recorder import StallRecorder
+from pgregent.utilities.api_urls import api_address
 
 LOOP_STALE_S = 3.0
 """Seconds without an event after which the main loop counts as dead. Ten come each second."""

@@ -2,7 +2,7 @@
 
 from aiohttp import web
 
-from pgregent.api.client import STALLS_PATH
+from pgregent.api.event_client import STALLS_PATH
 from pgregent.api.node import Node
 from pgregent.api.server import read_routes
 from pgregent.core import codec

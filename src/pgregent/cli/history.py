@@ -8,7 +8,8 @@ from typing import Any
 
 import click
 
-from pgregent.api.client import Statuses, fetch_events, fetch_stalls
+from pgregent.api.client import Statuses
+from pgregent.api.event_client import fetch_events, fetch_stalls
 from pgregent.cli.help_text import Command
 from pgregent.cli.options import FORMATS, format_option, print_rows, print_table
 from pgregent.cli.target import cluster_argument, target_options

@@ -119,7 +119,7 @@ SECTIONS: Mapping[str, Entries] = {
 """The commands, by their heading in `--help` and in the manual."""
 COMMANDS = {name: entry for entries in SECTIONS.values() for name, entry in entries.items()}
 _SELECTS = re.compile(r"-[cd]|--(config|dir)(=|$)")
-_OBJECTS_BETWEEN_COLLECTIONS = 50_000
+_OBJECTS_BETWEEN_COLLECTIONS = 100_000
 _EXIT_BAD_INPUT = 2
 _EXIT_UNAVAILABLE = 1
 

@@ -12,7 +12,8 @@ from rich.live import Live
 from rich.table import Table
 from rich.text import Text
 
-from pgregent.api.client import Statuses, fetch_events
+from pgregent.api.client import Statuses
+from pgregent.api.event_client import fetch_events
 from pgregent.cli.help_text import Command
 from pgregent.cli.list import member_rows
 from pgregent.cli.target import target_options

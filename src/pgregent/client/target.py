@@ -12,13 +12,11 @@ from pathlib import Path
 from pgregent.adapters.peers.keys import derive_keys
 from pgregent.api.client import FORECAST_S, TIMEOUT_S, Statuses, fetch_statuses, with_checked_dcs
 from pgregent.client.variables import CONFIG_VARIABLE, PATRONICTL_VARIABLE
-from pgregent.core.codec import api_address, decode
 from pgregent.core.errors import Refused, Unavailable
-from pgregent.core.types.record import Record
-from pgregent.ports.dcs import Dcs
 from pgregent.ports.keyring import Key
 from pgregent.ports.time_limits import time_limit
 from pgregent.up.cluster_dir import ClusterDir, open_cluster, resolve_dir
+from pgregent.utilities.api_urls import api_address
 lazy from pgregent.agent.open_dcs import keys, open_dcs
 lazy from pgregent.api.tls import anonymous_context, client_context
 lazy from pgregent.config.client import load_client
@@ -26,6 +24,9 @@ lazy from pgregent.config.environment import apply_environment
 lazy from pgregent.config.files import read_document
 lazy from pgregent.config.load import load
 lazy from pgregent.config.schema import AgentConfig
+lazy from pgregent.core.codec import decode
+lazy from pgregent.core.types.record import Record
+lazy from pgregent.ports.dcs import Dcs
 
 INSTALLED_FILE = "/etc/pgregent/agent.yml"
 Agents = Mapping[str, tuple[str, int]]

@@ -62,7 +62,7 @@ from pgregent.config.types import (
 )
 from pgregent.config.yaml_document import NO_EFFECT
 from pgregent.ports.keyring import Secrets
-from pgregent.ports.postgres import BackupBootstrap, ReplicaMethod
+from pgregent.ports.replica_methods import BackupBootstrap, ReplicaMethod
 
 ANY_OTHER = "(any other)"
 _TAG_SIMILARITY = 0.8

@@ -17,7 +17,7 @@ from pgregent.config.schema import ANY_OTHER, AgentConfig
 from pgregent.config.sections.base import all_keys, plain_type, section_in, spellings
 from pgregent.config.types import HostPort
 from pgregent.config.yaml_document import Keys
-from pgregent.ports.postgres import BackupBootstrap, ReplicaMethod
+from pgregent.ports.replica_methods import BackupBootstrap, ReplicaMethod
 from pgregent.utilities.key_names import is_plain_key
 
 _HARMLESS_KEYS = frozenset(

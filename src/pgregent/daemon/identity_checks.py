@@ -9,13 +9,14 @@ from pgregent.agent.patroni_keys.reader import Entries
 from pgregent.api.query_peers import get_json
 from pgregent.config.schema import AgentConfig
 from pgregent.core.cluster.view import is_foreign_register
-from pgregent.core.codec import Keys, api_address, decode
+from pgregent.core.codec import Keys, decode
 from pgregent.core.errors import Refused
 from pgregent.core.types.durable import Durable
 from pgregent.core.types.record import Record
 from pgregent.core.types.register import Register
 from pgregent.migration.decisions.adoption import PatroniState, why_superseded
 from pgregent.postgres.server_config import member_slot_name
+from pgregent.utilities.api_urls import api_address
 
 TIMEOUT_S = 2.0
 

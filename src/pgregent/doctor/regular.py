@@ -17,7 +17,6 @@ from dataclasses import replace
 from pgregent.api.last_checks import RENEW_AFTER_S
 from pgregent.api.node import Node
 from pgregent.config.parse_thread import run_in_parse_thread
-from pgregent.core import codec
 from pgregent.core.types.check_results import CheckResults
 from pgregent.doctor.facts import Cluster
 from pgregent.doctor.member import ExaminedMember
@@ -26,6 +25,7 @@ from pgregent.periodic.runner import Runner
 from pgregent.periodic.work import Plan
 from pgregent.ports.keyring import Key
 from pgregent.ports.time_limits import time_limit
+from pgregent.utilities.api_urls import api_address
 
 FIRST_AFTER_S = 15.0
 """An agent that has just started has more urgent work, and has not yet heard from its peers."""
@@ -104,7 +104,7 @@ class RegularChecks:
         node = self._node
         last = node.last_checks
         last.is_outdated = False
-        agents = {n: at for n, r in node.records.items() if (at := codec.api_address(r.api_url))}
+        agents = {n: at for n, r in node.records.items() if (at := api_address(r.api_url))}
         findings, cluster = await examine_regularly(agents, self._key, self._tls, self._known)
         settings = self._member.settings
         node.checks = CheckResults(

@@ -4,7 +4,7 @@ import asyncio
 from collections.abc import Sequence
 from dataclasses import dataclass
 
-from pgregent.api.client import fetch_events
+from pgregent.api.event_client import fetch_events
 from pgregent.client.target import Target
 from pgregent.history.decisions.entries import PRECISION_MS, Length, length_of
 from pgregent.messages.events import Event

@@ -13,7 +13,7 @@ import aiohttp
 from aiohttp.http import HttpProcessingError
 
 from pgregent.adapters import http
-from pgregent.core.codec import api_address, decode
+from pgregent.core.codec import decode
 from pgregent.core.errors import Refused
 from pgregent.core.routing.route_reports import NUMBER_HEADER, PATH, RouteReport
 from pgregent.entry.connections import dial
@@ -21,6 +21,7 @@ from pgregent.entry.route_feed import REFRESH_S, STALE_AFTER
 from pgregent.gate.cluster import FollowedCluster
 from pgregent.gate.clusters import reports_of
 from pgregent.ports.time_limits import time_limit
+from pgregent.utilities.api_urls import api_address
 from pgregent.utilities.asyncio_tasks import wait_at_most
 
 log = logging.getLogger("pgregent")

@@ -13,7 +13,6 @@ from aiohttp import web
 from pgregent.api.exchange import Endpoint
 from pgregent.api.node import Node
 from pgregent.api.signed.route import Served, signed_route
-from pgregent.core.codec import api_address
 from pgregent.core.errors import Unavailable
 from pgregent.core.types.observation import Problem
 from pgregent.core.types.record import Record
@@ -23,6 +22,7 @@ from pgregent.periodic.work import Plan
 from pgregent.ports.keyring import Key
 from pgregent.postgres.saved import incidents
 from pgregent.postgres.saved.incidents import Incident
+from pgregent.utilities.api_urls import api_address
 
 LOOK_S = 2.0
 REFUSED_PAUSE_S = 60.0

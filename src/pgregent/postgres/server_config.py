@@ -8,7 +8,8 @@ from contextlib import AbstractAsyncContextManager, suppress
 from dataclasses import dataclass, replace
 from pathlib import Path
 
-from pgregent.ports.postgres import BackupBootstrap, ReplicaMethod, Upstream
+from pgregent.ports.postgres import Upstream
+from pgregent.ports.replica_methods import BackupBootstrap, ReplicaMethod
 from pgregent.postgres.connections.sql import Connection, Credentials, Server, session
 from pgregent.postgres.formats.conf_format import HBA_CONF, IDENT_CONF, POSTGRESQL_CONF, Value
 from pgregent.postgres.system.postmaster import listen_address

@@ -14,19 +14,12 @@ from typing import Any, cast
 
 from pgregent.agent.open_dcs import keys
 from pgregent.agent.state_file import StateFile
-from pgregent.api.client import (
-    EVENTS_PATH,
-    Statuses,
-    fetch_stalls,
-    parse_events,
-    why_unsupported,
-    with_checked_dcs,
-)
+from pgregent.api.client import Statuses, why_unsupported, with_checked_dcs
+from pgregent.api.event_client import EVENTS_PATH, fetch_stalls, parse_events
 from pgregent.api.exchange import Endpoint, Reply, parse_answer
 from pgregent.client.target import known_agents, opened_dcs
 from pgregent.config.masking import map_texts
 from pgregent.config.schema import AgentConfig
-from pgregent.core.codec import api_address
 from pgregent.core.errors import Refused, Unavailable
 from pgregent.doctor.dcs_health import DcsHealth
 from pgregent.doctor.examine import examine
@@ -42,6 +35,7 @@ from pgregent.report.logs import EVENT, event_entry
 from pgregent.report.member import Member, all_secrets, read_member
 from pgregent.report.place import Place, is_dcs_file_missing
 from pgregent.stalls.decisions.record import Summary
+from pgregent.utilities.api_urls import api_address
 from pgregent.utilities.json_objects import parse_object
 from pgregent.utilities.threads import start_thread
 

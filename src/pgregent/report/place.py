@@ -20,11 +20,11 @@ from pgregent.client.target import (
 )
 from pgregent.config.client import load_client
 from pgregent.config.schema import AgentConfig
-from pgregent.core.codec import api_address
 from pgregent.core.errors import Refused, Unavailable
 from pgregent.ports.time_limits import time_limit
 from pgregent.report.member import Member, configured_member
 from pgregent.up.cluster_dir import ClusterDir
+from pgregent.utilities.api_urls import api_address
 from pgregent.utilities.threads import start_thread
 
 DISK_S = 2.0

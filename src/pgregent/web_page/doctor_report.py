@@ -15,8 +15,8 @@ from aiohttp import web
 from pgregent.api.node import Node
 from pgregent.api.responses import json_errors
 from pgregent.api.shared import Shared
-from pgregent.core import codec
 from pgregent.ports.keyring import Key
+from pgregent.utilities.api_urls import api_address
 
 FRESH_S = 10.0
 """Seconds for which all requests get the same report."""
@@ -38,7 +38,7 @@ async def _public_report(node: Node, key: Key, tls: ssl.SSLContext | None) -> di
     from pgregent.doctor.public import public_report
     from pgregent.web_page.resources import resources
 
-    agents = {n: at for n, r in node.records.items() if (at := codec.api_address(r.api_url))}
+    agents = {n: at for n, r in node.records.items() if (at := api_address(r.api_url))}
     findings, cluster = await examine_regularly(agents, key, tls, {})
     return {
         **asdict(public_report(node.scope, findings, cluster)),

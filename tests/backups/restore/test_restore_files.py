@@ -13,7 +13,8 @@ from pgregent.backups.repositories.base_backups import BaseBackups
 from pgregent.backups.restore import carried_files, ownership, sources, workspace
 from pgregent.backups.restore.request import RestoreRequest
 from pgregent.core.errors import Refused
-from pgregent.ports.postgres import BackupBootstrap, ReplicaMethod, Upstream
+from pgregent.ports.postgres import Upstream
+from pgregent.ports.replica_methods import BackupBootstrap, ReplicaMethod
 from pgregent.postgres.datadir import replica_method
 from pgregent.postgres.formats import conf_format
 from pgregent.postgres.pgbackrest.programs import SCRATCH_PREFIX

@@ -10,7 +10,7 @@ from pgregent.backups.restore import ownership
 from pgregent.backups.restore.service import update_stanza
 from pgregent.core.errors import Refused
 from pgregent.core.types.register import Incarnation, Restore
-from pgregent.ports.postgres import ReplicaMethod
+from pgregent.ports.replica_methods import ReplicaMethod
 from pgregent.postgres.conf import own_archive
 from pgregent.postgres.connections import sql
 from pgregent.postgres.datadir import clone, inherited_archive, swap

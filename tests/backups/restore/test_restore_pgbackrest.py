@@ -8,7 +8,7 @@ from dataclasses import replace
 import pytest
 
 from pgregent.backups.restore import workspace
-from pgregent.ports.postgres import BackupBootstrap, ReplicaMethod
+from pgregent.ports.replica_methods import BackupBootstrap, ReplicaMethod
 from tests.backups.restore.restores import ROWS, Site
 from tests.rigs.postgresql import pg
 from tests.rigs.postgresql.members import SMALL, Members

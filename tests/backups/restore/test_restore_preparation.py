@@ -11,7 +11,7 @@ import pytest
 
 from pgregent.backups.restore import prepare, workspace
 from pgregent.core.errors import Refused
-from pgregent.ports.postgres import BackupBootstrap, ReplicaMethod
+from pgregent.ports.replica_methods import BackupBootstrap, ReplicaMethod
 from pgregent.postgres.connections import sql
 from pgregent.postgres.datadir import recovery
 from pgregent.utilities.atomic_files import write_file

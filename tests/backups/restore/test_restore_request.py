@@ -14,7 +14,7 @@ from pgregent.backups.restore.prepare import judge_databases
 from pgregent.backups.restore.request import RestoreRequest
 from pgregent.core.errors import Refused
 from pgregent.messages.json_format import Malformed, read_request
-from pgregent.ports.postgres import BackupBootstrap, ReplicaMethod
+from pgregent.ports.replica_methods import BackupBootstrap, ReplicaMethod
 from pgregent.postgres.server_config import ServerConfig
 from tests.backups.decisions.facts import backup
 from tests.rigs.refusals import refused

@@ -31,7 +31,7 @@ from pgregent.backups.restore.service import RestoreService
 from pgregent.backups.restore.workspace import Prepared
 from pgregent.core.state import State
 from pgregent.core.types.observation import PgState, Postgres
-from pgregent.ports.postgres import BackupBootstrap, ReplicaMethod
+from pgregent.ports.replica_methods import BackupBootstrap, ReplicaMethod
 from pgregent.postgres.conf.auto_conf import parse_settings
 from pgregent.postgres.connections import sql
 from pgregent.postgres.server_config import ServerConfig

@@ -11,7 +11,7 @@ import pytest
 
 from pgregent.config.load import check_config
 from pgregent.core.errors import Refused, Unavailable
-from pgregent.ports.postgres import BackupBootstrap, ReplicaMethod
+from pgregent.ports.replica_methods import BackupBootstrap, ReplicaMethod
 from pgregent.postgres.conf import access_files, dry_run, logging_collector
 from pgregent.postgres.connections import sql
 from pgregent.postgres.datadir import clone, replica_method, swap

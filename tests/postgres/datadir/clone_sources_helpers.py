@@ -1,6 +1,6 @@
 """Helpers that test_clone_sources.py shares with other tests."""
 
-from pgregent.ports.postgres import ReplicaMethod
+from pgregent.ports.replica_methods import ReplicaMethod
 from pgregent.postgres.server import LocalServer
 from tests.rigs.postgresql.members import shown
 

@@ -9,7 +9,8 @@ import pytest
 
 from pgregent.core.errors import Refused
 from pgregent.periodic.runner import Runner
-from pgregent.ports.postgres import ReplicaMethod, Upstream
+from pgregent.ports.postgres import Upstream
+from pgregent.ports.replica_methods import ReplicaMethod
 from pgregent.postgres.datadir import clone, dynamic_copy, replica_method, swap
 from pgregent.postgres.datadir.repair import directory as repaired
 from pgregent.postgres.datadir.replacement import Replacement

@@ -9,7 +9,8 @@ import pytest
 
 from pgregent.core.errors import Refused
 from pgregent.core.reasons import REWIND_NOT_BEGUN
-from pgregent.ports.postgres import ReplicaMethod, Upstream
+from pgregent.ports.postgres import Upstream
+from pgregent.ports.replica_methods import ReplicaMethod
 from pgregent.postgres.datadir import pg_rewind, recovery, replica_method, rewind_wal, swap
 from pgregent.postgres.datadir.repair import directory
 from pgregent.postgres.datadir.source_version import other_bin_dir

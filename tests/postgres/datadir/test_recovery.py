@@ -10,7 +10,7 @@ from pathlib import Path
 import pytest
 
 from pgregent.core.errors import Refused
-from pgregent.ports.postgres import BackupBootstrap, ReplicaMethod
+from pgregent.ports.replica_methods import BackupBootstrap, ReplicaMethod
 from pgregent.postgres.connections import sql
 from pgregent.postgres.datadir import clone, dynamic_copy, from_backup, recovery
 from pgregent.postgres.datadir.recovery import Recovered, Recovery

@@ -8,7 +8,7 @@ from pathlib import Path
 import pytest
 
 from pgregent.core.errors import Refused
-from pgregent.ports.postgres import ReplicaMethod
+from pgregent.ports.replica_methods import ReplicaMethod
 from pgregent.postgres.datadir import clone
 from pgregent.postgres.datadir.repair import directory
 from pgregent.postgres.datadir.repair.steps import Repair

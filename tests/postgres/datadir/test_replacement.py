@@ -8,7 +8,8 @@ from pathlib import Path
 
 import pytest
 
-from pgregent.ports.postgres import ReplicaMethod, Upstream
+from pgregent.ports.postgres import Upstream
+from pgregent.ports.replica_methods import ReplicaMethod
 from pgregent.postgres.conf import first_hba, tls_files
 from pgregent.postgres.datadir import clone, replacement, restore_without_primary, swap
 from pgregent.postgres.datadir.repair import directory

@@ -12,7 +12,8 @@ import pytest
 
 from pgregent.core.errors import Refused
 from pgregent.core.synchronous.sync_sets import placeholder_names
-from pgregent.ports.postgres import ReplicaMethod, Upstream
+from pgregent.ports.postgres import Upstream
+from pgregent.ports.replica_methods import ReplicaMethod
 from pgregent.postgres.connections import sql
 from pgregent.postgres.datadir import clone, room
 from pgregent.postgres.queries import sizes

@@ -2,7 +2,7 @@
 
 from dataclasses import replace
 
-from pgregent.ports.postgres import ReplicaMethod
+from pgregent.ports.replica_methods import ReplicaMethod
 from pgregent.postgres.pgbackrest.stanza import read_stanza
 from pgregent.postgres.process import tools
 from pgregent.postgres.server import LocalServer

@@ -7,7 +7,8 @@ from pathlib import Path
 import pytest
 
 from pgregent.core.errors import Refused
-from pgregent.ports.postgres import ReplicaMethod, Upstream
+from pgregent.ports.postgres import Upstream
+from pgregent.ports.replica_methods import ReplicaMethod
 from pgregent.postgres.datadir import backup_check
 from pgregent.postgres.pgbackrest import delta_restore, replica_backup
 from pgregent.postgres.pgbackrest.command_line import is_restore

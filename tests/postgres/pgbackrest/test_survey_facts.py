@@ -14,7 +14,7 @@ from pgregent.backups import runs, take
 from pgregent.backups.decisions import backup_plan
 from pgregent.core.errors import Refused, Unavailable
 from pgregent.core.types.backup_status import BackupStatus
-from pgregent.ports.postgres import ReplicaMethod
+from pgregent.ports.replica_methods import ReplicaMethod
 from pgregent.postgres.archive import saved_state
 from pgregent.postgres.archive.saved_state import ArchiveState
 from pgregent.postgres.datadir import backup_check

@@ -9,7 +9,7 @@ from pgregent.backups.repositories.repository import Repository
 from pgregent.backups.repositories.stanza_backups import StanzaBackups
 from pgregent.backups.restore.request import RestoreRequest
 from pgregent.core.errors import Refused
-from pgregent.ports.postgres import BackupBootstrap
+from pgregent.ports.replica_methods import BackupBootstrap
 from pgregent.postgres.archive.lookup import archive_directory
 from pgregent.postgres.pgbackrest import calls as pgbackrest
 from pgregent.postgres.pgbackrest.command_line import call_in

@@ -14,7 +14,7 @@ from pgregent.config.schema import ANY_OTHER, AgentConfig
 from pgregent.config.sections.base import spellings
 from pgregent.config.shown_values import passwords_in
 from pgregent.config.yaml_document import NO_EFFECT, Document, Keys, dotted
-from pgregent.ports.postgres import BackupBootstrap, ReplicaMethod
+from pgregent.ports.replica_methods import BackupBootstrap, ReplicaMethod
 from pgregent.postgres.conf import first_hba, hosts_file
 from pgregent.postgres.server_config import DEFAULT_PARAMETERS, FIXED_PARAMETERS, cluster_defaults
 from pgregent.utilities.parameter_names import CLUSTER_WIDE

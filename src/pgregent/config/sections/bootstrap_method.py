@@ -7,7 +7,7 @@ from typing import Any, cast
 from pgregent.config.sections.replica_methods import command_arguments
 from pgregent.config.types import parameter_text
 from pgregent.config.yaml_document import HARMLESS, NO_EFFECT, Document, Keys, display_value
-from pgregent.ports.postgres import BackupBootstrap, ReplicaMethod
+from pgregent.ports.replica_methods import BackupBootstrap, ReplicaMethod
 from pgregent.utilities.parameter_names import RECOVERY_TARGETS
 
 _KEY: Keys = ("bootstrap", "method")

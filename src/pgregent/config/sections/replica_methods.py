@@ -7,7 +7,7 @@ from typing import Annotated, Any, cast
 from pydantic import PlainValidator
 
 from pgregent.config.yaml_document import Document, Keys
-from pgregent.ports.postgres import ReplicaMethod
+from pgregent.ports.replica_methods import ReplicaMethod
 
 KEY = "create_replica_methods"
 _OWN: Keys = ("postgresql",)

@@ -9,7 +9,8 @@ import logging
 from pathlib import Path
 
 from pgregent.core.errors import Refused
-from pgregent.ports.postgres import ReplicaMethod, Upstream
+from pgregent.ports.postgres import Upstream
+from pgregent.ports.replica_methods import ReplicaMethod
 from pgregent.postgres.datadir import room
 from pgregent.postgres.pgbackrest import replica_backup
 from pgregent.postgres.pgbackrest.command_line import is_restore, options

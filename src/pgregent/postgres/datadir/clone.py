@@ -14,7 +14,8 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from pgregent.core.errors import Refused, Unavailable
-from pgregent.ports.postgres import Donor, ReplicaMethod, Upstream
+from pgregent.ports.postgres import Donor, Upstream
+from pgregent.ports.replica_methods import ReplicaMethod
 from pgregent.postgres.conf.passfile import prepare_tools_login
 from pgregent.postgres.connections import sql
 from pgregent.postgres.datadir import matching_programs, replica_method, room

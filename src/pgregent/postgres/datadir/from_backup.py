@@ -17,7 +17,7 @@ from pgregent.core.errors import Refused
 from pgregent.core.types.observation import Problem
 from pgregent.core.types.problem_kinds import SUBSCRIPTION_DISABLED
 from pgregent.core.wal.skipped_timelines import AFTER_RESTORE_ELSEWHERE, last_skipped_by_restore
-from pgregent.ports.postgres import BackupBootstrap
+from pgregent.ports.replica_methods import BackupBootstrap
 from pgregent.postgres.archive import lookup, restore_command
 from pgregent.postgres.conf import auto_conf
 from pgregent.postgres.datadir import (

@@ -12,7 +12,8 @@ from functools import partial
 from pathlib import Path
 
 from pgregent.core.errors import Refused
-from pgregent.ports.postgres import ReplicaMethod, Upstream
+from pgregent.ports.postgres import Upstream
+from pgregent.ports.replica_methods import ReplicaMethod
 from pgregent.postgres.archive import restore_command
 from pgregent.postgres.datadir import backup_check, own_files
 from pgregent.postgres.formats import conf_format

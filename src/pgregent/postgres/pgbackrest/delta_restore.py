@@ -9,7 +9,8 @@ from collections.abc import Sequence
 from dataclasses import dataclass, replace
 from pathlib import Path
 
-from pgregent.ports.postgres import ReplicaMethod, Upstream
+from pgregent.ports.postgres import Upstream
+from pgregent.ports.replica_methods import ReplicaMethod
 from pgregent.postgres.pgbackrest import replica_backup
 from pgregent.postgres.pgbackrest.command_line import call_in, without
 from pgregent.postgres.pgbackrest.decisions.stanzas import ListedBackup, Tablespace

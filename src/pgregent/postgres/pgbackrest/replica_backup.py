@@ -6,7 +6,8 @@ from contextlib import contextmanager, suppress
 from dataclasses import replace
 
 from pgregent.core.errors import Refused, Unavailable
-from pgregent.ports.postgres import ReplicaMethod, Upstream
+from pgregent.ports.postgres import Upstream
+from pgregent.ports.replica_methods import ReplicaMethod
 from pgregent.ports.time_limits import time_limit
 from pgregent.postgres.archive.restore_command import primary_session
 from pgregent.postgres.conf import wal_sizes

@@ -13,7 +13,6 @@ from pgregent.api.exchange import Endpoint
 from pgregent.api.node import Node
 from pgregent.api.signed.route import Served, signed_route
 from pgregent.config.dynamic import Dcs
-from pgregent.core.codec import api_address
 from pgregent.core.errors import Unavailable
 from pgregent.core.replacement import (
     after_notice,
@@ -38,6 +37,7 @@ from pgregent.standby_cluster.replacement.messages import (
 )
 from pgregent.standby_cluster.replacement.second_sites import SecondSites
 from pgregent.utilities import state_files
+from pgregent.utilities.api_urls import api_address
 from pgregent.utilities.atomic_files import remove_file
 
 FILE = "replacement.json"

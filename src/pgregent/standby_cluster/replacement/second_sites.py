@@ -7,7 +7,6 @@ from pathlib import Path
 from ssl import SSLContext
 
 from pgregent.api.exchange import Endpoint, parse_answer
-from pgregent.core.codec import api_address
 from pgregent.core.errors import Refused, Unavailable
 from pgregent.core.state.agent import SecondSite
 from pgregent.core.types.replacement import Replacement
@@ -19,6 +18,7 @@ from pgregent.standby_cluster.replacement.messages import (
     ReplacementNoted,
 )
 from pgregent.utilities import state_files
+from pgregent.utilities.api_urls import api_address
 
 FILE = "second-sites.json"
 """In the state directory. It has a list of its agents' URLs for each standby cluster."""

@@ -2,7 +2,8 @@
 
 import time
 
-from pgregent.ports.postgres import ReplicaMethod, Upstream
+from pgregent.ports.postgres import Upstream
+from pgregent.ports.replica_methods import ReplicaMethod
 from pgregent.postgres.pgbackrest import delta_restore
 from pgregent.postgres.pgbackrest.delta_restore import Choice
 from pgregent.postgres.server_config import ServerConfig

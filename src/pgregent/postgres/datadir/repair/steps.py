@@ -8,7 +8,8 @@ from dataclasses import replace
 from pathlib import Path
 
 from pgregent.core.errors import Refused
-from pgregent.ports.postgres import ReplicaMethod, Upstream
+from pgregent.ports.postgres import Upstream
+from pgregent.ports.replica_methods import ReplicaMethod
 from pgregent.postgres.archive import restore_command
 from pgregent.postgres.conf import tls_files
 from pgregent.postgres.conf.passfile import prepare_tools_login
@@ -67,9 +68,15 @@ class Repair:
         role = config.replication.for_replication()
         async with sql.session(server, role, timeout=_LOGIN_TIMEOUT_S, dbname="replication"):
             pass
-        await own_files.require_startable(config)
-        await _try_tablespaces(config, source)
-        can_update = not basebackup and await _can_update(config, source, self._backups)
+        # The member is stopped already, so the repository is surveyed during the trials.
+        survey = asyncio.create_task(_can_update(config, source, self._backups, basebackup))
+        try:
+            await own_files.require_startable(config)
+            await _try_tablespaces(config, source)
+            can_update = await survey
+        finally:
+            survey.cancel()
+            await asyncio.gather(survey, return_exceptions=True)
         if not can_update:
             await room.check(config, source, replaced=tablespaces.real_data_dir(config))
         if kept := await own_wal.save_diverged(config, source, may_be_only_copy=may_be_only_copy):
@@ -148,9 +155,11 @@ def _updating_method(config: ServerConfig) -> ReplicaMethod | None:
     return next(listed, None) or delta_restore.method_of(config.restore_command)
 
 
-async def _can_update(config: ServerConfig, source: Upstream, backups: BackupChooser) -> bool:
+async def _can_update(
+    config: ServerConfig, source: Upstream, backups: BackupChooser, basebackup: bool
+) -> bool:
     """Whether a method can be expected to update the files. Raises Refused if that is unknown."""
-    if (method := _updating_method(config)) is None:
+    if basebackup or (method := _updating_method(config)) is None:
         return False
     async with config.remote_session(source) as conn:
         status = await status_queries.observe(conn)
