@@ -18,7 +18,8 @@ from pgregent.messages.status import Status
 
 _TIMEOUT_S = 60.0
 """Seconds to wait for a new primary, in addition to the old primary's lease."""
-_POLL_S = 0.05
+_POLL_S = 0.25
+"""Each poll holds up every agent for about 5 ms, while clients wait for the new primary."""
 
 
 def is_asynchronous_election(statuses: Statuses) -> bool:
