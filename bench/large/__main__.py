@@ -24,6 +24,7 @@ from bench.large.bare import Bare
 from bench.large.cluster import LargeCluster
 from bench.large.data import DATABASES, GB, Data, ManyBytes, ManyTables
 from bench.large.operations import Operations
+from bench.large.rejoining import back_up
 from bench.large.results import Column, Results, Rounds, read
 from bench.large.steps import LIMIT_S, Figures, Steps, run_program
 from bench.tables import describe_machine, print_progress, show_logs_on_failure
@@ -124,6 +125,8 @@ def _measure(
             run_program(*cluster.pgbackrest(primary), "stanza-create", cwd=cluster.work_dir)
             with _announced(f"{column.label}: building"):
                 data.build(cluster.superuser(primary), tenths)
+                # Until there is a backup, new agents read the repository every few seconds.
+                back_up(cluster.pgbackrest(primary), cluster.work_dir)
                 operations.settle()
             steps = operations.steps
             if given.timelines:
