@@ -10,7 +10,8 @@ help:
 	@echo "make up             run a three-node cluster on this machine (Ctrl-C stops it)"
 	@echo "make test           run the quick tests, which need neither root nor installed programs"
 	@echo "make test-all       run the tests that have not passed on this source, of all areas or one (AREA=backups);"
-	@echo "                    installs packages, as root or by sudo (LIST=1 only says what is left; AGAIN=1 runs all)"
+	@echo "                    installs packages, as root or by sudo (LIST=1 only says what is left; AGAIN=1 runs all;"
+	@echo "                    FULL=1 runs each test with all its versions and stores; TIMES=1 updates tests/times.csv)"
 	@echo "make test-changed   run the tests of the packages that have changed, the quickest first (SINCE=origin/main)"
 	@echo "make bugs           plant bugs in a package, and list those that no test catches (PACKAGE=gate; BUGS=--help)"
 	@echo "make check          check lint, types, import rules, the workflow, and the manual's links, commands and words"
@@ -122,7 +123,8 @@ test: $(VENV)/.installed-test
 	@$(BIN)/pytest --suite quick -n 3 --dist loadfile --no-loadscope-reorder $(PYTEST)
 
 AREA = all
-SELECTION = --suite $(AREA) $(if $(LIST),--list) $(if $(AGAIN),--again) $(PYTEST)
+SELECTION = --suite $(AREA) $(if $(LIST),--list) $(if $(AGAIN),--again) \
+	$(if $(FULL),--full) $(if $(TIMES),--save-times) $(PYTEST)
 test-all: dev
 	@.ci/test-all $(SELECTION)
 

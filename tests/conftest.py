@@ -13,6 +13,7 @@ sys.path.insert(0, str(ROOT))
 
 pytest_plugins = [
     "tests.rigs.suites.selection",  # Before those that import it.
+    "tests.rigs.suites.cpu_time",
     "tests.rigs.suites.event_loops",
     "tests.rigs.suites.isolation",
     "tests.rigs.suites.newest",

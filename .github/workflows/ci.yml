@@ -65,7 +65,7 @@ jobs:
       #   cp               git refuses a checkout of another user
       - name: Run the tests on Debian 12, with Python 3.15
         env:
-          COMMAND: ${{ matrix.area && format('make test-all AREA={0}', matrix.area) || '.ci/run' }}
+          COMMAND: ${{ matrix.area && format('make test-all AREA={0} FULL=1', matrix.area) || '.ci/run' }}
         run: |
           docker run --rm --privileged --cgroupns host --init --env CI --env LANG=C.UTF-8 \
             --volume /dev:/dev --volume /tmp --volume /var/tmp --volume /var/lib/docker \

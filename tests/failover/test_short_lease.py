@@ -25,7 +25,11 @@ from tests.rigs.cluster.leases import short_lease_standbys
 from tests.rigs.cluster.processes import send
 from tests.rigs.waiting import LIMIT_S, until
 
-pytestmark = [pytest.mark.timing, pytest.mark.needs("namespaces", "etcd", "haproxy")]
+pytestmark = [
+    pytest.mark.timing,
+    pytest.mark.needs("namespaces", "etcd", "haproxy"),
+    pytest.mark.rotates("clusters"),
+]
 
 SIZES = [
     pytest.param((3,), id="3"),

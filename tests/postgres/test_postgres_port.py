@@ -21,7 +21,7 @@ from tests.rigs.cluster.servers import bin_dir_of
 from tests.rigs.postgresql.trio import Trio, Write, any_of, fake_trio, label, real_trio
 from tests.rigs.suites.postgresql import on
 
-pytestmark = pytest.mark.postgresql(14)
+pytestmark = [pytest.mark.postgresql(14), pytest.mark.rotates("trio")]
 
 SEEDS = range(8)
 NOBODY = placeholder_names()

@@ -23,7 +23,7 @@ from tests.backups.paths.table import (
     every_path,
 )
 
-pytestmark = pytest.mark.postgresql(15)
+pytestmark = [pytest.mark.postgresql(15), pytest.mark.rotates("pgbackrest")]
 
 
 class TestNoUsableBackup:

@@ -19,7 +19,7 @@ from tests.backups.paths.table import (
 )
 from tests.rigs.waiting import until
 
-pytestmark = pytest.mark.postgresql(15)
+pytestmark = [pytest.mark.postgresql(15), pytest.mark.rotates("pgbackrest")]
 IS_LOCKED = 50
 
 

@@ -32,7 +32,7 @@ from tests.rigs.cluster.nodes import execute
 from tests.rigs.cluster.plain import PlainCluster
 from tests.rigs.suites.postgresql import reachable
 
-pytestmark = pytest.mark.postgresql(15)
+pytestmark = [pytest.mark.postgresql(15), pytest.mark.rotates("pgbackrest")]
 SAME_AS_COPY = "It makes its copy with the code of `restore --copy`, and removes it at once."
 
 

@@ -22,7 +22,7 @@ from tests.backups.paths.table import (
 from tests.rigs.hosts.page import DOCS
 from tests.rigs.waiting import until
 
-pytestmark = pytest.mark.postgresql(15)
+pytestmark = [pytest.mark.postgresql(15), pytest.mark.rotates("pgbackrest")]
 
 
 def flaws(production: Production) -> list[str]:

@@ -24,7 +24,7 @@ from tests.backups.paths.table import (
 )
 from tests.rigs.waiting import until
 
-pytestmark = pytest.mark.postgresql(15)
+pytestmark = [pytest.mark.postgresql(15), pytest.mark.rotates("pgbackrest")]
 
 
 def _production(bin_dir: Path, pgbackrest: str, *, has_script: bool) -> Iterator[Production]:

@@ -29,6 +29,8 @@ from tests.rigs.api.members import node, primary, standby
 from tests.rigs.suites.stores import each_store
 from tests.rigs.waiting import LIMIT_S, eventually
 
+pytestmark = pytest.mark.rotates("world")
+
 KEY = "/service/demo/failover"
 
 

@@ -50,6 +50,8 @@ from tests.rigs.dcs import etcd_servers
 from tests.rigs.suites.stores import each_store
 from tests.rigs.waiting import LIMIT_S, eventually
 
+pytestmark = pytest.mark.rotates("world")
+
 BASE = "/service/demo"
 KEYS = Keys(f"{BASE}/pgregent")
 NEXT_TERM = replace(

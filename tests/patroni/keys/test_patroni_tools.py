@@ -24,7 +24,7 @@ from tests.rigs.dcs import etcd_servers, zookeeper_servers
 from tests.rigs.suites.stores import each_store
 from tests.rigs.waiting import until
 
-pytestmark = pytest.mark.needs("haproxy")
+pytestmark = [pytest.mark.needs("haproxy"), pytest.mark.rotates("patronis")]
 
 SCOPE = "my_cluster"
 BASE = f"/service/{SCOPE}"

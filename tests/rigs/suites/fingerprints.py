@@ -6,6 +6,7 @@ from collections.abc import Callable, Iterator
 from functools import cache
 from pathlib import Path, PurePosixPath
 
+from tests.rigs.suites import times
 from tests.rigs.suites.areas import area_of, folder_of
 
 SOURCE = "src/pgregent/"
@@ -36,6 +37,7 @@ class Fingerprints:
         self._contents = {
             path.relative_to(root).as_posix(): hashlib.sha256(path.read_bytes()).digest()
             for path in sorted(_files(root))
+            if path != root / times.FILE
         }
         self._shared = self._digest(lambda path: not is_test_file(path))
         self._of_area = cache(lambda area: self._digest(lambda path: belongs_to(area, path)))

@@ -17,8 +17,9 @@ from tests.rigs import conda
 from tests.rigs.suites.fingerprints import Fingerprints
 
 _TABLE = """
-    CREATE TABLE IF NOT EXISTS results (
-        variant, test, passed, ended, seconds, checkout, package, PRIMARY KEY (variant, test))
+    CREATE TABLE IF NOT EXISTS tests (
+        variant, test, passed, ended, seconds, cpu_seconds, checkout, package,
+        PRIMARY KEY (variant, test))
 """
 _BUSY_S = 60.0
 
@@ -31,6 +32,8 @@ class Entry:
     ended: float
     seconds: float
     """The time of the test, with its set-up and teardown."""
+    cpu_seconds: float | None = None
+    """None unless the run had `--cpu-time`."""
     checkout: str
     package: str
     """The two fingerprints of the test's file when pytest started."""
@@ -52,8 +55,8 @@ def variant_of(config: pytest.Config) -> str:
 
 def read(root: Path, variant: str) -> dict[str, Entry]:
     """Return the entries by node id."""
-    columns = ("passed", "ended", "seconds", "checkout", "package")
-    query = f"SELECT test, {', '.join(columns)} FROM results WHERE variant = ?"
+    columns = ("passed", "ended", "seconds", "cpu_seconds", "checkout", "package")
+    query = f"SELECT test, {', '.join(columns)} FROM tests WHERE variant = ?"
     with closing(_connect(root)) as database:
         rows = database.execute(query, [variant])
         return {test: Entry(**dict(zip(columns, row, strict=True))) for test, *row in rows}
@@ -87,11 +90,12 @@ class _Recorder:
             passed=was_called and not any(one.failed for one in reports),
             ended=time.time(),
             seconds=sum(one.duration for one in reports),
+            cpu_seconds=dict(report.user_properties).get("cpu_seconds"),
             checkout=self._fingerprints.of_checkout(file),
             package=self._fingerprints.of_package(file),
         )
         row = (self._variant, report.nodeid, *astuple(entry))
-        self._database.execute("REPLACE INTO results VALUES (?, ?, ?, ?, ?, ?, ?)", row)
+        self._database.execute("REPLACE INTO tests VALUES (?, ?, ?, ?, ?, ?, ?, ?)", row)
         if report.when == "teardown":
             del self._reports[report.nodeid]
 

@@ -20,8 +20,8 @@ from unittest.mock import patch
 
 import pytest
 
-from tests.rigs.suites import backlog, install, only, record, selection
-from tests.rigs.suites.backlog import Case
+from tests.rigs.suites import backlog, install, only, record, rotation, selection, times
+from tests.rigs.suites.backlog import Case, Durations
 from tests.rigs.suites.fingerprints import Fingerprints
 from tests.rigs.suites.standard import Standard, changed_since
 
@@ -36,19 +36,29 @@ class _Collection:
     cases: list[Case] = field(default_factory=list[Case])
     variant: str = ""
     left_out: dict[str, int] = field(default_factory=dict[str, int])
+    incomplete_files: set[str] = field(default_factory=set[str])
+
+    def pytest_deselected(self, items: Sequence[pytest.Item]) -> None:
+        self.incomplete_files.update(item.nodeid.partition("::")[0] for item in items)
 
     def pytest_collection_finish(self, session: pytest.Session) -> None:
         self.variant = record.variant_of(session.config)
         self.left_out = session.config.stash[selection.LEFT_OUT]
-        self.cases = [
-            Case(
-                id=item.nodeid,
-                is_quick=selection.is_quick(item),
-                runs_alone=item.get_closest_marker("timing") is not None,
-                needs=frozenset(selection.needs_of(item)),
-            )
-            for item in session.items
-        ]
+        self.cases = [_case_of(item) for item in session.items]
+
+
+def _case_of(item: pytest.Item) -> Case:
+    is_quick = selection.is_quick(item)
+    subject, choices = rotation.rotated_by(item)
+    return Case(
+        id=item.nodeid,
+        is_quick=is_quick,
+        runs_alone=item.get_closest_marker("timing") is not None,
+        needs=frozenset(selection.needs_of(item)),
+        subject=subject,
+        # A quick case has a stand-in for the server, and so does not replace the others.
+        choices=frozenset() if is_quick else choices,
+    )
 
 
 def _collect(options: Sequence[str]) -> _Collection:
@@ -108,12 +118,16 @@ def _arguments() -> tuple[argparse.Namespace, list[str]]:
     add = parser.add_argument
     add("--again", action="store_true", help="also run the tests that have passed")
     add("--changed", action="store_true", help="repeat a test only if its own package has changed")
+    add("--full", action="store_true", help="run each test with all its versions and stores")
+    add("--save-times", action="store_true", help=f"measure CPU times, and update {times.FILE}")
     add("--since", metavar="COMMIT", help="assume that tests without a record passed on COMMIT")
     add("--list", action="store_true", help="only say what is left")
     given, options = parser.parse_known_args()
     if given.since and not given.changed:
         parser.error("--since goes with --changed: use `make test-changed SINCE=COMMIT`")
-    return given, options
+    if given.save_times and given.full:
+        parser.error(f"{times.FILE} has the times of a run without FULL=1")
+    return given, [*options, "--cpu-time"] if given.save_times else options
 
 
 def main() -> int:
@@ -131,13 +145,18 @@ def main() -> int:
         changed_files=changed_files,
     )
     found = _collect(options)
+    cases = found.cases if given.full else rotation.chosen(found.cases)
+    if rotated := len(found.cases) - len(cases):
+        found.left_out["with a further version or store, which FULL=1 runs"] = rotated
 
     def report() -> list[Case]:
         entries = record.read(root, found.variant)
-        left = standard.left_of(found.cases, entries)
-        lines = backlog.describe(left, entries) if left else ["No selected test is left to run."]
-        if done := len(found.cases) - len(left):
-            lines.append(f"{done} of the {len(found.cases)} selected tests need not run again.")
+        durations = Durations(record=entries, times=times.read(root))
+        # Long files at the end would leave the other workers idle.
+        left = durations.ordered(standard.left_of(cases, entries), longest_first=not given.changed)
+        lines = durations.describe(left) if left else ["No selected test is left to run."]
+        if done := len(cases) - len(left):
+            lines.append(f"{done} of the {len(cases)} selected tests need not run again.")
         lines += (f"Left out: {count} {why}." for why, count in sorted(found.left_out.items()))
         print("\n".join(lines), flush=True)
         return left
@@ -151,6 +170,10 @@ def main() -> int:
     if code := install.provide(needs | {"newest"} if "--newest" in options else needs):
         return code
     code = _run(left, options, timers_first=not given.changed)
+    if given.save_times:
+        whole = [case for case in cases if case.file not in found.incomplete_files]
+        measured = backlog.measured(whole, record.read(root, found.variant))
+        times.write(root, times.read(root) | measured)
     if report() and not code:
         print("The checkout has changed during the run: repeat the command.")
         return 1

@@ -109,6 +109,7 @@ def pytest_addoption(parser: pytest.Parser) -> None:
 
 def pytest_configure(config: pytest.Config) -> None:
     config.addinivalue_line("markers", f"needs(*names): what the test needs of {', '.join(NEEDS)}")
+    config.addinivalue_line("markers", "rotates(*parameters): one of their values is enough")
     for name, meaning in _MARKS.items():
         config.addinivalue_line("markers", f"{name}: {meaning}")
     config.stash[LEFT_OUT] = {}

@@ -31,9 +31,8 @@ class Standard:
     """What differs from a commit on which the tests without a record are assumed to have passed."""
 
     def left_of(self, cases: Sequence[Case], record: Mapping[str, Entry]) -> list[Case]:
-        """Return the tests that have to run, in their order."""
-        left = backlog.left_of(cases, record, lambda case: self._is_met(case, record.get(case.id)))
-        return backlog.quickest_first(left, record) if self.only_packages else left
+        """Return the tests that have to run."""
+        return backlog.left_of(cases, record, lambda case: self._is_met(case, record.get(case.id)))
 
     def packages_without_tests(self) -> list[str]:
         """Return the changed packages that no area is named after."""

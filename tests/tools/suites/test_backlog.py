@@ -1,10 +1,13 @@
 """The record gives the order and the time of the tests that are left."""
 
+from dataclasses import replace
+
 import pytest
 
-from tests.rigs.suites.backlog import Case, estimate, quickest_first
+from tests.rigs.suites.backlog import Case, Durations, measured
 from tests.rigs.suites.fingerprints import belongs_to
 from tests.rigs.suites.record import Entry
+from tests.rigs.suites.times import FileTime
 
 
 def took(**seconds: float) -> dict[str, Entry]:
@@ -20,19 +23,35 @@ def test_the_quickest_files_come_first_and_keep_their_tests_in_order() -> None:
     cases = [Case(id=name) for name in record]
     cases.append(Case(id="new::slow", needs=frozenset({"etcd"})))
     cases.append(Case(id="other::quick", is_quick=True))
-    order = [case.id for case in quickest_first(cases, record)]
+    order = [case.id for case in Durations(record=record).ordered(cases, longest_first=False)]
     assert order == ["other::quick", "c::1", "b::1", "b::2", "a::1", "new::slow"]
 
 
 def test_files_run_side_by_side_except_tests_of_timers() -> None:
     record = took(a1=60, b1=60, c1=60, d1=60, e1=60, f1=60)
-    assert estimate([Case(id=name) for name in record], record) == 120
-    assert estimate([Case(id=name, runs_alone=True) for name in record], record) == 360
+    assert Durations(record=record).estimate([Case(id=name) for name in record]) == 120
+    alone = [Case(id=name, runs_alone=True) for name in record]
+    assert Durations(record=record).estimate(alone) == 360
 
 
 def test_a_run_takes_at_least_as_long_as_its_longest_file() -> None:
     record = took(a1=300, a2=300, b1=1)
-    assert estimate([Case(id=name) for name in record], record) == 600
+    assert Durations(record=record).estimate([Case(id=name) for name in record]) == 600
+
+
+def test_the_committed_times_stand_in_for_a_missing_record() -> None:
+    times = {name: FileTime(tests=2, seconds=100, cpu_seconds=1) for name in "ab"}
+    durations = Durations(record=took(a1=3), times=times)
+    cases = [Case(id="a::1"), Case(id="b::1")]
+    assert durations.ordered(cases, longest_first=True) == cases[::-1]
+    assert durations.estimate(cases) == 50
+
+
+def test_only_a_file_that_has_passed_whole_gets_a_time() -> None:
+    record = {name: replace(one, cpu_seconds=1) for name, one in took(a1=2, a2=3, b1=1).items()}
+    record |= took(c1=1) | {"d::1": replace(record["b::1"], passed=False)}
+    cases = [Case(id=name) for name in (*record, "b::2")]
+    assert measured(cases, record) == {"a": FileTime(tests=2, seconds=5, cpu_seconds=2)}
 
 
 @pytest.mark.parametrize(

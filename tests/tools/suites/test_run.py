@@ -9,6 +9,7 @@ from pathlib import Path
 import pytest
 
 from tests.rigs.checkout import ROOT
+from tests.rigs.suites import times
 from tests.rigs.waiting import until
 from tests.tools import small_project
 
@@ -71,13 +72,33 @@ def project(tmp_path: Path) -> Project:
 
 
 def test_a_pass_counts_until_the_source_changes(project: Project) -> None:
-    assert project.run() == ["take", "report"]
+    assert sorted(project.run()) == ["report", "take"]
     assert project.run() == []
     project.write("src/pgregent/doctor/report.py", "changed = True")
     assert project.run("--changed") == ["report"]
     assert project.run() == ["take"]
-    assert project.run("--again") == ["take", "report"]
-    assert project.run("--no-preload") == ["take", "report"]
+    assert sorted(project.run("--again")) == ["report", "take"]
+    assert sorted(project.run("--no-preload")) == ["report", "take"]
+
+
+def test_a_test_runs_with_one_store_unless_all_are_asked_for(project: Project) -> None:
+    marks = ("slow", "rotates('store')", "parametrize('store', 'ab')", "parametrize('n', '12')")
+    decorators = (f"@pytest.mark.{mark}" for mark in marks)
+    project.write_tests("gate/test_gate.py", *decorators, "def test_gate(store, n): pass")
+    assert sorted(project.run("--suite=gate")) == ["gate[1-a]", "gate[2-b]"]
+    assert sorted(project.run("--suite=gate", "--full")) == ["gate[1-b]", "gate[2-a]"]
+
+
+@pytest.mark.needs("root")
+def test_the_saved_cpu_time_includes_a_server_that_has_left_its_parent(project: Project) -> None:
+    work = "import os, time\nif not os.fork():\n  while time.process_time() < 0.5: pass"
+    start = f"subprocess.run([sys.executable, '-c', {work!r}], capture_output=True)"
+    project.write_tests("gate/test_gate.py", "import subprocess, sys", f"def test_gate(): {start}")
+    project.run("--save-times")
+    saved = times.read(project.root)
+    assert saved["tests/gate/test_gate.py"].cpu_seconds >= 0.5
+    assert saved["tests/doctor/test_report.py"].cpu_seconds < 0.5
+    assert project.run() == []
 
 
 def test_a_file_with_a_failure_is_repeated_whole(project: Project) -> None:
