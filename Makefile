@@ -118,9 +118,10 @@ lock: $(PIP)
 lock-python: $(PIP)
 	$(BIN)/python -m deploy.interpreter.pin
 
-# The tests of one file share servers, so a file stays in one process.
+# The tests of one file share servers, so a file stays in one process. Each process
+# collects all tests, which costs more than a third one would gain on two cores.
 test: $(VENV)/.installed-test
-	@$(BIN)/pytest --suite quick -n 3 --dist loadfile --no-loadscope-reorder $(PYTEST)
+	@$(BIN)/pytest --suite quick -n 2 --dist loadfile --no-loadscope-reorder $(PYTEST)
 
 AREA = all
 SELECTION = --suite $(AREA) $(if $(LIST),--list) $(if $(AGAIN),--again) \

@@ -6,7 +6,10 @@ a second longer, and each mutant starts one.
 
 import gc
 import sys
+from collections.abc import Generator
 from pathlib import Path
+
+import pytest
 
 ROOT = Path(__file__).resolve().parents[1]
 sys.path.insert(0, str(ROOT))
@@ -29,3 +32,14 @@ pytest_plugins = [
 
 # With Python's default, a process spends much of its time scanning modules and collected tests.
 gc.set_threshold(50_000, 20, 20)
+
+
+@pytest.hookimpl(wrapper=True)
+def pytest_collection() -> Generator[None, object, object]:
+    """Collecting creates millions of objects that stay, so the garbage collector skips them."""
+    gc.disable()
+    try:
+        return (yield)
+    finally:
+        gc.freeze()
+        gc.enable()

@@ -3,6 +3,7 @@
 import ast
 import re
 from collections.abc import Iterator
+from functools import cache
 from pathlib import Path
 
 import yaml
@@ -28,14 +29,17 @@ def leads_to_a_section(text: str) -> bool:
     return bool(found) and all(has_section(one["page"], one["anchor"]) for one in found)
 
 
-def messages() -> Iterator[tuple[Path, str]]:
-    """Yield the source's strings, without the docstrings that no command shows."""
+@cache
+def messages() -> list[tuple[Path, str]]:
+    """Return the source's strings, without the docstrings that no command shows."""
+    found: list[tuple[Path, str]] = []
     for file in SOURCE.rglob("*.py"):
         nodes = list(ast.walk(ast.parse(file.read_text())))
         is_command = file.is_relative_to(SOURCE / "cli")
         hidden = {n.value for n in nodes if isinstance(n, ast.Expr) and not is_command}
         values = (n.value for n in nodes if isinstance(n, ast.Constant) and n not in hidden)
-        yield from ((file, value) for value in values if isinstance(value, str))
+        found += ((file, value) for value in values if isinstance(value, str))
+    return found
 
 
 def shipped_files() -> Iterator[tuple[Path, str]]:

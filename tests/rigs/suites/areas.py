@@ -59,6 +59,32 @@ come first."""
 SHARED_CLUSTER = "failover/test_first_failovers.py"
 """The only file whose servers `make test` starts."""
 
+TOO_LONG_FOR_MAKE_TEST = (
+    "adapters/dcs/test_dcs.py",
+    "adapters/peers/test_peers.py",
+    "agent/test_downtime.py",
+    "api/test_budget.py",
+    "api/test_monitoring.py",
+    "backups/ownership/test_archive_guard.py",
+    "backups/ownership/test_regular_checks.py",
+    "cli/test_completion.py",
+    "comparison/test_many_rules.py",
+    "config/test_limits.py",
+    "hosts/test_dcs_repair.py",
+    "hosts/test_debian_defaults.py",
+    "hosts/test_init_files.py",
+    "hosts/test_install.py",
+    "hosts/test_open_proxies.py",
+    "manual/test_pages.py",
+    "manual/test_remedies.py",
+    "postgres/archive/files/test_old_timelines.py",
+    "postgres/archive/files/test_stopped_server.py",
+    "postgres/standby/test_archived_wal.py",
+    "report/test_command.py",
+)
+"""Files with unmarked tests that take more than about five seconds together. `make test` has no
+time for those, so `.ci/run` runs them."""
+
 NOT_IN_CI = frozenset({"debian-13"})
 """Building this area's root would take too much of the time of `.ci/run`."""
 

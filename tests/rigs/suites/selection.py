@@ -13,7 +13,15 @@ import pytest
 
 from tests.mutants.catalogue import MUTANTS
 from tests.rigs.checkout import ROOT
-from tests.rigs.suites.areas import AREAS, IN_CI, NOT_IN_CI, SHARED_CLUSTER, area_of, folder_of
+from tests.rigs.suites.areas import (
+    AREAS,
+    IN_CI,
+    NOT_IN_CI,
+    SHARED_CLUSTER,
+    TOO_LONG_FOR_MAKE_TEST,
+    area_of,
+    folder_of,
+)
 from tests.rigs.suites.needs import NEEDS, why_unmet
 
 _SUITES = ("all", "quick", "slow", "ci")
@@ -47,6 +55,10 @@ def _area(item: pytest.Item) -> str:
 
 
 def is_quick(item: pytest.Item) -> bool:
+    return _is_unmarked(item) and not _name(item).startswith(TOO_LONG_FOR_MAKE_TEST)
+
+
+def _is_unmarked(item: pytest.Item) -> bool:
     marks = {name for name in _MARKS if item.get_closest_marker(name)}
     if _name(item).startswith(SHARED_CLUSTER):
         marks.discard("slow")  # Every test that uses `bin_dir` gets this mark.
@@ -61,7 +73,7 @@ def _is_in(suite: str, item: pytest.Item) -> bool:
     if suite == "ci":
         is_listed = _name(item).startswith(IN_CI) and not item.get_closest_marker("exhaustive")
         is_catcher = not _SAFETY_CATCHERS.isdisjoint({item.nodeid, item.nodeid.partition("[")[0]})
-        return (is_listed or is_catcher) and not is_quick(item)
+        return (is_listed or is_catcher or _is_unmarked(item)) and not is_quick(item)
     return suite == "all" or _name(item).startswith(f"{folder_of(suite)}/")
 
 
@@ -69,10 +81,12 @@ def _check_ci(items: list[pytest.Item]) -> None:
     """Check that each entry of IN_CI selects a test, that the areas are covered, and that
     `make test` has its real cluster. Otherwise tests would drop out of `.ci/run` unnoticed."""
     chosen = [item for item in items if _is_in("ci", item)]
-    with_slow_tests = {_area(item) for item in items if not is_quick(item)}
-    untested = with_slow_tests - NOT_IN_CI - set(map(_area, chosen))
+    with_slow_tests = {_area(item) for item in items if not _is_unmarked(item)}
+    tested = {_area(item) for item in chosen if not _is_unmarked(item)}
+    untested = with_slow_tests - NOT_IN_CI - tested
+    listed = (*IN_CI, *TOO_LONG_FOR_MAKE_TEST)
     problems = [
-        *(f"{one} selects no test" for one in IN_CI if not _has_prefix(chosen, one)),
+        *(f"{one} selects no test" for one in listed if not _has_prefix(chosen, one)),
         *(f"the area {area} has no test" for area in untested),
     ]
     if not _has_prefix([item for item in items if is_quick(item)], SHARED_CLUSTER):
