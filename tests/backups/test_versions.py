@@ -149,7 +149,6 @@ def restore_on_new_hosts(setting: Setting) -> None:
     until("the successor archives", lambda: successor.is_done(segment), timeout=LONG_S)
 
 
-@pytest.mark.rotates("layout")
 @pytest.mark.parametrize("layout", LAYOUTS)
 @pytest.mark.parametrize("version", SUITES)
 def test_backups_go_on_after_the_loss_of_all_hosts(setting: Setting, layout: str) -> None:

@@ -63,6 +63,11 @@ class Agent(ThreadingHTTPServer):
         return 0.1 * self.polls
 
 
+@pytest.fixture(autouse=True)
+def _poll_without_pauses(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr("pgregent.client.switchover._POLL_S", 0.0)
+
+
 class Handler(BaseHTTPRequestHandler):
     server: Agent
 

@@ -12,7 +12,7 @@ from pgregent.adapters.faults import frozen
 from tests.rigs.cluster.faults import diverge, kill_postgres
 from tests.rigs.cluster.trial import Trials
 
-pytestmark = [pytest.mark.postgresql(18), pytest.mark.every_version]
+pytestmark = [pytest.mark.postgresql(18), pytest.mark.every_version, pytest.mark.rotates("bin_dir")]
 
 
 def test_a_standby_takes_over_from_a_crashed_primary(trials: Trials) -> None:

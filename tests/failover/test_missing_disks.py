@@ -44,6 +44,7 @@ def copy(source: Path, target: Path) -> Path:
 
 
 @pytest.mark.every_version
+@pytest.mark.rotates("bin_dir")
 def test_a_standby_waits_for_its_disk_and_takes_over_with_all_rows(cluster: DiskCluster) -> None:
     start_with_tablespace(cluster)
     cluster.stop("b")

@@ -96,6 +96,7 @@ def test_a_node_that_is_frozen_until_its_connections_end_rejoins(trials: Trials)
 
 
 @pytest.mark.every_version
+@pytest.mark.rotates("bin_dir")
 def test_an_agent_that_is_shut_down_hands_over(trials: Trials) -> None:
     with trials.trial() as trial:
         cluster = trial.cluster

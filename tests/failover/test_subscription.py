@@ -78,6 +78,7 @@ def rows_that_wait(cluster: ConfiguredCluster, publisher: str) -> Generator[str]
 
 
 @pytest.mark.every_version
+@pytest.mark.rotates("bin_dir")
 def test_no_row_is_lost_in_a_failover(cluster: ConfiguredCluster, publisher: str) -> None:
     with rows_that_wait(cluster, publisher) as primary:
         cluster.kill(primary)
@@ -85,6 +86,7 @@ def test_no_row_is_lost_in_a_failover(cluster: ConfiguredCluster, publisher: str
 
 
 @pytest.mark.every_version
+@pytest.mark.rotates("bin_dir")
 def test_no_row_is_lost_when_only_the_postmaster_dies(
     cluster: ConfiguredCluster, publisher: str
 ) -> None:

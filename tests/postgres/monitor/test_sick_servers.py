@@ -56,6 +56,7 @@ async def responds(server: LocalServer) -> None:
 
 
 @pytest.mark.every_version
+@pytest.mark.rotates("bin_dir")
 async def test_a_standby_that_has_replayed_a_catalog_lock_can_take_over(members: Members) -> None:
     server = await primary(members)
     await server.keep_slots(("n2",))

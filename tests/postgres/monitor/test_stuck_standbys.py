@@ -59,6 +59,7 @@ async def when_stuck(server: LocalServer) -> Postgres:
 
 
 @pytest.mark.every_version
+@pytest.mark.rotates("bin_dir")
 async def test_a_locked_standby_votes_and_is_promoted_without_a_session(members: Members) -> None:
     server = await primary(members)
     standby, behind = [await standby_of(members, server, name) for name in ("n2", "n3")]

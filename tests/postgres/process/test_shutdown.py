@@ -62,7 +62,6 @@ async def test_an_archive_command_that_hangs_is_killed_and_reported(trio: RealTr
     assert len(unarchived(n1.config.data_dir)) >= 1
 
 
-@pytest.mark.every_version
 def slow_copy(archive: Path) -> str:
     """Return a command that shows its start, and that leaves a truncated file if it is killed."""
     return f"test -e {archive}/works && touch {archive}/%f && sleep 3 && cp %p {archive}/%f"
@@ -73,6 +72,8 @@ def is_whole(archive: Path) -> bool:
     return bool(sizes) and all(sizes)
 
 
+@pytest.mark.every_version
+@pytest.mark.rotates("bin_dir")
 @pytest.mark.parametrize("name", ["n1", "n2"])
 async def test_a_stop_lets_the_archiver_of_a_primary_or_standby_finish_its_file(
     trio: RealTrio, name: str
@@ -126,6 +127,7 @@ async def test_without_slots_a_handover_waits_for_the_archiver(trio: RealTrio) -
 
 
 @pytest.mark.every_version
+@pytest.mark.rotates("bin_dir")
 @pytest.mark.parametrize("lease_ends", [False, True])
 async def test_a_handover_waits_for_the_walsenders_but_not_for_the_postmasters_exit(
     trio: RealTrio, lease_ends: bool

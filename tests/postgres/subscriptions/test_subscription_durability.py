@@ -37,6 +37,7 @@ async def is_confirmed(pair: Pair, lsn: object) -> bool:
 
 
 @pytest.mark.every_version
+@pytest.mark.rotates("bin_dir")
 async def test_a_running_worker_waits_even_if_the_standbys_were_lost_first(pair: Pair) -> None:
     await pair.subscribe()
     await pair.is_synchronized()
@@ -52,6 +53,7 @@ async def test_a_running_worker_waits_even_if_the_standbys_were_lost_first(pair:
 
 
 @pytest.mark.every_version
+@pytest.mark.rotates("bin_dir")
 async def test_a_copy_that_began_earlier_catches_up_with_the_new_value(pair: Pair) -> None:
     copied = await pair.publish()
     async with session(pair.server.config.port) as holder:
@@ -94,6 +96,7 @@ async def test_a_running_parallel_worker_takes_the_new_value(pair: Pair) -> None
 
 
 @pytest.mark.every_version
+@pytest.mark.rotates("bin_dir")
 async def test_a_restarted_worker_confirms_the_commit_that_was_waiting(pair: Pair) -> None:
     """docs/safety.md has this limit of PostgreSQL among the rare cases."""
     await pair.subscribe("synchronous_commit = on")
@@ -107,6 +110,7 @@ async def test_a_restarted_worker_confirms_the_commit_that_was_waiting(pair: Pai
 
 
 @pytest.mark.every_version
+@pytest.mark.rotates("bin_dir")
 async def test_all_weak_values_are_raised_everywhere_and_again(
     pair: Pair, caplog: pytest.LogCaptureFixture
 ) -> None:

@@ -73,6 +73,7 @@ async def watch(pair: Pair, trends: list[Trend], *, writes: int) -> None:
 
 
 @pytest.mark.every_version
+@pytest.mark.rotates("bin_dir")
 async def test_a_slow_subscription_is_reported_until_it_catches_up(pair: Pair) -> None:
     await pair.subscribe()
     await pair.is_synchronized()
@@ -98,6 +99,7 @@ async def test_a_subscription_that_stands_still_is_reported_until_it_is_disabled
 
 
 @pytest.mark.every_version
+@pytest.mark.rotates("bin_dir")
 async def test_a_burst_is_not_reported_although_the_slot_stands_still(
     pair: Pair, trends: list[Trend]
 ) -> None:

@@ -2,8 +2,8 @@
 
 `@pytest.mark.postgresql(15, 18)` runs a test once for each version. 16 and 18 are embedded. A run
 on Debian's 15 or 19, or conda-forge's 14 or 17, gets the mark `needs`. `@pytest.mark.every_version`
-adds the other versions and the `current` minor releases, with the mark `exhaustive`; all of them
-rotate (see rotation.py). `--bin-dir` replaces Debian's by another installation.
+adds the other versions and the `current` minor releases, with the mark `exhaustive`.
+`--bin-dir` replaces Debian's by another installation.
 """
 
 from functools import cache, partial
@@ -41,7 +41,7 @@ def pytest_addoption(parser: pytest.Parser) -> None:
 
 def pytest_configure(config: pytest.Config) -> None:
     config.addinivalue_line("markers", "postgresql(*versions): those of `bin_dir`; default: 15")
-    config.addinivalue_line("markers", "every_version: the versions take turns among such tests")
+    config.addinivalue_line("markers", "every_version: its area runs it on each version")
 
 
 def pytest_generate_tests(metafunc: pytest.Metafunc) -> None:

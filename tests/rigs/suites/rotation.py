@@ -5,7 +5,7 @@ that differ only in such parameters, `make test-all` runs one, and with `FULL=1`
 """
 
 from collections import Counter
-from collections.abc import Sequence
+from collections.abc import Container, Sequence
 from itertools import groupby
 
 import pytest
@@ -19,16 +19,14 @@ type Choice = tuple[str, str]
 def rotated_by(item: pytest.Item) -> tuple[str, frozenset[Choice]]:
     """Return what a case has in common with its alternatives, and what tells it from them."""
     names = {name for mark in item.iter_markers("rotates") for name in mark.args}
-    if item.get_closest_marker("every_version"):
-        names.add("bin_dir")
     parameters = item.callspec.params if hasattr(item, "callspec") else {}
     values = {(name, repr(value)) for name, value in parameters.items()}
     choices = frozenset(one for one in values if one[0] in names)
     return f"{item.nodeid.partition('[')[0]} {sorted(values - choices)}", choices
 
 
-def chosen(cases: Sequence[Case]) -> list[Case]:
-    """Return one of each set of alternatives, and all other cases, in their order.
+def chosen(cases: Sequence[Case], also: Container[str] = ()) -> list[Case]:
+    """Return one of each set of alternatives, the cases with an id in `also`, and all other cases.
 
     A value that an area has not used yet comes first. Otherwise a file keeps its values, because
     its tests share servers, and the area's files take turns."""
@@ -38,7 +36,7 @@ def chosen(cases: Sequence[Case]) -> list[Case]:
         files_with = Counter[Choice]()
         for _, of_file in groupby(of_area, lambda case: case.file):
             dropped |= _dropped_from_file(list(of_file), files_with)
-    return [case for case in cases if case not in dropped]
+    return [case for case in cases if case not in dropped or case.id in also]
 
 
 def _dropped_from_file(cases: Sequence[Case], files_with: Counter[Choice]) -> set[Case]:

@@ -145,7 +145,8 @@ def main() -> int:
         changed_files=changed_files,
     )
     found = _collect(options)
-    cases = found.cases if given.full else rotation.chosen(found.cases)
+    failed = {test for test, one in record.read(root, found.variant).items() if not one.passed}
+    cases = found.cases if given.full else rotation.chosen(found.cases, also=failed)
     if rotated := len(found.cases) - len(cases):
         found.left_out["with a further version or store, which FULL=1 runs"] = rotated
 

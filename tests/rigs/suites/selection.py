@@ -24,7 +24,7 @@ from tests.rigs.suites.areas import (
 )
 from tests.rigs.suites.needs import NEEDS, why_unmet
 
-_SUITES = ("all", "quick", "slow", "ci")
+_SUITES = ("all", "quick", "long", "slow", "ci")
 _MARKS = {
     "slow": "needs no program, but takes too long for `make test`",
     "exhaustive": "is a wider variant of another test, which only its area runs",
@@ -68,12 +68,14 @@ def _is_unmarked(item: pytest.Item) -> bool:
 def _is_in(suite: str, item: pytest.Item) -> bool:
     if suite == "quick":
         return is_quick(item)
+    if suite == "long":
+        return _is_unmarked(item) and not is_quick(item)
     if suite == "slow":
         return not is_quick(item)
     if suite == "ci":
         is_listed = _name(item).startswith(IN_CI) and not item.get_closest_marker("exhaustive")
         is_catcher = not _SAFETY_CATCHERS.isdisjoint({item.nodeid, item.nodeid.partition("[")[0]})
-        return (is_listed or is_catcher or _is_unmarked(item)) and not is_quick(item)
+        return (is_listed or is_catcher) and not _is_unmarked(item)
     return suite == "all" or _name(item).startswith(f"{folder_of(suite)}/")
 
 
@@ -82,11 +84,10 @@ def _check_ci(items: list[pytest.Item]) -> None:
     `make test` has its real cluster. Otherwise tests would drop out of `.ci/run` unnoticed."""
     chosen = [item for item in items if _is_in("ci", item)]
     with_slow_tests = {_area(item) for item in items if not _is_unmarked(item)}
-    tested = {_area(item) for item in chosen if not _is_unmarked(item)}
-    untested = with_slow_tests - NOT_IN_CI - tested
-    listed = (*IN_CI, *TOO_LONG_FOR_MAKE_TEST)
+    untested = with_slow_tests - NOT_IN_CI - set(map(_area, chosen))
     problems = [
-        *(f"{one} selects no test" for one in listed if not _has_prefix(chosen, one)),
+        *(f"{one} selects no test" for one in IN_CI if not _has_prefix(chosen, one)),
+        *(f"{one} has no test" for one in TOO_LONG_FOR_MAKE_TEST if not _has_prefix(items, one)),
         *(f"the area {area} has no test" for area in untested),
     ]
     if not _has_prefix([item for item in items if is_quick(item)], SHARED_CLUSTER):
@@ -113,8 +114,8 @@ def pytest_addoption(parser: pytest.Parser) -> None:
         "--suite",
         type=_suite,
         default="all",
-        help="run the tests of `make test` (quick), all others (slow), the further ones of "
-        ".ci/run (ci), or those in a folder below tests/",
+        help="run the tests of `make test` (quick), all others (slow), the unmarked ones among "
+        "those (long), the further ones of .ci/run (ci), or those in a folder below tests/",
     )
     parser.addoption(
         "--without", action="append", default=[], choices=NEEDS, help="leave out what needs this"
@@ -130,10 +131,14 @@ def pytest_configure(config: pytest.Config) -> None:
 
 
 def pytest_ignore_collect(collection_path: Path, config: pytest.Config) -> bool | None:
-    """When one folder is selected, save the time of importing the other folders' tests."""
+    """Save the time of importing files that cannot have a selected test."""
     suite = config.getoption("suite")
-    if suite not in _SUITES and collection_path.match("test_*.py"):
-        path = collection_path.relative_to(config.rootpath).as_posix().removeprefix("tests/")
+    if not collection_path.match("test_*.py"):
+        return None
+    path = collection_path.relative_to(config.rootpath).as_posix().removeprefix("tests/")
+    if suite == "long":
+        return path not in TOO_LONG_FOR_MAKE_TEST or None
+    if suite not in _SUITES:
         return bool(area_of(path) and not path.startswith(f"{folder_of(suite)}/")) or None
     return None
 

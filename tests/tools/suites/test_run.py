@@ -89,6 +89,14 @@ def test_a_test_runs_with_one_store_unless_all_are_asked_for(project: Project) -
     assert sorted(project.run("--suite=gate", "--full")) == ["gate[1-b]", "gate[2-a]"]
 
 
+def test_a_failure_with_another_store_is_not_forgotten(project: Project) -> None:
+    marks = ("slow", "rotates('store')", "parametrize('store', 'ab')")
+    test = "def test_gate(store): assert store == 'a'"
+    project.write_tests("gate/test_gate.py", *(f"@pytest.mark.{mark}" for mark in marks), test)
+    project.run("--suite=gate", "--full", code=1)
+    assert project.run("--suite=gate", code=1) == ["gate[a]", "gate[b]"]
+
+
 @pytest.mark.needs("root")
 def test_the_saved_cpu_time_includes_a_server_that_has_left_its_parent(project: Project) -> None:
     work = "import os, time\nif not os.fork():\n  while time.process_time() < 0.5: pass"
