@@ -22,7 +22,6 @@ from tests.rigs.waiting import LIMIT_S, until
 
 CLIENT = "client"
 _SCRIPT = Path(__file__).with_name("host.sh")
-_SYSTEMD = Path("/lib/systemd/systemd")
 NEEDS = ("curl", "etcd", "haproxy", "namespaces", "openssl", "postgresql-15", "systemd")
 """The packages that the page installs, and the features needed to simulate a host."""
 _COMMAND_S = 400
