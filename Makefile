@@ -119,7 +119,7 @@ lock-python: $(PIP)
 	$(BIN)/python -m deploy.interpreter.pin
 
 # The tests of one file share servers, so a file stays in one process. Each process
-# collects all tests, which costs more than a third one would gain on two cores.
+# collects all tests, so there are only as many as the two cores that the time limit assumes.
 test: $(VENV)/.installed-test
 	@$(BIN)/pytest --suite quick -n 2 --dist loadfile --no-loadscope-reorder $(PYTEST)
 
