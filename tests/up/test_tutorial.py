@@ -89,6 +89,12 @@ def press_ctrl_c(shell: subprocess.Popen[bytes]) -> None:
     shell.wait(LIMIT_S)
 
 
+def close_terminal(shell: subprocess.Popen[bytes]) -> None:
+    """Ctrl-C may not end a loop: bash continues it if the running command handles the signal."""
+    os.killpg(shell.pid, signal.SIGHUP)
+    shell.wait(LIMIT_S)
+
+
 @pytest.mark.slow
 def test_the_tutorial_does_what_it_says(terminals: Terminals) -> None:
     page = PAGE.read_text()
@@ -141,7 +147,7 @@ def test_the_tutorial_does_what_it_says(terminals: Terminals) -> None:
     terms = terminals.run(export, history)
     assert "was elected" in terms and "switchover" in terms, terms
 
-    press_ctrl_c(writer)
+    close_terminal(writer)
     press_ctrl_c(up)
     until("everything has stopped", lambda: not belonging_to(terminals.place))
     up, _ = start_cluster()
