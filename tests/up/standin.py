@@ -5,6 +5,7 @@ A file `refuse` in an agent's directory makes it exit with code 2, and a file `d
 """
 
 import json
+import os
 import signal
 import sys
 import threading
@@ -17,7 +18,8 @@ from pgregent.up.cluster_dir import open_cluster
 
 SIGNALS = {signal.SIGTERM, signal.SIGINT, signal.SIGUSR1}
 REFUSAL = "the data directory belongs to another cluster"
-SUCCESSION = "no standby could take over now"
+STATUS = "STANDIN_STATUS"
+"""The variable with the status, as JSON. Each agent reports only its own member from it."""
 
 
 def agent(file: Path) -> int:
@@ -32,17 +34,9 @@ def agent(file: Path) -> int:
     signal.pthread_sigmask(signal.SIG_BLOCK, SIGNALS)
     state_dir = Path(f"{config.postgresql.data_dir}.pgregent")
     lock = hold_lock(state_dir / "agent.lock")
-    status = {
-        "v": 1,
-        "name": config.name,
-        "register": {"round": 1, "term": 1},
-        "primary": "n1",
-        "serving": False,
-        "why": "no primary yet",
-        "succession": SUCCESSION,
-        "if_dies": {},
-        "members": [{"name": config.name, "state": "running", "role": "replica"}],
-    }
+    status = json.loads(os.environ[STATUS])
+    (own,) = (member for member in status["members"] if member["name"] == config.name)
+    status |= {"name": config.name, "members": [own | {"port": config.postgresql.listen.port}]}
 
     class Handler(BaseHTTPRequestHandler):
         def do_GET(self) -> None:

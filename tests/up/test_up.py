@@ -16,14 +16,16 @@ from pgregent.cli.list import NO_ANSWER
 from pgregent.config.lockfile import lock_holder
 from pgregent.up import processes
 from pgregent.up.cluster_dir import ClusterDir, open_cluster
+from tests.rigs.api.members import status_with
 from tests.rigs.cli.refusals import assert_names
 from tests.rigs.cluster.command import OBEYING_MODES
 from tests.rigs.cluster.nodes import Events
 from tests.rigs.waiting import LIMIT_S, until
-from tests.up.standin import REFUSAL, SUCCESSION
+from tests.up.standin import REFUSAL, STATUS
 
 STANDIN = Path(__file__).with_name("standin.py")
 FREE = ("--entry-port", "0", "--port-base", "0")
+SUCCESSION = "no standby could take over now"
 
 
 class Up:
@@ -31,8 +33,10 @@ class Up:
 
     def __init__(self, path: Path, *arguments: str) -> None:
         self.path = path
+        status = status_with(serving=False, succession=SUCCESSION)
         self.process = subprocess.Popen(
             [sys.executable, str(STANDIN), "up", str(path), *arguments],
+            env=os.environ | {STATUS: json.dumps(status)},
             stdout=subprocess.PIPE,
             stderr=subprocess.PIPE,
         )
