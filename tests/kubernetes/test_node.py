@@ -55,7 +55,7 @@ def test_the_services_lead_to_the_primary_and_the_standbys_with_tls(pg: Release)
     assert (
         pg.query("SELECT ssl FROM pg_stat_ssl JOIN pg_stat_replication USING (pid)") == [True] * 2
     )
-    with pytest.raises(psycopg.OperationalError, match=r"no pg_hba\.conf entry"):
+    with pytest.raises(psycopg.OperationalError, match=r"pg_hba\.conf.*no encryption"):
         psycopg.connect(pg.conninfo(), sslmode="disable")
     doctor = ("pgregent", "doctor", "--format", "json")
     report = pg.cluster.run("kubectl", "-n", pg.namespace, "exec", "pg-0", "--", *doctor).stdout

@@ -648,6 +648,7 @@ def secure_server(tmp_path: Path) -> Iterator[EtcdServer]:
     certify(tmp_path, "agent", "extendedKeyUsage = clientAuth\n")
     certify(tmp_path, "nameless", "extendedKeyUsage = clientAuth\n", "/O=pgregent")
     operator = ssl.create_default_context(cafile=tmp_path / "ca.pem")
+    operator.verify_flags &= ~ssl.VERIFY_X509_STRICT  # This CA has no keyUsage, like many users'.
     operator.load_cert_chain(tmp_path / "agent.pem", tmp_path / "agent.key")
     options = {
         "cert-file": tmp_path / "etcd.pem",
