@@ -161,7 +161,7 @@ def test_a_database_moves_under_writes(move: Move) -> None:
     move.run(recipe(PAGE, SECTION, "DROP SUBSCRIPTION"))
     assert execute(move.application, "SELECT count(*) FROM pg_replication_slots") == [(0,)]
 
-    assert new.cli("switchover", "--candidate", "n1", "--force").code == 0
+    assert new.cli("switchover", "--candidate=n1", "--empty-unlogged-tables", "--force").code == 0
     new.sql("n1", f"ALTER ROLE shop PASSWORD '{PASSWORD}'")
     orders = move.on_new("SELECT n FROM orders", "shop")
     assert {(n,) for n in move.acknowledged} <= set(orders)

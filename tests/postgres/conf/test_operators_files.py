@@ -99,7 +99,7 @@ async def test_operators_hba_survives_closing_and_opening(members: Members) -> N
     await n1.close()
     successor = server_alone(n1.config)
     members.made.append(successor)
-    await successor.open(lambda why: None)
+    await successor.open(lambda why, **_: None)
     await successor.admit()
     assert await client_can_connect(successor)
     for server in (n1, n2):

@@ -220,7 +220,7 @@ async def test_config_dir_applies_at_the_next_start(members: Members) -> None:
     await server.close()
     successor = server_alone(replace(server.config, config_dir=later))
     members.made.append(successor)
-    await successor.open(lambda why: None)
+    await successor.open(lambda why, **_: None)
     await successor.admit()
     await successor.apply_names("n9", checkpoint=False)
     assert os.path.dirname((await values(successor))["config_file"]) == str(server.config.data_dir)
@@ -238,7 +238,7 @@ async def test_listen_applies_at_the_next_start(members: Members) -> None:
     later = replace(before, listen_host="127.0.0.2,127.0.0.1", port=free_port())
     successor = server_alone(later, on_address=addresses.append)
     members.made.append(successor)
-    await successor.open(lambda why: None)
+    await successor.open(lambda why, **_: None)
 
     async def answers() -> bool:
         return (await successor.observe()).position is not None
@@ -290,7 +290,7 @@ async def test_use_unix_socket_is_how_the_agent_connects(members: Members) -> No
     (server.config.socket_dir / f".s.PGSQL.{config.port}").rename(members.root / "away")
     successor = server_alone(config)
     members.made.append(successor)
-    await successor.open(lambda why: None)
+    await successor.open(lambda why, **_: None)
 
     async def answers() -> bool:
         return (await successor.observe()).position is not None

@@ -121,7 +121,7 @@ async def test_agent_cleanly_stops_only_an_unguarded_server(
     assert primary.process is not None
     server = server_alone(configured(primary))
     try:
-        await server.open(lambda why: None)
+        await server.open(lambda why, **_: None)
         assert primary.process.wait(LIMIT_S) == 0, "a fast shutdown, and no kill"
         control = controldata(primary.bin_dir, primary.data_dir)
         assert control.state == "shut down"
@@ -152,7 +152,7 @@ async def test_patronis_files_are_restored(servers: pg.Servers) -> None:
     assert (kept / conf_format.HBA_CONF).read_text() == hba
     server = server_alone(config)
     try:
-        await server.open(lambda why: None)
+        await server.open(lambda why, **_: None)
         await server.start("a@1", NOBODY, None, False, None)
         patroni_files.back_up(config)
         assert (kept / conf_format.HBA_CONF).read_text() == hba, "not ours over it"

@@ -23,6 +23,7 @@ from tests.rigs.postgresql import pg
 from tests.rigs.postgresql.members import SMALL, Members, run, shown, upstream
 
 PROGRAM = shutil.which("pgbackrest")
+MEMBERS_LOGIN = "host all,replication all 127.0.0.0/8 scram-sha-256"
 
 pytestmark = pytest.mark.needs("pgbackrest")
 
@@ -80,12 +81,8 @@ async def test_a_replica_and_a_new_cluster_come_from_its_backup(
     assert f"pg1-socket-path={installed['parameters']['unix_socket_directories']}\n" in file
     # The user who runs PostgreSQL here takes the place of `postgres`.
     user = pwd.getpwuid(members.owner.uid if members.owner else os.geteuid()).pw_name
-    login = [
-        line.replace("192.0.2.11/32", "127.0.0.0/8")
-        .replace("hostssl", "host")
-        .replace(" postgres ", f' "{user}" ')
-        for line in installed["pg_hba"]
-    ]
+    local = (line for line in installed["pg_hba"] if line.startswith("local "))
+    login = [*(line.replace(" postgres ", f' "{user}" ') for line in local), MEMBERS_LOGIN]
     assert "create_replica_methods" not in installed
     own: dict[str, Any] = {
         "recovery_conf": installed["recovery_conf"],

@@ -129,7 +129,7 @@ async def test_without_the_database_postgres_it_works_in_another(members: Member
     successor = server_alone(server.config)
     members.made.append(successor)
     await server.close()
-    await successor.open(lambda why: None)
+    await successor.open(lambda why, **_: None)
     assert (await successor.observe()).state is PgState.PRIMARY
 
 

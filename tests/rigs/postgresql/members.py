@@ -80,7 +80,7 @@ class Members:
             )
         )
         self.made.append(server)
-        await server.open(lambda why: None)
+        await server.open(lambda why, **_: None)
         return server
 
     async def start_primary(self, server: LocalServer) -> None:

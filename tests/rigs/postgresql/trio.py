@@ -222,7 +222,7 @@ class RealTrio(Trio):
 
     async def open(self) -> None:
         """Start the guards."""
-        await asyncio.gather(*(s.open(lambda why: None) for s in self._real.values()))
+        await asyncio.gather(*(s.open(lambda why, **_: None) for s in self._real.values()))
 
     async def close(self) -> None:
         """Stop the guards and their servers."""

@@ -283,10 +283,10 @@ def test_a_switchover_with_another_password_is_refused(
         pair = trial.cluster
         other = tmp_path / "other.yml"
         text = pair.file(trial.primary).read_text()
-        other.write_text(text.replace("password: rep-pass", "password: another"))
+        other.write_text(text.replace("password: rep-pass", "password: s3cr3t"))
         done = run_cli("switchover", "-c", str(other), "--force")
         assert done.code == 2, done.message
         assert "[unauthorized]" in done.err
-        assert "another" not in done.err, "the password is not printed"
+        assert "s3cr3t" not in done.err, "the password is not printed"
         assert pair.wait_healthy() == trial.primary
         assert not trial.events("switchover")
