@@ -125,8 +125,8 @@ async def test_a_running_standby_keeps_its_reserve(pair: Pair) -> None:
     restored = pair.disk / "data.before-restore-1"
     restored.mkdir()
     needed = await pair.size() + WAL + RESERVE
-    leave_free(pair.disk, free := needed // MB * MB - MB // 2)
-    sizes_in_text = (f" {needed // MB} MB", f" {free // MB} MB")
+    leave_free(pair.disk, free := (needed // MB - 1) * MB)
+    sizes_in_text = (f" {round(needed / MB)} MB", f" {free // MB} MB")
     with refused("no_room", f"{pair.disk},", COMMAND, aside, restored, *sizes_in_text):
         await pair.n2.prepare_clone(pair.source)
     assert not pair.remains()
