@@ -37,7 +37,7 @@ from tests.rigs.cluster.local_gate import local_gate
 from tests.rigs.cluster.local_haproxy import local_haproxy, running
 from tests.rigs.cluster.pooler import Pooler
 from tests.rigs.cluster.processes import command_line, descendants, pss_bytes
-from tests.rigs.releases import source_of
+from tests.rigs.releases import extract_source
 from tests.rigs.waiting import until
 
 SETTLE_S = 6.0
@@ -200,7 +200,7 @@ def compare(bin_dir: Path, seconds: float, cases: Sequence[str], commit: str) ->
     rows: list[list[str]] = []
     with tempfile.TemporaryDirectory(prefix="pgregent-release-") as place:
         Path(place).chmod(0o755)  # The guard runs as PostgreSQL's user.
-        release = source_of(commit, Path(place))
+        release = extract_source(commit, Path(place))
         for source in (release, Path(pgregent.__file__).parent):
             compileall.compile_dir(source, quiet=1)
         for case in cases:

@@ -119,9 +119,9 @@ async def test_a_report_says_why_it_lacks_the_old_agent(place: Path) -> None:
 
 @pytest.mark.needs("git")
 @pytest.mark.postgresql(18)
-def test_the_agent_of_release_0_6_is_recognized(bin_dir: Path, tmp_path: Path) -> None:
+def test_the_agent_of_release_0_6_is_recognized(bin_dir: Path) -> None:
     with ConfiguredCluster(bin_dir, ("n1",)) as cluster:
-        cluster.start("n1", release=releases.source_of(releases.RELEASES["0.6"], tmp_path))
+        cluster.start("n1", release=releases.source_of(releases.RELEASES["0.6"]))
         cluster.wait_passing("/primary", "n1")
         result = CliRunner().invoke(main, ["restart", "--force", "-c", str(cluster.file("n1"))])
     assert result.exit_code == 2 and result.stderr.endswith("[old_release]\n"), result.output

@@ -154,7 +154,7 @@ def test_a_lost_disk_needs_one_command(cluster: DiskCluster) -> None:
 @pytest.mark.parametrize("setting", ["ALTER ROLE postgres", "ALTER SYSTEM"])
 def test_a_tablespace_for_temporary_files_may_be_wiped(cluster: DiskCluster, setting: str) -> None:
     """Also at the first start after an upgrade, and on a member that was cloned."""
-    old = releases.source_of(WITHOUT_CHECK, cluster.directory("release"))
+    old = releases.source_of(WITHOUT_CHECK)
     cluster.start("a", release=old).wait_passing("/primary")
     cluster.sql("a", f"CREATE TABLESPACE scratch LOCATION '{cluster.volume}'")
     cluster.sql("a", f"{setting} SET temp_tablespaces = scratch")
@@ -171,7 +171,7 @@ def test_a_tablespace_for_temporary_files_may_be_wiped(cluster: DiskCluster, set
 
 @pytest.mark.needs("git")
 def test_a_standby_that_ran_without_its_disk_under_an_earlier_release(cluster: DiskCluster) -> None:
-    old = releases.source_of(WITHOUT_CHECK, cluster.directory("release"))
+    old = releases.source_of(WITHOUT_CHECK)
     start_with_tablespace(cluster, old)
     cluster.stop("b")
     cluster.unmount("b")

@@ -33,9 +33,7 @@ OPEN = {"postgres sql", "postgres logical", *REPLICATOR}
 @pytest.fixture(scope="module")
 def old_chart(cluster: Cluster, tmp_path_factory: pytest.TempPathFactory) -> Path:
     place, commit = tmp_path_factory.mktemp("release"), releases.RELEASES["0.7"]
-    cluster.load_image(
-        Variant(tag=OLD_IMAGE, source=releases.source_of(commit, place) / "pgregent")
-    )
+    cluster.load_image(Variant(tag=OLD_IMAGE, source=releases.source_of(commit) / "pgregent"))
     return releases.chart_of(commit, place)
 
 

@@ -28,7 +28,7 @@ def _install_argo_cd() -> None:
 @pytest.fixture(scope="module")
 def old_chart(cluster: Cluster, tmp_path_factory: pytest.TempPathFactory) -> Path:
     place = tmp_path_factory.mktemp("release")
-    source = releases.source_of(releases.PREVIOUS, place) / "pgregent"
+    source = releases.source_of(releases.PREVIOUS) / "pgregent"
     cluster.load_image(Variant(tag=OLD_IMAGE, source=source))
     return releases.chart_of(releases.PREVIOUS, place)
 

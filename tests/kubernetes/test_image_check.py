@@ -36,7 +36,7 @@ def old_chart(cluster: Cluster, tmp_path_factory: pytest.TempPathFactory) -> Pat
     """This also loads the other images."""
     place = tmp_path_factory.mktemp("release")
     for variant in (
-        Variant(tag="0.7", source=releases.source_of(releases.PREVIOUS, place) / "pgregent"),
+        Variant(tag="0.7", source=releases.source_of(releases.PREVIOUS) / "pgregent"),
         Variant(tag="same"),
         Variant(tag="citext", modules=("citext.so",)),
         Variant(tag="no-icu", conda=versions.bin_dir_of(15), has_debians=False),

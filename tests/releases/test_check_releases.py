@@ -29,8 +29,8 @@ NEW = "n2"
 
 
 @pytest.fixture(scope="module")
-def old(tmp_path_factory: pytest.TempPathFactory) -> Path:
-    return source_of(PREVIOUS, tmp_path_factory.mktemp("release"))
+def old() -> Path:
+    return source_of(PREVIOUS)
 
 
 @pytest.fixture(scope="module")

@@ -1,7 +1,5 @@
 """Tests the agent with guards of earlier releases. A guard outlives every upgrade of its agent."""
 
-from pathlib import Path
-
 import pytest
 
 from pgregent.core.events import SuspensionChanged
@@ -17,9 +15,9 @@ pytestmark = pytest.mark.needs("git")
 
 
 @pytest.fixture(autouse=True)
-def use_guard(release: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def use_guard(release: str, monkeypatch: pytest.MonkeyPatch) -> None:
     if release != "current":
-        script = next(source_of(RELEASES[release], tmp_path).rglob("postgres/**/guard.py"))
+        script = next(source_of(RELEASES[release]).rglob("postgres/**/guard.py"))
         monkeypatch.setattr(guard_client, "GUARD_SCRIPT", script)
 
 

@@ -1,7 +1,6 @@
 """Tests that the previous release takes this one's heartbeats for those of a complete agent."""
 
 import json
-from pathlib import Path
 
 import pytest
 
@@ -24,8 +23,8 @@ print(json.dumps([record.is_unsupported, record.release]))
 """
 
 
-def test_the_previous_release_takes_this_one_for_supported(tmp_path: Path) -> None:
+def test_the_previous_release_takes_this_one_for_supported() -> None:
     durable = Durable(incarnation=Incarnation(name="n1", id="a"))
     sent = encode(record_of(State.at_start(Settings(name="n1"), durable, 0.0, 0.0)))
-    read = json.loads(run_with(source_of(PREVIOUS, tmp_path), READ, sent))
+    read = json.loads(run_with(source_of(PREVIOUS), READ, sent))
     assert read == [False, __version__]

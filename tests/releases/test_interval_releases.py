@@ -48,8 +48,8 @@ def seconds_until_replaced(cluster: ConfiguredCluster, primary: str) -> float:
     return time.monotonic() - began
 
 
-def test_long_timeouts_hold_beside_the_previous_release(bin_dir: Path, tmp_path: Path) -> None:
-    older = source_of(PREVIOUS, tmp_path)
+def test_long_timeouts_hold_beside_the_previous_release(bin_dir: Path) -> None:
+    older = source_of(PREVIOUS)
     with PatientCluster(bin_dir, ("n1", "n2", "n3"), {"synchronous_mode": "quorum"}) as cluster:
         cluster.start("n1").wait_passing("/primary")
         cluster.start("n2")

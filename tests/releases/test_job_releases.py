@@ -44,8 +44,8 @@ class WithRepository(ConfiguredCluster):
 
     def run(self, release: Path, *arguments: str) -> str:
         """Run a command of this release, which must succeed, and return its output."""
-        command = ("env", f"PYTHONPATH={release}", *COMMAND, *arguments, "-c", "a/agent.yml")
-        done = run_command(*command, timeout=LONG_S, cwd=self.base)
+        command = (*COMMAND, *arguments, "-c", "a/agent.yml")
+        done = run_command(*command, timeout=LONG_S, cwd=self.base, PYTHONPATH=str(release))
         assert done.code == 0, done.message
         return done.message
 
@@ -63,8 +63,8 @@ def without_new_fields(newer: Any, earlier: Any) -> Any:
 
 
 @pytest.mark.parametrize("older", ["commands", "agents"])
-def test_jobs_work_between_releases(bin_dir: Path, tmp_path: Path, older: str) -> None:
-    old = source_of(PREVIOUS, tmp_path)
+def test_jobs_work_between_releases(bin_dir: Path, older: str) -> None:
+    old = source_of(PREVIOUS)
     commands = old if older == "commands" else TODAY
     agents = old if older == "agents" else TODAY
     with WithRepository(bin_dir, ("a", "b")) as cluster:

@@ -3,7 +3,6 @@
 import asyncio
 import os
 import sys
-from pathlib import Path
 
 import pytest
 
@@ -46,8 +45,8 @@ async def read(*_: int) -> tuple[int, bytes]:
     return 3, b"of this release"
 
 
-async def test_wal_passes_in_both_directions(tmp_path: Path) -> None:
-    source = source_of(PREVIOUS, tmp_path)
+async def test_wal_passes_in_both_directions() -> None:
+    source = source_of(PREVIOUS)
     (old_port,) = free_ports(1)
     async with served(node(primary()), wal.routes(KEY, read)) as port:
         old = await asyncio.create_subprocess_exec(

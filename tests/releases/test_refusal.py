@@ -39,9 +39,9 @@ def severities(cluster: ConfiguredCluster) -> set[str]:
     return {finding["severity"] for finding in findings if finding["kind"] == "old_release"}
 
 
-def test_an_old_agent_of_another_member(bin_dir: Path, tmp_path: Path) -> None:
-    previous = source_of(PREVIOUS, tmp_path / "previous")
-    old = source_of(RELEASES["0.6"], tmp_path / "old")
+def test_an_old_agent_of_another_member(bin_dir: Path) -> None:
+    previous = source_of(PREVIOUS)
+    old = source_of(RELEASES["0.6"])
     with ConfiguredCluster(bin_dir, ("n1", "n2"), {"synchronous_mode": "quorum"}) as cluster:
         cluster.start("n1", release=previous).wait_passing("/primary")
         cluster.start("n2", release=old).wait_sql("n1", SENDERS, [("quorum",)])
@@ -62,12 +62,12 @@ def test_an_old_agent_of_another_member(bin_dir: Path, tmp_path: Path) -> None:
         assert not severities(cluster)
 
 
-def test_an_old_guard(bin_dir: Path, tmp_path: Path) -> None:
+def test_an_old_guard(bin_dir: Path) -> None:
     with ConfiguredCluster(bin_dir, ("n1",)) as cluster:
-        cluster.start("n1", release=source_of(RELEASES["0.3"], tmp_path / "old"))
+        cluster.start("n1", release=source_of(RELEASES["0.3"]))
         cluster.wait_passing("/primary")
         with HeldSession(cluster.superuser("n1")) as session:
-            replace_agent(cluster, "n1", source_of(PREVIOUS, tmp_path / "previous"))
+            replace_agent(cluster, "n1", source_of(PREVIOUS))
             cluster.wait_passing("/primary")
             done = cluster.on_host("n1", "agent", "--check")
             assert is_refusal(done, str(cluster.node("n1").guard)), done.message
@@ -83,8 +83,8 @@ def test_an_old_guard(bin_dir: Path, tmp_path: Path) -> None:
         assert not severities(cluster)
 
 
-def test_agent_restart_leaves_an_old_agent_running(bin_dir: Path, tmp_path: Path) -> None:
-    old = source_of(RELEASES["0.6"], tmp_path)
+def test_agent_restart_leaves_an_old_agent_running(bin_dir: Path) -> None:
+    old = source_of(RELEASES["0.6"])
     with Cluster(bin_dir, command=("env", f"PYTHONPATH={old}", *COMMAND)) as cluster:
         name = cluster.standbys()[0]
         before = cluster.node(name)

@@ -23,8 +23,8 @@ TODAY = Path(__file__).resolve().parents[2] / "src"
 
 
 @pytest.fixture(scope="module")
-def old(tmp_path_factory: pytest.TempPathFactory) -> Path:
-    return source_of(PREVIOUS, tmp_path_factory.mktemp("release"))
+def old() -> Path:
+    return source_of(PREVIOUS)
 
 
 @pytest.fixture(scope="module")

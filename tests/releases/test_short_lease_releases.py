@@ -14,10 +14,10 @@ from tests.rigs.waiting import until
 pytestmark = [pytest.mark.timing, pytest.mark.needs("git")]
 
 
-def test_each_release_promises_it_to_the_other(bin_dir: Path, tmp_path: Path) -> None:
+def test_each_release_promises_it_to_the_other(bin_dir: Path) -> None:
     with ConfiguredCluster(bin_dir, ("n1", "n2"), {"synchronous_mode": False}) as cluster:
         cluster.start("n1").wait_passing("/primary")
-        cluster.start("n2", release=source_of(PREVIOUS, tmp_path))
+        cluster.start("n2", release=source_of(PREVIOUS))
         for primary, standby in (("n1", "n2"), ("n2", "n1")):
             url = cluster.members[primary].api_url
             until("the short lease", lambda url=url: short_lease_standbys(url) == 1)

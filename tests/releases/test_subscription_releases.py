@@ -13,8 +13,8 @@ pytestmark = pytest.mark.needs("git")
 LEVELS = "SELECT subname, subsynccommit FROM pg_subscription ORDER BY 1"
 
 
-def test_an_older_primary_accepts_and_keeps_the_exemption(bin_dir: Path, tmp_path: Path) -> None:
-    older = source_of(PREVIOUS, tmp_path)
+def test_an_older_primary_accepts_and_keeps_the_exemption(bin_dir: Path) -> None:
+    older = source_of(PREVIOUS)
     with ConfiguredCluster(bin_dir, ("n1", "n2"), {"synchronous_mode": "quorum"}) as cluster:
         cluster.start("n1", release=older).wait_passing("/primary")
         cluster.start("n2").wait_passing("/replica")

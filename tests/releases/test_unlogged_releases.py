@@ -11,9 +11,9 @@ from tests.rigs.waiting import until
 pytestmark = pytest.mark.needs("git")
 
 
-def test_a_switchover_from_an_older_primary_needs_the_flag(bin_dir: Path, tmp_path: Path) -> None:
+def test_a_switchover_from_an_older_primary_needs_the_flag(bin_dir: Path) -> None:
     with ConfiguredCluster(bin_dir, ("n1", "n2"), {"synchronous_mode": "quorum"}) as cluster:
-        cluster.start("n1", release=source_of(PREVIOUS, tmp_path)).wait_passing("/primary")
+        cluster.start("n1", release=source_of(PREVIOUS)).wait_passing("/primary")
         cluster.start("n2").wait_passing("/replica")
         cluster.sql("n1", "CREATE UNLOGGED TABLE cache AS SELECT 1 AS key")
         until("n2 could take over", lambda: cluster.status("n1")["candidates"])

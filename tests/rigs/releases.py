@@ -3,8 +3,11 @@
 import subprocess
 import sys
 import tarfile
+from functools import cache
 from io import BytesIO
 from pathlib import Path
+
+from tests.rigs.places import KEPT, make_directory
 
 FIRST = "e2f6530"
 """The first release: format 1 of the register, the state directory and cluster.json."""
@@ -42,7 +45,14 @@ def history_problem() -> str:
     return ""
 
 
-def source_of(commit: str, place: Path) -> Path:
+@cache
+def source_of(commit: str) -> Path:
+    """Return the commit's directory for PYTHONPATH, which nobody may change. The tests of a process
+    share it, and with it the compiled files and the fork server."""
+    return extract_source(commit, make_directory(KEPT))
+
+
+def extract_source(commit: str, place: Path) -> Path:
     """Extract the commit's source into `place`, and return the directory for PYTHONPATH."""
     with tarfile.open(fileobj=BytesIO(_archive(commit))) as archive:
         archive.extractall(place)

@@ -67,7 +67,7 @@ def main() -> int:
         places.scratch = Path(scratch)
         places.scratch.chmod(0o755)
         if given.release:
-            os.environ["PYTHONPATH"] = str(releases.source_of(given.release, places.scratch))
+            os.environ["PYTHONPATH"] = str(releases.extract_source(given.release, places.scratch))
         operations = given.sequence or draw(given.seed, given.operations, names)
         plan = Plan(
             given.postgresql,

@@ -127,9 +127,9 @@ async def beating(
 
 @pytest.mark.needs("root", "namespaces", "git")
 @pytest.mark.timing
-async def test_peers_and_the_gate_are_heard_soon_after_a_blackout(net: Net, tmp_path: Path) -> None:
+async def test_peers_and_the_gate_are_heard_soon_after_a_blackout(net: Net) -> None:
     places = {"gate": ("here", 1), "n1": ("here", 2), "n2": ("there", 3), "n3": ("there", 4)}
-    earlier = releases.source_of(releases.PREVIOUS, tmp_path)
+    earlier = releases.source_of(releases.PREVIOUS)
     async with (
         beating(net, "gate", places) as gate,
         beating(net, "n1", places) as one,

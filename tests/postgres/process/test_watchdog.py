@@ -187,9 +187,9 @@ async def test_a_new_agent_allows_for_the_shortest_timeout_of_an_armed_device(
 
 @pytest.mark.needs("git")
 async def test_the_guard_of_release_0_6_keeps_the_shortest_timeout(
-    site: Site, device: Device, tmp_path: Path
+    site: Site, device: Device
 ) -> None:
-    script = next(source_of(RELEASES["0.6"], tmp_path).rglob("postgres/**/guard.py"))
+    script = next(source_of(RELEASES["0.6"]).rglob("postgres/**/guard.py"))
     guard_client.GUARD_SCRIPT.write_text(STAND_IN.format(guard=str(script)))
     guard, watchdog, start = await armed(site, device)
     end = boottime() + 600.0

@@ -24,7 +24,7 @@ from pgregent.warmup.cache import block_map
 from tests.releases.stored.run import Recorded, operate
 from tests.rigs import timeouts
 from tests.rigs.cluster.command import COMMAND, clean_environment
-from tests.rigs.releases import source_of
+from tests.rigs.releases import extract_source
 
 Files = dict[str, bytes]
 
@@ -36,7 +36,7 @@ _PEM = re.compile(rb"(-----BEGIN [A-Z ]+-----)[^-]+")
 def save(release: str, commit: str) -> None:
     base = Path(f"/var/tmp/pgregent-{commit}")  # The fixture has this path in checksummed files.
     base.mkdir()
-    source_of(commit, base)
+    extract_source(commit, base)
     timeouts.set_patient(True)
     with Recorded(base, release) as cluster:
         operate(cluster)

@@ -30,8 +30,8 @@ KINDS = STATE_FILES | {
 
 
 @pytest.fixture(scope="module")
-def old(tmp_path_factory: pytest.TempPathFactory) -> Path:
-    return source_of(PREVIOUS, tmp_path_factory.mktemp("release"))
+def old() -> Path:
+    return source_of(PREVIOUS)
 
 
 def read_by(old: Path, statements: str, given: bytes = b"") -> Any:

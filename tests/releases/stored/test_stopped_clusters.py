@@ -9,7 +9,7 @@ from tests.releases.stored.fixtures import FIXTURES
 from tests.rigs.cluster.cluster import Cluster
 from tests.rigs.cluster.command import COMMAND, run_command
 from tests.rigs.cluster.faults import diverge
-from tests.rigs.releases import PREVIOUS, run_with, source_of
+from tests.rigs.releases import PREVIOUS, extract_source, run_with, source_of
 from tests.rigs.waiting import until
 
 pytestmark = pytest.mark.needs("git")
@@ -28,13 +28,13 @@ signal.pidfd_send_signal = lambda pidfd, number: libc.syscall(424, pidfd, number
 
 @pytest.mark.parametrize("release", FIXTURES)
 def test_a_stopped_cluster_is_upgraded(release: str, bin_dir: Path, tmp_path: Path) -> None:
-    old = source_of(FIXTURES[release].commit, tmp_path)
+    old = extract_source(FIXTURES[release].commit, tmp_path)
     (old / "sitecustomize.py").write_text(_LINUX_CALLS)
     check_replacement(old, TODAY, bin_dir, tmp_path / "installed")
 
 
 def test_a_stopped_cluster_is_downgraded(bin_dir: Path, tmp_path: Path) -> None:
-    check_replacement(TODAY, source_of(PREVIOUS, tmp_path), bin_dir, tmp_path / "installed")
+    check_replacement(TODAY, source_of(PREVIOUS), bin_dir, tmp_path / "installed")
 
 
 def check_replacement(first: Path, second: Path, bin_dir: Path, installed: Path) -> None:

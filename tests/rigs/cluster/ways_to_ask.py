@@ -47,8 +47,8 @@ def _code_in(exit_code: int, message: str) -> str:
 
 
 def by_command(cluster: Cluster, *words: str, release: Path | None = None) -> str:
-    prefix = ("env", f"PYTHONPATH={release}") if release else ()
-    done = run_command(*prefix, *COMMAND, *words, "-d", str(cluster.dir), "--force")
+    source = {"PYTHONPATH": str(release)} if release else {}
+    done = run_command(*COMMAND, *words, "-d", str(cluster.dir), "--force", **source)
     return _code_in(done.code, done.message)
 
 
