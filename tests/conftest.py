@@ -18,6 +18,7 @@ pytest_plugins = [
     "tests.rigs.suites.selection",  # Before those that import it.
     "tests.rigs.suites.cpu_time",
     "tests.rigs.suites.event_loops",
+    "tests.rigs.suites.failures",
     "tests.rigs.suites.isolation",
     "tests.rigs.suites.newest",
     "tests.rigs.suites.only",

@@ -1,5 +1,5 @@
-"""Tests the short lease of an asynchronous primary on real servers. Each test runs on three
-members, and with the mark `exhaustive` also on two and on five."""
+"""Tests the short lease of an asynchronous primary on real servers. The tests take turns on
+three, two and five members."""
 
 import asyncio
 import json

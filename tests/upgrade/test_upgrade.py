@@ -30,9 +30,7 @@ def _inodes(cluster: UpgradeCluster) -> list[int]:
     return [path.stat().st_ino for path in paths]
 
 
-@pytest.mark.parametrize(
-    "majors", [on(18, (16, 18), "to-"), on(19, (18, 19), "to-", exhaustive=True)]
-)
+@pytest.mark.parametrize("majors", [on(18, (16, 18), "to-"), on(19, (18, 19), "to-")])
 def test_a_major_upgrade_keeps_data_files_and_redundancy(majors: tuple[int, int]) -> None:
     old, major = majors
     new = str(reachable(major))

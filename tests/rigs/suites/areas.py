@@ -153,7 +153,7 @@ IN_CI = (
     "backups/test_versions.py::test_backups_go_on_after_the_loss_of_all_hosts[pg15-newest-directory",
     "standby_cluster/test_standby_cluster.py::test_the_sites_change_places[",
     "standby_cluster/test_replaced_site.py::test_a_lost_site_learns_from_the_archive",
-    "upgrade/test_upgrade.py::test_a_major_upgrade_keeps_data_files_and_redundancy",
+    "upgrade/test_upgrade.py::test_a_major_upgrade_keeps_data_files_and_redundancy[to-pg18",
     "rolling/test_procedure.py::test_a_restart_stops_at_the_first",
     "adapters/dcs/zookeeper/test_zookeeper.py::test_zookeeper_comes_back_empty_under_a_running_cluster",
     "compose/containers/test_report.py::test_failover_when_the_master_is_stopped",

@@ -22,6 +22,7 @@ class Case:
     id: str
     is_quick: bool = False
     runs_alone: bool = False
+    is_wider: bool = False
     needs: frozenset[str] = frozenset()
     subject: str = ""
     choices: frozenset[tuple[str, str]] = frozenset()
@@ -30,6 +31,10 @@ class Case:
     @property
     def file(self) -> str:
         return self.id.partition("::")[0]
+
+    @property
+    def function(self) -> str:
+        return self.id.partition("[")[0]
 
     @property
     def area(self) -> str:

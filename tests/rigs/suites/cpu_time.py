@@ -1,7 +1,7 @@
 """This pytest plugin measures the CPU time of each test, with all the processes that it starts.
 
-Servers outlive their parents, so only a control group can count their time. Containers and pods
-get groups of their own from their engine, and are not counted.
+Servers outlive their parents, so only a control group can count their time. Docker's containers
+get groups of their own, and are not counted.
 """
 
 import os

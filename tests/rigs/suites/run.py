@@ -54,6 +54,7 @@ def _case_of(item: pytest.Item) -> Case:
         id=item.nodeid,
         is_quick=is_quick,
         runs_alone=item.get_closest_marker("timing") is not None,
+        is_wider=rotation.is_wider(item),
         needs=frozenset(selection.needs_of(item)),
         subject=subject,
         # A quick case has a stand-in for the server, and so does not replace the others.
@@ -86,7 +87,7 @@ def _run(cases: Sequence[Case], options: Sequence[str], *, timers_first: bool) -
             continue
         with tempfile.NamedTemporaryFile(prefix="pgregent-tests-") as listed:
             chosen = only.write(Path(listed.name), (case.id for case in part))
-            ended, was_interrupted = _call_pytest([chosen, *mode, *options])
+            ended, was_interrupted = _call_pytest([chosen, "--show-failures", *mode, *options])
         if was_interrupted:
             return _INTERRUPTED
         code = code or ended
@@ -118,7 +119,7 @@ def _arguments() -> tuple[argparse.Namespace, list[str]]:
     add = parser.add_argument
     add("--again", action="store_true", help="also run the tests that have passed")
     add("--changed", action="store_true", help="repeat a test only if its own package has changed")
-    add("--full", action="store_true", help="run each test with all its versions and stores")
+    add("--full", action="store_true", help="run all versions, stores and wider cases")
     add("--save-times", action="store_true", help=f"measure CPU times, and update {times.FILE}")
     add("--since", metavar="COMMIT", help="assume that tests without a record passed on COMMIT")
     add("--list", action="store_true", help="only say what is left")
@@ -148,7 +149,7 @@ def main() -> int:
     failed = {test for test, one in record.read(root, found.variant).items() if not one.passed}
     cases = found.cases if given.full else rotation.chosen(found.cases, also=failed)
     if rotated := len(found.cases) - len(cases):
-        found.left_out["with a further version or store, which FULL=1 runs"] = rotated
+        found.left_out["with a further version, store or wider bounds, which FULL=1 runs"] = rotated
 
     def report() -> list[Case]:
         entries = record.read(root, found.variant)

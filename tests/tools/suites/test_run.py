@@ -89,6 +89,30 @@ def test_a_test_runs_with_one_store_unless_all_are_asked_for(project: Project) -
     assert sorted(project.run("--suite=gate", "--full")) == ["gate[1-b]", "gate[2-a]"]
 
 
+def test_each_function_runs_but_wider_cases_only_if_all_are_asked_for(project: Project) -> None:
+    wider = "pytest.param(1, marks=pytest.mark.exhaustive)"
+    project.write_tests(
+        "gate/test_gate.py",
+        f"@pytest.mark.parametrize('n', [{wider}, 2, 3])\ndef test_some(n): pass",
+        "@pytest.mark.exhaustive\n@pytest.mark.parametrize('n', '12')\ndef test_all(n): pass",
+    )
+    assert project.run("--suite=gate") == ["some[2]", "some[3]", "all[1]"]
+    assert project.run("--suite=gate", "--full") == ["some[1]", "all[2]"]
+
+
+def test_a_failure_is_shown_before_the_run_ends(project: Project) -> None:
+    project.write_tests(
+        "up/test_up.py",
+        "def test_fails(): raise ValueError(6 * 7)",
+        "def test_long():\n    while not Path('go').exists(): time.sleep(0.01)",
+    )
+    with project.start("--suite=up", "--timeout=60") as process:
+        assert process.stdout
+        assert any("ValueError: 42" in line for line in process.stdout)
+        project.write("go", "")
+        assert "1 failed, 1 passed" in process.stdout.read()
+
+
 def test_a_failure_with_another_store_is_not_forgotten(project: Project) -> None:
     marks = ("slow", "rotates('store')", "parametrize('store', 'ab')")
     test = "def test_gate(store): assert store == 'a'"
