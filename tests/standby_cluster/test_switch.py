@@ -38,24 +38,6 @@ from tests.standby_cluster.switch_helpers import (
 
 _SEGMENT = "SELECT pg_walfile_name(pg_current_wal_lsn())"
 _CDC = {"cdc": {"type": "logical", "database": "postgres", "plugin": "pgoutput"}}
-_PUSH_ONCE = """#!/bin/sh
-for file; do :; done
-case $file in *.history) ;; *) exec {program} "$@" ;; esac
-copy={copies}/$(basename "$file")
-cmp -s "$file" "$copy" || {{ {program} "$@" && cp "$file" "$copy"; }}
-"""
-
-
-def _archiving_program(place: Path) -> Path:
-    """Each switch adds 25 history files, and a new primary archives all earlier ones again. That
-    would take most of the time of these tests, so this program skips the unchanged ones."""
-    program = write_program(SimpleNamespace(owner=service_owner(), root=place))
-    (folder := place / "once").mkdir()
-    own(folder)
-    wrapper = folder / program.name
-    wrapper.write_text(_PUSH_ONCE.format(program=program, copies=folder))
-    wrapper.chmod(0o755)
-    return wrapper
 
 
 @pytest.fixture(scope="module")
@@ -70,7 +52,8 @@ def archive() -> Iterator[Path]:
 
 @pytest.fixture(scope="module")
 def shared(bin_dir: Path, archive: Path) -> Iterator[TwoSites]:
-    push = f"{_archiving_program(archive.parent)} wal-archive push --archive {archive} %p"
+    program = write_program(SimpleNamespace(owner=service_owner(), root=archive.parent))
+    push = f"{program} wal-archive push --archive {archive} %p"
     parameters = {"wal_level": "logical", "archive_mode": "on", "archive_command": push}
     with two_sites(bin_dir, {"slots": _CDC, "postgresql": {"parameters": parameters}}) as sites:
         yield sites

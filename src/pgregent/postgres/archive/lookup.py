@@ -4,6 +4,7 @@ import asyncio
 import contextlib
 import os
 import re
+import shlex
 from collections.abc import AsyncGenerator
 from pathlib import Path
 
@@ -39,6 +40,15 @@ def archive_directory(command: str) -> str:
     """Return the directory of a call of `pgregent wal-archive`, else ""."""
     found = _WAL_ARCHIVE.search(command)
     return "" if found is None else found[1].strip("'\"").replace("%%", "%")
+
+
+def history_command(archive_command: str, system_id: int) -> str:
+    """Return a restore_command that reads history files from the archive of this command, else "".
+    Those of `pgregent wal-archive` are plain files, so they need no start of that program."""
+    if directory := archive_directory(archive_command):
+        folder = shlex.quote(f"{directory}/{system_id}").replace("%", "%%")
+        return f"cp {folder}/%f %p"
+    return derive_restore_command(archive_command)
 
 
 async def fetch_history(config: ServerConfig, restore_command: str, name: str) -> bytes | None:

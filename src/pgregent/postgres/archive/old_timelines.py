@@ -209,7 +209,7 @@ class OldTimelineArchiver:
         # so that the archiver takes it before this timeline's first segment.
         for top in numbers[::-PROBES]:
             batch = {history_name(n): have[n] for n in numbers if top - PROBES < n <= top}
-            probes = (_needs_archiving(config, status.command, *file) for file in batch.items())
+            probes = (_needs_archiving(config, status, *file) for file in batch.items())
             lacking = [*compress(batch, await asyncio.gather(*probes))]
             if not self.problems and any(is_stub(batch[name]) for name in lacking):
                 await _check_archive_readable(config, status.command, own)
@@ -308,11 +308,9 @@ async def _check_archive_readable(config: ServerConfig, archive_command: str, na
         raise Unavailable("archive", f"{name} was archived, but could not be read back")
 
 
-async def _needs_archiving(
-    config: ServerConfig, archive_command: str, name: str, own: bytes
-) -> bool:
+async def _needs_archiving(config: ServerConfig, status: Status, name: str, own: bytes) -> bool:
     """True if a history file must be archived. Backup tools overwrite a real one with a stub."""
-    if command := lookup.derive_restore_command(archive_command):
+    if command := lookup.history_command(status.command, status.system_id):
         found = await lookup.fetch_history(config, command, name)
         return not found or (found == STUB and not is_stub(own))
     if not is_stub(own):

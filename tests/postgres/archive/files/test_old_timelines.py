@@ -271,6 +271,17 @@ async def test_a_stub_that_the_archive_has_is_not_archived_again(tmp_path: Path)
     assert primary.ready() == [] and primary.notes.history == 3
 
 
+async def test_only_what_the_directory_of_wal_archive_lacks_is_queued(tmp_path: Path) -> None:
+    primary = NewPrimary(tmp_path, f"{OPAQUE} # wal-archive push --archive '{{0}}/5%% free'", 6)
+    primary.promote(6, {1: 5, 2: 5, 4: 5})
+    (folder := primary.archive / "5% free" / str(SYSTEM_ID)).mkdir(parents=True)
+    for number, content in {2: LOST, 3: STUB, 4: STUB}.items():
+        (folder / history_name(number)).write_bytes(content)
+    await primary.settle(1)
+    await primary.run_pass()
+    assert primary.ready() == [history_name(4), history_name(5)]
+
+
 @pytest.mark.parametrize(("done", "queued"), [(0, (3, 4, 5)), (3, (3, 4, 5)), (4, (5,)), (6, ())])
 async def test_history_files_are_archived_from_the_last_ancestor_that_is_known_to_be_done(
     tmp_path: Path, done: int, queued: tuple[int, ...]
