@@ -11,7 +11,7 @@ help:
 	@echo "make test           run the quick tests, which need neither root nor installed programs"
 	@echo "make test-all       run the tests that have not passed on this source, of all areas or one (AREA=backups);"
 	@echo "                    installs packages, as root or by sudo (LIST=1 only says what is left; AGAIN=1 runs all;"
-	@echo "                    FULL=1 runs each test with all its versions and stores; TIMES=1 updates tests/times.csv)"
+	@echo "                    FULL=1 runs all versions, stores and wider cases; TIMES=1 updates tests/times.csv)"
 	@echo "make test-changed   run the tests of the packages that have changed, the quickest first (SINCE=origin/main)"
 	@echo "make bugs           plant bugs in a package, and list those that no test catches (PACKAGE=gate; BUGS=--help)"
 	@echo "make check          check lint, types, import rules, the workflow, and the manual's links, commands and words"

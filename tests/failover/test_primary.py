@@ -136,13 +136,7 @@ def test_the_successor_is_killed_as_soon_as_it_is_promoted(trials: Trials) -> No
         trial.wait_writes(second)
 
 
-@pytest.mark.parametrize(
-    "lost",
-    [
-        "WAL since the common checkpoint",
-        pytest.param("all of its WAL", marks=pytest.mark.exhaustive),
-    ],
-)
+@pytest.mark.parametrize("lost", ["WAL since the common checkpoint", "all of its WAL"])
 @pytest.mark.postgresql(15)
 def test_a_primary_that_cannot_be_rewound_is_cloned(trials: Trials, lost: str) -> None:
     recoverable = lost != "all of its WAL"

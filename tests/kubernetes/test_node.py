@@ -73,9 +73,7 @@ def test_a_killed_primary_is_replaced_without_losing_a_commit(pg: Release) -> No
     until("the agent's copy has the message", lambda: "in both places" in pg.kubectl(*copy))
 
 
-@pytest.mark.parametrize(
-    "fault", [pytest.param(faults.delete, marks=pytest.mark.exhaustive), faults.drain]
-)
+@pytest.mark.parametrize("fault", [faults.delete, faults.drain])
 def test_a_primary_whose_pod_has_to_go_switches_over(pg: Release, fault: faults.Fault) -> None:
     with pg.checked_writes() as writers:
         before = pg.healthy()

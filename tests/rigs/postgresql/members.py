@@ -14,6 +14,7 @@ from pgregent.core.synchronous.sync_sets import placeholder_names
 from pgregent.ports.postgres import Upstream
 from pgregent.postgres.connections import sql
 from pgregent.postgres.datadir import roles
+from pgregent.postgres.monitor import server_log
 from pgregent.postgres.server import LocalServer
 from tests.rigs.ports import free_port
 from tests.rigs.postgresql import pg
@@ -108,7 +109,11 @@ async def streams(server: LocalServer) -> None:
     async def now() -> bool:
         return (await server.observe()).streaming
 
-    await pg.eventually(f"{server.config.name} streams", now)
+    try:
+        await pg.eventually(f"{server.config.name} streams", now)
+    except AssertionError as error:
+        error.add_note(server_log.read_end(server.config).text)
+        raise
 
 
 async def shown(server: LocalServer, query: LiteralString) -> list[tuple[object, ...]]:

@@ -2,7 +2,8 @@
 
 The mark `rotates("store")` says that the parameter `store` is not the test's subject. Of the cases
 that differ only in such parameters, `make test-all` runs one, and with `FULL=1` all. Only `FULL=1`
-runs the cases that are `exhaustive`, except for one of a function that has no others.
+runs the cases that are `exhaustive`, except for further versions and stores, and for one case of a
+function that has no others.
 """
 
 from collections import Counter

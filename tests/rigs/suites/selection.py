@@ -27,7 +27,7 @@ from tests.rigs.suites.needs import NEEDS, why_unmet
 _SUITES = ("all", "quick", "long", "slow", "ci")
 _MARKS = {
     "slow": "needs no program, but takes too long for `make test`",
-    "exhaustive": "is a wider variant of another test, which `make test-all` runs with FULL=1",
+    "exhaustive": "is a wider variant of another test, which may run only with FULL=1",
     "timing": "has a timer as its subject: it gets the product's default timeouts, and runs alone",
 }
 _SAFETY_CATCHERS = frozenset(mutant.caught_by for mutant in MUTANTS if mutant.breaks_safety)
