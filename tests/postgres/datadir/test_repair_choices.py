@@ -15,6 +15,7 @@ from pgregent.postgres.datadir.repair.steps import Repair
 from pgregent.postgres.server_config import UpstreamCluster
 from pgregent.postgres.storage import mounts
 from pgregent.utilities.atomic_files import make_dir
+from tests.postgres.archive.restore_command_helpers import NO_SLOTS
 from tests.postgres.datadir.diverging import fork
 from tests.postgres.datadir.repair_helpers import move_wal, pair
 from tests.postgres.storage.layout import link, write
@@ -113,7 +114,7 @@ async def test_all_files_are_copied_from_a_standby_leader_which_cannot_complete_
 ) -> None:
     n1, n2 = await pair(members)
     await n2.stop(False)
-    n3 = await members.add("n3")
+    n3 = await members.add("n3", bootstrap=NO_SLOTS)
     await n3.clone(upstream(n1))
     await members.restart_standby(n3, n1)
     standby_cluster = UpstreamCluster(host="127.0.0.1", port=str(n1.config.port), slot="")
