@@ -280,7 +280,7 @@ class LingeringProxy(Proxy):
             writer.transport.abort()
 
 
-def proxy_to(server: ServerProcess) -> AbstractAsyncContextManager[Proxy]:
+def proxy_to(server: ServerProcess, port: int = 0) -> AbstractAsyncContextManager[Proxy]:
     """Run a proxy for this member's clients, which can hold back the traffic in either
     direction."""
-    return zookeeper_servers.proxy_to(server, LingeringProxy)
+    return zookeeper_servers.proxy_to(server, LingeringProxy, port)

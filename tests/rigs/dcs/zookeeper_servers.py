@@ -204,9 +204,11 @@ class Proxy:
 
 
 @asynccontextmanager
-async def proxy_to(server: ServerProcess, kind: type[Proxy] = Proxy) -> AsyncGenerator[Proxy]:
+async def proxy_to(
+    server: ServerProcess, kind: type[Proxy] = Proxy, port: int = 0
+) -> AsyncGenerator[Proxy]:
     proxy = kind(server.port)
-    listener = await asyncio.start_server(proxy.serve, "127.0.0.1", 0)
+    listener = await asyncio.start_server(proxy.serve, "127.0.0.1", port)
     proxy.port = listener.sockets[0].getsockname()[1]
     try:
         yield proxy

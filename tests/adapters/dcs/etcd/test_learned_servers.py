@@ -172,9 +172,7 @@ async def test_an_address_that_all_advertise_counts_as_one_server() -> None:
     advertised = {"advertise-client-urls": f"http://localhost:{port}"}
     async with (
         ensemble(3, dict.fromkeys("123", advertised)) as ((given, local, _), _),
-        await asyncio.start_server(
-            etcd_servers.LingeringProxy(local.port).serve, "127.0.0.1", port
-        ),
+        etcd_servers.proxy_to(local, port),
     ):
         servers = await learned_once(configured(host=given.host))
         assert [one.member for one in servers.learned.addresses] == [str(local.member_id())]
