@@ -45,7 +45,8 @@ def archive_directory(command: str) -> str:
 def history_command(archive_command: str, system_id: int) -> str:
     """Return a restore_command that reads history files from the archive of this command, else "".
     Those of `pgregent wal-archive` are plain files, so they need no start of that program."""
-    if directory := archive_directory(archive_command):
+    # A command that uses the file twice may have a second archive, which may lack it.
+    if archive_command.count("%p") == 1 and (directory := archive_directory(archive_command)):
         folder = shlex.quote(f"{directory}/{system_id}").replace("%", "%%")
         return f"cp {folder}/%f %p"
     return derive_restore_command(archive_command)

@@ -271,15 +271,19 @@ async def test_a_stub_that_the_archive_has_is_not_archived_again(tmp_path: Path)
     assert primary.ready() == [] and primary.notes.history == 3
 
 
-async def test_only_what_the_directory_of_wal_archive_lacks_is_queued(tmp_path: Path) -> None:
-    primary = NewPrimary(tmp_path, f"{OPAQUE} # wal-archive push --archive '{{0}}/5%% free'", 6)
+@pytest.mark.parametrize(("more", "queued"), [("", (4, 5)), ("&& ship %p", (2, 3, 4, 5))])
+async def test_what_the_directory_of_wal_archive_has_is_queued_only_for_a_second_archive(
+    tmp_path: Path, more: str, queued: tuple[int, ...]
+) -> None:
+    command = f"{OPAQUE} # wal-archive push --archive '{{0}}/5%% free' {more}"
+    primary = NewPrimary(tmp_path, command, timeline=6)
     primary.promote(6, {1: 5, 2: 5, 4: 5})
     (folder := primary.archive / "5% free" / str(SYSTEM_ID)).mkdir(parents=True)
     for number, content in {2: LOST, 3: STUB, 4: STUB}.items():
         (folder / history_name(number)).write_bytes(content)
     await primary.settle(1)
     await primary.run_pass()
-    assert primary.ready() == [history_name(4), history_name(5)]
+    assert primary.ready() == [*map(history_name, queued)]
 
 
 @pytest.mark.parametrize(("done", "queued"), [(0, (3, 4, 5)), (3, (3, 4, 5)), (4, (5,)), (6, ())])
