@@ -91,7 +91,7 @@ def press_ctrl_c(shell: subprocess.Popen[bytes]) -> None:
 
 def close_terminal(shell: subprocess.Popen[bytes]) -> None:
     """Ctrl-C may not end a loop: bash continues it if the running command handles the signal."""
-    os.killpg(shell.pid, signal.SIGHUP)
+    os.killpg(shell.pid, signal.SIGKILL)  # Under nohup, the shell would ignore SIGHUP.
     shell.wait(LIMIT_S)
 
 
