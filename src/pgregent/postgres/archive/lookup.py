@@ -18,6 +18,7 @@ LOOKUP_TIMEOUT_S = 30.0
 _PATH = r"""["']?(?:[^\s"']*/)?%p["']?"""
 _COPY = re.compile(rf"(?:^|&&)\s*(?:/usr)?(?:/bin/)?cp\s+{_PATH}\s+([^\s;&|]*%f[^\s;&|]*)\s*$")
 _WAL_ARCHIVE = re.compile(r"""\bwal-archive\s.*--archive[=\s]+("/[^"]*"|'/[^']*'|/[^\s;&|]*)""")
+_SCRIPT = re.compile(r"[;&|$`\n]")
 _TOOLS = (
     (re.compile(rf"\barchive-push((?:\s+--\S+)*)\s+{_PATH}"), r"archive-get\1 %f %p"),
     (re.compile(rf"\bwal-push((?:\s+--\S+)*)\s+{_PATH}"), r"wal-fetch\1 %f %p"),
@@ -42,14 +43,14 @@ def archive_directory(command: str) -> str:
     return "" if found is None else found[1].strip("'\"").replace("%%", "%")
 
 
-def history_command(archive_command: str, system_id: int) -> str:
-    """Return a restore_command that reads history files from the archive of this command, else "".
-    Those of `pgregent wal-archive` are plain files, so they need no start of that program."""
-    # A command that uses the file twice may have a second archive, which may lack it.
-    if archive_command.count("%p") == 1 and (directory := archive_directory(archive_command)):
-        folder = shlex.quote(f"{directory}/{system_id}").replace("%", "%%")
-        return f"cp {folder}/%f %p"
-    return derive_restore_command(archive_command)
+def wal_archive_reader(archive_command: str, system_id: int) -> str:
+    """Return a command that copies a history file from the directory of `pgregent wal-archive`.
+    Return "" unless archive_command is that call alone: a script may have a second archive."""
+    directory = archive_directory(archive_command)
+    if not directory or _SCRIPT.search(archive_command):
+        return ""
+    folder = shlex.quote(f"{directory}/{system_id}").replace("%", "%%")
+    return f"cp {folder}/%f %p"
 
 
 async def fetch_history(config: ServerConfig, restore_command: str, name: str) -> bytes | None:

@@ -310,7 +310,10 @@ async def _check_archive_readable(config: ServerConfig, archive_command: str, na
 
 async def _needs_archiving(config: ServerConfig, status: Status, name: str, own: bytes) -> bool:
     """True if a history file must be archived. Backup tools overwrite a real one with a stub."""
-    if command := lookup.history_command(status.command, status.system_id):
+    if command := lookup.wal_archive_reader(status.command, status.system_id):
+        # Its push repairs a truncated file, and refuses a different one.
+        return await lookup.fetch_history(config, command, name) != own
+    if command := lookup.derive_restore_command(status.command):
         found = await lookup.fetch_history(config, command, name)
         return not found or (found == STUB and not is_stub(own))
     if not is_stub(own):

@@ -12,6 +12,7 @@ from pgregent.core.backoff import Backoff
 from pgregent.postgres.archive import archive_status, old_timelines
 from pgregent.postgres.archive.old_timelines import OldTimelineArchiver
 from pgregent.postgres.archive.saved_state import ArchiveState
+from pgregent.postgres.wal.timelines import ancestor_histories
 from pgregent.utilities import last_listing
 from pgregent.utilities.asyncio_tasks import FileRunner
 from pgregent.utilities.timeline_history import STUB, history_name
@@ -271,19 +272,30 @@ async def test_a_stub_that_the_archive_has_is_not_archived_again(tmp_path: Path)
     assert primary.ready() == [] and primary.notes.history == 3
 
 
-@pytest.mark.parametrize(("more", "queued"), [("", (4, 5)), ("&& ship %p", (2, 3, 4, 5))])
-async def test_what_the_directory_of_wal_archive_has_is_queued_only_for_a_second_archive(
-    tmp_path: Path, more: str, queued: tuple[int, ...]
+@pytest.mark.parametrize(
+    ("command", "is_alone"),
+    [
+        ("{} %p", True),
+        ("{} %p && ship %p", False),
+        ("{} %p && cp pg_wal/%f /second", False),
+        ("file=%p; {} $file; ship $file", False),
+    ],
+)
+async def test_wal_archive_is_spared_only_identical_history_files(
+    tmp_path: Path, command: str, is_alone: bool
 ) -> None:
-    command = f"{OPAQUE} # wal-archive push --archive '{{0}}/5%% free' {more}"
-    primary = NewPrimary(tmp_path, command, timeline=6)
-    primary.promote(6, {1: 5, 2: 5, 4: 5})
-    (folder := primary.archive / "5% free" / str(SYSTEM_ID)).mkdir(parents=True)
-    for number, content in {2: LOST, 3: STUB, 4: STUB}.items():
-        (folder / history_name(number)).write_bytes(content)
+    """Its push repairs a truncated file, and refuses a different one."""
+    primary = NewPrimary(tmp_path, timeline=8)
+    primary.promote(8, {1: 5, 2: 5, 4: 5, 6: 5, 7: 5})
     await primary.settle(1)
+    own = ancestor_histories((primary.wal / primary.history).read_bytes())
+    (folder := tmp_path / "5% free" / str(SYSTEM_ID)).mkdir(parents=True)
+    for number, content in {2: own[2], 3: STUB, 4: STUB, 6: own[6][:-9], 7: LOST}.items():
+        (folder / history_name(number)).write_bytes(content)
+    push = f"pgregent wal-archive push --archive '{tmp_path}/5%% free'"
+    primary.status = replace(primary.status, command=command.format(push))
     await primary.run_pass()
-    assert primary.ready() == [*map(history_name, queued)]
+    assert primary.ready() == [*map(history_name, range(4 if is_alone else 2, 8))]
 
 
 @pytest.mark.parametrize(("done", "queued"), [(0, (3, 4, 5)), (3, (3, 4, 5)), (4, (5,)), (6, ())])
