@@ -12,9 +12,9 @@ from urllib.request import ProxyHandler, build_opener
 import psycopg
 import pytest
 
-from tests.kubernetes import maintenance, manual
+from tests.kubernetes import faults, maintenance, manual
 from tests.kubernetes.cluster import NODE_NEEDS, SLOW_S, Cluster
-from tests.kubernetes.files import TAG
+from tests.kubernetes.files import REPOSITORY, TAG
 from tests.kubernetes.image import Variant
 from tests.kubernetes.release import CHART, NO_CERTIFICATE, Release
 from tests.rigs import releases, timeouts
@@ -28,6 +28,13 @@ MODES = {"sql": "false", "physical": "true", "logical": "database"}
 REPLICATOR = {f"replicator {mode}" for mode in MODES}
 OPEN = {"postgres sql", "postgres logical", *REPLICATOR}
 """The logins that release 0.7 admits by default."""
+EXPORTER = {
+    "name": "exporter",
+    "image": f"{REPOSITORY}:{TAG}",
+    "command": ["sh", "-c", "trap exit TERM; sleep infinity & wait"],
+    "securityContext": {"allowPrivilegeEscalation": False, "capabilities": {"drop": ["ALL"]}},
+    "volumeMounts": [{"name": "sockets", "mountPath": "/var/run/postgresql"}],
+}
 
 
 @pytest.fixture(scope="module")
@@ -81,10 +88,18 @@ def logs_to_its_output(pg: Release) -> bool:
     return "/tmp/" in pg.query("SELECT pg_current_logfile()")[0]
 
 
+def application_secret(pg: Release) -> dict[str, str]:
+    """Return its content without the CAs."""
+    return {key: text for key, text in pg.data("user-shop").items() if not key.endswith(".crt")}
+
+
 def test_a_new_release_admits_only_its_application(pg: Release) -> None:
-    manual.install(pg, **manual.example())
+    manual.install(pg, **manual.example(), sidecars=[EXPORTER])
     assert (admitted(pg), has_policy(pg), logs_to_its_output(pg)) == (set(), True, True)
+    with pytest.raises(psycopg.OperationalError, match="requires a valid client certificate"):
+        psycopg.connect(pg.conninfo(), **NO_CERTIFICATE)
     assert "4711" in manual.psql(pg, "SELECT 4711")
+    pg.kubectl("exec", pg.healthy()["name"], "-c", "exporter", "--", "psql", "-c", "", "postgres")
 
     [gate] = (pod["status"]["podIP"] for pod in pg.pods("gate").values())
     with socket.create_connection((gate, 8008), SLOW_S) as trust, trust.makefile() as answer:
@@ -94,9 +109,17 @@ def test_a_new_release_admits_only_its_application(pg: Release) -> None:
     assert not [secret for secret in pg.data("passwords").values() if secret in metrics]
 
     # The standby has to show its certificate again, after a change of the CA and the passwords.
-    with pg.checked_writes():
+    before = application_secret(pg)
+    with pg.checked_writes() as writers:
         maintenance.change_both_secrets(pg)
-    assert admitted(pg) == set()
+        # The old primary is rewound, for which it logs in as the superuser.
+        faults.kill(pg, writers)
+    assert (admitted(pg), application_secret(pg)) == (set(), before)
+    login: dict[str, Any] = {key: before[key] for key in ("user", "password", "dbname")}
+    psycopg.connect(pg.conninfo(), **login, **NO_CERTIFICATE).close()
+
+    pg.upgrade(service={"admitSuperuser": True})
+    psycopg.connect(pg.conninfo(), **NO_CERTIFICATE).close()
 
 
 def test_a_helm_upgrade_asks_and_then_keeps_or_closes(pg: Release, old_chart: Path) -> None:

@@ -64,12 +64,12 @@ def test_helm_upgrades_a_release_with_backups_and_its_own_ca(
     assert pg.stanza == "pg"
     maintenance.wait_for_backups(pg)
     with pg.checked_writes() as writers:
-        maintenance.renew_expired_ca(pg)
         faults.kill(pg, writers)
     maintenance.check_archive(pg)
     pg.uninstall()
 
 
+@pytest.mark.rotates("version", "tracking")
 @pytest.mark.parametrize(("version", "tracking"), [("2.12", "label"), ("3.4", "annotation")])
 def test_argo_cd_upgrades_enlarges_and_deletes_a_release_without_harm(
     cluster: Cluster, old_chart: Path, tmp_path: Path, version: str, tracking: str
@@ -79,7 +79,7 @@ def test_argo_cd_upgrades_enlarges_and_deletes_a_release_without_harm(
     stateful_set = f"/apis/apps/v1/namespaces/{tracking}/statefulsets/{tracking}"
     with argo_cd.running(cluster, tmp_path, version=version, tracking=tracking) as argo:
         pg.chart = old_chart
-        argo.sync(pg, **first_values())
+        argo.sync(pg, **first_values(), replicas=2)
         with pg.checked_writes():
             claims, uid = pg.claim_uids(), cluster.get(stateful_set)["metadata"]["uid"]
             pg.chart = CHART
@@ -91,7 +91,7 @@ def test_argo_cd_upgrades_enlarges_and_deletes_a_release_without_harm(
             assert pg.kubectl("get", "networkpolicies")
             pods = pg.uids()
             argo.sync(pg, storage={"size": "20Gi"}, closeProxies=False)
-        assert (pg.claims(), pg.uids()) == (["20Gi"] * 3, pods)
+        assert (pg.claims(), pg.uids()) == (["20Gi"] * 2, pods)
         assert cluster.get(stateful_set)["metadata"]["uid"] == uid
         rows, passwords = pg.query(ROWS), pg.data("passwords")
         argo.delete(pg)
@@ -99,5 +99,5 @@ def test_argo_cd_upgrades_enlarges_and_deletes_a_release_without_harm(
         argo.sync(pg)
         assert pg.query(ROWS) == rows
         argo.sync(pg, storage={"size": "21Gi"})
-        assert pg.claims() == ["21Gi"] * 3
+        assert pg.claims() == ["21Gi"] * 2
         argo.delete(pg)

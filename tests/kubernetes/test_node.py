@@ -276,12 +276,6 @@ def test_an_operators_jobs_in_a_row(pg: Release) -> None:
     under_writes(maintenance.renew_expired_ca)
 
 
-def test_one_upgrade_changes_the_passwords_and_the_ca(pg: Release) -> None:
-    with pg.checked_writes() as writers:
-        maintenance.change_both_secrets(pg)
-        faults.kill(pg, writers)
-
-
 def test_new_releases_begin_from_the_backup_alone(pg: Release) -> None:
     """This is the last test that can use `pg`."""
 

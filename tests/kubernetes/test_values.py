@@ -8,10 +8,10 @@ import psycopg
 import pytest
 
 from pgregent.config.connection_strings import DRIVERS
-from tests.kubernetes import application, faults, files, maintenance, manual
+from tests.kubernetes import application, faults, maintenance, manual
 from tests.kubernetes.cluster import NODE_NEEDS, SLOW_S, Cluster
 from tests.kubernetes.image import Variant
-from tests.kubernetes.release import NO_CERTIFICATE, ROWS, Release
+from tests.kubernetes.release import ROWS, Release
 from tests.rigs import timeouts
 from tests.rigs.postgresql import versions
 from tests.rigs.waiting import until
@@ -53,53 +53,23 @@ def log_in_as_application(pg: Release, name: str, **options: Any) -> psycopg.Con
     )
 
 
-def test_the_manuals_example_serves_an_application_but_not_the_superuser(pg: Release) -> None:
-    image = f"{files.REPOSITORY}:{files.TAG}"
-    security = {"allowPrivilegeEscalation": False, "capabilities": {"drop": ["ALL"]}}
-    sidecar = {
-        "name": "exporter",
-        "image": image,
-        "command": ["sh", "-c", "trap exit TERM; sleep infinity & wait"],
-        "securityContext": security,
-        "volumeMounts": [{"name": "sockets", "mountPath": "/var/run/postgresql"}],
-    }
-    pg.install(replicas=2)
-    pg.query("CREATE ROLE taken")
-    assert "leaves it alone" in pg.helm("upgrade", {"application": "taken"}).stderr
-    pg.upgrade(**manual.example(), sidecars=[sidecar])
-    secret = pg.data("user-shop")
-    assert secret.keys() == {*_FIRST_KEYS, *DRIVERS, "agents-ca.crt"}
-    with pytest.raises(psycopg.OperationalError, match="requires a valid client certificate"):
-        psycopg.connect(pg.conninfo(), **NO_CERTIFICATE)
-    with log_in_as_application(pg, "shop") as connection:
-        connection.execute("CREATE TABLE orders AS SELECT 4711 AS id")
-        with pytest.raises(psycopg.errors.InsufficientPrivilege):
-            connection.execute("CREATE ROLE written_to_the_log")
-    primary = pg.healthy()["name"]
-    until("the error is logged", lambda: "written_to_the_log" in pg.kubectl("logs", primary))
-    assert secret["password"] not in pg.kubectl("logs", primary)
-    pg.kubectl("exec", primary, "-c", "exporter", "--", "psql", "-c", "", "postgres")
-
-    # The old primary is rewound, for which it logs in as the superuser.
-    pg.cluster.kill_pod(pg.uids()[primary])
-    until("a failover", lambda: pg.statuses().primary not in (None, primary), timeout=SLOW_S)
-    pg.write_secret("passwords", maintenance.new_passwords())
-    pg.upgrade(passwords={"existingSecret": "passwords"})
-    assert pg.data("user-shop") == secret
-    assert "4711" in manual.psql(pg, "TABLE orders")
-    pg.upgrade(service={"admitSuperuser": True})
-    psycopg.connect(pg.conninfo(), **NO_CERTIFICATE).close()
-
-
 def test_an_earlier_secret_gets_the_new_keys_and_a_sidecar_follows_a_new_ca(pg: Release) -> None:
     backup = {"enabled": True, "existingClaim": "backups", "schedules": {"test": ""}}
     pg.cluster.create_shared_claim("backups", pg.namespace)
     pg.install(replicas=2, application="shop", backup=backup)
     secret = pg.data("user-shop")
+    assert secret.keys() == {*_FIRST_KEYS, *DRIVERS, "agents-ca.crt"}
     earlier = {"data": dict.fromkeys(secret.keys() - _FIRST_KEYS)}
     pg.kubectl("patch", "secret", "pg-user-shop", "--type=merge", "-p", json.dumps(earlier))
     pg.upgrade()
     assert pg.data("user-shop") == secret
+    with log_in_as_application(pg, "shop") as connection:
+        connection.execute("CREATE TABLE customers ()")
+        with pytest.raises(psycopg.errors.InsufficientPrivilege):
+            connection.execute("CREATE ROLE written_to_the_log")
+    primary = pg.healthy()["name"]
+    until("the error is logged", lambda: "written_to_the_log" in pg.kubectl("logs", primary))
+    assert secret["password"] not in pg.kubectl("logs", primary)
 
     ca = maintenance.make_ca(maintenance.NEW_CA, {})
     pg.write_secret("own-ca", ca)
@@ -145,22 +115,28 @@ def test_a_server_certificate_is_renewed_by_itself(pg: Release) -> None:
 
 
 def test_an_image_and_its_library_change_together(pg: Release) -> None:
-    def change_to(library: str) -> None:
+    """Neither image has the other one's library."""
+
+    def values_for(library: str) -> dict[str, Any]:
         pg.cluster.load_image(Variant(tag=library, modules=(f"{library}.so",)))
-        pg.upgrade(image={"tag": library}, parameters={"shared_preload_libraries": library})
-        for service in ("rw", "ro"):
-            assert pg.query("SHOW shared_preload_libraries", service) == [library]
+        return {"image": {"tag": library}, "parameters": {"shared_preload_libraries": library}}
 
-    pg.install(replicas=2)
+    def preloaded() -> list[str]:
+        return [pg.query("SHOW shared_preload_libraries", name)[0] for name in ("rw", "ro")]
+
+    pg.install(replicas=2, **values_for("pg_stat_statements"))
     with pg.checked_writes():
-        change_to("pg_stat_statements")
-        change_to("auto_explain")
+        assert preloaded() == ["pg_stat_statements"] * 2
+        pg.upgrade(**values_for("auto_explain"))
+        assert preloaded() == ["auto_explain"] * 2
 
 
-def test_the_memory_limit_also_applies_to_edit_config(pg: Release) -> None:
+def test_buffers_above_the_memory_limit_and_a_taken_role_are_refused(pg: Release) -> None:
     pg.install(replicas=1, resources={"limits": {"memory": "512Mi"}})
     with pytest.raises(AssertionError, match="may use 512 MB"):
         pg.pgregent("edit-config", "--pg", "shared_buffers=1GB", "--force")
+    pg.query("CREATE ROLE taken")
+    assert "leaves it alone" in pg.helm("upgrade", {"application": "taken"}).stderr
 
 
 def test_releases_share_a_repository_but_not_a_stanza(pg: Release) -> None:
