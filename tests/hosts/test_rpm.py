@@ -3,6 +3,7 @@
 rpm's database is empty there, so it cannot check what the package requires. The workflow does that.
 """
 
+import re
 import time
 from pathlib import Path
 
@@ -30,9 +31,10 @@ _LATER = "99-later"
 
 
 def build_two_versions(folder: Path) -> tuple[Path, Path]:
-    """Both have the same code, but only the first has the file `obsolete`."""
-    program = folder / "program"
-    release = files.build_program(program, __version__)
+    """Both have the Debian package's program, but only the first has the file `obsolete`."""
+    Admin(folder).sh(f"dpkg-deb --extract {packages.build(folder).program.name} deb")
+    program = folder / "deb" / files.HOME / "package"
+    [release] = re.findall(f"^#!{_HOME}/([^/]+)/", (program / "bin/pgregent").read_text())
     (program / "obsolete").touch()
     values = build.template_values(__version__, release)
     [first] = build.build_rpm(folder / "first", program, values, folder)

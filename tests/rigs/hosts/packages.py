@@ -1,19 +1,26 @@
 """Checks the Debian packages with real apt and dpkg, on the hosts of a cluster that takes
 writes."""
 
+import fcntl
+import hashlib
+import os
 import shlex
+import shutil
 import sys
 import time
 from dataclasses import dataclass
 from pathlib import Path
 
 from deploy.packages.tree import INTERPRETER
+from tests.rigs import conda
 from tests.rigs.cluster.faults import HeldSession
 from tests.rigs.hosts.demo import DATA_DIR, Applications, Demo, agent, postmaster, retry
 from tests.rigs.hosts.hosts import Admin, Host
 from tests.rigs.hosts.page import DOCS
 
 ROOT = DOCS.parent
+_SOURCES = ("src/pgregent", "deploy", "docs", "CHANGELOG.md", "LICENSE", "requirements.lock")
+"""Everything that `make deb` reads from the checkout."""
 _UPGRADE = "Upgrade pgregent"
 # Another release: the same program in another directory, with a higher version.
 _REPACK = r"""
@@ -60,11 +67,33 @@ class Packages:
 
 
 def build(directory: Path) -> Packages:
-    """Build the packages as `make deb` does."""
-    command = (sys.executable, "-m", "deploy.packages.build", "deb", "--output", str(directory))
-    Admin(ROOT).sh(shlex.join(command))
+    """Put the packages of `make deb` into the directory. A build takes a minute, so the user's
+    cache keeps each checkout's last one until its sources change."""
+    cache = conda.cache() / f"packages-{hashlib.sha256(bytes(ROOT)).hexdigest()[:12]}"
+    with cache.with_suffix(".lock").open("w") as lock:
+        fcntl.flock(lock, fcntl.LOCK_EX)
+        if not (built := cache / _digest_of_sources()).exists():
+            shutil.rmtree(cache, ignore_errors=True)
+            unfinished = cache / "new"
+            command = (sys.executable, "-m", "deploy.packages.build", "deb", "--output")
+            Admin(ROOT).sh(shlex.join((*command, str(unfinished))))
+            unfinished.rename(built)
+        for file in built.iterdir():
+            shutil.copy(file, directory)
     [program], [names] = directory.glob("pgregent_*.deb"), directory.glob("pgregent-patroni_*.deb")
     return Packages(program, names)
+
+
+def _digest_of_sources() -> str:
+    files = [ROOT / name for name in _SOURCES if (ROOT / name).is_file()]
+    for name in _SOURCES:
+        for parent, _, names in os.walk(ROOT / name, followlinks=True):
+            if "__pycache__" not in Path(parent).parts:
+                files += (Path(parent, one) for one in names)
+    digest = hashlib.sha256()
+    for file in sorted(files):
+        digest.update(f"{file} {file.stat().st_mode}".encode() + file.read_bytes())
+    return digest.hexdigest()[:12]
 
 
 def running_release(host: Host) -> str:
