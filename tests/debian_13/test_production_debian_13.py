@@ -1,19 +1,19 @@
-"""Runs the hosts' tests and the manual's shorter recipes on Debian 13, and tests upgrading hosts
-from Debian 12."""
+"""Runs the manual's shorter recipes on Debian 13, and tests upgrading hosts from Debian 12. The
+long stories of hosts/test_production.py also have a case for Debian 13."""
 
 from collections.abc import Callable, Iterator
 from pathlib import Path
 
 import pytest
 
-from tests.hosts.production_helpers import FOURTH, follow_the_pages
+from tests.hosts.production_helpers import FOURTH
 from tests.rigs.hosts import dcs_loss, packages, renewal, system_upgrade
 from tests.rigs.hosts.debian import debian_13
 from tests.rigs.hosts.demo import Demo
 from tests.rigs.hosts.hosts import NEEDS, Hosts
 from tests.rigs.hosts.installed import CLIENT, installed
 from tests.rigs.hosts.recipes import RECIPES
-from tests.rigs.hosts.second_month import checked_writes, do_jobs, fail_over
+from tests.rigs.hosts.second_month import checked_writes, fail_over
 
 pytestmark = [pytest.mark.needs(*NEEDS, "mmdebstrap"), pytest.mark.timeout(3600)]
 
@@ -70,13 +70,3 @@ def test_the_workflows_trial_of_a_package(built: packages.Packages) -> None:
         host.receive(built.program)
         host.receive(packages.ROOT / ".ci/try-package")
         host.sh("mkdir dist; mv pgregent_*.deb dist; ./try-package")
-
-
-def test_an_operators_jobs_in_a_row(built: packages.Packages, tmp_path: Path) -> None:
-    with installed(built, tmp_path, {}, debian_13()) as demo:
-        do_jobs(demo)
-
-
-def test_the_manuals_commands_work_as_written(built: packages.Packages, tmp_path: Path) -> None:
-    with installed(built, tmp_path, FOURTH, debian_13()) as demo:
-        follow_the_pages(demo)

@@ -2,8 +2,8 @@
 their output, while applications write.
 
 The hosts install the real package of `make deb`; Debian's packages are those installed on this
-machine. A simulated power cut does not stop the kernel, so data that was
-written but not synced survives it.
+machine, or those of a root with Debian 13. A simulated power cut does not stop the kernel, so data
+that was written but not synced survives it.
 """
 
 from pathlib import Path
@@ -12,6 +12,7 @@ import pytest
 
 from tests.hosts.production_helpers import FOURTH, follow_the_pages
 from tests.rigs.hosts import gate, packages, second_month
+from tests.rigs.hosts.debian import DEBIAN_12, Debian, debian_13
 from tests.rigs.hosts.hosts import NEEDS
 from tests.rigs.hosts.installed import INSTALL, installed, manual
 from tests.rigs.hosts.page import blocks, output_differences
@@ -56,6 +57,11 @@ def built(tmp_path_factory: pytest.TempPathFactory) -> packages.Packages:
     return packages.build(tmp_path_factory.mktemp("packages"))
 
 
+@pytest.fixture(params=[12, pytest.param(13, marks=pytest.mark.needs("mmdebstrap"))])
+def debian(request: pytest.FixtureRequest) -> Debian:
+    return DEBIAN_12 if request.param == 12 else debian_13()
+
+
 @pytest.mark.needs(*NEEDS)
 def test_installed_hosts_fail_over_without_losing_a_commit(
     built: packages.Packages, tmp_path: Path
@@ -92,13 +98,19 @@ def test_an_application_writes_through_its_own_gate(
 
 @pytest.mark.needs(*NEEDS, "pgbackrest", "pgbouncer")
 @pytest.mark.timeout(3600)
-def test_an_operators_jobs_in_a_row(built: packages.Packages, tmp_path: Path) -> None:
-    with installed(built, tmp_path, spare={}) as demo:
+@pytest.mark.rotates("debian")
+def test_an_operators_jobs_in_a_row(
+    built: packages.Packages, tmp_path: Path, debian: Debian
+) -> None:
+    with installed(built, tmp_path, spare={}, debian=debian) as demo:
         second_month.do_jobs(demo)
 
 
 @pytest.mark.needs(*NEEDS, "logrotate", "zookeeper")
 @pytest.mark.timeout(3600)
-def test_the_manuals_commands_work_as_written(built: packages.Packages, tmp_path: Path) -> None:
-    with installed(built, tmp_path, spare=FOURTH) as demo:
+@pytest.mark.rotates("debian")
+def test_the_manuals_commands_work_as_written(
+    built: packages.Packages, tmp_path: Path, debian: Debian
+) -> None:
+    with installed(built, tmp_path, spare=FOURTH, debian=debian) as demo:
         follow_the_pages(demo)
