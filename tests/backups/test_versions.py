@@ -22,11 +22,19 @@ from tests.rigs.waiting import until
 pytestmark = [pytest.mark.postgresql(15), pytest.mark.needs("pgbackrest", "newest")]
 YEARLY = "0 0 1 7 *"
 SUITES = {"installed": "", "debian-13": "trixie", "newest": "sid"}
-LAYOUTS = (
-    "directory",
-    pytest.param("s3", marks=pytest.mark.needs("seaweedfs", "micromamba", "openssl")),
-    pytest.param("repository-host", marks=pytest.mark.needs("openssl")),
-)
+LAYOUTS = {
+    "directory": (),
+    "s3": pytest.mark.needs("seaweedfs", "micromamba", "openssl"),
+    "repository-host": pytest.mark.needs("openssl"),
+}
+WITHOUT_SCHEDULE = ("installed", "repository-host")
+"""Version 2.45 backs up only on the repository host itself."""
+WITH_SCHEDULE = [
+    pytest.param(version, layout, marks=needs)
+    for version in SUITES
+    for layout, needs in LAYOUTS.items()
+    if (version, layout) != WITHOUT_SCHEDULE
+]
 ABOUT_BACKUPS = re.compile("backup|repository|archive|foreign|work_failing")
 
 
@@ -45,10 +53,6 @@ class Program:
         self._calls = place / "calls"
         self.path.write_text(f'#!/bin/sh\necho "$*" >> {self._calls}\nexec {self.real} "$@"\n')
         self.path.chmod(0o755)
-
-    @property
-    def version(self) -> str:
-        return subprocess.check_output([self.real, "version"], text=True).split()[1]
 
     def _help(self, *words: str) -> str:
         return subprocess.check_output([self.real, "help", *words], text=True)
@@ -149,18 +153,22 @@ def restore_on_new_hosts(setting: Setting) -> None:
     until("the successor archives", lambda: successor.is_done(segment), timeout=LONG_S)
 
 
-@pytest.mark.parametrize("layout", LAYOUTS)
-@pytest.mark.parametrize("version", SUITES)
+@pytest.mark.needs("openssl")
+@pytest.mark.parametrize(("version", "layout"), [WITHOUT_SCHEDULE])
+def test_the_repository_hosts_own_backups_are_restored_on_new_hosts(setting: Setting) -> None:
+    original, successor = setting.original, setting.successor
+    original.start().wait_passing("/primary")
+    back_up_on_the_repository_host(original)
+    restore_on_new_hosts(setting)
+    back_up_on_the_repository_host(successor)
+    successor.run("claim-archive", "--force")
+    expect(successor)
+
+
+@pytest.mark.rotates("version")
+@pytest.mark.parametrize(("version", "layout"), WITH_SCHEDULE)
 def test_backups_go_on_after_the_loss_of_all_hosts(setting: Setting, layout: str) -> None:
     original, successor = setting.original, setting.successor
-    if (setting.program.version, layout) == ("2.45", "repository-host"):
-        original.start().wait_passing("/primary")
-        back_up_on_the_repository_host(original)
-        restore_on_new_hosts(setting)
-        back_up_on_the_repository_host(successor)
-        successor.run("claim-archive", "--force")
-        expect(successor)
-        return
     original.schedule = {"full": YEARLY}
     original.start().wait_passing("/primary")
     until(
