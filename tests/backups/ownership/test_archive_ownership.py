@@ -3,7 +3,8 @@ while the original keeps archiving through everything that can happen to it."""
 
 import shutil
 import subprocess
-from collections.abc import Iterator
+from collections.abc import Generator, Iterator
+from contextlib import contextmanager
 from pathlib import Path
 
 import pytest
@@ -27,8 +28,8 @@ def files(site: Site) -> set[Path]:
     return set(site.repository.rglob("*"))
 
 
-@pytest.fixture
-def production(bin_dir: Path) -> Iterator[Site]:
+@contextmanager
+def backed_up(bin_dir: Path) -> Generator[Site]:
     repository = make_directory("pgregent-repository-")
     own(repository)
     with Site(bin_dir, repository) as site:
@@ -39,20 +40,49 @@ def production(bin_dir: Path) -> Iterator[Site]:
     shutil.rmtree(repository)
 
 
+@pytest.fixture(scope="module")
+def stopped(bin_dir: Path) -> Iterator[Site]:
+    with backed_up(bin_dir) as site:
+        site.stop("a")
+        subprocess.run(["cp", "-a", site.repository, site.base / "saved"], check=True)
+        yield site
+
+
 @pytest.fixture
-def copy(production: Site) -> Iterator[Site]:
+def original(stopped: Site) -> Iterator[Site]:
+    """A cluster that stays stopped. Its repository is put back after the test."""
+    yield stopped
+    for folder in stopped.repository.iterdir():
+        shutil.rmtree(folder)
+    subprocess.run(["cp", "-aT", stopped.base / "saved", stopped.repository], check=True)
+
+
+@pytest.fixture
+def copy(original: Site) -> Iterator[Site]:
+    with Site(original.bin_dir, original.repository) as site:
+        yield site
+
+
+@pytest.fixture
+def production(bin_dir: Path) -> Iterator[Site]:
+    """A running cluster, which the test may change."""
+    with backed_up(bin_dir) as site:
+        yield site
+
+
+@pytest.fixture
+def successor(production: Site) -> Iterator[Site]:
     with Site(production.bin_dir, production.repository) as site:
         yield site
 
 
 @pytest.mark.parametrize("has_record", [True, False], ids=["recorded", "older-release"])
 def test_a_copy_by_bootstrap_method_writes_nothing(
-    production: Site, copy: Site, has_record: bool
+    original: Site, copy: Site, has_record: bool
 ) -> None:
-    production.stop("a")
     if not has_record:
-        production.overwrite_owner("")
-    before = files(production)
+        original.overwrite_owner("")
+    before = files(original)
     copy.from_backup = True
     copy.start().wait_passing("/primary")
     copy.assert_holds_its_wal()
@@ -60,55 +90,52 @@ def test_a_copy_by_bootstrap_method_writes_nothing(
     (copy.base / "a/data.pgregent/archive-admission.json").write_text("damaged")
     copy.start().wait_passing("/primary")
     copy.assert_holds_its_wal()
-    assert files(production) == before
+    assert files(original) == before
 
 
-def test_a_copied_setting_writes_nothing(production: Site, copy: Site) -> None:
+def test_a_copied_setting_writes_nothing(original: Site, copy: Site) -> None:
     copy.from_backup = True
     command = copy.archive_command
     copy.archive_command = "false"
     copy.start().wait_passing("/primary")
-    before = files(production)
+    before = files(original)
     copy.archive_command = command
     copy.write_file("a")
     copy.cli("reload", "--force")
     until("the finding", lambda: "foreign_archive" in copy.findings())
     copy.assert_holds_its_wal()
-    assert files(production) == before
+    assert files(original) == before
 
 
-def test_a_cloned_machine_writes_nothing(production: Site, copy: Site) -> None:
-    production.stop("a")
-    subprocess.run(["cp", "-a", production.base / "a", copy.base], check=True)
-    before = files(production)
+def test_a_cloned_machine_writes_nothing(original: Site, copy: Site) -> None:
+    subprocess.run(["cp", "-a", original.base / "a", copy.base], check=True)
+    before = files(original)
     copy.start().wait_passing("/primary")
     copy.assert_holds_its_wal()
     # A check that fails must not end the hold.
-    make_unreadable(production)
+    make_unreadable(original)
     copy.cli("backup", "run", "--type", "full", timeout=LONG_S)
-    assert files(production) == before
+    assert files(original) == before
 
 
 @pytest.mark.parametrize("fault", ["unreadable", "damaged"])
 def test_a_cloned_machine_that_cannot_read_the_record_writes_nothing(
-    production: Site, copy: Site, fault: str
+    original: Site, copy: Site, fault: str
 ) -> None:
-    production.run("backup", "run")
-    production.stop("a")
-    subprocess.run(["cp", "-a", production.base / "a", copy.base], check=True)
+    subprocess.run(["cp", "-a", original.base / "a", copy.base], check=True)
     if fault == "damaged":
-        production.overwrite_owner("{")
+        original.overwrite_owner("{")
     else:
-        make_unreadable(production)
-    before = files(production)
+        make_unreadable(original)
+    before = files(original)
     copy.start().wait_passing("/primary")
     copy.assert_keeps_a_segment()
     assert copy.cli("backup", "run", "--type", "full", timeout=LONG_S).code != 0
-    assert files(production) == before
+    assert files(original) == before
 
 
 def test_a_cloned_machine_leaves_the_directory_of_wal_archive_alone(
-    production: Site, copy: Site, servers: Servers
+    production: Site, successor: Site, servers: Servers
 ) -> None:
     def is_archived(segment: str) -> bool:
         return any(archive.glob(f"*/{segment}"))
@@ -117,19 +144,19 @@ def test_a_cloned_machine_leaves_the_directory_of_wal_archive_alone(
     archive.mkdir()
     own(archive)
     push = f"{write_program(servers)} wal-archive push --archive {archive} %p"
-    production.archive_command = copy.archive_command = push
+    production.archive_command = successor.archive_command = push
     production.stop("a")
     production.start().wait_passing("/primary")
     segment = production.complete_segment()
     until("the original archives", lambda: is_archived(segment))
     until("the owner is recorded", lambda: any(archive.glob("*/*.json")), timeout=LONG_S)
     production.stop("a")
-    subprocess.run(["cp", "-a", production.base / "a", copy.base], check=True)
+    subprocess.run(["cp", "-a", production.base / "a", successor.base], check=True)
     before = files(production)
-    copy.start().wait_passing("/primary")
-    segment = copy.assert_keeps_a_segment()
+    successor.start().wait_passing("/primary")
+    segment = successor.assert_keeps_a_segment()
     assert files(production) == before
-    copy.run("claim-archive", "--force")
+    successor.run("claim-archive", "--force")
     until("the successor archives", lambda: is_archived(segment), timeout=LONG_S)
 
 
@@ -148,16 +175,16 @@ def test_a_copy_archives_into_a_new_directory(copy: Site, servers: Servers) -> N
     assert "foreign_archive" not in copy.findings()
 
 
-def test_a_claim_moves_the_backups_to_the_successor(production: Site, copy: Site) -> None:
-    original = production.backups()
-    copy.from_backup = True
-    copy.start().wait_passing("/primary")
-    copy.run("claim-archive", "--force")
-    copy.assert_archives()
-    copy.run("backup", "run", "--type", "full")
-    assert "foreign_archive" not in copy.findings()
-    taken = copy.backups()
-    assert taken != original
+def test_a_claim_moves_the_backups_to_the_successor(production: Site, successor: Site) -> None:
+    before = production.backups()
+    successor.from_backup = True
+    successor.start().wait_passing("/primary")
+    successor.run("claim-archive", "--force")
+    successor.assert_archives()
+    successor.run("backup", "run", "--type", "full")
+    assert "foreign_archive" not in successor.findings()
+    taken = successor.backups()
+    assert taken != before
     # The operator was wrong, and the original still runs. Its disk must not fill up.
     production.run("backup", "run", "--type", "full", code=2)
     until("the finding", lambda: "foreign_archive" in production.findings())
