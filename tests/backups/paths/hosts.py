@@ -110,7 +110,9 @@ class Host:
 
     def cli(self, *arguments: str) -> Finished:
         file = str(self.cluster.file(self.name).relative_to(self.cluster.base))
-        command = (*self.cluster.program, *arguments, "-c", file)
+        # Only a copy is restored by the command itself. The others can start from the fork server.
+        program = self.cluster.program if "--copy" in arguments else COMMAND
+        command = (*program, *arguments, "-c", file)
         variables = self.cluster.variables(self.name)
         return run_command(*command, timeout=LONG_S, cwd=self.cluster.base, typed="", **variables)
 
@@ -181,6 +183,7 @@ class Hosts(ConfiguredCluster):
         self.repositories = [self.base / "repo1"]
         self.pinned: set[str] = set()
         self.program: Sequence[str] = COMMAND
+        """How the processes that restore data are started: the agents, and `restore --copy`."""
         self.archives = False
         self.is_from_backup = False
         self.has_script = False

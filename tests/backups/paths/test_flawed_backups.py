@@ -23,7 +23,8 @@ from tests.backups.paths.table import (
     every_path,
 )
 
-pytestmark = [pytest.mark.postgresql(15), pytest.mark.rotates("pgbackrest")]
+pytestmark = pytest.mark.postgresql(15)
+PGBACKREST = "newest"
 
 
 class TestNoUsableBackup:
@@ -74,6 +75,8 @@ def missing(file: Path, place: Path) -> Generator[None]:
 class TestOneLabel:
     """Since 2.53, two backups that begin in the same second have the same label. A copy of the
     repository gives that with each version, and without a race."""
+
+    PGBACKREST = "installed"
 
     @pytest.fixture(scope="class")
     @classmethod

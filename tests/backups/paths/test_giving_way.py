@@ -19,7 +19,8 @@ from tests.backups.paths.table import (
 )
 from tests.rigs.waiting import until
 
-pytestmark = [pytest.mark.postgresql(15), pytest.mark.rotates("pgbackrest")]
+pytestmark = pytest.mark.postgresql(15)
+PGBACKREST = "newest"
 IS_LOCKED = 50
 
 

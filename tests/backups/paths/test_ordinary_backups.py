@@ -32,7 +32,8 @@ from tests.rigs.cluster.nodes import execute
 from tests.rigs.cluster.plain import PlainCluster
 from tests.rigs.suites.postgresql import reachable
 
-pytestmark = [pytest.mark.postgresql(15), pytest.mark.rotates("pgbackrest")]
+pytestmark = pytest.mark.postgresql(15)
+PGBACKREST = "newest"
 SAME_AS_COPY = "It makes its copy with the code of `restore --copy`, and removes it at once."
 
 

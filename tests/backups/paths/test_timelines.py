@@ -22,7 +22,8 @@ from tests.backups.paths.table import (
 from tests.rigs.hosts.page import DOCS
 from tests.rigs.waiting import until
 
-pytestmark = [pytest.mark.postgresql(15), pytest.mark.rotates("pgbackrest")]
+pytestmark = pytest.mark.postgresql(15)
+PGBACKREST = "installed"
 
 
 def flaws(production: Production) -> list[str]:
@@ -114,25 +115,11 @@ def test_standbys_take_a_backup_from_before_a_restore(bin_dir: Path, pgbackrest:
             assert outcome.restores == (Restore(0, "1", label),)
 
 
-def test_a_second_bootstrap_follows_the_first_across_its_skip(
+def test_a_refreshed_copy_and_a_second_bootstrap_follow_the_successor_across_its_skip(
     bin_dir: Path, pgbackrest: str
 ) -> None:
-    """Production is lost, and so is its successor, before that has taken a backup."""
-    with Production(bin_dir, pgbackrest) as production:
-        production.start_primary().back_up()
-        production.stop("a")
-        with BOOTSTRAP.host(production) as first:
-            first.cluster.archives = True
-            timeline = BOOTSTRAP.run_on(first).restored.timeline
-            first.run("claim-archive", "--force")
-            first.sql("INSERT INTO orders VALUES (0)")
-            archive_all(first)
-        second = BOOTSTRAP.run(production).restored
-        assert (second.orders, second.timeline) == (ROWS + 1, timeline + 56 + 1)
-
-
-def test_a_refreshed_copy_stays_clear_of_its_original(bin_dir: Path, pgbackrest: str) -> None:
-    """The copy has production's system identifier, and is first above its timeline, then below."""
+    """Production is lost, and so is its successor, before that has taken a backup. The copy has
+    production's system identifier, and is first above its timeline, then below."""
     with Production(bin_dir, pgbackrest) as production:
         production.start_primary().back_up()
         with ELSEWHERE.host(production) as staging:
@@ -146,3 +133,5 @@ def test_a_refreshed_copy_stays_clear_of_its_original(bin_dir: Path, pgbackrest:
                 archive_all(successor)
             refreshed = ELSEWHERE.run_on(staging).restored
         assert (refreshed.orders, refreshed.timeline) == (ROWS + 1, first + 56 + 1)
+        second = BOOTSTRAP.run(production).restored
+        assert (second.orders, second.timeline) == (ROWS + 1, first + 56 + 1)

@@ -1,6 +1,6 @@
 """A program that stalls is killed, and an operator's script that runs long is only reported.
 
-The agents and commands of these tests wait for seconds instead of an hour.
+The agents and `restore --copy` of these tests wait for seconds instead of an hour.
 """
 
 from collections.abc import Iterator
@@ -24,7 +24,8 @@ from tests.backups.paths.table import (
 )
 from tests.rigs.waiting import until
 
-pytestmark = [pytest.mark.postgresql(15), pytest.mark.rotates("pgbackrest")]
+pytestmark = pytest.mark.postgresql(15)
+PGBACKREST = "newest"
 
 
 def _production(bin_dir: Path, pgbackrest: str, *, has_script: bool) -> Iterator[Production]:
