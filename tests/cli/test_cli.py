@@ -22,10 +22,9 @@ import yaml
 from aiohttp import encode_basic_auth
 from psycopg.conninfo import conninfo_to_dict
 
-from pgregent.adapters.faults import kill_at_once
 from pgregent.postgres.process.installation import REQUIRED
 from tests.rigs.cluster.cluster import Cluster
-from tests.rigs.cluster.command import COMMAND, OBEYING_MODES, Finished, clean_environment, run_cli
+from tests.rigs.cluster.command import COMMAND, Finished, clean_environment, run_cli
 from tests.rigs.cluster.faults import kill_postgres
 from tests.rigs.cluster.nodes import execute
 from tests.rigs.cluster.plain import as_postgres
@@ -45,6 +44,8 @@ pytestmark = pytest.mark.postgresql(18)
 LEFT = b"\x1b[?1049l"
 """A terminal's command: show again what was there before."""
 OPERATIONS = blocks(DOCS / "operations.md")
+SOON = timedelta(seconds=8)
+"""Long enough for a command on a busy machine to schedule its operation."""
 
 
 @pytest.fixture(scope="module")
@@ -99,7 +100,187 @@ def as_the_manual_says(cluster: Cluster, command: str) -> None:
     assert not output_differences(block.shown, done.out), done.out
 
 
-# A running cluster
+# Bad input: exit code 2, the thing is named, nothing changed
+
+
+@pytest.mark.parametrize(
+    ("arguments", "word"),
+    [
+        (["--nodes", "8"], "8"),
+        (["--nodes", "0"], "0"),
+        (["--nodes", "x"], "x"),
+        (["--entry-port", "99999"], "99999"),
+        (["--entry-prot", "5435"], "--entry-port"),
+        (["--bin-dir", "/nonexistent/bin"], "/nonexistent/bin"),
+    ],
+)
+def test_bad_options(base: Path, bin_dir: Path, arguments: list[str], word: str) -> None:
+    assert_refused(up(base / "c", bin_dir, *arguments), word)
+    assert not (base / "c").exists()
+
+
+def test_misspelt_command() -> None:
+    assert_refused(run_cli("lst"), "lst", "list")
+
+
+@pytest.mark.parametrize("command", ["list", "top", "ps", "dsn", "why", "history", "show-config"])
+def test_commands_without_a_cluster(base: Path, command: str) -> None:
+    assert_refused(run_cli(command, "-d", str(base / "none")), str(base / "none"))
+    assert not (base / "none").exists()
+
+
+def test_directory_that_is_not_ours(base: Path, bin_dir: Path) -> None:
+    (base / "thesis.txt").write_text("mine")
+    before = snapshot(base)
+    assert_refused(up(base, bin_dir), str(base))
+    assert snapshot(base) == before
+
+
+def test_a_port_that_is_taken_names_its_process(base: Path, bin_dir: Path) -> None:
+    with socket.create_server(("127.0.0.1", 0)) as server:
+        port = server.getsockname()[1]
+        done = up(base / "c", bin_dir, "--entry-port", str(port))
+    assert_refused(done, str(port), str(os.getpid()))
+    assert not (base / "c").exists()
+
+
+def test_postgresql_too_old(base: Path) -> None:
+    tools = base / "bin"
+    tools.mkdir()
+    for tool in REQUIRED:
+        (tools / tool).write_text(f"#!/bin/sh\necho '{tool} (PostgreSQL) 11.5'\n")
+        (tools / tool).chmod(0o755)
+    assert_refused(up(base / "c", tools), "11.5")
+    assert not (base / "c").exists()
+
+
+def test_a_missing_tool_is_named(base: Path, bin_dir: Path) -> None:
+    tools = base / "bin"
+    tools.mkdir()
+    for tool in bin_dir.iterdir():
+        if tool.name != "pg_rewind":
+            (tools / tool.name).symlink_to(tool.resolve())
+    assert_refused(up(base / "c", tools), "pg_rewind")
+    assert not (base / "c").exists()
+
+
+# Bad input to a cluster that exists
+
+
+@pytest.fixture
+def broken(stopped: Cluster) -> Iterator[Cluster]:
+    """The stopped cluster; what a test does to its directory is undone."""
+    kept = stopped.base / "kept"
+    subprocess.run(["cp", "-a", stopped.dir, kept], check=True, timeout=LIMIT_S)
+    yield stopped
+    kill_all_of(stopped.dir)
+    shutil.rmtree(stopped.dir)
+    kept.rename(stopped.dir)
+
+
+def edit_agent(cluster: Cluster, old: str, new: str) -> Path:
+    (path,) = cluster.dir.glob("nodes/*/agent.yml")
+    text = path.read_text()
+    assert old in text
+    path.write_text(text.replace(old, new, 1))
+    return path
+
+
+@pytest.mark.parametrize(
+    ("old", "new", "words"),
+    [
+        ("\npostgresql:", "\npostgresq:", ("postgresq", "postgresql")),
+        ("data_dir:", "datadir:", ("datadir", "data_dir")),
+        ("max_connections: 200", "max_connections: [1]", ("max_connections",)),
+        ("  peers:", "  hold_timeuot: 9\n  peers:", ("hold_timeuot", "hold_timeout")),
+        ("scope:", "scope: [1]\nx:", ("scope",)),
+        ("restapi:", "restapi: {\nx:", ("agent.yml",)),
+    ],
+)
+def test_bad_configuration(broken: Cluster, old: str, new: str, words: tuple[str, ...]) -> None:
+    path = edit_agent(broken, old, new)
+    before = snapshot(broken.dir / "nodes")
+    assert_refused(run_cli("agent", str(path)), *words)
+    assert snapshot(broken.dir / "nodes") == before
+
+
+def test_configuration_that_is_not_there(base: Path) -> None:
+    assert_refused(run_cli("agent", str(base / "agent.yml")), str(base / "agent.yml"))
+
+
+def test_directory_of_another_version(broken: Cluster) -> None:
+    path = broken.dir / "cluster.json"
+    path.write_text(path.read_text().replace('"format": 1', '"format": 999'))
+    before = snapshot(broken.dir)
+    assert_refused(run_cli("up", str(broken.dir), "--json"), str(path), "999")
+    assert snapshot(broken.dir) == before
+
+
+@pytest.mark.parametrize("content", ["", "{", "[]", '{"format": 1}'])
+def test_damaged_cluster_file(broken: Cluster, content: str) -> None:
+    path = broken.dir / "cluster.json"
+    path.write_text(content)
+    assert_refused(run_cli("up", str(broken.dir), "--json"), str(path))
+    assert path.read_text() == content
+
+
+def test_corrupt_register(broken: Cluster) -> None:
+    for path in broken.dir.glob("dcs.sqlite*"):
+        path.unlink()
+    path = broken.dir / "dcs.sqlite"
+    path.write_bytes(b"this is no database " * 1000)
+    assert_refused(run_cli("up", str(broken.dir), "--json"), "dcs.sqlite")
+    assert path.read_bytes() == b"this is no database " * 1000
+
+
+def initdb(bin_dir: Path, target: Path) -> None:
+    identity = as_postgres()
+    target.mkdir(mode=0o700)
+    if identity.user is not None and identity.group is not None:
+        os.chown(target, identity.user, identity.group)
+    subprocess.run(
+        [bin_dir / "initdb", "-D", target, "-U", "postgres", "--no-sync", "-A", "reject"],
+        env={"PATH": "/usr/bin:/bin", "LC_ALL": "C.UTF-8"},
+        cwd="/",
+        user=identity.user,
+        group=identity.group,
+        extra_groups=identity.extra_groups,
+        stdout=subprocess.DEVNULL,
+        timeout=LIMIT_S,
+        check=True,
+    )
+
+
+def test_data_directory_of_another_cluster(broken: Cluster, bin_dir: Path) -> None:
+    (data_dir,) = broken.dir.glob("nodes/*/data")
+    shutil.rmtree(data_dir)
+    initdb(bin_dir, data_dir)
+    before = {k: v[2] for k, v in snapshot(data_dir).items()}
+    done = run_cli("up", str(broken.dir), "--json")
+    assert_refused(done, "system")
+    assert {k: v[2] for k, v in snapshot(data_dir).items()} == before
+
+
+def test_data_directory_that_holds_something_else(broken: Cluster) -> None:
+    (data_dir,) = broken.dir.glob("nodes/*/data")
+    shutil.rmtree(data_dir)
+    data_dir.mkdir(mode=0o700)
+    (data_dir / "thesis.txt").write_text("mine")
+    assert_refused(run_cli("up", str(broken.dir), "--json"), str(data_dir))
+    assert (data_dir / "thesis.txt").read_text() == "mine"
+    assert [p.name for p in data_dir.iterdir()] == ["thesis.txt"]
+
+
+def test_help_names_every_command() -> None:
+    done = run_cli("--help")
+    assert done.code == 0
+    for command in ("up", "list", "ps", "dsn", "history", "why", "agent", "agent-restart"):
+        assert command in done.out
+    for command in ("topology", "failover", "switchover", "show-config", "edit-config", "reload"):
+        assert command in done.out
+
+
+# A running cluster. These tests come last, so that it does not idle during the others.
 
 
 def test_ready_says_what_a_user_needs(cluster: Cluster) -> None:
@@ -219,24 +400,6 @@ async def test_who_reaches_127_0_0_1_changes_nothing_without_the_password(
             async with session.post(url, headers=headers) as answer:
                 codes.append(answer.status)
     assert codes == [401, 401, 202]
-
-
-def test_ctrl_c_and_up_again_keep_data_and_primary(cluster: Cluster) -> None:
-    primary, dsn = cluster.primary(), cluster.dsn
-    with psycopg.connect(dsn, autocommit=True) as conn:
-        conn.execute("CREATE TABLE kept AS SELECT 42 AS x")
-    pids = belonging_to(cluster.base)
-    assert cluster.stop() == 0
-    cluster.wait_gone(pids)
-    assert not belonging_to(cluster.base), "everything stopped"
-    elections = cluster.ever("primary")
-    cluster.start()
-    assert cluster.dsn == dsn
-    assert cluster.wait_healthy() == primary
-    with psycopg.connect(dsn) as conn:
-        assert conn.execute("SELECT x FROM kept").fetchone() == (42,)
-    later = cluster.ever("primary")[len(elections) :]
-    assert all(event.body["member"] == primary for event in later), "no switchover at Ctrl-C"
 
 
 def test_list_why_and_history_answer(cluster: Cluster) -> None:
@@ -401,7 +564,6 @@ def test_restart_keeps_the_primary_and_prints_its_steps(cluster: Cluster) -> Non
     assert not [e for e in cluster.events.since(mark) if e.name in ("election", "suspect")]
 
 
-@pytest.mark.postgresql(15)
 def test_a_restart_and_a_switchover_are_scheduled(cluster: Cluster) -> None:
     primary, (name, _) = cluster.primary(), cluster.standbys()
     before = started(cluster)
@@ -414,37 +576,35 @@ def test_a_restart_and_a_switchover_are_scheduled(cluster: Cluster) -> None:
     (row,) = [row for row in cluster.listed() if row["Member"] == name]
     assert row["Scheduled restart"] == far
     assert_refused(cluster.cli("restart", name, "--scheduled", far), "--force replaces it")
-    at = datetime.now(UTC) + timedelta(seconds=15)
+    postmaster = cluster.postmaster(name)
+    at = datetime.now(UTC) + SOON
     done = cluster.cli("restart", name, "--scheduled", at.isoformat(), "--force")
     assert done.code == 0, done.message
-    until("it restarts", lambda: name in restarted(cluster, before), every=0.2)
+    cluster.wait_gone({postmaster})
     assert datetime.now(UTC) >= at
-    assert restarted(cluster, before) == {name}
     cluster.wait_healthy()
-    at = datetime.now(UTC) + timedelta(seconds=20)
-    arguments = ("--candidate", name, "--scheduled", at.isoformat(), "--force")
-    done = cluster.cli("switchover", *arguments)
+    after = started(cluster)
+    assert {n for n in after if after[n] != before[n]} == {name}
+
+    done = cluster.cli("switchover", "--candidate", name, "--scheduled", far, "--force")
     assert done.code == 0, done.message
     shown = cluster.cli("list").out.splitlines()
-    place = shown.index(f"Switchover scheduled at: {at.isoformat()}")
+    place = shown.index(f"Switchover scheduled at: {far}")
     assert [line.split() for line in shown[place + 1 : place + 3]] == [
         ["from:", primary],
         ["to:", name],
     ]
-    until("it is done", lambda: cluster.writable(cluster.members) == [name])
+    assert cluster.cli("flush", "switchover", "--force").code == 0
+    until("it is cancelled", lambda: not cluster.status(primary)["scheduled_switchover"])
+    until("it is a candidate", lambda: name in cluster.status(primary)["candidates"])
+    at = datetime.now(UTC) + SOON
+    done = cluster.cli("switchover", "--candidate", name, "--scheduled", at.isoformat(), "--force")
+    assert done.code == 0, done.message
+    until("it is done", lambda: cluster.status(name).get("primary") == name)
     assert datetime.now(UTC) >= at
     assert cluster.wait_healthy() == name
 
 
-def restarted(cluster: Cluster, before: dict[str, str]) -> set[str]:
-    """The members whose PostgreSQL runs, and was started since."""
-    try:
-        return {name for name, at in started(cluster).items() if at != before[name]}
-    except psycopg.OperationalError:
-        return set()
-
-
-@pytest.mark.postgresql(15)
 def test_restart_pending_restarts_only_members_that_need_it(cluster: Cluster) -> None:
     before = started(cluster)
     name = cluster.standbys()[0]
@@ -485,7 +645,6 @@ def test_reinit_reclones_a_standby(cluster: Cluster) -> None:
     assert cluster.wait_healthy() == primary
 
 
-@pytest.mark.postgresql(15)
 def test_pause_and_resume(cluster: Cluster) -> None:
     """A primary that crashes meanwhile is started in its place; one that is shut down stays down,
     and there is no failover until the cluster is resumed."""
@@ -509,217 +668,3 @@ def test_pause_and_resume(cluster: Cluster) -> None:
     as_the_manual_says(cluster, "pgregent resume --wait")
     assert_refused(cluster.cli("resume"), "not paused")
     cluster.wait_healthy()
-
-
-# Bad input: exit code 2, the thing is named, nothing changed
-
-
-@pytest.mark.parametrize(
-    ("arguments", "word"),
-    [
-        (["--nodes", "8"], "8"),
-        (["--nodes", "0"], "0"),
-        (["--nodes", "x"], "x"),
-        (["--entry-port", "99999"], "99999"),
-        (["--entry-prot", "5435"], "--entry-port"),
-        (["--bin-dir", "/nonexistent/bin"], "/nonexistent/bin"),
-    ],
-)
-def test_bad_options(base: Path, bin_dir: Path, arguments: list[str], word: str) -> None:
-    assert_refused(up(base / "c", bin_dir, *arguments), word)
-    assert not (base / "c").exists()
-
-
-def test_misspelt_command() -> None:
-    assert_refused(run_cli("lst"), "lst", "list")
-
-
-@pytest.mark.parametrize("command", ["list", "top", "ps", "dsn", "why", "history", "show-config"])
-def test_commands_without_a_cluster(base: Path, command: str) -> None:
-    assert_refused(run_cli(command, "-d", str(base / "none")), str(base / "none"))
-    assert not (base / "none").exists()
-
-
-def test_directory_that_is_not_ours(base: Path, bin_dir: Path) -> None:
-    (base / "thesis.txt").write_text("mine")
-    before = snapshot(base)
-    assert_refused(up(base, bin_dir), str(base))
-    assert snapshot(base) == before
-
-
-def test_a_port_that_is_taken_names_its_process(base: Path, bin_dir: Path) -> None:
-    with socket.create_server(("127.0.0.1", 0)) as server:
-        port = server.getsockname()[1]
-        done = up(base / "c", bin_dir, "--entry-port", str(port))
-    assert_refused(done, str(port), str(os.getpid()))
-    assert not (base / "c").exists()
-
-
-def test_postgresql_too_old(base: Path) -> None:
-    tools = base / "bin"
-    tools.mkdir()
-    for tool in REQUIRED:
-        (tools / tool).write_text(f"#!/bin/sh\necho '{tool} (PostgreSQL) 11.5'\n")
-        (tools / tool).chmod(0o755)
-    assert_refused(up(base / "c", tools), "11.5")
-    assert not (base / "c").exists()
-
-
-def test_a_missing_tool_is_named(base: Path, bin_dir: Path) -> None:
-    tools = base / "bin"
-    tools.mkdir()
-    for tool in bin_dir.iterdir():
-        if tool.name != "pg_rewind":
-            (tools / tool.name).symlink_to(tool.resolve())
-    assert_refused(up(base / "c", tools), "pg_rewind")
-    assert not (base / "c").exists()
-
-
-def test_no_permission(base: Path, bin_dir: Path) -> None:
-    closed = base / "closed"
-    closed.mkdir(mode=0o555)
-    done = subprocess.run(
-        [
-            *OBEYING_MODES,
-            *(*COMMAND, "up", str(closed / "c"), "--nodes", "1", "--bin-dir", str(bin_dir)),
-            *("--entry-port", "0", "--port-base", "0", "--json"),
-        ],
-        env=clean_environment(),
-        capture_output=True,
-        timeout=LIMIT_S,
-        check=False,
-    )
-    assert_refused(Finished(done.returncode, "", done.stderr.decode()), str(closed), "permission")
-    assert not (closed / "c").exists()
-
-
-@pytest.mark.needs("root")
-def test_disk_full(base: Path, bin_dir: Path) -> None:
-    small = base / "small"
-    small.mkdir()
-    mount = ["mount", "-t", "tmpfs", "-o", "size=64k,mode=755", "none", str(small)]
-    subprocess.run(mount, timeout=LIMIT_S, check=True)
-    try:
-        (small / "filler").write_bytes(b"x" * 60_000)
-        before = snapshot(small)
-        assert_refused(up(small / "c", bin_dir), "space")
-        assert snapshot(small).keys() == before.keys()
-    finally:
-        kill_at_once(sorted(belonging_to(base)))
-        subprocess.run(["umount", "-l", small], check=True, timeout=LIMIT_S)
-
-
-# Bad input to a cluster that exists
-
-
-@pytest.fixture
-def broken(stopped: Cluster) -> Iterator[Cluster]:
-    """The stopped cluster; what a test does to its directory is undone."""
-    kept = stopped.base / "kept"
-    subprocess.run(["cp", "-a", stopped.dir, kept], check=True, timeout=LIMIT_S)
-    yield stopped
-    kill_all_of(stopped.dir)
-    shutil.rmtree(stopped.dir)
-    kept.rename(stopped.dir)
-
-
-def edit_agent(cluster: Cluster, old: str, new: str) -> Path:
-    (path,) = cluster.dir.glob("nodes/*/agent.yml")
-    text = path.read_text()
-    assert old in text
-    path.write_text(text.replace(old, new, 1))
-    return path
-
-
-@pytest.mark.parametrize(
-    ("old", "new", "words"),
-    [
-        ("\npostgresql:", "\npostgresq:", ("postgresq", "postgresql")),
-        ("data_dir:", "datadir:", ("datadir", "data_dir")),
-        ("max_connections: 200", "max_connections: [1]", ("max_connections",)),
-        ("  peers:", "  hold_timeuot: 9\n  peers:", ("hold_timeuot", "hold_timeout")),
-        ("scope:", "scope: [1]\nx:", ("scope",)),
-        ("restapi:", "restapi: {\nx:", ("agent.yml",)),
-    ],
-)
-def test_bad_configuration(broken: Cluster, old: str, new: str, words: tuple[str, ...]) -> None:
-    path = edit_agent(broken, old, new)
-    before = snapshot(broken.dir / "nodes")
-    assert_refused(run_cli("agent", str(path)), *words)
-    assert snapshot(broken.dir / "nodes") == before
-
-
-def test_configuration_that_is_not_there(base: Path) -> None:
-    assert_refused(run_cli("agent", str(base / "agent.yml")), str(base / "agent.yml"))
-
-
-def test_directory_of_another_version(broken: Cluster) -> None:
-    path = broken.dir / "cluster.json"
-    path.write_text(path.read_text().replace('"format": 1', '"format": 999'))
-    before = snapshot(broken.dir)
-    assert_refused(run_cli("up", str(broken.dir), "--json"), str(path), "999")
-    assert snapshot(broken.dir) == before
-
-
-@pytest.mark.parametrize("content", ["", "{", "[]", '{"format": 1}'])
-def test_damaged_cluster_file(broken: Cluster, content: str) -> None:
-    path = broken.dir / "cluster.json"
-    path.write_text(content)
-    assert_refused(run_cli("up", str(broken.dir), "--json"), str(path))
-    assert path.read_text() == content
-
-
-def test_corrupt_register(broken: Cluster) -> None:
-    for path in broken.dir.glob("dcs.sqlite*"):
-        path.unlink()
-    path = broken.dir / "dcs.sqlite"
-    path.write_bytes(b"this is no database " * 1000)
-    assert_refused(run_cli("up", str(broken.dir), "--json"), "dcs.sqlite")
-    assert path.read_bytes() == b"this is no database " * 1000
-
-
-def initdb(bin_dir: Path, target: Path) -> None:
-    identity = as_postgres()
-    target.mkdir(mode=0o700)
-    if identity.user is not None and identity.group is not None:
-        os.chown(target, identity.user, identity.group)
-    subprocess.run(
-        [bin_dir / "initdb", "-D", target, "-U", "postgres", "--no-sync", "-A", "reject"],
-        env={"PATH": "/usr/bin:/bin", "LC_ALL": "C.UTF-8"},
-        cwd="/",
-        user=identity.user,
-        group=identity.group,
-        extra_groups=identity.extra_groups,
-        stdout=subprocess.DEVNULL,
-        timeout=LIMIT_S,
-        check=True,
-    )
-
-
-def test_data_directory_of_another_cluster(broken: Cluster, bin_dir: Path) -> None:
-    (data_dir,) = broken.dir.glob("nodes/*/data")
-    shutil.rmtree(data_dir)
-    initdb(bin_dir, data_dir)
-    before = {k: v[2] for k, v in snapshot(data_dir).items()}
-    done = run_cli("up", str(broken.dir), "--json")
-    assert_refused(done, "system")
-    assert {k: v[2] for k, v in snapshot(data_dir).items()} == before
-
-
-def test_data_directory_that_holds_something_else(broken: Cluster) -> None:
-    (data_dir,) = broken.dir.glob("nodes/*/data")
-    shutil.rmtree(data_dir)
-    data_dir.mkdir(mode=0o700)
-    (data_dir / "thesis.txt").write_text("mine")
-    assert_refused(run_cli("up", str(broken.dir), "--json"), str(data_dir))
-    assert (data_dir / "thesis.txt").read_text() == "mine"
-    assert [p.name for p in data_dir.iterdir()] == ["thesis.txt"]
-
-
-def test_help_names_every_command() -> None:
-    done = run_cli("--help")
-    assert done.code == 0
-    for command in ("up", "list", "ps", "dsn", "history", "why", "agent", "agent-restart"):
-        assert command in done.out
-    for command in ("topology", "failover", "switchover", "show-config", "edit-config", "reload"):
-        assert command in done.out

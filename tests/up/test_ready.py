@@ -123,7 +123,7 @@ def test_ready_waits_for_a_clone_and_then_a_kill_causes_a_failover(
     assert rows == [(42,)]
 
 
-def test_a_paused_cluster_that_is_taken_over_is_ready_only_after_resume(
+def test_an_existing_cluster_is_not_ready_while_it_is_paused_or_its_standby_cannot_start(
     starting: Callable[..., Starting],
 ) -> None:
     up = starting(2)
@@ -136,14 +136,8 @@ def test_a_paused_cluster_that_is_taken_over_is_ready_only_after_resume(
     assert up.cluster.cli("resume").code == 0
     assert_a_kill_causes_a_failover(up.cluster, ready.result().body["primary"])
 
-
-def test_a_resumed_cluster_is_not_ready_while_its_only_standby_cannot_start(
-    starting: Callable[..., Starting],
-) -> None:
-    up = starting(2)
-    up.release_clones()
-    up.cluster.start()
-    up.cluster.wait_healthy()
+    primary = up.cluster.wait_healthy()
+    until("the old primary could take over", lambda: up.cluster.can_fail_over(primary))
     (standby,) = up.cluster.standbys()
     assert up.cluster.stop() == 0
     for name in SLOTS:

@@ -120,9 +120,12 @@ def test_the_tutorial_does_what_it_says(terminals: Terminals) -> None:
         until(f"a commit on a port other than {port}", lambda: commits()[-1] != port)
         return commits()[-1]
 
+    def wait_for_both_standbys() -> None:
+        any_members = re.sub(r"n\d", r"n\\d", re.escape(sync_set))
+        until(sync_set, lambda: re.search(any_members, terminals.run(export, list_)))
+
     up, events = start_cluster()
-    any_members = re.sub(r"n\d", r"n\\d", re.escape(sync_set))
-    until(sync_set, lambda: re.search(any_members, terminals.run(export, list_)))
+    wait_for_both_standbys()
 
     terminals.run(export, create)
     writer, printed = terminals.start(export, loop)
@@ -143,14 +146,18 @@ def test_the_tutorial_does_what_it_says(terminals: Terminals) -> None:
     until("the output of `why`", why_says_what_the_page_shows, ignoring=AssertionError)
 
     terminals.run(export, switchover)
-    wait_for_a_commit_elsewhere(second_port)
+    last_port = wait_for_a_commit_elsewhere(second_port)
     terms = terminals.run(export, history)
     assert "was elected" in terms and "switchover" in terms, terms
 
     close_terminal(writer)
+    wait_for_both_standbys()
     press_ctrl_c(up)
     until("everything has stopped", lambda: not belonging_to(terminals.place))
     up, _ = start_cluster()
-    count = terminals.run(export, """psql "$(pgregent dsn)" -Atc 'SELECT count(*) FROM visits'""")
+    query = "SELECT count(*), inet_server_port() FROM visits"
+    row = terminals.run(export, f"""psql "$(pgregent dsn)" -Atc '{query}'""")
+    count, port = row.strip().split("|")
     assert int(count) >= len(commits())
+    assert port == last_port, "Ctrl-C causes no switchover"
     press_ctrl_c(up)

@@ -5,7 +5,7 @@ import os
 import signal
 import subprocess
 import sys
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from pathlib import Path
 from typing import Any
@@ -16,9 +16,11 @@ from pgregent.cli.list import NO_ANSWER
 from pgregent.config.lockfile import lock_holder
 from pgregent.up import processes
 from pgregent.up.cluster_dir import ClusterDir, open_cluster
+from pgregent.up.plan import UpOptions
+from pgregent.up.prepare import prepare
 from tests.rigs.api.members import status_with
 from tests.rigs.cli.refusals import assert_names
-from tests.rigs.cluster.command import OBEYING_MODES
+from tests.rigs.cluster.command import COMMAND, OBEYING_MODES, run_cli, run_command
 from tests.rigs.cluster.nodes import Events
 from tests.rigs.waiting import LIMIT_S, until
 from tests.up.standin import REFUSAL, STATUS
@@ -87,38 +89,21 @@ def wait_until_all_run(up: Up) -> None:
     until("all four run", lambda: len(running_pids(up.path)) == 4)
 
 
-def run(*arguments: str, under: Sequence[str] = ()) -> subprocess.CompletedProcess[str]:
-    return subprocess.run(
-        [*under, sys.executable, "-m", "pgregent.cli.main", *arguments],
-        capture_output=True,
-        text=True,
-        timeout=LIMIT_S,
-        check=False,
-    )
-
-
 @pytest.mark.slow
-def test_ctrl_c_stops_everything_and_the_next_up_resumes(ups: Callable[..., Up]) -> None:
+def test_a_second_up_is_refused_and_one_after_ctrl_c_resumes(ups: Callable[..., Up]) -> None:
     up = ups(*FREE)
     wait_until_all_run(up)
     assert len(running_pids(up.path)) == 4
     cluster = open_cluster(up.path)
+    second = run_cli("up", str(up.path))
+    assert second.code == 2
+    assert f"running for {up.path} (process {up.process.pid})" in second.err
     assert up.end(signal.SIGINT) == (0, "")
     assert running_pids(up.path) == []
     again = ups()
     wait_until_all_run(again)
     assert open_cluster(up.path) == cluster
     assert again.end(signal.SIGTERM)[0] == 0
-
-
-@pytest.mark.slow
-def test_a_second_up_is_refused(ups: Callable[..., Up]) -> None:
-    up = ups(*FREE)
-    wait_until_all_run(up)
-    code, message = ups().ended()
-    assert code == 2
-    assert f"running for {up.path} (process {up.process.pid})" in message
-    assert up.end()[0] == 0
 
 
 @pytest.mark.slow
@@ -157,35 +142,33 @@ def test_agent_restart_replaces_one_agent(ups: Callable[..., Up]) -> None:
     up = ups(*FREE)
     wait_until_all_run(up)
     before = running_pids(up.path)
-    done = run("agent-restart", "n2", "-d", str(up.path))
-    assert done.returncode == 0, done.stderr
+    done = run_cli("agent-restart", "n2", "-d", str(up.path))
+    assert done.code == 0, done.err
     after = running_pids(up.path)
     assert len(after) == 4
     assert len(set(before) & set(after)) == 3
-    wrong = run("agent-restart", "n22", "-d", str(up.path))
-    assert wrong.returncode == 2
-    assert 'did you mean "n2"?' in wrong.stderr
+    wrong = run_cli("agent-restart", "n22", "-d", str(up.path))
+    assert wrong.code == 2
+    assert 'did you mean "n2"?' in wrong.err
     file = open_cluster(up.path).agent_file("n2")
     file.write_text(f"{file.read_text()}\nconsul: {{host: x}}\n")
-    refused = run("agent-restart", "n2", "-d", str(up.path))
-    assert refused.returncode == 2 and "consul" in refused.stderr
+    refused = run_cli("agent-restart", "n2", "-d", str(up.path))
+    assert refused.code == 2 and "consul" in refused.err
     assert running_pids(up.path) == after
     assert up.end()[0] == 0
 
 
 @pytest.mark.slow
-def test_up_reports_agents_that_cannot_start_and_exits(ups: Callable[..., Up]) -> None:
-    up = ups(*FREE)
-    wait_until_all_run(up)
-    assert up.end()[0] == 0
-    cluster = open_cluster(up.path)
+def test_up_reports_agents_that_cannot_start_and_exits(ups: Callable[..., Up], place: Path) -> None:
+    cluster, lock = prepare(place / "cluster", UpOptions(entry_port=0, port_base=0))
+    lock.release()
     for node in cluster.nodes:
         (cluster.node_dir(node.name) / "refuse").touch()
-    again = ups()
-    assert REFUSAL in again.events("exited", code=2)[0]["why"]
-    (stopped,) = again.events("stopped")
+    up = ups()
+    assert REFUSAL in up.events("exited", code=2)[0]["why"]
+    (stopped,) = up.events("stopped")
     assert f"agent n3: {REFUSAL}" in stopped["why"]
-    assert again.process.wait(LIMIT_S) == 2
+    assert up.process.wait(LIMIT_S) == 2
     assert running_pids(up.path) == []
 
 
@@ -199,25 +182,25 @@ def test_list_why_ps_and_dsn_show_the_agents_status(ups: Callable[..., Up]) -> N
     assert agent is not None
     os.kill(agent, signal.SIGSTOP)
     try:
-        rows = json.loads(run("list", "-f", "json", *directory).stdout)
+        rows = json.loads(run_cli("list", "-f", "json", *directory).out)
         assert [row["Member"] for row in rows] == ["n1", "n2", "n3"]
         assert rows[0]["Host"] == f"127.0.0.1:{cluster.nodes[0].port}"
         assert rows[2]["Why"] == NO_ANSWER
-        assert SUCCESSION in run("list", *directory).stdout
-        assert_names(run("why", *directory).stdout, SUCCESSION, f"n3: {NO_ANSWER}")
+        assert SUCCESSION in run_cli("list", *directory).out
+        assert_names(run_cli("why", *directory).out, SUCCESSION, f"n3: {NO_ANSWER}")
     finally:
         os.kill(agent, signal.SIGCONT)
-    shown = json.loads(run("ps", *directory).stdout)
+    shown = json.loads(run_cli("ps", *directory).out)
     assert shown["members"]["n3"] == {"agent": agent, "guard": None, "postmaster": None}
     assert shown["up"] == up.process.pid
     assert shown["gate"] == processes.gate_pid(cluster)
-    nobody = run("ps", "-q", "primary", *directory)
-    assert (nobody.returncode, nobody.stdout) == (1, "")
-    assert run("dsn", *directory).stdout.strip() == cluster.dsn()
+    nobody = run_cli("ps", "-q", "primary", *directory)
+    assert (nobody.code, nobody.out) == (1, "")
+    assert run_cli("dsn", *directory).out.strip() == cluster.dsn()
     assert up.end()[0] == 0
-    silent = run("list", *directory)
-    assert silent.returncode == 1
-    assert "`pgregent up`" in silent.stderr
+    silent = run_cli("list", *directory)
+    assert silent.code == 1
+    assert "`pgregent up`" in silent.err
 
 
 def test_a_stale_postmaster_pid_is_ignored(cluster: ClusterDir) -> None:
@@ -231,14 +214,14 @@ def test_a_stale_postmaster_pid_is_ignored(cluster: ClusterDir) -> None:
 def test_a_refusal_changes_nothing(place: Path) -> None:
     target = place / "new"
     for arguments in (("--nodes", "8"), ("--bin-dir", str(place)), ("--entry-port", "70000")):
-        refused = run("up", str(target), *FREE, *arguments)
-        assert refused.returncode == 2
-        assert len(refused.stderr.strip().splitlines()) == 1, refused.stderr
+        refused = run_cli("up", str(target), *FREE, *arguments)
+        assert refused.code == 2
+        assert len(refused.err.strip().splitlines()) == 1, refused.err
         assert not target.exists()
     (place / "letters").touch()
-    refused = run("up", str(place), *FREE)
-    assert refused.returncode == 2
-    assert "[foreign_directory]" in refused.stderr
+    refused = run_cli("up", str(place), *FREE)
+    assert refused.code == 2
+    assert "[foreign_directory]" in refused.err
     assert [p.name for p in place.iterdir()] == ["letters"]
 
 
@@ -258,33 +241,33 @@ def mounted(place: Path, options: str) -> Iterator[Path]:
 @pytest.mark.needs("root")
 def test_a_full_disk_is_refused_before_anything_is_made(place: Path) -> None:
     with mounted(place, "size=8m,mode=0755") as small:
-        refused = run("up", str(small / "new"), *FREE)
-        assert refused.returncode == 2
-        assert "[disk_full]" in refused.stderr
+        refused = run_cli("up", str(small / "new"), *FREE)
+        assert refused.code == 2
+        assert "[disk_full]" in refused.err
         assert list(small.iterdir()) == []
 
 
 @pytest.mark.needs("root")
 def test_a_disk_that_may_not_be_written_is_one_clear_error(place: Path) -> None:
     with mounted(place, "size=2g,ro,mode=0755") as path:
-        refused = run("up", str(path / "new"), *FREE)
-        assert refused.returncode == 2
-        assert f"Read-only file system: {path}/new" in refused.stderr
-        assert len(refused.stderr.strip().splitlines()) == 1
+        refused = run_cli("up", str(path / "new"), *FREE)
+        assert refused.code == 2
+        assert f"Read-only file system: {path}/new" in refused.err
+        assert len(refused.err.strip().splitlines()) == 1
 
 
 def test_no_permission_is_one_clear_error(place: Path) -> None:
     place.chmod(0o555)
-    refused = run("up", str(place / "new"), *FREE, under=OBEYING_MODES)
-    assert refused.returncode == 2
-    assert f"Permission denied: {place}/new" in refused.stderr
-    assert len(refused.stderr.strip().splitlines()) == 1
+    refused = run_command(*OBEYING_MODES, *COMMAND, "up", str(place / "new"), *FREE)
+    assert refused.code == 2
+    assert f"Permission denied: {place}/new" in refused.err
+    assert len(refused.err.strip().splitlines()) == 1
 
 
 def test_commands_and_help() -> None:
-    wrong = run("lst")
-    assert wrong.returncode == 2
-    assert 'did you mean "list"?' in wrong.stderr
-    helped = run("--help")
-    assert "agent-restart" in helped.stdout
-    assert "gate" in helped.stdout.split("Services:")[1]
+    wrong = run_cli("lst")
+    assert wrong.code == 2
+    assert 'did you mean "list"?' in wrong.err
+    helped = run_cli("--help")
+    assert "agent-restart" in helped.out
+    assert "gate" in helped.out.split("Services:")[1]
