@@ -51,7 +51,14 @@ SASL_PASSWORD = 's3cret:w"\u00f6rd'
 
 
 @pytest.fixture
-def server() -> Iterator[ZookeeperServer]:
+def server() -> ZookeeperServer:
+    """The file's shared server, emptied."""
+    return zookeeper_servers.shared()
+
+
+@pytest.fixture
+def own_server() -> Iterator[ZookeeperServer]:
+    """A new server, for a test that stops it, counts its transactions or changes permissions."""
     with zookeeper_servers.running() as server:
         yield server
 
@@ -133,21 +140,21 @@ def fill_until(shell: KazooClient, last: int) -> None:
     assert found == last
 
 
-async def test_versions_from_before_a_wipe_conflict(server: ZookeeperServer) -> None:
-    async with client(server.host) as dcs:
-        with operator(server.host) as shell:
+async def test_versions_from_before_a_wipe_conflict(own_server: ZookeeperServer) -> None:
+    async with client(own_server.host) as dcs:
+        with operator(own_server.host) as shell:
             fill(shell, 50)
         old = await cas_must_succeed(dcs, KEY, 0, b"old")
         changes = dcs.watch(PREFIX)
         await next_of(changes)
-        server.kill()
-        server.wipe()
-        server.start()
+        own_server.kill()
+        own_server.wipe()
+        own_server.start()
         await next_of(changes)
         assert await dcs.read(PREFIX) == {}
         assert await dcs.cas(KEY, old, b"x") == CasConflict()
-        async with client(server.host, name="node2") as other:
-            with operator(server.host) as shell:
+        async with client(own_server.host, name="node2") as other:
+            with operator(own_server.host) as shell:
                 shell.ensure_path(PREFIX)
                 fill_until(shell, old - 1)
                 await cas_must_succeed(other, KEY, 0, b"new")
@@ -159,24 +166,24 @@ async def test_versions_from_before_a_wipe_conflict(server: ZookeeperServer) -> 
         await cas_must_succeed(dcs, KEY, found.version, b"x")
 
 
-async def test_versions_from_before_a_restore_conflict(server: ZookeeperServer) -> None:
-    async with client(server.host) as dcs, client(server.host, name="node2") as other:
+async def test_versions_from_before_a_restore_conflict(own_server: ZookeeperServer) -> None:
+    async with client(own_server.host) as dcs, client(own_server.host, name="node2") as other:
         first = await cas_must_succeed(dcs, KEY, 0, b"first")
         await other.read(PREFIX)
-        server.kill()
-        server.copy_data("past")
-        server.start()
+        own_server.kill()
+        own_server.copy_data("past")
+        own_server.start()
         await read_when_back(dcs)
-        with operator(server.host) as shell:
+        with operator(own_server.host) as shell:
             fill(shell, 50)
         old = await cas_must_succeed(dcs, KEY, first, b"lost")
-        server.kill()
-        server.restore_data("past")
-        server.start()
+        own_server.kill()
+        own_server.restore_data("past")
+        own_server.start()
         await read_when_back(other)
         # Connected, but without having read the key.
         await put_when_back(dcs, "/elsewhere")
-        with operator(server.host) as shell:
+        with operator(own_server.host) as shell:
             fill_until(shell, old - 1)
             # The same data version and transaction id as those of what was lost.
             shell.set(KEY, b"other")
@@ -319,19 +326,21 @@ async def test_leader_killed_and_frozen_in_a_stream_of_writes(
     assert len(unsettled) == len({word.split("-")[0] for word in unsettled})
 
 
-@pytest.mark.parametrize("prefix", [PREFIX, "/nothing/there"])
-async def test_server_cut_off_from_the_majority_answers_no_read(prefix: str) -> None:
+async def test_server_cut_off_from_the_majority_answers_no_read() -> None:
     with zookeeper_servers.ensemble() as servers:
         leader = leader_of(servers)
         others = [server for server in servers if server is not leader]
-        async with client(leader.host) as dcs:
+        async with client(leader.host) as dcs, client(leader.host, name="node2") as other:
             await cas_must_succeed(dcs, KEY, 0, b"x")
+            await read_when_back(other)
             with operator(leader.host) as shell, others[0].frozen(), others[1].frozen():
                 # The server itself would go on to answer.
                 assert shell.get(KEY)[0] == b"x"
                 limit_calls(dcs)
-                with pytest.raises(Unavailable):
-                    await dcs.read(prefix)
+                limit_calls(other)
+                reads = (dcs.read(PREFIX), other.read("/nothing/there"))
+                results = await asyncio.gather(*reads, return_exceptions=True)
+                assert all(isinstance(result, Unavailable) for result in results), results
 
 
 # --- TLS and permissions ---
@@ -436,27 +445,27 @@ async def test_tls_refuses_another_host_name(
 
 
 async def test_a_handshake_that_times_out_is_reported(
-    server: ZookeeperServer, monkeypatch: pytest.MonkeyPatch
+    own_server: ZookeeperServer, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(network, "IO_TIMEOUT_S", 0.1)
-    with server.frozen():
-        async with client(server.host, use_ssl=True, verify=False) as dcs:
+    with own_server.frozen():
+        async with client(own_server.host, use_ssl=True, verify=False) as dcs:
             await wait_for_failure(dcs, "timed out")
 
 
 async def test_nobody_writes_without_the_credentials(
-    server: ZookeeperServer, caplog: pytest.LogCaptureFixture
+    own_server: ZookeeperServer, caplog: pytest.LogCaptureFixture
 ) -> None:
     caplog.set_level(logging.DEBUG)
     credential = make_digest_acl_credential("agent", PASSWORD)
     options = ZookeeperOptions(
-        hosts=(server.host,),
+        hosts=(own_server.host,),
         set_acls={f"digest:{credential}": ("ALL",), "world:anyone": ("READ",)},
         auth_data={"digest": f"agent:{PASSWORD}"},
     )
     dcs = await ZookeeperDcs(options, "node1").open()
     version = await cas_must_succeed(dcs, KEY, 0, b"x")
-    async with client(server.host, name="outsider") as outsider:
+    async with client(own_server.host, name="outsider") as outsider:
         found = await outsider.read(PREFIX)
         assert found == {KEY: Versioned(b"x", version)}
         for call in (
@@ -469,8 +478,8 @@ async def test_nobody_writes_without_the_credentials(
                 await call
     assert await dcs.read("/") == found
     version = await cas_must_succeed(dcs, KEY, version, b"z")
-    server.kill()
-    server.start()
+    own_server.kill()
+    own_server.start()
     await read_when_back(dcs)
     await cas_must_succeed(dcs, KEY, version, b"again")
     await dcs.close()
@@ -480,27 +489,29 @@ async def test_nobody_writes_without_the_credentials(
     assert 3 <= len(own) <= 8, own
 
 
-async def test_root_need_not_be_writable_where_the_namespace_is(server: ZookeeperServer) -> None:
-    with operator(server.host) as shell:
+async def test_root_need_not_be_writable_where_the_namespace_is(
+    own_server: ZookeeperServer,
+) -> None:
+    with operator(own_server.host) as shell:
         shell.create("/service")
         shell.set_acls("/", [make_acl("world", "anyone", read=True)])
-    async with client(server.host) as dcs:
+    async with client(own_server.host) as dcs:
         await cas_must_succeed(dcs, KEY, 0, b"x")
         with pytest.raises(Unavailable, match="permission denied for /elsewhere"):
             await dcs.put("/elsewhere/key", b"x")
 
 
 async def test_root_need_not_be_readable(
-    server: ZookeeperServer, monkeypatch: pytest.MonkeyPatch
+    own_server: ZookeeperServer, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """As in a ZooKeeper that many share; Patroni does not need it either."""
     # Since 3.8.4 and 3.9.2 `exists` takes the permission that `get_children` takes here.
     monkeypatch.setattr(KazooClient, "exists_async", KazooClient.get_children_async)
-    with operator(server.host) as shell:
+    with operator(own_server.host) as shell:
         shell.create("/service")
         shell.create("/secret", acl=[make_digest_acl("admin", PASSWORD, all=True)])
         shell.set_acls("/", [make_digest_acl("admin", PASSWORD, all=True)])
-    async with client(server.host) as dcs:
+    async with client(own_server.host) as dcs:
         assert await dcs.read(PREFIX) == {}
         version = await cas_must_succeed(dcs, KEY, 0, b"x")
         assert await dcs.read(PREFIX) == {KEY: Versioned(b"x", version)}
@@ -608,9 +619,8 @@ async def test_sasl_password_that_is_wrong_and_then_right(
     assert PASSWORD not in caplog.text
 
 
-async def test_sasl_where_the_server_has_none() -> None:
-    host = zookeeper_servers.shared().host
-    async with client(host, auth_data={"sasl": f"agent:{PASSWORD}"}) as dcs:
+async def test_sasl_where_the_server_has_none(server: ZookeeperServer) -> None:
+    async with client(server.host, auth_data={"sasl": f"agent:{PASSWORD}"}) as dcs:
         with pytest.raises(Unavailable, match="the server does not offer SASL"):
             await dcs.read(PREFIX)
 

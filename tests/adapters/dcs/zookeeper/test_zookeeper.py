@@ -5,7 +5,7 @@ import json
 import signal
 import subprocess
 import time
-from collections.abc import Callable, Generator
+from collections.abc import Generator
 from contextlib import contextmanager
 from pathlib import Path
 
@@ -14,16 +14,11 @@ from psycopg.conninfo import conninfo_to_dict
 
 from tests.rigs.cluster.command import clean_environment, run_cli
 from tests.rigs.cluster.faults import (
-    CONT,
-    STOP,
-    TERM,
     HeldSession,
     kill_node,
     longer_than_the_lease,
-    some,
 )
 from tests.rigs.cluster.pair import Pair
-from tests.rigs.cluster.processes import send
 from tests.rigs.cluster.trial import Trial, Trials
 from tests.rigs.dcs.zookeeper_servers import operator
 from tests.rigs.waiting import LIMIT_S, until
@@ -67,6 +62,7 @@ def fail_over(trial: Trial[Pair]) -> None:
     trial.wait_writes(fault)
     pair.start_stopped()
     assert pair.wait_healthy() != primary
+    assert trial.rejoined(primary)[-1] in ("follow", "rewind")
 
 
 def explained(pair: Pair) -> str:
@@ -74,7 +70,7 @@ def explained(pair: Pair) -> str:
 
 
 class Pgbench:
-    """pgbench through the entry point, 20 transactions a second each for four clients."""
+    """pgbench through the entry point, five transactions a second each for four clients."""
 
     def __init__(self, pair: Pair, seconds: float) -> None:
         self._env = clean_environment(PGPASSWORD="postgres")
@@ -89,7 +85,7 @@ class Pgbench:
             timeout=LIMIT_S,
         )
         self._process = subprocess.Popen(
-            [program, "-n", "-c", "4", "-R", "80", "-T", f"{seconds:.0f}", *login],
+            [program, "-n", "-c", "4", "-R", "20", "-T", f"{seconds:.0f}", *login],
             env=self._env,
             text=True,
             stdout=subprocess.PIPE,
@@ -216,45 +212,6 @@ def test_zookeeper_emptied_while_the_needed_standby_is_down(trials: Trials[Pair]
             pair.events.wait_named("dcs_restored", trial.mark)
             pair.start(standby)
             assert pair.wait_healthy() == trial.primary
-
-
-def killed(trial: Trial[Pair]) -> float:
-    return kill_node(trial.cluster, trial.primary)
-
-
-def frozen_node(trial: Trial[Pair]) -> float:
-    pids = trial.cluster.all_processes_of(trial.primary)
-    moment = time.monotonic()
-    send(pids, STOP)
-    return moment
-
-
-def shut_down(trial: Trial[Pair]) -> float:
-    agent = some(trial.cluster.node(trial.primary).agent, "agent")
-    moment = time.monotonic()
-    send([agent], TERM)
-    return moment
-
-
-@pytest.mark.exhaustive
-@pytest.mark.parametrize("strike", [killed, frozen_node, shut_down])
-def test_the_primary_fails(trials: Trials[Pair], strike: Callable[[Trial[Pair]], float]) -> None:
-    """test_primary.py has these faults, and compose/containers/test_two_nodes.py has them on
-    ZooKeeper."""
-    with trials.trial() as trial:
-        pair, (standby,) = trial.cluster, trial.standbys
-        fault = strike(trial)
-        try:
-            trial.wait_writes(fault)
-        finally:
-            send(pair.all_processes_of(trial.primary), CONT)
-        if strike is shut_down:
-            pair.wait_gone(pair.all_processes_of(trial.primary))
-        pair.start_stopped()
-        assert pair.wait_healthy() == standby
-        assert trial.rejoined(trial.primary)[-1:] in (["follow"], ["rewind"])
-        if strike is shut_down:
-            assert trial.rejoined(trial.primary) == ["follow"], "it handed over"
 
 
 @pytest.mark.parametrize(
