@@ -22,12 +22,10 @@ from tests.rigs.cluster.writers import CREATE, Writers
 from tests.rigs.ports import free_port
 from tests.rigs.waiting import LIMIT_S, until
 
-pytestmark = pytest.mark.postgresql(15)
-
 NAMES = ("n1", "n2", "n3")
 _RECEIVER = "SELECT 1 FROM pg_stat_wal_receiver WHERE status = 'streaming'"
-_COPIED = 200_000
-_LARGE_COPY = f"COPY (SELECT n, repeat('x', 500) FROM generate_series(0, {_COPIED}) n) TO STDOUT"
+_COPIED = 50_000
+_LARGE_COPY = f"COPY (SELECT n, repeat('x', 2000) FROM generate_series(0, {_COPIED}) n) TO STDOUT"
 IMPATIENT = {"PGREGENT_TIMEOUT_FACTOR": "1"}
 
 
@@ -45,6 +43,7 @@ def wait_closed(session: psycopg.Connection) -> None:
         session.execute("SELECT 1")
 
 
+@pytest.mark.postgresql(14)
 def test_it_follows_a_failover_to_members_that_it_was_never_given(bin_dir: Path) -> None:
     with ConfiguredCluster(bin_dir, NAMES, {"synchronous_mode": "quorum"}) as cluster:
         state = cluster.base / "gate.json"
@@ -71,6 +70,7 @@ def test_it_follows_a_failover_to_members_that_it_was_never_given(bin_dir: Path)
             assert execute(dsn, "SELECT id FROM kept ORDER BY id") == [(1,), (2,), (3,)]
 
 
+@pytest.mark.postgresql(16)
 def test_sessions_outlive_the_agents_but_not_their_servers(bin_dir: Path) -> None:
     with ConfiguredCluster(bin_dir, NAMES[:2], {"synchronous_mode": "quorum"}) as cluster:
         cluster.start("n1").wait_passing("/primary", "n1")
@@ -95,6 +95,7 @@ def test_sessions_outlive_the_agents_but_not_their_servers(bin_dir: Path) -> Non
                 wait_closed(two)
 
 
+@pytest.mark.postgresql(17)
 def test_readers_outlive_the_primary_and_get_in_without_one(bin_dir: Path) -> None:
     with ConfiguredCluster(bin_dir, NAMES, {"synchronous_mode": "quorum"}) as cluster:
         cluster.start("n1").wait_passing("/primary", "n1")
@@ -117,6 +118,7 @@ def test_readers_outlive_the_primary_and_get_in_without_one(bin_dir: Path) -> No
             assert server_port(reads) == cluster.ports[standby]
 
 
+@pytest.mark.postgresql(19)
 def test_a_gate_without_news_admits_clients_and_says_so(bin_dir: Path) -> None:
     def health() -> dict[str, str]:
         with urllib.request.urlopen(f"http://127.0.0.1:{status}/health") as answer:
@@ -142,16 +144,26 @@ def test_a_gate_without_news_admits_clients_and_says_so(bin_dir: Path) -> None:
             until("the gate has news", lambda: not health())
 
 
-def test_a_restart_of_the_gate_ends_no_session_and_refuses_no_connection(bin_dir: Path) -> None:
+def test_a_restart_of_the_gate_ends_no_session_and_refuses_no_connection(
+    bin_dir: Path, tmp_path: Path
+) -> None:
+    """The gate keeps running while its new program is broken."""
     with ConfiguredCluster(bin_dir, NAMES[:2], {"synchronous_mode": "quorum"}) as cluster:
         cluster.start("n1").wait_passing("/primary", "n1")
         cluster.start("n2").wait_healthy()
-        with local_gate(cluster.base, f"--agent={cluster.members['n1'].api_url}") as gate:
+        agent = f"--agent={cluster.members['n1'].api_url}"
+        with local_gate(cluster.base, agent, PYTHONPATH=str(tmp_path)) as gate:
             writes, reads = through(cluster, gate.port), through(cluster, gate.read_only_port)
             execute(writes, CREATE)
             until("reads go to n2", lambda: server_port(reads) == cluster.ports["n2"])
             with psycopg.connect(writes) as writer, psycopg.connect(reads) as reader:
                 writer.execute("CREATE TABLE begun_before AS SELECT 1")
+                broken = tmp_path / "uvloop.py"
+                broken.write_text("raise ImportError('half installed')")
+                os.kill(gate.pid, signal.SIGUSR1)
+                gate.wait_logged("half installed")
+                writer.execute("SELECT 1")
+                broken.unlink()
                 with Writers(writes) as busy:
                     for restarts in range(1, 4):
                         os.kill(gate.pid, signal.SIGUSR1)
@@ -168,21 +180,3 @@ def test_a_restart_of_the_gate_ends_no_session_and_refuses_no_connection(bin_dir
                 gate.wait_logged("waiting up to")
                 writer.execute("INSERT INTO begun_before VALUES (2)")
             until("the gate ends with its last session", lambda: not alive(gate.pid))
-
-
-def test_a_gate_whose_new_program_is_broken_keeps_running(bin_dir: Path, tmp_path: Path) -> None:
-    with ConfiguredCluster(bin_dir, NAMES[:1]) as cluster:
-        cluster.start().wait_passing("/primary")
-        agent = f"--agent={cluster.members['n1'].api_url}"
-        with (
-            local_gate(cluster.base, agent, PYTHONPATH=str(tmp_path)) as gate,
-            HeldSession(through(cluster, gate.port)) as session,
-        ):
-            (broken := tmp_path / "uvloop.py").write_text("raise ImportError('half installed')")
-            os.kill(gate.pid, signal.SIGUSR1)
-            gate.wait_logged("half installed")
-            assert session.intact()
-            broken.unlink()
-            os.kill(gate.pid, signal.SIGUSR1)
-            gate.wait_logged("continuing")
-            assert session.intact()
