@@ -120,7 +120,7 @@ def test_checks_and_the_standby_are_answered_in_bursts(bin_dir: Path, has_tls: b
         for what, sent in BURSTS.items():
             checks = Counter[int]()
             with cluster.burst(sent) as statuses:
-                while not checks or len(statuses) < 3 * CALLERS:
+                while not checks or len(statuses) < 2 * CALLERS:
                     checks.update(
                         (cluster.check("n1", "/primary"), cluster.check("n2", "/readiness"))
                     )

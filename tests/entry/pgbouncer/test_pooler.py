@@ -6,7 +6,6 @@ import json
 import signal
 import time
 from collections.abc import Iterator
-from datetime import UTC, datetime, timedelta
 from pathlib import Path
 from urllib.request import Request, urlopen
 
@@ -19,6 +18,7 @@ from pgregent.up.agent_file import REST_USER
 from tests.rigs.cluster.cluster import Cluster
 from tests.rigs.cluster.faults import some
 from tests.rigs.cluster.processes import alive, send
+from tests.rigs.cluster.ways_to_ask import soon
 from tests.rigs.waiting import LIMIT_S, until
 
 pytestmark = [pytest.mark.needs("pgbouncer"), pytest.mark.postgresql(18)]
@@ -70,7 +70,7 @@ def test_a_switchover_by_rest_fails_no_transaction(cluster: Cluster, scheduled: 
         wait_write(writers)
         body = {"leader": primary}
         if scheduled:
-            body["scheduled_at"] = (datetime.now(UTC) + timedelta(seconds=10)).isoformat()
+            body["scheduled_at"] = soon(3)
         url = f"{cluster.members[primary].api_url}/switchover"
         request = Request(url, json.dumps(body).encode(), {"Authorization": f"Basic {login}"})
         with urlopen(request, timeout=LIMIT_S) as answer:
