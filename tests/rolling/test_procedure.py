@@ -15,6 +15,7 @@ from pgregent.rolling import procedure
 from pgregent.rolling.restart import restart_member
 from tests.rigs.cluster.configured import ConfiguredCluster
 from tests.rigs.cluster.servers import copy_programs
+from tests.rigs.suites.postgresql import reachable
 from tests.rigs.waiting import until
 
 pytestmark = pytest.mark.postgresql(18)
@@ -187,7 +188,21 @@ def test_a_member_that_is_down_is_not_waited_for(strict: ConfiguredCluster) -> N
 
 
 def test_a_minor_update_switches_over_last(strict: ConfiguredCluster, bin_dir: Path) -> None:
+    """Another directory with the same version stands in for a newer one."""
     new = copy_programs(bin_dir, strict.base / "new")
+    term = strict.status("n1")["term"]
+    done, restarted = run(strict, "upgrade", "--to", str(reachable(16)))
+    assert (done.exit_code, restarted) == (2, []), done.output
+    assert "cannot read data of version 18" in done.output
+
     done, restarted = run(strict, "upgrade", "--to", str(new))
     assert (done.exit_code, restarted, done.stderr) == (0, ["n2", "n3", "n1"], ""), done.output
     assert own(strict, "n1")["state"] == "streaming"
+    assert strict.status(strict.wait_healthy())["term"] == term + 1
+
+    strict.stop("n1")  # Its file still names the old programs.
+    strict.start("n1").wait_healthy()
+    for name in NAMES:
+        assert Path(f"/proc/{strict.postmaster(name)}/exe").resolve().parent == new
+    done, restarted = run(strict, "upgrade", "--to", str(new))
+    assert "already run" in done.stdout and not restarted, done.output

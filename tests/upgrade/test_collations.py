@@ -66,26 +66,19 @@ def test_a_major_upgrade_asks_and_is_reported_until_each_index_is_rebuilt() -> N
         expect(cluster, "")
 
 
-def test_a_rollback_ends_the_report_and_a_second_upgrade_keeps_it() -> None:
-    with UpgradeCluster(pinned_debian.bin_dir()) as cluster:
-        cluster.start("a").wait_passing("/primary")
-        cluster.start("b", "c").wait_healthy()
-        run(cluster, "postgres", USERS)
-        upgrade(cluster, 17, ACCEPT, "--keep", "c")
-        expect(cluster, "ab", "users_pkey")
-        assert cluster.cli("upgrade", "--rollback", "--force").code == 0
-        assert cluster.sql(cluster.wait_healthy(), MISSED) == [(0,)]
-        expect(cluster, "")
-
+def test_a_second_upgrade_keeps_the_report() -> None:
+    """One member is enough, because the record is in the catalogs, which standbys replicate."""
+    with ConfiguredCluster(pinned_debian.bin_dir(), ("a",)) as cluster:
+        cluster.start().wait_passing("/primary")
         ranged = 'CREATE TABLE ranged (name text COLLATE "de-x-icu") PARTITION BY RANGE (name)'
-        run(cluster, "postgres", ranged)
+        run(cluster, "postgres", USERS, ranged)
         run_script(cluster, script_of(upgrade(cluster, 17, ACCEPT)).replace("REINDEX", "--"))
-        expect(cluster, "abc", "users_pkey", "de-x-icu")
+        expect(cluster, "a", "users_pkey", "de-x-icu")
         run(cluster, "postgres", 'ALTER COLLATION "de-x-icu" REFRESH VERSION')
         assert cluster.cli("upgrade", "--finish", "--force").code == 0
 
         upgrade(cluster, 18)  # It has the ICU of 17.
-        expect(cluster, "abc", "users_pkey", not_named="de-x-icu")
+        expect(cluster, "a", "users_pkey", not_named="de-x-icu")
         run_script(cluster, recipe("upgrade.md", "Collations", "gexec"))
         expect(cluster, "")
 

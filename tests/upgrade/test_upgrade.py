@@ -12,7 +12,6 @@ from pgregent.drill.verdict import lost_or_repeated
 from pgregent.drill.writers import Pace
 from tests.rigs.cluster.cluster import Cluster
 from tests.rigs.cluster.processes import send
-from tests.rigs.cluster.servers import copy_programs
 from tests.rigs.cluster.upgrades import DIGEST, ODD_DATABASE, UpgradeCluster
 from tests.rigs.cluster.writers import CREATE, Writers
 from tests.rigs.suites.postgresql import on, reachable
@@ -99,29 +98,6 @@ def test_a_major_upgrade_keeps_data_files_and_redundancy(majors: tuple[int, int]
             cluster.base / name / "data" / "pg_wal" for name in cluster.names if name != primary
         )
         assert {wal.resolve() for wal in cloned} == set(wal_disk.iterdir())
-
-
-@pytest.mark.postgresql(18)
-@pytest.mark.slow
-def test_a_minor_update_restarts_each_member_once(bin_dir: Path) -> None:
-    with UpgradeCluster(bin_dir) as cluster:
-        # Another directory with the same version stands in for a newer one.
-        new = copy_programs(bin_dir, cluster.base / "new")
-        primary = cluster.start().wait_healthy()
-        term = cluster.status(primary)["term"]
-        older = cluster.cli("upgrade", "--to", str(reachable(16)), "--force")
-        assert older.code == 2 and "cannot read data of version 18" in older.message
-
-        done = cluster.cli("upgrade", "--to", str(new), "--force")
-
-        assert done.code == 0, done.message + cluster.tail()
-        successor = cluster.wait_healthy()
-        assert successor != primary and cluster.status(successor)["term"] == term + 1
-        cluster.stop(primary)
-        cluster.start(primary).wait_healthy()
-        for name in cluster.names:
-            assert Path(f"/proc/{cluster.process(name, 'postgres -D')}/exe").resolve().parent == new
-        assert "already run" in cluster.cli("upgrade", "--to", str(new), "--force").out
 
 
 @pytest.mark.postgresql(16)
