@@ -19,6 +19,7 @@ def key(port: int, postgres: str = "127.0.0.1") -> dict[str, str]:
     return {"api_url": rest, "conn_url": f"postgres://{postgres}:5432/postgres"}
 
 
+@pytest.mark.postgresql(18)
 async def test_adopted_once_all_patronis_are_stopped(host: Host) -> None:
     async with await asyncio.start_server(lambda _, writer: writer.close(), "127.0.0.1") as rest:
         port = rest.sockets[0].getsockname()[1]
@@ -34,6 +35,7 @@ async def test_an_address_that_leads_to_this_machine_proves_nothing(host: Host) 
     await host.assert_refused("adopt", "Patroni still runs in this scope: found the keys of b;")
 
 
+@pytest.mark.postgresql(14)
 async def test_a_standby_with_another_members_file(host: Host, servers: pg.Servers) -> None:
     standby = Host(host.etcd, await servers.standby("b", host.server))
     assert (await host.run("adopt")).code == 0
@@ -41,6 +43,7 @@ async def test_a_standby_with_another_members_file(host: Host, servers: pg.Serve
     await standby.assert_refused("adopt", "belongs to member b, according to its primary_conninfo")
 
 
+@pytest.mark.postgresql(17)
 async def test_what_changes_at_a_standby_is_shown_before_the_primary_is_adopted(
     host: Host, servers: pg.Servers
 ) -> None:

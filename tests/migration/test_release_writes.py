@@ -75,6 +75,7 @@ def renamed(host: Host, pattern: str) -> int:
     return len(list(host.data_dir.parent.glob(pattern)))
 
 
+@pytest.mark.postgresql(19)
 async def test_only_the_last_primary_can_become_patronis_leader(primary: Host) -> None:
     shown = await succeed(primary, "release")
     assert "a is released" in shown and "paused" not in shown
