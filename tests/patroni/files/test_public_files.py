@@ -9,6 +9,7 @@ import os
 import re
 import signal
 from collections.abc import Iterator, Mapping, Sequence
+from contextlib import chdir
 from pathlib import Path
 from typing import Any
 
@@ -52,8 +53,9 @@ class Described(ConfiguredCluster):
         self, name: str, log_name: str, command: Sequence[str], variables: Mapping[str, str]
     ) -> None:
         # A file may name paths that are relative to the working directory.
-        inside = ("env", "-C", str(self.base / name), *command)
-        super()._launch(name, log_name, inside, self._variables(name, self.base / name))
+        (place := self.base / name).mkdir(exist_ok=True)
+        with chdir(place):
+            super()._launch(name, log_name, command, self._variables(name, place))
 
     def _moved(self, value: Any, place: Path) -> Any:
         """The same with addresses of this host, and paths below `place`."""
