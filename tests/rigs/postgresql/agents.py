@@ -3,10 +3,9 @@
 import asyncio
 import contextlib
 import json
+import os
 import re
 import signal
-import subprocess
-import sys
 from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any
@@ -14,20 +13,12 @@ from typing import Any
 import aiohttp
 import yaml
 
-from tests.rigs import timeouts
+from tests.rigs import preloaded, timeouts
 from tests.rigs.ports import free_port
-from tests.rigs.postgresql import pg
 from tests.rigs.postgresql.trio import _kill as kill
 from tests.rigs.waiting import LIMIT_S
 
-PROGRAM = (sys.executable, "-P", "-m", "pgregent.cli.main", "agent")
-
 Section = dict[str, Any]
-
-
-def _leave_with_tests() -> None:
-    # PR_SET_PDEATHSIG makes the agent stop its server and exit, even if the tests are killed.
-    pg._libc.prctl(1, signal.SIGTERM)
 
 
 @dataclass
@@ -38,7 +29,7 @@ class Agent:
     file: Path
     log: Path
     port: int
-    process: subprocess.Popen[bytes]
+    process: preloaded.Process
     pids: set[int] = field(default_factory=set[int])
 
     async def get(self, path: str) -> tuple[int, Any]:
@@ -147,14 +138,9 @@ class Agents:
         return self.made[-1]
 
 
-def _run(config: Path, log: Path) -> subprocess.Popen[bytes]:
+def _run(config: Path, log: Path) -> preloaded.Process:
+    # With the locale of the other commands, the agents share their fork server.
+    environment = os.environ | {"LC_ALL": "C.UTF-8"}
     with log.open("ab") as out:
-        return subprocess.Popen(
-            (*PROGRAM, str(config)),
-            stdin=subprocess.DEVNULL,
-            stdout=out,
-            stderr=out,
-            cwd="/",
-            start_new_session=True,
-            preexec_fn=_leave_with_tests,  # noqa: PLW1509 (one system call)
-        )
+        command = (*preloaded.PGREGENT, "agent", str(config))
+        return preloaded.start(command, environment, out, cwd="/")
