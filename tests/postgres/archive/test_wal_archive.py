@@ -99,15 +99,20 @@ def module_servers(bin_dir: Path) -> Iterator[Servers]:
         yield servers
 
 
+@pytest.fixture(scope="module")
+def program(module_servers: Servers) -> Path:
+    return write_program(module_servers)
+
+
 @pytest.fixture
-def archive(module_servers: Servers) -> Iterator[Archive]:
+def archive(module_servers: Servers, program: Path) -> Iterator[Archive]:
     servers = module_servers
     root = servers.root / "archive"
     root.mkdir()
     if servers.owner is not None:
         os.chown(root, servers.owner.uid, servers.owner.gid)
     system_id = controldata(servers.bin_dir, servers.template).system_identifier
-    yield Archive(servers, write_program(servers), root, system_id)
+    yield Archive(servers, program, root, system_id)
     servers.close()
     shutil.rmtree(root)
 

@@ -35,6 +35,13 @@ NOON = datetime(2026, 1, 1, 12, tzinfo=UTC)
 FIFTH = with_takeover(SECOND + b"2\t0/6000000\trestore\n", 5, NOON)
 
 
+@pytest.fixture(autouse=True)
+def short_search(monkeypatch: pytest.MonkeyPatch) -> None:
+    """No archive here has the gap in its timelines that a restore leaves. The search beyond such a
+    gap runs the restore_command once for each number."""
+    monkeypatch.setattr(from_backup, "AFTER_RESTORE_ELSEWHERE", 0)
+
+
 @pytest.fixture
 def config(servers: pg.Servers) -> ServerConfig:
     """A member without data, next to an empty archive."""

@@ -70,9 +70,8 @@ class Primary:
         await self.server.apply_names(names, checkpoint=True)
         await self.server.observe()
 
-    async def commit(self, *statements: LiteralString, **options: str) -> Commit:
-        """Run the statements in a new session, without awaiting the last."""
-        conn = await psycopg.AsyncConnection.connect(
+    async def connect(self, **options: str) -> psycopg.AsyncConnection:
+        return await psycopg.AsyncConnection.connect(
             host="127.0.0.1",
             port=self.server.config.port,
             user=pg.SUPERUSER,
@@ -81,12 +80,19 @@ class Primary:
             autocommit=True,
             **options,
         )
-        warnings: list[str] = []
-        conn.add_notice_handler(lambda notice: warnings.append(notice.message_primary))
+
+    async def commit(self, *statements: LiteralString, **options: str) -> Commit:
+        """Run the statements in a new session, without awaiting the last."""
+        conn = await self.connect(**options)
         for statement in statements[:-1]:
             await conn.execute(statement)
+        return self.send(conn, statements[-1])
+
+    def send(self, conn: psycopg.AsyncConnection, statement: LiteralString) -> Commit:
+        warnings: list[str] = []
+        conn.add_notice_handler(lambda notice: warnings.append(notice.message_primary))
         pid = conn.info.backend_pid
-        task = asyncio.create_task(conn.execute(statements[-1]))
+        task = asyncio.create_task(conn.execute(statement))
         self.commits.append(Commit(conn, pid, task, warnings))
         return self.commits[-1]
 
@@ -274,7 +280,10 @@ async def test_a_replication_connection_is_protected_too(primary: Primary) -> No
 
 @pytest.mark.parametrize("primary", [{"max_connections": MANY + 20}], indirect=True)
 async def test_a_thousand_waiting_sessions(primary: Primary) -> None:
-    commits = [await primary.commit(INSERT) for _ in range(MANY)]
+    await primary.wait_for("")  # Otherwise the guard reads all titles while the sessions log in.
+    sessions = [await primary.connect() for _ in range(MANY)]
+    await primary.wait_for(NOBODY)
+    commits = [primary.send(session, INSERT) for session in sessions]
     await eventually("all are suspended", lambda: all(is_frozen(one.pid) for one in commits))
     await run(
         primary.server,
