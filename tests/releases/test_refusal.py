@@ -85,7 +85,7 @@ def test_an_old_guard(bin_dir: Path) -> None:
 
 def test_agent_restart_leaves_an_old_agent_running(bin_dir: Path) -> None:
     old = source_of(RELEASES["0.6"])
-    with Cluster(bin_dir, command=("env", f"PYTHONPATH={old}", *COMMAND)) as cluster:
+    with Cluster(bin_dir, 2, command=("env", f"PYTHONPATH={old}", *COMMAND)) as cluster:
         name = cluster.standbys()[0]
         before = cluster.node(name)
         assert is_refusal(run_cli("agent-restart", name, "-d", str(cluster.dir)), name)

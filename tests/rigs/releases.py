@@ -1,13 +1,13 @@
 """Extracts earlier releases from Git, so that members can run them beside the current code."""
 
+import fcntl
 import subprocess
 import sys
 import tarfile
-from functools import cache
 from io import BytesIO
 from pathlib import Path
 
-from tests.rigs.places import KEPT, make_directory
+from tests.rigs import conda
 
 FIRST = "e2f6530"
 """The first release: format 1 of the register, the state directory and cluster.json."""
@@ -45,11 +45,17 @@ def history_problem() -> str:
     return ""
 
 
-@cache
 def source_of(commit: str) -> Path:
-    """Return the commit's directory for PYTHONPATH, which nobody may change. The tests of a process
-    share it, and with it the compiled files and the fork server."""
-    return extract_source(commit, make_directory(KEPT))
+    """Return the commit's directory for PYTHONPATH, which nobody may change. It is in the tests'
+    cache, so that Python compiles each release only once."""
+    place = conda.cache() / f"release-{commit}"
+    place.mkdir(exist_ok=True)
+    with (place / ".lock").open("w") as lock:
+        fcntl.flock(lock, fcntl.LOCK_EX)
+        if not (done := place / ".installed").exists():
+            extract_source(commit, place)
+            done.touch()
+    return place / "src"
 
 
 def extract_source(commit: str, place: Path) -> Path:

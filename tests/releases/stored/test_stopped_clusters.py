@@ -9,12 +9,13 @@ from tests.releases.stored.fixtures import FIXTURES
 from tests.rigs.cluster.cluster import Cluster
 from tests.rigs.cluster.command import COMMAND, run_command
 from tests.rigs.cluster.faults import diverge
-from tests.rigs.releases import PREVIOUS, extract_source, run_with, source_of
+from tests.rigs.releases import PREVIOUS, run_with, source_of
 from tests.rigs.waiting import until
 
 pytestmark = pytest.mark.needs("git")
 
 TODAY = Path(__file__).resolve().parents[3] / "src"
+NEWEST = [*FIXTURES][-1]
 _LINUX_CALLS = """
 import ctypes, os, signal
 import subprocess  # If it found os.pidfd_open at its import, it would expect further functions.
@@ -28,21 +29,25 @@ signal.pidfd_send_signal = lambda pidfd, number: libc.syscall(424, pidfd, number
 
 @pytest.mark.parametrize("release", FIXTURES)
 def test_a_stopped_cluster_is_upgraded(release: str, bin_dir: Path, tmp_path: Path) -> None:
-    old = extract_source(FIXTURES[release].commit, tmp_path)
+    (old := tmp_path / "old").mkdir()
+    (old / "pgregent").symlink_to(source_of(FIXTURES[release].commit) / "pgregent")
     (old / "sitecustomize.py").write_text(_LINUX_CALLS)
-    check_replacement(old, TODAY, bin_dir, tmp_path / "installed")
+    nodes = 3 if release == NEWEST else 2
+    check_replacement(old, TODAY, bin_dir, tmp_path / "installed", nodes)
 
 
 def test_a_stopped_cluster_is_downgraded(bin_dir: Path, tmp_path: Path) -> None:
-    check_replacement(TODAY, source_of(PREVIOUS), bin_dir, tmp_path / "installed")
+    check_replacement(TODAY, source_of(PREVIOUS), bin_dir, tmp_path / "installed", 3)
 
 
-def check_replacement(first: Path, second: Path, bin_dir: Path, installed: Path) -> None:
+def check_replacement(
+    first: Path, second: Path, bin_dir: Path, installed: Path, nodes: int
+) -> None:
     """Assert that a cluster which the source `first` has created and stopped keeps its terms,
     configuration and rows under the source `second`, and fails over there."""
     installed.symlink_to(first)
     program = ("env", f"PYTHONPATH={installed}", *COMMAND)
-    with Cluster(bin_dir, command=program) as cluster:
+    with Cluster(bin_dir, nodes, command=program) as cluster:
         cluster.sql(cluster.wait_healthy(), "CREATE TABLE kept AS SELECT 4711")
         for command in (("edit-config", "--set", "slots.barman.type=physical"), ("switchover",)):
             done = run_command(*program, *command, "--force", "-d", str(cluster.dir))

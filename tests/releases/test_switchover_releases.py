@@ -1,4 +1,5 @@
-"""Tests that the commands protect the unlogged tables of a primary that does not do so itself."""
+"""Tests a switchover from a primary of the previous release. The commands protect its unlogged
+tables, and it keeps the exemption of a subscription that the changelog advises for the upgrade."""
 
 from pathlib import Path
 
@@ -10,12 +11,22 @@ from tests.rigs.waiting import until
 
 pytestmark = pytest.mark.needs("git")
 
+LEVELS = "SELECT subname, subsynccommit FROM pg_subscription ORDER BY 1"
 
-def test_a_switchover_from_an_older_primary_needs_the_flag(bin_dir: Path) -> None:
+
+def test_unlogged_tables_need_the_flag_and_a_subscription_stays_exempt(bin_dir: Path) -> None:
     with ConfiguredCluster(bin_dir, ("n1", "n2"), {"synchronous_mode": "quorum"}) as cluster:
         cluster.start("n1", release=source_of(PREVIOUS)).wait_passing("/primary")
         cluster.start("n2").wait_passing("/replica")
         cluster.sql("n1", "CREATE UNLOGGED TABLE cache AS SELECT 1 AS key")
+        for name in ("fast", "safe"):
+            source = "CONNECTION 'host=127.0.0.1' PUBLICATION p WITH (connect = false)"
+            cluster.sql("n1", f"CREATE SUBSCRIPTION {name} {source}")
+
+        assert cluster.patch("n2", "/config", {"asynchronous_subscriptions": ["fast"]}) == 200
+        change = {"postgresql": {"parameters": {"work_mem": "5MB"}}}
+        assert cluster.patch("n1", "/config", change) == 200
+        cluster.wait_sql("n1", "SHOW work_mem", [("5MB",)])
         until("n2 could take over", lambda: cluster.status("n1")["candidates"])
 
         switchover = ("switchover", "--candidate", "n2", "--force")
@@ -27,3 +38,4 @@ def test_a_switchover_from_an_older_primary_needs_the_flag(bin_dir: Path) -> Non
         done = cluster.cli(*switchover, "--empty-unlogged-tables")
         assert done.code == 0, done.message
         assert cluster.sql("n2", "SELECT key FROM cache") == []
+        cluster.wait_sql("n2", LEVELS, [("fast", "off"), ("safe", "on")])
