@@ -3,7 +3,8 @@ can restore it up to its last archived commit.
 
 Each test makes changes from the catalogue. If an alert is raised, the repair has to end it. If none
 is raised, the hosts are destroyed, and the rows are counted. The tests share a cluster until it is
-destroyed, so each destruction also tests the repairs before it.
+destroyed, so each destruction also tests the repairs before it. Unrelated faults share a test, in
+which each has to raise its own alert; with `FULL=1`, each is also made alone.
 
 The agents check every few seconds here, and a steadily pending alert counts as raised:
 `prometheus.py` says why. So these tests show that an alert follows, but not how soon.
@@ -30,7 +31,23 @@ pytestmark = [
     pytest.mark.timeout(1200),
 ]
 ROUTINE = (catalogue.switchover, catalogue.backup, catalogue.rolling_restart)
-SEED, PAIRS, WIDER_PAIRS = 1, 3, 40
+UNRELATED = (
+    ("commits_wait_for_no_standby", "standby_wiped"),
+    ("wal_discarded", "etcd_server_down"),
+    ("standbys_reject_replication", "standbys_have_a_wrong_pg1_path"),
+    ("backups_were_never_tested", "standbys_mount_a_repository_read_only"),
+    ("cleanup_job_deletes_data_files", "standbys_tagged_nofailover"),
+    ("no_retention", "pause_forgotten"),
+    ("standbys_are_read_only", "replication_password_expired", "option_misspelt"),
+    ("standbys_would_not_start", "replication_password_changed", "archive_info_deleted"),
+    ("wrong_passphrase_on_standbys", "etcd_out_of_space"),
+    ("checksum_failed", "standbys_would_not_archive", "file_of_root_in_data_directory"),
+    ("damaged_page_backed_up", "archiving_ignores_failures"),
+    ("backup_file_damaged", "replay_paused"),
+    ("archive_is_read_only", "standbys_are_not_scraped"),
+)
+"""Lasting faults that are made together, in this order. None may raise or hide another's alert."""
+SEED, PAIRS, WIDER_PAIRS = 1, 1, 42
 NOTICED_S = 2 * LIMIT_S
 """A fault gets ample time to be noticed."""
 
@@ -63,7 +80,10 @@ def clusters(bin_dir: Path) -> Iterator[Clusters]:
     found.close()
 
 
-def check_promise(clusters: Clusters, *changes: Change, noticed_s: float = NOTICED_S) -> None:
+def check_promise(
+    clusters: Clusters, *changes: Change, noticed_s: float = NOTICED_S, each_alert: bool = False
+) -> None:
+    """One alert of the lasting faults is enough, unless `each_alert` is set."""
     cluster = clusters.suitable_for(changes)
     try:
         with ExitStack() as repairs:
@@ -77,6 +97,9 @@ def check_promise(clusters: Clusters, *changes: Change, noticed_s: float = NOTIC
                 expected = [change.alert for change in changes if change.alert]
                 assert not expected, f"no row was lost, but {expected} was not raised"
                 return
+            if each_alert:
+                for change in changes:
+                    wait_for_alert_of(change, cluster.prometheus)
         cluster.wait_healthy(LONG_S)
         cluster.commit()
         cluster.prometheus.wait_silent(ENDED_S)
@@ -113,6 +136,15 @@ def wait_for_any(alerts: Callable[[], set[str]], timeout: float) -> set[str]:
     return found
 
 
+def wait_for_alert_of(fault: Change, prometheus: Prometheus) -> None:
+    until(
+        f"{fault.name} raises {fault.alert}",
+        lambda: fault.alert in prometheus.raised(),
+        timeout=NOTICED_S,
+        every=0.5,
+    )
+
+
 def adds_nothing(first: Change, second: Change) -> bool:
     """Return whether the pair would only repeat the test of its second change. Without targets,
     Prometheus sees no other change, and a cluster has a backup in any case."""
@@ -144,9 +176,25 @@ def named(course: Course) -> list[str]:
     return [n for n, one in CATALOGUE.items() if one.course is course and one not in ROUTINE]
 
 
-@pytest.mark.parametrize("name", named(Course.LASTS))
-def test_a_lasting_fault(clusters: Clusters, name: str) -> None:
-    check_promise(clusters, CATALOGUE[name])
+def lasting_faults() -> list[object]:
+    """Return the groups and the other faults in the catalogue's order, and then, as wider cases,
+    each fault of a group alone."""
+    names = named(Course.LASTS)
+    grouped = [name for group in UNRELATED for name in group]
+    groups = [*UNRELATED, *((name,) for name in names if name not in grouped)]
+    groups.sort(key=lambda group: max(map(names.index, group)))
+    grouped.sort(key=names.index)
+    return [
+        *(pytest.param(group, id="+".join(group)) for group in groups),
+        *(pytest.param((name,), id=name, marks=pytest.mark.exhaustive) for name in grouped),
+    ]
+
+
+@pytest.mark.parametrize("names", lasting_faults())
+def test_a_lasting_fault(clusters: Clusters, names: tuple[str, ...]) -> None:
+    faults = [CATALOGUE[name] for name in names]
+    assert len({fault.alert for fault in faults}) == len(faults), "two faults share an alert"
+    check_promise(clusters, *faults, each_alert=True)
 
 
 @pytest.mark.parametrize("pair", draw_pairs())
