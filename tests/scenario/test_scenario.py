@@ -31,12 +31,10 @@ def test_backup_and_consumers_survive_changes_of_primary_and_cluster(tmp_path: P
     play(["cross-site", "pause", "swap", "upgrade", "rewind-twice"], [15, 18], tmp_path)
 
 
-def test_a_rehearsal_gets_no_commit_and_leaves_no_row(tmp_path: Path) -> None:
-    play(["rehearsal", "switchover", "locked-out-restart", "swap"], [15], tmp_path)
-
-
-def test_backup_and_consumers_survive_a_switch_of_sites_and_back(tmp_path: Path) -> None:
-    play(["switch-cluster", "switch-cluster"], [15], tmp_path)
+@pytest.mark.timeout(1200)
+def test_backup_and_consumers_survive_switches_of_sites_and_a_rehearsal(tmp_path: Path) -> None:
+    there_and_back = ["switch-cluster", "switch-cluster"]
+    play([*there_and_back, "rehearsal", "switchover", "locked-out-restart", "swap"], [15], tmp_path)
 
 
 def test_copies_and_backup_tests_leave_the_archive_intact(tmp_path: Path) -> None:
@@ -48,12 +46,6 @@ def test_a_gap_another_owner_and_missing_files_are_repaired(tmp_path: Path) -> N
 
 
 @pytest.mark.timing
-def test_the_primary_goes_on_after_all_hosts_stalled_for_longer_than_its_lease(
-    tmp_path: Path,
-) -> None:
-    play(["stall"], [15], tmp_path)
-
-
-@pytest.mark.timing
-def test_a_longer_timeout_tolerates_a_stall_and_outlasts_patroni(tmp_path: Path) -> None:
-    play(["timeout", "patroni", "freeze"], [15], tmp_path)
+def test_the_primary_outlasts_stalls_and_a_longer_timeout_outlasts_patroni(tmp_path: Path) -> None:
+    """First all hosts stall for longer than the lease, and then the primary's within a timeout."""
+    play(["stall", "timeout", "patroni", "freeze"], [15], tmp_path)
