@@ -7,7 +7,7 @@ from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
-from playwright.sync_api import Page, expect
+from playwright.sync_api import Browser, Page, expect
 
 from tests.manual.served import Html
 from tests.rigs.cluster.cluster import Cluster
@@ -24,9 +24,15 @@ def cluster(bin_dir: Path) -> Iterator[Cluster]:
         yield found
 
 
+@pytest.fixture(scope="module")
+def browser() -> Iterator[Browser]:
+    with chromium() as found:
+        yield found
+
+
 @pytest.fixture(params=[PHONE, DESKTOP], ids=["phone", "desktop"])
-def page(request: pytest.FixtureRequest) -> Iterator[Page]:
-    with chromium() as browser, tab(browser, request.param) as found:
+def page(request: pytest.FixtureRequest, browser: Browser) -> Iterator[Page]:
+    with tab(browser, request.param) as found:
         yield found
 
 
@@ -65,6 +71,7 @@ def test_the_manual_is_readable(cluster: Cluster, page: Page) -> None:
 
 
 @pytest.mark.needs("chromium")
+@pytest.mark.rotates("page")
 def test_a_remedy_on_the_page_is_a_link(cluster: Cluster, page: Page) -> None:
     page.goto(f"{cluster.members['n1'].api_url}/ui")
     with page.expect_popup() as opened:

@@ -1,4 +1,8 @@
-"""Tests the web page's dialogs in Chromium, on a phone and on a desktop, with a real cluster."""
+"""Tests the web page's dialogs in Chromium, with a real cluster.
+
+They are used on a phone, where they have the least room, and with `FULL=1` also on a desktop.
+test_browser.py uses some of them on a desktop in every run.
+"""
 
 import json
 from collections.abc import Iterator
@@ -20,7 +24,9 @@ def cluster(bin_dir: Path) -> Iterator[Cluster]:
         yield found
 
 
-@pytest.fixture(params=[PHONE, DESKTOP], ids=["phone", "desktop"])
+@pytest.fixture(
+    params=[PHONE, pytest.param(DESKTOP, marks=pytest.mark.exhaustive)], ids=["phone", "desktop"]
+)
 def page(request: pytest.FixtureRequest, browser: Browser, cluster: Cluster) -> Iterator[Page]:
     """The page of a standby."""
     cluster.wait_healthy()
@@ -68,7 +74,13 @@ def release(page: Page, held: list[Route]) -> None:
 
 
 def assert_fits(dialog: Locator) -> None:
-    assert dialog.evaluate("one => one.scrollWidth <= one.clientWidth")
+    """Assert that the dialog fits both screens."""
+    own = dialog.page.viewport_size
+    assert own
+    for screen in (PHONE, DESKTOP):
+        dialog.page.set_viewport_size(screen)
+        assert dialog.evaluate("one => one.scrollWidth <= one.clientWidth"), screen
+    dialog.page.set_viewport_size(own)
 
 
 def test_a_restart_is_refused_and_can_be_overridden(cluster: Cluster, page: Page) -> None:
