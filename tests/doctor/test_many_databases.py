@@ -18,7 +18,7 @@ from pgregent.ports.unchecked import Unchecked
 from tests.rigs.cluster.plain import PlainCluster
 from tests.upgrade.check.examples import config_of, run
 
-pytestmark = pytest.mark.postgresql(15)
+pytestmark = pytest.mark.postgresql(14)
 
 
 async def test_runs_reach_all_databases_and_only_a_faulty_one_must_not_wait(

@@ -10,7 +10,7 @@ from tests.rigs.cluster.configured import ConfiguredCluster
 from tests.rigs.dcs import etcd_servers
 from tests.rigs.waiting import until
 
-pytestmark = pytest.mark.needs("etcd")
+pytestmark = [pytest.mark.needs("etcd"), pytest.mark.postgresql(19)]
 
 LINES = ["host all reporter all reject"]
 

@@ -124,6 +124,7 @@ def test_the_disk_of_the_wal_needs_room_too(member: ServerConfig, disks: tuple[P
     assert disk.directory == str(cold)
 
 
+@pytest.mark.postgresql(16)
 def test_a_refused_clone_is_reported_until_there_is_room(bin_dir: Path) -> None:
     with (
         ConfiguredCluster(bin_dir, ("a", "b")) as cluster,

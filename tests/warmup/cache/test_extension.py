@@ -17,7 +17,7 @@ from tests.upgrade.check import examples
 _CREATED = "SELECT count(*) FROM pg_extension WHERE extname = 'pg_buffercache'"
 
 
-@pytest.mark.postgresql(15, 18)
+@pytest.mark.postgresql(18, 19)
 def test_up_creates_the_extension_if_it_is_installed(bin_dir: Path) -> None:
     """The embedded PostgreSQL 18 lacks it."""
     with Cluster(bin_dir, nodes=1) as cluster:
@@ -47,7 +47,7 @@ def test_an_upgrade_drops_only_the_agents_extension_if_the_new_programs_lack_it(
         assert cluster.versions() == {18}
 
 
-@pytest.mark.postgresql(15)
+@pytest.mark.postgresql(14)
 @pytest.mark.parametrize("is_operators", [False, True])
 async def test_only_an_extension_that_the_agent_has_created_counts_as_its_own(
     servers: pg.Servers, is_operators: bool

@@ -122,6 +122,7 @@ def test_a_cold_candidate_can_take_over(bin_dir: Path, command: str, settings: d
         assert cluster.primary() == "n2" and cluster.share("n2", "hot") < 0.9
 
 
+@pytest.mark.postgresql(16)
 def test_a_scheduled_switchover_warms_its_candidate_beforehand(bin_dir: Path) -> None:
     with reading(bin_dir, interval=NEVER, wait=3600) as cluster:
         at = (datetime.now(UTC) + timedelta(minutes=30)).isoformat()
