@@ -56,7 +56,7 @@ def expect(site: ConfiguredCluster, *wanted: tuple[str, str | None]) -> list[Fin
         assert not [one for one in findings if one.severity == "unknown"], findings
         return (found,)
 
-    return until(f"the warnings are {wanted}", warnings, ignoring=AssertionError)[0]
+    return until(f"the warnings are {wanted}", warnings, every=1.0, ignoring=AssertionError)[0]
 
 
 def on_both(kind: str) -> list[tuple[str, str]]:

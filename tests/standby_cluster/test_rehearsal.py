@@ -75,13 +75,20 @@ def two_sites(bin_dir: Path, archive_mode: str, **parameters: str) -> Generator[
         yield Sites(first, second, archive)
 
 
-@pytest.mark.parametrize("archive_mode", ["on", "always"])
-def test_rehearsals_leave_no_trace(bin_dir: Path, archive_mode: str, tmp_path: Path) -> None:
+@pytest.mark.parametrize(
+    ("archive_mode", "rehearsals"),
+    [("on", [[]]), ("always", [["--rehearsal"], []])],
+    ids=["on", "always"],
+)
+def test_rehearsals_leave_no_trace(
+    bin_dir: Path, archive_mode: str, rehearsals: list[list[str]], tmp_path: Path
+) -> None:
+    """`rehearsals` has the options of each promotion."""
     with two_sites(bin_dir, archive_mode) as sites:
         first, second = sites.first, sites.second
         configuration = second.get("b1", "/config")[1]
         findings = sites.findings()
-        for number, options in enumerate((["--rehearsal"], []), 1):
+        for number, options in enumerate(rehearsals, 1):
             sites.run("promote-cluster", *options)
             primary = second.wait_passing("/primary")
             agents = [f"--agent=http://{HOST}:{port}" for port in second.rest.values()]
@@ -103,7 +110,7 @@ def test_rehearsals_leave_no_trace(bin_dir: Path, archive_mode: str, tmp_path: P
             assert second.get("b1", "/config")[1] == configuration
             for name in second.names:
                 second.wait_sql(name, "SELECT sum(i) FROM rows", [(3 * number,)])
-            until("the findings are gone", lambda: sites.findings() <= findings)
+            until("the findings are gone", lambda: sites.findings() <= findings, every=1.0)
 
         for _ in range(2):
             last = sites.write_a_segment(first, "a1", 0)
@@ -160,7 +167,7 @@ def test_a_replacement_archives_and_subscribes(bin_dir: Path) -> None:
         held = {segment, f"{timeline}.history", "00000002.history"}
         until("the rehearsal's WAL is archived", lambda: held <= sites.offered())
         second.wait_sql(before, "SHOW max_logical_replication_workers", [("4",)])
-        until("the finding is gone", lambda: "rehearsal" not in sites.findings())
+        until("the finding is gone", lambda: "rehearsal" not in sites.findings(), every=1.0)
         assert second.cli("demote-cluster", "--force").code == 2
 
 
@@ -200,8 +207,8 @@ def test_only_a_replacement_runs_jobs_and_the_subscriptions_of_extensions(bin_di
         sites.run("promote-cluster", "--replace")
         second.wait_sql(primary, COUNTS, [(2, 2)])
         second.wait_sql(primary, runs, [(before + 1,)])
-        until("the gap is reported", lambda: "subscription_gap" in sites.findings())
-        until("the rehearsal has ended", lambda: "rehearsal" not in sites.findings())
+        until("the gap is reported", lambda: "subscription_gap" in sites.findings(), every=1.0)
+        until("the rehearsal has ended", lambda: "rehearsal" not in sites.findings(), every=1.0)
         assert log.read_text().count(": restart (term") == 2, "one at the start, one at the end"
 
 

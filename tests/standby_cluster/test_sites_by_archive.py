@@ -9,7 +9,7 @@ from tests.rigs.cluster.plain import own
 from tests.standby_cluster.standby_cluster_helpers import _back_up
 
 
-@pytest.mark.slow
+@pytest.mark.postgresql(14)
 def test_sites_swap_through_an_archive(bin_dir: Path) -> None:
     """The demoted site's last segment reaches the other, and the other's timeline is found."""
     with (

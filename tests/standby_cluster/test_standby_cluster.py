@@ -2,7 +2,8 @@
 
 import re
 import subprocess
-from collections.abc import Iterator
+from collections.abc import Generator, Iterator
+from contextlib import contextmanager
 from pathlib import Path
 
 import psycopg
@@ -18,12 +19,13 @@ from tests.standby_cluster.standby_cluster_helpers import _back_up
 
 pytestmark = pytest.mark.postgresql(17)
 
+Sites = tuple[ConfiguredCluster, ConfiguredCluster]
 SYNC = {"synchronous_mode": True}
 SLOT = {"slots": {"second": {"type": "physical"}}}
 
 
-@pytest.fixture
-def sites(bin_dir: Path) -> Iterator[tuple[ConfiguredCluster, ConfiguredCluster]]:
+@contextmanager
+def _two_sites(bin_dir: Path) -> Generator[Sites]:
     """The first site with its table, and the second one, which follows it."""
     with ConfiguredCluster(bin_dir, ("a1", "a2"), {**SYNC, **SLOT}) as first:
         primary = first.start("a1").wait_passing("/primary")
@@ -39,27 +41,62 @@ def sites(bin_dir: Path) -> Iterator[tuple[ConfiguredCluster, ConfiguredCluster]
             yield first, second
 
 
+@pytest.fixture
+def sites(bin_dir: Path) -> Iterator[Sites]:
+    with _two_sites(bin_dir) as found:
+        yield found
+
+
+@pytest.fixture(scope="class")
+def shared(bin_dir: Path) -> Iterator[Sites]:
+    with _two_sites(bin_dir) as found:
+        yield found
+
+
 def _count(site: ConfiguredCluster, name: str, rows: int) -> None:
     site.wait_sql(name, "SELECT count(*) FROM rows", [(rows,)])
 
 
-def test_a_slot_exists_only_in_its_cluster_type(
-    sites: tuple[ConfiguredCluster, ConfiguredCluster],
-) -> None:
-    first, second = sites
-    typed = "SELECT slot_name FROM pg_replication_slots WHERE slot_name LIKE 'on%'"
-    slots = {f"on_{kind}": {"cluster_type": kind} for kind in ("primary", "standby")}
-    for site, kind in ((first, "primary"), (second, "standby")):
-        assert site.patch(site.names[0], "/config", {"slots": slots}) == 200
-        for name in site.names:
-            site.wait_sql(name, typed, [(f"on_{kind}",)])
-    assert first.patch("a1", "/config", {"slots": {"on_primary": slots["on_standby"]}}) == 200
-    first.wait_sql("a1", typed, [])
+@pytest.mark.postgresql(19)
+class TestWithoutFailures:
+    def test_the_operator_chooses_who_leads(self, shared: Sites) -> None:
+        first, second = shared
+        leader = second.wait_passing("/standby-leader")
+        (other,) = {"b1", "b2"} - {leader}
+        receiving = "SELECT status FROM pg_stat_wal_receiver"
+        second.wait_sql(other, receiving, [("streaming",)])
+        done = second.cli("switchover", "--force")
+        assert done.code == 0, done.message
+        assert f"Successfully switched over to '{other}'" in done.out
+        assert second.wait_passing("/standby-leader") == other
+        second.wait_sql(leader, receiving, [("streaming",)])
+
+        asked = {"leader": other, "candidate": leader}
+        assert second.post(leader, "/switchover", asked) == (
+            200,
+            f'Successfully switched over to "{leader}"',
+        )
+        again = second.post(leader, "/switchover", asked)
+        assert again == (412, f"leader name does not match: {leader} is the leader")
+        first.sql("a1", "INSERT INTO rows VALUES (1)")
+        for name in second.names:
+            _count(second, name, 1)
+
+    def test_a_slot_exists_only_in_its_cluster_type(self, shared: Sites) -> None:
+        first, second = shared
+        typed = "SELECT slot_name FROM pg_replication_slots WHERE slot_name LIKE 'on%'"
+        slots = {f"on_{kind}": {"cluster_type": kind} for kind in ("primary", "standby")}
+        for site, kind in ((first, "primary"), (second, "standby")):
+            assert site.patch(site.names[0], "/config", {"slots": slots}) == 200
+            for name in site.names:
+                site.wait_sql(name, typed, [(f"on_{kind}",)])
+        assert first.patch("a1", "/config", {"slots": {"on_primary": slots["on_standby"]}}) == 200
+        first.wait_sql("a1", typed, [])
+        for site in shared:
+            assert site.patch(site.names[0], "/config", {"slots": dict.fromkeys(slots)}) == 200
 
 
-def test_the_standby_cluster_follows_through_failovers(
-    sites: tuple[ConfiguredCluster, ConfiguredCluster],
-) -> None:
+def test_the_standby_cluster_follows_through_failovers(sites: Sites) -> None:
     first, second = sites
     leader = second.wait_passing("/standby-leader")
     (other,) = {"b1", "b2"} - {leader}
@@ -91,31 +128,7 @@ def test_the_standby_cluster_follows_through_failovers(
     _count(second, leader, 3)
 
 
-def test_the_operator_chooses_who_leads(sites: tuple[ConfiguredCluster, ConfiguredCluster]) -> None:
-    first, second = sites
-    leader = second.wait_passing("/standby-leader")
-    (other,) = {"b1", "b2"} - {leader}
-    receiving = "SELECT status FROM pg_stat_wal_receiver"
-    second.wait_sql(other, receiving, [("streaming",)])
-    done = second.cli("switchover", "--force")
-    assert done.code == 0, done.message
-    assert f"Successfully switched over to '{other}'" in done.out
-    assert second.wait_passing("/standby-leader") == other
-    second.wait_sql(leader, receiving, [("streaming",)])
-
-    asked = {"leader": other, "candidate": leader}
-    assert second.post(leader, "/switchover", asked) == (
-        200,
-        f'Successfully switched over to "{leader}"',
-    )
-    again = second.post(leader, "/switchover", asked)
-    assert again == (412, f"leader name does not match: {leader} is the leader")
-    first.sql("a1", "INSERT INTO rows VALUES (1)")
-    for name in second.names:
-        _count(second, name, 1)
-
-
-def test_the_sites_change_places(sites: tuple[ConfiguredCluster, ConfiguredCluster]) -> None:
+def test_the_sites_change_places(sites: Sites) -> None:
     first, second = sites
     leader = second.wait_passing("/standby-leader")
     first.sql("a1", "INSERT INTO rows VALUES (1)")
@@ -137,7 +150,7 @@ def test_the_sites_change_places(sites: tuple[ConfiguredCluster, ConfiguredClust
 
 
 def test_a_rehearsal_gets_no_writers_until_the_upstream_follows_it(
-    sites: tuple[ConfiguredCluster, ConfiguredCluster], tmp_path: Path
+    sites: Sites, tmp_path: Path
 ) -> None:
     def writes_to(gate: LocalGate) -> int:
         """Return the port of the server that commits a row."""
@@ -181,9 +194,8 @@ def test_a_rehearsal_gets_no_writers_until_the_upstream_follows_it(
         assert writes_to(gate) == port
 
 
-def test_a_site_that_went_on_alone_gives_way(
-    sites: tuple[ConfiguredCluster, ConfiguredCluster],
-) -> None:
+@pytest.mark.postgresql(16)
+def test_a_site_that_went_on_alone_gives_way(sites: Sites) -> None:
     first, second = sites
     second.wait_passing("/standby-leader")
     # Who follows a timeline past its end receives its last segment again and again.
@@ -314,7 +326,7 @@ def test_a_site_that_only_has_the_archive(bin_dir: Path) -> None:
         assert second.sql("b1", delay) == [("true", "1ms")]
 
 
-@pytest.mark.slow
+@pytest.mark.postgresql(18)
 def test_the_sites_change_places_through_an_archive(bin_dir: Path) -> None:
     """The last commit gets there only with the segment that the demoted primary archives last."""
     with (

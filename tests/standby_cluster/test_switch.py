@@ -100,7 +100,10 @@ def test_the_sites_change_places_and_back(sites: TwoSites, archive: Path, tmp_pa
 def test_each_repetition_continues_the_switch(sites: TwoSites, tmp_path: Path) -> None:
     with checked_writes(sites, tmp_path):
         for done in WRITES[:-1]:
-            interrupt(sites, 1)
+            if done == "promote":
+                _promote_during_a_cancellation(sites)
+            else:
+                interrupt(sites, 1)
             if done == "demote":
                 assert sites.old.passes("/primary") == sites.new.passes("/primary") == []
                 for site in (sites.old, sites.new):
@@ -109,6 +112,13 @@ def test_each_repetition_continues_the_switch(sites: TwoSites, tmp_path: Path) -
             if done == "promote":
                 assert "[too_late]" in sites.switch("--cancel").err
         succeed(sites)
+
+
+def _promote_during_a_cancellation(sites: TwoSites) -> None:
+    """A repetition requests the promotion just before the cancellation's first write."""
+    with pytest.raises(Refused) as refused:
+        run_here(sites, lambda _: interrupt(sites, 1), cancel=True)
+    assert refused.value.code == "too_late"
 
 
 @pytest.mark.parametrize("last", WRITES[:3])
@@ -131,18 +141,6 @@ def test_a_cancellation_overtakes_a_write(sites: TwoSites, tmp_path: Path, delay
         with pytest.raises(Refused) as refused:
             run_here(sites, cancel)
         assert refused.value.code == "switch_cancelled"
-
-
-def test_the_promotion_overtakes_a_cancellation(sites: TwoSites, tmp_path: Path) -> None:
-    def promote(_: int) -> None:
-        interrupt(sites, 1)
-
-    with checked_writes(sites, tmp_path):
-        interrupt(sites, WRITES.index("promote"))
-        with pytest.raises(Refused) as refused:
-            run_here(sites, promote, cancel=True)
-        assert refused.value.code == "too_late"
-        succeed(sites)
 
 
 def test_both_leaders_die_before_the_promotion(sites: TwoSites, tmp_path: Path) -> None:

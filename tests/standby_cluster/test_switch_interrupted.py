@@ -94,7 +94,8 @@ def test_a_stopped_command_resumes_in_a_later_switch(sites: TwoSites, tmp_path: 
 
 def test_production_is_not_made_a_rehearsal(sites: TwoSites) -> None:
     """After a switch, the operator is easily on the wrong site."""
-    succeed(sites)
+    if not sites.old.status(sites.old.wait_passing("/primary"))["register"].get("promotion"):
+        succeed(sites)
     refused = sites.old.cli("promote-cluster", "--rehearsal", "--force")
     assert refused.code == 2, refused.message
     primary = sites.old.wait_passing("/primary")
