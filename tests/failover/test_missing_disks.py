@@ -140,7 +140,7 @@ def test_a_lost_disk_needs_one_command(cluster: DiskCluster) -> None:
         assert_waits(cluster, name, cluster.volume)
     done = cluster.cli("disks", "--accept-loss", "--force", timeout=200)
     assert done.code == 0, done.message + cluster.tail()
-    until("all storage is sound", lambda: cluster.cli("disks").code == 0)
+    until("all storage is sound", lambda: cluster.cli("disks").code == 0, every=1.0)
     primary = cluster.wait_healthy()
     assert primary != "a"
     assert f"{primary}: runs as the primary" in done.out
@@ -151,15 +151,18 @@ def test_a_lost_disk_needs_one_command(cluster: DiskCluster) -> None:
 
 
 @pytest.mark.needs("git")
-@pytest.mark.parametrize("setting", ["ALTER ROLE postgres", "ALTER SYSTEM"])
-def test_a_tablespace_for_temporary_files_may_be_wiped(cluster: DiskCluster, setting: str) -> None:
-    """Also at the first start after an upgrade, and on a member that was cloned."""
+@pytest.mark.parametrize(("setting", "boots"), [("ALTER ROLE postgres", 2), ("ALTER SYSTEM", 1)])
+def test_a_tablespace_for_temporary_files_may_be_wiped(
+    cluster: DiskCluster, setting: str, boots: int
+) -> None:
+    """Also at the first start after an upgrade, and on a member that was cloned. One boot shows
+    that a setting is found."""
     old = releases.source_of(WITHOUT_CHECK)
     cluster.start("a", release=old).wait_passing("/primary")
     cluster.sql("a", f"CREATE TABLESPACE scratch LOCATION '{cluster.volume}'")
     cluster.sql("a", f"{setting} SET temp_tablespaces = scratch")
     cluster.start("b", "c", release=old).wait_healthy()
-    for boot in range(2):
+    for boot in range(boots):
         cluster.stop(*cluster.names)
         for name in cluster.names:
             cluster.mount(name, cluster.directory(f"wiped-{boot}-{name}"))

@@ -1,7 +1,8 @@
 """Tests real members whose operator moves their files to another disk, rightly or wrongly."""
 
 import shutil
-from collections.abc import Iterator
+from collections.abc import Generator, Iterator
+from contextlib import contextmanager
 from pathlib import Path
 
 import psycopg
@@ -23,12 +24,24 @@ from tests.rigs.waiting import until
 pytestmark = pytest.mark.needs("namespaces")
 
 
-@pytest.fixture
-def cluster(bin_dir: Path) -> Iterator[DiskCluster]:
+@contextmanager
+def _with_tablespace(bin_dir: Path) -> Generator[DiskCluster]:
     with DiskCluster(bin_dir) as cluster:
         start_with_tablespace(cluster)
         wait_recorded(cluster, has_data=True)
         yield cluster
+
+
+@pytest.fixture
+def cluster(bin_dir: Path) -> Iterator[DiskCluster]:
+    with _with_tablespace(bin_dir) as found:
+        yield found
+
+
+@pytest.fixture(scope="class")
+def shared(bin_dir: Path) -> Iterator[DiskCluster]:
+    with _with_tablespace(bin_dir) as found:
+        yield found
 
 
 def tablespace_link(cluster: DiskCluster, name: str) -> Path:
@@ -127,43 +140,45 @@ def test_a_lost_marker_needs_no_clone(cluster: DiskCluster) -> None:
     assert not cluster.was_cloned("b")
 
 
-def test_a_logged_statement_causes_only_a_warning(cluster: DiskCluster) -> None:
-    """Without the markers and their records, the files are those of an earlier release."""
-    (directory,) = cluster.disk("b").glob("PG_*")
-    path = f"pg_tblspc/{tablespace_link(cluster, 'b').name}/{directory.name}"
-    with pytest.raises(psycopg.errors.InvalidTextRepresentation):
-        cluster.sql("b", f"SELECT '{path}'::int")
-    cluster.stop("b")
-    host = cluster.base / "b"
-    for file in (*cluster.disk("b").glob("pgsql_tmp*"), *host.glob("data/global/pgsql_tmp*")):
-        file.unlink()
-    (host / "data.pgregent" / STATE_FILE).unlink()
-    cluster.start("b").wait_healthy()
-    cluster.wait_problem("b", STORAGE_SUSPECT)
-    listed = cluster.cli("disks")
-    assert listed.code == 0 and str(cluster.volume) in listed.out
-    assert cluster.cli("disks", "--trust", "b", "--force").code == 0
-    until("the warning ends", lambda: STORAGE_SUSPECT not in cluster.problems("b"))
-    assert not cluster.was_cloned("b")
+class TestWarnings:
+    """The tests share a cluster, and each changes only its own standby."""
 
+    def test_a_logged_statement_causes_only_a_warning(self, shared: DiskCluster) -> None:
+        """Without the markers and their records, the files are those of an earlier release."""
+        (directory,) = shared.disk("b").glob("PG_*")
+        path = f"pg_tblspc/{tablespace_link(shared, 'b').name}/{directory.name}"
+        with pytest.raises(psycopg.errors.InvalidTextRepresentation):
+            shared.sql("b", f"SELECT '{path}'::int")
+        shared.stop("b")
+        host = shared.base / "b"
+        for file in (*shared.disk("b").glob("pgsql_tmp*"), *host.glob("data/global/pgsql_tmp*")):
+            file.unlink()
+        (host / "data.pgregent" / STATE_FILE).unlink()
+        shared.start("b").wait_healthy()
+        shared.wait_problem("b", STORAGE_SUSPECT)
+        listed = shared.cli("disks")
+        assert listed.code == 0 and str(shared.volume) in listed.out
+        assert shared.cli("disks", "--trust", "b", "--force").code == 0
+        until("the warning ends", lambda: STORAGE_SUSPECT not in shared.problems("b"))
+        assert not shared.was_cloned("b")
 
-def test_the_old_data_directory_starts_and_its_tablespace_is_not_forgotten(
-    cluster: DiskCluster,
-) -> None:
-    reclone(cluster, "b")
-    cluster.stop("b")
-    data = cluster.base / "b/data"
-    (aside,) = data.parent.glob("data.aside-*")
-    orphan = cluster.disk("b") / tablespace_link(cluster, "b").readlink().name
-    shutil.rmtree(data)
-    aside.rename(data)
-    cluster.start("b")
-    wait_rows(cluster, 1000, "b")
-    assert not cluster.was_cloned("b")
-    cluster.wait_problem("b", STALE_TABLESPACE)
-    assert orphan.name in cluster.cli("disks").out
-    shutil.rmtree(orphan)
-    until("the warning ends", lambda: STALE_TABLESPACE not in cluster.problems("b"))
+    def test_the_old_data_directory_starts_and_its_tablespace_is_not_forgotten(
+        self, shared: DiskCluster
+    ) -> None:
+        reclone(shared, "c")
+        shared.stop("c")
+        data = shared.base / "c/data"
+        (aside,) = data.parent.glob("data.aside-*")
+        orphan = shared.disk("c") / tablespace_link(shared, "c").readlink().name
+        shutil.rmtree(data)
+        aside.rename(data)
+        shared.start("c")
+        wait_rows(shared, 1000, "c")
+        assert not shared.was_cloned("c")
+        shared.wait_problem("c", STALE_TABLESPACE)
+        assert orphan.name in shared.cli("disks").out
+        shutil.rmtree(orphan)
+        until("the warning ends", lambda: STALE_TABLESPACE not in shared.problems("c"))
 
 
 def test_a_clone_does_not_replay_the_creation_of_its_tablespace(bin_dir: Path) -> None:

@@ -79,7 +79,9 @@ def test_it_gets_no_readers_and_takes_over_only_as_the_last(
     three.stop("c")
     assert three.wait_passing("/primary") == "b"
     three.sql("b", "TABLE acknowledged")
-    assert "public.users_pkey" in until("the finding", lambda: critical_texts(three))["b"]
+    assert (
+        "public.users_pkey" in until("the finding", lambda: critical_texts(three), every=1.0)["b"]
+    )
 
 
 def test_the_hosts_are_upgraded_one_at_a_time(three: UpgradeCluster) -> None:

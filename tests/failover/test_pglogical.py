@@ -37,7 +37,7 @@ def provider(cluster: ConfiguredCluster) -> Iterator[Provider]:
     with running_provider(cluster.base, cluster.bin_dir) as made:
         made.add_subscriber(cluster.dsn)
         cluster.wait_sql("b", COUNTS, [(1, 1)])
-        (warning,) = until("doctor warns", lambda: findings(cluster, SUBSCRIPTION_UNPROTECTED))
+        (warning,) = wait_findings(cluster, SUBSCRIPTION_UNPROTECTED)
         assert "moving" in warning
         until("a standby could take over", lambda: cluster.can_fail_over("a"))
         yield made
@@ -46,6 +46,10 @@ def provider(cluster: ConfiguredCluster) -> Iterator[Provider]:
 def findings(cluster: ConfiguredCluster, kind: str) -> list[str]:
     report = json.loads(cluster.cli("doctor", "-f", "json").out)
     return [one["text"] for one in report["findings"] if one["kind"] == kind]
+
+
+def wait_findings(cluster: ConfiguredCluster, kind: str) -> list[str]:
+    return until(f"doctor reports {kind}", lambda: findings(cluster, kind), every=2.0)
 
 
 def no_wal_is_sent(cluster: ConfiguredCluster) -> AbstractContextManager[object]:
@@ -67,7 +71,7 @@ def test_a_lost_host_is_reported_with_a_command_that_brings_the_rows_back(
     provider.publish()
     cluster.wait_sql("b", "SELECT key FROM items ORDER BY 1", [(1,), (3,)])
 
-    (report,) = until("the gap is reported", lambda: findings(cluster, SUBSCRIPTION_GAP))
+    (report,) = wait_findings(cluster, SUBSCRIPTION_GAP)
     command = re.search(r"DO \$\$.*\$\$", report)
     assert command is not None
     cluster.sql("b", "SELECT pglogical.replication_set_add_table('default', 'items')")

@@ -36,6 +36,7 @@ def invalid_indexes(cluster: ConfiguredCluster) -> list[str]:
     return [one["text"] for one in findings if one["kind"] == "invalid_index"]
 
 
+@pytest.mark.rotates("bin_dir")
 def test_a_build_is_named_while_it_runs_and_its_index_once_it_has_failed(
     cluster: ConfiguredCluster,
 ) -> None:

@@ -53,6 +53,7 @@ def begin_blocked_commit(
     printed = until(
         "`why` prints a command",
         lambda: re.search("`pgregent (edit-config[^`]*)`", cluster.cli_of(primary, "why").out),
+        every=1.0,
     )
     assert printed and not commit.done()
     return commit, shlex.split(printed[1])
