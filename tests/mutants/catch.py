@@ -1,9 +1,17 @@
-"""`python -m tests.mutants.catch NODE_ID` runs a catcher, and prints the result as a line of JSON.
+"""`python -m tests.mutants.catch FILE` runs each catcher whose node id it reads from its input.
+
+It imports pytest once, and forks a process for each catcher, which imports pgregent and the tests
+anew. That process writes to FILE, and ends with the result as a line of JSON. The standard output
+gets a line with its process id, and another one when it has exited.
 
 It runs in a copy of the checkout, and refuses to test any other pgregent than that copy's.
 """
 
+import gc
+import importlib
 import json
+import os
+import signal
 import sys
 from collections.abc import Generator
 from pathlib import Path
@@ -11,10 +19,9 @@ from typing import Any
 
 import pytest
 
-import pgregent
-from tests.rigs.sim import assertions
-
 HERE = Path(__file__).resolve().parents[2]
+LIBRARIES = ("asyncio", "ctypes", "pdb", "sqlite3", "tarfile", "tomllib", "unittest", "uvloop")
+"""Every run of pytest imports these."""
 
 
 class Failures:
@@ -54,17 +61,46 @@ def run_test(node: str) -> dict[str, Any]:
     return {"said": failures.said, "errors": failures.errors}
 
 
-def main() -> int:
-    """The result goes to the last line of the standard output."""
+def catch(node: str) -> dict[str, Any]:
+    import pgregent
+
     imported = Path(pgregent.__file__).resolve()
     if not imported.is_relative_to(HERE):
-        found: dict[str, Any] = {"said": [], "errors": [f"{imported} was imported, not {HERE}"]}
-    else:
-        assertions.enabled = False
-        found = run_test(sys.argv[1])
-    print("\n" + json.dumps(found))
-    return 0
+        return {"said": [], "errors": [f"{imported} was imported, not {HERE}"]}
+
+    from tests.rigs.sim import assertions
+
+    assertions.enabled = False
+    return run_test(node)
+
+
+def preload() -> None:
+    for name in LIBRARIES:
+        importlib.import_module(name)
+    gc.freeze()
+
+
+def redirect_streams(output: Path) -> None:
+    with open(os.devnull) as nothing, output.open("w") as file:
+        os.dup2(nothing.fileno(), 0)
+        os.dup2(file.fileno(), 1)
+        os.dup2(file.fileno(), 2)
+
+
+def main() -> None:
+    # After Ctrl-C, only the catcher is interrupted, and this process reports its end.
+    signal.signal(signal.SIGINT, signal.SIG_IGN)
+    preload()
+    for line in sys.stdin:
+        if (pid := os.fork()) == 0:
+            signal.signal(signal.SIGINT, signal.default_int_handler)
+            redirect_streams(Path(sys.argv[1]))
+            print("\n" + json.dumps(catch(line.removesuffix("\n"))))
+            return
+        print(pid, flush=True)
+        os.waitpid(pid, 0)
+        print("exited", flush=True)
 
 
 if __name__ == "__main__":
-    sys.exit(main())
+    main()

@@ -1,22 +1,21 @@
 """Each bug of the catalogue is injected into a copy of the source, and must fail its catcher."""
 
-from pathlib import Path
+from collections.abc import Iterator
 from typing import Any
 
 import pytest
 
 from tests.mutants.catalogue import GATE, MUTANTS
-from tests.mutants.checkout import copy_to, why_not_caught
+from tests.mutants.checkout import Copy, copied_to, why_not_caught
 from tests.mutants.mutant import Mutant
 
 pytestmark = pytest.mark.slow
 
 
 @pytest.fixture(scope="module")
-def copy(tmp_path_factory: pytest.TempPathFactory) -> Path:
-    folder = tmp_path_factory.mktemp("checkout")
-    copy_to(folder)
-    return folder
+def copy(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Copy]:
+    with copied_to(tmp_path_factory.mktemp("checkout")) as made:
+        yield made
 
 
 def cases(*, safety: bool) -> list[Any]:
@@ -32,13 +31,13 @@ def cases(*, safety: bool) -> list[Any]:
 
 
 @pytest.mark.parametrize("mutant", cases(safety=True))
-def test_a_broken_safety_rule_is_caught(mutant: Mutant, copy: Path) -> None:
+def test_a_broken_safety_rule_is_caught(mutant: Mutant, copy: Copy) -> None:
     why = why_not_caught(mutant, copy)
     assert not why, f"{mutant.caught_by}: {why}"
 
 
 @pytest.mark.parametrize("mutant", cases(safety=False))
-def test_another_bug_is_caught(mutant: Mutant, copy: Path) -> None:
+def test_another_bug_is_caught(mutant: Mutant, copy: Copy) -> None:
     why = why_not_caught(mutant, copy)
     assert not why, f"{mutant.caught_by}: {why}"
 
@@ -58,7 +57,7 @@ ROUTES = GATE + "test_routes_to_the_primary_of_the_newest_register"
     ],
 )
 def test_only_the_expected_assertion_catches_a_mutant(
-    old: str, new: str, catcher: str, why: str, copy: Path
+    old: str, new: str, catcher: str, why: str, copy: Copy
 ) -> None:
     mutant = Mutant("a bug", "core/routing/routes.py", old, new, "It is made up.", catcher, "S1: ")
     assert why_not_caught(mutant, copy).startswith(why)
