@@ -23,6 +23,7 @@ from pgregent.utilities.atomic_files import write_file
 from pgregent.utilities.timeline_history import STUB, history_name
 from pgregent.utilities.wal_names import parse_lsn
 from tests.core.simulator.fakes.lab import Commit, Lab, Part, Rewind, Session, Stop
+from tests.rigs.cluster.servers import bin_dir_of
 from tests.rigs.postgresql import pg
 from tests.rigs.postgresql.pg import Pg, Servers
 from tests.rigs.waiting import LIMIT_S
@@ -468,8 +469,9 @@ async def _until_cut(work: Awaitable[object]) -> None:
 
 
 @asynccontextmanager
-async def real_lab(bin_dir: Path) -> AsyncGenerator[Lab]:
-    """Servers of this installation; all gone at the end."""
+async def real_lab(version: int) -> AsyncGenerator[Lab]:
+    """Servers of this major version; all gone at the end."""
+    bin_dir = await asyncio.to_thread(bin_dir_of, version)
     reached, template, owner = await asyncio.to_thread(pg.template_of, bin_dir)
     with pg.folder(owner) as root:
         servers = Servers(reached, root, template, owner)

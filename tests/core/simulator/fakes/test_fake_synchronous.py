@@ -4,10 +4,12 @@ import pytest
 
 from pgregent.core.synchronous.sync_sets import placeholder_names
 from tests.core.simulator.fakes.lab import Lab, LabMaker, Part, Stop, any_of, can_happen
+from tests.core.simulator.fakes.labs import real_lab_on
 
 NOBODY = placeholder_names()
 
 
+@real_lab_on(14)
 async def test_a_standbys_readers_see_a_commit_that_still_waits(lab: Lab) -> None:
     await lab.primary("a", NOBODY)
     await lab.standby("b", "a")
@@ -48,6 +50,7 @@ async def test_a_commit_whose_wait_is_ended_is_seen(lab: Lab, terminate: bool) -
     assert not await lab.waits(commit)
 
 
+@real_lab_on(16)
 async def test_empty_standby_names_release_waiting_commits(lab: Lab) -> None:
     await lab.primary("a", NOBODY)
     commits = [await lab.commit("a") for _ in range(2)]
@@ -58,6 +61,7 @@ async def test_empty_standby_names_release_waiting_commits(lab: Lab) -> None:
     assert await lab.reads("a") == {commit.number for commit in commits}
 
 
+@real_lab_on(17)
 async def test_a_standby_that_is_not_named_acknowledges_nothing(lab: Lab) -> None:
     await lab.primary("a", any_of(1, "b"))
     await lab.standby("c", "a")
@@ -68,6 +72,7 @@ async def test_a_standby_that_is_not_named_acknowledges_nothing(lab: Lab) -> Non
     await lab.acked(commit)
 
 
+@real_lab_on(19)
 async def test_any_1_takes_either_and_any_2_both(lab: Lab) -> None:
     await lab.primary("a", any_of(1, "b", "c"))
     await lab.standby("b", "a")

@@ -4,6 +4,7 @@ import pytest
 
 from pgregent.core.synchronous.sync_sets import placeholder_names
 from tests.core.simulator.fakes.lab import Lab, LabMaker, Part, Rewind, Stop, any_of, can_happen
+from tests.core.simulator.fakes.labs import groups_of_labs
 
 NOBODY = placeholder_names()
 
@@ -159,6 +160,7 @@ async def diverged(lab: Lab) -> tuple[int, int]:
     return tail.number, news.number
 
 
+@pytest.mark.parametrize("labs", groups_of_labs(15, 18, rotate=False), indirect=True)
 async def test_a_rewind_before_the_sources_checkpoint_is_not_required(
     labs: list[LabMaker],
 ) -> None:
