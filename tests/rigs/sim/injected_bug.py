@@ -6,7 +6,7 @@ from pgregent.core.primary import serving
 from pgregent.core.state import State
 from pgregent.core.types.register import SyncSet
 
-NO_BARRIER_SEED = 262
+NO_BARRIER_SEED = 374
 """The theme "crashes" last found `no_barrier` with this seed, so a search begins here. Any
 change of the core can move it, and only about one seed in 150 finds the bug."""
 

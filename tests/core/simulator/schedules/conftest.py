@@ -1,5 +1,4 @@
-"""Makes each test begin without the cached cluster snapshots of earlier tests, which an injected
-bug may have affected."""
+"""Keeps an injected bug and the other tests from sharing cached cluster snapshots."""
 
 from collections.abc import Iterator
 
@@ -7,8 +6,12 @@ import pytest
 
 
 @pytest.fixture(autouse=True)
-def _no_snapshot_outlives_an_injected_bug() -> Iterator[None]:
+def _no_snapshot_outlives_an_injected_bug(request: pytest.FixtureRequest) -> Iterator[None]:
     from tests.rigs.sim import snapshot
 
+    may_inject = "monkeypatch" in request.fixturenames
+    if may_inject:
+        snapshot.taken.cache_clear()
     yield
-    snapshot.taken.cache_clear()
+    if may_inject:
+        snapshot.taken.cache_clear()
