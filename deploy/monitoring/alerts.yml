@@ -50,6 +50,8 @@ groups:
         expr: >-
           time() - patroni_dcs_last_seen > 60
           unless on (scope) pgregent_finding_ignored{kind="dcs_unreachable"}
+        # An agent that has just started reports 0, and that sample lasts until the next scrape.
+        for: 90s
         labels: {severity: critical}
         annotations:
           summary: "{{ $labels.name }} of {{ $labels.scope }} cannot reach the DCS, or the DCS has lost its data"

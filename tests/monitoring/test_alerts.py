@@ -121,7 +121,12 @@ CASES: dict[str, tuple[dict[str, str], str, set[str]]] = {
         {"AgentDown"},
     ),
     "an agent hangs": (of("pgregent_up", ALWAYS, NEVER, ALWAYS), "2m", {"AgentDown"}),
-    "no DCS": (of("patroni_dcs_last_seen", AWAY, SEEN, SEEN), "2m", {"DcsUnreachable"}),
+    "no DCS": (of("patroni_dcs_last_seen", AWAY, SEEN, SEEN), "3m", {"DcsUnreachable"}),
+    "an agent is scraped at its start, and again after a minute": (
+        of("patroni_dcs_last_seen", "0+15x19 0 _x3 360+15x376", SEEN, SEEN),
+        "345s",
+        set(),
+    ),
     "the primary is alone": (
         {**of("pgregent_rule_members", *[NEVER] * 3), **of("pgregent_rule_k", *[NEVER] * 3)},
         "2m",
