@@ -77,12 +77,15 @@ async def run_probes(
 
     turn = asyncio.Lock() if is_regular else nullcontext()
 
-    async def step[T](what: str, work: Awaitable[T], limit: float = STEP_S) -> T | None:
+    async def step[T](
+        what: str, begin: Callable[[], Awaitable[T]], limit: float = STEP_S
+    ) -> T | None:
+        # A coroutine that was made earlier would cause a warning if the agent stopped meanwhile.
         async with turn:
-            return await attempt(what, work, limit, unchecked)
+            return await attempt(what, begin(), limit, unchecked)
 
     def read_files[T](what: str, work: Callable[[], T]) -> Awaitable[T | None]:
-        return step(what, in_own_thread(work, _THREAD), FILES_S)
+        return step(what, lambda: in_own_thread(work, _THREAD), FILES_S)
 
     def read_disks() -> tuple[tuple[str, ...], ServerConfig | None, str]:
         return start.missing_tablespaces(server), *_next_start(load_config, dynamic, server)
@@ -104,12 +107,15 @@ async def run_probes(
 
     starts, failed, shared, databases, poolers, unapplied = await asyncio.gather(
         # On a disk that hangs, repeated trials would use up the threads of the agent's own loop.
-        step("whether PostgreSQL would start", in_own_loop(server.data_dir, try_starts)),
-        step("logins", try_logins(logins, unchecked)),
-        step("roles, checksums, defaults and plugins", read_catalog(server)),
-        step("the databases", visit_databases(server, unchecked, rotation, is_regular=is_regular)),
+        step("whether PostgreSQL would start", lambda: in_own_loop(server.data_dir, try_starts)),
+        step("logins", lambda: try_logins(logins, unchecked)),
+        step("roles, checksums, defaults and plugins", lambda: read_catalog(server)),
+        step(
+            "the databases",
+            lambda: visit_databases(server, unchecked, rotation, is_regular=is_regular),
+        ),
         _ask_poolers(state, post, unchecked),
-        step("the settings in effect", find_unapplied()),
+        step("the settings in effect", find_unapplied),
     )
     catalog: Catalog | None
     catalog, archive_command = shared or (None, "")
@@ -127,12 +133,14 @@ async def run_probes(
         ),
         step(
             "whether a clone would fit",
-            in_own_thread(lambda: clone_room.small_disks(server, search_s), "room for a clone"),
+            lambda: in_own_thread(
+                lambda: clone_room.small_disks(server, search_s), "room for a clone"
+            ),
             FILES_S,
         ),
         step(
             "whether WAL could be archived",
-            archiver.find_obstacles(server, archive_command, system_id),
+            lambda: archiver.find_obstacles(server, archive_command, system_id),
             FILES_S,
         ),
     )
