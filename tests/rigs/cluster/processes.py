@@ -94,7 +94,7 @@ def working_in(directory: Path) -> set[int]:
 def belonging_to(directory: Path) -> set[int]:
     """Return the processes with `directory` in their arguments or working directory."""
     path = str(directory.resolve())
-    named = re.compile(rf"{re.escape(path)}(?!\w)")
+    named = re.compile(rf"{re.escape(path)}(?![\w-])")
 
     def belongs(pid: int) -> bool:
         place = _link(pid, "cwd")
