@@ -43,6 +43,7 @@ def run_here(
     both = Sites(find_target(None, files[0]), files[1])
     with pytest.MonkeyPatch.context() as patch:
         patch.setattr(procedure, "store_config", hooked)
+        patch.setattr(procedure, "_POLL_S", 0.25)  # The usual pace keeps a core busy.
         switch = procedure.Switch(both)
         _ = switch.cancel() if cancel else switch.finish(both.survey_for_switch())
 

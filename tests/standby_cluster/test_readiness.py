@@ -98,6 +98,7 @@ def sites(bin_dir: Path) -> Iterator[Sites]:
     with ConfiguredCluster(bin_dir, ("a1",), shared | slots) as first:
         first.postgresql = {"pg_hba": HBA}
         first.start().wait_passing("/primary")
+        first.make_logins_cheap("a1")
         follows = {"host": HOST, "port": first.ports["a1"], "primary_slot_name": "second"}
         dynamic = shared | {"standby_cluster": follows}
         with ConfiguredCluster(bin_dir, ("b1", "b2"), dynamic) as second:

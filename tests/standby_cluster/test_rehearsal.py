@@ -63,6 +63,7 @@ def two_sites(bin_dir: Path, archive_mode: str, **parameters: str) -> Generator[
         push = f"cp %p {archive}/%f"
         first.postgresql = second.postgresql = {"parameters": {"archive_command": push}}
         first.start().wait_passing("/primary")
+        first.make_logins_cheap("a1")
         first.sql("a1", "CREATE TABLE rows (i int)")
         follows = {"host": HOST, "port": first.ports["a1"], "primary_slot_name": "second"}
         second.dynamic = {**shared, "standby_cluster": follows}

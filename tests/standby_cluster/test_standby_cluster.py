@@ -29,6 +29,7 @@ def _two_sites(bin_dir: Path) -> Generator[Sites]:
     """The first site with its table, and the second one, which follows it."""
     with ConfiguredCluster(bin_dir, ("a1", "a2"), {**SYNC, **SLOT}) as first:
         primary = first.start("a1").wait_passing("/primary")
+        first.make_logins_cheap(primary)
         first.start("a2").wait_passing("/replica", "a2")
         first.sql(primary, "CREATE TABLE rows (i int)")
         ports = ",".join(str(port) for port in first.ports.values())

@@ -25,6 +25,7 @@ from tests.rigs.cluster.processes import alive, belonging_to, command_line, kill
 from tests.rigs.dcs.consul_servers import ConsulServer
 from tests.rigs.dcs.etcd_servers import EtcdServer, to_base64
 from tests.rigs.dcs.zookeeper_servers import ZookeeperServer, operator
+from tests.rigs.logins import cheap_verifier
 from tests.rigs.places import make_directory
 from tests.rigs.ports import free_ports
 from tests.rigs.waiting import LIMIT_S, until
@@ -229,6 +230,10 @@ class ConfiguredCluster(Nodes):
         """Run a pgregent command that takes the member's configuration file as its last
         argument."""
         return run_cli(*command, str(self.file(name)))
+
+    def make_logins_cheap(self, primary: str) -> None:
+        """Save CPU time if agents and commands will log in very often."""
+        self.sql(primary, f"ALTER ROLE postgres PASSWORD '{cheap_verifier(self.password)}'")
 
     def _conninfo(self, *ports: int, **options: Any) -> str:
         address = {"host": ",".join([HOST] * len(ports)), "port": ",".join(map(str, ports))}

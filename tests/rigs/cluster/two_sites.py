@@ -7,6 +7,7 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
 
+from tests.rigs import timeouts
 from tests.rigs.cluster.command import Finished
 from tests.rigs.cluster.configured import HOST, PASSWORD, ConfiguredCluster
 from tests.rigs.cluster.local_gate import LocalGate, local_gate
@@ -70,6 +71,8 @@ def two_sites(bin_dir: Path, dynamic: Mapping[str, Any] | None = None) -> Genera
         new = ConfiguredCluster(bin_dir, ("b1", "b2"), {**dynamic, "standby_cluster": follows})
         stack.enter_context(new)
         old.start("a1").wait_passing("/primary")
+        if timeouts.is_patient():  # Benchmarks measure the usual logins.
+            old.make_logins_cheap("a1")
         old.start("a2").wait_passing("/replica", "a2")
         old.sql("a1", CREATE)
         new.start().wait_passing("/health", "b1", "b2")

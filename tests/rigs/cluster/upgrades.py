@@ -61,7 +61,7 @@ class UpgradeCluster(ConfiguredCluster):
             self.sql(primary, statement)
         return self.sql(primary, DIGEST)
 
-    def wait_healthy(self, timeout: float = LIMIT_S, every: float = 0.05) -> str:
+    def wait_healthy(self, timeout: float = LIMIT_S, every: float = 0.25) -> str:
         """Wait until both standbys stream and count; return the primary."""
 
         def healthy() -> str | None:

@@ -3,14 +3,11 @@
 import asyncio
 import atexit
 import ctypes
-import hashlib
-import hmac
 import os
 import shutil
 import signal
 import subprocess
 import tempfile
-from base64 import b64encode
 from collections.abc import AsyncGenerator, Generator, Mapping
 from contextlib import asynccontextmanager, contextmanager
 from dataclasses import dataclass, field
@@ -26,6 +23,7 @@ from pgregent.postgres.queries import status as status_queries
 from pgregent.utilities.atomic_files import Owner, write_file
 from pgregent.utilities.capture import tool_environment
 from tests.rigs import waiting
+from tests.rigs.logins import cheap_verifier
 from tests.rigs.places import KEPT, fast_parent
 from tests.rigs.ports import free_port
 
@@ -294,20 +292,10 @@ def copy_tree(source: Path, target: Path) -> None:
     subprocess.run(["cp", "-a", "--", source, target], check=True, timeout=waiting.LIMIT_S)
 
 
-def _cheap_verifier(password: str) -> str:
-    """Return a SCRAM verifier with one iteration, which initdb stores as it is. The usual 4096
-    iterations take half of a login's CPU time, and tests log in for nearly every statement."""
-    salt = os.urandom(16)
-    salted = hashlib.pbkdf2_hmac("sha256", password.encode(), salt, 1)
-    stored_key = hashlib.sha256(hmac.digest(salted, b"Client Key", "sha256")).digest()
-    parts = (salt, stored_key, hmac.digest(salted, b"Server Key", "sha256"))
-    return "SCRAM-SHA-256$1:{}${}:{}".format(*(b64encode(part).decode() for part in parts))
-
-
 async def make_template(bin_dir: Path, root: Path, owner: Owner | None) -> Path:
     """Run initdb, and return the new data directory."""
     pwfile, template = root / "pwfile", root / "template"
-    write_file(pwfile, _cheap_verifier(PASSWORD), owner)
+    write_file(pwfile, cheap_verifier(PASSWORD), owner)
     await tools.initdb(bin_dir, template, superuser=SUPERUSER, pwfile=pwfile, owner=owner)
     return template
 
