@@ -48,7 +48,7 @@ groups:
 
       - alert: PgregentDcsUnreachable
         expr: >-
-          time() - patroni_dcs_last_seen > 60
+          timestamp(patroni_dcs_last_seen) - patroni_dcs_last_seen > 60
           unless on (scope) pgregent_finding_ignored{kind="dcs_unreachable"}
         # An agent that has just started reports 0, and that sample lasts until the next scrape.
         for: 90s

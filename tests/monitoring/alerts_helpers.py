@@ -10,8 +10,10 @@ ROOT = Path(__file__).parents[2]
 ALERTS = ROOT / "deploy/monitoring/alerts.yml"
 
 
-def run_promtool(folder: Path, rule_file: Path, cases: list[dict[str, Any]]) -> None:
-    tests = {"rule_files": [str(rule_file)], "evaluation_interval": "1m", "tests": cases}
+def run_promtool(
+    folder: Path, rule_file: Path, cases: list[dict[str, Any]], every: str = "1m"
+) -> None:
+    tests = {"rule_files": [str(rule_file)], "evaluation_interval": every, "tests": cases}
     file = folder / "tests.yml"
     file.write_text(yaml.safe_dump(tests))
     command = ["promtool", "test", "rules", file]

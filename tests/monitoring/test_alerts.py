@@ -121,12 +121,7 @@ CASES: dict[str, tuple[dict[str, str], str, set[str]]] = {
         {"AgentDown"},
     ),
     "an agent hangs": (of("pgregent_up", ALWAYS, NEVER, ALWAYS), "2m", {"AgentDown"}),
-    "no DCS": (of("patroni_dcs_last_seen", AWAY, SEEN, SEEN), "3m", {"DcsUnreachable"}),
-    "an agent is scraped at its start, and again after a minute": (
-        of("patroni_dcs_last_seen", "0+15x19 0 _x3 360+15x376", SEEN, SEEN),
-        "345s",
-        set(),
-    ),
+    "no DCS": (of("patroni_dcs_last_seen", AWAY, SEEN, SEEN), "4m", {"DcsUnreachable"}),
     "the primary is alone": (
         {**of("pgregent_rule_members", *[NEVER] * 3), **of("pgregent_rule_k", *[NEVER] * 3)},
         "2m",
@@ -282,6 +277,30 @@ def rules() -> list[dict[str, Any]]:
 def test_each_fires_when_it_should_and_only_then(tmp_path: Path) -> None:
     (written := tmp_path / "alerts.yml").write_text(written_rules())
     run_promtool(tmp_path, written, [case(name) for name in CASES])
+
+
+@pytest.mark.needs("prometheus")
+@pytest.mark.parametrize(
+    "seen",
+    ["0+60x4 0 360+60x10", "-50+60x15"],
+    ids=["a scrape at an agent's start", "samples that age between scrapes"],
+)
+def test_one_scrape_a_minute_raises_no_false_alarm_about_the_dcs(tmp_path: Path, seen: str) -> None:
+    [rule] = (rule for rule in rules() if rule["alert"] == "PgregentDcsUnreachable")
+    (file := tmp_path / "alerts.yml").write_text(
+        yaml.safe_dump({"groups": [{"name": "one", "rules": [rule]}]})
+    )
+    ever_fired = 'last_over_time(ALERTS{alertstate="firing"}[10m])'
+    is_pending = 'ALERTS{alertstate="pending"}'
+    test = {
+        "interval": "1m",
+        "input_series": [{"series": 'patroni_dcs_last_seen{scope="main"}', "values": seen}],
+        "promql_expr_test": [
+            {"expr": expression, "eval_time": "585s", "exp_samples": []}
+            for expression in (ever_fired, is_pending)
+        ],
+    }
+    run_promtool(tmp_path, file, [test], every="15s")
 
 
 def test_every_alert_has_a_case() -> None:
