@@ -69,7 +69,6 @@ def test_helm_upgrades_a_release_with_backups_and_its_own_ca(
     pg.uninstall()
 
 
-@pytest.mark.rotates("version", "tracking")
 @pytest.mark.parametrize(("version", "tracking"), [("2.12", "label"), ("3.4", "annotation")])
 def test_argo_cd_upgrades_enlarges_and_deletes_a_release_without_harm(
     cluster: Cluster, old_chart: Path, tmp_path: Path, version: str, tracking: str

@@ -30,6 +30,12 @@ def pair(bin_dir: Path) -> Iterator[PatroniPair]:
         yield made
 
 
+@pytest.fixture
+def etcd_pair(bin_dir: Path) -> Iterator[PatroniPair]:
+    with PatroniPair(bin_dir, dcs="etcd") as made:
+        yield made
+
+
 def copied_at(pair: PatroniPair) -> dict[str, int]:
     """What would be other if it had been rewound, too."""
     files = {name: m.data_dir / "PG_VERSION" for name, m in pair.members.items()}
@@ -74,3 +80,28 @@ def test_adopt_and_release(pair: PatroniPair) -> None:
     start_agents(pair, standby, primary)
     assert directories(pair) == before, "a data directory was recreated"
     assert sorted(pair.sql(standby, f"SELECT key FROM {TABLE}")) == sorted(rows)
+
+
+@pytest.mark.exhaustive
+@pytest.mark.needs("etcd")
+def test_adopt_on_etcd(etcd_pair: PatroniPair) -> None:
+    """One host after the other, the primary's first, as test_adopt_asynchronous.py does it without
+    synchronous replication. Patroni's keys are still there."""
+    pair = etcd_pair
+    primary, standby = pair.members
+    with psycopg.connect(pair.dsn, autocommit=True) as conn:
+        conn.execute(CREATE)
+    before = directories(pair), copied_at(pair), pair.sql(primary, SLOTS)
+    with Writers(pair.dsn, through_entry=1) as writers:
+        pair.patronictl("pause", pair.scope, "--wait")
+        pair.stop(standby)
+        pair.stop(primary)
+        done(pair, "adopt", primary)
+        pair.start(primary)
+        wait_writes(writers)
+        done(pair, "adopt", standby)
+        pair.start(standby)
+        assert pair.wait_healthy() == primary
+    assert (directories(pair), copied_at(pair), pair.sql(primary, SLOTS)) == before
+    rows = pair.sql(primary, f"SELECT key FROM {TABLE}")
+    assert not lost_or_repeated(writers.history, [row[0] for row in rows])

@@ -134,7 +134,7 @@ def place() -> Iterator[Path]:
     shutil.rmtree(folder)
 
 
-@pytest.fixture(params=["git", "wheel"])
+@pytest.fixture(params=["wheel", "git"])
 def origin(request: pytest.FixtureRequest) -> str:
     """What pip is given. From git, it takes the last commit."""
     if request.param == "wheel":
@@ -143,7 +143,6 @@ def origin(request: pytest.FixtureRequest) -> str:
 
 
 @pytest.mark.needs("git")
-@pytest.mark.rotates("origin")
 def test_an_installed_cluster_fails_over(origin: str, place: Path) -> None:
     """The packages' Python is built for an old C library, and so lacks some functions of `os`."""
     environment = place / "environment"

@@ -70,7 +70,7 @@ def test_a_switchover_by_rest_fails_no_transaction(cluster: Cluster, scheduled: 
         wait_write(writers)
         body = {"leader": primary}
         if scheduled:
-            body["scheduled_at"] = soon(3)
+            body["scheduled_at"] = soon(6)
         url = f"{cluster.members[primary].api_url}/switchover"
         request = Request(url, json.dumps(body).encode(), {"Authorization": f"Basic {login}"})
         with urlopen(request, timeout=LIMIT_S) as answer:
