@@ -1,5 +1,6 @@
 """Decides from the record which tests are left to run, and estimates how long they will take."""
 
+from collections import deque
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import dataclass
 
@@ -73,11 +74,29 @@ class Durations:
     record: Mapping[str, Entry]
     times: Times = frozendict()
 
-    def ordered(self, cases: Sequence[Case], *, longest_first: bool) -> list[Case]:
+    def quickest_first(self, cases: Sequence[Case]) -> list[Case]:
         """Sort the files. The tests of one file share servers, and keep their order."""
         seconds = self._by_file(cases)
-        sign = -1 if longest_first else 1
-        return sorted(cases, key=lambda case: (sign * seconds[case.file], case.file))
+        return sorted(cases, key=lambda case: (seconds[case.file], case.file))
+
+    def mixed(self, cases: Sequence[Case]) -> list[Case]:
+        """Order the files so that one worker gets the longest ones, and the others the shortest.
+
+        The large systems of long files use CPU time even while a test waits for them. Three of them
+        at once leave almost none for their tests, which then take many times as long."""
+        seconds = self._by_file(case for case in cases if not case.runs_alone)
+        waiting = deque(sorted(seconds, key=lambda file: (seconds[file], file)))
+        places: dict[str, int] = {}
+        to_fill = 0.0
+        while waiting:
+            if to_fill > 0:
+                file = waiting.popleft()
+                to_fill -= seconds[file]
+            else:
+                file = waiting.pop()
+                to_fill += (WORKERS - 1) * seconds[file]
+            places[file] = len(places)
+        return sorted(cases, key=lambda case: (places.get(case.file, -1), case.file))
 
     def estimate(self, cases: Sequence[Case]) -> float:
         """Return the seconds that a run of these tests will take."""

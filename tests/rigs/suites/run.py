@@ -154,8 +154,8 @@ def main() -> int:
     def report() -> list[Case]:
         entries = record.read(root, found.variant)
         durations = Durations(record=entries, times=times.read(root))
-        # Long files at the end would leave the other workers idle.
-        left = durations.ordered(standard.left_of(cases, entries), longest_first=not given.changed)
+        in_order = durations.quickest_first if given.changed else durations.mixed
+        left = in_order(standard.left_of(cases, entries))
         lines = durations.describe(left) if left else ["No selected test is left to run."]
         if done := len(cases) - len(left):
             lines.append(f"{done} of the {len(cases)} selected tests need not run again.")

@@ -23,8 +23,14 @@ def test_the_quickest_files_come_first_and_keep_their_tests_in_order() -> None:
     cases = [Case(id=name) for name in record]
     cases.append(Case(id="new::slow", needs=frozenset({"etcd"})))
     cases.append(Case(id="other::quick", is_quick=True))
-    order = [case.id for case in Durations(record=record).ordered(cases, longest_first=False)]
+    order = [case.id for case in Durations(record=record).quickest_first(cases)]
     assert order == ["other::quick", "c::1", "b::1", "b::2", "a::1", "new::slow"]
+
+
+def test_short_files_keep_the_other_workers_from_starting_a_second_long_one() -> None:
+    record = took(a1=10, a2=10, b1=15, c1=11, d1=11, e1=12, f1=12, g1=13, h1=13)
+    order = [case.file for case in Durations(record=record).mixed([Case(id=n) for n in record])]
+    assert "".join(order) == "aacdefbgh"
 
 
 def test_files_run_side_by_side_except_tests_of_timers() -> None:
@@ -43,7 +49,7 @@ def test_the_committed_times_stand_in_for_a_missing_record() -> None:
     times = {name: FileTime(tests=2, seconds=100, cpu_seconds=1) for name in "ab"}
     durations = Durations(record=took(a1=3), times=times)
     cases = [Case(id="a::1"), Case(id="b::1")]
-    assert durations.ordered(cases, longest_first=True) == cases[::-1]
+    assert durations.quickest_first(cases[::-1]) == cases
     assert durations.estimate(cases) == 50
 
 
