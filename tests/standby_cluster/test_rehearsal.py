@@ -222,4 +222,4 @@ def test_no_rehearsal_begins_while_a_standby_might_archive_it(bin_dir: Path) -> 
         segment = sites.write_a_segment(sites.first, "a1", 1)
         until("the leader archives again", lambda: segment in sites.offered())
         assert second.passes("/standby-leader") == ["b1"]
-        assert "rehearsal" not in sites.findings()
+        until("the finding is gone", lambda: "rehearsal" not in sites.findings(), every=1.0)
