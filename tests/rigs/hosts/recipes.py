@@ -43,7 +43,7 @@ def load_a_whole_cluster(demo: Demo) -> None:
     host.sh(_OLD_SERVER.format(major=host.debian.postgresql))
     commands = host.debian.adapted(recipe("backup.md", "Load a whole cluster"))
     commands = commands.replace("-h db1 -p 5432", "-h /run/postgresql -p 5440")
-    assert "ERROR" not in host.sh(_ENV + commands.replace("5433", "5435"))
+    assert "ERROR" not in host.sh(commands)
     host.sh(f"pg_ctlcluster --skip-systemctl-redirect {host.debian.postgresql} old stop")
     assert _sql(demo, roles) == before
     demo.admit("postgres_app")
