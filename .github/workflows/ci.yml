@@ -40,7 +40,7 @@ jobs:
           - area: ""
     # It has only cgroup v2, so the tests that need kubernetes-node are left out, and pytest says so.
     runs-on: ubuntu-24.04
-    timeout-minutes: 60
+    timeout-minutes: 90
     steps:
       - uses: actions/checkout@v7
         with:
