@@ -1,7 +1,7 @@
 """`python -m tests.mutants.catch FILE` runs each catcher whose node id it reads from its input.
 
 It imports pytest once, and forks a process for each catcher, which imports pgregent and the tests
-anew. That process writes to FILE, and ends with the result as a line of JSON. The standard output
+again. That process writes to FILE, and ends with the result as a line of JSON. The standard output
 gets a line with its process id, and another one when it has exited.
 
 It runs in a copy of the checkout, and refuses to test any other pgregent than that copy's.
