@@ -19,7 +19,15 @@ from tests.rigs.hosts.hosts import Admin, Host
 from tests.rigs.hosts.page import DOCS
 
 ROOT = DOCS.parent
-_SOURCES = ("src/pgregent", "deploy", "docs", "CHANGELOG.md", "LICENSE", "requirements.lock")
+_SOURCES = (
+    "src/pgregent",
+    "deploy",
+    "docs",
+    "CHANGELOG.md",
+    "LICENSE",
+    "requirements.lock",
+    "pyproject.toml",
+)
 """Everything that `make deb` reads from the checkout."""
 _UPGRADE = "Upgrade pgregent"
 # Another release: the same program in another directory, with a higher version.

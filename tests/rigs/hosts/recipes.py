@@ -42,7 +42,7 @@ def load_a_whole_cluster(demo: Demo) -> None:
     before = _sql(demo, roles)
     host.sh(_OLD_SERVER.format(major=host.debian.postgresql))
     commands = host.debian.adapted(recipe("backup.md", "Load a whole cluster"))
-    commands = commands.replace("-h db1 -p 5432", "-h /run/postgresql -p 5440")
+    commands = commands.replace("-h old-db -p 5432", "-h /run/postgresql -p 5440")
     assert "ERROR" not in host.sh(commands)
     host.sh(f"pg_ctlcluster --skip-systemctl-redirect {host.debian.postgresql} old stop")
     assert _sql(demo, roles) == before
