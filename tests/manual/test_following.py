@@ -24,7 +24,7 @@ def cluster(bin_dir: Path) -> Iterator[Cluster]:
         yield found
 
 
-@pytest.fixture(scope="module")
+@pytest.fixture
 def browser() -> Iterator[Browser]:
     with chromium() as found:
         yield found

@@ -26,7 +26,7 @@ _QUIET = (
 
 @contextmanager
 def chromium(*options: str) -> Generator[Browser]:
-    """Run Debian's Chromium with these further options."""
+    """Run Debian's Chromium with these further options, for one test."""
     expect.set_options(timeout=_LIMIT_MS)
     with sync_playwright() as playwright:
         browser = playwright.chromium.launch(
@@ -42,13 +42,16 @@ def chromium(*options: str) -> Generator[Browser]:
 
 @contextmanager
 def tab(browser: Browser, screen: ViewportSize) -> Generator[Page]:
-    """Open an empty tab. An uncaught error in one of its scripts fails the test."""
+    """Open an empty tab. An uncaught error in one of its scripts fails the test.
+
+    The tab stays open until its browser ends. Chromium does not always answer a request to close
+    one context, and Playwright then waits for ever; a browser that does not end is killed."""
     errors: list[str] = []
-    with browser.new_context(viewport=screen, reduced_motion="reduce") as context:
-        context.set_default_timeout(_LIMIT_MS)
-        page = context.new_page()
-        page.on("pageerror", lambda error: errors.append(str(error)))
-        yield page
+    context = browser.new_context(viewport=screen, reduced_motion="reduce")
+    context.set_default_timeout(_LIMIT_MS)
+    page = context.new_page()
+    page.on("pageerror", lambda error: errors.append(str(error)))
+    yield page
     assert not errors
 
 

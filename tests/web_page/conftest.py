@@ -8,7 +8,7 @@ from playwright.sync_api import Browser, Page
 from tests.web_page.browser import DESKTOP, PHONE, chromium, tab
 
 
-@pytest.fixture(scope="module")
+@pytest.fixture
 def browser() -> Iterator[Browser]:
     with chromium() as found:
         yield found

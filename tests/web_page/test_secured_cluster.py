@@ -79,7 +79,7 @@ class SecuredCluster(ConfiguredCluster):
             return {}
 
 
-@pytest.fixture(scope="module")
+@pytest.fixture
 def browser() -> Iterator[Browser]:
     with chromium("--ignore-certificate-errors") as found:
         yield found
