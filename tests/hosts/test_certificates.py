@@ -90,6 +90,17 @@ def test_a_new_ca_has_any_name_and_needs_no_program(
         assert "CA:TRUE, pathlen:0" in openssl("x509 -text", ca.certificates, tmp_path)
 
 
+@both_cas
+@both_issuers
+def test_a_peer_whose_clock_is_hours_behind_accepts_a_new_certificate(
+    create: Callable[[str], Ca], issue: Callable[[Ca], str], tmp_path: Path
+) -> None:
+    ca = create("pg")
+    (tmp_path / "roots").write_text(ca.certificates)
+    its_time = int(time.time()) - 14 * 3600
+    assert "OK" in openssl(f"verify -attime {its_time} -CAfile roots", issue(ca), tmp_path)
+
+
 @both_issuers
 @pytest.mark.parametrize("kind", STORED)
 def test_a_stored_ca_still_issues(issue: Callable[[Ca], str], kind: str, tmp_path: Path) -> None:

@@ -28,6 +28,9 @@ from pgregent.adapters.certificates import decode_all
 from pgregent.core.errors import Refused
 
 _MAX_COMMON_NAME = 64
+_VALID_BEFORE_ISSUE = timedelta(days=1)
+"""A peer's clock may be behind the issuer's, by as much as a wrong time zone. Even on one host,
+OpenSSL's clock can still be in the previous second."""
 _PEM = serialization.Encoding.PEM
 _UNUSABLE = (ValueError, TypeError, UnsupportedAlgorithm, x509.InvalidVersion)
 """What the library raises for a key or a certificate that it cannot use."""
@@ -206,7 +209,7 @@ def _builder(
         .subject_name(subject)
         .public_key(key)
         .serial_number(x509.random_serial_number())
-        .not_valid_before(now)
+        .not_valid_before(now - _VALID_BEFORE_ISSUE)
         .not_valid_after(now + timedelta(days=days))
         .add_extension(x509.BasicConstraints(is_ca, 0 if is_ca else None), critical=is_ca)
         .add_extension(usage, critical=is_ca)
