@@ -50,6 +50,9 @@ UNRELATED = (
 SEED, PAIRS, WIDER_PAIRS = 1, 1, 42
 NOTICED_S = 2 * LIMIT_S
 """A fault gets ample time to be noticed."""
+UNTIL_HEALED = frozenset({"PgregentArchiveGap", "PgregentNoBackup"})
+"""Each fault that heals leaves a repository without a usable backup, until the schedule takes one.
+Another alert does not show that the fault has been noticed: a switchover makes some pending too."""
 
 
 class Clusters:
@@ -120,7 +123,7 @@ def is_alert_raised(
         assert not (others := prometheus.raised()), f"{others} instead of {expected}"
         return False
     if Course.HEALS in courses:
-        wait_for_any(lambda: prometheus.active(began), noticed_s)
+        wait_for_any(lambda: prometheus.active(began) & UNTIL_HEALED, noticed_s)
     prometheus.wait_silent(CHECKED_S)
     if courses == {Course.HARMLESS}:
         assert not prometheus.fired(began), "a false alarm"
