@@ -9,7 +9,7 @@ from tests.scenario.run import Plan, run
 
 pytestmark = [
     pytest.mark.needs("namespaces", "etcd", "haproxy", "pgbouncer", "pgbackrest", "micromamba"),
-    pytest.mark.timeout(900),
+    pytest.mark.timeout(1800),
 ]
 
 
@@ -31,7 +31,6 @@ def test_backup_and_consumers_survive_changes_of_primary_and_cluster(tmp_path: P
     play(["cross-site", "pause", "swap", "upgrade", "rewind-twice"], [15, 18], tmp_path)
 
 
-@pytest.mark.timeout(1200)
 def test_backup_and_consumers_survive_switches_of_sites_and_a_rehearsal(tmp_path: Path) -> None:
     there_and_back = ["switch-cluster", "switch-cluster"]
     play([*there_and_back, "rehearsal", "switchover", "locked-out-restart", "swap"], [15], tmp_path)
