@@ -10,12 +10,13 @@ from tests.rigs.chaos.cluster import ChaosCluster
 from tests.rigs.chaos.leftovers import NEEDS
 from tests.rigs.chaos.settings import PASSWORD, Settings
 from tests.rigs.cluster.command import COMMAND, clean_environment
+from tests.rigs.timeouts import cluster_timing
 from tests.rigs.waiting import LIMIT_S
 
 
 @pytest.mark.needs(*NEEDS)
 def test_the_primary_is_cut_off_from_the_others(bin_dir: Path, tmp_path: Path) -> None:
-    cluster = ChaosCluster(bin_dir, Settings())
+    cluster = ChaosCluster(bin_dir, Settings(**cluster_timing()))
     try:
         cluster.start()
         first = asyncio.run(cluster.wait_redundant(LIMIT_S))
@@ -36,7 +37,7 @@ def test_the_primary_is_cut_off_from_the_others(bin_dir: Path, tmp_path: Path) -
             check=False,
         )
         assert done.returncode == 0, done.stdout + done.stderr + cluster.tail()
-        assert asyncio.run(cluster.wait_redundant(LIMIT_S)) != first
+        assert asyncio.run(cluster.wait_redundant(LIMIT_S)) != first, done.stdout + cluster.tail()
         assert len(list((tmp_path / "drills").glob("*.json"))) == 1
     finally:
         cluster.close()
