@@ -433,15 +433,18 @@ async def test_a_server_that_lost_the_first_requests_is_used_soon() -> None:
             else:
                 await proxy.serve(reader, writer)
 
-        async with (
-            await asyncio.start_server(serve, "127.0.0.1", 0) as listener,
-            asyncio.timeout(2 * network.REDIAL_S + SOON_S),
-            etcd.client(f"127.0.0.1:{listener.sockets[0].getsockname()[1]}") as dcs,
-        ):
-            await read_when_back(dcs)
-        proxy.stop()
-        for writer in lost:
-            writer.close()
+        listener = await asyncio.start_server(serve, "127.0.0.1", 0)
+        try:
+            async with (
+                asyncio.timeout(2 * network.REDIAL_S + SOON_S),
+                etcd.client(f"127.0.0.1:{listener.sockets[0].getsockname()[1]}") as dcs,
+            ):
+                await read_when_back(dcs)
+        finally:
+            listener.close()
+            proxy.stop()
+            for writer in lost:
+                writer.close()
 
 
 @pytest.mark.needs("etcd")
