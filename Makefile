@@ -9,11 +9,11 @@ PIP = $(BIN)/pip3.15
 help:
 	@echo "make up             run a three-node cluster on this machine (Ctrl-C stops it)"
 	@echo "make test           run the quick tests, which need neither root nor installed programs"
-	@echo "make test-all       run the tests that have not passed on this source, of all areas or one (AREA=backups);"
+	@echo "make test-all       run the tests that have not passed on this source, of all areas or one (AREA=operations/backups);"
 	@echo "                    installs packages, as root or by sudo (LIST=1 only says what is left; AGAIN=1 runs all;"
 	@echo "                    FULL=1 runs all versions, stores and wider cases; TIMES=1 updates tests/times.csv)"
 	@echo "make test-changed   run the tests of the packages that have changed, the quickest first (SINCE=origin/main)"
-	@echo "make bugs           plant bugs in a package, and list those that no test catches (PACKAGE=gate; BUGS=--help)"
+	@echo "make bugs           plant bugs in a package, and list those that no test catches (PACKAGE=entry/gate; BUGS=--help)"
 	@echo "make check          check lint, types, import rules, the workflow, and the manual's links, commands and words"
 	@echo "make docs           build the manual as a site with a search; open dist/site/index.html"
 	@echo "make deb            build the Debian packages into dist/"

@@ -21,7 +21,7 @@ from pathlib import Path
 from bench.orphans import adopt_orphans
 from bench.signals import exit_on_sigterm
 from bench.tables import describe_machine, markdown, print_progress
-from pgregent.hosts import pgbackrest_defaults
+from pgregent.setup.hosts import pgbackrest_defaults
 from tests.rigs.cluster import servers
 from tests.rigs.cluster.plain import PlainServer, own
 from tests.rigs.cluster.processes import kill_all_of

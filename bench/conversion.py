@@ -12,7 +12,7 @@ from psycopg.conninfo import make_conninfo
 from bench.planned_downtime import parse_options, recording_downtime, report
 from bench.signals import exit_on_sigterm
 from bench.tables import print_progress
-from pgregent.drill.writers import Pace
+from pgregent.operations.drill.writers import Pace
 from tests.rigs.cluster.command import run_cli
 from tests.rigs.cluster.writers import CREATE, Writers
 from tests.rigs.postgresql.plain_server import PlainServer, plain_servers

@@ -30,8 +30,8 @@ from bench.measurement import (
 from bench.tables import print_progress
 from bench.wal_position import position_for_fault, position_of_fork
 from bench.workloads import Application, Workload, create_archive, value
-from pgregent.adapters.faults import kill_at_once
-from pgregent.drill.writers import Pace
+from pgregent.common.adapters.faults import kill_at_once
+from pgregent.operations.drill.writers import Pace
 from tests.rigs.cluster.plain import PlainCluster, PlainServer, names
 from tests.rigs.cluster.processes import send
 from tests.rigs.cluster.writers import Writers

@@ -24,10 +24,10 @@ import uvloop
 from bench.damping import stop_damping
 from bench.signals import exit_on_sigterm
 from bench.tables import Figures, markdown, print_progress, show_logs_on_failure
-from pgregent.api.route_stream import MAX_GATES
 from pgregent.core.routing.route_reports import PATH
-from pgregent.drill.verdict import LOST
-from pgregent.gate.proxy.sockets import raise_descriptor_limit
+from pgregent.entry.gate.proxy.sockets import raise_descriptor_limit
+from pgregent.member.api.route_stream import MAX_GATES
+from pgregent.operations.drill.verdict import LOST
 from tests.rigs.cluster import servers
 from tests.rigs.cluster.cluster import Cluster
 from tests.rigs.cluster.faults import kill_postgres, some

@@ -19,11 +19,11 @@ import yaml
 from bench.damping import NO_DAMPING
 from bench.timeout import SHORT_TIMEOUT
 from bench.workloads import create_archive
-from pgregent.adapters.faults import frozen
-from pgregent.up.agent_file import REST_USER
-from pgregent.up.plan import UpOptions
-from pgregent.up.prepare import prepare
-from pgregent.up.processes import member_processes
+from pgregent.common.adapters.faults import frozen
+from pgregent.operations.client.cluster_processes import member_processes
+from pgregent.setup.up.agent_file import REST_USER
+from pgregent.setup.up.plan import UpOptions
+from pgregent.setup.up.prepare import prepare
 from tests.rigs.cluster.cluster import Cluster
 from tests.rigs.cluster.nodes import NodeProcesses
 from tests.rigs.waiting import until

@@ -15,10 +15,10 @@ import psycopg
 from bench.hosts.network import Network
 from bench.wal_position import move_to_middle
 from bench.workloads import Load, Workload, connect, value
-from pgregent.drill.downtime import measure_downtime
-from pgregent.drill.history import Attempt, acknowledged
-from pgregent.drill.verdict import LOST, lost_or_repeated
-from pgregent.drill.writers import ENTRY
+from pgregent.operations.drill.downtime import measure_downtime
+from pgregent.operations.drill.history import Attempt, acknowledged
+from pgregent.operations.drill.verdict import LOST, lost_or_repeated
+from pgregent.operations.drill.writers import ENTRY
 from tests.rigs.cluster.writers import CREATE, TABLE, Writers
 from tests.rigs.waiting import until
 

@@ -8,8 +8,8 @@ from contextlib import contextmanager
 from pathlib import Path
 
 from bench.tables import markdown
-from pgregent.drill.downtime import measure_downtime
-from pgregent.drill.writers import ENTRY, Writers
+from pgregent.operations.drill.downtime import measure_downtime
+from pgregent.operations.drill.writers import ENTRY, Writers
 from tests.rigs.cluster import servers
 from tests.rigs.waiting import until
 

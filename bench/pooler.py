@@ -25,8 +25,8 @@ from bench.damping import stop_damping
 from bench.pooler_reset import price_of_reset
 from bench.signals import exit_on_sigterm
 from bench.tables import Figures, describe_machine, markdown, print_progress, show_logs_on_failure
-from pgregent.drill.writers import Client, Pace, Writers, create_table
-from pgregent.up.cluster_dir import APP, open_cluster
+from pgregent.operations.client.cluster_dir import APP, open_cluster
+from pgregent.operations.drill.writers import Client, Pace, Writers, create_table
 from tests.rigs.cluster import servers
 from tests.rigs.cluster.cluster import Cluster
 from tests.rigs.cluster.command import clean_environment

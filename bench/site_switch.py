@@ -8,8 +8,8 @@ import sys
 from bench.planned_downtime import parse_options, recording_downtime, report
 from bench.signals import exit_on_sigterm
 from bench.tables import print_progress
-from pgregent.drill import writers as drill
-from pgregent.drill.writers import Pace
+from pgregent.operations.drill import writers as drill
+from pgregent.operations.drill.writers import Pace
 from tests.rigs.cluster.two_sites import SLOT, TwoSites, address_of, through, two_sites
 from tests.rigs.cluster.writers import Writers
 

@@ -22,7 +22,7 @@ from bench.hosts.network import Network
 from bench.signals import exit_on_sigterm
 from bench.tables import describe_machine, markdown, print_progress
 from bench.workloads import value
-from pgregent.postgres.process import installation
+from pgregent.postgres.programs import installation
 from tests.rigs.cluster import servers
 from tests.rigs.cluster.plain import PlainServer, own, require
 from tests.rigs.places import make_directory

@@ -11,7 +11,7 @@ from importlib.metadata import version
 from pathlib import Path
 
 from pgregent import __version__
-from pgregent.drill.downtime import figures
+from pgregent.operations.drill.downtime import figures
 from tests.rigs.cluster.nodes import Nodes
 
 

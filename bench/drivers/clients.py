@@ -11,9 +11,9 @@ from psycopg.conninfo import make_conninfo
 
 from bench.drivers.cluster import USER
 from bench.drivers.results import GATE, TEST_CLIENT, WORKERS
-from pgregent.config.connection_strings import Destination
-from pgregent.drill.history import acknowledged
-from pgregent.drill.writers import Client, Pace, Writers
+from pgregent.member.config.connection_strings import Destination
+from pgregent.operations.drill.history import acknowledged
+from pgregent.operations.drill.writers import Client, Pace, Writers
 from tests.rigs.applications.running import DRIVERS, TABLE, Application, Commit
 from tests.rigs.cluster import writers
 

@@ -10,8 +10,8 @@ from bench.damping import NO_DAMPING
 from bench.drivers.results import GATE, HAPROXY
 from bench.harm.cluster import DATA, NETWORK, REST, Cluster
 from bench.harm.results import PGREGENT, SYNCHRONOUS, Entrant
-from pgregent.config.connection_strings import Destination
-from pgregent.hosts.services import READ_ONLY_PORT, READ_WRITE_PORT
+from pgregent.member.config.connection_strings import Destination
+from pgregent.setup.hosts.services import READ_ONLY_PORT, READ_WRITE_PORT
 from tests.rigs.certificates import Authority
 from tests.rigs.chaos.net import Host, processes_in, run
 from tests.rigs.cluster.command import COMMAND

@@ -21,7 +21,7 @@ from bench.drivers.cluster import APPLICATIONS, ClusterWithEntryPoints
 from bench.drivers.results import GATE, HAPROXY, Case, Window
 from bench.harm.cluster import query, wait
 from bench.tables import print_progress
-from pgregent.config.connection_strings import Destination
+from pgregent.member.config.connection_strings import Destination
 from tests.rigs.chaos.net import Host, enter
 
 _RECOVERY_S = 120

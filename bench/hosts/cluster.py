@@ -14,7 +14,7 @@ from bench.hosts.etcd import Etcd, host_environment
 from bench.hosts.network import SUBNET
 from bench.managed import ManagedCluster
 from bench.workloads import connect
-from pgregent.up.cluster_dir import APP, HOST
+from pgregent.operations.client.cluster_dir import APP, HOST
 from tests.rigs.chaos.net import Host
 from tests.rigs.cluster.command import COMMAND
 from tests.rigs.cluster.nodes import Event, Events, Member

@@ -8,8 +8,8 @@ from collections.abc import Mapping
 from dataclasses import fields
 from pathlib import Path
 
-from pgregent.up.cluster_dir import ClusterDir, open_cluster
-from pgregent.up.gate import run_gate
+from pgregent.operations.client.cluster_dir import ClusterDir, open_cluster
+from pgregent.setup.up.gate import run_gate
 
 
 def main() -> None:

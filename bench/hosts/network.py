@@ -7,7 +7,7 @@ from contextlib import ExitStack, closing, contextmanager
 from typing import Self
 
 from bench.hosts.switch import Switch
-from pgregent.postgres.promotion.segment_filling import MIN_ROUND_TRIP
+from pgregent.member.server.promotion.segment_filling import MIN_ROUND_TRIP
 from tests.rigs.chaos.net import Host, on, remove_namespaces, run
 
 SUBNET = "192.0.2.0/24"

@@ -18,7 +18,7 @@ from bench.large.results import Figure
 from bench.large.steps import LIMIT_S, Figures, Steps, since, wait_commits
 from bench.measurement import empty_table
 from bench.workloads import connect
-from pgregent.drill.writers import Pace
+from pgregent.operations.drill.writers import Pace
 from tests.rigs.cluster.plain import PlainServer
 from tests.rigs.cluster.processes import send
 from tests.rigs.cluster.writers import Writers

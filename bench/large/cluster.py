@@ -6,7 +6,7 @@ from pathlib import Path
 import yaml
 
 from bench.managed import ManagedCluster
-from pgregent.hosts import pgbackrest_defaults
+from pgregent.setup.hosts import pgbackrest_defaults
 from tests.rigs.cluster.plain import own
 
 PARAMETERS = {"max_slot_wal_keep_size": "-1", "max_wal_size": "512MB"}

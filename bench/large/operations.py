@@ -11,7 +11,7 @@ from bench.large import rejoining, steps
 from bench.large.cluster import LargeCluster
 from bench.large.steps import LIMIT_S, Figures, Steps, since, wait_commits
 from bench.measurement import empty_table
-from pgregent.drill.writers import Pace
+from pgregent.operations.drill.writers import Pace
 from tests.rigs.cluster.command import run_cli
 from tests.rigs.cluster.writers import Writers
 from tests.rigs.waiting import until

@@ -11,10 +11,10 @@ import psycopg
 from bench.large.results import Figure
 from bench.wal_position import move_to_middle
 from bench.workloads import connect, value
-from pgregent.adapters.faults import frozen, kill_at_once
-from pgregent.drill.downtime import measure_downtime
-from pgregent.drill.history import Attempt, acknowledged
-from pgregent.drill.writers import ENTRY
+from pgregent.common.adapters.faults import frozen, kill_at_once
+from pgregent.operations.drill.downtime import measure_downtime
+from pgregent.operations.drill.history import Attempt, acknowledged
+from pgregent.operations.drill.writers import ENTRY
 from tests.rigs.cluster.command import clean_environment
 from tests.rigs.cluster.plain import as_servers_user
 from tests.rigs.cluster.processes import titled

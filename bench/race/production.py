@@ -18,9 +18,9 @@ from bench.race.patroni import SCOPE, OnEtcd, PatroniAtItsFastest, PatroniByDefa
 from bench.race.pgregent import Pgregent
 from bench.timeout import SHORT_TIMEOUT
 from bench.workloads import IN_USE, Workload
-from pgregent.hosts.layouts import LAYOUTS
-from pgregent.hosts.pgbackrest import parse_options
-from pgregent.hosts.services import CA, ETC, PGBACKREST, POSTGRESQL_PORT
+from pgregent.setup.hosts.layouts import LAYOUTS
+from pgregent.setup.hosts.pgbackrest import parse_options
+from pgregent.setup.hosts.services import CA, ETC, PGBACKREST, POSTGRESQL_PORT
 from tests.rigs.chaos.net import Host
 from tests.rigs.cluster.command import COMMAND
 from tests.rigs.cluster.plain import SUPERUSER

@@ -12,10 +12,10 @@ from bench.race import clones
 from bench.race.competitor import STREAMING, Competitor, Node, conninfo
 from bench.wal_position import move_to_middle, position_for_fault
 from bench.workloads import BULK_LOAD, DELAYS, EMPTY, IN_USE, Workload, value
-from pgregent.drill.downtime import measure_downtime
-from pgregent.drill.history import Attempt, acknowledged
-from pgregent.drill.verdict import LOST, lost_or_repeated
-from pgregent.drill.writers import ENTRY, Client, Pace, Writers
+from pgregent.operations.drill.downtime import measure_downtime
+from pgregent.operations.drill.history import Attempt, acknowledged
+from pgregent.operations.drill.verdict import LOST, lost_or_repeated
+from pgregent.operations.drill.writers import ENTRY, Client, Pace, Writers
 from tests.rigs.cluster.processes import send
 from tests.rigs.cluster.writers import CREATE, TABLE
 from tests.rigs.waiting import until

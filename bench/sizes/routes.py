@@ -9,7 +9,7 @@ from urllib.parse import urlsplit
 import yaml
 
 from bench.sizes.cluster import LIMIT_S
-from pgregent.api import health
+from pgregent.member.api import health
 
 HEALTH_CHECKS = health.PATHS | {"/liveness", "/readiness"}
 MOST_REQUESTS = {"/pgregent/routes": 2, "/ui/stream": 4, "/manual/operations": 1}

@@ -28,8 +28,8 @@ from bench.targets.cases import FASTEST_SILENCE_TIMEOUT_S, Case, Fault
 from bench.timeout import SHORT_TIMEOUT
 from bench.wal_position import position_for_fault, position_of_fork
 from bench.workloads import BULK_LOAD, Workload
-from pgregent.adapters.faults import frozen, kill_at_once, victims
-from pgregent.drill.writers import Pace
+from pgregent.common.adapters.faults import frozen, kill_at_once, victims
+from pgregent.operations.drill.writers import Pace
 from tests.rigs.cluster.writers import Writers
 
 _PACE = Pace(query_timeout=TIMEOUT_S)

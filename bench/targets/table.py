@@ -9,7 +9,7 @@ from bench.tables import markdown
 from bench.targets.cases import CASES, TARGETS, Case, Fault
 from bench.targets.results import Results
 from bench.workloads import ALL, ARCHIVING, BULK_LOAD, DELAYS, EMPTY, IN_USE, SEGMENTS
-from pgregent.history.decisions.phases import PHASES
+from pgregent.member.history.decisions.phases import PHASES
 
 _TITLES = {
     EMPTY: "",

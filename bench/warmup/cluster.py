@@ -7,7 +7,7 @@ from pathlib import Path
 
 from bench.damping import NO_DAMPING
 from bench.timeout import SHORT_TIMEOUT
-from pgregent.utilities.control_groups import directories
+from pgregent.common.utilities.control_groups import directories
 from tests.rigs.cluster.configured import ConfiguredCluster
 from tests.rigs.places import DISK
 from tests.rigs.waiting import until

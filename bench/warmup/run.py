@@ -13,7 +13,7 @@ from bench.tables import markdown, print_progress, show_logs_on_failure
 from bench.warmup import simulated
 from bench.warmup.clients import WRITE, Clients, lookup
 from bench.warmup.cluster import HOT, LimitedCluster, why_unavailable
-from pgregent.config.sections.warmup import Warmup
+from pgregent.member.config.sections.warmup import Warmup
 from tests.rigs.waiting import until
 
 LOST = "the primary's host is lost"

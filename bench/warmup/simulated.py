@@ -11,13 +11,13 @@ import time
 from collections.abc import Callable
 from pathlib import Path
 
-from pgregent.config.sections.warmup import Warmup
-from pgregent.warmup.cache import block_map
-from pgregent.warmup.cache.loading import Loading
-from pgregent.warmup.cache.page_cache import BLOCK, opened
-from pgregent.warmup.cache.service import pause_after
-from pgregent.warmup.cache.survey import write_map
-from pgregent.warmup.pace import Pace
+from pgregent.member.config.sections.warmup import Warmup
+from pgregent.member.warmup.cache import block_map
+from pgregent.member.warmup.cache.loading import Loading
+from pgregent.member.warmup.cache.page_cache import BLOCK, opened
+from pgregent.member.warmup.cache.service import pause_after
+from pgregent.member.warmup.cache.survey import write_map
+from pgregent.member.warmup.pace import Pace
 from tests.rigs.places import DISK
 
 _TABLE = "base/5/16384"

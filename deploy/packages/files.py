@@ -7,8 +7,8 @@ from pathlib import Path
 from deploy.lock import ROOT
 from deploy.packages import tree
 from deploy.packages.tree import run, write
-from pgregent.hosts.layouts import LAYOUTS, LayoutName
-from pgregent.hosts.system_files import SOURCE
+from pgregent.setup.hosts.layouts import LAYOUTS, LayoutName
+from pgregent.setup.hosts.system_files import SOURCE
 
 HERE = Path(__file__).resolve().parent
 HOME = "usr/lib/pgregent"

@@ -20,12 +20,12 @@ from markdown_it.tree import SyntaxTreeNode
 
 from deploy.site import navigation
 from pgregent import __version__
-from pgregent.manual.markdown import as_html, parse
-from pgregent.manual.references import FILES
+from pgregent.common.manual.markdown import as_html, parse
+from pgregent.common.manual.references import FILES
 
 HERE = Path(__file__).resolve().parent
 ROOT = HERE.parents[1]
-_ICON = ROOT / "src/pgregent/web_page/static/icon.svg"
+_ICON = ROOT / "src/pgregent/operations/web_page/static/icon.svg"
 _NEED_AN_ADDRESS = ("404.html", "sitemap.xml")
 """These files of the generator are right only if it knows where the site is published."""
 

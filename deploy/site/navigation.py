@@ -6,7 +6,7 @@ from pathlib import Path
 
 from markdown_it.tree import SyntaxTreeNode
 
-from pgregent.manual.markdown import MARKDOWN
+from pgregent.common.manual.markdown import MARKDOWN
 
 HOME = "README.md"
 _SECTION = "Manual"

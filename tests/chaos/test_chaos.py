@@ -17,7 +17,7 @@ from pathlib import Path
 import pytest
 
 from pgregent.core.types.register import Incarnation, Register, SyncSet, Term
-from pgregent.drill.history import Attempt
+from pgregent.operations.drill.history import Attempt
 from tests.rigs.chaos import leftovers, net, resources, tally
 from tests.rigs.chaos.disks import Disk, make_base, remove_base
 from tests.rigs.chaos.hooked_agent import kind_of_write

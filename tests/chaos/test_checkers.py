@@ -3,9 +3,9 @@ histories."""
 
 import pytest
 
-from pgregent.drill import verdict
-from pgregent.drill.downtime import measure_downtime, percentile
-from pgregent.drill.history import Attempt, Outcome
+from pgregent.operations.drill import verdict
+from pgregent.operations.drill.downtime import measure_downtime, percentile
+from pgregent.operations.drill.history import Attempt, Outcome
 from tests.rigs.cluster.checkers import (
     late_acknowledgements,
     progress,

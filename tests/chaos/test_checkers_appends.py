@@ -7,7 +7,7 @@ from random import Random
 
 import pytest
 
-from pgregent.drill.history import Outcome
+from pgregent.operations.drill.history import Outcome
 from tests.rigs.cluster.checkers import Append, ReadList, Transaction, not_serializable
 from tests.rigs.cluster.checkers.graph import components
 

@@ -7,7 +7,7 @@ from random import Random
 
 import pytest
 
-from pgregent.drill.history import Outcome
+from pgregent.operations.drill.history import Outcome
 from tests.rigs.cluster.checkers import Balances, Entry, Transfer, wrong_sums
 
 OPENING = dict.fromkeys(range(4), 100)

@@ -13,13 +13,13 @@ from pathlib import Path
 import psycopg
 import pytest
 
-from pgregent.adapters.faults import frozen
-from pgregent.drill.dcs_lock import locked
-from pgregent.drill.downtime import measure_downtime
-from pgregent.drill.history import acknowledged
-from pgregent.drill.session import DefiniteError, InDoubtError, Session
-from pgregent.drill.verdict import lost_or_repeated
-from pgregent.drill.writers import ENTRY, Pace
+from pgregent.common.adapters.faults import frozen
+from pgregent.operations.drill.dcs_lock import locked
+from pgregent.operations.drill.downtime import measure_downtime
+from pgregent.operations.drill.history import acknowledged
+from pgregent.operations.drill.session import DefiniteError, InDoubtError, Session
+from pgregent.operations.drill.verdict import lost_or_repeated
+from pgregent.operations.drill.writers import ENTRY, Pace
 from tests.rigs.cluster.cluster import Cluster, password_in
 from tests.rigs.cluster.faults import CONT, STOP, HeldSession
 from tests.rigs.cluster.nodes import Events

@@ -11,7 +11,7 @@ from random import Random
 import psycopg
 import pytest
 
-from pgregent.adapters.faults import frozen
+from pgregent.common.adapters.faults import frozen
 from tests.rigs.cluster.checkers import progress, terms
 from tests.rigs.cluster.plain import PlainCluster, PlainServer
 from tests.rigs.cluster.processes import send, titled

@@ -2,7 +2,7 @@
 
 from pathlib import Path
 
-from pgregent.client.target import Target
+from pgregent.operations.client.target import Target
 
 TARGET = Target(
     scope="demo",

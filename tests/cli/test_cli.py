@@ -22,7 +22,7 @@ import yaml
 from aiohttp import encode_basic_auth
 from psycopg.conninfo import conninfo_to_dict
 
-from pgregent.postgres.process.installation import REQUIRED
+from pgregent.postgres.programs.installation import REQUIRED
 from tests.rigs.cluster.cluster import Cluster
 from tests.rigs.cluster.command import COMMAND, Finished, clean_environment, run_cli
 from tests.rigs.cluster.faults import kill_postgres

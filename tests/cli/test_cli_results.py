@@ -33,8 +33,8 @@ def test_blocked_commits_and_a_missing_upstream(bin_dir: Path, monkeypatch: pyte
         done = run("switchover", "--candidate", "n9", "--scheduled", "2130-01-01T00:00Z", "--force")
         assert done.exit_code == 2 and "[unknown_member]" in done.stderr, done.output
 
-        monkeypatch.setattr("pgregent.client.follow._COMMITS_S", 0.5)
-        monkeypatch.setattr("pgregent.standby_cluster.promotion._STREAMS_S", 0.2)
+        monkeypatch.setattr("pgregent.operations.client.follow._COMMITS_S", 0.5)
+        monkeypatch.setattr("pgregent.operations.standby_cluster.promotion._STREAMS_S", 0.2)
         run("edit-config", "--set", "synchronous_mode_strict=true", "--force")
         until("commits are blocked", lambda: '"commits_blocked"' in run("why", "-f", "json").stdout)
         done = run("restart", "--force")
@@ -51,7 +51,7 @@ def test_blocked_commits_and_a_missing_upstream(bin_dir: Path, monkeypatch: pyte
 
 @pytest.mark.slow
 def test_a_standby_that_is_restarted_and_removed(bin_dir: Path, monkeypatch: pytest.MonkeyPatch):
-    monkeypatch.setattr("pgregent.rolling.procedure.RETURN_S", 1.0)
+    monkeypatch.setattr("pgregent.operations.rolling.procedure.RETURN_S", 1.0)
     dynamic = {"synchronous_mode": True, "slots": {"n2": {"type": "physical"}}}
     with ConfiguredCluster(bin_dir, ("n1", "n2"), dynamic) as cluster:
         cluster.start("n1").wait_passing("/primary")

@@ -8,7 +8,7 @@ from click.testing import CliRunner, Result
 
 from pgregent.cli import main as program
 from pgregent.cli.config.check import WOULD_START
-from pgregent.config.yaml_document import NO_EFFECT
+from pgregent.member.config.yaml_document import NO_EFFECT
 from tests.cli.config_helpers import REPORT, clean_environment
 from tests.rigs.cli.refusals import assert_names
 

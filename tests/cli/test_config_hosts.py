@@ -6,7 +6,7 @@ import pytest
 import yaml
 
 from pgregent.cli.config.check import check_file
-from tests.config.warnings_helpers import with_key
+from tests.member.config.warnings_helpers import with_key
 
 
 @pytest.mark.postgresql(15, 19)

@@ -7,8 +7,8 @@ from typing import Any
 import pytest
 
 from pgregent.cli.edit_config import parse_mapping, read_mapping, with_settings
-from pgregent.client.dynamic_config import difference
 from pgregent.core.errors import Refused
+from pgregent.operations.client.dynamic_config import difference
 
 STORED: dict[str, Any] = {
     "ttl": 30,

@@ -11,7 +11,7 @@ import pytest
 from click.testing import CliRunner, Result
 
 from pgregent.cli.main import main
-from pgregent.messages.signing import RUNNING_WORK, SETUP, UNLOGGED_TABLES
+from pgregent.common.messages.signing import RUNNING_WORK, SETUP, UNLOGGED_TABLES
 from tests.rigs.api.members import status_with
 from tests.rigs.cli.refusals import assert_names
 
@@ -65,7 +65,7 @@ class Agent(ThreadingHTTPServer):
 
 @pytest.fixture(autouse=True)
 def _poll_without_pauses(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("pgregent.client.switchover._POLL_S", 0.0)
+    monkeypatch.setattr("pgregent.operations.client.switchover._POLL_S", 0.0)
 
 
 class Handler(BaseHTTPRequestHandler):
@@ -146,8 +146,8 @@ def test_the_primary_cancels_the_switchover(agent: Agent, place: Path):
 def test_the_timeout_does_not_count_the_work_of_a_large_database(
     agent: Agent, place: Path, monkeypatch: pytest.MonkeyPatch, work: str
 ):
-    monkeypatch.setattr("pgregent.client.follow.time", agent)
-    monkeypatch.setattr("pgregent.client.switchover._TIMEOUT_S", 0.4)
+    monkeypatch.setattr("pgregent.operations.client.follow.time", agent)
+    monkeypatch.setattr("pgregent.operations.client.switchover._TIMEOUT_S", 0.4)
     replayed = {"replay": range(1, 13), "stalled replay": [1] * 12}.get(work, [0] * 12)
     reports = (
         {"under_way": work == "checkpoint", "rewinding": False, "replayed": lsn} for lsn in replayed
@@ -162,8 +162,8 @@ def test_the_timeout_does_not_count_the_work_of_a_large_database(
 def test_the_work_of_a_standby_counts_only_if_it_can_become_primary(
     agent: Agent, place: Path, monkeypatch: pytest.MonkeyPatch, standby: str
 ):
-    monkeypatch.setattr("pgregent.client.follow.time", agent)
-    monkeypatch.setattr("pgregent.client.switchover._TIMEOUT_S", 0.3)
+    monkeypatch.setattr("pgregent.operations.client.follow.time", agent)
+    monkeypatch.setattr("pgregent.operations.client.switchover._TIMEOUT_S", 0.3)
     work = {"under_way": True, "rewinding": standby == "rewinding", "replayed": 0}
     waiting = {**ELECTING, "tags": {"nofailover": standby == "nofailover"}, "work": work}
     after = {**SERVING, "primary": "n3", "term": 4}
@@ -175,8 +175,8 @@ def test_the_work_of_a_standby_counts_only_if_it_can_become_primary(
 def test_the_new_primary_has_to_commit(
     agent: Agent, place: Path, monkeypatch: pytest.MonkeyPatch, recovers: bool
 ):
-    monkeypatch.setattr("pgregent.client.follow.time", agent)
-    monkeypatch.setattr("pgregent.client.follow._COMMITS_S", 0.1)
+    monkeypatch.setattr("pgregent.operations.client.follow.time", agent)
+    monkeypatch.setattr("pgregent.operations.client.follow._COMMITS_S", 0.1)
     after = {**SERVING, "primary": "n3", "term": 4}
     verdict = {"code": "waiting_for_standby", "reason": "no standby", "remedy": "bring back n1"}
     blocked = {**after, "verdict": {"condition": "commits_blocked", **verdict}}

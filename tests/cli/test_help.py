@@ -14,8 +14,8 @@ from pgregent.cli.main import Commands, main
 from pgregent.cli.patroni_names import patronictl
 from pgregent.cli.report import parse_since
 from pgregent.cli.schedule import parse_scheduled
-from pgregent.manual.references import folder
-from pgregent.utilities.typed_times import parse_time
+from pgregent.common.manual.references import folder
+from pgregent.common.utilities.typed_times import parse_time
 from tests.tools.docs.command_tables import PROGRAMS, all_commands, name_of
 
 CONTEXTS = {name_of(context): context for context in all_commands()}

@@ -6,13 +6,13 @@ from typing import Any
 import pytest
 from click.testing import CliRunner
 
-from pgregent.api.client import Statuses
 from pgregent.cli.list import NO_ANSWER, columns_of, member_rows
 from pgregent.cli.main import main
 from pgregent.cli.options import print_table
 from pgregent.cli.target import ROLES
-from pgregent.client.members import has_role
-from pgregent.client.target import Target
+from pgregent.member.api.client import Statuses
+from pgregent.operations.client.members import has_role
+from pgregent.operations.client.target import Target
 from tests.cli.list_helpers import TARGET
 from tests.rigs.api.members import status_with
 
@@ -75,7 +75,7 @@ def test_versions_are_shown_last_during_a_rolling_upgrade(monkeypatch: pytest.Mo
         return Statuses({"n1": n1, "n2": status_with(name="n2", version="0.7.0"), "n3": None})
 
     monkeypatch.setattr("pgregent.cli.target.find_target", find_target)
-    monkeypatch.setattr("pgregent.client.target.fetch_statuses", fetch_statuses)
+    monkeypatch.setattr("pgregent.operations.client.target.fetch_statuses", fetch_statuses)
 
     def output(*arguments: str) -> str:
         result = CliRunner().invoke(main, arguments)

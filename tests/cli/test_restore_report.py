@@ -2,12 +2,12 @@
 
 import pytest
 
-from pgregent.api.client import Statuses
-from pgregent.backups.restore.messages import (
+from pgregent.cli.restore_report import print_plan
+from pgregent.member.api.client import Statuses
+from pgregent.operations.backups.restore.messages import (
     RestorePlan,
 )
-from pgregent.backups.restore.request import RestoreRequest
-from pgregent.cli.restore_report import print_plan
+from pgregent.operations.backups.restore.request import RestoreRequest
 from tests.rigs.api.members import status_with
 
 

@@ -4,7 +4,7 @@ import subprocess
 import sys
 
 DAILY = ("list", "why", "top", "dsn", "history", "doctor", "switchover", "pause", "edit_config")
-FOR_A_FILE = ("config.client", "agent.open_dcs", "api.tls")
+FOR_A_FILE = ("member.config.client", "member.agent.open_dcs", "member.api.tls")
 """What a command loads later, to find the cluster of a configuration file."""
 OF_AGENTS = {
     "aiohttp",

@@ -6,9 +6,9 @@ from datetime import UTC, datetime
 
 import pytest
 
-from pgregent.backups.restore.request import RestoreRequest
 from pgregent.cli.report import parse_since
 from pgregent.cli.schedule import parse_scheduled
+from pgregent.operations.backups.restore.request import RestoreRequest
 from tests.rigs.refusals import refused
 
 OPTIONS: dict[str, Callable[[str], datetime | None]] = {

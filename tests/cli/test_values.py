@@ -11,9 +11,9 @@ from pgregent.cli import values
 from pgregent.cli.list import list_members
 from pgregent.cli.main import main
 from pgregent.cli.report import parse_since
-from pgregent.config.dynamic import FAILOVER_TIMEOUT_MAX
-from pgregent.config.schema import HOLD_TIMEOUT_MAX
-from pgregent.utilities.sizes import parse_size
+from pgregent.common.utilities.sizes import parse_size
+from pgregent.member.config.dynamic import FAILOVER_TIMEOUT_MAX
+from pgregent.member.config.schema import HOLD_TIMEOUT_MAX
 from tests.rigs.refusals import refused
 from tests.tools.docs.command_tables import all_commands, name_of
 

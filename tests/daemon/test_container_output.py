@@ -10,13 +10,13 @@ from pathlib import Path
 
 import pytest
 
-from pgregent.config.masking import KnownSecrets
 from pgregent.daemon import container_output
-from pgregent.postgres.control.start_failure import is_data_suspect
-from pgregent.postgres.monitor import server_log
-from pgregent.postgres.server import LocalServer
-from pgregent.report import logs
-from tests.postgres.control.start_failure_helpers import exit_of
+from pgregent.member.config.masking import KnownSecrets
+from pgregent.member.server.control.start_failure import is_data_suspect
+from pgregent.member.server.local_server import LocalServer
+from pgregent.member.server.monitor import server_log
+from pgregent.operations.report import logs
+from tests.member.server.control.start_failure_helpers import exit_of
 from tests.rigs.postgresql import pg
 from tests.rigs.postgresql.members import SMALL, Members, run
 from tests.rigs.waiting import until

@@ -6,6 +6,7 @@ from dataclasses import replace
 import pytest
 from aiohttp import web
 
+from pgregent.common.ports.dcs import Versioned
 from pgregent.core.codec import Keys, encode
 from pgregent.core.errors import Refused
 from pgregent.core.types.observation import PgState
@@ -16,7 +17,6 @@ from pgregent.daemon.identity_checks import (
     check_slot_name_unused,
     check_system_id,
 )
-from pgregent.ports.dcs import Versioned
 
 KEYS = Keys("/service/demo/pgregent")
 ME = Incarnation(name="n2", id="b")

@@ -7,25 +7,25 @@ IN_USE = (
     "cli.main",
     "cli.agent",
     "daemon.main",
-    "adapters.dcs.etcd.store",
+    "common.adapters.dcs.etcd.store",
     # The regular checks load these later.
-    "doctor.examine",
-    "doctor.gather",
-    "doctor.probes.run",
-    "doctor.public",
+    "operations.doctor.examine",
+    "operations.doctor.gather",
+    "operations.doctor.probes.run",
+    "operations.doctor.public",
 )
 UNUSED_LIBRARIES = ("kazoo", "markdown_it", "rich", "sqlite3", "tarfile")
 UNUSED = (
-    "adapters.dcs.consul",
-    "adapters.dcs.kubernetes",
-    "adapters.dcs.zookeeper",
-    "backups.inventory",
-    "backups.restore.plan",
-    "kubernetes",
-    "report.member",
-    "standby_cluster.switch.endpoints",
-    "upgrade.check.job",
-    "web_page.operations",
+    "common.adapters.dcs.consul",
+    "common.adapters.dcs.kubernetes",
+    "common.adapters.dcs.zookeeper",
+    "operations.backups.inventory",
+    "operations.backups.restore.plan",
+    "setup.kubernetes",
+    "operations.report.member",
+    "operations.standby_cluster.switch.endpoints",
+    "operations.upgrade.check.job",
+    "operations.web_page.operations",
 )
 
 

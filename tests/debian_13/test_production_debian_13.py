@@ -1,12 +1,11 @@
 """Runs the manual's shorter recipes on Debian 13, and tests upgrading hosts from Debian 12. The
-long stories of hosts/test_production.py also have a case for Debian 13."""
+long stories of setup/hosts/test_production.py also have a case for Debian 13."""
 
 from collections.abc import Callable, Iterator
 from pathlib import Path
 
 import pytest
 
-from tests.hosts.production_helpers import FOURTH
 from tests.rigs.hosts import dcs_loss, packages, renewal, system_upgrade
 from tests.rigs.hosts.debian import debian_13
 from tests.rigs.hosts.demo import Demo
@@ -14,6 +13,7 @@ from tests.rigs.hosts.hosts import NEEDS, Hosts
 from tests.rigs.hosts.installed import CLIENT, installed
 from tests.rigs.hosts.recipes import RECIPES
 from tests.rigs.hosts.second_month import checked_writes, fail_over
+from tests.setup.hosts.production_helpers import FOURTH
 
 pytestmark = [pytest.mark.needs(*NEEDS, "mmdebstrap"), pytest.mark.timeout(3600)]
 

@@ -6,7 +6,7 @@ from pathlib import Path
 from pgregent.core.types.problem_kinds import (
     STORAGE_MISSING,
 )
-from pgregent.postgres.storage.markers import LIST_FILE
+from pgregent.member.server.storage.markers import LIST_FILE
 from tests.rigs.cluster.disks import DiskCluster
 from tests.rigs.waiting import until
 

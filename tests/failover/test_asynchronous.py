@@ -8,7 +8,7 @@ from pathlib import Path
 import psycopg
 import pytest
 
-from pgregent.adapters.faults import frozen
+from pgregent.common.adapters.faults import frozen
 from tests.rigs.cluster.cluster import Cluster
 from tests.rigs.cluster.faults import kill_node, kill_postgres
 from tests.rigs.cluster.leases import short_lease_standbys

@@ -8,7 +8,7 @@ import time
 
 import pytest
 
-from pgregent.adapters.faults import frozen
+from pgregent.common.adapters.faults import frozen
 from tests.rigs.cluster.faults import diverge, kill_postgres
 from tests.rigs.cluster.trial import Trials
 

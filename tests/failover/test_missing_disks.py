@@ -13,7 +13,7 @@ from pgregent.core.types.problem_kinds import (
     STORAGE_SUSPECT,
     TABLESPACE_STALLED,
 )
-from pgregent.postgres.storage.markers import LIST_FILE
+from pgregent.member.server.storage.markers import LIST_FILE
 from tests.failover.missing_disks_helpers import (
     add_rows,
     assert_waits,

@@ -9,7 +9,7 @@ import psycopg
 import pytest
 
 from pgregent.core.types.problem_kinds import STALE_TABLESPACE, STORAGE_SUSPECT
-from pgregent.postgres.storage.inspection import STATE_FILE
+from pgregent.member.server.storage.inspection import STATE_FILE
 from tests.failover.missing_disks_helpers import (
     add_rows,
     assert_waits,

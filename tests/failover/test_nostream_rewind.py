@@ -5,7 +5,7 @@ from pathlib import Path
 
 import psycopg
 
-from pgregent.adapters import faults
+from pgregent.common.adapters import faults
 from tests.rigs.cluster.configured import ConfiguredCluster
 from tests.rigs.cluster.plain import own
 from tests.rigs.waiting import until

@@ -9,8 +9,8 @@ from pathlib import Path
 import psycopg
 import pytest
 
-from pgregent.client.target import find_target
-from pgregent.doctor.examine import examine
+from pgregent.operations.client.target import find_target
+from pgregent.operations.doctor.examine import examine
 from tests.rigs import conda
 from tests.rigs.cluster.local_gate import local_gate
 from tests.rigs.cluster.nodes import execute

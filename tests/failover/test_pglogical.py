@@ -9,9 +9,9 @@ from pathlib import Path
 import psycopg
 import pytest
 
-from pgregent.adapters import faults
+from pgregent.common.adapters import faults
 from pgregent.core.types.problem_kinds import SUBSCRIPTION_GAP, SUBSCRIPTION_UNPROTECTED
-from pgregent.postgres.subscriptions import gaps
+from pgregent.member.server.subscriptions import gaps
 from tests.rigs.cluster.configured import ConfiguredCluster
 from tests.rigs.cluster.pglogical import COUNTS, PARAMETERS, Provider, running_provider
 from tests.rigs.hosts.page import recipe

@@ -5,7 +5,7 @@ import time
 
 import pytest
 
-from pgregent.adapters.faults import frozen, kill_at_once
+from pgregent.common.adapters.faults import frozen, kill_at_once
 from tests.rigs.cluster.faults import (
     KILL,
     TERM,

@@ -9,8 +9,8 @@ from pathlib import Path
 
 import pytest
 
-from pgregent.adapters.faults import kill_at_once
-from pgregent.drill.dcs_lock import locked
+from pgregent.common.adapters.faults import kill_at_once
+from pgregent.operations.drill.dcs_lock import locked
 from tests.rigs.cluster.cluster import Cluster
 from tests.rigs.cluster.faults import HeldSession, longer_than_the_lease
 from tests.rigs.cluster.processes import kill_all_of

@@ -14,7 +14,7 @@ from typing import Any
 import psycopg
 import pytest
 
-from pgregent.adapters.faults import frozen, kill_at_once
+from pgregent.common.adapters.faults import frozen, kill_at_once
 from tests.rigs.chaos.cluster import ChaosCluster
 from tests.rigs.chaos.nemesis import state_of
 from tests.rigs.chaos.old_primary import TABLE, OldPrimaryClients, Row

@@ -8,7 +8,7 @@ from pathlib import Path
 import psycopg
 import pytest
 
-from pgregent.drill.verdict import lost_or_repeated
+from pgregent.operations.drill.verdict import lost_or_repeated
 from tests.failover.sites_helpers import done
 from tests.rigs.cluster.cluster import Cluster
 from tests.rigs.cluster.command import run_cli

@@ -7,7 +7,7 @@ from pathlib import Path
 import psycopg
 import pytest
 
-from pgregent.adapters.faults import frozen
+from pgregent.common.adapters.faults import frozen
 from tests.rigs.cluster.configured import ConfiguredCluster
 from tests.rigs.cluster.processes import titled
 from tests.rigs.waiting import until

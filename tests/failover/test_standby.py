@@ -4,7 +4,7 @@ import time
 
 import pytest
 
-from pgregent.adapters.faults import frozen
+from pgregent.common.adapters.faults import frozen
 from tests.rigs.cluster.faults import TERM, kill_node, kill_postgres, longer_than_the_lease, some
 from tests.rigs.cluster.processes import send
 from tests.rigs.cluster.trial import Trial, Trials

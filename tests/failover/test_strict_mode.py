@@ -9,7 +9,7 @@ from typing import Any
 
 import pytest
 
-from pgregent.config.strict_mode import NEW_CLUSTER, STRICT
+from pgregent.member.config.strict_mode import NEW_CLUSTER, STRICT
 from tests.rigs.cluster.configured import ConfiguredCluster
 from tests.rigs.dcs.etcd_servers import delete_below
 from tests.rigs.waiting import until

@@ -7,7 +7,7 @@ from pathlib import Path
 import pytest
 from psycopg import sql
 
-from pgregent.adapters import faults
+from pgregent.common.adapters import faults
 from tests.rigs.cluster.configured import ConfiguredCluster
 from tests.rigs.cluster.nodes import execute
 from tests.rigs.cluster.plain import PlainServer, own

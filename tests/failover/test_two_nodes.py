@@ -6,7 +6,7 @@ from functools import partial
 
 import pytest
 
-from pgregent.adapters.faults import frozen
+from pgregent.common.adapters.faults import frozen
 from tests.rigs.cluster.cluster import Cluster
 from tests.rigs.cluster.faults import TERM, kill_node, kill_postgres, some
 from tests.rigs.cluster.processes import send

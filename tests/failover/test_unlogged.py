@@ -8,10 +8,10 @@ import psycopg
 import pytest
 import yaml
 
-from pgregent.client.agent_requests import ask_agent
-from pgregent.client.target import find_target
-from pgregent.messages.operations import ExpectRestart
-from pgregent.postgres.queries.unlogged import NAMES_MAX
+from pgregent.common.messages.operations import ExpectRestart
+from pgregent.member.server.queries.unlogged import NAMES_MAX
+from pgregent.operations.client.agent_requests import ask_agent
+from pgregent.operations.client.target import find_target
 from tests.rigs.cluster import servers
 from tests.rigs.cluster.command import Finished, run_cli
 from tests.rigs.cluster.configured import ConfiguredCluster

@@ -9,7 +9,7 @@ from typing import Any
 import pytest
 import yaml
 
-from pgregent.api.metrics import PROBLEMS
+from pgregent.member.api.metrics import PROBLEMS
 from tests.monitoring.alerts_helpers import run_promtool
 from tests.tools.docs.finding_tables import written_rules
 

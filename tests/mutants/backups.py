@@ -2,19 +2,19 @@
 
 from tests.mutants.mutant import Mutant
 
-BACKUP = "tests/backups/decisions/test_backup_choice.py::"
-TIMELINE = "tests/backups/decisions/test_timeline_choice.py::"
-USABLE = "tests/postgres/pgbackrest/decisions/test_usable.py::"
-OWNER = "tests/backups/decisions/test_ownership.py::"
-RESTORED = "tests/backups/restore/test_restore_archive.py::"
-ROUTE = "tests/backups/decisions/test_route.py::"
-GUARD = "tests/backups/ownership/test_archive_guard.py::"
+BACKUP = "tests/operations/backups/decisions/test_backup_choice.py::"
+TIMELINE = "tests/operations/backups/decisions/test_timeline_choice.py::"
+USABLE = "tests/member/server/pgbackrest/decisions/test_usable.py::"
+OWNER = "tests/operations/backups/decisions/test_ownership.py::"
+RESTORED = "tests/operations/backups/restore/test_restore_archive.py::"
+ROUTE = "tests/operations/backups/decisions/test_route.py::"
+GUARD = "tests/operations/backups/ownership/test_archive_guard.py::"
 
 BACKUP_MUTANTS: tuple[Mutant, ...] = (
     # The choice of a backup
     Mutant(
         name="restore from a backup that ends after the target",
-        file="backups/decisions/backup_choice.py",
+        file="operations/backups/decisions/backup_choice.py",
         old="backup.end_lsn <= target.lsn",
         new="backup.start_lsn <= target.lsn",
         why="Recovery cannot stop at the target.",
@@ -23,7 +23,7 @@ BACKUP_MUTANTS: tuple[Mutant, ...] = (
     ),
     Mutant(
         name="restore from a backup with a later commit",
-        file="backups/decisions/backup_choice.py",
+        file="operations/backups/decisions/backup_choice.py",
         old="last_commit is None or last_commit <= at",
         new="True",
         why="The restored data contains the mistake that it should precede.",
@@ -32,7 +32,7 @@ BACKUP_MUTANTS: tuple[Mutant, ...] = (
     ),
     Mutant(
         name="restore from a backup after the fork",
-        file="postgres/pgbackrest/decisions/lineage.py",
+        file="member/server/pgbackrest/decisions/lineage.py",
         old="lsn <= fork for",
         new="True for",
         why="The backup has changes that the chosen timeline has abandoned.",
@@ -41,7 +41,7 @@ BACKUP_MUTANTS: tuple[Mutant, ...] = (
     ),
     Mutant(
         name="restore from the newest backup of any cluster",
-        file="backups/decisions/backup_choice.py",
+        file="operations/backups/decisions/backup_choice.py",
         old="(own or earlier)[-1]",
         new="earlier[-1]",
         why="After the rollback of an upgrade, the abandoned cluster is restored.",
@@ -50,7 +50,7 @@ BACKUP_MUTANTS: tuple[Mutant, ...] = (
     ),
     Mutant(
         name="restore from another backup than the named one",
-        file="backups/decisions/backup_choice.py",
+        file="operations/backups/decisions/backup_choice.py",
         old="_path_parts(label) in (path, path[-1:])",
         new="backup.label.endswith(label)",
         why="The data is replaced by a backup that the operator has not chosen.",
@@ -59,7 +59,7 @@ BACKUP_MUTANTS: tuple[Mutant, ...] = (
     ),
     Mutant(
         name="restore takes a gap for the end of the archive",
-        file="backups/decisions/route.py",
+        file="operations/backups/decisions/route.py",
         old="bool(archived.between(number + 1))",
         new="False",
         why="The commits after the gap are lost without a message.",
@@ -68,7 +68,7 @@ BACKUP_MUTANTS: tuple[Mutant, ...] = (
     ),
     Mutant(
         name="restore needs only the start of a backup's WAL",
-        file="backups/decisions/coverage.py",
+        file="operations/backups/decisions/coverage.py",
         old="if route.end < backup.end_lsn:",
         new="if route.end < backup.start_lsn:",
         why="A restore is planned although the archive ends inside the backup.",
@@ -78,7 +78,7 @@ BACKUP_MUTANTS: tuple[Mutant, ...] = (
     # The usable backups, and their expiry
     Mutant(
         name="backup with damaged pages is usable",
-        file="postgres/pgbackrest/decisions/usable.py",
+        file="member/server/pgbackrest/decisions/usable.py",
         old='DAMAGED if backup.has_damaged_pages else ""',
         new='""',
         why="Damaged backups expire the last clean one.",
@@ -87,7 +87,7 @@ BACKUP_MUTANTS: tuple[Mutant, ...] = (
     ),
     Mutant(
         name="backup of another history is usable",
-        file="postgres/pgbackrest/decisions/usable.py",
+        file="member/server/pgbackrest/decisions/usable.py",
         old="if backup.end_lsn is None or not lineage.contains(backup.timeline, backup.end_lsn):",
         new="if False:",
         why="A copy's backups count as the cluster's.",
@@ -96,7 +96,7 @@ BACKUP_MUTANTS: tuple[Mutant, ...] = (
     ),
     Mutant(
         name="backup without its full backup is usable",
-        file="postgres/pgbackrest/decisions/usable.py",
+        file="member/server/pgbackrest/decisions/usable.py",
         old="for label in backup.needed_labels)",
         new="for label in [backup.stored.label])",
         why="No alert fires, although nothing can be restored.",
@@ -105,7 +105,7 @@ BACKUP_MUTANTS: tuple[Mutant, ...] = (
     ),
     Mutant(
         name="gap after a backup is overlooked",
-        file="postgres/pgbackrest/decisions/usable.py",
+        file="member/server/pgbackrest/decisions/usable.py",
         old="missing < own.archived_below or ",
         new="",
         why="The commits after dropped WAL are lost without an alert.",
@@ -114,7 +114,7 @@ BACKUP_MUTANTS: tuple[Mutant, ...] = (
     ),
     Mutant(
         name="missing history file is overlooked",
-        file="postgres/pgbackrest/decisions/usable.py",
+        file="member/server/pgbackrest/decisions/usable.py",
         old="if name not in names",
         new="if False",
         why="A restore ends at the last failover, without an error.",
@@ -123,7 +123,7 @@ BACKUP_MUTANTS: tuple[Mutant, ...] = (
     ),
     Mutant(
         name="promoted copy is overlooked",
-        file="postgres/pgbackrest/decisions/usable.py",
+        file="member/server/pgbackrest/decisions/usable.py",
         old="if not is_stub(text)]",
         new="if False]",
         why="A restore follows the copy's timeline.",
@@ -132,7 +132,7 @@ BACKUP_MUTANTS: tuple[Mutant, ...] = (
     ),
     Mutant(
         name="any backup expires others",
-        file="backups/decisions/backup_plan.py",
+        file="operations/backups/decisions/backup_plan.py",
         old=" and found.usable.label == new",
         new="",
         why="Damaged backups expire the last clean one.",
@@ -141,7 +141,7 @@ BACKUP_MUTANTS: tuple[Mutant, ...] = (
     ),
     Mutant(
         name="backups expire beside a copy's",
-        file="backups/decisions/backup_plan.py",
+        file="operations/backups/decisions/backup_plan.py",
         old=" and not found.has_foreign_backup",
         new="",
         why="pgBackRest removes the cluster's own WAL.",
@@ -150,7 +150,7 @@ BACKUP_MUTANTS: tuple[Mutant, ...] = (
     ),
     Mutant(
         name="damaged backups count towards the retention",
-        file="backups/decisions/backup_plan.py",
+        file="operations/backups/decisions/backup_plan.py",
         old="backup.finished_at >= oldest_kept for",
         new="False for",
         why="Fewer clean backups are kept than configured.",
@@ -159,7 +159,7 @@ BACKUP_MUTANTS: tuple[Mutant, ...] = (
     ),
     Mutant(
         name="unusable backup is not replaced",
-        file="backups/decisions/backup_plan.py",
+        file="operations/backups/decisions/backup_plan.py",
         old="now >= replacement_time(found, due_times, replaced_at)",
         new="False",
         why="Nothing can be restored until the next scheduled backup.",
@@ -169,7 +169,7 @@ BACKUP_MUTANTS: tuple[Mutant, ...] = (
     # The choice of a timeline
     Mutant(
         name="restore to a time follows the newest timeline",
-        file="backups/decisions/timeline_choice.py",
+        file="operations/backups/decisions/timeline_choice.py",
         old="archive.histories, at, first",
         new="archive.histories, None, first",
         why="The commits that an earlier restore has abandoned are missing.",
@@ -178,7 +178,7 @@ BACKUP_MUTANTS: tuple[Mutant, ...] = (
     ),
     Mutant(
         name="restore misses a failover during its copying",
-        file="backups/decisions/timeline_choice.py",
+        file="operations/backups/decisions/timeline_choice.py",
         old="live if archive.leads_to(backup, live) else planned",
         new="planned",
         why="The commits of the new primary are lost.",
@@ -187,7 +187,7 @@ BACKUP_MUTANTS: tuple[Mutant, ...] = (
     ),
     Mutant(
         name="restore follows a timeline that the member never had",
-        file="backups/decisions/timeline_choice.py",
+        file="operations/backups/decisions/timeline_choice.py",
         old="if timeline > own:",
         new="if False:",
         why="The data of a promoted copy replaces that of the cluster.",
@@ -196,7 +196,7 @@ BACKUP_MUTANTS: tuple[Mutant, ...] = (
     ),
     Mutant(
         name="restore takes every fork for a failover",
-        file="backups/decisions/timeline_choice.py",
+        file="operations/backups/decisions/timeline_choice.py",
         old=" and end <= forks.get(other, 0)",
         new="",
         why="The commits that followed the promotion of a copy are lost.",
@@ -206,7 +206,7 @@ BACKUP_MUTANTS: tuple[Mutant, ...] = (
     # The owner of an archive
     Mutant(
         name="stanza is checked in one repository only",
-        file="backups/restore/ownership.py",
+        file="operations/backups/restore/ownership.py",
         old="in await _read_archives(config, call):",
         new="in (await _read_archives(config, call))[:1]:",
         why="A copy archives into the original's second repository.",
@@ -215,7 +215,7 @@ BACKUP_MUTANTS: tuple[Mutant, ...] = (
     ),
     Mutant(
         name="stanza in an unreadable repository counts as new",
-        file="backups/restore/ownership.py",
+        file="operations/backups/restore/ownership.py",
         old="if any(stanza.errors for stanza in stanzas):",
         new="if False:",
         why="A copy archives into the original's repository once that is back.",
@@ -224,7 +224,7 @@ BACKUP_MUTANTS: tuple[Mutant, ...] = (
     ),
     Mutant(
         name="stanza is taken back by a former owner",
-        file="backups/decisions/ownership.py",
+        file="operations/backups/decisions/ownership.py",
         old="archive.system_ids[-1] != member.system_id",
         new="member.system_id not in archive.system_ids",
         why="The present owner can no longer archive.",
@@ -233,7 +233,7 @@ BACKUP_MUTANTS: tuple[Mutant, ...] = (
     ),
     Mutant(
         name="restore trusts an unknown archive_command",
-        file="backups/restore/ownership.py",
+        file="operations/backups/restore/ownership.py",
         old='former in ("", digest(command))',
         new="former == digest(command)",
         why="A copy overwrites the original's archived WAL.",
@@ -242,7 +242,7 @@ BACKUP_MUTANTS: tuple[Mutant, ...] = (
     ),
     Mutant(
         name="stanza belongs to its first cluster",
-        file="postgres/pgbackrest/decisions/stanzas.py",
+        file="member/server/pgbackrest/decisions/stanzas.py",
         old="max(self.clusters",
         new="min(self.clusters",
         why="A cluster backs up into another cluster's stanza.",
@@ -252,7 +252,7 @@ BACKUP_MUTANTS: tuple[Mutant, ...] = (
     # The owner of a stanza
     Mutant(
         name="hold the WAL of a member that has been archiving",
-        file="backups/decisions/ownership.py",
+        file="operations/backups/decisions/ownership.py",
         old="if member.is_admitted or ownership.is_ours:",
         new="if ownership.is_ours:",
         why="A copy's claim fills the disk of production.",
@@ -261,7 +261,7 @@ BACKUP_MUTANTS: tuple[Mutant, ...] = (
     ),
     Mutant(
         name="let any copy take a released stanza",
-        file="backups/decisions/ownership.py",
+        file="operations/backups/decisions/ownership.py",
         old="record.is_released and member.is_admitted",
         new="record.is_released",
         why="A copy expires the backups of a cluster whose sites are changing places.",
@@ -270,7 +270,7 @@ BACKUP_MUTANTS: tuple[Mutant, ...] = (
     ),
     Mutant(
         name="back up into a foreign stanza",
-        file="backups/ownership/guard.py",
+        file="operations/backups/ownership/guard.py",
         old="Ownership.FOREIGN:\n            raise Refused(",
         new="Ownership.MISSING:\n            raise Refused(",
         why="A copy backs up, and expires backups, in its original's stanza.",
@@ -279,7 +279,7 @@ BACKUP_MUTANTS: tuple[Mutant, ...] = (
     ),
     Mutant(
         name="record an owner without its identity",
-        file="backups/ownership/guard.py",
+        file="operations/backups/ownership/guard.py",
         old="leads and bool(found.member.identity) and",
         new="leads and",
         why="After an outage of the DCS, a copy that reaches no DCS passes for the owner.",
@@ -288,7 +288,7 @@ BACKUP_MUTANTS: tuple[Mutant, ...] = (
     ),
     Mutant(
         name="keep the verdict about an earlier archive_command",
-        file="backups/ownership/guard.py",
+        file="operations/backups/ownership/guard.py",
         old='fingerprint(member, config.parameters.get("archive_command", ""))',
         new="fingerprint(member)",
         why="A copy that gets its original's archive_command archives there.",
@@ -297,7 +297,7 @@ BACKUP_MUTANTS: tuple[Mutant, ...] = (
     ),
     Mutant(
         name="look for the owner of a stanza's first cluster",
-        file="backups/decisions/ownership.py",
+        file="operations/backups/decisions/ownership.py",
         old="archive.system_ids[-1] !=",
         new="archive.system_ids[0] !=",
         why="After a major upgrade, the stanza counts as nobody's.",

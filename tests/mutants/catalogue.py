@@ -8,7 +8,7 @@ SYNC_SETS = "tests/core/simulator/stories/mutants/test_mutants_sync_sets.py::"
 STRICT = "tests/core/simulator/stories/operations/test_switchover_strict.py::"
 LASTING = "tests/core/simulator/stories/faults/test_lasting_faults.py::"
 DAMAGED_WAL = "tests/core/simulator/stories/faults/test_damaged_wal.py::"
-HOLES = "tests/postgres/wal/test_wal_holes.py::"
+HOLES = "tests/member/server/wal/test_wal_holes.py::"
 ELECTIONS = "tests/core/simulator/stories/mutants/test_mutants_elections.py::"
 PROMOTIONS = "tests/core/simulator/stories/mutants/test_mutants_promotions.py::"
 LEASE = "tests/core/simulator/stories/mutants/test_mutants_lease.py::"
@@ -20,10 +20,10 @@ SYNC_SET_STORIES = "tests/core/simulator/stories/replication/test_sync_sets.py::
 GRACE = "tests/core/simulator/stories/replication/test_standby_grace.py::"
 WALSENDERS = "tests/core/simulator/stories/replication/test_stale_walsenders.py::"
 DCS_STORIES = "tests/core/simulator/stories/dcs/test_dcs.py::"
-LOOP = "tests/agent/test_loop.py::"
+LOOP = "tests/member/agent/test_loop.py::"
 REAL = "tests/mutants/test_real_postgres.py::"
-GUARD = "tests/postgres/process/test_guard.py::"
-WAITING_COMMITS = "tests/postgres/waiting_commits/test_suspension.py::"
+GUARD = "tests/member/server/process/test_guard.py::"
+WAITING_COMMITS = "tests/member/server/waiting_commits/test_suspension.py::"
 FAILOVER = "tests/core/simulator/stories/failover/test_failover.py::"
 SUBSCRIPTIONS = "tests/core/simulator/stories/failover/test_subscriptions.py::"
 PAUSE = "tests/core/simulator/stories/operations/test_pause.py::"
@@ -49,7 +49,7 @@ UPGRADE = "tests/core/simulator/stories/operations/test_upgrade.py::"
 NETWORK = "tests/core/simulator/stories/faults/test_network_faults.py::"
 EARLY_VOTES = "tests/core/simulator/stories/failover/test_early_votes.py::"
 SETTINGS = "tests/core/simulator/stories/operations/test_settings.py::"
-BARRIER = "tests/postgres/test_postgres_sql.py::test_barrier[pg18]"
+BARRIER = "tests/member/server/test_postgres_sql.py::test_barrier[pg18]"
 LOST_WINNER = "tests/core/simulator/stories/failover/test_lost_winner.py::"
 ADMISSION = "tests/core/simulator/stories/failover/test_admission.py::"
 MISSING_DISKS = "tests/core/simulator/stories/faults/test_missing_disks.py::"
@@ -202,7 +202,7 @@ MUTANTS: tuple[Mutant, ...] = (
     ),
     Mutant(
         name="checkpoint for new standby names left out",
-        file="postgres/actions/primary.py",
+        file="member/server/actions/primary.py",
         old="                    if checkpoint:\n",
         new="                    if False:\n",
         why="The checkpointer has not loaded the names, so the barrier waits for no standby.",
@@ -405,11 +405,11 @@ k < 0 and (k or""",
     ),
     Mutant(
         name="member without a state file reuses an incarnation",
-        file="agent/state_file.py",
+        file="member/agent/state_file.py",
         old="secrets.token_hex(4)",
         new='"0"',
         why="A recreated node counts as having the commits of the node that it replaces.",
-        caught_by="tests/agent/state/test_state_file.py::test_a_member_without_a_file_gets_a_new_incarnation",
+        caught_by="tests/member/agent/state/test_state_file.py::test_a_member_without_a_file_gets_a_new_incarnation",
         says="!= Incarnation",
     ),
     Mutant(
@@ -849,18 +849,18 @@ state.dcs.read_at = state.now
     # The agent: what is on disk, and when
     Mutant(
         name="seal without fsync",
-        file="agent/state_file.py",
+        file="member/agent/state_file.py",
         old="""\
             os.fsync(fd) if new else os.fdatasync(fd)
 """,
         new="",
         why="After a power failure the member does not know that it has voted.",
-        caught_by="tests/agent/state/test_state_file_syncs.py::test_a_save_is_on_disk_when_it_returns",
+        caught_by="tests/member/agent/state/test_state_file_syncs.py::test_a_save_is_on_disk_when_it_returns",
         says="was not synced after its write",
     ),
     Mutant(
         name="promise sent before it is on disk",
-        file="agent/loop.py",
+        file="member/agent/loop.py",
         old="""\
         if self.state.durable is not self._saved:
             self._persist()
@@ -879,7 +879,7 @@ state.dcs.read_at = state.now
     ),
     Mutant(
         name="failure to save a promise ignored",
-        file="agent/loop.py",
+        file="member/agent/loop.py",
         old='raise Unavailable("disk", f"could not save the member\'s state: {error}") from error',
         new='log.error("could not save the member\'s state: %s", error)',
         why="The member continues as if the promise were on disk.",
@@ -888,7 +888,7 @@ state.dcs.read_at = state.now
     ),
     Mutant(
         name="lease counted from the reply to a read",
-        file="agent/dcs_link.py",
+        file="member/agent/dcs_link.py",
         old="""\
         asked_at = self._clock.now()
         values = await self._dcs.read(self._keys.prefix)
@@ -903,7 +903,7 @@ state.dcs.read_at = state.now
     ),
     Mutant(
         name="lease counted from the reply to a write",
-        file="agent/dcs_link.py",
+        file="member/agent/dcs_link.py",
         old="self._post(CasAnswer(effect, True, asked_at=asked_at))",
         new="self._post(CasAnswer(effect, True, asked_at=self._clock.now()))",
         why="The reply may be old when it arrives.",
@@ -1027,7 +1027,7 @@ state.dcs.read_at = state.now
     # PostgreSQL and its guard
     Mutant(
         name="WAL segment with a hole at server start",
-        file="postgres/conf/conf_files.py",
+        file="member/server/conf/conf_files.py",
         old="        complete_first_segments(data)\n",
         new="        pass\n",
         why="The hole hides commits that the standby confirmed.",
@@ -1037,7 +1037,7 @@ state.dcs.read_at = state.now
     ),
     Mutant(
         name="WAL segment with a hole at a seal",
-        file="postgres/standby/sealed_wal.py",
+        file="member/server/standby/sealed_wal.py",
         old="await self._files(complete_first_segments, config.data_dir, position.lsn)",
         new="pass",
         why="PostgreSQL cannot read its last record again, and the promotion ends in a PANIC.",
@@ -1048,7 +1048,7 @@ state.dcs.read_at = state.now
     ),
     Mutant(
         name="seal reported before the walreceiver has exited",
-        file="postgres/standby/seal.py",
+        file="member/server/standby/seal.py",
         old="""\
             await _until_no_request_follows(conn, config)
             while not""",
@@ -1061,7 +1061,7 @@ state.dcs.read_at = state.now
     ),
     Mutant(
         name="vote without a seal",
-        file="postgres/actions/standby.py",
+        file="member/server/actions/standby.py",
         old="await self._apply_role(RoleSettings(names=names))\n        archived = 0",
         new="return self._sealed(round_, (await self.observe()).position)\n        archived = 0",
         why="The voter goes on confirming the old primary's commits.",
@@ -1071,7 +1071,7 @@ state.dcs.read_at = state.now
     ),
     Mutant(
         name="rewind without a checkpoint on its source",
-        file="postgres/datadir/rewind.py",
+        file="member/server/datadir/rewind.py",
         old="if timeline == status.timeline and ends_with_record:",
         new="if True:",
         why="pg_rewind before version 16 sees the old timeline, and leaves diverged WAL in place.",
@@ -1103,7 +1103,7 @@ state.dcs.read_at = state.now
     ),
     Mutant(
         name="guard kills only the postmaster",
-        file="postgres/process/guard.py",
+        file="member/server/process/guard.py",
         old="""\
         signal_descendants(signal.SIGKILL)
         self.sweep_at""",
@@ -1117,7 +1117,7 @@ state.dcs.read_at = state.now
     ),
     Mutant(
         name="guard ignores its deadline",
-        file="postgres/process/guard.py",
+        file="member/server/process/guard.py",
         old="        self.deadline = deadline\n        self.grace = None\n",
         new="        self.deadline = None\n        self.grace = None\n",
         why="A primary whose agent has died goes on beside its successor.",
@@ -1126,7 +1126,7 @@ state.dcs.read_at = state.now
     ),
     Mutant(
         name="guard that does not own orphans",
-        file="postgres/process/guard.py",
+        file="member/server/process/guard.py",
         old="""\
     prctl(PR_SET_CHILD_SUBREAPER, 1)
 """,
@@ -1137,7 +1137,7 @@ state.dcs.read_at = state.now
     ),
     Mutant(
         name="renewed lease resumes waiting commits",
-        file="postgres/process/guard.py",
+        file="member/server/process/guard.py",
         old="            if pid not in waiting:\n",
         new="            if pid:\n",
         why="A pending cancel request turns a commit that no standby has into a success.",
@@ -1147,7 +1147,7 @@ state.dcs.read_at = state.now
     ),
     Mutant(
         name="backend of a suspended server is resumed",
-        file="postgres/waiting_commits/suspension.py",
+        file="member/server/waiting_commits/suspension.py",
         old="            self._may_resume = False\n",
         new="            self._may_resume = True\n",
         why="A session runs although the lease has ended.",
@@ -1157,7 +1157,7 @@ state.dcs.read_at = state.now
     ),
     Mutant(
         name="any wait counts as the wait on the latch",
-        file="postgres/waiting_commits/suspension.py",
+        file="member/server/waiting_commits/suspension.py",
         old='fdinfo.count(b"\\ntfd:") == 2',
         new='fdinfo.count(b"\\ntfd:") >= 2',
         why="A backend that waits for its client stays suspended.",
@@ -1178,14 +1178,14 @@ state.dcs.read_at = state.now
     ),
     Mutant(
         name="end of WAL read before recovery is idle",
-        file="postgres/monitor/observer.py",
+        file="member/server/monitor/observer.py",
         old="""\
         if unread:
             status = await status_queries.observe(conn)
         return await""",
         new="        return await",
         why="A vote understates the voter's WAL, so a member with less WAL is elected.",
-        caught_by="tests/postgres/wal/test_end_of_wal.py::"
+        caught_by="tests/member/server/wal/test_end_of_wal.py::"
         "test_vote_includes_wal_replayed_between_two_polls",
         says="the vote is behind the end of WAL",
         needs="postgresql-15",
@@ -1240,11 +1240,11 @@ state.dcs.read_at = state.now
     ),
     Mutant(
         name="each agent numbers its saves from the start",
-        file="agent/state_file.py",
+        file="member/agent/state_file.py",
         old="slot, (self._number, data) = max(",
         new="slot, (_, data) = max(",
         why="A new agent overwrites the newest state, and the next agent loads an older one.",
-        caught_by="tests/agent/state/test_state_file.py::test_the_newest_save_is_loaded",
+        caught_by="tests/member/agent/state/test_state_file.py::test_the_newest_save_is_loaded",
         says="assert 4 == 7",
     ),
     Mutant(
@@ -1355,7 +1355,7 @@ state.dcs.read_at = state.now
     ),
     Mutant(
         name="seal reported while a walreceiver is still to start",
-        file="postgres/standby/seal.py",
+        file="member/server/standby/seal.py",
         old="            await _until_no_request_follows(conn, config)\n",
         new="",
         why="The walreceiver needs no password, so the old primary acknowledges after the vote.",
@@ -1365,7 +1365,7 @@ state.dcs.read_at = state.now
     ),
     Mutant(
         name="dying guard kills only the postmaster",
-        file="postgres/process/guard.py",
+        file="member/server/process/guard.py",
         old="PR_SET_PDEATHSIG, signal.SIGQUIT",
         new="PR_SET_PDEATHSIG, signal.SIGKILL",
         why="A long statement is acknowledged after an asynchronous failover, and lost.",
@@ -1515,7 +1515,7 @@ state.dcs.read_at = state.now
     ),
     Mutant(
         name="guard does not suspend",
-        file="postgres/process/guard.py",
+        file="member/server/process/guard.py",
         old="        signal_descendants(signal.SIGSTOP)\n        self.sweep_at",
         new="        self.sweep_at",
         why="The old primary acknowledges commits after an asynchronous failover.",
@@ -1732,7 +1732,7 @@ state.dcs.read_at = state.now
     ),
     Mutant(
         name="suspended server resumed after its deadline",
-        file="postgres/process/guard.py",
+        file="member/server/process/guard.py",
         old="        if since is None or (until is not None and until <= boottime()):",
         new="        if since is None:",
         why="A primary that may have been replaced acknowledges commits.",

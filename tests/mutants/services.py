@@ -2,17 +2,17 @@
 
 from tests.mutants.mutant import Mutant
 
-DISKS = "tests/postgres/storage/test_vanished_disks.py::"
-REDUNDANCY = "tests/doctor/checks/test_redundancy.py::"
-STORAGE = "tests/doctor/checks/test_storage.py::"
-GATE_HEALTH = "tests/gate/test_gate_health.py::"
-CHOICE = "tests/gate/test_choice.py::"
+DISKS = "tests/member/server/storage/test_vanished_disks.py::"
+REDUNDANCY = "tests/operations/doctor/checks/test_redundancy.py::"
+STORAGE = "tests/operations/doctor/checks/test_storage.py::"
+GATE_HEALTH = "tests/entry/gate/test_gate_health.py::"
+CHOICE = "tests/entry/gate/test_choice.py::"
 
 SERVICE_MUTANTS: tuple[Mutant, ...] = (
     # The disks
     Mutant(
         name="standby without its tablespace taken for a primary",
-        file="postgres/storage/inspection.py",
+        file="member/server/storage/inspection.py",
         old='is_primary = not exists(config.data_dir / "standby.signal")',
         new='is_primary = exists(config.data_dir / "standby.signal")',
         why="A standby that lacks changes may be promoted, and an intact primary is distrusted.",
@@ -21,7 +21,7 @@ SERVICE_MUTANTS: tuple[Mutant, ...] = (
     ),
     Mutant(
         name="vote without a tablespace",
-        file="postgres/storage/monitor.py",
+        file="member/server/storage/monitor.py",
         old="if not (only_wal and self._fault",
         new="if not (self._fault",
         why="A standby that lacks a tablespace votes, and may be promoted.",
@@ -31,7 +31,7 @@ SERVICE_MUTANTS: tuple[Mutant, ...] = (
     # The gate
     Mutant(
         name="gate is healthy without reaching the primary",
-        file="gate/health.py",
+        file="entry/gate/health.py",
         old="200 if address and address not in self._unreachable else 503",
         new="200 if address else 503",
         why="A load balancer keeps sending clients to a gate that cannot serve them.",
@@ -41,7 +41,7 @@ SERVICE_MUTANTS: tuple[Mutant, ...] = (
     ),
     Mutant(
         name="gate keeps the routes of the cluster that it has left",
-        file="gate/cluster.py",
+        file="entry/gate/cluster.py",
         old="self._feed.forget()",
         new="pass",
         why="Clients stay with the replaced cluster.",
@@ -52,18 +52,18 @@ SERVICE_MUTANTS: tuple[Mutant, ...] = (
     # The warmup
     Mutant(
         name="warmup goes on beside a lagging replay",
-        file="warmup/cache/service.py",
+        file="member/warmup/cache/service.py",
         old="_REPLAY_LAG = 64 << 20",
         new="_REPLAY_LAG = 64 << 30",
         why="The standby falls further behind, which delays its promotion.",
-        caught_by="tests/warmup/cache/test_warmer.py::test_loading_waits_while_replay_lags_by_64_mb",
+        caught_by="tests/member/warmup/cache/test_warmer.py::test_loading_waits_while_replay_lags_by_64_mb",
         says="replay does not go first",
         breaks_safety=False,
     ),
     # The findings of `doctor`
     Mutant(
         name="host is critical only if its loss does both harms",
-        file="health/live.py",
+        file="member/health/live.py",
         old='loss["stops_writes"] or (is_synchronous',
         new='loss["stops_writes"] and (is_synchronous',
         why="A host whose loss only stops writes, or only loses commits, is not reported.",
@@ -73,7 +73,7 @@ SERVICE_MUTANTS: tuple[Mutant, ...] = (
     ),
     Mutant(
         name="one member without archiving counts as a cluster without an archive",
-        file="doctor/checks/storage.py",
+        file="operations/doctor/checks/storage.py",
         old="if off and len(off) == len(servers):",
         new="if off:",
         why="A failover to that member ends archiving, and only a note has said so.",

@@ -13,14 +13,14 @@ import pytest
 
 from pgregent.core.errors import Unavailable
 from pgregent.core.synchronous.sync_sets import placeholder_names
-from pgregent.postgres.actions import primary as adapter
-from pgregent.postgres.conf import conf_files
-from pgregent.postgres.conf.conf_files import RoleSettings
+from pgregent.member.server.actions import primary as adapter
+from pgregent.member.server.conf import conf_files
+from pgregent.member.server.conf.conf_files import RoleSettings
+from pgregent.member.server.local_server import LocalServer
+from pgregent.member.server.queries import promotion as promotion_queries
 from pgregent.postgres.connections import sql
 from pgregent.postgres.formats.conf_format import BASE_CONF, ROLE_CONF
-from pgregent.postgres.process import liveness
-from pgregent.postgres.queries import promotion as promotion_queries
-from pgregent.postgres.server import LocalServer
+from pgregent.postgres.programs import liveness
 from pgregent.postgres.system.postmaster import children_titled
 from tests.rigs.postgresql import pg
 from tests.rigs.postgresql.trio import Trio, any_of, label, real_trio
@@ -205,7 +205,7 @@ async def test_a_delay_from_alter_system_does_not_hold_up_a_promotion(trio: Trio
 async def test_a_promotion_without_progress_times_out(
     trio: Trio, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr("pgregent.postgres.promotion.promotion.PROMOTE_TIMEOUT", 1.0)
+    monkeypatch.setattr("pgregent.member.server.promotion.promotion.PROMOTE_TIMEOUT", 1.0)
     _, n2 = await pair(trio)
     await n2.seal(1, NOBODY)
     query = "SELECT pid FROM pg_stat_activity WHERE backend_type = 'startup'"

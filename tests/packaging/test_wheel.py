@@ -84,11 +84,11 @@ def test_every_file_of_the_package_is_in_the_wheel(wheel: Path) -> None:
     expected = {str(f.relative_to(source)) for f in files if "__pycache__" not in f.parts}
     found = {name for name in zipfile.ZipFile(wheel).namelist() if name.startswith("pgregent/")}
     assert found == expected
-    assert {"pgregent/py.typed", "pgregent/manual/files/docs/page.png"} <= found
+    assert {"pgregent/py.typed", "pgregent/common/manual/files/docs/page.png"} <= found
 
 
 def test_the_manual_is_installed(venv: Path) -> None:
-    page = succeed(venv / "bin" / "python", "-I", "-m", "pgregent.manual", "troubleshooting")
+    page = succeed(venv / "bin" / "python", "-I", "-m", "pgregent.common.manual", "troubleshooting")
     assert 'id="archiving-fails"' in page
     words = succeed(venv / "bin" / "pgregent", "dsn", "--help").split()
     [named] = (Path(word) for word in words if word.endswith(".md"))
@@ -120,7 +120,7 @@ def test_a_file_is_checked(venv: Path) -> None:
 
 def test_the_guard_runs_as_a_script(venv: Path) -> None:
     """Agents start it by its path, without the site's packages."""
-    [script] = venv.glob("lib/python*/site-packages/pgregent/postgres/process/run_guard.py")
+    [script] = venv.glob("lib/python*/site-packages/pgregent/member/server/process/run_guard.py")
     done = run(venv / "bin" / "python", "-I", "-S", script)
     assert done.returncode == 2
     assert "guard: found no arguments" in done.stderr

@@ -18,12 +18,12 @@ import pytest
 import yaml
 from click.testing import CliRunner, Result
 
-from pgregent.api.client import Statuses
 from pgregent.cli.main import main as pgregent
 from pgregent.cli.patroni_names import patroni, patronictl
 from pgregent.cli.patroni_names.remove_cluster import check_recreatable
-from pgregent.config.client import load_client
 from pgregent.core.errors import Refused
+from pgregent.member.api.client import Statuses
+from pgregent.member.config.client import load_client
 from tests.rigs import timeouts
 from tests.rigs.api.members import status_with
 from tests.rigs.certificates import Authority

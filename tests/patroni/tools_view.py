@@ -10,8 +10,8 @@ from typing import Any
 
 from prometheus_client.parser import text_string_to_metric_families
 
-from pgregent.agent.open_dcs import open_dcs
-from pgregent.config.load import load
+from pgregent.member.agent.open_dcs import open_dcs
+from pgregent.member.config.load import load
 from tests.rigs.cluster.configured import HOST, ConfiguredCluster
 from tests.rigs.waiting import LIMIT_S, until
 

@@ -10,18 +10,18 @@ from typing import Any
 import psycopg
 import pytest
 
-from pgregent.backups.repositories.stanza_backups import _with_system_id
+from pgregent.common.utilities.booleans import as_shown
+from pgregent.common.utilities.postgresql_versions import MAJORS, Major, Since
+from pgregent.common.utilities.wal_names import format_lsn, parse_lsn, segment_name
 from pgregent.core.errors import Refused
-from pgregent.postgres.archive import directory
-from pgregent.postgres.process.installation import postgres_version
-from pgregent.postgres.saved import slot_files
-from pgregent.postgres.storage.first_sight import _values_of_roles
+from pgregent.member.server.archive import directory
+from pgregent.member.server.saved import slot_files
+from pgregent.member.server.storage.first_sight import _values_of_roles
+from pgregent.operations.backups.repositories.stanza_backups import _with_system_id
+from pgregent.postgres.programs.installation import postgres_version
 from pgregent.postgres.wal import control_file, layout
 from pgregent.postgres.wal.intact_records import intact_record
 from pgregent.postgres.wal.segments import segment_size
-from pgregent.utilities.booleans import as_shown
-from pgregent.utilities.postgresql_versions import MAJORS, Major, Since
-from pgregent.utilities.wal_names import format_lsn, parse_lsn, segment_name
 from tests.rigs.cluster.nodes import execute
 from tests.rigs.cluster.plain import PlainCluster, PlainServer
 

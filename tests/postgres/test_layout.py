@@ -7,9 +7,9 @@ from pathlib import Path
 import pytest
 
 import pgregent
-from pgregent.postgres.conf import tls_files
+from pgregent.member.server.conf import tls_files
 from pgregent.postgres.formats.layout import Kind, kind_of
-from tests.backups.restore.files import member_in, read, write
+from tests.operations.backups.restore.files import member_in, read, write
 from tests.rigs.cluster.plain import PlainCluster
 
 

@@ -2,11 +2,12 @@
 
 import pytest
 
+from pgregent.common.utilities.asyncio_tasks import now
 from pgregent.core.events import SuspensionChanged
 from pgregent.core.types.problem_kinds import OLD_RELEASE
-from pgregent.postgres.process import guard_client, liveness
-from pgregent.utilities.asyncio_tasks import now
-from tests.postgres.storage.clone_helpers import member
+from pgregent.member.server.process import guard_client
+from pgregent.postgres.programs import liveness
+from tests.member.server.storage.clone_helpers import member
 from tests.rigs.postgresql import pg
 from tests.rigs.postgresql.trio import RealTrio
 from tests.rigs.releases import RELEASES, source_of

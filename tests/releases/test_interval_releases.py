@@ -7,7 +7,7 @@ from typing import Any
 
 import pytest
 
-from pgregent.adapters.faults import frozen
+from pgregent.common.adapters.faults import frozen
 from tests.rigs.cluster.configured import ConfiguredCluster
 from tests.rigs.cluster.faults import HeldSession
 from tests.rigs.releases import PREVIOUS, source_of

@@ -6,10 +6,10 @@ import sys
 
 import pytest
 
-from pgregent.adapters.peers.keys import derive_keys
-from pgregent.api.forward import SignedClient
-from pgregent.api.signed import wal
-from pgregent.ports.keyring import Secrets
+from pgregent.common.adapters.peers.keys import derive_keys
+from pgregent.common.ports.keyring import Secrets
+from pgregent.member.api.forward import SignedClient
+from pgregent.member.api.signed import wal
 from tests.rigs.api.members import LOOPBACK, node, primary, served
 from tests.rigs.ports import free_ports
 from tests.rigs.releases import PREVIOUS, source_of
@@ -21,8 +21,8 @@ KEY = derive_keys(Secrets(scope="demo", replication="two", superuser="one")).mem
 OLD_AGENT = """
 import asyncio, sys
 from aiohttp import web
-from pgregent.api.forward import SignedClient
-from pgregent.api.signed import wal
+from pgregent.member.api.forward import SignedClient
+from pgregent.member.api.signed import wal
 
 async def read(*_):
     return 2, b"of the old release"

@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.doctor.conditions import run
+from tests.operations.doctor.conditions import run
 from tests.releases.mixed import Mixed
 from tests.rigs.cluster.command import COMMAND, run_command
 from tests.rigs.cluster.faults import HeldSession, kill_node

@@ -4,7 +4,7 @@ from pathlib import Path
 
 import pytest
 
-from pgregent.adapters.faults import frozen
+from pgregent.common.adapters.faults import frozen
 from tests.rigs.cluster.configured import ConfiguredCluster
 from tests.rigs.cluster.leases import short_lease_standbys
 from tests.rigs.cluster.processes import belonging_to

@@ -2,8 +2,8 @@
 
 from dataclasses import replace
 
-from pgregent.periodic.runner import Runner
-from pgregent.periodic.status import WorkStatus
+from pgregent.common.periodic.runner import Runner
+from pgregent.common.periodic.status import WorkStatus
 
 
 def report_at_once(runner: Runner) -> None:

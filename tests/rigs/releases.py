@@ -1,6 +1,7 @@
 """Extracts earlier releases from Git, so that members can run them beside the current code."""
 
 import fcntl
+import shutil
 import subprocess
 import sys
 import tarfile
@@ -48,7 +49,7 @@ def history_problem() -> str:
 def source_of(commit: str) -> Path:
     """Return the commit's directory for PYTHONPATH, which nobody may change. It is in the tests'
     cache, so that Python compiles each release only once."""
-    place = conda.cache() / f"release-{commit}"
+    place = conda.cache() / f"source-{commit}"
     place.mkdir(exist_ok=True)
     with (place / ".lock").open("w") as lock:
         fcntl.flock(lock, fcntl.LOCK_EX)
@@ -62,6 +63,8 @@ def extract_source(commit: str, place: Path) -> Path:
     """Extract the commit's source into `place`, and return the directory for PYTHONPATH."""
     with tarfile.open(fileobj=BytesIO(_archive(commit))) as archive:
         archive.extractall(place)
+    if not (place / "src/pgregent/member").exists():
+        shutil.copy(Path(__file__).with_name("earlier_layout.py"), place / "src/sitecustomize.py")
     return place / "src"
 
 

@@ -7,8 +7,8 @@ import sys
 import tempfile
 from pathlib import Path
 
-from pgregent.postgres.process.installation import postgres_version
-from pgregent.utilities.postgresql_versions import MAJORS
+from pgregent.common.utilities.postgresql_versions import MAJORS
+from pgregent.postgres.programs.installation import postgres_version
 from tests.rigs import places, preloaded, releases
 from tests.rigs.postgresql import versions
 from tests.rigs.suites.needs import why_unmet

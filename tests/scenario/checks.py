@@ -8,7 +8,7 @@ from dataclasses import dataclass
 
 import psycopg
 
-from pgregent.drill.verdict import LOST
+from pgregent.operations.drill.verdict import LOST
 from tests.rigs.cluster.checkers.rows import lost_or_repeated
 from tests.scenario import findings
 from tests.scenario.consumers import TABLE, Consumers, Decoder, Subscriber, segment_number

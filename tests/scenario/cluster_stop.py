@@ -3,7 +3,7 @@
 import random
 import time
 
-from pgregent.drill.writers import Writers
+from pgregent.operations.drill.writers import Writers
 from tests.rigs.cluster.checkers.rows import acknowledged
 from tests.scenario.contents import INTACT_KEYS, stored_keys
 from tests.scenario.system import System, say

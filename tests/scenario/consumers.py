@@ -12,7 +12,7 @@ from typing import Any
 from psycopg import sql
 from psycopg.sql import as_string
 
-from pgregent.drill.writers import create_table
+from pgregent.operations.drill.writers import create_table
 from tests.rigs.cluster.plain import PlainServer
 from tests.rigs.ports import free_port
 from tests.scenario.hosts import Machine, directory, last_lines

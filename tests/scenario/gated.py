@@ -5,7 +5,7 @@ import subprocess
 import time
 from contextlib import ExitStack
 
-from pgregent.drill.writers import Client, Pace, Writers
+from pgregent.operations.drill.writers import Client, Pace, Writers
 from tests.rigs.cluster.command import COMMAND, clean_environment
 from tests.rigs.cluster.configured import HOST, PASSWORD
 from tests.rigs.ports import free_port

@@ -12,8 +12,8 @@ from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor, wait
 from contextlib import suppress
 
-from pgregent.adapters import faults
-from pgregent.drill.writers import Writers
+from pgregent.common.adapters import faults
+from pgregent.operations.drill.writers import Writers
 from tests.rigs import timeouts
 from tests.rigs.cluster import sickness
 from tests.rigs.cluster.faults import HeldSession

@@ -8,7 +8,7 @@ from contextlib import ExitStack, contextmanager
 from pathlib import Path
 from tempfile import TemporaryDirectory
 
-from pgregent.drill.writers import Client, Pace, Writers
+from pgregent.operations.drill.writers import Client, Pace, Writers
 from tests.rigs.cluster.command import COMMAND, run_cli
 from tests.rigs.cluster.configured import PASSWORD
 from tests.rigs.cluster.pooler import HOST, Pooler

@@ -8,7 +8,7 @@ from contextlib import contextmanager
 
 from psycopg import sql
 
-from pgregent.utilities.postgresql_versions import Since
+from pgregent.common.utilities.postgresql_versions import Since
 from tests.rigs.cluster.nodes import execute
 from tests.rigs.cluster.plain import PlainServer
 from tests.rigs.ports import free_port

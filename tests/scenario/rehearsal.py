@@ -1,6 +1,6 @@
 """Promotes the standby cluster beside its working upstream, and makes it a standby again."""
 
-from pgregent.drill.writers import Writers
+from pgregent.operations.drill.writers import Writers
 from tests.scenario.consumers import TABLE
 from tests.scenario.gated import LocalGate
 from tests.scenario.system import System, say, wait_through_errors

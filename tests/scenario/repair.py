@@ -2,8 +2,8 @@
 
 from concurrent.futures import ThreadPoolExecutor
 
-from pgregent.adapters import faults
-from pgregent.postgres.storage.tablespaces import IN_REPAIR
+from pgregent.common.adapters import faults
+from pgregent.member.server.storage.tablespaces import IN_REPAIR
 from tests.rigs.waiting import until
 from tests.scenario.system import WITHIN_S, Cluster, System, say, wait_through_errors
 

@@ -11,8 +11,8 @@ from tempfile import TemporaryDirectory
 
 from psycopg.sql import as_string
 
-from pgregent.drill.writers import Client, Pace, Writers, create_table
-from pgregent.postgres.process import installation
+from pgregent.operations.drill.writers import Client, Pace, Writers, create_table
+from pgregent.postgres.programs import installation
 from tests.rigs.cluster.checkers import clones
 from tests.rigs.cluster.clone_journal import CloneJournal
 from tests.rigs.cluster.plain import reap

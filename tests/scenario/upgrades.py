@@ -7,8 +7,8 @@ import subprocess
 from collections.abc import Callable, Sequence
 from pathlib import Path
 
-from pgregent.adapters import faults
-from pgregent.postgres.process.installation import postgres_version
+from pgregent.common.adapters import faults
+from pgregent.postgres.programs.installation import postgres_version
 from tests.rigs.cluster import servers
 from tests.rigs.cluster.checkers.clones import FIRST_START
 from tests.rigs.cluster.command import COMMAND, clean_environment

@@ -4,7 +4,7 @@ from collections.abc import Generator
 from contextlib import contextmanager
 from dataclasses import replace
 
-from pgregent.drill.writers import Writers
+from pgregent.operations.drill.writers import Writers
 
 SLOWDOWN = 10
 

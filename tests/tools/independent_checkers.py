@@ -23,13 +23,13 @@ RUN_THE_PRODUCT = {
 """These files stand in for an agent, its adapters or a command."""
 ALLOWED = {
     # These set a cluster up, inject faults and fetch statuses.
-    "pgregent.adapters.faults",
-    "pgregent.postgres.process.installation",
+    "pgregent.common.adapters.faults",
+    "pgregent.postgres.programs.installation",
     "pgregent.postgres.connections.sql.hang_up",
-    "pgregent.api.client.fetch_statuses",
-    "pgregent.config.timers.timing_settings",
-    "pgregent.drill.writers.create_table",
-    "pgregent.up.cluster_dir",
+    "pgregent.member.api.client.fetch_statuses",
+    "pgregent.member.config.timers.timing_settings",
+    "pgregent.operations.drill.writers.create_table",
+    "pgregent.operations.client.cluster_dir",
 }
 ALLOWED_IN = {
     "rigs/sim/cluster.py": {"pgregent.core.routing.routes"},  # It simulates the entry point.

@@ -13,20 +13,20 @@ from pathlib import Path
 PROGRAMS = (
     "pgregent.daemon.main",
     "pgregent.entry.pgbouncer_resumer",
-    "pgregent.gate.main",
-    "pgregent.kubernetes.gate",
-    "pgregent.postgres.process.guard",
-    "pgregent.postgres.waiting_commits.suspension",
-    "pgregent.watchers.haproxy",
-    "pgregent.watchers.pgbouncer",
+    "pgregent.entry.gate.main",
+    "pgregent.setup.kubernetes.gate",
+    "pgregent.member.server.process.guard",
+    "pgregent.member.server.waiting_commits.suspension",
+    "pgregent.entry.watchers.haproxy",
+    "pgregent.entry.watchers.pgbouncer",
 )
 NOT_ON_THE_LOOP = {
     # An agent loads these before its loop begins.
-    "pgregent.adapters.dcs.zookeeper.sasl": ("puresasl.",),
-    "pgregent.agent.open_dcs": ("pgregent.adapters.dcs.",),
-    "pgregent.daemon.main": ("pgregent.migration.conversion.waiting",),
+    "pgregent.common.adapters.dcs.zookeeper.sasl": ("puresasl.",),
+    "pgregent.member.agent.open_dcs": ("pgregent.common.adapters.dcs.",),
+    "pgregent.daemon.main": ("pgregent.setup.conversion.waiting",),
     # Only commands look for a cluster by its file.
-    "pgregent.client.target": ("pgregent.config.client",),
+    "pgregent.operations.client.target": ("pgregent.member.config.client",),
 }
 """For a module, the beginnings of the names that it may import lazily all the same."""
 

@@ -5,14 +5,14 @@ from datetime import UTC, datetime
 import click
 
 from pgregent.cli.options import confirm
-from pgregent.client.agent_requests import ask_agent
-from pgregent.client.follow import Operation, require_commits
-from pgregent.client.members import require_member, require_register, state_message
-from pgregent.client.succession import longest_lease
-from pgregent.client.target import Target, poll_agents_or_fail
+from pgregent.common.messages.operations import PromoteWithLoss
+from pgregent.common.messages.status import LossStatus, MissingMember, WalEnd
 from pgregent.core.errors import Refused, Unavailable
-from pgregent.messages.operations import PromoteWithLoss
-from pgregent.messages.status import LossStatus, MissingMember, WalEnd
+from pgregent.operations.client.agent_requests import ask_agent
+from pgregent.operations.client.follow import Operation, require_commits
+from pgregent.operations.client.members import require_member, require_register, state_message
+from pgregent.operations.client.succession import longest_lease
+from pgregent.operations.client.target import Target, poll_agents_or_fail
 
 _TIMEOUT_S = 60.0
 """Seconds to wait for the promotion, in addition to the old primary's lease."""

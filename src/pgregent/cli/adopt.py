@@ -7,11 +7,11 @@ import click
 from pgregent.cli.help_text import Command
 from pgregent.cli.options import accept_change_option, failover_timeout_option
 from pgregent.core.errors import Refused
-lazy from pgregent.migration.adopt import adopt_host
-lazy from pgregent.migration.check import show_changes
-lazy from pgregent.migration.conversion.standalone import adopt_standalone
-lazy from pgregent.migration.release import release_host
-lazy from pgregent.migration.scope import check_patroni_dcs, load_member_config
+lazy from pgregent.setup.adoption.adopt import adopt_host
+lazy from pgregent.setup.adoption.check import show_changes
+lazy from pgregent.setup.adoption.scope import check_patroni_dcs, load_member_config
+lazy from pgregent.setup.conversion.standalone import adopt_standalone
+lazy from pgregent.setup.release import release_host
 
 
 @click.command(

@@ -11,19 +11,19 @@ import click
 from pgregent import __version__
 from pgregent.cli.help_text import Command
 from pgregent.cli.options import dir_option
+from pgregent.common.ports.time_limits import time_limit
+from pgregent.common.utilities.attempts import attempts
 from pgregent.core.errors import Refused, Unavailable
-from pgregent.ports.time_limits import time_limit
-from pgregent.utilities.attempts import attempts
-lazy from pgregent.agent import memory
-lazy from pgregent.api.client import fetch_statuses
-lazy from pgregent.client.replacement import check_replacement
-lazy from pgregent.client.target import Source, target_from
-lazy from pgregent.config.environment import forget_secrets
-lazy from pgregent.config.load import load
-lazy from pgregent.config.lockfile import lock_holder
 lazy from pgregent.daemon.container_init import fork_agents
-lazy from pgregent.up import processes
-lazy from pgregent.up.cluster_dir import open_cluster, resolve_dir
+lazy from pgregent.member.agent import memory
+lazy from pgregent.member.api.client import fetch_statuses
+lazy from pgregent.member.config.environment import forget_secrets
+lazy from pgregent.member.config.load import load
+lazy from pgregent.member.config.lockfile import lock_holder
+lazy from pgregent.operations.client import cluster_processes as processes
+lazy from pgregent.operations.client.cluster_dir import open_cluster, resolve_dir
+lazy from pgregent.operations.client.replacement import check_replacement
+lazy from pgregent.operations.client.target import Source, target_from
 
 _TIMEOUT_S = 45.0
 

@@ -4,7 +4,14 @@ from datetime import UTC, datetime
 
 import click
 
-from pgregent.backups.messages import (
+from pgregent.cli.help_text import Group
+from pgregent.cli.options import format_option, print_json, print_table
+from pgregent.cli.target import target_options
+from pgregent.common.messages.json_format import write_answer
+from pgregent.core.errors import Refused, Unavailable
+from pgregent.member.server.pgbackrest.decisions import usable
+from pgregent.member.server.pgbackrest.decisions.stanzas import StoredBackup
+from pgregent.operations.backups.messages import (
     TAKE_BACKUP,
     BackupJob,
     CancelBackupJob,
@@ -12,18 +19,11 @@ from pgregent.backups.messages import (
     ListBackups,
     VerifyBackup,
 )
-from pgregent.cli.help_text import Group
-from pgregent.cli.options import format_option, print_json, print_table
-from pgregent.cli.target import target_options
-from pgregent.client.members import require_member
-from pgregent.client.output import Steps, say, warn
-from pgregent.client.target import Target, poll_agents_or_fail
-from pgregent.core.errors import Refused, Unavailable
-from pgregent.jobs.follower import Follower
-from pgregent.jobs.messages import JobState
-from pgregent.messages.json_format import write_answer
-from pgregent.postgres.pgbackrest.decisions import usable
-from pgregent.postgres.pgbackrest.decisions.stanzas import StoredBackup
+from pgregent.operations.client.members import require_member
+from pgregent.operations.client.output import Steps, say, warn
+from pgregent.operations.client.target import Target, poll_agents_or_fail
+from pgregent.operations.jobs.follower import Follower
+from pgregent.operations.jobs.messages import JobState
 
 _COLUMNS = ("Backup", "Type", "Finished", "TL", "Database size", "Note")
 

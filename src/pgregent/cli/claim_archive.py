@@ -2,14 +2,14 @@
 
 import click
 
-from pgregent.backups.ownership.messages import ClaimArchive
 from pgregent.cli.help_text import Command
 from pgregent.cli.options import confirm, force_option
 from pgregent.cli.target import target_options
-from pgregent.client.agent_requests import ask_agent
-from pgregent.client.members import require_status
-from pgregent.client.target import Target, poll_agents_or_fail
 from pgregent.core.errors import Unavailable
+from pgregent.operations.backups.ownership.messages import ClaimArchive
+from pgregent.operations.client.agent_requests import ask_agent
+from pgregent.operations.client.members import require_status
+from pgregent.operations.client.target import Target, poll_agents_or_fail
 
 _CLAIM_S = 120.0
 

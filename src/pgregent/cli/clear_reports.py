@@ -8,12 +8,12 @@ import click
 from pgregent.cli.help_text import Command
 from pgregent.cli.options import confirm, force_option
 from pgregent.cli.target import target_options
-from pgregent.client.agent_requests import ask_agent
-from pgregent.client.output import warn
-from pgregent.client.target import Target, poll_agents_or_fail
 from pgregent.core.errors import Refused, Unavailable
-from pgregent.loss_reports.messages import ShareIncidents
-from pgregent.postgres.saved.incidents import Incident
+from pgregent.member.loss_reports.messages import ShareIncidents
+from pgregent.member.server.saved.incidents import Incident
+from pgregent.operations.client.agent_requests import ask_agent
+from pgregent.operations.client.output import warn
+from pgregent.operations.client.target import Target, poll_agents_or_fail
 
 
 @click.command(

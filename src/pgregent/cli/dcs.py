@@ -2,20 +2,24 @@
 
 import click
 
-from pgregent.api.client import Statuses
 from pgregent.cli.help_text import Group
 from pgregent.cli.options import confirm, force_option
 from pgregent.cli.target import target_options
-from pgregent.client.lost_register import PrimarySearch, describe_refusals, recreate_register
-from pgregent.client.members import require_member, require_register
-from pgregent.client.output import Steps
-from pgregent.client.succession import Succession, longest_lease
-from pgregent.client.target import Target, poll_agents_or_fail
+from pgregent.common.messages.status import Status
 from pgregent.core.errors import Refused, Unavailable
 from pgregent.core.quorum import satisfies_all
-from pgregent.messages.status import Status
-lazy from pgregent.hosts.dcs_rebuild import Ensemble
-lazy from pgregent.hosts.step import Step
+from pgregent.member.api.client import Statuses
+from pgregent.operations.client.lost_register import (
+    PrimarySearch,
+    describe_refusals,
+    recreate_register,
+)
+from pgregent.operations.client.members import require_member, require_register
+from pgregent.operations.client.output import Steps
+from pgregent.operations.client.succession import Succession, longest_lease
+from pgregent.operations.client.target import Target, poll_agents_or_fail
+lazy from pgregent.setup.hosts.dcs_rebuild import Ensemble
+lazy from pgregent.setup.hosts.step import Step
 
 
 @click.group("dcs", cls=Group)

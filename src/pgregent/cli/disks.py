@@ -2,14 +2,10 @@
 
 import click
 
-from pgregent.api.client import Statuses
 from pgregent.cli.help_text import Command
 from pgregent.cli.options import confirm, force_option
 from pgregent.cli.target import target_options
-from pgregent.client.agent_requests import ask_agent
-from pgregent.client.follow import remaining_problem
-from pgregent.client.members import find_member, require_member, require_status, verdict_lines
-from pgregent.client.target import Target, poll_agents_or_fail
+from pgregent.common.messages.operations import AcceptStorage, ReinitializeMember, TrustDisks
 from pgregent.core.errors import Refused, Unavailable
 from pgregent.core.storage.trust import DISPUTABLE
 from pgregent.core.types.problem_kinds import (
@@ -18,7 +14,16 @@ from pgregent.core.types.problem_kinds import (
     STORAGE_MISSING,
     TABLESPACE_STALLED,
 )
-from pgregent.messages.operations import AcceptStorage, ReinitializeMember, TrustDisks
+from pgregent.member.api.client import Statuses
+from pgregent.operations.client.agent_requests import ask_agent
+from pgregent.operations.client.follow import remaining_problem
+from pgregent.operations.client.members import (
+    find_member,
+    require_member,
+    require_status,
+    verdict_lines,
+)
+from pgregent.operations.client.target import Target, poll_agents_or_fail
 
 _SHOWN = (*DISPUTABLE, TABLESPACE_STALLED, STALE_TABLESPACE)
 _ACCEPT_S = 60.0

@@ -9,13 +9,10 @@ from typing import Any
 
 import click
 
-from pgregent.api.client import fetch_statuses
 from pgregent.cli.help_text import Command
 from pgregent.cli.options import format_option, print_json
 from pgregent.cli.target import target_options
-from pgregent.client.health import headline
-from pgregent.client.target import Target
-from pgregent.config.closest_name import did_you_mean
+from pgregent.common.periodic.status import WorkStatus
 from pgregent.core.errors import Refused, Unavailable
 from pgregent.core.reports.finding_kinds import (
     CRITICAL,
@@ -25,10 +22,13 @@ from pgregent.core.reports.finding_kinds import (
     UNKNOWN,
     WARNING,
 )
-from pgregent.doctor.examine import examine
-from pgregent.doctor.report import Report, build_report
-from pgregent.health.findings import format_list
-from pgregent.periodic.status import WorkStatus
+from pgregent.member.api.client import fetch_statuses
+from pgregent.member.config.closest_name import did_you_mean
+from pgregent.member.health.findings import format_list
+from pgregent.operations.client.health import headline
+from pgregent.operations.client.target import Target
+from pgregent.operations.doctor.examine import examine
+from pgregent.operations.doctor.report import Report, build_report
 
 EXIT_CODES = {OK: 0, WARNING: 1, CRITICAL: 2, UNKNOWN: 3}
 

@@ -14,18 +14,23 @@ lazy from rich.text import Text
 from pgregent.cli.help_text import Command
 from pgregent.cli.options import print_table
 from pgregent.cli.target import target_options
-from pgregent.client.target import Target, poll_agents
 from pgregent.core.errors import Refused
-from pgregent.drill.faults import FAULTS
-lazy from pgregent.drill.cluster import check
-lazy from pgregent.drill.page import page
-lazy from pgregent.drill.report import Report, as_json, count_rows, read_previous
-lazy from pgregent.drill.report import report as make_report
-lazy from pgregent.drill.rounds import Round
-lazy from pgregent.drill.run import INTERRUPTED, Drill, run
-lazy from pgregent.drill.summary import NOT_SYNCHRONOUS, headline, record_summary, row_summary
-lazy from pgregent.drill.table import APPLICATION
-lazy from pgregent.up.cluster_dir import write_file
+from pgregent.operations.client.target import Target, poll_agents
+from pgregent.operations.drill.faults import FAULTS
+lazy from pgregent.operations.client.cluster_dir import write_file
+lazy from pgregent.operations.drill.cluster import check
+lazy from pgregent.operations.drill.page import page
+lazy from pgregent.operations.drill.report import Report, as_json, count_rows, read_previous
+lazy from pgregent.operations.drill.report import report as make_report
+lazy from pgregent.operations.drill.rounds import Round
+lazy from pgregent.operations.drill.run import INTERRUPTED, Drill, run
+lazy from pgregent.operations.drill.summary import (
+    NOT_SYNCHRONOUS,
+    headline,
+    record_summary,
+    row_summary,
+)
+lazy from pgregent.operations.drill.table import APPLICATION
 
 _EXIT_NOT_HEALTHY = 1
 _EXIT_LOST = 3

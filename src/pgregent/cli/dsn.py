@@ -6,19 +6,19 @@ from pathlib import Path
 
 import click
 
-from pgregent.api.client import Statuses
 from pgregent.cli.help_text import Command
 from pgregent.cli.target import cluster_argument, role_option, target_options
-from pgregent.client.members import has_role
-from pgregent.client.target import Target, poll_agents_or_fail
-from pgregent.config.connection_strings import (
+from pgregent.core.errors import Refused
+from pgregent.member.api.client import Statuses
+from pgregent.member.config.connection_strings import (
     DRIVERS,
     TAKE_PASSFILE,
     Destination,
     connection_string,
 )
-from pgregent.core.errors import Refused
-lazy from pgregent.hosts.services import CA, MANIFEST, READ_ONLY_PORT, READ_WRITE_PORT
+from pgregent.operations.client.members import has_role
+from pgregent.operations.client.target import Target, poll_agents_or_fail
+lazy from pgregent.setup.hosts.services import CA, MANIFEST, READ_ONLY_PORT, READ_WRITE_PORT
 
 
 @click.command(

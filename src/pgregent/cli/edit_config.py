@@ -13,8 +13,9 @@ from pgregent.cli.help_text import Command
 from pgregent.cli.options import confirm, force_option
 from pgregent.cli.target import cluster_argument, target_options
 from pgregent.cli.terminal import echo_data
-from pgregent.client.added_hba import require_hba_addable
-from pgregent.client.dynamic_config import (
+from pgregent.core.errors import Refused
+from pgregent.operations.client.added_hba import require_hba_addable
+from pgregent.operations.client.dynamic_config import (
     STORE_S,
     as_patch,
     difference,
@@ -24,11 +25,10 @@ from pgregent.client.dynamic_config import (
     stored_warnings,
     unapplied_warnings,
 )
-from pgregent.client.output import as_yaml
-from pgregent.client.target import Target
-from pgregent.core.errors import Refused
-lazy from pgregent.agent.dynamic_config import merge_patch
-lazy from pgregent.config.yaml_document import parse_value, parse_yaml
+from pgregent.operations.client.output import as_yaml
+from pgregent.operations.client.target import Target
+lazy from pgregent.member.agent.dynamic_config import merge_patch
+lazy from pgregent.member.config.yaml_document import parse_value, parse_yaml
 
 
 @click.command(

@@ -5,9 +5,9 @@ import click
 from pgregent.cli.help_text import Command
 from pgregent.cli.options import confirm, force_option
 from pgregent.cli.target import target_options
-from pgregent.client.output import listed
-from pgregent.client.target import Target
-lazy from pgregent.comparison.equalize import carry_out, make_plan, report_rest
+from pgregent.operations.client.output import listed
+from pgregent.operations.client.target import Target
+lazy from pgregent.operations.comparison.equalize import carry_out, make_plan, report_rest
 
 
 @click.command(

@@ -2,14 +2,14 @@
 
 import click
 
-from pgregent.api.client import Statuses
 from pgregent.cli.help_text import Command
 from pgregent.cli.options import confirm, force_option
 from pgregent.cli.target import role_option, target_options
-from pgregent.client.members import select_members
-from pgregent.client.rest import send
-from pgregent.client.target import Target, poll_agents_or_fail
 from pgregent.core.errors import Refused, Unavailable
+from pgregent.member.api.client import Statuses
+from pgregent.operations.client.members import select_members
+from pgregent.operations.client.rest import send
+from pgregent.operations.client.target import Target, poll_agents_or_fail
 
 
 @click.command(

@@ -11,10 +11,10 @@ from click.core import ParameterSource
 from pgregent.cli.help_text import Command
 from pgregent.cli.values import HOLD_TIMEOUT
 from pgregent.core.errors import Refused
-lazy from pgregent.gate.main import GateOptions, run_gate
-lazy from pgregent.hosts import gate_service
-lazy from pgregent.up import gate as gate_of_up
-lazy from pgregent.up.cluster_dir import open_cluster
+lazy from pgregent.entry.gate.main import GateOptions, run_gate
+lazy from pgregent.operations.client.cluster_dir import open_cluster
+lazy from pgregent.setup.hosts import gate_service
+lazy from pgregent.setup.up import gate as gate_of_up
 
 _FILE = click.Path(path_type=Path)
 _HOST = r"(?P<host>\[[0-9a-fA-F:.]+\]|[\w-]{1,63}(?:\.[\w-]{1,63})*\.?)"

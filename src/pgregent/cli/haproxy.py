@@ -9,13 +9,13 @@ from pgregent.cli.help_text import Group
 from pgregent.cli.member_files import files_argument, output_option, port_option, write_output
 from pgregent.cli.values import HOLD_TIMEOUT
 from pgregent.core.errors import Refused
-lazy from pgregent.api.tls import client_context
-lazy from pgregent.config.downtime import common_hold_timeout
 lazy from pgregent.core.types.settings import site_key
 lazy from pgregent.entry.haproxy import Entry, render
-lazy from pgregent.hosts.haproxy import agents_tls, nodes_of
-lazy from pgregent.hosts.member_files import load_members, watcher_keys
-lazy from pgregent.watchers.haproxy import run_watch
+lazy from pgregent.entry.watchers.haproxy import run_watch
+lazy from pgregent.member.api.tls import client_context
+lazy from pgregent.member.config.downtime import common_hold_timeout
+lazy from pgregent.setup.hosts.haproxy import agents_tls, nodes_of
+lazy from pgregent.setup.hosts.member_files import load_members, watcher_keys
 
 _socket_option = click.option(
     "--socket",

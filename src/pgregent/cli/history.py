@@ -8,18 +8,18 @@ from typing import Any
 
 import click
 
-from pgregent.api.client import Statuses
-from pgregent.api.event_client import fetch_events, fetch_stalls
 from pgregent.cli.help_text import Command
 from pgregent.cli.options import FORMATS, format_option, print_rows, print_table
 from pgregent.cli.target import cluster_argument, target_options
-from pgregent.client.output import warn
-from pgregent.client.target import Target, poll_agents_or_fail
-from pgregent.history.decisions.entries import Entry, entries
-from pgregent.messages.events import Event
-from pgregent.messages.status import HistoryEntry
-from pgregent.stalls.decisions.absences import REBOOTED, RESTARTED, RESUMED, returns
-from pgregent.stalls.decisions.record import Summary
+from pgregent.common.messages.events import Event
+from pgregent.common.messages.status import HistoryEntry
+from pgregent.member.api.client import Statuses
+from pgregent.member.api.event_client import fetch_events, fetch_stalls
+from pgregent.member.history.decisions.entries import Entry, entries
+from pgregent.member.stalls.decisions.absences import REBOOTED, RESTARTED, RESUMED, returns
+from pgregent.member.stalls.decisions.record import Summary
+from pgregent.operations.client.output import warn
+from pgregent.operations.client.target import Target, poll_agents_or_fail
 
 COLUMNS = ("TL", "LSN", "Reason", "Timestamp", "New Leader", "Term")
 OLD_LEADER = "Old Leader Gone"

@@ -7,7 +7,7 @@ import click
 
 from pgregent.cli.help_text import Command
 from pgregent.cli.options import failover_timeout_option, keep_option, wal_segment_size_option
-lazy from pgregent.hosts import cluster_checks, cluster_file, folders, second_site, sites
+lazy from pgregent.setup.hosts import cluster_checks, cluster_file, folders, second_site, sites
 
 
 @click.command(

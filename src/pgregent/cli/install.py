@@ -8,11 +8,11 @@ import click
 from pgregent.cli.help_text import Command
 from pgregent.cli.options import accept_change_option, confirm, force_option, keep_option
 from pgregent.core.errors import Refused, Unavailable
-lazy from pgregent.client.dynamic_config import find_unapplied, format_unapplied
-lazy from pgregent.client.target import Source, target_from
-lazy from pgregent.hosts.steps import check_result, plan
-lazy from pgregent.migration.conversion import installation
-lazy from pgregent.migration.second_site.link import plan_link
+lazy from pgregent.operations.client.dynamic_config import find_unapplied, format_unapplied
+lazy from pgregent.operations.client.target import Source, target_from
+lazy from pgregent.setup.conversion import installation
+lazy from pgregent.setup.hosts.steps import check_result, plan
+lazy from pgregent.setup.second_site.link import plan_link
 
 
 @click.command(

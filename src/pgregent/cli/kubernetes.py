@@ -9,18 +9,18 @@ import click
 from pgregent.cli.help_text import Group
 from pgregent.cli.values import HOLD_TIMEOUT, VOLUME_SIZE, duration
 from pgregent.core.errors import Refused
-from pgregent.kubernetes.credentials import Credentials
+from pgregent.setup.kubernetes.credentials import Credentials
 lazy from pgregent.cli.backup import take_backup, test_backup
 lazy from pgregent.cli.edit_config import read_mapping
-lazy from pgregent.kubernetes import access, protection, volumes
-lazy from pgregent.kubernetes.api_server import ApiServer
-lazy from pgregent.kubernetes.chart_values import parse_image_change, read_values
-lazy from pgregent.kubernetes.gate import run_gate
-lazy from pgregent.kubernetes.image_check.check import require_fitting_image
-lazy from pgregent.kubernetes.node_site import read_site, save_site
-lazy from pgregent.kubernetes.release import Members, Release, check_user
-lazy from pgregent.kubernetes.stateful_set import keep_immutable_fields
-lazy from pgregent.kubernetes.update import update_release
+lazy from pgregent.setup.kubernetes import access, protection, volumes
+lazy from pgregent.setup.kubernetes.api_server import ApiServer
+lazy from pgregent.setup.kubernetes.chart_values import parse_image_change, read_values
+lazy from pgregent.setup.kubernetes.gate import run_gate
+lazy from pgregent.setup.kubernetes.image_check.check import require_fitting_image
+lazy from pgregent.setup.kubernetes.node_site import read_site, save_site
+lazy from pgregent.setup.kubernetes.release import Members, Release, check_user
+lazy from pgregent.setup.kubernetes.stateful_set import keep_immutable_fields
+lazy from pgregent.setup.kubernetes.update import update_release
 
 _CREDENTIALS = "/etc/pgregent-client"
 _WAIT_S = 300.0

@@ -6,16 +6,16 @@ from typing import Any
 
 import click
 
-from pgregent.api.client import TIMEOUT_S, Statuses
 from pgregent.cli.help_text import Command
 from pgregent.cli.options import FORMATS, format_option, print_rows, print_table, watch_options
 from pgregent.cli.target import cluster_argument, target_options
-from pgregent.client.health import fact_lines, headline, health_of, newest_checks
-from pgregent.client.members import age_note, find_member, verdict_lines
-from pgregent.client.target import Target, check_dcs, poll_agents
-from pgregent.messages.patroni import ScheduledRestartDocument, ScheduledSwitchoverDocument
-from pgregent.messages.status import MemberStatus
-from pgregent.up.cluster_dir import HOST
+from pgregent.common.messages.patroni import ScheduledRestartDocument, ScheduledSwitchoverDocument
+from pgregent.common.messages.status import MemberStatus
+from pgregent.member.api.client import TIMEOUT_S, Statuses
+from pgregent.operations.client.cluster_dir import HOST
+from pgregent.operations.client.health import fact_lines, headline, health_of, newest_checks
+from pgregent.operations.client.members import age_note, find_member, verdict_lines
+from pgregent.operations.client.target import Target, check_dcs, poll_agents
 
 Rows = Sequence[dict[str, Any]]
 

@@ -15,11 +15,11 @@ lazy from click.shell_completion import CompletionItem
 
 from pgregent import __version__
 from pgregent.cli.terminal import Program
-from pgregent.config.closest_name import did_you_mean
+from pgregent.common.manual.references import ROUTE, folder
+from pgregent.common.ports.time_limits import timeout_factor
 from pgregent.core.errors import Refused, Unavailable
-from pgregent.manual.references import ROUTE, folder
-from pgregent.ports.time_limits import timeout_factor
-lazy from pgregent.report.runtime import runtime_versions
+from pgregent.member.config.closest_name import did_you_mean
+lazy from pgregent.operations.report.runtime import runtime_versions
 
 Entries = Mapping[str, tuple[str, str]]
 """Each command's module and function (by default `command`), and its summary. A test compares the

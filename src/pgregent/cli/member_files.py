@@ -6,7 +6,7 @@ from typing import Any
 import click
 
 from pgregent.core.errors import Refused
-lazy from pgregent.up.cluster_dir import write_file
+lazy from pgregent.operations.client.cluster_dir import write_file
 
 files_argument = click.argument(
     "files",

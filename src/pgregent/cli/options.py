@@ -10,7 +10,7 @@ lazy from rich.cells import cell_len
 
 from pgregent.cli.terminal import as_printed, echo_data
 from pgregent.cli.values import FAILOVER_TIMEOUT, WAL_SEGMENT_SIZE, duration
-from pgregent.client.output import as_yaml
+from pgregent.operations.client.output import as_yaml
 
 FORMATS = ("pretty", "json", "yaml", "yml", "tsv")
 

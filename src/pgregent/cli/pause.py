@@ -4,12 +4,12 @@ import click
 
 from pgregent.cli.help_text import Command
 from pgregent.cli.target import cluster_argument, target_options
-from pgregent.client.dynamic_config import read_stored, store_config
-from pgregent.client.follow import polls
-from pgregent.client.output import warn
-from pgregent.client.target import Target
+from pgregent.common.ports.time_limits import time_limit
 from pgregent.core.errors import Refused, Unavailable
-from pgregent.ports.time_limits import time_limit
+from pgregent.operations.client.dynamic_config import read_stored, store_config
+from pgregent.operations.client.follow import polls
+from pgregent.operations.client.output import warn
+from pgregent.operations.client.target import Target
 
 _WAIT_S = 15.0
 _LOOK_S = 3.0

@@ -10,11 +10,11 @@ import click
 from pgregent.cli.help_text import Group
 from pgregent.cli.member_files import files_argument, output_option, port_option, write_output
 from pgregent.core.errors import Refused
-lazy from pgregent.api.tls import client_context
-lazy from pgregent.config.downtime import common_hold_timeout
 lazy from pgregent.entry.pgbouncer import Pooler, render
-lazy from pgregent.hosts.member_files import load_members, watcher_keys
-lazy from pgregent.watchers.pgbouncer import run_watch
+lazy from pgregent.entry.watchers.pgbouncer import run_watch
+lazy from pgregent.member.api.tls import client_context
+lazy from pgregent.member.config.downtime import common_hold_timeout
+lazy from pgregent.setup.hosts.member_files import load_members, watcher_keys
 
 _HOST = r"[\w.:-]+"
 _ABSOLUTE = r"/.*(?<!\s)", "an absolute path"

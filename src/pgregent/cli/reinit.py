@@ -5,14 +5,14 @@ import click
 from pgregent.cli.help_text import Command
 from pgregent.cli.options import confirm, force_option
 from pgregent.cli.target import target_options
-from pgregent.client.agent_requests import ask_agent
-from pgregent.client.follow import Operation
-from pgregent.client.members import require_status, select_members
-from pgregent.client.outcomes import incarnation_of, rebuild_outcome
-from pgregent.client.target import Target, poll_agents_or_fail
+from pgregent.common.messages.operations import ReinitializeMember
+from pgregent.common.messages.situation import Situation
 from pgregent.core.errors import Refused
-from pgregent.messages.operations import ReinitializeMember
-from pgregent.messages.situation import Situation
+from pgregent.operations.client.agent_requests import ask_agent
+from pgregent.operations.client.follow import Operation
+from pgregent.operations.client.members import require_status, select_members
+from pgregent.operations.client.outcomes import incarnation_of, rebuild_outcome
+from pgregent.operations.client.target import Target, poll_agents_or_fail
 
 _TIMEOUT_S = 7 * 86400.0
 """Seconds to wait for a clone: a large database on a slow disk takes days."""

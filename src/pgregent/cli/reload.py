@@ -5,12 +5,12 @@ import click
 from pgregent.cli.help_text import Command
 from pgregent.cli.options import confirm, force_option
 from pgregent.cli.target import role_option, target_options
-from pgregent.client.agent_requests import ask_agent
-from pgregent.client.dynamic_config import find_unapplied, format_unapplied
-from pgregent.client.members import select_members
-from pgregent.client.target import Target, poll_agents_or_fail
+from pgregent.common.messages.configuration import ReloadFile
 from pgregent.core.errors import Refused, Unavailable
-from pgregent.messages.configuration import ReloadFile
+from pgregent.operations.client.agent_requests import ask_agent
+from pgregent.operations.client.dynamic_config import find_unapplied, format_unapplied
+from pgregent.operations.client.members import select_members
+from pgregent.operations.client.target import Target, poll_agents_or_fail
 
 _TIMEOUT_S = 30.0
 """Seconds to wait for the agent, which validates the parameters with PostgreSQL."""

@@ -7,20 +7,20 @@ import click
 from pgregent.cli.help_text import Command
 from pgregent.cli.options import confirm, force_option
 from pgregent.cli.target import target_options
-from pgregent.client.agent_requests import ask_agent
-from pgregent.client.dynamic_config import read_stored, store_config
-from pgregent.client.follow import Operation
-from pgregent.client.members import find_member, state_message
-from pgregent.client.output import warn
-from pgregent.client.target import Target, poll_agents_or_fail
-from pgregent.config import strict_mode
+from pgregent.common.messages.operations import RemoveMember
+from pgregent.common.messages.status import Status
 from pgregent.core.errors import Refused, Unavailable
 from pgregent.core.reports.verdict import RELEASE_COMMAND
-from pgregent.messages.operations import RemoveMember
-from pgregent.messages.status import Status
-lazy from pgregent.config.load import parse_stored
-lazy from pgregent.config.sections.slots import ANY, ignored_names, physical_slots
-lazy from pgregent.postgres.server_config import member_slot_name
+from pgregent.member.config import strict_mode
+from pgregent.operations.client.agent_requests import ask_agent
+from pgregent.operations.client.dynamic_config import read_stored, store_config
+from pgregent.operations.client.follow import Operation
+from pgregent.operations.client.members import find_member, state_message
+from pgregent.operations.client.output import warn
+from pgregent.operations.client.target import Target, poll_agents_or_fail
+lazy from pgregent.member.config.load import parse_stored
+lazy from pgregent.member.config.sections.slots import ANY, ignored_names, physical_slots
+lazy from pgregent.member.server.server_config import member_slot_name
 
 _TIMEOUT_S = 30.0
 

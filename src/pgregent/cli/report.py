@@ -16,16 +16,16 @@ from pgregent.cli.history import print_history
 from pgregent.cli.options import dir_option
 from pgregent.cli.target import config_option
 from pgregent.cli.why import explanation_lines
-from pgregent.client.output import listed, warn
+from pgregent.common.messages.report import ReadMember
+from pgregent.common.utilities.durations import parse_duration
+from pgregent.common.utilities.typed_times import parse_time
 from pgregent.core.errors import Refused, Unavailable
-from pgregent.doctor.report import build_report
-from pgregent.messages.report import ReadMember
-from pgregent.report import archive
-from pgregent.report.collect import Collected, collect
-from pgregent.report.contents import Contents, file_name
-from pgregent.report.place import find_place
-from pgregent.utilities.durations import parse_duration
-from pgregent.utilities.typed_times import parse_time
+from pgregent.operations.client.output import listed, warn
+from pgregent.operations.doctor.report import build_report
+from pgregent.operations.report import archive
+from pgregent.operations.report.collect import Collected, collect
+from pgregent.operations.report.contents import Contents, file_name
+from pgregent.operations.report.place import find_place
 
 
 @click.command(

@@ -14,14 +14,14 @@ from pgregent.cli.schedule import (
 )
 from pgregent.cli.target import role_option, target_options
 from pgregent.cli.values import duration
-from pgregent.client.members import select_members, with_roles
-from pgregent.client.output import warn
-from pgregent.client.running_work import warn_of_running_work
-from pgregent.client.target import Target, poll_agents_or_fail
-from pgregent.config.types import version_number
+from pgregent.common.messages.status import Status
 from pgregent.core.errors import Refused
-from pgregent.messages.status import Status
-from pgregent.rolling.restart import Pending, fetch_pending_restart, restart_members
+from pgregent.member.config.types import version_number
+from pgregent.operations.client.members import select_members, with_roles
+from pgregent.operations.client.output import warn
+from pgregent.operations.client.running_work import warn_of_running_work
+from pgregent.operations.client.target import Target, poll_agents_or_fail
+from pgregent.operations.rolling.restart import Pending, fetch_pending_restart, restart_members
 
 
 @click.command(

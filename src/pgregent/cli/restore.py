@@ -4,15 +4,15 @@ from typing import Any
 
 import click
 
-from pgregent.backups.restore.client import Restore, choose_member, standbys_to_prefer
-from pgregent.backups.restore.request import RestoreRequest
 from pgregent.cli import restore_report
 from pgregent.cli.help_text import Command
 from pgregent.cli.options import confirm, force_option
 from pgregent.cli.target import target_options
-from pgregent.client.target import Target, poll_agents_or_fail
 from pgregent.core.errors import Refused, Unavailable
 from pgregent.core.reasons import code_of
+from pgregent.operations.backups.restore.client import Restore, choose_member, standbys_to_prefer
+from pgregent.operations.backups.restore.request import RestoreRequest
+from pgregent.operations.client.target import Target, poll_agents_or_fail
 lazy from pgregent.cli import restore_copy
 
 

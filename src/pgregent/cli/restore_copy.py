@@ -7,19 +7,19 @@ import signal
 from contextlib import suppress
 from pathlib import Path
 
-from pgregent.agent.settings import build_server_config
-from pgregent.backups.restore import local_copy
-from pgregent.backups.restore.client import Restore
-from pgregent.backups.restore.request import RestoreRequest
-from pgregent.client.output import Steps, say, warn
-from pgregent.client.target import Target, poll_agents
-from pgregent.config.load import load, parse_stored
+from pgregent.common.utilities.atomic_files import file_errors
+from pgregent.common.utilities.wal_names import format_lsn
 from pgregent.core.errors import Refused
-from pgregent.postgres.datadir.dynamic_copy import COPY_FILE
-from pgregent.postgres.process import upgraded_bin_dir
-from pgregent.postgres.server_config import ServerConfig
-from pgregent.utilities.atomic_files import file_errors
-from pgregent.utilities.wal_names import format_lsn
+from pgregent.member.agent.settings import build_server_config
+from pgregent.member.config.load import load, parse_stored
+from pgregent.member.server.datadir.dynamic_copy import COPY_FILE
+from pgregent.member.server.process import upgraded_bin_dir
+from pgregent.member.server.server_config import ServerConfig
+from pgregent.operations.backups.restore import local_copy
+from pgregent.operations.backups.restore.client import Restore
+from pgregent.operations.backups.restore.request import RestoreRequest
+from pgregent.operations.client.output import Steps, say, warn
+from pgregent.operations.client.target import Target, poll_agents
 
 
 def run(

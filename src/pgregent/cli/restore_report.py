@@ -4,11 +4,11 @@ from collections.abc import Mapping
 
 import click
 
-from pgregent.api.client import Statuses
-from pgregent.backups.restore.messages import PreparedData, RestorePlan, UndoPlan
-from pgregent.backups.restore.request import RestoreRequest
-from pgregent.client.output import listed
-from pgregent.messages.register import RegisterDocument
+from pgregent.common.messages.register import RegisterDocument
+from pgregent.member.api.client import Statuses
+from pgregent.operations.backups.restore.messages import PreparedData, RestorePlan, UndoPlan
+from pgregent.operations.backups.restore.request import RestoreRequest
+from pgregent.operations.client.output import listed
 
 
 def print_plan(

@@ -6,15 +6,19 @@ from typing import Any
 
 import click
 
-from pgregent.api.client import Statuses
 from pgregent.cli.options import confirm
-from pgregent.client.agent_requests import ask_agent
-from pgregent.client.members import require_status, with_roles
-from pgregent.client.target import Target
+from pgregent.common.messages.operations import (
+    PlannedSwitchover,
+    ScheduleRestart,
+    ScheduleSwitchover,
+)
+from pgregent.common.messages.situation import Situation
+from pgregent.common.utilities.typed_times import parse_time
 from pgregent.core.errors import Refused
-from pgregent.messages.operations import PlannedSwitchover, ScheduleRestart, ScheduleSwitchover
-from pgregent.messages.situation import Situation
-from pgregent.utilities.typed_times import parse_time
+from pgregent.member.api.client import Statuses
+from pgregent.operations.client.agent_requests import ask_agent
+from pgregent.operations.client.members import require_status, with_roles
+from pgregent.operations.client.target import Target
 
 
 def scheduled_option(action: str) -> Any:

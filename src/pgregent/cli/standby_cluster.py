@@ -2,20 +2,20 @@
 
 import click
 
-from pgregent.api.client import Statuses
 from pgregent.cli.help_text import Command
 from pgregent.cli.options import confirm, force_option
 from pgregent.cli.target import cluster_argument, target_options
-from pgregent.client.dynamic_config import read_stored
-from pgregent.client.health import fact_lines, health_of, newest_checks
-from pgregent.client.output import warn
-from pgregent.client.target import Target, poll_agents_or_fail
+from pgregent.common.messages.operations import PromotionKind
 from pgregent.core.errors import Refused, Unavailable
 from pgregent.core.types.problem_kinds import REPLACED
 from pgregent.core.types.register import REHEARSAL, REPLACEMENT
-from pgregent.messages.operations import PromotionKind
-from pgregent.standby_cluster import promotion, rehearsal
-lazy from pgregent.config.sections.standby_cluster import has_port
+from pgregent.member.api.client import Statuses
+from pgregent.operations.client.dynamic_config import read_stored
+from pgregent.operations.client.health import fact_lines, health_of, newest_checks
+from pgregent.operations.client.output import warn
+from pgregent.operations.client.target import Target, poll_agents_or_fail
+from pgregent.operations.standby_cluster import promotion, rehearsal
+lazy from pgregent.member.config.sections.standby_cluster import has_port
 
 
 @click.command(

@@ -5,19 +5,19 @@ import click
 from pgregent.cli.help_text import Command
 from pgregent.cli.options import confirm, force_option
 from pgregent.cli.target import cluster_argument, target_options
-from pgregent.client.output import listed, say, warn
-from pgregent.client.target import Target
 from pgregent.core.errors import Refused
-from pgregent.standby_cluster.switch.check import find_obstacles
-from pgregent.standby_cluster.switch.decisions.obstacles import ACCEPTABLE, LOGICAL_SLOTS
-from pgregent.standby_cluster.switch.decisions.steps import (
+from pgregent.operations.client.output import listed, say, warn
+from pgregent.operations.client.target import Target
+from pgregent.operations.standby_cluster.switch.check import find_obstacles
+from pgregent.operations.standby_cluster.switch.decisions.obstacles import ACCEPTABLE, LOGICAL_SLOTS
+from pgregent.operations.standby_cluster.switch.decisions.steps import (
     CANCEL,
     Step,
     next_cancelling_step,
     upstream_accepts_writes,
 )
-from pgregent.standby_cluster.switch.procedure import Switch
-from pgregent.standby_cluster.switch.survey import Sites, Survey
+from pgregent.operations.standby_cluster.switch.procedure import Switch
+from pgregent.operations.standby_cluster.switch.survey import Sites, Survey
 
 _STOP_IT = """\
 The upstream has no agents, so stop it yourself now, cleanly and permanently:

@@ -2,7 +2,6 @@
 
 import click
 
-from pgregent.api.client import Statuses
 from pgregent.cli.help_text import Command
 from pgregent.cli.options import confirm, force_option
 from pgregent.cli.schedule import (
@@ -12,15 +11,24 @@ from pgregent.cli.schedule import (
     terminate_option,
 )
 from pgregent.cli.target import cluster_argument, target_options
-from pgregent.client.members import find_member, require_member
-from pgregent.client.output import Steps, warn
-from pgregent.client.running_work import warn_of_running_work
-from pgregent.client.switchover import is_asynchronous_election, switch_over, wait_for_election
-from pgregent.client.target import Target, poll_agents_or_fail
-from pgregent.client.unlogged import endangered_tables, primary_checks_losses, require_no_loss
-from pgregent.comparison.client import warn_of_differences
 from pgregent.core.errors import Refused, Unavailable
 from pgregent.core.reasons import UNLOGGED_REMEDY
+from pgregent.member.api.client import Statuses
+from pgregent.operations.client.members import find_member, require_member
+from pgregent.operations.client.output import Steps, warn
+from pgregent.operations.client.running_work import warn_of_running_work
+from pgregent.operations.client.switchover import (
+    is_asynchronous_election,
+    switch_over,
+    wait_for_election,
+)
+from pgregent.operations.client.target import Target, poll_agents_or_fail
+from pgregent.operations.client.unlogged import (
+    endangered_tables,
+    primary_checks_losses,
+    require_no_loss,
+)
+from pgregent.operations.comparison.client import warn_of_differences
 lazy from pgregent.cli.accept_loss import accept_loss as make_primary
 
 _empty_option = click.option(

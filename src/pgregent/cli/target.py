@@ -8,10 +8,10 @@ import click
 
 from pgregent.cli.options import dir_option
 from pgregent.cli.terminal import prefer_agents
-from pgregent.client.find_manual import find_manual
-from pgregent.client.target import Source, Target, find_target, target_from
-from pgregent.client.variables import CONFIG_VARIABLE
 from pgregent.core.errors import Refused
+from pgregent.operations.client.find_manual import find_manual
+from pgregent.operations.client.target import Source, Target, find_target, target_from
+from pgregent.operations.client.variables import CONFIG_VARIABLE
 
 config_option = click.option(
     "-c",

@@ -10,7 +10,7 @@ from typing import Any, TextIO, cast
 import click
 
 from pgregent.cli.help_text import Command
-from pgregent.manual.references import with_addresses
+from pgregent.common.manual.references import with_addresses
 
 _FRESH_S = 10.0
 """Seconds for which a command that keeps running, such as `top`, names the same agent."""

@@ -12,19 +12,19 @@ from rich.live import Live
 from rich.table import Table
 from rich.text import Text
 
-from pgregent.api.client import Statuses
-from pgregent.api.event_client import fetch_events
 from pgregent.cli.help_text import Command
 from pgregent.cli.list import member_rows
 from pgregent.cli.target import target_options
 from pgregent.cli.terminal import as_printed
-from pgregent.client.health import fact_lines, headline, health_of, newest_checks
-from pgregent.client.members import verdict_lines
-from pgregent.client.target import Target, poll_agents
-from pgregent.health.live import SILENT
-from pgregent.history.decisions.entries import length_of
-from pgregent.history.decisions.stop import DESCRIPTIONS, Cause
-from pgregent.messages.events import Event
+from pgregent.common.messages.events import Event
+from pgregent.member.api.client import Statuses
+from pgregent.member.api.event_client import fetch_events
+from pgregent.member.health.live import SILENT
+from pgregent.member.history.decisions.entries import length_of
+from pgregent.member.history.decisions.stop import DESCRIPTIONS, Cause
+from pgregent.operations.client.health import fact_lines, headline, health_of, newest_checks
+from pgregent.operations.client.members import verdict_lines
+from pgregent.operations.client.target import Target, poll_agents
 
 _EVERY_S = 0.5
 _DOWNTIMES_SHOWN = 3

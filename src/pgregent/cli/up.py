@@ -7,11 +7,11 @@ import click
 
 from pgregent.cli.help_text import Command
 from pgregent.cli.options import dir_option, failover_timeout_option, wal_segment_size_option
-lazy from pgregent.up.cluster_dir import resolve_dir
-lazy from pgregent.up.event_log import JsonPrinter, PrettyPrinter
-lazy from pgregent.up.plan import UpOptions
-lazy from pgregent.up.prepare import prepare
-lazy from pgregent.up.running import run_cluster
+lazy from pgregent.operations.client.cluster_dir import resolve_dir
+lazy from pgregent.setup.up.event_log import JsonPrinter, PrettyPrinter
+lazy from pgregent.setup.up.plan import UpOptions
+lazy from pgregent.setup.up.prepare import prepare
+lazy from pgregent.setup.up.running import run_cluster
 
 
 @click.command(

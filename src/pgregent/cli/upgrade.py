@@ -9,11 +9,11 @@ import click
 from pgregent.cli.help_text import Command
 from pgregent.cli.options import confirm, force_option
 from pgregent.cli.target import cluster_argument, target_options
-from pgregent.client.target import Target
 from pgregent.core.errors import Refused
-from pgregent.upgrade.client import major, minor, rebuild, rollback, sort_orders
-from pgregent.upgrade.client.checks import check_members, print_notes
-lazy from pgregent.postgres.process import installation
+from pgregent.operations.client.target import Target
+from pgregent.operations.upgrade.client import major, minor, rebuild, rollback, sort_orders
+from pgregent.operations.upgrade.client.checks import check_members, print_notes
+lazy from pgregent.postgres.programs import installation
 
 
 @click.command(

@@ -5,9 +5,9 @@ from typing import Any
 
 import click
 
+from pgregent.common.utilities.durations import FOREVER_S, parse_duration
+from pgregent.common.utilities.sizes import as_quantity, parse_size
 from pgregent.core.errors import Refused
-from pgregent.utilities.durations import FOREVER_S, parse_duration
-from pgregent.utilities.sizes import as_quantity, parse_size
 
 
 class Value(click.ParamType[Any]):

@@ -7,7 +7,7 @@ import click
 
 from pgregent.cli.help_text import Command, Group
 from pgregent.core.errors import Refused
-lazy from pgregent.postgres.archive import directory as wal_archive
+lazy from pgregent.member.server.archive import directory as wal_archive
 
 _EXIT_FAILED = 1
 _EXIT_ABSENT = 1

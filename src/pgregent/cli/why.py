@@ -4,15 +4,15 @@ import time
 
 import click
 
-from pgregent.api.client import Statuses
-from pgregent.api.last_checks import RENEW_AFTER_S
 from pgregent.cli.help_text import Command
 from pgregent.cli.options import format_option, print_json
 from pgregent.cli.target import target_options
-from pgregent.client.health import fact_lines, headline, health_of, newest_checks
-from pgregent.client.members import age_note, is_outage, verdict_lines
-from pgregent.client.target import Target, check_dcs, poll_agents_or_fail
-from pgregent.ports.time_limits import time_limit
+from pgregent.common.ports.time_limits import time_limit
+from pgregent.member.api.client import Statuses
+from pgregent.member.api.last_checks import RENEW_AFTER_S
+from pgregent.operations.client.health import fact_lines, headline, health_of, newest_checks
+from pgregent.operations.client.members import age_note, is_outage, verdict_lines
+from pgregent.operations.client.target import Target, check_dcs, poll_agents_or_fail
 
 _CHECKS_S = 1.0
 """Seconds for which the command waits for the agents to repeat their checks."""

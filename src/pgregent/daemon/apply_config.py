@@ -8,25 +8,25 @@ from functools import partial
 
 import pythonjsonlogger.json  # noqa: F401  # pyright: ignore[reportUnusedImport]
 
-from pgregent.adapters.peers.keys import derive_keys
-from pgregent.adapters.tls_reload import RenewingContext
-from pgregent.agent.callbacks import Callbacks
-from pgregent.agent.log import configure_log
-from pgregent.agent.reload import Pending, Reconfigure
-from pgregent.agent.settings import build_server_config, build_settings, load_custom_conf
-from pgregent.api.access import Access
-from pgregent.api.node import Node
-from pgregent.config.downtime import hold_seconds
-from pgregent.config.dynamic import Dcs
-from pgregent.config.parse_thread import run_in_parse_thread
-from pgregent.config.public_texts import public_changes, secrets_of
-from pgregent.config.schema import AgentConfig, RestApi
-from pgregent.config.sections.base import needs_restart
+from pgregent.common.adapters.peers.keys import derive_keys
+from pgregent.common.adapters.tls_reload import RenewingContext
+from pgregent.common.ports.keyring import Keyring
 from pgregent.core.retries import reset_pauses
 from pgregent.daemon.start_checks import drop_unknown_parameters
-from pgregent.ports.keyring import Keyring
-from pgregent.postgres.datadir.preflight import check_configuration, check_files
-from pgregent.postgres.server import LocalServer
+from pgregent.member.agent.callbacks import Callbacks
+from pgregent.member.agent.log import configure_log
+from pgregent.member.agent.reload import Pending, Reconfigure
+from pgregent.member.agent.settings import build_server_config, build_settings, load_custom_conf
+from pgregent.member.api.access import Access
+from pgregent.member.api.node import Node
+from pgregent.member.config.downtime import hold_seconds
+from pgregent.member.config.dynamic import Dcs
+from pgregent.member.config.parse_thread import run_in_parse_thread
+from pgregent.member.config.public_texts import public_changes, secrets_of
+from pgregent.member.config.schema import AgentConfig, RestApi
+from pgregent.member.config.sections.base import needs_restart
+from pgregent.member.server.datadir.preflight import check_configuration, check_files
+from pgregent.member.server.local_server import LocalServer
 
 _RELOADABLE_REST_KEYS = [
     name for name, info in RestApi.model_fields.items() if not needs_restart(info)

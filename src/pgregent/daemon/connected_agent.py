@@ -6,40 +6,14 @@ from collections.abc import Awaitable, Callable
 from dataclasses import dataclass
 from functools import partial
 
-from pgregent.adapters import dns
-from pgregent.adapters.clock import BoottimeClock
-from pgregent.adapters.peers.channel import PeerChannel
-from pgregent.adapters.peers.introductions import Introducer
-from pgregent.agent import event_log
-from pgregent.agent.archive_duty import awaits_former_archiver
-from pgregent.agent.authentication import build_access
-from pgregent.agent.callbacks import Callbacks
-from pgregent.agent.certificates import watch_certificates
-from pgregent.agent.dcs_servers import dcs_survey
-from pgregent.agent.dynamic_config import DynamicConfig
-from pgregent.agent.key_agreement import KeyAgreement
-from pgregent.agent.loop import Agent
-from pgregent.agent.open_dcs import keep_etcd_compact, keys
-from pgregent.agent.reload import Reload
-from pgregent.agent.saved_key import open_keyring
-from pgregent.agent.settings import build_settings
-from pgregent.agent.state_file import StateFile
-from pgregent.api.forward import SignedClient
-from pgregent.api.node import Node
-from pgregent.api.route_stream import RouteStream
-from pgregent.api.signed import passwords
-from pgregent.api.signed.wal import fetch_wal
-from pgregent.api.tls import client_context, server_context
-from pgregent.backups.ownership.cluster_keys import ClusterKeys
-from pgregent.backups.ownership.guard import ArchiveGuard
-from pgregent.backups.restore import cut_over
-from pgregent.backups.running_test import RunningTest
-from pgregent.backups.saved_config import BackupConfig
-from pgregent.config.dynamic import Dcs
-from pgregent.config.load import Loaded
-from pgregent.config.public_texts import PublicTexts, secrets_of, with_masked_sentences
-from pgregent.config.schema import AgentConfig
-from pgregent.config.shown_values import as_given
+from pgregent.common.adapters import dns
+from pgregent.common.adapters.clock import BoottimeClock
+from pgregent.common.adapters.peers.channel import PeerChannel
+from pgregent.common.adapters.peers.introductions import Introducer
+from pgregent.common.periodic.runner import Runner
+from pgregent.common.periodic.work import Plan
+from pgregent.common.ports import dcs as port
+from pgregent.common.ports.peers import Introduction
 from pgregent.core.events import ReadersDiverted, Restart, RestartAgent
 from pgregent.core.fitness.collations import has_other_libraries
 from pgregent.core.state import State
@@ -47,22 +21,48 @@ from pgregent.core.synchronous.site_problems import settings_refusal
 from pgregent.core.types.observation import PgState
 from pgregent.daemon.apply_config import RunningMember
 from pgregent.daemon.start_checks import check_scope_unused
-from pgregent.history.decisions.changes import changes, file_changes
-from pgregent.loss_reports.sharing import SharedIncidents
-from pgregent.periodic.runner import Runner
-from pgregent.periodic.work import Plan
-from pgregent.ports import dcs as port
-from pgregent.ports.peers import Introduction
+from pgregent.member.agent import event_log
+from pgregent.member.agent.archive_duty import awaits_former_archiver
+from pgregent.member.agent.authentication import build_access
+from pgregent.member.agent.callbacks import Callbacks
+from pgregent.member.agent.certificates import watch_certificates
+from pgregent.member.agent.dcs_servers import dcs_survey
+from pgregent.member.agent.dynamic_config import DynamicConfig
+from pgregent.member.agent.key_agreement import KeyAgreement
+from pgregent.member.agent.loop import Agent
+from pgregent.member.agent.open_dcs import keep_etcd_compact, keys
+from pgregent.member.agent.reload import Reload
+from pgregent.member.agent.saved_key import open_keyring
+from pgregent.member.agent.settings import build_settings
+from pgregent.member.agent.state_file import StateFile
+from pgregent.member.api.forward import SignedClient
+from pgregent.member.api.node import Node
+from pgregent.member.api.route_stream import RouteStream
+from pgregent.member.api.signed import passwords
+from pgregent.member.api.signed.wal import fetch_wal
+from pgregent.member.api.tls import client_context, server_context
+from pgregent.member.config.dynamic import Dcs
+from pgregent.member.config.load import Loaded
+from pgregent.member.config.public_texts import PublicTexts, secrets_of, with_masked_sentences
+from pgregent.member.config.schema import AgentConfig
+from pgregent.member.config.shown_values import as_given
+from pgregent.member.history.decisions.changes import changes, file_changes
+from pgregent.member.loss_reports.sharing import SharedIncidents
+from pgregent.member.server.control.hooks import ServerHooks
+from pgregent.member.server.local_server import LocalServer
+from pgregent.member.server.server_config import ServerConfig
+from pgregent.member.stalls.recorder import StallRecorder
+from pgregent.operations.backups.ownership.cluster_keys import ClusterKeys
+from pgregent.operations.backups.ownership.guard import ArchiveGuard
+from pgregent.operations.backups.restore import cut_over
+from pgregent.operations.backups.running_test import RunningTest
+from pgregent.operations.backups.saved_config import BackupConfig
+from pgregent.operations.standby_cluster.isolation import Isolation
+from pgregent.operations.standby_cluster.replacement.notices import ReplacementNotices
+from pgregent.operations.standby_cluster.switch.problems import switch_problems
+from pgregent.operations.upgrade.fetch_catalogs import fetch_bundle
+from pgregent.operations.upgrade.steps.upgrader import Upgrader
 from pgregent.postgres.connections.sql import Server
-from pgregent.postgres.control.hooks import ServerHooks
-from pgregent.postgres.server import LocalServer
-from pgregent.postgres.server_config import ServerConfig
-from pgregent.stalls.recorder import StallRecorder
-from pgregent.standby_cluster.isolation import Isolation
-from pgregent.standby_cluster.replacement.notices import ReplacementNotices
-from pgregent.standby_cluster.switch.problems import switch_problems
-from pgregent.upgrade.fetch_catalogs import fetch_bundle
-from pgregent.upgrade.steps.upgrader import Upgrader
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -7,50 +7,51 @@ from functools import partial
 
 from aiohttp import web
 
-from pgregent.agent.open_dcs import keys
-from pgregent.agent.patroni_keys.failover_key import FailoverKey
-from pgregent.agent.patroni_keys.writer import patroni_key_writer
-from pgregent.agent.unapplied import check_change
-from pgregent.api import before_stop, cluster, configuration, stalls, status
-from pgregent.api import server as rest
-from pgregent.api.events import Events
-from pgregent.api.restart import RestartService
-from pgregent.api.signed import drill, key_proof, passwords, storage, wal
-from pgregent.api.signed.config import SignedConfig
-from pgregent.api.signed.on_demand import routes_on_demand
-from pgregent.api.signed.operations import SignedOperations
-from pgregent.api.signed.promotion import SignedPromotion
-from pgregent.api.switchover import SwitchoverService
-from pgregent.backups.endpoints import SignedBackup
-from pgregent.backups.ownership import endpoints as ownership
-from pgregent.backups.schedule import BackupScheduler
-from pgregent.backups.service import BackupService
-from pgregent.backups.watch import BackupWatch
-from pgregent.comparison import endpoints as comparison
-from pgregent.comparison.member import DescribedMember
+from pgregent.common.messages import signing
+from pgregent.common.messages.status import ProcessIds
 from pgregent.daemon.connected_agent import ConnectedAgent
-from pgregent.doctor import endpoints as doctor
-from pgregent.doctor.dcs_health import DcsHealth
-from pgregent.doctor.member import ExaminedMember
-from pgregent.doctor.regular import RegularChecks
-from pgregent.loss_reports import sharing
-from pgregent.messages import signing
-from pgregent.messages.status import ProcessIds
-from pgregent.postgres.queries.running_work import find_running_work
-from pgregent.postgres.queries.unlogged import find_unlogged_tables
-from pgregent.postgres.server import LocalServer
-from pgregent.report.endpoints import SignedReport
-from pgregent.standby_cluster import isolation, readiness_request
-from pgregent.standby_cluster.readiness_facts import UpstreamReader
-from pgregent.standby_cluster.replacement import notices
-from pgregent.warmup.cache.endpoints import CacheEndpoints
-from pgregent.warmup.cache.service import CacheWarmer
-from pgregent.web_page import doctor_report
-from pgregent.web_page.manual import Manual
-from pgregent.web_page.site import Site
-lazy from pgregent.backups.restore.endpoints import SignedRestore
-lazy from pgregent.standby_cluster.switch.endpoints import SignedSwitch
-lazy from pgregent.upgrade.endpoints import SignedUpgrade
+from pgregent.member.agent.open_dcs import keys
+from pgregent.member.agent.patroni_keys.failover_key import FailoverKey
+from pgregent.member.agent.patroni_keys.writer import patroni_key_writer
+from pgregent.member.agent.unapplied import check_change
+from pgregent.member.api import before_stop, cluster, configuration, stalls, status
+from pgregent.member.api import server as rest
+from pgregent.member.api.events import Events
+from pgregent.member.api.restart import RestartService
+from pgregent.member.api.signed import drill, key_proof, passwords, storage, wal
+from pgregent.member.api.signed.config import SignedConfig
+from pgregent.member.api.signed.on_demand import routes_on_demand
+from pgregent.member.api.signed.operations import SignedOperations
+from pgregent.member.api.signed.promotion import SignedPromotion
+from pgregent.member.api.switchover import SwitchoverService
+from pgregent.member.loss_reports import sharing
+from pgregent.member.server.local_server import LocalServer
+from pgregent.member.server.queries.running_work import find_running_work
+from pgregent.member.server.queries.unlogged import find_unlogged_tables
+from pgregent.member.warmup.cache.endpoints import CacheEndpoints
+from pgregent.member.warmup.cache.service import CacheWarmer
+from pgregent.operations.backups.endpoints import SignedBackup
+from pgregent.operations.backups.ownership import endpoints as ownership
+from pgregent.operations.backups.schedule import BackupScheduler
+from pgregent.operations.backups.service import BackupService
+from pgregent.operations.backups.watch import BackupWatch
+from pgregent.operations.comparison import endpoints as comparison
+from pgregent.operations.comparison.member import DescribedMember
+from pgregent.operations.doctor import endpoints as doctor
+from pgregent.operations.doctor.dcs_health import DcsHealth
+from pgregent.operations.doctor.member import ExaminedMember
+from pgregent.operations.doctor.regular import RegularChecks
+from pgregent.operations.report.endpoints import SignedReport
+from pgregent.operations.standby_cluster import isolation, readiness_request
+from pgregent.operations.standby_cluster.readiness_facts import UpstreamReader
+from pgregent.operations.standby_cluster.replacement import notices
+from pgregent.operations.web_page import doctor_report
+from pgregent.operations.web_page.manual import Manual
+from pgregent.operations.web_page.site import Site
+from pgregent.setup.hosts.proxy_choice import what_is_open
+lazy from pgregent.operations.backups.restore.endpoints import SignedRestore
+lazy from pgregent.operations.standby_cluster.switch.endpoints import SignedSwitch
+lazy from pgregent.operations.upgrade.endpoints import SignedUpgrade
 
 
 class Features:
@@ -93,6 +94,7 @@ class Features:
         )
         self._upstream = UpstreamReader(self._described)
         self._examined = ExaminedMember(
+            what_is_open=what_is_open,
             agent=parts.agent,
             node=node,
             server=server,
@@ -110,8 +112,8 @@ class Features:
         )
 
     async def _check_return(self) -> None:
-        await asyncio.to_thread(importlib.import_module, "pgregent.rolling.member_check")
-        from pgregent.rolling.member_check import require_return
+        await asyncio.to_thread(importlib.import_module, "pgregent.operations.rolling.member_check")
+        from pgregent.operations.rolling.member_check import require_return
 
         parts = self._parts
         name = parts.node.state.me.name
@@ -188,7 +190,7 @@ class Features:
         server = parts.server
         post = parts.agent.post
         upgrade = routes_on_demand(
-            "pgregent.upgrade.endpoints",
+            "pgregent.operations.upgrade.endpoints",
             lambda: SignedUpgrade(node, key, server, parts.upgrader, post).routes(),
             signing.UPGRADE,
             signing.UPGRADE_CHECK,
@@ -196,12 +198,12 @@ class Features:
             signing.BIN_DIR,
         )
         restore = routes_on_demand(
-            "pgregent.backups.restore.endpoints",
+            "pgregent.operations.backups.restore.endpoints",
             lambda: SignedRestore(node, key, server, post).routes(),
             signing.RESTORE,
         )
         switch = routes_on_demand(
-            "pgregent.standby_cluster.switch.endpoints",
+            "pgregent.operations.standby_cluster.switch.endpoints",
             lambda: SignedSwitch(
                 node=node,
                 key=key,

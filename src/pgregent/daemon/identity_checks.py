@@ -3,20 +3,20 @@
 import ssl
 from typing import Any
 
-from pgregent.adapters import dns, http
-from pgregent.agent.open_dcs import keys
-from pgregent.agent.patroni_keys.reader import Entries
-from pgregent.api.query_peers import get_json
-from pgregent.config.schema import AgentConfig
+from pgregent.common.adapters import dns, http
+from pgregent.common.utilities.api_urls import api_address
 from pgregent.core.cluster.view import is_foreign_register
 from pgregent.core.codec import Keys, decode
 from pgregent.core.errors import Refused
 from pgregent.core.types.durable import Durable
 from pgregent.core.types.record import Record
 from pgregent.core.types.register import Register
-from pgregent.migration.decisions.adoption import PatroniState, why_superseded
-from pgregent.postgres.server_config import member_slot_name
-from pgregent.utilities.api_urls import api_address
+from pgregent.member.agent.open_dcs import keys
+from pgregent.member.agent.patroni_keys.reader import Entries
+from pgregent.member.api.query_peers import get_json
+from pgregent.member.config.schema import AgentConfig
+from pgregent.member.server.server_config import member_slot_name
+from pgregent.setup.adoption.decisions.adoption import PatroniState, why_superseded
 
 TIMEOUT_S = 2.0
 

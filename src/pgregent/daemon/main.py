@@ -9,25 +9,8 @@ from pathlib import Path
 
 import uvloop
 
-from pgregent.adapters.clock import BoottimeClock
-from pgregent.agent.dynamic_config import DynamicConfig
-from pgregent.agent.log import configure_log, copying_log, log_config_warnings
-from pgregent.agent.open_dcs import keys, open_dcs
-from pgregent.agent.publish_address import address_publisher
-from pgregent.agent.settings import (
-    build_server_config,
-    build_settings,
-    fallback_dynamic_config,
-    load_custom_conf,
-    make_dir,
-    watchdog_error,
-)
-from pgregent.agent.state_file import StateFile
-from pgregent.config.default_mode import describe_default_mode, uses_default_mode
-from pgregent.config.dynamic import Dcs
-from pgregent.config.load import Loaded
-from pgregent.config.lockfile import hold_lock
-from pgregent.config.schema import AgentConfig
+from pgregent.common.adapters.clock import BoottimeClock
+from pgregent.common.ports.postgres import ArchiveIncomplete
 from pgregent.core.cluster.adopted import is_untouched
 from pgregent.core.cluster.view import is_foreign_register
 from pgregent.core.errors import Refused, Unavailable
@@ -35,16 +18,33 @@ from pgregent.core.state import State
 from pgregent.daemon.connected_agent import Start
 from pgregent.daemon.start_checks import check_dcs, check_server, drop_unknown_parameters
 from pgregent.daemon.wiring import serve
-from pgregent.ports.postgres import ArchiveIncomplete
-from pgregent.postgres.conf.saved_passwords import with_saved_passwords
-from pgregent.postgres.control.start_failure import correct_mode
-from pgregent.postgres.datadir import dynamic_copy
-from pgregent.postgres.datadir.preflight import check_configuration, check_no_new_files
-from pgregent.postgres.process import upgraded_bin_dir
-from pgregent.postgres.process.guard_client import is_guard_running
-from pgregent.postgres.server_config import ServerConfig
-from pgregent.postgres.storage import tablespaces
-lazy from pgregent.migration.conversion.waiting import wait_for_cluster
+from pgregent.member.agent.dynamic_config import DynamicConfig
+from pgregent.member.agent.log import configure_log, copying_log, log_config_warnings
+from pgregent.member.agent.open_dcs import keys, open_dcs
+from pgregent.member.agent.publish_address import address_publisher
+from pgregent.member.agent.settings import (
+    build_server_config,
+    build_settings,
+    fallback_dynamic_config,
+    load_custom_conf,
+    make_dir,
+    watchdog_error,
+)
+from pgregent.member.agent.state_file import StateFile
+from pgregent.member.config.default_mode import describe_default_mode, uses_default_mode
+from pgregent.member.config.dynamic import Dcs
+from pgregent.member.config.load import Loaded
+from pgregent.member.config.lockfile import hold_lock
+from pgregent.member.config.schema import AgentConfig
+from pgregent.member.server.conf.saved_passwords import with_saved_passwords
+from pgregent.member.server.control.start_failure import correct_mode
+from pgregent.member.server.datadir import dynamic_copy
+from pgregent.member.server.datadir.preflight import check_configuration, check_no_new_files
+from pgregent.member.server.process import upgraded_bin_dir
+from pgregent.member.server.process.guard_client import is_guard_running
+from pgregent.member.server.server_config import ServerConfig
+from pgregent.member.server.storage import tablespaces
+lazy from pgregent.setup.conversion.waiting import wait_for_cluster
 
 log = logging.getLogger("pgregent")
 

@@ -4,12 +4,7 @@ import logging
 from dataclasses import dataclass, replace
 from pathlib import Path
 
-from pgregent.agent.open_dcs import keys
-from pgregent.agent.patroni_keys.reader import Entries
-from pgregent.agent.patroni_keys.writer import check_no_patroni
-from pgregent.api.tls import client_context
-from pgregent.config.dynamic import Dcs
-from pgregent.config.schema import AgentConfig
+from pgregent.common.ports import dcs as port
 from pgregent.core.codec import Keys, decode
 from pgregent.core.errors import Refused, Unavailable
 from pgregent.core.operations.restore import is_cut_over_due
@@ -17,11 +12,15 @@ from pgregent.core.types.durable import Durable, Stage
 from pgregent.core.types.register import Register
 from pgregent.core.upgrade.member import has_unsettled_files
 from pgregent.daemon.identity_checks import check_name_unused, check_scope, check_slot_name_unused
-from pgregent.migration.patroni_state import read_patroni_state
-from pgregent.ports import dcs as port
-from pgregent.postgres.conf import awaited_files
-from pgregent.postgres.control.unmanaged import foreign_postmaster
-from pgregent.postgres.datadir.preflight import (
+from pgregent.member.agent.open_dcs import keys
+from pgregent.member.agent.patroni_keys.reader import Entries
+from pgregent.member.agent.patroni_keys.writer import check_no_patroni
+from pgregent.member.api.tls import client_context
+from pgregent.member.config.dynamic import Dcs
+from pgregent.member.config.schema import AgentConfig
+from pgregent.member.server.conf import awaited_files
+from pgregent.member.server.control.unmanaged import foreign_postmaster
+from pgregent.member.server.datadir.preflight import (
     check_data_dir,
     check_files,
     check_members_login,
@@ -29,7 +28,8 @@ from pgregent.postgres.datadir.preflight import (
     unknown_parameters,
     without_parameters,
 )
-from pgregent.postgres.server_config import ServerConfig
+from pgregent.member.server.server_config import ServerConfig
+from pgregent.setup.adoption.patroni_state import read_patroni_state
 
 log = logging.getLogger("pgregent")
 

@@ -6,20 +6,20 @@ import ssl
 
 from aiohttp import web
 
-from pgregent.adapters.clock import BoottimeClock
-from pgregent.agent.log import refer_to_manual_at
-from pgregent.agent.loop import Agent
-from pgregent.agent.memory import release_free_memory
-from pgregent.agent.patroni_keys.writer import PatroniKeyWriter
-from pgregent.agent.reload import Reload
-from pgregent.api import server as rest
-from pgregent.config.schema import AgentConfig
+from pgregent.common.adapters.clock import BoottimeClock
+from pgregent.common.manual.references import manual_url
 from pgregent.core.errors import Refused
 from pgregent.core.events import Leave, RestartAgent
 from pgregent.daemon.connected_agent import ConnectedAgent, Start
 from pgregent.daemon.features import Features
-from pgregent.manual.references import manual_url
-from pgregent.stalls.recorder import open_recorder
+from pgregent.member.agent.log import refer_to_manual_at
+from pgregent.member.agent.loop import Agent
+from pgregent.member.agent.memory import release_free_memory
+from pgregent.member.agent.patroni_keys.writer import PatroniKeyWriter
+from pgregent.member.agent.reload import Reload
+from pgregent.member.api import server as rest
+from pgregent.member.config.schema import AgentConfig
+from pgregent.member.stalls.recorder import open_recorder
 
 STARTED_AFTER_S = 5.0
 """Seconds after which the memory that only the start needed is free."""

@@ -6,7 +6,7 @@ import math
 import socket
 from contextlib import suppress
 
-from pgregent.adapters import dns
+from pgregent.common.adapters import dns
 from pgregent.core.routing.routes import Address
 
 _KEEPALIVE_IDLE_SECONDS = 10

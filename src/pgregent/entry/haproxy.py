@@ -11,7 +11,7 @@ from collections.abc import Iterable
 from dataclasses import dataclass
 from pathlib import Path
 
-from pgregent.adapters.dns import is_address
+from pgregent.common.adapters.dns import is_address
 from pgregent.core.errors import Refused
 from pgregent.entry.connections import keepalive_count
 

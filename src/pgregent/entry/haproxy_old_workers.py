@@ -9,10 +9,10 @@ import logging
 import re
 from collections.abc import Mapping
 
+from pgregent.common.utilities.asyncio_tasks import wait_at_most
 from pgregent.core.errors import Unavailable
 from pgregent.entry.haproxy import PRIMARY, REPLICA
 from pgregent.entry.haproxy_runtime import Runtime, ServerState
-from pgregent.utilities.asyncio_tasks import wait_at_most
 
 log = logging.getLogger("pgregent")
 

@@ -6,14 +6,14 @@ import logging
 from collections.abc import Iterable, Mapping
 from enum import Enum
 
-from pgregent.adapters import dns
+from pgregent.common.adapters import dns
+from pgregent.common.ports.time_limits import time_limit
+from pgregent.common.utilities.asyncio_tasks import wait_at_most
 from pgregent.core.errors import Unavailable
 from pgregent.core.routing.routes import Address, Routes
 from pgregent.entry.connections import wait_for_response
 from pgregent.entry.haproxy import PRIMARY, REPLICA, WATCH_TABLE, Node, socket_address
 from pgregent.entry.route_table import Port, RouteTable
-from pgregent.ports.time_limits import time_limit
-from pgregent.utilities.asyncio_tasks import wait_at_most
 
 log = logging.getLogger("pgregent")
 

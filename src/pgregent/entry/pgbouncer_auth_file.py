@@ -3,8 +3,8 @@
 from contextlib import closing
 from pathlib import Path
 
+from pgregent.common.ports.postgres import AUTH_FILE_MARK
 from pgregent.entry.pgbouncer_console import Console
-from pgregent.ports.postgres import AUTH_FILE_MARK
 
 
 class AuthFile:

@@ -12,11 +12,11 @@ from contextlib import closing, suppress
 from dataclasses import dataclass
 from pathlib import Path
 
+from pgregent.common.ports.time_limits import time_limit
+from pgregent.common.utilities.attempts import attempts
+from pgregent.common.utilities.file_locks import try_flock
 from pgregent.core.errors import Refused, Unavailable
 from pgregent.entry.pgbouncer_console import Console, ConsoleError, Row
-from pgregent.ports.time_limits import time_limit
-from pgregent.utilities.attempts import attempts
-from pgregent.utilities.file_locks import try_flock
 
 NOT_RUNNING = (FileNotFoundError, ConnectionRefusedError)
 

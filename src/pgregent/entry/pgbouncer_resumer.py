@@ -13,8 +13,8 @@ import sys
 from contextlib import suppress
 from pathlib import Path
 
+from pgregent.common.ports.time_limits import time_limit
 from pgregent.entry.pgbouncer_pause import ChangesFile, undo
-from pgregent.ports.time_limits import time_limit
 
 FROZEN_AFTER_S = 5.0
 """Longer than a watcher waits for PgBouncer's console, so the timeout factor applies to both."""

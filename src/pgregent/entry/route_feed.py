@@ -7,6 +7,8 @@ import time
 from collections.abc import Callable
 from dataclasses import replace
 
+from pgregent.common.ports.peers import PeerEvent, PeerMessage
+from pgregent.common.utilities.asyncio_tasks import wait_at_most
 from pgregent.core.codec import HeartbeatDecoder
 from pgregent.core.errors import Refused
 from pgregent.core.routing.routes import (
@@ -19,8 +21,6 @@ from pgregent.core.routing.routes import (
 )
 from pgregent.core.types.record import Record
 from pgregent.core.types.register import Register
-from pgregent.ports.peers import PeerEvent, PeerMessage
-from pgregent.utilities.asyncio_tasks import wait_at_most
 
 STALE_AFTER = 3.0
 REFRESH_S = 1.0

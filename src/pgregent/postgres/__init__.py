@@ -1,4 +1,4 @@
-"""Runs and observes the member's PostgreSQL server.
+"""PostgreSQL as a library: connections, queries, programs and file formats.
 
-The entry point is `server.LocalServer`, which implements `ports/postgres.py`.
+It knows no member. `member/server` runs a member's server with it.
 """

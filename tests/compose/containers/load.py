@@ -8,9 +8,9 @@ from dataclasses import dataclass
 
 import psycopg
 
-from pgregent.drill.downtime import measure_downtime
-from pgregent.drill.verdict import lost_or_repeated
-from pgregent.drill.writers import Pace
+from pgregent.operations.drill.downtime import measure_downtime
+from pgregent.operations.drill.verdict import lost_or_repeated
+from pgregent.operations.drill.writers import Pace
 from tests.rigs.cluster.checkers import late_acknowledgements
 from tests.rigs.cluster.writers import CREATE, TABLE, Writers
 from tests.rigs.waiting import until

@@ -6,7 +6,6 @@ from collections.abc import Iterator
 
 import pytest
 from bfs import search
-
 from upgrade import Bug, State, Step, Upgrade, broken, serves
 
 pytestmark = pytest.mark.slow

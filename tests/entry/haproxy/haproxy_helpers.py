@@ -18,8 +18,8 @@ from typing import Any
 import pytest
 from aiohttp import web
 
-from pgregent.adapters.peers.auth import derive_key
-from pgregent.adapters.peers.channel import PeerChannel
+from pgregent.common.adapters.peers.auth import derive_key
+from pgregent.common.adapters.peers.channel import PeerChannel
 from pgregent.core.codec import encode
 from pgregent.core.errors import Unavailable
 from pgregent.core.types.observation import PgState
@@ -167,7 +167,7 @@ class Cluster:
         code = (
             "import json, sys\n"
             "from pgregent.entry.haproxy import Node\n"
-            "from pgregent.watchers.haproxy import run_watch\n"
+            "from pgregent.entry.watchers.haproxy import run_watch\n"
             "nodes = [Node(**node) for node in json.loads(sys.argv[1])]\n"
             f"run_watch(nodes, {derive_key(SECRET, SCOPE)!r}, sys.argv[2], site={site!r})\n"
         )

@@ -13,11 +13,11 @@ import pytest
 import yaml
 from click.testing import CliRunner, Result
 
-from pgregent.api.tls import server_context
 from pgregent.cli.haproxy import command
-from pgregent.config.sections.rest import RestSecurity
 from pgregent.core.errors import Refused
 from pgregent.entry.haproxy import Entry
+from pgregent.member.api.tls import server_context
+from pgregent.member.config.sections.rest import RestSecurity
 from tests.entry.haproxy.haproxy_helpers import (
     LOOPBACK,
     SCOPE,

@@ -13,19 +13,19 @@ import psycopg
 import pytest
 from aiohttp import web
 
-from pgregent.adapters.peers.auth import derive_key
-from pgregent.adapters.peers.channel import PeerChannel
+from pgregent.common.adapters.peers.auth import derive_key
+from pgregent.common.adapters.peers.channel import PeerChannel
+from pgregent.common.ports.peers import PeerEvent, SubscriberMessage
 from pgregent.core.codec import decode, encode
 from pgregent.core.routing.routes import Routes
 from pgregent.core.types.observation import PgState
 from pgregent.core.types.record import PauseRequest, PoolerReport, Record
 from pgregent.core.types.register import Incarnation, Register
 from pgregent.entry import pgbouncer_lookup
-from pgregent.gate.proxy.server import Gate
-from pgregent.ports.peers import PeerEvent, SubscriberMessage
-from pgregent.postgres.conf.saved_passwords import _update_auth_file
+from pgregent.entry.gate.proxy.server import Gate
+from pgregent.member.server.conf.saved_passwords import _update_auth_file
 from pgregent.postgres.connections.sql import Credentials
-from tests.gate.stage import rw_address
+from tests.entry.gate.stage import rw_address
 from tests.rigs.cluster.plain import PlainCluster, PlainServer
 from tests.rigs.cluster.pooler import HOST, Pooler
 from tests.rigs.cluster.processes import descendants, send

@@ -7,7 +7,7 @@ from click.testing import CliRunner, Result
 
 from pgregent.cli.main import main
 from pgregent.core.errors import Refused
-from pgregent.up.pooler import find_pgbouncer
+from pgregent.setup.up.pooler import find_pgbouncer
 from tests.entry.haproxy.haproxy_command_helpers import write
 
 
@@ -40,6 +40,6 @@ def test_a_bad_option_is_named(place: Path, command: str, option: str, value: st
 
 def test_a_missing_pgbouncer_is_explained(place: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setenv("PATH", str(place))
-    monkeypatch.setattr("pgregent.up.pooler._SYSTEM_PATH", str(place))
+    monkeypatch.setattr("pgregent.setup.up.pooler._SYSTEM_PATH", str(place))
     with pytest.raises(Refused, match="apt-get install pgbouncer"):
         find_pgbouncer()

@@ -12,9 +12,9 @@ from urllib.request import Request, urlopen
 import psycopg
 import pytest
 
-from pgregent.adapters import faults
-from pgregent.drill.writers import Client, Pace, Writers, create_table
-from pgregent.up.agent_file import REST_USER
+from pgregent.common.adapters import faults
+from pgregent.operations.drill.writers import Client, Pace, Writers, create_table
+from pgregent.setup.up.agent_file import REST_USER
 from tests.rigs.cluster.cluster import Cluster
 from tests.rigs.cluster.faults import some
 from tests.rigs.cluster.processes import alive, send

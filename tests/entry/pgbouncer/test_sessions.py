@@ -12,7 +12,7 @@ from pathlib import Path
 import psycopg
 import pytest
 
-from pgregent.up.pooler import find_pgbouncer
+from pgregent.setup.up.pooler import find_pgbouncer
 from tests.rigs import newest, unstable
 from tests.rigs.applications import drivers
 from tests.rigs.cluster.lone_pooler import HOST, LonePooler, lone_pooler

@@ -10,18 +10,18 @@ from pathlib import Path
 
 import pytest
 
-from pgregent.agent.settings import build_server_config, initial_dynamic_config
-from pgregent.config.load import check_config
-from pgregent.config.schema import AgentConfig
-from pgregent.config.yaml_document import Finding
 from pgregent.core.errors import Refused
-from pgregent.postgres.connections.sql import Server
-from pgregent.postgres.datadir.preflight import (
+from pgregent.member.agent.settings import build_server_config, initial_dynamic_config
+from pgregent.member.config.load import check_config
+from pgregent.member.config.schema import AgentConfig
+from pgregent.member.config.yaml_document import Finding
+from pgregent.member.server.datadir.preflight import (
     check_members_login,
     check_own_login,
     check_parameters,
     check_replication,
 )
+from pgregent.postgres.connections.sql import Server
 
 FILES = Path(__file__).parent / "patroni"
 NAMES = sorted(file.stem for file in FILES.glob("*.yml"))

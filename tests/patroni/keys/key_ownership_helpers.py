@@ -2,9 +2,9 @@
 
 from collections.abc import Awaitable, Callable
 
-from pgregent.adapters.dcs.consul.store import ConsulDcs
-from pgregent.adapters.dcs.etcd.store import EtcdDcs
-from pgregent.adapters.dcs.zookeeper.store import ZookeeperDcs
+from pgregent.common.adapters.dcs.consul.store import ConsulDcs
+from pgregent.common.adapters.dcs.etcd.store import EtcdDcs
+from pgregent.common.adapters.dcs.zookeeper.store import ZookeeperDcs
 
 Store = ConsulDcs | EtcdDcs | ZookeeperDcs
 Connect = Callable[[], Awaitable[Store]]

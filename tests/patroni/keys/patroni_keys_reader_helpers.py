@@ -1,6 +1,6 @@
 """Helpers that test_patroni_keys_reader.py shares with other tests."""
 
-from pgregent.ports.dcs import Versioned
+from pgregent.common.ports.dcs import Versioned
 
 BASE = "/service/demo"
 

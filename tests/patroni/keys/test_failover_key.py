@@ -12,19 +12,19 @@ from typing import Any
 
 import pytest
 
-from pgregent.agent.patroni_keys.failover_key import NO_REQUEST, FailoverKey
-from pgregent.agent.patroni_keys.failover_request import due_switchover
-from pgregent.api import patroni_documents
-from pgregent.api.node import Node
-from pgregent.api.schedule import MAX_OVERDUE_S, ScheduledSwitchover
+from pgregent.common.periodic.runner import Runner
+from pgregent.common.ports.dcs import Dcs
 from pgregent.core.effects import Announce
 from pgregent.core.errors import Refused
 from pgregent.core.events import Event, Switchover
 from pgregent.core.state import State
-from pgregent.periodic.runner import Runner
-from pgregent.ports.dcs import Dcs
-from tests.adapters.dcs.dcs_faults import until_stored
-from tests.adapters.dcs.dcs_helpers import STORES
+from pgregent.member.agent.patroni_keys.failover_key import NO_REQUEST, FailoverKey
+from pgregent.member.agent.patroni_keys.failover_request import due_switchover
+from pgregent.member.api import patroni_documents
+from pgregent.member.api.node import Node
+from pgregent.member.api.schedule import MAX_OVERDUE_S, ScheduledSwitchover
+from tests.common.adapters.dcs.dcs_faults import until_stored
+from tests.common.adapters.dcs.dcs_helpers import STORES
 from tests.rigs.api.members import node, primary, standby
 from tests.rigs.suites.stores import each_store
 from tests.rigs.waiting import LIMIT_S, eventually

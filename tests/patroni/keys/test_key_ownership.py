@@ -8,12 +8,12 @@ from typing import Any
 
 import pytest
 
-from pgregent.adapters.dcs.consul.store import ConsulDcs
-from pgregent.adapters.dcs.etcd.store import EtcdDcs
+from pgregent.common.adapters.dcs.consul.store import ConsulDcs
+from pgregent.common.adapters.dcs.etcd.store import EtcdDcs
+from pgregent.common.ports.dcs import CasDone
+from pgregent.common.ports.patroni_keys import PatroniKeys, Precondition, StoredKey
 from pgregent.core.errors import Unavailable
-from pgregent.ports.dcs import CasDone
-from pgregent.ports.patroni_keys import PatroniKeys, Precondition, StoredKey
-from tests.adapters.dcs.dcs_helpers import STORES
+from tests.common.adapters.dcs.dcs_helpers import STORES
 from tests.patroni.keys.key_ownership_helpers import Connect, Store
 from tests.rigs.dcs import consul_servers, etcd_servers
 from tests.rigs.suites.stores import each_store
@@ -28,7 +28,7 @@ TTL_S, SHORT_TTL_S = 600, 2
 async def connect(
     request: pytest.FixtureRequest, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> AsyncIterator[Connect]:
-    monkeypatch.setattr("pgregent.adapters.dcs.consul.patroni_keys.MIN_TTL_S", SHORT_TTL_S)
+    monkeypatch.setattr("pgregent.common.adapters.dcs.consul.patroni_keys.MIN_TTL_S", SHORT_TTL_S)
     clients: list[Any] = []
     async with STORES[request.param](tmp_path) as connect_one:
 

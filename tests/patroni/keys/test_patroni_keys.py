@@ -12,14 +12,9 @@ import aiohttp
 import pytest
 
 from pgregent import __version__
-from pgregent.adapters.dcs.local import LocalDcs
-from pgregent.agent.patroni_keys import documents, writer
-from pgregent.agent.patroni_keys.writer import (
-    PatroniKeyWriter,
-    check_no_patroni,
-    patroni_key_writer,
-)
-from pgregent.api.restart import RestartService
+from pgregent.common.adapters.dcs.local import LocalDcs
+from pgregent.common.periodic.runner import Runner
+from pgregent.common.ports.dcs import CasDone
 from pgregent.core.codec import Keys, encode
 from pgregent.core.errors import Refused, Unavailable
 from pgregent.core.state import State
@@ -27,9 +22,14 @@ from pgregent.core.state.operations import Shutdown
 from pgregent.core.timing import with_failover_timeout
 from pgregent.core.types.observation import PgState
 from pgregent.core.types.register import Position, Register, SyncSet
-from pgregent.periodic.runner import Runner
-from pgregent.ports.dcs import CasDone
-from tests.adapters.dcs.dcs_helpers import STORES
+from pgregent.member.agent.patroni_keys import documents, writer
+from pgregent.member.agent.patroni_keys.writer import (
+    PatroniKeyWriter,
+    check_no_patroni,
+    patroni_key_writer,
+)
+from pgregent.member.api.restart import RestartService
+from tests.common.adapters.dcs.dcs_helpers import STORES
 from tests.patroni.keys.key_ownership_helpers import Connect, Store
 from tests.rigs.api.members import (
     END,

@@ -4,9 +4,9 @@ from typing import Any
 
 import pytest
 
-from pgregent.agent.patroni_keys.reader import running_agents, running_patronis
-from pgregent.migration.decisions.adoption import EndedTimeline, PatroniState
-from pgregent.migration.patroni_state import read_patroni_state
+from pgregent.member.agent.patroni_keys.reader import running_agents, running_patronis
+from pgregent.setup.adoption.decisions.adoption import EndedTimeline, PatroniState
+from pgregent.setup.adoption.patroni_state import read_patroni_state
 from tests.patroni.keys.patroni_keys_reader_helpers import BASE, entries
 
 

@@ -9,11 +9,11 @@ from typing import Any
 import psycopg
 import pytest
 
+from pgregent.common.utilities.postgresql_versions import MAJORS, Since
 from pgregent.postgres.collations import computed, stale
 from pgregent.postgres.collations.model import Affected
 from pgregent.postgres.connections import sql
-from pgregent.postgres.process.installation import Version, postgres_version
-from pgregent.utilities.postgresql_versions import MAJORS, Since
+from pgregent.postgres.programs.installation import Version, postgres_version
 from tests.rigs import conda
 from tests.rigs.postgresql.pg import ADMIN, Pg, Servers, servers_of, template_of
 from tests.rigs.postgresql.versions import bin_dir_of

@@ -11,7 +11,7 @@ from pathlib import Path
 import pytest
 
 from pgregent.core.errors import Refused
-from pgregent.postgres.process import tools
+from pgregent.postgres.programs import tools
 from pgregent.postgres.system.own_thread import in_own_loop
 from tests.rigs.waiting import LIMIT_S, eventually
 

@@ -7,9 +7,9 @@ from types import CodeType
 
 import pytest
 
-from pgregent.postgres.standby.catch_up_from_peer import read_part
+from pgregent.common.utilities.wal_names import segment_name
+from pgregent.member.server.standby.catch_up_from_peer import read_part
 from pgregent.postgres.wal.timelines import newest_segment, oldest_segment, wal_timeline_at
-from pgregent.utilities.wal_names import segment_name
 from tests.rigs.postgresql.segments import SEGMENT_SIZE, fake_data_dir
 
 FIRST = 250

@@ -7,6 +7,14 @@ from pathlib import Path
 
 import pytest
 
+from pgregent.common.utilities.timeline_history import (
+    STUB,
+    HistoryEntry,
+    fork_point,
+    is_stub,
+    parse_history,
+)
+from pgregent.common.utilities.wal_names import format_lsn, parse_lsn
 from pgregent.core.errors import Bug, Refused
 from pgregent.postgres.wal.control_file import parse_controldata
 from pgregent.postgres.wal.first_segment import complete_first_segments
@@ -18,14 +26,6 @@ from pgregent.postgres.wal.timelines import (
     write_history_chain,
     write_stubs,
 )
-from pgregent.utilities.timeline_history import (
-    STUB,
-    HistoryEntry,
-    fork_point,
-    is_stub,
-    parse_history,
-)
-from pgregent.utilities.wal_names import format_lsn, parse_lsn
 from tests.rigs.postgresql.segments import SEGMENT_SIZE, fake_data_dir
 from tests.rigs.refusals import refused
 

@@ -10,19 +10,19 @@ from pathlib import Path
 
 import pytest
 
+from pgregent.common.utilities.wal_names import parse_lsn
 from pgregent.core.errors import Unavailable
 from pgregent.core.synchronous.sync_sets import placeholder_names
 from pgregent.core.types.observation import PgState
+from pgregent.member.server.local_server import LocalServer
+from pgregent.member.server.standby.sealed_wal import SealedWal
 from pgregent.postgres.connections import sql
 from pgregent.postgres.queries import status as status_queries
-from pgregent.postgres.server import LocalServer
-from pgregent.postgres.standby.sealed_wal import SealedWal
 from pgregent.postgres.wal import torn_record
 from pgregent.postgres.wal.control_file import controldata
 from pgregent.postgres.wal.layout import PAGE
 from pgregent.postgres.wal.records import WalFiles
 from pgregent.postgres.wal.timelines import newest_segments
-from pgregent.utilities.wal_names import parse_lsn
 from tests.rigs.postgresql import pg
 from tests.rigs.postgresql.segments import SEGMENT_SIZE
 from tests.rigs.postgresql.trio import Trio, any_of, label, real_standbys, real_trio

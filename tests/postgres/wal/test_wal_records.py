@@ -9,14 +9,14 @@ from pathlib import Path
 
 import pytest
 
+from pgregent.common.ports.postgres import Upstream
+from pgregent.common.utilities.wal_names import format_lsn, parse_lsn
 from pgregent.core.synchronous.sync_sets import placeholder_names
-from pgregent.ports.postgres import Upstream
 from pgregent.postgres.connections import sql
 from pgregent.postgres.queries import status as status_queries
 from pgregent.postgres.wal import records
 from pgregent.postgres.wal.layout import PAGE
-from pgregent.utilities.wal_names import format_lsn, parse_lsn
-from tests.postgres.wal.wal_holes_helpers import cable
+from tests.member.server.wal.wal_holes_helpers import cable
 from tests.rigs.postgresql import pg
 from tests.rigs.postgresql.segments import SEGMENT_SIZE
 from tests.rigs.postgresql.trio import Trio, label, real_standbys, real_trio

@@ -20,7 +20,7 @@ from pathlib import Path
 
 import yaml
 
-from pgregent.warmup.cache import block_map
+from pgregent.member.warmup.cache import block_map
 from tests.releases.stored.run import Recorded, operate
 from tests.rigs import timeouts
 from tests.rigs.cluster.command import COMMAND, clean_environment

@@ -7,12 +7,12 @@ from typing import Any
 
 import pytest
 
-from pgregent.agent.state_file import StateFile
+from pgregent.common.utilities import state_files
 from pgregent.core.codec import encode
 from pgregent.core.types.durable import Durable
 from pgregent.core.types.record import Record
 from pgregent.core.types.register import Register
-from pgregent.utilities import state_files
+from pgregent.member.agent.state_file import StateFile
 from tests.releases.stored.samples import ENUM_VALUES_MAX, STATE_FILES, kind_of, sample
 from tests.releases.stored.values import assert_whole
 from tests.rigs.releases import PREVIOUS, run_with, source_of
@@ -64,7 +64,7 @@ def test_it_finds_the_newer_state(old: Path, tmp_path: Path) -> None:
     file.save(sample(Durable, 1))
     file.save(newer)
     statements = f"""
-from pgregent.agent.state_file import StateFile
+from pgregent.member.agent.state_file import StateFile
 found = StateFile(pathlib.Path({str(tmp_path)!r})).load({newer.incarnation.name!r})"""
     assert_whole(read_by(old, statements), newer)
 
@@ -74,7 +74,7 @@ def test_it_reads_the_files_of_the_state_directory(old: Path, tmp_path: Path) ->
     for file, value in ours.items():
         state_files.save(tmp_path / file, value)
     statements = f"""
-from pgregent.utilities.state_files import load
+from pgregent.common.utilities.state_files import load
 kinds = {{file: kind_of(file, name) for file, name in {KINDS!r}.items()}}
 folder = pathlib.Path({str(tmp_path)!r})
 found = {{file: load(folder / file, kind) for file, kind in kinds.items() if kind}}"""

@@ -19,19 +19,9 @@ import pytest
 import yaml
 
 from pgregent import __version__
-from pgregent.adapters.dcs.etcd import servers
-from pgregent.adapters.dcs.local import LocalDcs
-from pgregent.agent import dynamic_config, event_log, saved_key
-from pgregent.agent.patroni_keys import failover_request
-from pgregent.agent.settings import build_server_config
-from pgregent.agent.state_file import StateFile
-from pgregent.backups import results
-from pgregent.backups.decisions.ownership import Archive
-from pgregent.backups.ownership.cluster_keys import ClusterKeys
-from pgregent.backups.repositories import owner_records
-from pgregent.backups.restore import workspace
-from pgregent.config.dynamic import document
-from pgregent.config.load import load, parse_stored
+from pgregent.common.adapters.dcs.etcd import servers
+from pgregent.common.adapters.dcs.local import LocalDcs
+from pgregent.common.utilities import state_files
 from pgregent.core.codec import Keys, decode
 from pgregent.core.operations import promotion
 from pgregent.core.storage.parts import Marker
@@ -39,30 +29,47 @@ from pgregent.core.types.durable import Durable
 from pgregent.core.types.record import Record
 from pgregent.core.types.register import Register
 from pgregent.core.types.replacement import Replacement
-from pgregent.gate.state_file import read_memory
-from pgregent.hosts import authority, cluster_file, existing_server, second_site, upstream_keys
-from pgregent.hosts.services import Manifest
-from pgregent.migration.conversion import own_files
-from pgregent.postgres.archive import admission, saved_state
-from pgregent.postgres.conf import access_files, auto_conf, manual_edits, saved_passwords
-from pgregent.postgres.datadir import buffercache, clone, dynamic_copy, roles, swap
-from pgregent.postgres.datadir.repair import directory as repair
+from pgregent.entry.gate.state_file import read_memory
+from pgregent.member.agent import dynamic_config, event_log, saved_key
+from pgregent.member.agent.patroni_keys import failover_request
+from pgregent.member.agent.settings import build_server_config
+from pgregent.member.agent.state_file import StateFile
+from pgregent.member.config.dynamic import document
+from pgregent.member.config.load import load, parse_stored
+from pgregent.member.server.archive import admission, saved_state
+from pgregent.member.server.conf import access_files, manual_edits, saved_passwords
+from pgregent.member.server.datadir import buffercache, clone, dynamic_copy, roles, swap
+from pgregent.member.server.datadir.repair import directory as repair
+from pgregent.member.server.pgbackrest import mounts
+from pgregent.member.server.pgbackrest.output import parse_info
+from pgregent.member.server.process import upgraded_bin_dir
+from pgregent.member.server.saved import incidents, slot_files
+from pgregent.member.server.server_config import ServerConfig
+from pgregent.member.server.slots import disk_room, slot_owners
+from pgregent.member.server.storage import inspection, markers, suspects
+from pgregent.member.stalls import recorder
+from pgregent.member.warmup.cache import block_map
+from pgregent.operations.backups import results
+from pgregent.operations.backups.decisions.ownership import Archive
+from pgregent.operations.backups.ownership.cluster_keys import ClusterKeys
+from pgregent.operations.backups.repositories import owner_records
+from pgregent.operations.backups.restore import workspace
+from pgregent.operations.client.cluster_dir import open_cluster, save_cluster
+from pgregent.operations.standby_cluster import isolation
+from pgregent.operations.standby_cluster.decisions.rehearsal import Participation
+from pgregent.operations.standby_cluster.replacement import notices
+from pgregent.operations.upgrade.steps import directories
+from pgregent.postgres.conf import auto_conf
 from pgregent.postgres.formats import conf_format
-from pgregent.postgres.pgbackrest import mounts
-from pgregent.postgres.pgbackrest.output import parse_info
-from pgregent.postgres.process import upgraded_bin_dir
-from pgregent.postgres.saved import incidents, slot_files
-from pgregent.postgres.server_config import ServerConfig
-from pgregent.postgres.slots import disk_room, slot_owners
-from pgregent.postgres.storage import inspection, markers, suspects
-from pgregent.stalls import recorder
-from pgregent.standby_cluster import isolation
-from pgregent.standby_cluster.decisions.rehearsal import Participation
-from pgregent.standby_cluster.replacement import notices
-from pgregent.up.cluster_dir import open_cluster, save_cluster
-from pgregent.upgrade.steps import directories
-from pgregent.utilities import state_files
-from pgregent.warmup.cache import block_map
+from pgregent.setup.conversion import own_files
+from pgregent.setup.hosts import (
+    authority,
+    cluster_file,
+    existing_server,
+    second_site,
+    upstream_keys,
+)
+from pgregent.setup.hosts.services import Manifest
 from tests.releases.stored.fixtures import FIXTURES, Fixture
 from tests.releases.stored.values import assert_whole
 

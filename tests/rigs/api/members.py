@@ -8,9 +8,6 @@ from typing import Any
 
 from aiohttp import web
 
-from pgregent.api import cluster, server, status
-from pgregent.api.access import Access
-from pgregent.api.node import Node
 from pgregent.core.state import State
 from pgregent.core.state.agent import Heartbeats
 from pgregent.core.state.dcs import DcsView
@@ -20,6 +17,9 @@ from pgregent.core.types.observation import PgState, Postgres, Walsender
 from pgregent.core.types.record import Record
 from pgregent.core.types.register import Incarnation, Position, Register, SyncSet, Term
 from pgregent.core.types.settings import Settings
+from pgregent.member.api import cluster, server, status
+from pgregent.member.api.access import Access
+from pgregent.member.api.node import Node
 
 LOOPBACK = "127.0.0.1"
 NOW = 1000.0

@@ -12,7 +12,7 @@ from collections.abc import Sequence
 from pathlib import Path
 from typing import NamedTuple, Self
 
-from pgregent.config.connection_strings import DRIVERS, Destination, connection_string
+from pgregent.member.config.connection_strings import DRIVERS, Destination, connection_string
 from tests.rigs.applications import drivers
 from tests.rigs.hosts.page import recipe
 

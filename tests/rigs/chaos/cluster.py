@@ -15,8 +15,14 @@ from typing import Any
 
 from psycopg.conninfo import make_conninfo
 
-from pgregent.api.client import Statuses, fetch_statuses
-from pgregent.up.cluster_dir import ClusterDir, Node, Server, save_cluster, write_file
+from pgregent.member.api.client import Statuses, fetch_statuses
+from pgregent.operations.client.cluster_dir import (
+    ClusterDir,
+    Node,
+    Server,
+    save_cluster,
+    write_file,
+)
 from tests.rigs.chaos import net
 from tests.rigs.chaos.dcs import DCS
 from tests.rigs.chaos.disks import Disk, make_base, remove_base, thaw_below

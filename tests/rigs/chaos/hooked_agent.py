@@ -18,10 +18,10 @@ from contextlib import suppress
 from pathlib import Path
 from typing import Any
 
-from pgregent.agent.loop import Agent
 from pgregent.core import effects
 from pgregent.core.events import CasAnswer, Done, Event
 from pgregent.core.types.register import Register
+from pgregent.member.agent.loop import Agent
 
 WRITES = ("electing", "appoint", "append", "drop")
 OTHERS = ("seal", "vote", "promote", "barrier", "apply")

@@ -7,7 +7,7 @@ from typing import ClassVar
 
 import psycopg
 
-from pgregent.adapters.faults import frozen, kill_at_once
+from pgregent.common.adapters.faults import frozen, kill_at_once
 from tests.rigs.chaos.dcs import DCS
 from tests.rigs.chaos.hooked_agent import POINTS
 from tests.rigs.chaos.nemesis import AGENT_START_S, DCS_START_S, Nemesis, are_gone, is_stopped

@@ -7,7 +7,7 @@ from contextlib import ExitStack
 from pathlib import Path
 from typing import ClassVar
 
-from pgregent.adapters.faults import frozen, kill_at_once
+from pgregent.common.adapters.faults import frozen, kill_at_once
 from tests.rigs.chaos.cluster import ChaosCluster
 from tests.rigs.cluster.processes import alive
 from tests.rigs.waiting import until

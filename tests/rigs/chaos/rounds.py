@@ -9,8 +9,8 @@ from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass, field, replace
 from itertools import pairwise
 
-from pgregent.drill.history import Attempt
-from pgregent.drill.writers import ENTRY, Pace
+from pgregent.operations.drill.history import Attempt
+from pgregent.operations.drill.writers import ENTRY, Pace
 from tests.rigs.chaos.clients import Clients, connect
 from tests.rigs.chaos.cluster import ChaosCluster
 from tests.rigs.chaos.dcs import DCS

@@ -1,6 +1,6 @@
 """Injects faults into a whole site, with its members and its DCS server. They need `--sites`."""
 
-from pgregent.adapters.faults import kill_at_once
+from pgregent.common.adapters.faults import kill_at_once
 from tests.rigs.chaos.cluster import CLIENT
 from tests.rigs.chaos.links import Partition
 from tests.rigs.chaos.nemesis import DCS_START_S, are_gone

@@ -9,7 +9,7 @@ import time
 from dataclasses import dataclass, field
 from pathlib import Path
 
-from pgregent.adapters.faults import kill_at_once
+from pgregent.common.adapters.faults import kill_at_once
 from pgregent.core.wal.timelines import MAX_TERMS
 from tests.rigs.chaos import resources
 from tests.rigs.chaos.cluster import ChaosCluster

@@ -6,7 +6,7 @@ import time
 from contextlib import ExitStack
 from pathlib import Path
 
-from pgregent.adapters.faults import frozen
+from pgregent.common.adapters.faults import frozen
 from tests.rigs.chaos.nemesis import AGENT_START_S, Nemesis, are_gone
 from tests.rigs.waiting import until
 

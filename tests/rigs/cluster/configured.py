@@ -16,7 +16,7 @@ import yaml
 from kazoo.exceptions import NoNodeError
 from psycopg.conninfo import make_conninfo
 
-from pgregent.ports.time_limits import time_limit
+from pgregent.common.ports.time_limits import time_limit
 from tests.rigs import preloaded, timeouts
 from tests.rigs.cluster.command import COMMAND, Finished, clean_environment, run_cli
 from tests.rigs.cluster.nodes import Member, NodeProcesses, Nodes

@@ -6,8 +6,8 @@ import subprocess
 
 import psycopg
 
-from pgregent.adapters.faults import frozen, kill_at_once
-from pgregent.config.schema import Pgregent
+from pgregent.common.adapters.faults import frozen, kill_at_once
+from pgregent.member.config.schema import Pgregent
 from tests.rigs import timeouts
 from tests.rigs.cluster.cluster import Cluster
 from tests.rigs.cluster.nodes import Nodes

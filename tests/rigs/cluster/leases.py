@@ -3,7 +3,7 @@
 import re
 import urllib.request
 
-from pgregent.ports.time_limits import time_limit
+from pgregent.common.ports.time_limits import time_limit
 
 
 def short_lease_standbys(api_url: str) -> int | None:

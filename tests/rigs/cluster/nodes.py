@@ -16,7 +16,7 @@ from typing import IO, Any, Self
 
 import psycopg
 
-from pgregent.ports.time_limits import time_limit
+from pgregent.common.ports.time_limits import time_limit
 from tests.rigs import preloaded
 from tests.rigs.cluster.command import Finished
 from tests.rigs.cluster.processes import alive, descendants, kill_all_of, working_in

@@ -9,7 +9,7 @@ from typing import Any
 import psycopg
 import yaml
 
-from pgregent.ports.time_limits import time_limit
+from pgregent.common.ports.time_limits import time_limit
 from tests.rigs import preloaded
 from tests.rigs.cluster.command import COMMAND, clean_environment, run_cli
 from tests.rigs.cluster.configured import HOST, ConfiguredCluster, Dcs

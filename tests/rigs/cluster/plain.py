@@ -12,7 +12,7 @@ from pathlib import Path
 
 import psycopg
 
-from pgregent.postgres.process.installation import service_owner
+from pgregent.postgres.programs.installation import service_owner
 from tests.rigs.chaos.net import Host, on
 from tests.rigs.cluster.processes import alive, descendants, kill_all_of, send, working_in
 from tests.rigs.places import make_directory

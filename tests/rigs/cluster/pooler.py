@@ -8,7 +8,7 @@ from typing import Any, Self
 import psycopg
 from psycopg.rows import dict_row
 
-from pgregent.up.pooler import find_pgbouncer
+from pgregent.setup.up.pooler import find_pgbouncer
 from tests.rigs import preloaded
 from tests.rigs.cluster.command import COMMAND, clean_environment, run_cli
 from tests.rigs.cluster.plain import as_servers_user, own

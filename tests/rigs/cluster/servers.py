@@ -5,7 +5,7 @@ import shutil
 from importlib.util import find_spec
 from pathlib import Path
 
-from pgregent.postgres.process.installation import WHEEL
+from pgregent.postgres.programs.installation import WHEEL
 from tests.rigs import conda
 from tests.rigs.postgresql import prerelease
 

@@ -8,9 +8,9 @@ from collections.abc import Generator
 from contextlib import contextmanager
 from pathlib import Path
 
-from pgregent.drill.downtime import Downtime, measure_downtime
-from pgregent.drill.history import Attempt
-from pgregent.drill.writers import ENTRY, Pace
+from pgregent.operations.drill.downtime import Downtime, measure_downtime
+from pgregent.operations.drill.history import Attempt
+from pgregent.operations.drill.writers import ENTRY, Pace
 from tests.rigs.cluster.checkers import late_acknowledgements, shared_terms
 from tests.rigs.cluster.checkers.rows import acknowledged, lost_or_repeated
 from tests.rigs.cluster.cluster import Cluster

@@ -9,9 +9,9 @@ from typing import Any
 
 import psycopg
 
-from pgregent.client.agent_requests import ask_agent
-from pgregent.client.target import find_target
-from pgregent.upgrade.messages import (
+from pgregent.operations.client.agent_requests import ask_agent
+from pgregent.operations.client.target import find_target
+from pgregent.operations.upgrade.messages import (
     StartMajorUpgrade,
 )
 from tests.rigs.cluster.configured import ConfiguredCluster

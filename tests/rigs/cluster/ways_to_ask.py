@@ -14,12 +14,12 @@ from datetime import UTC, datetime, timedelta
 from pathlib import Path
 from typing import Any
 
-from pgregent.api.exchange import Reply
-from pgregent.client.rest import endpoint_of, send
-from pgregent.client.target import Target, find_target
+from pgregent.common.messages.situation import Situation
 from pgregent.core.errors import Refused
-from pgregent.messages.situation import Situation
-from pgregent.up.cluster_dir import REPLICATION_USER
+from pgregent.member.api.exchange import Reply
+from pgregent.operations.client.cluster_dir import REPLICATION_USER
+from pgregent.operations.client.rest import endpoint_of, send
+from pgregent.operations.client.target import Target, find_target
 from tests.rigs.cluster.cluster import Cluster
 from tests.rigs.cluster.command import COMMAND, clean_environment, run_command
 from tests.rigs.waiting import LIMIT_S

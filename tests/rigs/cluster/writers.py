@@ -5,9 +5,9 @@ from collections.abc import Mapping
 
 from psycopg.sql import as_string
 
-from pgregent.drill import writers
-from pgregent.drill.writers import ENTRY, Client, Pace, create_table
-from pgregent.ports.time_limits import time_limit
+from pgregent.common.ports.time_limits import time_limit
+from pgregent.operations.drill import writers
+from pgregent.operations.drill.writers import ENTRY, Client, Pace, create_table
 
 TABLE = "written"
 CREATE = as_string(create_table(TABLE))

@@ -10,8 +10,8 @@ from contextlib import contextmanager, suppress
 from pathlib import Path
 from typing import Any
 
-from pgregent.adapters.dcs.consul.service import service_name
-from pgregent.config.sections.consul import Consul
+from pgregent.common.adapters.dcs.consul.service import service_name
+from pgregent.member.config.sections.consul import Consul
 from tests.rigs import conda
 from tests.rigs.places import fast_parent
 from tests.rigs.ports import free_port

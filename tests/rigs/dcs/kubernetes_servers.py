@@ -13,7 +13,7 @@ from itertools import count
 from pathlib import Path
 from typing import Any
 
-from pgregent.config.sections.kubernetes import Kubernetes
+from pgregent.member.config.sections.kubernetes import Kubernetes
 from tests.rigs import conda
 from tests.rigs.dcs import etcd_servers
 from tests.rigs.dcs.etcd_servers import EtcdServer

@@ -5,8 +5,8 @@ from collections.abc import AsyncIterator, Mapping
 from dataclasses import dataclass
 from enum import Enum
 
+from pgregent.common.ports.dcs import CasConflict, CasDone, CasResult, CasUnknown, Versioned
 from pgregent.core.errors import Unavailable
-from pgregent.ports.dcs import CasConflict, CasDone, CasResult, CasUnknown, Versioned
 
 
 class Landing(Enum):

@@ -24,9 +24,9 @@ import psycopg
 import yaml
 from psycopg.conninfo import conninfo_to_dict, make_conninfo
 
-from pgregent.drill.downtime import measure_downtime
-from pgregent.drill.history import Attempt
-from pgregent.drill.writers import ENTRY, Pace
+from pgregent.operations.drill.downtime import measure_downtime
+from pgregent.operations.drill.history import Attempt
+from pgregent.operations.drill.writers import ENTRY, Pace
 from tests.rigs.cluster.checkers import late_acknowledgements
 from tests.rigs.cluster.checkers.rows import lost_or_repeated
 from tests.rigs.cluster.writers import CREATE, TABLE, Writers

@@ -9,7 +9,7 @@ import psycopg
 import pytest
 from psycopg.conninfo import make_conninfo
 
-from pgregent.drill.writers import Pace
+from pgregent.operations.drill.writers import Pace
 from tests.rigs.chaos import net
 from tests.rigs.cluster.checkers.rows import lost_or_repeated
 from tests.rigs.cluster.writers import CREATE, TABLE, Writers

@@ -136,7 +136,7 @@ def release_is_changed_and_changed_back(demo: Demo, applications: Applications) 
     with HeldSession(applications.dsn_through(host)) as session:
         assert "is still running" in host.sh("apt-get install -y ./later/pgregent_*.deb")
         assert (agent(host), postmaster(host)) == processes
-        host.sh(f"{first}/{INTERPRETER} -c 'import pgregent.doctor.gather'")
+        host.sh(f"{first}/{INTERPRETER} -c 'import pgregent.operations.doctor.gather'")
         restart_agent(demo, host)
         assert running_release(host) == "/usr/lib/pgregent/99-later"
         host.sh(_SLOW_START)

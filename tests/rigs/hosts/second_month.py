@@ -3,7 +3,7 @@
 The jobs run in turn on three hosts. After each job, an application connects again, the primary is
 killed, and the newest row is restored from the archive.
 
-`JOBS=name,name pytest -s tests/hosts/test_production.py -k jobs` does only these jobs.
+`JOBS=name,name pytest -s tests/setup/hosts/test_production.py -k jobs` does only these jobs.
 """
 
 import os

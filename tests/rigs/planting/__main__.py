@@ -31,7 +31,7 @@ def _positive(text: str) -> int:
 def _parser() -> argparse.ArgumentParser:
     parser = argparse.ArgumentParser(prog="python -m tests.rigs.planting", description=__doc__)
     add = parser.add_argument
-    add("package", nargs="+", help="folders or files below src/pgregent, such as backups/restore")
+    add("package", nargs="+", help="folders or files below src/pgregent, such as entry/gate")
     add("--seed", type=int, help="repeat the sample of this seed (default: a new one)")
     add("--bugs", type=_positive, default=40, help="the size of the sample (default: 40)")
     add("--limit", type=_positive, default=120, help="seconds for each bug (default: 120)")

@@ -5,11 +5,11 @@ from dataclasses import replace
 from pathlib import Path
 from typing import Any
 
+from pgregent.common.periodic.runner import Runner
 from pgregent.core.errors import Unavailable
-from pgregent.periodic.runner import Runner
-from pgregent.postgres.control.hooks import ServerHooks
-from pgregent.postgres.server import LocalServer
-from pgregent.postgres.server_config import ServerConfig
+from pgregent.member.server.control.hooks import ServerHooks
+from pgregent.member.server.local_server import LocalServer
+from pgregent.member.server.server_config import ServerConfig
 
 
 async def _no(*_: object) -> Any:

@@ -51,7 +51,7 @@ async def members(bin_dir: Path) -> AsyncIterator[Members]:
 
 @pytest.fixture
 async def agents(bin_dir: Path) -> AsyncIterator[Agents]:
-    from pgregent.postgres.process import installation
+    from pgregent.postgres.programs import installation
     from tests.rigs.postgresql import pg
     from tests.rigs.postgresql.agents import Agents
 

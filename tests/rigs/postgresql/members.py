@@ -7,15 +7,15 @@ from typing import LiteralString
 
 import yaml
 
-from pgregent.agent.settings import build_server_config, load_custom_conf
-from pgregent.config.load import check_config
-from pgregent.config.schema import AgentConfig
+from pgregent.common.ports.postgres import Upstream
 from pgregent.core.synchronous.sync_sets import placeholder_names
-from pgregent.ports.postgres import Upstream
+from pgregent.member.agent.settings import build_server_config, load_custom_conf
+from pgregent.member.config.load import check_config
+from pgregent.member.config.schema import AgentConfig
+from pgregent.member.server.datadir import roles
+from pgregent.member.server.local_server import LocalServer
+from pgregent.member.server.monitor import server_log
 from pgregent.postgres.connections import sql
-from pgregent.postgres.datadir import roles
-from pgregent.postgres.monitor import server_log
-from pgregent.postgres.server import LocalServer
 from tests.rigs.ports import free_port
 from tests.rigs.postgresql import pg
 from tests.rigs.postgresql.alone import server_alone

@@ -15,13 +15,13 @@ from functools import cache, partial
 from pathlib import Path
 from typing import LiteralString
 
+from pgregent.common.utilities.atomic_files import Owner, write_file
+from pgregent.common.utilities.capture import tool_environment
 from pgregent.core.errors import Unavailable
 from pgregent.postgres.connections import sql
 from pgregent.postgres.formats import conf_format
-from pgregent.postgres.process import installation, tools
+from pgregent.postgres.programs import installation, tools
 from pgregent.postgres.queries import status as status_queries
-from pgregent.utilities.atomic_files import Owner, write_file
-from pgregent.utilities.capture import tool_environment
 from tests.rigs import waiting
 from tests.rigs.logins import cheap_verifier
 from tests.rigs.places import KEPT, fast_parent

@@ -10,10 +10,10 @@ import psycopg
 import yaml
 from psycopg.conninfo import make_conninfo
 
-from pgregent.agent.dynamic_config import merge_patch
+from pgregent.common.utilities.atomic_files import write_file
+from pgregent.common.utilities.root_safety import run_as
+from pgregent.member.agent.dynamic_config import merge_patch
 from pgregent.postgres.formats import conf_format
-from pgregent.utilities.atomic_files import write_file
-from pgregent.utilities.root_safety import run_as
 from tests.rigs.cluster.command import COMMAND, clean_environment
 from tests.rigs.cluster.processes import kill_all_of
 from tests.rigs.ports import free_port

@@ -3,9 +3,9 @@
 import os
 import signal
 
+from pgregent.common.utilities.postgresql_versions import Since
+from pgregent.member.server.queries.promotion import promote
 from pgregent.postgres.connections import sql
-from pgregent.postgres.queries.promotion import promote
-from pgregent.utilities.postgresql_versions import Since
 from tests.rigs.waiting import LIMIT_S
 
 _CHECKPOINTER = "SELECT pid FROM pg_stat_activity WHERE backend_type = 'checkpointer'"

@@ -16,17 +16,17 @@ from typing import Any
 
 import psycopg
 
+from pgregent.common.ports.postgres import Upstream
+from pgregent.common.utilities.atomic_files import Owner
 from pgregent.core.errors import Unavailable
 from pgregent.core.events import Promoted, Sealed
 from pgregent.core.synchronous.sync_sets import placeholder_names
 from pgregent.core.types.observation import Postgres
 from pgregent.core.types.register import Incarnation
-from pgregent.ports.postgres import Upstream
+from pgregent.member.server.datadir import roles
+from pgregent.member.server.local_server import LocalServer
+from pgregent.member.server.server_config import ServerConfig
 from pgregent.postgres.connections import sql
-from pgregent.postgres.datadir import roles
-from pgregent.postgres.server import LocalServer
-from pgregent.postgres.server_config import ServerConfig
-from pgregent.utilities.atomic_files import Owner
 from tests.rigs.ports import free_port
 from tests.rigs.postgresql import pg
 from tests.rigs.postgresql.alone import server_alone

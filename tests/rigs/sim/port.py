@@ -85,7 +85,7 @@ class Port:
         return updated(seen, version=self._version, installed_version=node.installed_version)
 
     def _look_at_server(self) -> Postgres:
-        """Return the server's state as postgres/monitor/observer.py would see it."""
+        """Return the server's state as server/monitor/observer.py would see it."""
         node, server = self.node, self.node.server
         if server is None or server.told or node.guard is None:
             return self._from_disk()
@@ -103,7 +103,7 @@ class Port:
 
     def _with_disk(self, seen: Postgres) -> Postgres:
         """Add a hanging or full disk, and damaged WAL, to an observation. The real checks of disks
-        are in postgres/monitor/disks.py."""
+        are in server/monitor/disks.py."""
         if (seconds := self.world.now - self.node.hangs_since - TRIED_AFTER) > 0:
             seen = replace(
                 seen,
@@ -118,13 +118,13 @@ class Port:
 
     def _knows_damage(self) -> bool:
         """Return whether the agent has noticed that replay waits at a damaged record, as
-        postgres/monitor/stalled_replay.py does."""
+        server/monitor/stalled_replay.py does."""
         server = self.node.server
         return server is not None and self.world.now - server.stuck_since >= DAMAGED_AFTER
 
     def _compared(self, server: Server, seen: Postgres) -> Postgres:
         """Add to an observation whether the member has diverged from the upstream cluster or needs
-        removed WAL, as postgres/standby/divergence.py does."""
+        removed WAL, as server/standby/divergence.py does."""
         node, remote = self.node, self.node.cluster_.remote
         if remote is None or not node.settings.is_standby_cluster or server.upstream is None:
             return seen
@@ -146,7 +146,7 @@ class Port:
 
     def find_losses(self, effect: FindLosses) -> Work:
         """Find the running backup or unlogged tables that a switchover would destroy, as
-        postgres/promotion/switchover_losses.py does."""
+        server/promotion/switchover_losses.py does."""
         found = self._losses(effect)
         if found.failure or found.has_unlogged is None:
             yield self.world.between(0.01, 5.0)
@@ -173,7 +173,7 @@ class Port:
 
     def _stays_closed(self, server: Server) -> bool:
         """Return whether a starting standby without an upstream has replayed all its WAL and still
-        accepts no connections. See postgres/monitor/end_of_wal.py."""
+        accepts no connections. See server/monitor/end_of_wal.py."""
         now = self.node.clock()
         waits = server.settled and server.upstream is None
         self._closed_since = min(self._closed_since, now) if waits else float("inf")
@@ -413,7 +413,7 @@ class Port:
         raise Unavailable("postgres", "promotion has not completed")
 
     def _wait_for_hanging_replay(self) -> Work:
-        """Wait as `finish_replay` in postgres/promotion/promotion.py does, while a tablespace keeps
+        """Wait as `finish_replay` in server/promotion/promotion.py does, while a tablespace keeps
         replay from reaching the end of WAL."""
         until = self.world.now + 15.0
         while self.node.tablespace_hangs and self._running().replayed < self.node.disk.end:
@@ -642,7 +642,7 @@ class Port:
 
     def _can_follow(self, copied: Disk, source: str, term: int) -> bool:
         """Return whether a clone of a standby can follow the primary `source`, as
-        postgres/datadir/clone.py checks."""
+        server/datadir/clone.py checks."""
         newest = max(copied.position.timeline, copied.newest_real_history)
         return newest <= term and extends(copied.log, self._source(source, None).disk.log)
 

@@ -7,9 +7,9 @@ from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field, replace
 from typing import Any
 
-from pgregent.config.dynamic import Dcs
-from pgregent.config.schema import Pgregent
-from pgregent.config.timers import timing_settings
+from pgregent.member.config.dynamic import Dcs
+from pgregent.member.config.schema import Pgregent
+from pgregent.member.config.timers import timing_settings
 from tests.rigs.sim import (
     faults,
     mounts,

@@ -68,7 +68,7 @@ class SickPort(Port):
 
     def look(self) -> Postgres:
         """Observe the server, and report a standby that has been stuck for long enough, as
-        postgres/monitor/stuck_standby.py does."""
+        server/monitor/stuck_standby.py does."""
         seen, server, now = self._observe(), self.node.server, self.world.now
         if server is None or server.state is not PgState.STANDBY or not server.answers:
             return seen

@@ -3,10 +3,10 @@
 from dataclasses import replace
 from random import Random
 
-from pgregent.config.dynamic import Dcs
-from pgregent.config.schema import Pgregent
-from pgregent.config.timers import timing_settings
 from pgregent.core.types.settings import Settings
+from pgregent.member.config.dynamic import Dcs
+from pgregent.member.config.schema import Pgregent
+from pgregent.member.config.timers import timing_settings
 from tests.rigs.sim.chaos import Chaos
 from tests.rigs.sim.node import Node
 

@@ -3,10 +3,10 @@
 from types import SimpleNamespace
 from typing import Any
 
-from pgregent.api.dcs_survey import DcsSurvey
-from pgregent.api.status import verdict_fields
 from pgregent.core.heartbeats.heartbeat import record_of
 from pgregent.core.reports.verdict import Verdict, verdict
+from pgregent.member.api.dcs_survey import DcsSurvey
+from pgregent.member.api.status import verdict_fields
 from tests.rigs.sim.agent import SimAgent
 
 

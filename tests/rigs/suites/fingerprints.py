@@ -20,13 +20,13 @@ def is_test_file(path: str) -> bool:
 
 def belongs_to(area: str, path: str) -> bool:
     """Return whether a file is in the area's package, or is a helper in the area's folder. The
-    files directly in `adapters` belong to each of its areas, and all of `core` to each of its."""
+    files directly in a folder belong to each area in it, and all of `core` to each of its areas."""
     folder = folder_of(area)
     if path.startswith(SOURCE):
-        top = folder.partition("/")[0]
-        if top == "core" or path.rpartition("/")[0] == SOURCE + top:
-            return path.startswith(f"{SOURCE}{top}/")
-        return path.startswith(f"{SOURCE}{folder}/")
+        if folder.startswith("core/"):
+            return path.startswith(f"{SOURCE}core/")
+        is_in_parent = "/" in folder and PurePosixPath(path).parent == Path(SOURCE, folder).parent
+        return is_in_parent or path.startswith(f"{SOURCE}{folder}/")
     return path.startswith(f"tests/{folder}/") and not is_test_file(path)
 
 

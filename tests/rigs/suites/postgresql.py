@@ -12,8 +12,8 @@ from typing import Any
 
 import pytest
 
-from pgregent.postgres.process import installation
-from pgregent.utilities.postgresql_versions import MAJORS
+from pgregent.common.utilities.postgresql_versions import MAJORS
+from pgregent.postgres.programs import installation
 from tests.rigs import places
 from tests.rigs.cluster import servers
 from tests.rigs.postgresql import current, prerelease

@@ -38,7 +38,7 @@ class Standard:
         """Return the changed packages that no area is named after."""
         source = (path for path in self.changed_files or () if path.startswith(SOURCE))
         untested = (path for path in source if not any(belongs_to(area, path) for area in AREAS))
-        return sorted({path.removeprefix(SOURCE).partition("/")[0] for path in untested})
+        return sorted({path.removeprefix(SOURCE).rpartition("/")[0] for path in untested})
 
     def _is_met(self, case: Case, entry: Entry | None) -> bool:
         if entry is None:

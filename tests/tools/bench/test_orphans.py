@@ -8,7 +8,7 @@ from tests.rigs.cluster.command import run_command
 _BENCHMARK = """
 import os, subprocess
 from bench.orphans import continue_under_reaper
-from pgregent.utilities.process_stat import process_stat
+from pgregent.common.utilities.process_stat import process_stat
 from tests.rigs.waiting import until
 
 continue_under_reaper()

@@ -22,7 +22,7 @@ from bench.race.run import Race
 from bench.race.slowest import SlowestRounds
 from bench.race.table import text
 from bench.workloads import BULK_LOAD, EMPTY, Workload
-from pgregent.drill.history import Attempt
+from pgregent.operations.drill.history import Attempt
 
 QUICK, SLOW, BROKEN = "Quick & small", "Slow", "Broken"
 SVG = "{http://www.w3.org/2000/svg}"

@@ -17,7 +17,7 @@ from markdown_it.token import Token
 
 from deploy.site import navigation
 from pgregent.cli.main import main as pgregent
-from pgregent.manual.markdown import HTML_ADDRESS, MARKDOWN, anchor_of
+from pgregent.common.manual.markdown import HTML_ADDRESS, MARKDOWN, anchor_of
 
 ROOT = Path(__file__).parents[3]
 MOST_WORDS_BEFORE_PRODUCTION = 6_000

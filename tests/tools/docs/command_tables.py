@@ -13,7 +13,7 @@ import click
 from pgregent.cli.help_text import Command
 from pgregent.cli.main import SECTIONS, main
 from pgregent.cli.patroni_names import patroni, patronictl
-from pgregent.manual.references import REFERENCE
+from pgregent.common.manual.references import REFERENCE
 from tests.tools.docs.config_tables import fill_page
 
 PROGRAMS = {"pgregent": main, "patronictl": patronictl.command, "patroni": patroni.command}

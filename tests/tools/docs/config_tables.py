@@ -9,10 +9,10 @@ from pathlib import Path
 from pydantic import BaseModel
 from pydantic.fields import FieldInfo
 
-from pgregent.config.schema import AgentConfig
-from pgregent.config.sections.base import needs_restart, section_in, spellings
-from pgregent.config.types import FLAG, DescribedValidator
-from pgregent.config.yaml_document import NO_EFFECT
+from pgregent.member.config.schema import AgentConfig
+from pgregent.member.config.sections.base import needs_restart, section_in, spellings
+from pgregent.member.config.types import FLAG, DescribedValidator
+from pgregent.member.config.yaml_document import NO_EFFECT
 
 _ROLE = re.compile(r"\.(superuser|replication|rewind)\.")
 _IN_ONE_ROW = ("former_standby_cluster",)

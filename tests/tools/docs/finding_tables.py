@@ -17,8 +17,8 @@ from typing import Any
 
 import yaml
 
+from pgregent.common.manual.references import REFERENCE, address, in_file
 from pgregent.core.reports.finding_kinds import BY_SUBJECT, CRITICAL, KINDS, NOTE, PRIVATE, Kind
-from pgregent.manual.references import REFERENCE, address, in_file
 from tests.tools.docs.config_tables import fill_page
 
 ROOT = Path(__file__).parents[3]

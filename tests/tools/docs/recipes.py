@@ -16,7 +16,7 @@ from tests.rigs.hosts.page import RUN, Block, all_blocks
 OTHER_PAGES = {
     "commands.md": "cli/test_examples.py runs its examples, and cli/test_help.py parses the rest",
     "development.md": "its commands run the tests",
-    "tutorial.md": "up/test_tutorial.py runs every block, and fails for a new one",
+    "tutorial.md": "setup/up/test_tutorial.py runs every block, and fails for a new one",
 }
 _MIGRATION = "migration/ takes these steps with a real Patroni, but without systemd"
 NOT_FROM_THE_TEXT = {

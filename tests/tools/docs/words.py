@@ -20,7 +20,7 @@ UNCHECKED = (
     "tests/tools/docs/words.py",
     "tests/tools/docs/test_words.py",
     "tests/releases/stored/*.yml",
-    "src/pgregent/manual/files/**/*",
+    "src/pgregent/common/manual/files/**/*",
 )
 """These files have to spell out the retired words, or earlier releases have written them. The
 manual's files in the package are links."""

@@ -56,7 +56,7 @@ _SOURCE = """
 """
 _TESTS = """
     import subprocess, sys, pytest
-    from pgregent.gate.rules import is_full, is_old
+    from pgregent.entry.gate.rules import is_full, is_old
 
     def test_boundary(): assert (is_full(89), is_full(90)) == (False, True)
 
@@ -66,7 +66,8 @@ _TESTS = """
 
     @pytest.mark.slow
     def test_killed_agent():
-        script = "from pgregent.gate.rules import *; in_an_agent('n1'); os.kill(os.getpid(), 9)"
+        script = "from pgregent.entry.gate.rules import *; in_an_agent('n1')"
+        script += "; os.kill(os.getpid(), 9)"
         assert subprocess.run([sys.executable, "-c", script], stdout=-1).stdout == b"n1"
 """
 
@@ -76,13 +77,13 @@ def test_the_survivors_are_the_bugs_that_no_passing_test_notices(tmp_path: Path)
     for part in ("src", "tests/rigs", "tests/mutants"):
         shutil.copytree(ROOT / part, tmp_path / part, ignore=shutil.ignore_patterns("*.pyc.*"))
     small_project.configure(tmp_path)
-    files = {"src/pgregent/gate/rules.py": _SOURCE, "tests/gate/test_rules.py": _TESTS}
+    files = {"src/pgregent/entry/gate/rules.py": _SOURCE, "tests/entry/gate/test_rules.py": _TESTS}
     small_project.write(tmp_path, files)
     what = Measurement(
         root=tmp_path,
-        targets=["gate/rules.py"],
-        packages=["gate"],
-        test_files=["tests/gate/test_rules.py"],
+        targets=["entry/gate/rules.py"],
+        packages=["entry/gate"],
+        test_files=["tests/entry/gate/test_rules.py"],
         seed=1,
         count=10,
         limit=120,

@@ -63,15 +63,15 @@ def test_only_a_file_that_has_passed_whole_gets_a_time() -> None:
 @pytest.mark.parametrize(
     ("area", "path", "belongs"),
     [
-        ("backups", "src/pgregent/backups/restore/plan.py", True),
-        ("backups", "src/pgregent/doctor/checks/backups.py", False),
-        ("backups", "tests/backups/object_store.py", True),
-        ("backups", "tests/backups/test_scheduler.py", False),
-        ("web-page", "src/pgregent/web_page/static/page.js", True),
-        ("up", "src/pgregent/upgrade/messages.py", False),
+        ("operations/backups", "src/pgregent/operations/backups/restore/plan.py", True),
+        ("operations/backups", "src/pgregent/operations/doctor/checks/backups.py", False),
+        ("operations/backups", "tests/operations/backups/object_store.py", True),
+        ("operations/backups", "tests/operations/backups/test_scheduler.py", False),
+        ("operations/web-page", "src/pgregent/operations/web_page/static/page.js", True),
+        ("setup/up", "src/pgregent/operations/upgrade/messages.py", False),
         ("core/simulator", "src/pgregent/core/failover/voting.py", True),
-        ("adapters/dcs", "src/pgregent/adapters/dns.py", True),
-        ("adapters/dcs", "src/pgregent/postgres/server.py", False),
+        ("common/adapters/dcs", "src/pgregent/common/adapters/dns.py", True),
+        ("common/adapters/dcs", "src/pgregent/member/server/local_server.py", False),
     ],
 )
 def test_which_changes_concern_an_area(area: str, path: str, belongs: bool) -> None:

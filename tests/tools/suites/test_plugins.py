@@ -45,7 +45,7 @@ def test_an_area_has_all_its_tests_and_make_test_the_quick_ones(run: Run) -> Non
     assert listed("--suite=quick") == {"plain"}
     assert listed("--suite=tools") == embedded | {"with_needs", "server[pg15]"}
     assert listed("--suite=tools", "--without=etcd", "--without=postgresql-15") == embedded
-    assert listed("--suite=backups") == set()
+    assert listed("--suite=operations/backups") == set()
 
 
 def test_make_test_has_one_real_cluster(run: Run, tmp_path: Path) -> None:
@@ -61,7 +61,7 @@ def test_the_last_lines_count_the_tests_that_were_left_out(run: Run) -> None:
     assert (code, output.splitlines()[-3]) == (0, "tools (5)"), output
 
 
-@pytest.mark.parametrize("suite", ["quick", "backups"])
+@pytest.mark.parametrize("suite", ["quick", "operations/backups"])
 def test_a_file_without_an_area_is_refused(run: Run, tmp_path: Path, suite: str) -> None:
     (tmp_path / "test_stray.py").write_text("def test_stray(): pass")
     code, output = run(MIXED, "--suite", suite)
@@ -87,7 +87,7 @@ def test_ci_runs_the_catcher_of_each_safety_mutant_without_it() -> None:
 
 def test_only_a_test_of_a_timer_has_servers_with_the_default_timeouts(run: Run) -> None:
     text = """
-        from pgregent.ports.time_limits import timeout_factor
+        from pgregent.common.ports.time_limits import timeout_factor
 
         @pytest.fixture(scope="module")
         def server_factor(): return timeout_factor()

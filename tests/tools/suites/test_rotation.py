@@ -24,16 +24,16 @@ def versions(cases: list[Case]) -> str:
 
 
 def test_each_area_uses_every_value_of_each_parameter() -> None:
-    cases = cases_of("gate/a", 3, version="123", store="xy")
-    cases += cases_of("up/a", 5, version="123")
+    cases = cases_of("entry/gate/a", 3, version="123", store="xy")
+    cases += cases_of("setup/up/a", 5, version="123")
     assert versions(cases) == "1x 2y 3x 1 2 3 1 2"
 
 
 def test_further_files_keep_one_value_each_and_take_turns() -> None:
-    cases = [case for name in "abc" for case in cases_of(f"gate/{name}", 2, version="12")]
+    cases = [case for name in "abc" for case in cases_of(f"entry/gate/{name}", 2, version="12")]
     assert versions(cases) == "1 2 1 1 2 2"
 
 
 def test_cases_that_do_not_rotate_all_run() -> None:
-    cases = [Case(id="tests/gate/a::1[15]"), Case(id="tests/gate/a::1[18]")]
+    cases = [Case(id="tests/entry/gate/a::1[15]"), Case(id="tests/entry/gate/a::1[18]")]
     assert chosen(cases) == cases

@@ -33,10 +33,10 @@ class Project:
         self.output = ""
         self._environment = {**os.environ, "PYTHONPATH": str(ROOT), "PYTEST_ADDOPTS": ""}
         small_project.configure(root)
-        self.write("src/pgregent/backups/take.py", "")
-        self.write("src/pgregent/doctor/report.py", "")
-        self.write_tests("backups/test_take.py", "def test_take(): pass")
-        self.write_tests("doctor/test_report.py", "def test_report(): pass")
+        self.write("src/pgregent/operations/backups/take.py", "")
+        self.write("src/pgregent/operations/doctor/report.py", "")
+        self.write_tests("operations/backups/test_take.py", "def test_take(): pass")
+        self.write_tests("operations/doctor/test_report.py", "def test_report(): pass")
 
     def write(self, name: str, text: str) -> None:
         small_project.write(self.root, {name: text})
@@ -74,7 +74,7 @@ def project(tmp_path: Path) -> Project:
 def test_a_pass_counts_until_the_source_changes(project: Project) -> None:
     assert sorted(project.run()) == ["report", "take"]
     assert project.run() == []
-    project.write("src/pgregent/doctor/report.py", "changed = True")
+    project.write("src/pgregent/operations/doctor/report.py", "changed = True")
     assert project.run("--changed") == ["report"]
     assert project.run() == ["take"]
     assert sorted(project.run("--again")) == ["report", "take"]
@@ -84,7 +84,7 @@ def test_a_pass_counts_until_the_source_changes(project: Project) -> None:
 def test_a_test_runs_with_one_store_unless_all_are_asked_for(project: Project) -> None:
     marks = ("slow", "rotates('store')", "parametrize('store', 'ab')", "parametrize('n', '12')")
     decorators = (f"@pytest.mark.{mark}" for mark in marks)
-    project.write_tests("gate/test_gate.py", *decorators, "def test_gate(store, n): pass")
+    project.write_tests("entry/gate/test_gate.py", *decorators, "def test_gate(store, n): pass")
     assert sorted(project.run("--suite=gate")) == ["gate[1-a]", "gate[2-b]"]
     assert sorted(project.run("--suite=gate", "--full")) == ["gate[1-b]", "gate[2-a]"]
 
@@ -92,7 +92,7 @@ def test_a_test_runs_with_one_store_unless_all_are_asked_for(project: Project) -
 def test_each_function_runs_but_wider_cases_only_if_all_are_asked_for(project: Project) -> None:
     wider = "pytest.param(1, marks=pytest.mark.exhaustive)"
     project.write_tests(
-        "gate/test_gate.py",
+        "entry/gate/test_gate.py",
         f"@pytest.mark.parametrize('n', [{wider}, 2, 3])\ndef test_some(n): pass",
         "@pytest.mark.exhaustive\n@pytest.mark.parametrize('n', '12')\ndef test_all(n): pass",
     )
@@ -102,7 +102,7 @@ def test_each_function_runs_but_wider_cases_only_if_all_are_asked_for(project: P
 
 def test_a_failure_is_shown_before_the_run_ends(project: Project) -> None:
     project.write_tests(
-        "up/test_up.py",
+        "setup/up/test_up.py",
         "def test_fails(): raise ValueError(6 * 7)",
         "def test_long():\n    while not Path('go').exists(): time.sleep(0.01)",
     )
@@ -116,7 +116,9 @@ def test_a_failure_is_shown_before_the_run_ends(project: Project) -> None:
 def test_a_failure_with_another_store_is_not_forgotten(project: Project) -> None:
     marks = ("slow", "rotates('store')", "parametrize('store', 'ab')")
     test = "def test_gate(store): assert store == 'a'"
-    project.write_tests("gate/test_gate.py", *(f"@pytest.mark.{mark}" for mark in marks), test)
+    project.write_tests(
+        "entry/gate/test_gate.py", *(f"@pytest.mark.{mark}" for mark in marks), test
+    )
     project.run("--suite=gate", "--full", code=1)
     assert project.run("--suite=gate", code=1) == ["gate[a]", "gate[b]"]
 
@@ -125,17 +127,19 @@ def test_a_failure_with_another_store_is_not_forgotten(project: Project) -> None
 def test_the_saved_cpu_time_includes_a_server_that_has_left_its_parent(project: Project) -> None:
     work = "import os, time\nif not os.fork():\n  while time.process_time() < 0.5: pass"
     start = f"subprocess.run([sys.executable, '-c', {work!r}], capture_output=True)"
-    project.write_tests("gate/test_gate.py", "import subprocess, sys", f"def test_gate(): {start}")
+    project.write_tests(
+        "entry/gate/test_gate.py", "import subprocess, sys", f"def test_gate(): {start}"
+    )
     project.run("--save-times")
     saved = times.read(project.root)
-    assert saved["tests/gate/test_gate.py"].cpu_seconds >= 0.5
-    assert saved["tests/doctor/test_report.py"].cpu_seconds < 0.5
+    assert saved["tests/entry/gate/test_gate.py"].cpu_seconds >= 0.5
+    assert saved["tests/operations/doctor/test_report.py"].cpu_seconds < 0.5
     assert project.run() == []
 
 
 def test_a_file_with_a_failure_is_repeated_whole(project: Project) -> None:
     project.write_tests(
-        "gate/test_gate.py",
+        "entry/gate/test_gate.py",
         "def test_first(): pass",
         "@pytest.fixture\ndef leaks():\n    yield\n    assert Path('repaired').exists()",
         "def test_second(leaks): pass",
@@ -147,7 +151,7 @@ def test_a_file_with_a_failure_is_repeated_whole(project: Project) -> None:
 
 def test_an_interrupted_run_continues_where_it_was(project: Project) -> None:
     project.write_tests(
-        "up/test_up.py",
+        "setup/up/test_up.py",
         "def test_short(): pass",
         "def test_long():\n    while not Path('go').exists(): time.sleep(0.01)",
     )
@@ -167,8 +171,8 @@ def test_a_new_checkout_runs_what_has_changed_since_a_commit(project: Project) -
     git = ("git", "-C", project.root, "-c", "user.name=test", "-c", "user.email=test@localhost")
     for command in ("init -q", "add .", "commit -qm first"):
         subprocess.run([*git, *command.split()], check=True)
-    project.write("src/pgregent/backups/new.py", "")
-    project.write("src/pgregent/ports/new.py", "")
+    project.write("src/pgregent/operations/backups/new.py", "")
+    project.write("src/pgregent/common/ports/new.py", "")
     assert project.run("--changed", "--since=HEAD") == ["take"]
     assert "ports has changed" in project.output
     assert project.run("--changed", "--since=nothing", code=2) == []

@@ -9,24 +9,24 @@ from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import Any, cast
 
-from pgregent.agent.settings import (
+from pgregent.core.errors import Refused
+from pgregent.core.reports.outdated_state import how_to_start_anew
+from pgregent.member.agent.settings import (
     build_server_config,
     initial_dynamic_config,
     load_custom_conf,
     watchdog_error,
 )
-from pgregent.agent.state_file import StateFile
-from pgregent.config.load import ParsedConfig, read
-from pgregent.config.schema import AgentConfig
-from pgregent.config.warnings import INVALID_HBA
-from pgregent.config.yaml_document import NO_EFFECT, Document, Finding, Keys
-from pgregent.core.errors import Refused
-from pgregent.core.reports.outdated_state import how_to_start_anew
-from pgregent.postgres.conf import first_hba, hosts_file, logging_collector
-from pgregent.postgres.datadir import preflight
-from pgregent.postgres.process import upgraded_bin_dir
-from pgregent.postgres.process.installation import postgres_version
-from pgregent.postgres.server_config import ServerConfig
+from pgregent.member.agent.state_file import StateFile
+from pgregent.member.config.load import ParsedConfig, read
+from pgregent.member.config.schema import AgentConfig
+from pgregent.member.config.warnings import INVALID_HBA
+from pgregent.member.config.yaml_document import NO_EFFECT, Document, Finding, Keys
+from pgregent.member.server.conf import first_hba, hosts_file, logging_collector
+from pgregent.member.server.datadir import preflight
+from pgregent.member.server.process import upgraded_bin_dir
+from pgregent.member.server.server_config import ServerConfig
+from pgregent.postgres.programs.installation import postgres_version
 
 WOULD_START = "would start with these settings"
 _SECTIONS: tuple[Keys, ...] = (("postgresql",), ("bootstrap", "dcs", "postgresql"), ("bootstrap",))

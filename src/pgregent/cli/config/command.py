@@ -8,18 +8,18 @@ from pgregent.cli.help_text import Group
 from pgregent.core.errors import Refused
 lazy from pgregent.cli.config.check import CheckResult, check_file
 lazy from pgregent.cli.config.explain import explain as explain_settings
-lazy from pgregent.config.addresses import check_distinct_addresses
-lazy from pgregent.config.default_mode import (
+lazy from pgregent.core.reports.tolerance import describe_tolerance
+lazy from pgregent.member.config.addresses import check_distinct_addresses
+lazy from pgregent.member.config.default_mode import (
     describe_default_mode,
     uses_default_mode,
     with_default_mode,
 )
-lazy from pgregent.config.downtime import HAPROXY_NOTE, TAKEOVER_NOTE, estimate_downtime
-lazy from pgregent.config.load import format_errors
-lazy from pgregent.config.schema import AgentConfig
-lazy from pgregent.config.timers import member_timing
-lazy from pgregent.core.reports.tolerance import describe_tolerance
-lazy from pgregent.postgres.storage import tablespaces
+lazy from pgregent.member.config.downtime import HAPROXY_NOTE, TAKEOVER_NOTE, estimate_downtime
+lazy from pgregent.member.config.load import format_errors
+lazy from pgregent.member.config.schema import AgentConfig
+lazy from pgregent.member.config.timers import member_timing
+lazy from pgregent.member.server.storage import tablespaces
 
 
 @click.group("config", cls=Group)

@@ -6,18 +6,22 @@ from typing import Any, cast
 
 from pydantic import BaseModel, SecretStr
 
-from pgregent.agent.settings import build_server_config, initial_dynamic_config
-from pgregent.config.default_mode import with_default_mode
-from pgregent.config.load import ParsedConfig
-from pgregent.config.redact import HIDDEN, is_secret_name, mask_secrets
-from pgregent.config.schema import ANY_OTHER, AgentConfig
-from pgregent.config.sections.base import spellings
-from pgregent.config.shown_values import passwords_in
-from pgregent.config.yaml_document import NO_EFFECT, Document, Keys, dotted
-from pgregent.ports.replica_methods import BackupBootstrap, ReplicaMethod
-from pgregent.postgres.conf import first_hba, hosts_file
-from pgregent.postgres.server_config import DEFAULT_PARAMETERS, FIXED_PARAMETERS, cluster_defaults
-from pgregent.utilities.parameter_names import CLUSTER_WIDE
+from pgregent.common.ports.replica_methods import BackupBootstrap, ReplicaMethod
+from pgregent.common.utilities.parameter_names import CLUSTER_WIDE
+from pgregent.member.agent.settings import build_server_config, initial_dynamic_config
+from pgregent.member.config.default_mode import with_default_mode
+from pgregent.member.config.load import ParsedConfig
+from pgregent.member.config.redact import HIDDEN, is_secret_name, mask_secrets
+from pgregent.member.config.schema import ANY_OTHER, AgentConfig
+from pgregent.member.config.sections.base import spellings
+from pgregent.member.config.shown_values import passwords_in
+from pgregent.member.config.yaml_document import NO_EFFECT, Document, Keys, dotted
+from pgregent.member.server.conf import first_hba, hosts_file
+from pgregent.member.server.server_config import (
+    DEFAULT_PARAMETERS,
+    FIXED_PARAMETERS,
+    cluster_defaults,
+)
 
 _PGREGENT_DEFAULT = "pgregent's default"
 _DYNAMIC_DEFAULT = "default of the dynamic configuration"

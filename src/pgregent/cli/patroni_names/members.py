@@ -8,17 +8,17 @@ from typing import Any, cast
 import click
 import yaml
 
-from pgregent.api.client import Statuses
 from pgregent.cli.help_text import Command
 from pgregent.cli.list import format_scheduled_restart, format_scheduled_switchover, patroni_columns
 from pgregent.cli.options import FORMATS, format_option, watch_options
 from pgregent.cli.patroni_names.output import print_documents, print_separated, print_table
-from pgregent.client.rest import call_rest
-from pgregent.client.target import Source, Target, opened_dcs, poll_agents, target_from
-from pgregent.config.client import load_client
-from pgregent.config.schema import AgentConfig
+from pgregent.common.messages.patroni import ClusterDocument, ClusterMember
 from pgregent.core.errors import Unavailable
-from pgregent.messages.patroni import ClusterDocument, ClusterMember
+from pgregent.member.api.client import Statuses
+from pgregent.member.config.client import load_client
+from pgregent.member.config.schema import AgentConfig
+from pgregent.operations.client.rest import call_rest
+from pgregent.operations.client.target import Source, Target, opened_dcs, poll_agents, target_from
 
 _RIGHT = ("TL", "Receive LSN", "Replay LSN", "Lag")
 _PORT = 5432

@@ -9,18 +9,18 @@ import click
 
 from pgregent.cli.main import main as pgregent
 from pgregent.cli.terminal import Program, echo_data
+from pgregent.common.ports.time_limits import time_limit
+from pgregent.common.utilities.tcp_ports import accepts
 from pgregent.core.errors import Refused
-from pgregent.ports.time_limits import time_limit
-from pgregent.utilities.tcp_ports import accepts
 lazy from pgregent.cli.config.check import check_file
 lazy from pgregent.cli.patroni_names.version import print_version
-lazy from pgregent.client.output import as_yaml
-lazy from pgregent.config.environment import apply_environment, full_config_text
-lazy from pgregent.config.files import read_document
-lazy from pgregent.config.load import format_errors
-lazy from pgregent.config.redact import HIDDEN, is_secret_name, mask_secrets
-lazy from pgregent.config.schema import AgentConfig
-lazy from pgregent.config.yaml_document import Document, parse_yaml
+lazy from pgregent.member.config.environment import apply_environment, full_config_text
+lazy from pgregent.member.config.files import read_document
+lazy from pgregent.member.config.load import format_errors
+lazy from pgregent.member.config.redact import HIDDEN, is_secret_name, mask_secrets
+lazy from pgregent.member.config.schema import AgentConfig
+lazy from pgregent.member.config.yaml_document import Document, parse_yaml
+lazy from pgregent.operations.client.output import as_yaml
 
 _CONNECT_S = 2.0
 _LOOPBACK = {"*": "localhost", "0.0.0.0": "127.0.0.1", "::": "::1"}

@@ -15,8 +15,8 @@ import click
 from pgregent.cli.help_text import Command
 from pgregent.cli.main import COMMANDS, Commands
 from pgregent.cli.options import confirm
-from pgregent.client.variables import PATRONICTL_VARIABLE
-lazy from pgregent.client.target import Source
+from pgregent.operations.client.variables import PATRONICTL_VARIABLE
+lazy from pgregent.operations.client.target import Source
 
 _SHARED = {
     "topology": ("Show the replication topology.", "main"),

@@ -11,9 +11,9 @@ from pgregent.cli.help_text import Command
 from pgregent.cli.options import FORMATS, watch_options
 from pgregent.cli.patroni_names.output import Rows, print_documents, print_separated, print_table
 from pgregent.cli.target import role_option
-from pgregent.client.members import has_role
-from pgregent.client.target import Source, Target, poll_agents, target_from
 from pgregent.core.errors import Refused
+from pgregent.operations.client.members import has_role
+from pgregent.operations.client.target import Source, Target, poll_agents, target_from
 
 _IN_RECOVERY = {"primary": False, "replica": True, "standby": True, "standby-leader": True}
 

@@ -10,15 +10,15 @@ import os
 
 import click
 
-from pgregent.agent.open_dcs import keys
-from pgregent.api.client import Statuses
 from pgregent.cli.help_text import Command
 from pgregent.cli.options import FORMATS, format_option
 from pgregent.cli.patroni_names.members import print_members
-from pgregent.client.target import Source, opened_dcs, poll_agents, target_from
-from pgregent.config.client import load_client
-from pgregent.config.schema import AgentConfig
 from pgregent.core.errors import Refused
+from pgregent.member.agent.open_dcs import keys
+from pgregent.member.api.client import Statuses
+from pgregent.member.config.client import load_client
+from pgregent.member.config.schema import AgentConfig
+from pgregent.operations.client.target import Source, opened_dcs, poll_agents, target_from
 
 _AWARE = "Yes I am aware"
 

@@ -5,12 +5,12 @@ from typing import cast
 import click
 
 from pgregent import __version__
-from pgregent.api.patroni_documents import COMPATIBLE_VERSION
 from pgregent.cli.help_text import Command
-from pgregent.client.rest import call_rest
-from pgregent.client.target import Source, target_from
+from pgregent.common.messages.patroni import MemberDocument
 from pgregent.core.errors import Refused, Unavailable
-from pgregent.messages.patroni import MemberDocument
+from pgregent.member.api.patroni_documents import COMPATIBLE_VERSION
+from pgregent.operations.client.rest import call_rest
+from pgregent.operations.client.target import Source, target_from
 
 
 def print_version(label: str) -> None:

@@ -7,7 +7,7 @@ one does. The election waits a limited time for that vote, and the winner fetche
 
 If the whole host dies or is cut off, no election waits. A worker whose commits wait for the
 standbys has then confirmed nothing that they lack, but others have, such as pglogical's. So each
-promotion is told what WAL may be missing, and postgres/subscriptions/gaps.py reports the rest.
+promotion is told what WAL may be missing, and server/subscriptions/gaps.py reports the rest.
 
 Changes: role.
 """

@@ -2,7 +2,7 @@
 
 The agent sends status queries over one persistent monitoring connection. It also opens a new
 connection every few seconds, the login check, since new clients may fail while old sessions work.
-The adapter in postgres/monitor/observer.py does both, keeps the facts in `Responses`, and
+The adapter in server/monitor/observer.py does both, keeps the facts in `Responses`, and
 calls the functions here directly. A rejected login counts as a response. A late response is excused
 while the CPUs are overloaded or sessions wait for a lock, because a failover would cure neither.
 

@@ -1,7 +1,7 @@
 """The kinds of a `Problem`. Scripts, metrics and other releases know them by these values.
 
 A problem is a finding that the agent notices at once, and sends in its heartbeats. It needs its
-kind here, a monitor that reports it, called from postgres/monitor/health.py, and an entry
+kind here, a monitor that reports it, called from server/monitor/health.py, and an entry
 in core/reports/finding_kinds.py, but no check function.
 
 A problem also prevents a failback to its member, unless core/operations/failback.py exempts its

@@ -1,4 +1,4 @@
 """Decides when a member takes each step of a major upgrade. The entry point is `plan.py`.
 
-The package `pgregent.upgrade` carries out those steps.
+The package `pgregent.operations.upgrade` carries out those steps.
 """

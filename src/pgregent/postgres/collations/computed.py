@@ -11,7 +11,7 @@ from pgregent.postgres.collations.dependents import DEPENDENTS
 from pgregent.postgres.collations.model import BUILTIN, Affected
 from pgregent.postgres.collations.release_changes import Locale, ReleaseChange
 from pgregent.postgres.connections import sql
-from pgregent.postgres.process.installation import Version
+from pgregent.postgres.programs.installation import Version
 
 # An object is a relation and a column's number, which is 0 for an index or a partition key.
 _OBJECTS = t"""

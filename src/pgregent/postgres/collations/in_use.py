@@ -9,11 +9,11 @@ from typing import Any, LiteralString
 
 import psycopg
 
+from pgregent.common.utilities.postgresql_versions import Since
 from pgregent.core.errors import Refused
 from pgregent.postgres.collations.dependents import DEPENDENTS
 from pgregent.postgres.collations.model import BUILTIN, ICU, LIBC, Collation, Definition, Objects
 from pgregent.postgres.connections import sql
-from pgregent.utilities.postgresql_versions import Since
 
 OpenSession = Callable[[str], AbstractAsyncContextManager[sql.Connection]]
 """Opens a superuser's session in the named database, as `sql.session` does."""

@@ -9,7 +9,7 @@ from collections.abc import Callable
 from dataclasses import dataclass
 
 from pgregent.postgres.collations.model import BUILTIN, ICU, LIBC, Definition
-from pgregent.postgres.process.installation import Version
+from pgregent.postgres.programs.installation import Version
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -27,7 +27,7 @@ from pgregent.postgres.collations.model import Objects
 from pgregent.postgres.connections import sql
 from pgregent.postgres.connections.text_loaders import REPLACEMENT
 from pgregent.postgres.formats import comment_records
-from pgregent.postgres.process.installation import Version
+from pgregent.postgres.programs.installation import Version
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -2,10 +2,10 @@
 
 from collections.abc import Iterable
 
+from pgregent.common.utilities.postgresql_versions import Since
 from pgregent.core.errors import Refused
 from pgregent.postgres.collations.model import BUILTIN, ICU, LIBC, Definition, Tried
 from pgregent.postgres.connections import sql
-from pgregent.utilities.postgresql_versions import Since
 
 TIMEOUT_S = 30.0
 

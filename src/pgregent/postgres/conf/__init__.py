@@ -1,4 +1,1 @@
-"""Writes and checks PostgreSQL's configuration files.
-
-The entry points are `conf_files.py` for parameters, and `access_files.py` for pg_hba.conf.
-"""
+"""Reads and writes the formats of postgresql.conf and pg_hba.conf."""

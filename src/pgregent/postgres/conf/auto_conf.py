@@ -5,9 +5,15 @@ from collections.abc import Collection, Mapping
 from contextlib import suppress
 from pathlib import Path
 
+from pgregent.common.utilities.atomic_files import (
+    Owner,
+    file_errors,
+    file_mode,
+    remove_file,
+    write_file,
+)
+from pgregent.common.utilities.parameter_names import NOT_ALTERED
 from pgregent.postgres.formats.conf_format import AUTO_CONF, REMOVED_HEADER
-from pgregent.utilities.atomic_files import Owner, file_errors, file_mode, remove_file, write_file
-from pgregent.utilities.parameter_names import NOT_ALTERED
 
 _SETTING = re.compile(r"\s*([A-Za-z_][\w$.]*)\s*(?:=\s*|\s)(.*)")
 _VALUE = re.compile(r"'((?:[^']|'')*)'|([^\s#]+)")

@@ -7,9 +7,9 @@ from dataclasses import dataclass
 from enum import Enum
 from pathlib import Path
 
-from pgregent.adapters.dns import is_address
-from pgregent.utilities import same_cluster
-from pgregent.utilities.postgresql_versions import Since
+from pgregent.common.adapters.dns import is_address
+from pgregent.common.utilities import same_cluster
+from pgregent.common.utilities.postgresql_versions import Since
 
 INCLUDE_DEPTH_MAX = 10
 PASSWORD_METHODS = ("scram-sha-256", "md5", "password")

@@ -13,11 +13,11 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Protocol
 
+from pgregent.common.utilities import same_cluster
+from pgregent.common.utilities.atomic_files import file_errors
 from pgregent.core.errors import Refused
 from pgregent.postgres.conf import hba
 from pgregent.postgres.formats.conf_format import AUTO_CONF, HBA_CONF, IDENT_CONF, POSTGRESQL_CONF
-from pgregent.utilities import same_cluster
-from pgregent.utilities.atomic_files import file_errors
 
 _LINES_AT_ONCE = 500
 _INCLUDES = ("include", "include_if_exists", "include_dir")

@@ -23,12 +23,12 @@ import psycopg
 from psycopg import errors
 from psycopg.rows import DictRow, dict_row
 
-from pgregent.adapters import dns
+from pgregent.common.adapters import dns
+from pgregent.common.ports.time_limits import time_limit
+from pgregent.common.utilities import superuser_sessions
+from pgregent.common.utilities.postgresql_versions import Since
 from pgregent.core.errors import Bug, Refused, Unavailable
-from pgregent.ports.time_limits import time_limit
 from pgregent.postgres.connections.text_loaders import register_loaders
-from pgregent.utilities import superuser_sessions
-from pgregent.utilities.postgresql_versions import Since
 
 APPLICATION_NAME = "pgregent"
 PREFIX = "pgregent"

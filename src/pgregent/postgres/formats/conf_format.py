@@ -11,9 +11,8 @@ from collections.abc import Iterable, Mapping
 from dataclasses import dataclass
 from pathlib import Path
 
-from pgregent.core.errors import Bug, Refused
-from pgregent.utilities import parameter_names
-from pgregent.utilities.atomic_files import (
+from pgregent.common.utilities import parameter_names
+from pgregent.common.utilities.atomic_files import (
     Owner,
     file_errors,
     file_mode,
@@ -21,6 +20,7 @@ from pgregent.utilities.atomic_files import (
     remove_file,
     write_file,
 )
+from pgregent.core.errors import Bug, Refused
 
 POSTGRESQL_CONF = "postgresql.conf"
 BASE_CONF = "postgresql.base.conf"

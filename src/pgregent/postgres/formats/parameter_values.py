@@ -2,7 +2,7 @@
 
 import re
 
-from pgregent.utilities.booleans import as_shown
+from pgregent.common.utilities.booleans import as_shown
 
 _SIZES = {"TB": 1 << 40, "GB": 1 << 30, "MB": 1 << 20, "kB": 1 << 10, "B": 1}
 _TIMES = {"d": 86400 * 10**6, "h": 3600 * 10**6, "min": 60 * 10**6, "s": 10**6, "ms": 1000, "us": 1}

@@ -6,9 +6,9 @@ import psycopg
 from psycopg import errors
 from psycopg.rows import DictRow
 
+from pgregent.common.utilities.wal_names import parse_lsn
 from pgregent.core.errors import Unavailable
 from pgregent.postgres.connections import sql
-from pgregent.utilities.wal_names import parse_lsn
 
 BARRIER_NAME = "pgregent barrier"
 

@@ -5,9 +5,9 @@ import json
 from collections.abc import Mapping
 from typing import LiteralString
 
+from pgregent.common.utilities.asyncio_tasks import POLL_INTERVAL
 from pgregent.core.errors import Unavailable
 from pgregent.postgres.connections.sql import PREFIX, Connection, fetch, value
-from pgregent.utilities.asyncio_tasks import POLL_INTERVAL
 
 
 async def loaded_at(conn: Connection) -> float:

@@ -8,10 +8,10 @@ from collections.abc import Mapping
 from dataclasses import dataclass
 from typing import Any, LiteralString
 
+from pgregent.common.utilities.wal_names import parse_lsn
 from pgregent.core.errors import Refused
 from pgregent.core.types.observation import Walsender
 from pgregent.postgres.connections.sql import Connection, fetch, value
-from pgregent.utilities.wal_names import parse_lsn
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

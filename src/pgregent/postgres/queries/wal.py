@@ -1,9 +1,9 @@
 """Reads and retains another server's WAL and timeline history over SQL."""
 
+from pgregent.common.utilities.timeline_history import history_name
+from pgregent.common.utilities.wal_names import segment_name, segment_number, without_timeline
 from pgregent.postgres.connections.sql import Connection, fetch, fetch_bytes, value
 from pgregent.postgres.queries.status import observe
-from pgregent.utilities.timeline_history import history_name
-from pgregent.utilities.wal_names import segment_name, segment_number, without_timeline
 
 
 async def history(conn: Connection, timeline: int) -> bytes:

@@ -12,9 +12,9 @@ from contextvars import ContextVar
 from pathlib import Path
 from typing import Any
 
+from pgregent.common.utilities.threads import start_thread
 from pgregent.core.errors import Refused, Unavailable
 from pgregent.postgres.system.postmaster import postmaster_of
-from pgregent.utilities.threads import start_thread
 
 program_niceness = ContextVar[int | None]("program_niceness", default=None)
 """The nice value of the programs that the current task runs. None: that of the agent."""

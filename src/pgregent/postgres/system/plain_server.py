@@ -6,9 +6,9 @@ import re
 from dataclasses import dataclass
 from pathlib import Path
 
+from pgregent.common.utilities.atomic_files import file_errors
 from pgregent.core.errors import Unavailable
 from pgregent.postgres.system.postmaster import postmaster_of
-from pgregent.utilities.atomic_files import file_errors
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

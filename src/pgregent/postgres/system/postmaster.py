@@ -10,9 +10,9 @@ import time
 from collections.abc import Mapping
 from pathlib import Path
 
+from pgregent.common.utilities.process_stat import ProcessStat, process_stat
+from pgregent.common.utilities.small_files import read_small_file
 from pgregent.core.errors import Unavailable
-from pgregent.utilities.process_stat import ProcessStat, process_stat
-from pgregent.utilities.small_files import read_small_file
 
 KILL_TIMEOUT_S = 10.0
 PID_FILE_COPY = "postmaster.pid"

@@ -7,13 +7,13 @@ from collections.abc import Mapping
 from dataclasses import dataclass
 from pathlib import Path
 
+from pgregent.common.utilities.atomic_files import file_errors
+from pgregent.common.utilities.capture import capture
+from pgregent.common.utilities.postgresql_versions import SUPPORTED
+from pgregent.common.utilities.repeated_work import Attempts
+from pgregent.common.utilities.wal_names import parse_lsn
 from pgregent.core.backoff import Backoff
 from pgregent.core.errors import Refused, Unavailable
-from pgregent.utilities.atomic_files import file_errors
-from pgregent.utilities.capture import capture
-from pgregent.utilities.postgresql_versions import SUPPORTED
-from pgregent.utilities.repeated_work import Attempts
-from pgregent.utilities.wal_names import parse_lsn
 
 PAUSES = Backoff(first=0.2, limit=8.0)
 """After pg_controldata has failed, while neither the program's path nor the file changes."""

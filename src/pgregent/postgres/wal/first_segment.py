@@ -3,11 +3,11 @@
 import os
 from pathlib import Path
 
+from pgregent.common.utilities.atomic_files import file_errors
+from pgregent.common.utilities.wal_names import segment_name
 from pgregent.postgres.wal.layout import CHUNK, PAGE, page_header
 from pgregent.postgres.wal.segments import segment_size
 from pgregent.postgres.wal.timelines import forks
-from pgregent.utilities.atomic_files import file_errors
-from pgregent.utilities.wal_names import segment_name
 
 _SECTOR = 512
 

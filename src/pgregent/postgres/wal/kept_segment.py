@@ -7,12 +7,12 @@ which may be damaged. The copy is in pg_wal, so it outlasts the agent, but not a
 import os
 from pathlib import Path
 
+from pgregent.common.utilities.atomic_files import Owner, file_errors
+from pgregent.common.utilities.timeline_history import fork_point
+from pgregent.common.utilities.wal_names import timeline_of, without_timeline
 from pgregent.postgres.wal.segment_files import NewSegment, keep_intact_records
 from pgregent.postgres.wal.segments import segment_size
 from pgregent.postgres.wal.timelines import newest_segment, read_history
-from pgregent.utilities.atomic_files import Owner, file_errors
-from pgregent.utilities.timeline_history import fork_point
-from pgregent.utilities.wal_names import timeline_of, without_timeline
 
 _SUFFIX = ".kept"
 

@@ -8,8 +8,8 @@ import os
 import struct
 from typing import BinaryIO, NamedTuple
 
+from pgregent.common.utilities.wal_names import segment_number
 from pgregent.core.errors import Refused
-from pgregent.utilities.wal_names import segment_number
 
 PAGE = 8192
 SHORT_HEADER = 24

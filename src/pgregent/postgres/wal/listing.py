@@ -7,8 +7,8 @@ import time
 from dataclasses import dataclass
 from pathlib import Path
 
-from pgregent.utilities.atomic_files import file_errors
-from pgregent.utilities.wal_names import SEGMENT_NAME
+from pgregent.common.utilities.atomic_files import file_errors
+from pgregent.common.utilities.wal_names import SEGMENT_NAME
 
 MANY_FILES = 500
 TIMESTAMP_PRECISION = 1.1

@@ -4,10 +4,10 @@ import io
 from pathlib import Path
 from typing import BinaryIO
 
+from pgregent.common.utilities.wal_names import segment_name
 from pgregent.postgres.wal import layout
 from pgregent.postgres.wal.layout import PAGE, RECORD_HEADER, record_end, record_start
 from pgregent.postgres.wal.segments import segment_size
-from pgregent.utilities.wal_names import segment_name
 
 _LAST_PAGES = 64
 _KIND_OFFSET = 16

@@ -7,10 +7,7 @@ from functools import partial
 from pathlib import Path
 from typing import BinaryIO
 
-from pgregent.postgres.wal.intact_records import repairs
-from pgregent.postgres.wal.layout import CHUNK, check_segment, page_header
-from pgregent.postgres.wal.records import WalFiles
-from pgregent.utilities.atomic_files import (
+from pgregent.common.utilities.atomic_files import (
     Owner,
     create_file,
     file_errors,
@@ -18,7 +15,10 @@ from pgregent.utilities.atomic_files import (
     temporary_path,
     write_file,
 )
-from pgregent.utilities.wal_names import segment_number, timeline_of
+from pgregent.common.utilities.wal_names import segment_number, timeline_of
+from pgregent.postgres.wal.intact_records import repairs
+from pgregent.postgres.wal.layout import CHUNK, check_segment, page_header
+from pgregent.postgres.wal.records import WalFiles
 
 MAX_PART = 16 << 20
 """The most bytes of a segment to request from another server or agent at once."""

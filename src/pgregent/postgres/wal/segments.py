@@ -5,10 +5,10 @@ import struct
 import sys
 from pathlib import Path
 
+from pgregent.common.utilities.atomic_files import file_errors
+from pgregent.common.utilities.postgresql_versions import MAJORS, SUPPORTED
 from pgregent.core.errors import Refused
 from pgregent.postgres.wal.layout import SEGMENT_SIZES
-from pgregent.utilities.atomic_files import file_errors
-from pgregent.utilities.postgresql_versions import MAJORS, SUPPORTED
 
 _FLOAT_FORMAT = struct.pack("=d", 1234567.0)
 """A constant in the control file. Its offset also depends on the platform."""

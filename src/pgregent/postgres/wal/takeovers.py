@@ -3,9 +3,9 @@
 from datetime import UTC, datetime
 from pathlib import Path
 
+from pgregent.common.utilities.atomic_files import Owner, write_file
+from pgregent.common.utilities.timeline_history import history_name, with_takeover
 from pgregent.postgres.wal.timelines import read_history
-from pgregent.utilities.atomic_files import Owner, write_file
-from pgregent.utilities.timeline_history import history_name, with_takeover
 
 
 def note_takeover(data_dir: Path, timeline: int, epoch: float, owner: Owner | None) -> None:

@@ -4,17 +4,14 @@ from contextlib import suppress
 from operator import itemgetter
 from pathlib import Path
 
-from pgregent.core.errors import Bug
-from pgregent.postgres.wal import segments
-from pgregent.postgres.wal.listing import list_wal
-from pgregent.utilities.atomic_files import (
+from pgregent.common.utilities.atomic_files import (
     Owner,
     file_errors,
     fsync_dir,
     remove_file,
     write_file,
 )
-from pgregent.utilities.timeline_history import (
+from pgregent.common.utilities.timeline_history import (
     HISTORY_NAME,
     STUB,
     HistoryEntry,
@@ -23,13 +20,16 @@ from pgregent.utilities.timeline_history import (
     parse_history,
     real_forks,
 )
-from pgregent.utilities.wal_names import (
+from pgregent.common.utilities.wal_names import (
     format_lsn,
     segment_name,
     segment_number,
     timeline_of,
     without_timeline,
 )
+from pgregent.core.errors import Bug
+from pgregent.postgres.wal import segments
+from pgregent.postgres.wal.listing import list_wal
 
 
 def wal_timeline_at(data_dir: Path, lsn: int) -> int | None:

@@ -14,11 +14,11 @@ from collections.abc import Mapping
 from pathlib import Path
 from typing import BinaryIO
 
+from pgregent.common.utilities.atomic_files import file_errors
 from pgregent.postgres.wal import layout
 from pgregent.postgres.wal.layout import PAGE, record_end
 from pgregent.postgres.wal.segments import segment_size
 from pgregent.postgres.wal.timelines import forks, newest_segments
-from pgregent.utilities.atomic_files import file_errors
 
 
 def exists(data_dir: Path, known_lsn: int) -> bool:

@@ -9,16 +9,16 @@ from enum import Enum
 from pathlib import Path
 from typing import Any
 
-from pgregent.adapters.dcs.etcd.store import EtcdDcs, EtcdOptions
-from pgregent.adapters.dcs.local import LocalDcs
-from pgregent.adapters.dcs.zookeeper.store import ZookeeperDcs, ZookeeperOptions
+from pgregent.common.adapters.dcs.etcd.store import EtcdDcs, EtcdOptions
+from pgregent.common.adapters.dcs.local import LocalDcs
+from pgregent.common.adapters.dcs.zookeeper.store import ZookeeperDcs, ZookeeperOptions
+from pgregent.common.ports.dcs import CasConflict, CasDone, Dcs
 from pgregent.core.effects import WriteRegister
 from pgregent.core.types.observation import PgState
 from pgregent.core.types.record import Record
 from pgregent.core.types.register import Incarnation, Register
-from pgregent.ports.dcs import CasConflict, CasDone, Dcs
-from tests.adapters.dcs.dcs_faults import limit_calls, read_when_back
-from tests.adapters.dcs.dcs_helpers import next_of
+from tests.common.adapters.dcs.dcs_faults import limit_calls, read_when_back
+from tests.common.adapters.dcs.dcs_helpers import next_of
 from tests.rigs.dcs import etcd_servers, zookeeper_servers
 from tests.rigs.dcs.etcd_servers import EtcdServer
 from tests.rigs.dcs.memory_dcs import Landing, MemoryDcs, MemoryStore

@@ -8,7 +8,7 @@ cycle with several). The order in real time is checked by registers.py, not here
 
 from collections.abc import Iterable, Mapping, Sequence
 
-from pgregent.drill.verdict import LOST
+from pgregent.operations.drill.verdict import LOST
 from tests.rigs.cluster.checkers.dependencies import cycles
 from tests.rigs.cluster.checkers.lists import Append, ReadList, Transaction
 

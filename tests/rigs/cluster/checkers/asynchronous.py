@@ -2,7 +2,7 @@
 
 from collections.abc import Iterable, Set
 
-from pgregent.drill.history import Attempt
+from pgregent.operations.drill.history import Attempt
 from tests.rigs.cluster.checkers.rows import acknowledged
 
 

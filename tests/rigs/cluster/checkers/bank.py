@@ -5,7 +5,7 @@ from collections import Counter
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass
 
-from pgregent.drill.verdict import LOST
+from pgregent.operations.drill.verdict import LOST
 from tests.rigs.cluster.checkers.history import Op
 
 

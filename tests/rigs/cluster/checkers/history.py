@@ -3,7 +3,7 @@
 from dataclasses import dataclass
 from typing import Protocol
 
-from pgregent.drill.history import Outcome
+from pgregent.operations.drill.history import Outcome
 
 
 class Answered(Protocol):

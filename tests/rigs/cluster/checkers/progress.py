@@ -2,7 +2,7 @@
 
 from collections.abc import Iterable
 
-from pgregent.drill.history import Attempt
+from pgregent.operations.drill.history import Attempt
 
 
 def progress(acked_times: Iterable[float], healed_at: float, within: float = 2.0) -> list[str]:

@@ -6,8 +6,8 @@
 from collections import Counter
 from collections.abc import Iterable
 
-from pgregent.drill.history import Attempt
-from pgregent.drill.verdict import LOST, REPEATED, Violation
+from pgregent.operations.drill.history import Attempt
+from pgregent.operations.drill.verdict import LOST, REPEATED, Violation
 
 
 def acknowledged(history: Iterable[Attempt]) -> list[Attempt]:

@@ -8,7 +8,7 @@ allowed: an old term's answer may arrive late, and a cut-off primary may still s
 
 from collections.abc import Iterable, Sequence
 
-from pgregent.drill.history import Attempt
+from pgregent.operations.drill.history import Attempt
 from tests.rigs.cluster.checkers.history import Answered
 from tests.rigs.cluster.checkers.rows import acknowledged
 

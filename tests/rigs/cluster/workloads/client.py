@@ -8,8 +8,8 @@ from typing import Any, TypedDict
 
 from psycopg.pq import TransactionStatus
 
-from pgregent.drill.history import Outcome
-from pgregent.drill.session import DefiniteError, InDoubtError
+from pgregent.operations.drill.history import Outcome
+from pgregent.operations.drill.session import DefiniteError, InDoubtError
 from tests.rigs.cluster.workloads.session import (
     FAILURES,
     Connect,

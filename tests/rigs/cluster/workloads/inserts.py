@@ -5,7 +5,7 @@ import itertools
 from collections.abc import Mapping, Sequence
 from random import Random
 
-from pgregent.drill.history import Attempt
+from pgregent.operations.drill.history import Attempt
 from tests.rigs.cluster.checkers import seen_and_gone
 from tests.rigs.cluster.checkers.rows import lost_or_repeated
 from tests.rigs.cluster.workloads.client import Client

@@ -15,7 +15,7 @@ import psycopg
 from psycopg import errors
 from psycopg.pq import TransactionStatus
 
-from pgregent.drill.session import DefiniteError, InDoubtError
+from pgregent.operations.drill.session import DefiniteError, InDoubtError
 from pgregent.postgres.connections.sql import hang_up
 
 Connection = psycopg.AsyncConnection[Any]

@@ -3,12 +3,12 @@ that have them are gone."""
 
 from typing import Any
 
-from pgregent.api.status import estimate_loss
 from pgregent.core.effects import Promote
 from pgregent.core.events import AcceptLoss, RecreateRegister
 from pgregent.core.reasons import code_of
 from pgregent.core.types.missing_wal import MissingWal
 from pgregent.core.wal.timelines import is_accepted_loss
+from pgregent.member.api.status import estimate_loss
 from tests.core.simulator.stories.failover.accepted_loss_helpers import PATIENCE, ask, look
 from tests.rigs.sim.story import Story
 

@@ -5,9 +5,6 @@ from dataclasses import replace
 
 import pytest
 
-from pgregent.config.dynamic import Dcs
-from pgregent.config.schema import Pgregent
-from pgregent.config.timers import timing_settings
 from pgregent.core.effects import Deadline, Start, WriteRegister
 from pgregent.core.events import Observed, RegisterRead
 from pgregent.core.failover.election import with_election_cancelled
@@ -16,6 +13,9 @@ from pgregent.core.step import step
 from pgregent.core.types.durable import Durable
 from pgregent.core.types.observation import PgState, Postgres
 from pgregent.core.types.settings import Settings
+from pgregent.member.config.dynamic import Dcs
+from pgregent.member.config.schema import Pgregent
+from pgregent.member.config.timers import timing_settings
 from tests.core.simulator.stories.failover.asynchronous_helpers import state_of
 from tests.core.simulator.stories.faults.busy_and_refusing_helpers import N1, N2, OFFICE
 from tests.rigs.sim.story import Story

@@ -4,9 +4,9 @@ from typing import Any
 
 import pytest
 
-from pgregent.config.dynamic import Dcs
-from pgregent.config.schema import Pgregent
-from pgregent.config.timers import timing_settings
+from pgregent.member.config.dynamic import Dcs
+from pgregent.member.config.schema import Pgregent
+from pgregent.member.config.timers import timing_settings
 from tests.rigs.sim.story import Story
 
 sizes = pytest.mark.parametrize("members", [2, 3])

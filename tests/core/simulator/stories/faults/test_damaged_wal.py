@@ -6,12 +6,12 @@ from typing import Any
 
 import pytest
 
-from pgregent.api.status import estimate_loss
 from pgregent.core.effects import Clone, PrepareRewind
 from pgregent.core.heartbeats.heartbeat import record_of
 from pgregent.core.types.durable import Stage
 from pgregent.core.types.observation import NEEDS_CLONE, Divergence, PgState
 from pgregent.core.types.problem_kinds import MEMBER_UNFIT
+from pgregent.member.api.status import estimate_loss
 from tests.core.simulator.stories.failover.accepted_loss_helpers import ask
 from tests.rigs.sim.story import Story
 

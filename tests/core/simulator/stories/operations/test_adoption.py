@@ -12,14 +12,14 @@ from pgregent.core.state.dcs import RegisterLoss
 from pgregent.core.types.durable import Durable
 from pgregent.core.types.record import Vote
 from pgregent.core.types.register import Incarnation, Position, Register, SyncSet
-from pgregent.migration.decisions.adoption import (
+from pgregent.setup.adoption.decisions.adoption import (
     DataDir,
     EndedTimeline,
     PatroniState,
     TakeOver,
     adopt,
 )
-from pgregent.migration.decisions.release import Release, Stopped, release
+from pgregent.setup.adoption.decisions.release import Release, Stopped, release
 from tests.rigs.sim.story import Story
 
 NOW = 1_700_000_000.0

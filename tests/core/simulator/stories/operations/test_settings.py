@@ -6,9 +6,9 @@ from typing import Any
 
 import pytest
 
-from pgregent.agent.settings import build_settings
-from pgregent.config.load import check_config
 from pgregent.core.types.observation import PgState
+from pgregent.member.agent.settings import build_settings
+from pgregent.member.config.load import check_config
 from tests.rigs.sim.story import Story
 
 FILE = """\

@@ -5,9 +5,9 @@ from dataclasses import replace
 
 import pytest
 
-from pgregent.config.dynamic import Dcs
-from pgregent.config.schema import Pgregent
-from pgregent.config.timers import timing_settings
+from pgregent.member.config.dynamic import Dcs
+from pgregent.member.config.schema import Pgregent
+from pgregent.member.config.timers import timing_settings
 from tests.core.simulator.stories.faults.network_faults_helpers import TIMERS, failover_time, sizes
 from tests.rigs.sim.story import Story
 

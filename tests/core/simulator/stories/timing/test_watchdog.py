@@ -5,9 +5,6 @@ from dataclasses import replace
 
 import pytest
 
-from pgregent.config.dynamic import Dcs
-from pgregent.config.schema import Pgregent
-from pgregent.config.timers import timing_settings
 from pgregent.core.codec import HeartbeatDecoder, encode
 from pgregent.core.effects import Deadline
 from pgregent.core.events import DeadlineConfirmed, PeerHeard
@@ -24,6 +21,9 @@ from pgregent.core.types.durable import Durable
 from pgregent.core.types.observation import WatchdogLimits
 from pgregent.core.types.register import Incarnation, Register, SyncSet, Term
 from pgregent.core.types.settings import Settings
+from pgregent.member.config.dynamic import Dcs
+from pgregent.member.config.schema import Pgregent
+from pgregent.member.config.timers import timing_settings
 
 N1, N2 = (Incarnation(name=name, id="a") for name in ("n1", "n2"))
 NOW = 100.0

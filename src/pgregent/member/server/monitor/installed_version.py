@@ -1,0 +1,31 @@
+"""Follows the version of the programs that the next start would run, which a package can change."""
+
+import asyncio
+
+from pgregent.common.periodic.runner import Runner
+from pgregent.common.periodic.work import Plan
+from pgregent.member.server.server_config import ServerConfig
+from pgregent.postgres.programs.installation import installed_version
+
+
+class InstalledVersion:
+    """`number` is a server_version_num; 0 while the programs cannot be run."""
+
+    def __init__(self, runner: Runner) -> None:
+        self._reading = runner.add(
+            Plan(name="reading the installed version", interval=1.0, has_own_finding=True)
+        )
+        self.number = 0
+
+    def start_due_task(self, config: ServerConfig) -> None:
+        self._reading.start_if_due(self._read, config)
+
+    def cancel(self) -> None:
+        self._reading.cancel()
+
+    async def _read(self, config: ServerConfig) -> None:
+        number = 0
+        try:
+            number = await asyncio.to_thread(installed_version, config.bin_dir, config.owner)
+        finally:
+            self.number = number

@@ -1,0 +1,87 @@
+"""The pgBackRest stanza into which a member archives. Functions raise Refused, Unavailable."""
+
+from collections.abc import Sequence
+
+from pgregent.core.errors import Refused, Unavailable
+from pgregent.member.server.conf import wal_sizes
+from pgregent.member.server.pgbackrest.calls import Call
+from pgregent.member.server.pgbackrest.command_line import call_in
+from pgregent.member.server.pgbackrest.decisions.stanzas import (
+    Stanza,
+    StanzaCluster,
+    infer_segment_size,
+)
+from pgregent.member.server.pgbackrest.output import UnparsableInfo
+from pgregent.member.server.pgbackrest.programs import READ_TIMEOUT_S
+from pgregent.member.server.server_config import ServerConfig
+from pgregent.postgres.conf import auto_conf
+from pgregent.postgres.wal.layout import SEGMENT_SIZES
+
+
+def uses_pgbackrest(config: ServerConfig) -> bool:
+    return call_in(config.parameters.get("archive_command", "")) is not None
+
+
+def require_call(config: ServerConfig) -> Call:
+    """Return pgBackRest with the options of archive_command. The member's other commands do not
+    count, because they may read the stanza of another cluster."""
+    if (call := call_in(config.parameters.get("archive_command", ""))) is None:
+        raise Refused(
+            f"the archive_command of {config.name} is not a plain call of pgBackRest: set up "
+            "pgBackRest as docs/backup.md describes"
+        )
+    return Call(config, call)
+
+
+async def read_stanza(config: ServerConfig, timeout: float = READ_TIMEOUT_S) -> Stanza:
+    """Run `pgbackrest info`, and check its result with `readable_stanza`."""
+    call = require_call(config)
+    _require_no_override(config)
+    return readable_stanza(await call.info(timeout=timeout))
+
+
+def only_stanza(stanzas: Sequence[Stanza]) -> Stanza:
+    if len(stanzas) != 1:
+        raise UnparsableInfo(f"found {len(stanzas)} stanzas, expected one")
+    return stanzas[0]
+
+
+def readable_stanza(stanzas: Sequence[Stanza]) -> Stanza:
+    """Return the only stanza. An unreadable repository is ignored if another one has a backup.
+    Otherwise it is an error, because the stanza would seem to be new or empty."""
+    stanza = only_stanza(stanzas)
+    if stanza.errors and not stanza.listed:
+        key, error = next(iter(stanza.errors.items()))
+        raise Unavailable(f"pgBackRest's repo{key}", error)
+    return stanza
+
+
+def _require_no_override(config: ServerConfig) -> None:
+    """Refuse if ALTER SYSTEM has set another call of pgBackRest as archive_command. In a copy, it
+    may name the original's stanza, which has the same system identifier."""
+    for name, raw in auto_conf.read_owned_settings(config.data_dir, ["archive_command"])[-1:]:
+        altered = auto_conf.parse_settings(f"{name} = {raw}").get(name, "")
+        if call_in(altered) != call_in(config.parameters[name]):
+            raise Refused(
+                f"ALTER SYSTEM overrides archive_command on {config.name}, so the configured "
+                "stanza may be another cluster's: set the same command with `pgregent edit-config`",
+                "foreign_archive",
+            )
+
+
+async def read_own_stanza(config: ServerConfig, system_id: str) -> Stanza:
+    """Like `read_stanza`, but refuse the stanza of another cluster."""
+    stanza = await read_stanza(config)
+    if not stanza.accepts(system_id):
+        raise Refused(
+            f"the stanza {stanza.name} belongs to another cluster: use another repository, or if "
+            "that cluster is lost, restore it with `pgregent restore --original-is-gone`"
+        )
+    return stanza
+
+
+def segment_size_of(stanza: Stanza, cluster: StanzaCluster, own_size: int) -> int:
+    """Return the size of a cluster's WAL segments, which is most likely the member's `own_size`."""
+    ranges = [backup.wal for backup in stanza.listed if backup.wal and backup.cluster == cluster]
+    sizes = (own_size, wal_sizes.INITDB_DEFAULT, *sorted(SEGMENT_SIZES))
+    return infer_segment_size(ranges, sizes) or own_size

@@ -1,0 +1,314 @@
+"""Reads PostgreSQL's replication slot files (ReplicationSlotOnDisk in slot.c), and stores the
+agent's own lists of slots."""
+
+import os
+import struct
+from collections.abc import Iterable, Mapping
+from contextlib import suppress
+from dataclasses import dataclass, replace
+from pathlib import Path
+from typing import Any
+
+from pgregent.common.utilities import state_files
+from pgregent.common.utilities.atomic_files import file_errors, fsync_dir, set_owner, write_file
+from pgregent.common.utilities.postgresql_versions import MAJORS, SUPPORTED, Since
+from pgregent.common.utilities.small_files import read_small_file
+from pgregent.core.errors import Refused
+from pgregent.member.server.server_config import ServerConfig
+from pgregent.postgres.wal.intact_records import crc32c
+
+CREATED_FILE = "slots"
+"""The file in the state directory that lists the configured physical slots which agents created."""
+TRACKED_FILE = "logical-slots.json"
+"""See Tracked. Separate from CREATED_FILE, whose slots are dropped once `slots` omits them."""
+DISCONNECTIONS_FILE = "disconnected-consumers.json"
+"""See Disconnection."""
+PROMOTION_FILE = "promotion.json"
+"""Exists from the promotion request until the new primary is ready for logical consumers."""
+CONFLICT_SLOT = "pg_conflict_detection"
+"""PostgreSQL keeps this slot for subscriptions with retain_dead_tuples. No session can drop it."""
+
+_HEADER = struct.Struct("=I4xI")
+_MAGIC = 0x1051CA1
+_CHECKSUM = 4
+_CHECKED_FROM = 8
+_NAME = slice(16, 80)
+_XMINS = slice(88, 96)
+_TWO_PHASE = slice(128, 129)
+_SYNCED = 193
+_FAILOVER = 194
+_FIELDS = struct.Struct("=80xII8xQ4s4xQ")
+"""database (0: physical), persistency (0: permanent), restart_lsn, invalidated, confirmed_flush."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Tracked:
+    """The logical slots that the primary was last known to have. Slots of these names on a standby
+    are copies, except for `foreign` ones."""
+
+    names: frozenset[str] = frozenset()
+    timeline: int = 0
+    """The timeline on which this member had them as the primary; 0 if it was a standby."""
+    foreign: frozenset[str] = frozenset()
+    """Slots that users had created on this standby before the primary got one of the same name."""
+    lost: frozenset[str] = frozenset()
+    """The listed slots that this member, as the primary, has found lost. `names` omits them."""
+    unprotected: frozenset[str] = frozenset()
+    """The slots whose consumers did not wait for the standbys."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Disconnection:
+    """The agent has disconnected a slot's consumer `count` times, most recently `at` this time."""
+
+    at: float
+    count: int
+    confirmed_lsn: int = 0
+    """The slot's position after the disconnection."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Promotion:
+    """This server is being promoted to `timeline`; core.effects.Promote explains the rest."""
+
+    timeline: int
+    sent: int
+    accepts_loss: bool = False
+    unusable: tuple[str, ...] = ()
+    """The slot copies that start after the end of WAL, if no session could drop them before."""
+    unprotected: frozenset[str] = frozenset()
+    """See Tracked. `save_promotion` fills this in."""
+
+
+def restart_lsn(state: bytes) -> int:
+    """Return the oldest LSN that the slot needs."""
+    return int(_fields(state)[2])
+
+
+def _fields(state: bytes) -> tuple[Any, ...]:
+    """Unpack a slot's file. Raises Refused for an intact one of an unknown layout; PostgreSQL
+    reports a damaged one."""
+    magic, version = _HEADER.unpack_from(state)
+    is_known = magic == _MAGIC and any(version == major.slot for major in MAJORS.values())
+    if not is_known and _with_checksum(state) == state:
+        raise Refused(f"a replication slot's file has version {version}; expected {SUPPORTED}")
+    return _FIELDS.unpack_from(state)
+
+
+def remove_conflict_slot(config: ServerConfig) -> None:
+    """Remove the slot for conflict detection. On a former primary, nothing advances it, and the
+    standby's feedback would hold back VACUUM in the whole cluster. A promotion creates it again.
+    Raises Refused."""
+    exists = (config.data_dir / "pg_replslot" / CONFLICT_SLOT).exists()
+    if config.major >= Since.CONFLICT_SLOT and exists:
+        remove(config, CONFLICT_SLOT)
+
+
+def remove(config: ServerConfig, name: str) -> None:
+    """Drop a stopped server's slot. Raises Refused."""
+    slot = config.data_dir / "pg_replslot" / name
+    with file_errors(f"could not remove {slot}"):
+        slot.rename(slot.with_suffix(".tmp"))  # PostgreSQL removes that at its start.
+
+
+def slots_at_start(data_dir: Path) -> tuple[frozenset[str], dict[str, int]]:
+    """Return the slots that a standby would have after a start: the names of the logical ones, and
+    the physical ones with their restart_lsn."""
+    logical: set[str] = set()
+    physical: dict[str, int] = {}
+    for name, state in _states(data_dir).items():
+        database, persistency, restart, _, _ = _fields(state)
+        if persistency or name == CONFLICT_SLOT:
+            continue
+        if database:
+            logical.add(name)
+        else:
+            physical[name] = restart
+    return frozenset(logical), physical
+
+
+def logical_slot_names(data_dir: Path) -> frozenset[str]:
+    """Return the names of the logical slots in `data_dir`."""
+    return frozenset(_logical_states(data_dir))
+
+
+def two_phase_flags(data_dir: Path) -> dict[str, bool]:
+    """Return for each logical slot whether it sends transactions when they are prepared."""
+    return {name: any(state[_TWO_PHASE]) for name, state in _logical_states(data_dir).items()}
+
+
+def logical_slots_after(data_dir: Path, lsn: int) -> tuple[str, ...]:
+    """Return the names of the logical slots that start after `lsn`."""
+    return tuple(n for n, state in _logical_states(data_dir).items() if restart_lsn(state) > lsn)
+
+
+def usable_logical_slots(data_dir: Path) -> dict[str, int]:
+    """Return the permanent, valid logical slots, each with the confirmed_flush_lsn that PostgreSQL
+    last saved."""
+    found: dict[str, int] = {}
+    for name, state in _logical_states(data_dir).items():
+        _, persistency, restart, invalidated, confirmed = _fields(state)
+        if not persistency and restart and not any(invalidated):
+            found[name] = confirmed
+    return found
+
+
+def _logical_states(data_dir: Path) -> dict[str, bytes]:
+    return {name: state for name, state in _states(data_dir).items() if _fields(state)[0]}
+
+
+def _states(data_dir: Path) -> dict[str, bytes]:
+    found: dict[str, bytes] = {}
+    with suppress(OSError):  # The data directory may be being replaced.
+        for name in os.listdir(f"{data_dir}/pg_replslot"):
+            # The slot is being dropped, or the entry is no slot.
+            with suppress(FileNotFoundError, NotADirectoryError, PermissionError):
+                state = read_small_file(f"{data_dir}/pg_replslot/{name}/state")
+                named = not name.endswith(".tmp")
+                if named and len(state) >= _FIELDS.size:
+                    found[name] = state
+    return found
+
+
+def set_flags(config: ServerConfig) -> None:
+    """Clear `synced` in a stopped server's tracked slots: on a standby, only PostgreSQL's own
+    synchronization may advance such a slot. Set `failover`, as the primary does in the originals,
+    so that consumers wait from the moment of a promotion. Raises Refused."""
+    tracked = read_tracked(config)
+    names = (tracked.names - tracked.foreign) | config.logical_slots.keys()
+    if not names or config.major < Since.FAILOVER_SLOTS:
+        return
+    for name, state in _logical_states(config.data_dir).items():
+        if name in names and len(state) > _FAILOVER and _with_checksum(state) == state:
+            changed = _with_checksum(state[:_SYNCED] + bytes((0, 1)) + state[_FAILOVER + 1 :])
+            if changed != state:
+                write_file(config.data_dir / "pg_replslot" / name / "state", changed, config.owner)
+
+
+def clear_feedback(config: ServerConfig) -> None:
+    """Clear the xmin of the physical slots of a stopped primary that becomes a standby. Their
+    standbys report to the next primary, to which this server would pass on the stale values. No
+    query can clear them without releasing WAL. Raises Refused."""
+    for name, state in _states(config.data_dir).items():
+        is_physical = not _fields(state)[0] and name != CONFLICT_SLOT
+        if is_physical and any(state[_XMINS]) and _with_checksum(state) == state:
+            path = config.data_dir / "pg_replslot" / name / "state"
+            write_file(path, _without_feedback(state, name), config.owner)
+
+
+def install(config: ServerConfig, name: str, state: bytes) -> None:
+    """Give a stopped server a slot, or replace it. PostgreSQL removes a directory whose name ends
+    in .tmp. Raises Refused."""
+    slot = config.data_dir / "pg_replslot" / name
+    unfinished = slot.with_name(f"{name}.tmp")
+    with file_errors(f"could not create {slot}"):
+        if slot.exists():
+            write_file(slot / "state", state, config.owner)
+            return
+        unfinished.mkdir(mode=0o700, exist_ok=True)
+        set_owner(unfinished, config.owner)
+        write_file(unfinished / "state", state, config.owner)
+        unfinished.rename(slot)
+        fsync_dir(slot.parent)
+
+
+def install_physical(config: ServerConfig, name: str, state: bytes) -> None:
+    """Give a stopped server the slot `name`, which retains the same WAL as the slot that `state` is
+    from. Raises Refused."""
+    if _with_checksum(state) != state:
+        raise Refused(f"the file for replication slot {name} has a wrong checksum")
+    install(config, name, _without_feedback(state, name))
+
+
+def _without_feedback(state: bytes, name: str) -> bytes:
+    changed = bytearray(state)
+    changed[_NAME] = name.encode().ljust(_NAME.stop - _NAME.start, b"\0")
+    changed[_XMINS] = bytes(_XMINS.stop - _XMINS.start)
+    return _with_checksum(bytes(changed))
+
+
+def _with_checksum(state: bytes) -> bytes:
+    """Return `state` with the CRC-32C of its content."""
+    checked = state[_CHECKED_FROM:]
+    return state[:_CHECKSUM] + struct.pack("=I", crc32c(checked)) + checked
+
+
+def read_tracked(config: ServerConfig) -> Tracked:
+    """Return what `save_tracked` last saved."""
+    return state_files.load(config.state_dir / TRACKED_FILE, Tracked) or Tracked()
+
+
+def save_tracked(config: ServerConfig, tracked: Tracked) -> None:
+    """Save the list of tracked slots if it has changed. Raises Refused."""
+    before = read_tracked(config)
+    if tracked != before and (tracked.names or tracked.lost or before.names or before.lost):
+        state_files.save(config.state_dir / TRACKED_FILE, tracked)
+
+
+def add_tracked(config: ServerConfig, names: frozenset[str]) -> None:
+    """Save that the primary has had these slots too. Raises Refused."""
+    before = read_tracked(config)
+    save_tracked(config, replace(before, names=before.names | names))
+
+
+def write_tracked(
+    config: ServerConfig, names: Iterable[str], unprotected: frozenset[str] = frozenset()
+) -> None:
+    """Save on a standby which logical slots the primary has; see Tracked. Raises Refused."""
+    names = frozenset(names)
+    before = read_tracked(config)
+    foreign = frozenset[str]()
+    if (config.data_dir / "standby.signal").exists():
+        new = names - before.names - config.logical_slots.keys()
+        here = _logical_states(config.data_dir)
+        foreign = frozenset(
+            name
+            for name in here.keys() & (new | before.foreign)
+            if config.major < Since.FAILOVER_SLOTS or not here[name][_SYNCED]
+        )
+    save_tracked(config, Tracked(names=names, foreign=foreign, unprotected=unprotected))
+
+
+def read_disconnections(config: ServerConfig) -> dict[str, Disconnection]:
+    """Return the consumers that this member's agents have disconnected, by slot."""
+    path = config.state_dir / DISCONNECTIONS_FILE
+    return state_files.load(path, dict[str, Disconnection]) or {}
+
+
+def write_disconnections(config: ServerConfig, found: Mapping[str, Disconnection]) -> None:
+    """Save the disconnections of the slots' consumers if they have changed. Raises Refused."""
+    if found != read_disconnections(config):
+        state_files.save(config.state_dir / DISCONNECTIONS_FILE, found)
+
+
+def save_promotion(config: ServerConfig, promotion: Promotion) -> None:
+    """Save a promotion, with the slots that are unprotected. Raises Refused."""
+    promotion = replace(promotion, unprotected=read_tracked(config).unprotected)
+    if (before := read_promotion(config)) is not None and before.timeline == promotion.timeline:
+        # An earlier agent's attempt may have known more.
+        promotion = replace(promotion, sent=max(promotion.sent, before.sent))
+    state_files.save(config.state_dir / PROMOTION_FILE, promotion)
+
+
+def read_promotion(config: ServerConfig) -> Promotion | None:
+    """Return what `save_promotion` saved for an unfinished promotion."""
+    return state_files.load(config.state_dir / PROMOTION_FILE, Promotion)
+
+
+def add_created(config: ServerConfig, names: Iterable[str]) -> None:
+    """Record that this member's agent creates these configured slots. Raises Refused."""
+    before = read_created(config)
+    if not before.issuperset(names):
+        write_created(config, before.union(names))
+
+
+def read_created(config: ServerConfig) -> frozenset[str]:
+    """Return the slots that this member's agent has created from the configuration."""
+    try:
+        return frozenset((config.state_dir / CREATED_FILE).read_text().split())
+    except OSError:
+        return frozenset()
+
+
+def write_created(config: ServerConfig, names: frozenset[str]) -> None:
+    write_file(config.state_dir / CREATED_FILE, "".join(f"{name}\n" for name in sorted(names)))

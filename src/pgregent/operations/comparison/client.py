@@ -1,0 +1,128 @@
+"""Compares members for a command, and warns before a switchover."""
+
+from collections.abc import Iterable, Iterator
+from concurrent.futures import ThreadPoolExecutor
+from dataclasses import dataclass
+
+from pgregent.common.messages.status import may_take_over
+from pgregent.core.errors import Refused, Unavailable
+from pgregent.member.api.client import Statuses
+from pgregent.member.api.exchange import parse_answer
+from pgregent.operations.client.agent_requests import ask_agent
+from pgregent.operations.client.output import listed, warn
+from pgregent.operations.client.rest import call_rest
+from pgregent.operations.client.target import Target
+from pgregent.operations.comparison.decisions.setup import Setup
+from pgregent.operations.comparison.decisions.with_upstream import UpstreamComparison
+from pgregent.operations.comparison.decisions.wording import Comparison
+from pgregent.operations.comparison.messages import UNSIGNED_SETUP, ReadOriginals, ShowSetup
+
+_LOOK_UP_S = 3.0
+UPSTREAM_S = 20.0
+"""Seconds to wait for an agent that reads its standby cluster's upstream."""
+
+
+@dataclass(frozen=True, slots=True)
+class Compared:
+    """The members that were compared with the leader, and why each of the others was not."""
+
+    comparisons: list[Comparison]
+    failures: dict[str, str]
+
+
+def leader_of(statuses: Statuses) -> str | None:
+    return statuses.judged.get("primary") or statuses.judged.get("standby_leader")
+
+
+def successors(statuses: Statuses, site: str = "") -> list[str]:
+    """Return the standbys whose agents answer, and whose tags allow a promotion."""
+    sites = {one["name"]: one["site"] for one in statuses.judged.get("members") or ()}
+    return [
+        name
+        for name, status in sorted(statuses.by_node.items())
+        if status and name != leader_of(statuses) and site in ("", sites.get(name))
+        if may_take_over(status)
+    ]
+
+
+def pending_restart(statuses: Statuses, *members: str) -> set[str]:
+    """Return the parameters for which one of these members needs a restart."""
+    known = filter(None, map(statuses.by_node.get, members))
+    return {str(name).lower() for one in known for name in one.get("pending_restart") or ()}
+
+
+def compare_members(
+    target: Target, statuses: Statuses, leader: str, members: Iterable[str]
+) -> Compared:
+    """Ask these members and the leader for their setups, all at once."""
+
+    def ask(name: str) -> Setup | str:
+        if statuses.by_node.get(name) is None:
+            return f"the agent of {name} does not answer"
+        try:
+            return _ask_for_setup(target, name)
+        except (Refused, Unavailable) as error:
+            return str(error)
+
+    names = list(members)
+    with ThreadPoolExecutor(len(names) + 1) as pool:
+        theirs, *answers = pool.map(ask, [leader, *names])
+    if isinstance(theirs, str):
+        return Compared([], dict.fromkeys(names, theirs))
+    hosts = {one["host"] for one in statuses.judged.get("members") or ()}
+    by_name = list(zip(names, answers, strict=True))
+    comparisons = [
+        Comparison(primary=leader, theirs=theirs, member=name, own=own, hosts=hosts)
+        for name, own in by_name
+        if isinstance(own, Setup)
+    ]
+    return Compared(comparisons, {name: why for name, why in by_name if isinstance(why, str)})
+
+
+def compare_with_upstream(
+    target: Target, statuses: Statuses, leader: str, members: Iterable[str]
+) -> Compared:
+    """Compare a standby cluster's leader and these members with the upstream. Raises Refused and
+    Unavailable if the leader cannot read the upstream."""
+    if not statuses.judged.get("standby_leader"):
+        raise Refused(f"cluster {target.scope} is no standby cluster, so it has no upstream")
+    theirs = ask_agent(target, leader, ReadOriginals(of_upstream=True), UPSTREAM_S).setup
+    within = compare_members(target, statuses, leader, [leader, *members])
+    comparisons: list[Comparison] = [
+        UpstreamComparison(theirs=theirs, member=one.member, own=one.own, hosts=one.hosts)
+        for one in within.comparisons
+    ]
+    return Compared(comparisons, within.failures)
+
+
+def _ask_for_setup(target: Target, name: str) -> Setup:
+    if target.has_secret:
+        return ask_agent(target, name, ShowSetup(), _LOOK_UP_S)
+    reply = call_rest(target, name, "POST", UNSIGNED_SETUP, limit=_LOOK_UP_S)
+    return parse_answer(name, ShowSetup(), reply.document)
+
+
+def warn_of_differences(
+    target: Target, statuses: Statuses, candidate: str = "", site: str = ""
+) -> None:
+    for warning in difference_warnings(target, statuses, candidate, site):
+        warn(warning)
+
+
+def difference_warnings(
+    target: Target, statuses: Statuses, candidate: str = "", site: str = ""
+) -> Iterator[str]:
+    """Yield what would change for clients with each possible successor, or that this is not known.
+    Never fails: a primary that is unwell is a reason to switch over."""
+    if (leader := leader_of(statuses)) is None:
+        return
+    members = [candidate] if candidate else successors(statuses, site)
+    compared = compare_members(target, statuses, leader, filter(statuses.by_node.get, members))
+    for one in compared.comparisons:
+        pending = pending_restart(statuses, leader, one.member)
+        lines = [one.advise(found, pending) for found in one.differences() if not found.is_tuning]
+        if lines:
+            title = f"Warning: if {one.member} takes over, its clients get other settings:"
+            yield listed(title, lines)
+    for name, why in compared.failures.items():
+        yield f"Warning: could not compare the settings of {name} with those of {leader}: {why}"

@@ -1,0 +1,84 @@
+"""Asks a standby cluster whether it could take its upstream's place, for a command."""
+
+from concurrent.futures import ThreadPoolExecutor
+from dataclasses import dataclass
+
+from pgregent.core.errors import Refused, Unavailable
+from pgregent.operations.client.agent_requests import ask_agent
+from pgregent.operations.client.target import Target, poll_agents_or_fail
+from pgregent.operations.comparison.client import pending_restart, successors
+from pgregent.operations.standby_cluster.decisions.readiness import (
+    HARMS_CLIENTS,
+    NOT_CHECKED,
+    Lag,
+    Shortfall,
+    Successor,
+    find_shortfalls,
+)
+from pgregent.operations.standby_cluster.readiness_request import (
+    UPSTREAM_S,
+    MemberReadiness,
+    ShowReadiness,
+)
+
+_ANSWER_S = UPSTREAM_S + 10
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Readiness:
+    shortfalls: tuple[Shortfall, ...]
+    lag: Lag
+    program: str = ""
+    """What runs the upstream; see `UpstreamFacts`."""
+
+    @property
+    def obstacles(self) -> list[Shortfall]:
+        """What clients would miss after a promotion, and what could not be checked."""
+        return [one for one in self.shortfalls if one.kind in (*HARMS_CLIENTS, NOT_CHECKED)]
+
+
+def check_readiness(target: Target) -> Readiness:
+    """Compare the leader, and each member that may take over, with the upstream. Changes nothing.
+    Raises Refused if this is no standby cluster with a leader, and Unavailable."""
+    statuses = poll_agents_or_fail(target)
+    if not (leader := statuses.judged.get("standby_leader")):
+        why = statuses.judged.get("why")
+        raise Refused(f"cluster {target.scope} is no standby cluster with a leader: {why}")
+
+    def ask(name: str) -> MemberReadiness | str:
+        try:
+            return ask_agent(target, name, ShowReadiness(), _ANSWER_S)
+        except (Refused, Unavailable) as error:
+            return str(error)
+
+    silent = [name for name, status in statuses.by_node.items() if status is None]
+    names = sorted({leader, *successors(statuses), *silent})
+    with ThreadPoolExecutor(len(names)) as pool:
+        answers = dict(zip(names, pool.map(ask, names), strict=True))
+    failed = [_not_checked(name, why) for name, why in answers.items() if isinstance(why, str)]
+    known = {name: one for name, one in answers.items() if not isinstance(one, str)}
+    if leader not in known or (upstream := known[leader].upstream) is None:
+        moved = [_not_checked(leader, "it is no longer the leader")] if leader in known else []
+        return Readiness(shortfalls=(*failed, *moved), lag=Lag())
+    nostream = {n for n, one in statuses.by_node.items() if one and one["tags"].get("nostream")}
+    members = {
+        name: Successor(
+            setup=one.setup,
+            logical_slots=one.logical_slots,
+            needs_slots=name == leader or name not in nostream,
+            pending_restart=pending_restart(statuses, name),
+        )
+        for name, one in known.items()
+    }
+    hosts = {one["host"] for one in statuses.judged.get("members") or ()}
+    shortfalls = (*failed, *find_shortfalls(upstream, members, hosts))
+    return Readiness(shortfalls=shortfalls, lag=upstream.lag, program=upstream.program)
+
+
+def _not_checked(member: str, why: str) -> Shortfall:
+    return Shortfall(
+        kind=NOT_CHECKED,
+        member=member,
+        text=f"could not compare it with the upstream: {why}",
+        remedy="run the command again once `pgregent list` shows this member as streaming",
+    )

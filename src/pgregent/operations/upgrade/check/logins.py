@@ -1,0 +1,94 @@
+"""Tries on a temporary server of the new version what clients and logical consumers do first."""
+
+from collections.abc import Mapping
+
+from pgregent.core.errors import Refused, Unavailable
+from pgregent.member.server.server_config import LogicalSlotConfig, ServerConfig
+from pgregent.operations.upgrade.steps import facts
+from pgregent.operations.upgrade.steps.programs import Programs
+from pgregent.postgres.connections import sql
+
+_LOGINS = (
+    "SELECT DISTINCT ON (s.setrole, d.datname) r.rolname, d.datname"
+    " FROM pg_db_role_setting s JOIN pg_roles r ON r.oid = s.setrole AND rolcanlogin"
+    " JOIN pg_database d ON d.oid = s.setdatabase"
+    "  OR s.setdatabase = 0 AND d.datallowconn AND d.datname <> 'template1'"
+    " WHERE has_database_privilege(r.oid, d.oid, 'CONNECT') AND rolconnlimit <> 0"
+    " AND (d.datconnlimit <> 0 OR rolsuper)"
+)
+"""Each role that has settings of its own, with the databases in which they apply."""
+
+
+async def failed_logins(programs: Programs) -> list[str]:
+    """Log in to each database of the running temporary server, also as each role with settings."""
+    async with programs.session() as conn:
+        owner = programs.cluster.install_user
+        logins = [(owner, name) for name in await facts.database_names(conn)]
+        rows = await sql.fetch(conn, _LOGINS, timeout=facts.TIMEOUT_S)
+    found = dict[str, str]()
+    for role, database in (*logins, *((row["rolname"], row["datname"]) for row in rows)):
+        try:
+            async with programs.session(database, role=role):
+                pass
+        except (Refused, Unavailable) as error:
+            cause = sql.server_message(error)
+            found.setdefault(cause, f"role {role} could not log in to database {database}: {cause}")
+    return list(found.values())
+
+
+async def refused_libraries(programs: Programs) -> list[str]:
+    """Log in with each list of libraries that the server, a role or a database has sessions load,
+    and return why some fail."""
+    cluster = programs.cluster
+    found = list[str]()
+    own = [
+        facts.Default(role="", database="", name=name, value=cluster.settings[name])
+        for name in facts.SESSION_LIBRARIES
+    ]
+    users: dict[tuple[str, str], list[str]] = {}
+    for one in (*own, *cluster.defaults):
+        if one.name in facts.SESSION_LIBRARIES and one.value.strip('"'):
+            who = f"role {one.role}" if one.role else "any role"
+            where = f" in database {one.database}" if one.database else ""
+            users.setdefault((one.name, one.value), []).append(who + where)
+    for (name, value), who in users.items():
+        try:
+            async with programs.session(settings={name: value}):
+                pass
+        except Unavailable as error:
+            found.append(
+                f"no login of {', '.join(who[:5])} would succeed: {sql.server_message(error)}; "
+                f"install that library for the new version, or remove it from {name}"
+            )
+    return found
+
+
+async def refused_slots(
+    conn: sql.Connection,
+    cluster: facts.Cluster,
+    config: ServerConfig | None,
+    slots: Mapping[str, LogicalSlotConfig],
+) -> list[str]:
+    """Create a slot like each of these, and return why some fail."""
+    alike: dict[tuple[str, str | None], list[str]] = {}
+    for name, slot in sorted(slots.items()):
+        allowed = cluster.allowed_plugins(config, slot.database)
+        alike.setdefault((slot.plugin, allowed), []).append(name)
+    found = list[str]()
+    for (plugin, allowed), names in alike.items():
+        try:
+            query = (
+                t"SELECT set_config(name, {allowed}, false) FROM pg_settings"
+                t" WHERE name = {facts.PLUGINS}"
+            )
+            if allowed is not None:
+                await facts.rows(conn, query)
+            query = t"SELECT pg_create_logical_replication_slot('trial', {plugin}::name, true)"
+            await facts.rows(conn, query)
+            await facts.rows(conn, "SELECT pg_drop_replication_slot('trial')")
+        except (Refused, Unavailable) as error:
+            found.append(
+                f"logical slots {', '.join(names)} could not use the plugin {plugin} ({error}): "
+                f"install it, and list it in {facts.PLUGINS} if the new version has that parameter"
+            )
+    return found

@@ -1,0 +1,42 @@
+"""Keeps pg_buffercache in the database `postgres` from preventing a major upgrade.
+
+New clusters get that extension without asking, and it holds no data. So it is dropped if the new
+programs lack it. One that the operator has created is an obstacle, like any missing extension.
+"""
+
+from collections.abc import Sequence
+from dataclasses import replace
+
+from pgregent.member.server.datadir.buffercache import MARK
+from pgregent.operations.upgrade.steps import facts
+from pgregent.postgres.connections import sql
+
+_NAME = "pg_buffercache"
+DATABASE = "postgres"
+
+
+def is_own(databases: Sequence[facts.Database]) -> bool:
+    """Whether the database `postgres` has a pg_buffercache that an agent has created."""
+    return any(one.name == DATABASE and one.buffercache_comment == MARK for one in databases)
+
+
+async def is_installed(conn: sql.Connection) -> bool:
+    """Whether the server of `conn` can create pg_buffercache. Raises Refused, Unavailable."""
+    query = t"SELECT name FROM pg_available_extensions WHERE name = {_NAME}"
+    return bool(await sql.value(conn, query, timeout=facts.TIMEOUT_S))
+
+
+def leave_out(database: facts.Database) -> facts.Database:
+    """Return the database as it will be after `drop`."""
+    if database.name != DATABASE:
+        return database
+    return replace(
+        database,
+        extensions={name: one for name, one in database.extensions.items() if name != _NAME},
+        libraries=[one for one in database.libraries if one.removeprefix("$libdir/") != _NAME],
+    )
+
+
+async def drop(conn: sql.Connection) -> None:
+    """Drop pg_buffercache. Raises Refused if another object depends on it, and Unavailable."""
+    await sql.fetch(conn, "DROP EXTENSION IF EXISTS pg_buffercache", timeout=facts.TIMEOUT_S)

@@ -1,0 +1,81 @@
+"""Builds the data that the web page shows."""
+
+from collections.abc import Mapping, Sequence
+from dataclasses import asdict
+from typing import Any
+
+from yarl import URL
+
+from pgregent.common.messages.events import Event
+from pgregent.common.messages.situation import Situation
+from pgregent.common.messages.status import MemberStatus, ProcessIds
+from pgregent.core.types.register import SyncSet
+from pgregent.member.api.node import Node
+from pgregent.member.api.status import status
+from pgregent.operations.web_page.history import history, newest
+
+
+def view(node: Node, events: Sequence[Event], versions: Mapping[str, str]) -> dict[str, Any]:
+    """Return the data for the page, except for its charts. It is constant while nothing happens."""
+    register = node.state.register
+    document = status(node, lambda: ProcessIds(agent=None, guard=None, postmaster=None))
+    primary = document["primary"]
+    return {
+        **{key: document[key] for key in ("scope", "name", "primary", "term", "why", "succession")},
+        **{key: document[key] for key in ("dcs", "paused", "switchover", "verdict")},
+        "health": document.get("health"),
+        "electing": register is not None and register.electing,
+        "commits": _commits(node.sync_set),
+        "served_at": document["verdict"]["since"],
+        "members": [
+            {**_member(node, m, document["if_dies"], primary), "version": versions.get(m["name"])}
+            | {"situation": asdict(Situation.of(document, m["name"]))}
+            for m in document["members"]
+        ],
+        "history": history(register, document["history"], events),
+        "events": newest(events),
+    }
+
+
+def ui_address(api_url: str) -> str | None:
+    """Return the URL of the web page of the agent with this REST address."""
+    try:
+        url = URL(api_url)
+        return str(url.origin() / "ui") if url.scheme in ("http", "https") else None
+    except ValueError:
+        return None
+
+
+def _commits(sync_set: SyncSet | None) -> dict[str, Any] | None:
+    """Return which standbys a commit waits for: `k` of `members`. None if there is no primary
+    yet."""
+    if sync_set is None:
+        return None
+    members = sorted(member.name for member in sync_set.members)
+    return {
+        "k": sync_set.k,
+        "members": members,
+        "strict": sync_set.strict,
+        "asynchronous": sync_set.asynchronous,
+    }
+
+
+def _member(
+    node: Node, member: MemberStatus, if_dies: dict[str, str], primary: str | None
+) -> dict[str, Any]:
+    name = member["name"]
+    is_primary = member["role"] == "leader"
+    is_silent = member["state"] == "not answering"
+    heard_at = None if name == node.state.me.name else node.state.peers[name].heard_at
+    return {
+        **{key: member[key] for key in ("name", "state", "serving", "why", "timeline", "site")},
+        "address": f"{member['host']}:{member['port']}" if member["host"] else "",
+        "problems": [problem["text"] for problem in member["problems"]],
+        "primary": is_primary,
+        "waited_for": member["role"] == "quorum_standby",
+        "streams_from": primary if member["state"] == "streaming" else None,
+        "silent": is_silent,
+        "heard_at": node.to_epoch(heard_at) if is_silent and heard_at is not None else None,
+        "if_dies": if_dies.get(name, ""),
+        "ui": ui_address(member["api_url"]),
+    }

@@ -1,0 +1,1 @@
+"""Creates clusters, takes over existing servers, and gives them back."""

@@ -1,0 +1,4 @@
+"""Adopts a Patroni cluster.
+
+The entry points are `adopt.py` and `check.py`. `setup/release.py` is the way back.
+"""
