@@ -11,7 +11,7 @@ from pgregent.common.adapters.clock import BoottimeClock
 from pgregent.common.adapters.peers.channel import PeerChannel
 from pgregent.common.adapters.peers.introductions import Introducer
 from pgregent.common.periodic.runner import Runner
-from pgregent.common.periodic.work import Plan
+from pgregent.common.periodic.work import WorkPlan
 from pgregent.common.ports import dcs as port
 from pgregent.common.ports.peers import Introduction
 from pgregent.core.events import ReadersDiverted, Restart, RestartAgent
@@ -254,7 +254,7 @@ class ConnectedAgent:
         async def prefetch() -> None:
             dns.prefetch(self.access.members())
 
-        plan = Plan(name="looking up the members' names", interval=dns.PREFETCH_EVERY_S)
+        plan = WorkPlan(name="looking up the members' names", interval=dns.PREFETCH_EVERY_S)
         runner.repeat(plan, prefetch)
         watch_certificates(runner, config, self.server, self.node)
         if config.etcd3 and config.etcd3.compact:

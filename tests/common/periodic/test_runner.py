@@ -7,7 +7,7 @@ import pytest
 
 from pgregent.common.periodic import runner as runner_module
 from pgregent.common.periodic.runner import Runner
-from pgregent.common.periodic.work import NO_PAUSES, Plan
+from pgregent.common.periodic.work import NO_PAUSES, WorkPlan
 from pgregent.core.backoff import Backoff
 from pgregent.core.errors import Refused
 from tests.rigs.waiting import eventually
@@ -39,17 +39,17 @@ class Turns:
 
 async def some_time_passes(runner: Runner) -> None:
     other = Turns()
-    runner.repeat(Plan(name="other", interval=0.001), other)
+    runner.repeat(WorkPlan(name="other", interval=0.001), other)
     await eventually("other work has had turns", lambda: other.count > 10)
 
 
 async def test_each_kind_of_pause_is_kept(runner: Runner) -> None:
     delayed, regular, paused = Turns(), Turns(), Turns(Refused("no"))
     retried = Turns(Refused("no"), KeyError())
-    runner.repeat(Plan(name="d", delay=NEVER), delayed)
-    runner.repeat(Plan(name="c", interval=NEVER), regular)
-    runner.repeat(Plan(name="b", backoff=SLOW), paused)
-    runner.repeat(Plan(name="a", interval=NEVER, backoff=QUICK), retried)
+    runner.repeat(WorkPlan(name="d", delay=NEVER), delayed)
+    runner.repeat(WorkPlan(name="c", interval=NEVER), regular)
+    runner.repeat(WorkPlan(name="b", backoff=SLOW), paused)
+    runner.repeat(WorkPlan(name="a", interval=NEVER, backoff=QUICK), retried)
     await eventually("the failures are over", lambda: retried.count == 3)
     await some_time_passes(runner)
     assert [one.count for one in (delayed, regular, paused, retried)] == [0, 1, 1, 3]
@@ -60,7 +60,7 @@ async def test_each_kind_of_pause_is_kept(runner: Runner) -> None:
 async def test_work_that_waits_for_events_repeats_a_failure_without_one(runner: Runner) -> None:
     events = asyncio.Queue[None]()
     turns = Turns(Refused("no"))
-    runner.repeat(Plan(name="a", backoff=QUICK), turns, events.get)
+    runner.repeat(WorkPlan(name="a", backoff=QUICK), turns, events.get)
     await eventually("the retry", lambda: turns.count == 2)
     events.put_nowait(None)
     await some_time_passes(runner)
@@ -70,7 +70,7 @@ async def test_work_that_waits_for_events_repeats_a_failure_without_one(runner: 
 async def test_without_pauses_the_wait_spaces_the_attempts(runner: Runner) -> None:
     events = asyncio.Queue[None]()
     turns = Turns(Refused("no"), Refused("no"))
-    runner.repeat(Plan(name="a", backoff=NO_PAUSES), turns, events.get)
+    runner.repeat(WorkPlan(name="a", backoff=NO_PAUSES), turns, events.get)
     events.put_nowait(None)
     await some_time_passes(runner)
     assert turns.count == 2
@@ -85,7 +85,7 @@ async def test_the_end_waits_only_for_the_turns_that_it_has_cancelled(runner: Ru
             cleaned.append(True)
 
     cleaned: list[bool] = []
-    backup, of_server = runner.add(Plan(name="a")), runner.add(Plan(name="b"))
+    backup, of_server = runner.add(WorkPlan(name="a")), runner.add(WorkPlan(name="b"))
     backup.start(turn)
     of_server.start(turn)
     runner.at_end(backup.cancel)
@@ -97,8 +97,8 @@ async def test_the_end_waits_only_for_the_turns_that_it_has_cancelled(runner: Ru
 
 async def test_a_bug_in_the_wait_or_a_stray_cancellation_is_reported(runner: Runner) -> None:
     turns = Turns()
-    runner.repeat(Plan(name="a", backoff=SLOW), turns, Turns(KeyError()))
-    runner.repeat(Plan(name="b", backoff=SLOW), Turns(asyncio.CancelledError()))
+    runner.repeat(WorkPlan(name="a", backoff=SLOW), turns, Turns(KeyError()))
+    runner.repeat(WorkPlan(name="b", backoff=SLOW), Turns(asyncio.CancelledError()))
     await some_time_passes(runner)
     assert (turns.count, len(runner.problems)) == (1, 2)
 
@@ -113,7 +113,7 @@ async def test_no_turn_follows_the_end_even_if_a_clean_up_fails(runner: Runner) 
         finally:
             raise Refused("the server is gone")
 
-    runner.repeat(Plan(name="a", backoff=QUICK), turn)
+    runner.repeat(WorkPlan(name="a", backoff=QUICK), turn)
     await eventually("the turn runs", lambda: turns.count)
     await runner.end()
     await some_time_passes(runner)
@@ -165,7 +165,7 @@ async def test_the_end_of_the_agent_is_no_failure_of_its_work() -> None:
         began.set()
         await asyncio.Event().wait()
 
-    work = runner.repeat(Plan(name="sweeping"), turn)
+    work = runner.repeat(WorkPlan(name="sweeping"), turn)
     await began.wait()
     await runner.end()
     assert not work.has_failed and not runner.problems
@@ -180,7 +180,7 @@ async def test_a_wait_that_fails_is_no_bug_and_no_busy_loop(runner: Runner) -> N
     async def wait() -> None:
         raise Refused("no room")
 
-    work = runner.repeat(Plan(name="sweeping", backoff=NO_PAUSES), turn, wait)
+    work = runner.repeat(WorkPlan(name="sweeping", backoff=NO_PAUSES), turn, wait)
     for _ in range(50):
         await asyncio.sleep(0)
     assert len(turns) == 1 and work.status.error == "no room" and not runner.problems

@@ -11,7 +11,7 @@ import pytest
 from pgregent.common.periodic import work as work_module
 from pgregent.common.periodic.runner import Runner
 from pgregent.common.periodic.status import WorkStatus
-from pgregent.common.periodic.work import Plan, ReportedElsewhere, Work
+from pgregent.common.periodic.work import ReportedElsewhere, Work, WorkPlan
 from pgregent.common.ports.time_limits import time_limit
 from pgregent.common.utilities import repeated_work
 from pgregent.core.backoff import Backoff
@@ -31,7 +31,7 @@ class Subject:
         monkeypatch.setattr(repeated_work, "time", clock)
 
     def plan(self, **options: Any) -> Work:
-        self.work = self.runner.add(Plan(name="sweeping", **options))
+        self.work = self.runner.add(WorkPlan(name="sweeping", **options))
         return self.work
 
     async def turn(self) -> None:

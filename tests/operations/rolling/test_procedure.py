@@ -144,7 +144,7 @@ def test_each_member_stops_while_the_others_could_take_over(strict: ConfiguredCl
         return True
 
     target = find_target(None, str(strict.file("n1")))
-    change = procedure.Change(name="test", apply=restart, how_to_continue=str)
+    change = procedure.RollingChange(name="test", apply=restart, how_to_continue=str)
     procedure.roll(lambda: target, change, ["n1", "n3", "n2"])
     assert turns == ["n3", "n3", "n2", "n1"]
     assert strict.sql("n1", "SELECT count(*) FROM pg_stat_replication") == [(2,)]

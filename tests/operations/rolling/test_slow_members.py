@@ -236,7 +236,7 @@ def test_a_failed_login_refuses_only_a_change_that_needs_it(
     login = FailedLogin(member=to, role="replication", user="standby", error="expired")
     cluster.members["b"].before = {"own": {"upstream": "a"}}
     cluster.members["b"].probes = Probes(failed_logins=(login,))
-    change = procedure.Change(
+    change = procedure.RollingChange(
         name="update", apply=lambda *_: True, how_to_continue=str, switches_over=switches_over
     )
     code = ""

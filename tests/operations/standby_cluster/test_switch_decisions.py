@@ -20,9 +20,9 @@ from pgregent.operations.standby_cluster.switch.decisions.arrival import (
     why_not_arrived,
     why_not_stopped,
 )
-from pgregent.operations.standby_cluster.switch.decisions.situation import Record, Site
+from pgregent.operations.standby_cluster.switch.decisions.situation import Site, SwitchRecord
 
-RECORD = Record(id="x", phase=Phase.BEGUN, host="a1", port="5432", term=7, lsn=900)
+RECORD = SwitchRecord(id="x", phase=Phase.BEGUN, host="a1", port="5432", term=7, lsn=900)
 DEMOTION = Demotion(primary=Incarnation(name="a1", id="id"), timeline=7, checkpoint_lsn=1000)
 ARRIVED = Progress(
     incarnation="id", timeline=7, received=1120, replayed=1120, shutdown_lsn=1000, slots={"s": 950}

@@ -29,13 +29,15 @@ STATE_FILES = {
     "managed-slots.json": "frozenset[str]",
     "promotion.json": "Promotion",
     "rehearsal.json": "Participation",
-    "repair.json": "Record",
+    "repair.json": "RepairRecord",
     "replacement.json": "Replacement",
     "second-sites.json": "list[list[str]]",
     "subscription-check.json": "DueCheck",
     "suspect-tablespaces.json": "frozenset[str]",
 }
 """Each file's type, as it is called in the module that names the file."""
+_EARLIER_NAMES = {"RepairRecord": "Record", "DirectoryPlan": "Plan"}
+"""What 0.7 and earlier releases call some of these types."""
 _DYNAMIC = {
     "asynchronous_subscriptions": ["fast"],
     "former_standby_cluster": {"host": "db1,db2", "port": "5432", "primary_slot_name": "second"},
@@ -75,6 +77,8 @@ def kind_of(file: str, name: str) -> Any:
     """Return the type of a state file, by its `name` in the module that saves the file; None if the
     release has no such file."""
     module = _saver_of(file)
+    if not hasattr(module, name):
+        name = _EARLIER_NAMES.get(name, name)
     return module and eval(name, vars(module))
 
 

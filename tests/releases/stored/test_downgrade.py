@@ -25,7 +25,7 @@ KINDS = STATE_FILES | {
     "restore.prepared.json": "Prepared",
     "stalls.json": "StallRecord",
     "storage.json": "DataDisk",
-    "upgrade.json": "Plan",
+    "upgrade.json": "DirectoryPlan",
 }
 
 

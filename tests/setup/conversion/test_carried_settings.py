@@ -5,7 +5,7 @@ from collections.abc import Mapping
 import pytest
 
 from pgregent.member.server.server_config import cluster_defaults
-from pgregent.setup.conversion.changes import Change, unaccepted
+from pgregent.setup.conversion.changes import ServerChange, unaccepted
 from pgregent.setup.conversion.settings import Carried, Usage, carry_settings
 
 UNLIMITED = {"max_slot_wal_keep_size": "-1"}
@@ -199,9 +199,9 @@ def test_another_archive_command_does_not_turn_archiving_off() -> None:
 
 def test_only_a_change_that_needs_consent_and_has_none_stops() -> None:
     changes = [
-        Change(text="one"),
-        Change(text="two", name="port"),
-        Change(text="three", name="datestyle"),
+        ServerChange(text="one"),
+        ServerChange(text="two", name="port"),
+        ServerChange(text="three", name="datestyle"),
     ]
     [line] = unaccepted(changes, ["DateStyle"])
     assert line.startswith("two") and line.endswith("--accept-change port")

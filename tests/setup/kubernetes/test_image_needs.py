@@ -8,7 +8,7 @@ from typing import Any
 import pytest
 
 from pgregent.operations.upgrade.steps.facts import PLUGINS
-from pgregent.postgres.collations.changes import Change, Comparison
+from pgregent.postgres.collations.changes import CollationChange, Comparison
 from pgregent.postgres.collations.model import ICU, Collation, Definition
 from pgregent.postgres.connections import sql
 from pgregent.postgres.programs.installation import postgres_version
@@ -70,7 +70,7 @@ def test_an_unfinished_upgrade_needs_both_versions(installed: tuple[int, ...], c
 def test_a_changed_collation_can_be_accepted_but_not_a_missing_one() -> None:
     english = Definition(provider=ICU, locale="en")
     one = Collation(database="shop", name="en", definition=english, recorded="1", actual="1")
-    changed = Comparison(changed=(Change(collation=one, old="1", new="2"),))
+    changed = Comparison(changed=(CollationChange(collation=one, old="1", new="2"),))
     accepting = CHANGE.model_copy(update={"accepts_collations": True})
     assert list(obstacles.collation_obstacles(changed, CHANGE))
     assert not list(obstacles.collation_obstacles(changed, accepting))

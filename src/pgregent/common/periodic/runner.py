@@ -7,7 +7,7 @@ from typing import Any
 
 from pgregent.common.periodic.status import WorkStatus
 from pgregent.common.periodic.tasks import FAILED_WORK
-from pgregent.common.periodic.work import NO_PAUSES, USUAL_PAUSES, Plan, Turn, Work
+from pgregent.common.periodic.work import NO_PAUSES, USUAL_PAUSES, Turn, Work, WorkPlan
 from pgregent.common.utilities.asyncio_tasks import aligned
 from pgregent.core.errors import Bug
 from pgregent.core.types.observation import Problem
@@ -27,12 +27,12 @@ class Runner:
         self._loops: list[asyncio.Task[None]] = []
         self._at_end: list[Callable[[], None]] = []
 
-    def add(self, plan: Plan) -> Work:
+    def add(self, plan: WorkPlan) -> Work:
         """Return work whose owner starts the turns, and cancels them."""
         self.work.append(work := Work(plan))
         return work
 
-    def repeat(self, plan: Plan, turn: Turn, wait: Turn | None = None) -> Work:
+    def repeat(self, plan: WorkPlan, turn: Turn, wait: Turn | None = None) -> Work:
         """Repeat the turn until `end`. If given, `wait` takes the place of the interval."""
         work = self.add(plan)
         self._loops.append(asyncio.create_task(_repeat(work, turn, wait)))
@@ -49,7 +49,7 @@ class Runner:
                 steady.cancel()
             raise Bug("the task has ended")
 
-        work = self.repeat(Plan(name=name, time_limit=math.inf, report_after=0.0), turn)
+        work = self.repeat(WorkPlan(name=name, time_limit=math.inf, report_after=0.0), turn)
 
     def report_failed_tasks(self) -> None:
         """Make findings of what `tasks` reports in this event loop."""
@@ -63,7 +63,7 @@ class Runner:
                 work, timer = failed[name]
                 timer.cancel()
             else:
-                work = self.add(Plan(name=name, is_retried=False))
+                work = self.add(WorkPlan(name=name, is_retried=False))
             work.note_result(context["exception"])
             failed[name] = work, loop.call_later(FAILED_TASK_S, work.cancel)
 

@@ -31,7 +31,7 @@ class ReportedElsewhere(Exception):
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class Plan:
+class WorkPlan:
     """All times are seconds. A turn fails by raising an exception."""
 
     name: str
@@ -56,7 +56,7 @@ class Plan:
 class Work:
     """At most one turn runs at a time."""
 
-    def __init__(self, plan: Plan) -> None:
+    def __init__(self, plan: WorkPlan) -> None:
         self.plan = plan
         self._task: asyncio.Task[None] | None = None
         self._attempts = Attempts(plan.backoff if plan.is_retried else NO_PAUSES)

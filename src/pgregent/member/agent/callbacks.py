@@ -13,7 +13,7 @@ import math
 from collections.abc import Awaitable, Callable
 
 from pgregent.common.periodic.runner import Runner
-from pgregent.common.periodic.work import Plan
+from pgregent.common.periodic.work import WorkPlan
 from pgregent.core.errors import Refused
 from pgregent.core.fencing.lease import has_lease
 from pgregent.core.heartbeats.heartbeat import serving
@@ -143,7 +143,7 @@ class _ScriptRunner:
 
     def __init__(self, runner: Runner, name: str) -> None:
         self._one_at_a_time = asyncio.Lock()
-        self.work = runner.add(Plan(name=name, time_limit=math.inf, is_retried=False))
+        self.work = runner.add(WorkPlan(name=name, time_limit=math.inf, is_retried=False))
 
     def start(self, argv: tuple[str, ...]) -> None:
         """Run this command, and kill the previous one."""

@@ -10,7 +10,7 @@ from pathlib import Path
 from pgregent.common.adapters.certificates import fingerprints
 from pgregent.common.adapters.tls_reload import Stamp, stamp
 from pgregent.common.periodic.runner import Runner
-from pgregent.common.periodic.work import Plan
+from pgregent.common.periodic.work import WorkPlan
 from pgregent.member.api.node import Node
 from pgregent.member.config.schema import AgentConfig
 from pgregent.member.server.local_server import LocalServer
@@ -72,7 +72,7 @@ def watch_certificates(
         trusted = files.get("ctl.cacert") or files.get("restapi.cafile")
         node.trusted_cas = reader.fingerprints.get(trusted, ()) if trusted else ()
 
-    runner.repeat(Plan(name="reading the certificates", interval=CHECK_EVERY), read)
+    runner.repeat(WorkPlan(name="reading the certificates", interval=CHECK_EVERY), read)
 
 
 def next_expiry(times: list[float], is_ca: bool, now: float) -> float:

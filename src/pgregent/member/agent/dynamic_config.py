@@ -16,7 +16,7 @@ from pathlib import Path
 from typing import Any, cast
 
 from pgregent.common.periodic.runner import Runner
-from pgregent.common.periodic.work import NO_PAUSES, Plan, ReportedElsewhere, Work
+from pgregent.common.periodic.work import NO_PAUSES, ReportedElsewhere, Work, WorkPlan
 from pgregent.common.ports.dcs import CasDone, CasResult, Dcs
 from pgregent.common.utilities.atomic_files import write_file
 from pgregent.core.errors import Refused, Unavailable
@@ -263,11 +263,13 @@ class DynamicConfig:
         has lost it. The owner of `on_change` reports its errors."""
         name = "the dynamic configuration"
         reading = runner.add(
-            Plan(name=f"reading {name}", backoff=NO_PAUSES, is_excused=is_dcs_down)
+            WorkPlan(name=f"reading {name}", backoff=NO_PAUSES, is_excused=is_dcs_down)
         )
-        applying = runner.add(Plan(name=f"applying {name}", time_limit=APPLY_S, is_retried=False))
+        applying = runner.add(
+            WorkPlan(name=f"applying {name}", time_limit=APPLY_S, is_retried=False)
+        )
         runner.keep_running(f"watching {name}", partial(self._watch, on_change, reading, applying))
-        saving = Plan(name=f"saving the local copy of {name}")
+        saving = WorkPlan(name=f"saving the local copy of {name}")
         runner.repeat(saving, self._save_outdated_copy, self._copy_is_outdated.wait)
 
     async def _watch(self, on_change: Check, reading: Work, applying: Work) -> None:

@@ -16,7 +16,7 @@ from pgregent.core.effects import Announce
 from pgregent.core.reports.outdated_state import warning_of_outdated_state
 from pgregent.core.state import State
 from pgregent.member.agent.earlier_writes import AGENT_STOPPED, earlier_stop
-from pgregent.member.history.decisions.changes import Change
+from pgregent.member.history.decisions.changes import ObservedChange
 from pgregent.member.history.decisions.entries import DOWNTIME, HISTORY_EVENTS, length_of
 from pgregent.member.history.decisions.read_only import ReadOnlyWatch
 from pgregent.member.history.decisions.stop import DESCRIPTIONS, Cause
@@ -99,7 +99,9 @@ class EventLog:
                     event["why"] = "accepting writes again after the requested restart"
         self._record(event)
 
-    def note_changes(self, state: State, changes: Iterable[Change], version: int | None) -> None:
+    def note_changes(
+        self, state: State, changes: Iterable[ObservedChange], version: int | None
+    ) -> None:
         """Record changes of this version of the dynamic configuration, or of the member's file."""
         for change in changes:
             event = self._event(change.event, change.why, _term(state))

@@ -6,7 +6,7 @@ from pathlib import Path
 from ssl import SSLContext
 
 from pgregent.common.periodic.runner import Runner
-from pgregent.common.periodic.work import Plan
+from pgregent.common.periodic.work import WorkPlan
 from pgregent.common.ports.keyring import AgentKeys, Keyring
 from pgregent.core.errors import Unavailable
 from pgregent.core.state import State
@@ -36,7 +36,9 @@ class KeyAgreement:
         """Why another key than this member's own still speaks for a member; else empty."""
 
     def start(self, runner: Runner) -> None:
-        runner.repeat(Plan(name="agreeing on the agents' key", interval=CHECK_EVERY), self._turn)
+        runner.repeat(
+            WorkPlan(name="agreeing on the agents' key", interval=CHECK_EVERY), self._turn
+        )
 
     async def _turn(self) -> None:
         keyring = self._keyring

@@ -8,7 +8,7 @@ from collections.abc import Awaitable, Callable, Mapping
 from typing import Any, Protocol
 
 from pgregent.common.periodic.runner import Runner
-from pgregent.common.periodic.work import Plan
+from pgregent.common.periodic.work import WorkPlan
 from pgregent.common.ports.time_limits import time_limit
 from pgregent.common.utilities.asyncio_tasks import wait_at_most
 from pgregent.core.backoff import Backoff
@@ -89,7 +89,7 @@ class Reload:
     def start(self, runner: Runner, *, is_server_down: Callable[[], bool]) -> None:
         """Reload on request, and check for parameters that need a restart."""
         runner.keep_running("reloading the configuration on request", self._reload_on_request)
-        plan = Plan(
+        plan = WorkPlan(
             name="checking for a pending restart",
             backoff=Backoff(first=1.0, limit=PENDING_S),
             is_excused=is_server_down,

@@ -14,7 +14,7 @@ from aiohttp import web
 
 from pgregent.common.messages.situation import Situation
 from pgregent.common.periodic.runner import Runner
-from pgregent.common.periodic.work import Plan
+from pgregent.common.periodic.work import WorkPlan
 from pgregent.core.effects import Announce, Clone
 from pgregent.core.errors import Refused
 from pgregent.core.events import Event, Reinitialize, Restart
@@ -108,7 +108,7 @@ class RestartService:
                 await self._scheduled.wait()
             await asyncio.sleep(_SCHEDULE_POLL_S)
 
-        runner.repeat(Plan(name="starting a scheduled restart"), start_if_due, wait)
+        runner.repeat(WorkPlan(name="starting a scheduled restart"), start_if_due, wait)
 
     async def _start_scheduled(self, scheduled: ScheduledRestart) -> None:
         """The restart stays scheduled during its check, so an operator can still cancel or

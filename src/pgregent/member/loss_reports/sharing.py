@@ -11,7 +11,7 @@ from ssl import SSLContext
 from aiohttp import web
 
 from pgregent.common.periodic.runner import Runner
-from pgregent.common.periodic.work import Plan
+from pgregent.common.periodic.work import WorkPlan
 from pgregent.common.ports.keyring import Key
 from pgregent.common.utilities.api_urls import api_address
 from pgregent.core.errors import Unavailable
@@ -58,7 +58,9 @@ class SharedIncidents:
         )
 
     def start(self, runner: Runner) -> None:
-        runner.repeat(Plan(name="sharing the reports of lost data", interval=LOOK_S), self._share)
+        runner.repeat(
+            WorkPlan(name="sharing the reports of lost data", interval=LOOK_S), self._share
+        )
 
     async def merge(self, request: ShareIncidents) -> KnownIncidents:
         name = self._node.state.me.name

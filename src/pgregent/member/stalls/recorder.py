@@ -8,7 +8,7 @@ from functools import partial
 from pathlib import Path
 
 from pgregent.common.periodic.runner import Runner
-from pgregent.common.periodic.work import Plan
+from pgregent.common.periodic.work import WorkPlan
 from pgregent.common.ports.clock import Clock
 from pgregent.common.ports.time_limits import time_limit
 from pgregent.common.utilities import state_files
@@ -76,7 +76,7 @@ class StallRecorder:
         return records.summarize(self._current(), self._epoch())
 
     def start(self, runner: Runner) -> None:
-        plan = Plan(name="recording stalls", delay=SAVE_PAUSE_S)
+        plan = WorkPlan(name="recording stalls", delay=SAVE_PAUSE_S)
         runner.repeat(plan, self._save_and_report, self._wait_for_news)
 
     async def close(self) -> None:

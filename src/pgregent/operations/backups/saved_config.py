@@ -7,7 +7,7 @@ from contextlib import suppress
 from dataclasses import dataclass, field
 
 from pgregent.common.periodic.runner import Runner
-from pgregent.common.periodic.work import Plan
+from pgregent.common.periodic.work import WorkPlan
 from pgregent.common.ports.dcs import CasDone
 from pgregent.common.utilities.atomic_files import remove_file, write_file
 from pgregent.core.effects import Start
@@ -48,7 +48,9 @@ class BackupConfig:
                 await self._write()
 
         name = "saving the dynamic configuration for backups"
-        runner.repeat(Plan(name=name, interval=_CHECK_EVERY_S, delay=_FIRST_AFTER_S), save_if_due)
+        runner.repeat(
+            WorkPlan(name=name, interval=_CHECK_EVERY_S, delay=_FIRST_AFTER_S), save_if_due
+        )
 
     async def save(self) -> None:
         """Update the copy in the data directory, if that is in use. Otherwise a start does."""

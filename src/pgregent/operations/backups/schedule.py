@@ -12,7 +12,7 @@ from dataclasses import dataclass, replace
 from functools import partial
 
 from pgregent.common.periodic.runner import Runner
-from pgregent.common.periodic.work import EXPECTED_ERRORS, Plan, Work
+from pgregent.common.periodic.work import EXPECTED_ERRORS, Work, WorkPlan
 from pgregent.core.backoff import Backoff
 from pgregent.core.errors import Refused
 from pgregent.core.types.backup_status import BackupWork
@@ -52,9 +52,9 @@ class _Duty:
         self.work.make_due(after=next_at - time.time())
 
 
-def _plan(name: str) -> Plan:
+def _plan(name: str) -> WorkPlan:
     """Return a plan without a time limit. `doctor` reports a backup that fails or is overdue."""
-    return Plan(
+    return WorkPlan(
         name=name, time_limit=math.inf, backoff=_PAUSES, report_after=0.0, has_own_finding=True
     )
 
@@ -84,7 +84,9 @@ class BackupScheduler:
             do=self._test,
             report=self._report_test,
         )
-        clean_up = runner.add(Plan(name="removing an interrupted backup test", time_limit=math.inf))
+        clean_up = runner.add(
+            WorkPlan(name="removing an interrupted backup test", time_limit=math.inf)
+        )
         clean_up.start(self._service.remove_leftovers)
 
         async def look() -> None:
@@ -95,10 +97,11 @@ class BackupScheduler:
                 clean_up.start(self._service.remove_leftovers)
 
         runner.repeat(
-            Plan(name="following the backups' schedule", interval=_CHECK_S, delay=_CHECK_S), look
+            WorkPlan(name="following the backups' schedule", interval=_CHECK_S, delay=_CHECK_S),
+            look,
         )
         name = "exchanging the results of backup tests"
-        plan = Plan(name=name, interval=_EXCHANGE_S, delay=_CHECK_S, time_limit=_EXCHANGE_S)
+        plan = WorkPlan(name=name, interval=_EXCHANGE_S, delay=_CHECK_S, time_limit=_EXCHANGE_S)
         runner.repeat(plan, self._exchange)
         for cancel in (
             backups.work.cancel,

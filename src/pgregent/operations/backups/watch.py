@@ -7,7 +7,7 @@ from collections.abc import Sequence
 from dataclasses import dataclass, replace
 
 from pgregent.common.periodic.runner import Runner
-from pgregent.common.periodic.work import Plan
+from pgregent.common.periodic.work import WorkPlan
 from pgregent.common.ports.time_limits import time_limit
 from pgregent.core.errors import Refused, Unavailable
 from pgregent.core.replacement import in_force
@@ -67,7 +67,7 @@ class BackupWatch:
         self._found = BackupStatus()
 
     def start(self, runner: Runner) -> None:
-        plan = Plan(name="reading the backups", interval=ARCHIVER_EVERY_S, delay=FIRST_AFTER_S)
+        plan = WorkPlan(name="reading the backups", interval=ARCHIVER_EVERY_S, delay=FIRST_AFTER_S)
         runner.repeat(plan, lambda: self.refresh(REPOSITORY_EVERY_S))
 
     async def refresh(self, max_age: float = 0.0) -> BackupStatus:

@@ -60,7 +60,7 @@ _AGENT_S = 30.0
 
 
 @dataclass(slots=True, kw_only=True)
-class Plan:
+class Equalization:
     """What the command will change. `steps` says that without secrets."""
 
     stored: StoredConfig
@@ -97,7 +97,7 @@ def _leader(target: Target, statuses: Statuses) -> str:
     return leader
 
 
-def make_plan(target: Target, names: Collection[str], *, of_upstream: bool = False) -> Plan:
+def make_plan(target: Target, names: Collection[str], *, of_upstream: bool = False) -> Equalization:
     """Plan for these settings; without any, for all that clients would notice. Changes nothing."""
     statuses = poll_agents_or_fail(target)
     leader = _leader(target, statuses)
@@ -111,7 +111,7 @@ def make_plan(target: Target, names: Collection[str], *, of_upstream: bool = Fal
         for found in _chosen(one, names)
         if found.name not in pending | pending_restart(statuses, one.member)
     ]
-    plan = Plan(stored=read_stored(target))
+    plan = Equalization(stored=read_stored(target))
     if not differences:
         return plan
     differing = sorted({found.name for _, found in differences})
@@ -159,7 +159,7 @@ def _find_local(target: Target, comparisons: Sequence[Comparison]) -> OwnFiles |
 
 
 def _plan_parameter(
-    plan: Plan, comparison: Comparison, name: str, theirs: Originals, files: OwnFiles | None
+    plan: Equalization, comparison: Comparison, name: str, theirs: Originals, files: OwnFiles | None
 ) -> Iterator[str]:
     source = comparison.own.sources.get(name)
     value = theirs.values.get(name)
@@ -186,7 +186,7 @@ def _plan_parameter(
 
 def _plan_upstream_access(
     target: Target,
-    plan: Plan,
+    plan: Equalization,
     comparison: UpstreamComparison,
     found: Difference,
     *,
@@ -244,7 +244,7 @@ def _plan_access(
     return f"set postgresql.{name} in {file} to the lines of {comparison.primary}"
 
 
-def carry_out(target: Target, plan: Plan) -> None:
+def carry_out(target: Target, plan: Equalization) -> None:
     """Store the values first, so that a member never falls back to a third one in between."""
     if plan.parameters or plan.lists:
         spellings = {key.lower(): key for key in plan.shared}

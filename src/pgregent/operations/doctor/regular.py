@@ -15,7 +15,7 @@ from contextlib import suppress
 from dataclasses import replace
 
 from pgregent.common.periodic.runner import Runner
-from pgregent.common.periodic.work import Plan
+from pgregent.common.periodic.work import WorkPlan
 from pgregent.common.ports.keyring import Key
 from pgregent.common.ports.time_limits import time_limit
 from pgregent.common.utilities.api_urls import api_address
@@ -59,7 +59,7 @@ class RegularChecks:
         self._known: dict[str, Probes] = {}
         """Each member's last probes. They outlast the loss and the restart of its agent."""
         self._runner = runner
-        self._probing = runner.add(Plan(name="probing this member", time_limit=PROBES_S))
+        self._probing = runner.add(WorkPlan(name="probing this member", time_limit=PROBES_S))
         self._probed_term = -1
         self._probed_at = float("-inf")
         self._has_begun = False
@@ -69,7 +69,7 @@ class RegularChecks:
 
     def start(self) -> None:
         delay = min(EARLIEST_S, self._member.settings.interval)
-        plan = Plan(name="checking the cluster", delay=delay, time_limit=4 * CHECKS_S)
+        plan = WorkPlan(name="checking the cluster", delay=delay, time_limit=4 * CHECKS_S)
         self._runner.repeat(plan, self._check, self._wait_for_next_turn)
         self._runner.at_end(self._probing.cancel)
 

@@ -24,7 +24,7 @@ _POLL_S = 0.1
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class Change:
+class RollingChange:
     """What is done to each member."""
 
     name: str
@@ -44,7 +44,7 @@ class Change:
     """True if the operator has chosen a single member, which stops whatever the others do."""
 
 
-def roll(find_target: Callable[[], Target], change: Change, *rounds: Sequence[str]) -> None:
+def roll(find_target: Callable[[], Target], change: RollingChange, *rounds: Sequence[str]) -> None:
     """Apply the change to the members of each round in their order, but to the leader last.
     `find_target` returns the agents' present addresses. Raises Refused if no member was stopped,
     and Unavailable."""
@@ -59,7 +59,10 @@ def roll(find_target: Callable[[], Target], change: Change, *rounds: Sequence[st
 
 class _Procedure:
     def __init__(
-        self, find_target: Callable[[], Target], change: Change, rounds: Sequence[Sequence[str]]
+        self,
+        find_target: Callable[[], Target],
+        change: RollingChange,
+        rounds: Sequence[Sequence[str]],
     ) -> None:
         self._find_target = find_target
         self._change = change

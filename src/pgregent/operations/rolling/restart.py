@@ -16,7 +16,7 @@ from pgregent.operations.client.outcomes import has_restarted
 from pgregent.operations.client.output import say, warn
 from pgregent.operations.client.target import Target, poll_agents
 from pgregent.operations.rolling.obstacles import NO_TRIAL
-from pgregent.operations.rolling.procedure import Change, roll
+from pgregent.operations.rolling.procedure import RollingChange, roll
 
 _APPLY_TIMEOUT_S = 30.0
 """Seconds to wait for an agent that is still applying a changed configuration."""
@@ -64,7 +64,7 @@ def restart_members(
         restarted.append(name)
         return True
 
-    change = Change(
+    change = RollingChange(
         name="restart",
         apply=restart,
         how_to_continue=lambda left: f"correct that, then run `pgregent restart {' '.join(left)}`",

@@ -15,7 +15,7 @@ from aiohttp import web
 
 from pgregent.common.messages.operations import CheckIsolation, IsolationState
 from pgregent.common.periodic.runner import Runner
-from pgregent.common.periodic.work import Plan
+from pgregent.common.periodic.work import WorkPlan
 from pgregent.common.ports.keyring import Key
 from pgregent.common.utilities import state_files
 from pgregent.common.utilities.atomic_files import remove_file
@@ -89,7 +89,7 @@ class Isolation:
         return (Problem(kind=REHEARSING, text=text),)
 
     def start(self, runner: Runner) -> None:
-        plan = Plan(name="keeping a rehearsal away from production", interval=_LOOK_S)
+        plan = WorkPlan(name="keeping a rehearsal away from production", interval=_LOOK_S)
         runner.repeat(plan, self._look)
 
     async def before_start(self) -> None:

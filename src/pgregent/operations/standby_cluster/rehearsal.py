@@ -15,7 +15,7 @@ from pgregent.operations.client.members import find_member
 from pgregent.operations.client.output import say
 from pgregent.operations.client.target import Target
 from pgregent.operations.standby_cluster import promotion
-from pgregent.operations.standby_cluster.switch.decisions.situation import Record
+from pgregent.operations.standby_cluster.switch.decisions.situation import SwitchRecord
 
 _ISOLATE_S = 30.0
 _RETURN_S = 60.0
@@ -58,7 +58,7 @@ def begin(target: Target) -> None:
     """Promote a standby cluster whose register announces a rehearsal. Raises Refused,
     Unavailable."""
     try:
-        if Record.stored_in(read_stored(target).config):
+        if SwitchRecord.stored_in(read_stored(target).config):
             # The other site may be about to follow this one, and would get the rehearsal's commits.
             raise Refused(
                 "cannot rehearse during a switch; first finish or cancel it with `pgregent "

@@ -11,7 +11,7 @@ from yarl import URL
 
 from pgregent import __version__
 from pgregent.common.periodic.runner import Runner
-from pgregent.common.periodic.work import Plan
+from pgregent.common.periodic.work import WorkPlan
 from pgregent.member.api.events import Events, requested_limit
 from pgregent.member.api.forward import SignedClient
 from pgregent.member.api.node import Node
@@ -113,7 +113,7 @@ class Site:
 
     def start(self, runner: Runner) -> None:
         """Update the pages until the runner ends, then close their connections."""
-        runner.repeat(Plan(name="sampling the web page's chart", interval=1.0), self._sample)
+        runner.repeat(WorkPlan(name="sampling the web page's chart", interval=1.0), self._sample)
         runner.keep_running("sending changes to web pages", self._send_changes)
         runner.keep_running("asking the DCS for web pages", self._survey_dcs)
         runner.keep_running("asking the other members for web pages", self._poll_peers)

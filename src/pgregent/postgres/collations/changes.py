@@ -7,7 +7,7 @@ from pgregent.postgres.collations.model import Collation, Definition, Tried
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class Change:
+class CollationChange:
     """A collation whose indexes or partitions were ordered by the version `old`."""
 
     collation: Collation
@@ -23,7 +23,7 @@ class Change:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Comparison:
-    changed: tuple[Change, ...] = ()
+    changed: tuple[CollationChange, ...] = ()
     unusable: tuple[tuple[Collation, str], ...] = ()
     """The collations that the other server cannot use, each with the reason."""
     unknown: tuple[Collation, ...] = ()
@@ -35,7 +35,7 @@ def compare(
 ) -> Comparison:
     """Compare the running server's versions with those that were `tried` on another one. With
     `since_built`, a recorded version counts too, so that an earlier change is found as well."""
-    changed: list[Change] = []
+    changed: list[CollationChange] = []
     unusable: list[tuple[Collation, str]] = []
     unknown: list[Collation] = []
     for one in collations:
@@ -45,9 +45,9 @@ def compare(
         elif not one.orders_data:
             continue
         elif since_built and one.recorded not in ("", there.version):
-            changed.append(Change(collation=one, old=one.recorded, new=there.version))
+            changed.append(CollationChange(collation=one, old=one.recorded, new=there.version))
         elif one.is_unknown or not (one.actual or there.version):
             unknown.append(one)
         elif one.actual != there.version:
-            changed.append(Change(collation=one, old=one.actual, new=there.version))
+            changed.append(CollationChange(collation=one, old=one.actual, new=there.version))
     return Comparison(changed=tuple(changed), unusable=tuple(unusable), unknown=tuple(unknown))

@@ -6,7 +6,7 @@ from dataclasses import dataclass
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class Change:
+class ServerChange:
     """`text` contains no secret. A change that clients could notice has the name under which the
     operator must accept it."""
 
@@ -14,7 +14,7 @@ class Change:
     name: str = ""
 
 
-def unaccepted(changes: Iterable[Change], accepted: Collection[str]) -> list[str]:
+def unaccepted(changes: Iterable[ServerChange], accepted: Collection[str]) -> list[str]:
     """Return a line for each change that stops the conversion, with the option that accepts it."""
     names = {name.lower() for name in accepted}
     return [

@@ -35,7 +35,7 @@ from pgregent.setup.adoption import inspection, subscriptions
 from pgregent.setup.adoption.decisions.adoption import DataDir
 from pgregent.setup.conversion import access, own_files
 from pgregent.setup.conversion.catalog import Catalog, find_login, read_catalog
-from pgregent.setup.conversion.changes import Change, unaccepted
+from pgregent.setup.conversion.changes import ServerChange, unaccepted
 from pgregent.setup.conversion.needs import Needs, needs_of
 from pgregent.setup.conversion.own_files import Handover
 from pgregent.setup.conversion.settings import SLOT_LIMIT, Carried, carry_settings
@@ -44,7 +44,7 @@ _CERTIFICATE = re.compile(r"-----BEGIN CERTIFICATE-----([^-]+)")
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class Plan:
+class ConversionPlan:
     data: DataDir
     login: ServerConfig | None
     """How to log in to the server before its restart; None if it is stopped."""
@@ -54,7 +54,7 @@ class Plan:
     """None for the data directory of a former member, whose files an agent has written."""
     needs: Needs
     kept: tuple[str, ...]
-    changes: tuple[Change, ...]
+    changes: tuple[ServerChange, ...]
     obstacles: tuple[str, ...]
 
     def describe(self) -> str:
@@ -82,7 +82,7 @@ class _Found:
 
 async def plan_conversion(
     config: AgentConfig, bin_dir: Path, accepted: Collection[str], log_file: Path | None = None
-) -> Plan:
+) -> ConversionPlan:
     """Plan the conversion of the server in the member's data directory. `accepted` names the
     changes that the operator accepts. `log_file` is for a member that will reach the directory
     through a link. Raises Refused, Unavailable."""
@@ -119,7 +119,7 @@ async def plan_conversion(
             *_obstacles(server, setup, found, handover, rules),
             *unaccepted(changes, accepted),
         )
-    return Plan(
+    return ConversionPlan(
         data=found.data,
         login=found.login,
         document=_document(config, carried, rules, found.catalog.physical_slots),
@@ -237,7 +237,7 @@ def _kept(
 
 def _of_connections(
     config: AgentConfig, setup: Setup, found: _Found, after: Mapping[str, str]
-) -> Iterator[Change]:
+) -> Iterator[ServerChange]:
     """Yield the changes in how clients reach the server, and verify it."""
     listen = config.postgresql.listen
     if found.running is not None:
@@ -255,7 +255,7 @@ def _of_logins(
     setup: Setup,
     catalog: Catalog,
     rules: Mapping[str, tuple[str, ...]],
-) -> Iterator[Change]:
+) -> Iterator[ServerChange]:
     dcs = config.bootstrap.dcs
     dcs = dcs.model_copy(update={"postgresql": dcs.postgresql.model_copy(update=rules)})
     yield from access.changed_rules(setup.hba, config.server_hba(dcs), config.postgresql.listen)
@@ -265,7 +265,7 @@ def _of_logins(
         yield from access.opened_by_proxies(setup.hba, members)
         yield from access.closed_by_guard(setup.hba, config.postgresql.pg_hba, members)
     if catalog.roles is None:
-        yield Change(
+        yield ServerChange(
             text=f"the role {server.replication.user}, if the stopped server has it, gets the "
             "password in the member's file",
             name="roles" if setup.files else "",
@@ -290,24 +290,24 @@ def _certificate(settings: Mapping[str, str], data_dir: Path) -> str:
     return "".join(found[1].split()) if found else str(file)
 
 
-def _of_files(handover: Handover, server: ServerConfig, carried: Carried) -> Iterator[Change]:
+def _of_files(handover: Handover, server: ServerConfig, carried: Carried) -> Iterator[ServerChange]:
     file = Path(handover.config_file)
     if not handover.stays_in_use:
-        yield Change(text=f"{file} gets the suffix {own_files.SUFFIX}, and no longer counts")
+        yield ServerChange(text=f"{file} gets the suffix {own_files.SUFFIX}, and no longer counts")
     if handover.debian_unit:
-        yield Change(text=f"Debian's unit {handover.debian_unit} no longer starts the server")
+        yield ServerChange(text=f"Debian's unit {handover.debian_unit} no longer starts the server")
     if handover.debian_unit and handover.stays_in_use:
-        yield Change(
+        yield ServerChange(
             text=f"`apt purge postgresql-{server.major}` would still delete the data: the "
             f"member's file names {file.parent}: leave config_dir and custom_conf out to end that"
         )
     if handover.stays_in_use and carried.in_file:
-        yield Change(
+        yield ServerChange(
             text=f"a member whose config_dir has a {file.name} uses that in place of "
             f"{conf_format.BASE_CONF}: add those settings there"
         )
     if handover.debian_unit and own_files.has_variables(file):
-        yield Change(
+        yield ServerChange(
             text=f"the variables in {file.with_name('environment')} no longer reach the server, "
             "unless you set them for the service pgregent on every member",
             name="environment",
@@ -315,23 +315,25 @@ def _of_files(handover: Handover, server: ServerConfig, carried: Carried) -> Ite
     if server.custom_conf is not None and not handover.stays_in_use:
         custom = parse_settings(server.custom_conf.decode(errors="replace"))
         for name in sorted(carried.in_file.keys() - custom.keys()):
-            yield Change(
+            yield ServerChange(
                 text=f"{name} is lost, unless you add it to postgresql.custom_conf", name=name
             )
 
 
-def _of_the_restart(server: ServerConfig, found: _Found, log_file: Path) -> Iterator[Change]:
+def _of_the_restart(server: ServerConfig, found: _Found, log_file: Path) -> Iterator[ServerChange]:
     for name in found.catalog.pending_restart:
-        yield Change(
+        yield ServerChange(
             text=f"the restart applies a change of {name} that is waiting for one", name=name
         )
     if names := ", ".join(found.catalog.unvisited):
-        yield Change(text=f"no login to the databases {names}: check their libraries and locales")
-    yield from (Change(text=line) for line in found.subscriptions)
+        yield ServerChange(
+            text=f"no login to the databases {names}: check their libraries and locales"
+        )
+    yield from (ServerChange(text=line) for line in found.subscriptions)
     if server.is_synchronous:
-        yield Change(text="each commit waits for a standby, once there is one")
-    yield Change(text=f"PostgreSQL's log moves to {log_file}, unless logging_collector is on")
-    yield Change(text="PostgreSQL restarts once, which ends all sessions")
+        yield ServerChange(text="each commit waits for a standby, once there is one")
+    yield ServerChange(text=f"PostgreSQL's log moves to {log_file}, unless logging_collector is on")
+    yield ServerChange(text="PostgreSQL restarts once, which ends all sessions")
 
 
 def _obstacles(
@@ -358,13 +360,13 @@ def _obstacles(
         )
 
 
-def with_separate_secrets(plan: Plan) -> tuple[dict[str, Any], dict[str, str]]:
+def with_separate_secrets(plan: ConversionPlan) -> tuple[dict[str, Any], dict[str, str]]:
     """Return the dynamic configuration for the DCS, and the files that have its secrets."""
     lines, files = access.separate_secrets(plan.document["postgresql"].get("pg_hba", ()))
     return merge_patch(plan.document, {"postgresql": {"pg_hba": lines or None}}), files
 
 
-def with_base(server: ServerConfig, plan: Plan) -> ServerConfig:
+def with_base(server: ServerConfig, plan: ConversionPlan) -> ServerConfig:
     """Return the member's server as a trial start needs it before the files have changed."""
     if plan.handover is None or server.custom_conf is not None:
         return server

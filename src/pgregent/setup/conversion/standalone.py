@@ -37,7 +37,7 @@ from pgregent.setup.conversion import own_files
 from pgregent.setup.conversion.catalog import find_login
 from pgregent.setup.conversion.needs import Needs
 from pgregent.setup.conversion.plan import (
-    Plan,
+    ConversionPlan,
     plan_conversion,
     with_base,
     with_separate_secrets,
@@ -50,7 +50,7 @@ from pgregent.setup.hosts.services import ETC
 class _Checked:
     """A conversion with which the member's agent and its server would start."""
 
-    plan: Plan
+    plan: ConversionPlan
     take_over: TakeOver
     server: ServerConfig
     timeout: timeout.TimeoutChoice

@@ -50,7 +50,7 @@ _EXPIRED = (
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class Change:
+class AuthorityChange:
     """The last change of the CA. It stays after step 3, so that every step can be repeated."""
 
     old: Ca
@@ -77,7 +77,7 @@ class Authority:
     directory: Path
     files: Ca
     issuer: Ca
-    change: Change | None = None
+    change: AuthorityChange | None = None
     advice: str = ""
 
     @classmethod
@@ -109,7 +109,7 @@ class Authority:
             new = present if is_foreign else certificates.new_ca(f"{name} {secrets.token_hex(4)}")
             certificates.find_issuer(new, directory / CA_KEY)
             is_expired = certificates.have_expired(old.certificates)
-            change = Change(old=old, new=new, step=3 if is_expired else 1)
+            change = AuthorityChange(old=old, new=new, step=3 if is_expired else 1)
             advice = _EXPIRED * is_expired
         elif is_foreign:
             raise Refused(
@@ -126,7 +126,7 @@ class Authority:
                 raise Refused(
                     "--ca-step 3: the hosts' certificates need the old CA: do step 2 first"
                 )
-            change = Change(old=change.old, new=change.new, step=step)
+            change = AuthorityChange(old=change.old, new=change.new, step=step)
         elif change is None or change.step == 3:
             return cls(directory=directory, files=present, issuer=present)
         if is_of_dcs:
@@ -174,9 +174,9 @@ def _read_files(directory: Path) -> Ca:
     return Ca(certificates=text.removesuffix("\n") + "\n", key=read_text(directory / CA_KEY) or "")
 
 
-def _read_change(directory: Path) -> Change | None:
+def _read_change(directory: Path) -> AuthorityChange | None:
     text = read_text(directory / _CHANGE)
     try:
-        return None if text is None else TypeAdapter(Change).validate_json(text)
+        return None if text is None else TypeAdapter(AuthorityChange).validate_json(text)
     except ValidationError:
         raise Refused(f"{directory / _CHANGE} is damaged: restore it from your backup") from None

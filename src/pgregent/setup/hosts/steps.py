@@ -64,7 +64,7 @@ _AGENT = "agent.yml"
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class Plan:
+class InstallPlan:
     host: Manifest
     steps: list[Step]
     member: AgentConfig | None
@@ -82,7 +82,7 @@ def plan(
     copied: Mapping[str, Any] | None = None,
     *,
     wish: Wish | None = None,
-) -> Plan:
+) -> InstallPlan:
     """Return whose folder it is, and the steps that install it. `check_reload` is called with the
     file and the name of an agent that was reloaded. `accepted` names the changes that an existing
     server may undergo. `copied` has the keys of agent.yml that a second site has just read from its
@@ -146,7 +146,7 @@ def plan(
     steps += [Step("", update.record) for update in changed.values()]
     steps += [Step("", (_BASES / file).unlink) for file in gone]
     steps += proxies.steps
-    return Plan(host=host, steps=steps, member=member, pending=pending, proxies=proxies)
+    return InstallPlan(host=host, steps=steps, member=member, pending=pending, proxies=proxies)
 
 
 def _plan_proxies(host: Manifest, folder: Path, wish: Wish | None) -> Proxies:
@@ -191,7 +191,7 @@ def _check_running(
     systemd.check_running(units)
 
 
-def check_result(installed: Plan) -> str:
+def check_result(installed: InstallPlan) -> str:
     """Return the state of the DCS. Raises Unavailable if a service of this host does not work."""
     host = installed.host
     units = [SERVICES[name].unit for name in host.services]

@@ -21,7 +21,7 @@ from pgregent.operations.client.follow import require_commits
 from pgregent.operations.client.members import find_member, require_register, state_message
 from pgregent.operations.client.switchover import switch_over_if_harmless
 from pgregent.operations.client.target import Target
-from pgregent.operations.rolling.procedure import Change, roll
+from pgregent.operations.rolling.procedure import RollingChange, roll
 from pgregent.operations.rolling.restart import Pending, restart_members
 from pgregent.setup.kubernetes import access, application, backup, cross_site, volumes
 from pgregent.setup.kubernetes.api_server import Object
@@ -253,7 +253,7 @@ def _replace_pods(release: Release, goal: Goal, store_early: Callable[[Members],
         release.wait_for(partial(require_new_agent, name))
         return True
 
-    change = Change(
+    change = RollingChange(
         name="update",
         apply=apply,
         how_to_continue=lambda _: "correct that, then repeat this update",

@@ -23,7 +23,7 @@ from pgregent.setup.hosts.merge import read_text
 from pgregent.setup.hosts.second_site import gate_command
 from pgregent.setup.hosts.services import ETC, POSTGRESQL_PORT, REST_PORT
 from pgregent.setup.hosts.step import Step
-from pgregent.setup.hosts.steps import Plan
+from pgregent.setup.hosts.steps import InstallPlan
 from pgregent.setup.second_site import documents, first_site
 from pgregent.setup.second_site.first_site import FirstSite
 from pgregent.setup.second_site.plain_server import PlainServer
@@ -40,7 +40,7 @@ class Link:
     advice: str = ""
 
 
-def plan_link(host: Plan, folder: Path, accepted: Collection[str]) -> Link:
+def plan_link(host: InstallPlan, folder: Path, accepted: Collection[str]) -> Link:
     """Check the way to the upstream, and change nothing. Raises Refused, Unavailable."""
     upstream = host.host.standby_of
     if upstream is None or host.member is None:

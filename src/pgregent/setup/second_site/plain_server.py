@@ -20,7 +20,7 @@ from pgregent.postgres.conf.auto_conf import parse_settings
 from pgregent.postgres.connections import sql
 from pgregent.postgres.formats.conf_format import AUTO_CONF
 from pgregent.setup.conversion import access
-from pgregent.setup.conversion.changes import Change, unaccepted
+from pgregent.setup.conversion.changes import ServerChange, unaccepted
 from pgregent.setup.conversion.settings import SLOT_LIMIT, Carried, carry_settings
 from pgregent.setup.hosts import upstream_keys
 from pgregent.setup.hosts.second_site import HBA_FILE, ROLES_FILE
@@ -36,7 +36,7 @@ _ONE_AT_A_TIME: LiteralString = "SELECT pg_advisory_lock(hashtextextended('pgreg
 class _Plan:
     facts: Facts
     carried: Carried
-    changes: tuple[Change, ...]
+    changes: tuple[ServerChange, ...]
 
 
 class PlainServer:
@@ -83,10 +83,10 @@ class PlainServer:
             *carried.changes,
             *access.opened_by_proxies(facts.setup.hba, site.addresses),
             *(
-                Change(text=f"{name} gets the value that is waiting for a restart", name=name)
+                ServerChange(text=f"{name} gets the value that is waiting for a restart", name=name)
                 for name in facts.catalog.pending_restart
             ),
-            Change(text="the members' certificates come from the cluster's CA, in ca.crt"),
+            ServerChange(text="the members' certificates come from the cluster's CA, in ca.crt"),
         )
         asked = (*changes, *upstream.new_limit(facts, others)) if site.is_new else ()
         upstream.refuse_obstacles(

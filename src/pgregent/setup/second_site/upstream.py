@@ -15,7 +15,7 @@ from pgregent.operations.client.output import listed
 from pgregent.postgres.conf.plain_files import Setup
 from pgregent.postgres.connections import sql
 from pgregent.setup.conversion.catalog import Catalog, read_catalog
-from pgregent.setup.conversion.changes import Change
+from pgregent.setup.conversion.changes import ServerChange
 from pgregent.setup.conversion.needs import find_lacks, needs_of
 from pgregent.setup.conversion.settings import SLOT_LIMIT
 from pgregent.setup.hosts.cluster_file import Upstream
@@ -92,14 +92,14 @@ async def has_limit(site: Site) -> bool:
         return await sql.value(conn, _HAS_LIMIT, timeout=TIMEOUT_S)
 
 
-def new_limit(facts: Facts, of_consumers: Collection[str]) -> Iterator[Change]:
+def new_limit(facts: Facts, of_consumers: Collection[str]) -> Iterator[ServerChange]:
     """Yield the limit that the upstream needs. It also applies to the slots `of_consumers`."""
     if facts.has_limit:
         return
     text = f"the upstream's {SLOT_LIMIT} becomes {DEFAULT_LIMIT}, unless you set a limit first"
     if of_consumers:
         text += f", so that these slots are lost if they lag more: {', '.join(of_consumers)}"
-    yield Change(text=text, name=SLOT_LIMIT if of_consumers else "")
+    yield ServerChange(text=text, name=SLOT_LIMIT if of_consumers else "")
 
 
 def lacks(site: Site, facts: Facts, settings: Mapping[str, str]) -> list[str]:

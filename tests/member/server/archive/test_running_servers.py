@@ -12,7 +12,7 @@ from psycopg import AsyncConnection
 from psycopg.conninfo import make_conninfo
 
 from pgregent.common.periodic.runner import Runner
-from pgregent.common.periodic.work import Plan, Work
+from pgregent.common.periodic.work import Work, WorkPlan
 from pgregent.common.ports.postgres import FOLLOWED, ArchiveIncomplete, Upstream
 from pgregent.common.utilities.asyncio_tasks import FileRunner
 from pgregent.common.utilities.atomic_files import make_dir
@@ -472,7 +472,7 @@ async def test_refused_files_of_a_standbys_backlog_do_not_block_the_others(
     await some_passes(n2)
     *refused, last = names = backup_files(n2, 5)
     write(archive, dict.fromkeys(refused, "another"))
-    work = Work(Plan(name="archiving", backoff=backlog.PAUSES))
+    work = Work(WorkPlan(name="archiving", backoff=backlog.PAUSES))
     own = backlog.OwnCommand()
     work.start(backlog.archive, n2.config, n2.config.local_session, work, own)
     try:

@@ -11,7 +11,7 @@ import pytest
 from pgregent.core.errors import Refused
 from pgregent.member.server.datadir.repair import directory
 from pgregent.member.server.datadir.repair.command_lock import command_lock, require_no_command
-from pgregent.member.server.datadir.repair.directory import Record
+from pgregent.member.server.datadir.repair.directory import RepairRecord
 from pgregent.member.server.server_config import ServerConfig
 from pgregent.member.server.storage import mounts, suspects
 from tests.member.server.storage import layout
@@ -31,7 +31,7 @@ def config(tmp_path: Path, bin_dir: Path) -> ServerConfig:
     return config
 
 
-def begin(config: ServerConfig) -> tuple[Path, Record]:
+def begin(config: ServerConfig) -> tuple[Path, RepairRecord]:
     directory.take_away(config, can_update=True)
     return directory.path(config), directory.read_record(config)
 

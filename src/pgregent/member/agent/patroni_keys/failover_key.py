@@ -9,7 +9,7 @@ import asyncio
 from collections.abc import Callable
 
 from pgregent.common.periodic.runner import Runner
-from pgregent.common.periodic.work import NO_PAUSES, Plan
+from pgregent.common.periodic.work import NO_PAUSES, WorkPlan
 from pgregent.common.ports.dcs import CasConflict, CasDone, CasUnknown, Dcs, Versioned
 from pgregent.core.effects import Announce
 from pgregent.core.errors import Refused, Unavailable
@@ -52,7 +52,7 @@ class FailoverKey:
     def start(self, runner: Runner) -> None:
         """Read the key after each change, and execute a request that is due."""
         runner.keep_running("watching the key for switchover requests", self._watch)
-        plan = Plan(
+        plan = WorkPlan(
             name="executing switchover requests from the DCS",
             backoff=NO_PAUSES,
             report_after=60.0,

@@ -15,7 +15,7 @@ from functools import partial
 from typing import Any
 
 from pgregent.common.periodic.runner import Runner
-from pgregent.common.periodic.work import NO_PAUSES, Plan
+from pgregent.common.periodic.work import NO_PAUSES, WorkPlan
 from pgregent.common.ports.dcs import Dcs
 from pgregent.common.ports.patroni_keys import HasPatroniKeys, PatroniKeys, Precondition, StoredKey
 from pgregent.common.ports.service import HasService, Offer, Service
@@ -123,7 +123,7 @@ class PatroniKeyWriter:
 
     def start(self, runner: Runner, unsettled: asyncio.Event) -> None:
         """Keep the keys up to date. `unsettled` is set while the member's role can change."""
-        plan = Plan(
+        plan = WorkPlan(
             name="writing Patroni's keys",
             backoff=NO_PAUSES,
             report_after=REPORT_AFTER_S,

@@ -8,7 +8,7 @@ from aiohttp import web
 
 from pgregent.common.messages.operations import NO_PROMOTION, PromotionKind, SetPromotionKind
 from pgregent.common.periodic.runner import Runner
-from pgregent.common.periodic.work import Plan
+from pgregent.common.periodic.work import WorkPlan
 from pgregent.common.ports.keyring import Key
 from pgregent.core.errors import Refused
 from pgregent.core.events import DeclarePromotion, Event
@@ -95,7 +95,9 @@ class SignedPromotion:
             return bool(await read_subscriptions(conn))
 
     def start(self, runner: Runner) -> None:
-        plan = Plan(name="checking whether a rehearsal has ended", interval=_LOOK_S, delay=_LOOK_S)
+        plan = WorkPlan(
+            name="checking whether a rehearsal has ended", interval=_LOOK_S, delay=_LOOK_S
+        )
         runner.repeat(plan, self._end_rehearsal)
 
     async def _end_rehearsal(self) -> None:

@@ -12,29 +12,33 @@ _UNNAMED = "(hidden)"
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class Change:
+class ObservedChange:
     event: str
     why: str
     keys: tuple[str, ...]
 
 
-def changes(before: Mapping[str, object], after: Mapping[str, object]) -> Iterator[Change]:
+def changes(before: Mapping[str, object], after: Mapping[str, object]) -> Iterator[ObservedChange]:
     """Yield the events for a change of the dynamic configuration."""
     if bool(before.get(PAUSE)) != bool(after.get(PAUSE)):
         if after.get(PAUSE):
-            yield Change(event="paused", why="automatic failover was paused", keys=(PAUSE,))
+            yield ObservedChange(event="paused", why="automatic failover was paused", keys=(PAUSE,))
         else:
-            yield Change(event="unpaused", why="automatic failover was resumed", keys=(PAUSE,))
+            yield ObservedChange(
+                event="unpaused", why="automatic failover was resumed", keys=(PAUSE,)
+            )
     if keys := tuple(key for key in changed_keys(before, after) if key != PAUSE):
         why = f"the dynamic configuration has changed: {_named(keys)}"
-        yield Change(event="config", why=why, keys=keys)
+        yield ObservedChange(event="config", why=why, keys=keys)
 
 
-def file_changes(before: Mapping[str, object], after: Mapping[str, object]) -> Iterator[Change]:
+def file_changes(
+    before: Mapping[str, object], after: Mapping[str, object]
+) -> Iterator[ObservedChange]:
     """Yield the event for a reload of a member's own file, if that has changed anything."""
     if keys := tuple(changed_keys(before, after)):
         why = f"the member's file was reloaded with changes: {_named(keys)}"
-        yield Change(event="reload", why=why, keys=keys)
+        yield ObservedChange(event="reload", why=why, keys=keys)
 
 
 def name_changes(before: Mapping[str, object], after: Mapping[str, object]) -> str:

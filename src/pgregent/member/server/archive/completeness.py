@@ -7,7 +7,7 @@ from collections.abc import Callable
 from dataclasses import replace
 
 from pgregent.common.periodic.runner import Runner
-from pgregent.common.periodic.work import Plan
+from pgregent.common.periodic.work import WorkPlan
 from pgregent.common.ports.postgres import FOLLOWED, ArchiveIncomplete, Upstream
 from pgregent.common.utilities.asyncio_tasks import FileRunner
 from pgregent.common.utilities.wal_names import segment_name
@@ -57,7 +57,7 @@ class Archiving:
         self._files = files
         self._loop: PassLoop | None = None
         self._checking = runner.add(
-            Plan(
+            WorkPlan(
                 name="checking the WAL archive",
                 time_limit=PASS_LIMIT,
                 backoff=PASS_PAUSES,
@@ -65,7 +65,7 @@ class Archiving:
             )
         )
         self._backlog = runner.add(
-            Plan(
+            WorkPlan(
                 name="archiving the WAL from its time as the primary",
                 time_limit=math.inf,
                 backoff=backlog.PAUSES,

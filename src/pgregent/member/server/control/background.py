@@ -5,7 +5,7 @@ import logging
 import math
 
 from pgregent.common.periodic.runner import Runner
-from pgregent.common.periodic.work import Plan, ReportedElsewhere
+from pgregent.common.periodic.work import ReportedElsewhere, WorkPlan
 from pgregent.common.ports.postgres import Upstream
 from pgregent.common.utilities.asyncio_tasks import FileRunner, now
 from pgregent.core.backoff import Backoff
@@ -41,14 +41,14 @@ class BackgroundTasks:
         self._observer = observer
         self._files = files
         self._restoring = runner.add(
-            Plan(
+            WorkPlan(
                 name="restoring WAL for a standby",
                 time_limit=math.inf,
                 backoff=Backoff(first=COMPARE_AFTER, limit=COMPARE_AFTER),
             )
         )
         self._wal_end_search = runner.add(
-            Plan(
+            WorkPlan(
                 name="finding the end of WAL",
                 time_limit=READING_S,
                 backoff=end_of_wal.PAUSES,
@@ -57,14 +57,14 @@ class BackgroundTasks:
         )
         pauses = Backoff(first=COMPARE_AFTER, limit=COMPARE_EVERY, steady=5)
         self._comparing = runner.add(
-            Plan(
+            WorkPlan(
                 name="comparing this standby with the upstream cluster",
                 time_limit=READING_S,
                 backoff=pauses,
                 is_excused=lambda: not self._is_streaming,
             )
         )
-        self._saving = runner.add(Plan(name="saving the upstream cluster's restore_command"))
+        self._saving = runner.add(WorkPlan(name="saving the upstream cluster's restore_command"))
         self._saved_command: str | None = None
         """The restore_command that was last saved for use in a promotion."""
         self._feeder: ArchiveRestorer | None = None

@@ -27,7 +27,7 @@ from psycopg.pq import ExecStatus
 from psycopg.pq.abc import PGconn
 
 from pgregent.common.periodic.runner import Runner
-from pgregent.common.periodic.work import Plan
+from pgregent.common.periodic.work import WorkPlan
 from pgregent.common.ports.time_limits import time_limit
 from pgregent.common.utilities.asyncio_tasks import FileRunner
 from pgregent.common.utilities.wal_names import format_lsn
@@ -82,7 +82,7 @@ class CommitRelease:
         self._observer = observer
         self._files = files
         self._reload = reload
-        plan = Plan(
+        plan = WorkPlan(
             name="releasing the commits that wait for a checkpoint",
             time_limit=math.inf,
             backoff=Backoff(first=RETRY_AFTER, limit=RETRY_AFTER),

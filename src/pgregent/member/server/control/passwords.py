@@ -11,7 +11,7 @@ from collections.abc import Awaitable, Callable
 from dataclasses import replace
 
 from pgregent.common.periodic.runner import Runner
-from pgregent.common.periodic.work import Plan
+from pgregent.common.periodic.work import WorkPlan
 from pgregent.common.utilities.asyncio_tasks import FileRunner, now
 from pgregent.core.backoff import Backoff
 from pgregent.core.errors import Refused, Unavailable
@@ -53,7 +53,7 @@ class PasswordChange:
         self._find_obstacle = find_obstacle
         pauses = Backoff(first=CHECK_EVERY, limit=CHECK_EVERY)
         self._work = runner.add(
-            Plan(name="changing the roles' passwords", interval=CHECK_EVERY, backoff=pauses)
+            WorkPlan(name="changing the roles' passwords", interval=CHECK_EVERY, backoff=pauses)
         )
         self._asked_at: dict[str, float] = {}
         self._saved: object = None

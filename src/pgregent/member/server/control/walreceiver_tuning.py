@@ -11,7 +11,7 @@ from collections.abc import Callable
 from dataclasses import replace
 
 from pgregent.common.periodic.runner import Runner
-from pgregent.common.periodic.work import Plan
+from pgregent.common.periodic.work import WorkPlan
 from pgregent.common.ports.postgres import FOLLOWED, Answer, Upstream
 from pgregent.common.utilities.asyncio_tasks import now
 from pgregent.core.backoff import Backoff
@@ -48,8 +48,8 @@ class WalreceiverTuning:
         self._live = live
         self._awaits_promotion = awaits_promotion
         pauses = Backoff(first=REWRITE_AFTER, limit=REWRITE_AFTER)
-        self._rewrite = runner.add(Plan(name="tuning the walreceiver", backoff=pauses))
-        self._probe = runner.add(Plan(name="checking whether the upstream is back"))
+        self._rewrite = runner.add(WorkPlan(name="tuning the walreceiver", backoff=pauses))
+        self._probe = runner.add(WorkPlan(name="checking whether the upstream is back"))
         self._reset_at = self._progress_at = now()
         self._progress: object = None
         self._was_streaming = self._is_upstream_away = False

@@ -4,7 +4,7 @@ copy of a page, so elections prefer a standby without such failures."""
 from typing import LiteralString
 
 from pgregent.common.periodic.runner import Runner
-from pgregent.common.periodic.work import Plan
+from pgregent.common.periodic.work import WorkPlan
 from pgregent.core.types.observation import PgState, Postgres, Problem
 from pgregent.core.types.problem_kinds import CHECKSUM_FAILURE
 from pgregent.member.server.monitor.observer import Observer
@@ -28,7 +28,7 @@ class ChecksumMonitor:
     def __init__(self, observer: Observer, runner: Runner) -> None:
         self._observer = observer
         self._work = runner.add(
-            Plan(name="looking for checksum failures", interval=CHECK_EVERY, delay=CHECK_EVERY)
+            WorkPlan(name="looking for checksum failures", interval=CHECK_EVERY, delay=CHECK_EVERY)
         )
         self.problems: tuple[Problem, ...] = ()
 

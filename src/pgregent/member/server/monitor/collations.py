@@ -7,7 +7,7 @@ from dataclasses import replace
 from typing import LiteralString
 
 from pgregent.common.periodic.runner import Runner
-from pgregent.common.periodic.work import Plan
+from pgregent.common.periodic.work import WorkPlan
 from pgregent.common.ports.time_limits import time_limit
 from pgregent.common.utilities.asyncio_tasks import now
 from pgregent.core.errors import Refused, Unavailable
@@ -45,8 +45,8 @@ class CollationMonitor:
     ) -> None:
         self._observer = observer
         self._has_other_libraries = has_other_libraries
-        self._reading = runner.add(Plan(name="reading the collation versions"))
-        self._surveying = runner.add(Plan(name="checking the collations of the databases"))
+        self._reading = runner.add(WorkPlan(name="reading the collation versions"))
+        self._surveying = runner.add(WorkPlan(name="checking the collations of the databases"))
         self._postmaster: int | None = None
         """The process whose versions are known. It keeps its libraries for as long as it runs."""
         self._interval = SURVEY_EVERY

@@ -3,7 +3,7 @@
 import asyncio
 
 from pgregent.common.periodic.runner import Runner
-from pgregent.common.periodic.work import Plan
+from pgregent.common.periodic.work import WorkPlan
 from pgregent.member.server.server_config import ServerConfig
 from pgregent.postgres.programs.installation import installed_version
 
@@ -13,7 +13,7 @@ class InstalledVersion:
 
     def __init__(self, runner: Runner) -> None:
         self._reading = runner.add(
-            Plan(name="reading the installed version", interval=1.0, has_own_finding=True)
+            WorkPlan(name="reading the installed version", interval=1.0, has_own_finding=True)
         )
         self.number = 0
 

@@ -11,7 +11,7 @@ from typing import LiteralString
 from psycopg import errors
 
 from pgregent.common.periodic.runner import Runner
-from pgregent.common.periodic.work import Plan
+from pgregent.common.periodic.work import WorkPlan
 from pgregent.common.utilities.asyncio_tasks import now
 from pgregent.core.errors import Refused
 from pgregent.core.types.observation import PgState, Postgres, Problem
@@ -40,7 +40,7 @@ class LocaleMonitor:
     def __init__(self, observer: Observer, runner: Runner) -> None:
         self._observer = observer
         self._work = runner.add(
-            Plan(name="checking the locales", interval=LIST_EVERY, delay=LIST_EVERY / 2)
+            WorkPlan(name="checking the locales", interval=LIST_EVERY, delay=LIST_EVERY / 2)
         )
         self._tested_at = float("-inf")
         self._is_missing: dict[str, bool] = {}

@@ -13,7 +13,7 @@ from dataclasses import replace
 from typing import Any, LiteralString
 
 from pgregent.common.periodic.runner import Runner
-from pgregent.common.periodic.work import NO_PAUSES, Plan
+from pgregent.common.periodic.work import NO_PAUSES, WorkPlan
 from pgregent.common.ports.time_limits import time_limit
 from pgregent.common.utilities.asyncio_tasks import now
 from pgregent.core.errors import Refused, Unavailable
@@ -100,7 +100,7 @@ class Observer:
         self._pending_flush_lsn: int = 0
         self._complete_lsn = 0
         self._login = runner.add(
-            Plan(name="trying a login to this server", backoff=NO_PAUSES, has_own_finding=True)
+            WorkPlan(name="trying a login to this server", backoff=NO_PAUSES, has_own_finding=True)
         )
         self._scram_keys = ScramKeys(runner)
         self._pending_query: tuple[float, asyncio.Task[Postgres | None]] | None = None

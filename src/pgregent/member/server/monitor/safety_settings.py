@@ -8,7 +8,7 @@ from collections.abc import Awaitable, Callable
 from typing import LiteralString
 
 from pgregent.common.periodic.runner import Runner
-from pgregent.common.periodic.work import Plan
+from pgregent.common.periodic.work import WorkPlan
 from pgregent.common.utilities import parameter_names
 from pgregent.common.utilities.asyncio_tasks import FileRunner
 from pgregent.common.utilities.booleans import is_on
@@ -67,8 +67,8 @@ class SettingsMonitor:
         self._files = files
         self._reload = reload
         name = "reverting changes to pgregent's settings"
-        self._reverting = runner.add(Plan(name=name, backoff=REVERT_PAUSES, report_after=5.0))
-        self._checking = runner.add(Plan(name="checking the settings", interval=CHECK_EVERY))
+        self._reverting = runner.add(WorkPlan(name=name, backoff=REVERT_PAUSES, report_after=5.0))
+        self._checking = runner.add(WorkPlan(name="checking the settings", interval=CHECK_EVERY))
         self._loaded_at = 0.0
         self._problems: tuple[Problem, ...] = ()
         self._is_read_only = False

@@ -16,7 +16,7 @@ from typing import LiteralString
 from psycopg import pq
 
 from pgregent.common.periodic.runner import Runner
-from pgregent.common.periodic.work import Plan
+from pgregent.common.periodic.work import WorkPlan
 from pgregent.core.errors import Refused, Unavailable
 from pgregent.postgres.connections import sql
 
@@ -31,7 +31,7 @@ class ScramKeys:
     def __init__(self, runner: Runner) -> None:
         self._password: str | None = None
         self._options: Mapping[str, str] = {}
-        self._learning = runner.add(Plan(name="deriving the keys for logins to this server"))
+        self._learning = runner.add(WorkPlan(name="deriving the keys for logins to this server"))
 
     def options(self, password: str) -> Mapping[str, str]:
         """Return the libpq options with this password's keys; none if they are unknown."""

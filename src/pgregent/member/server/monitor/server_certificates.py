@@ -9,7 +9,7 @@ from pathlib import Path
 
 from pgregent.common.adapters.tls_reload import Stamp, stamp
 from pgregent.common.periodic.runner import Runner
-from pgregent.common.periodic.work import Plan
+from pgregent.common.periodic.work import WorkPlan
 from pgregent.common.utilities.booleans import is_on
 from pgregent.common.utilities.parameter_names import HOST_FILES
 from pgregent.core.errors import Refused, Unavailable
@@ -39,7 +39,7 @@ class ServerCertificates:
         self._observer = observer
         self._reload = reload
         self._work = runner.add(
-            Plan(name="reloading PostgreSQL's changed certificates", interval=CHECK_EVERY)
+            WorkPlan(name="reloading PostgreSQL's changed certificates", interval=CHECK_EVERY)
         )
         self._settings_of = 0.0
         """The time of the reload after which `_settings` were read."""

@@ -12,7 +12,7 @@ from dataclasses import replace
 from pathlib import Path
 
 from pgregent.common.periodic.runner import Runner
-from pgregent.common.periodic.work import Plan
+from pgregent.common.periodic.work import WorkPlan
 from pgregent.common.utilities.asyncio_tasks import now
 from pgregent.common.utilities.wal_names import format_lsn
 from pgregent.core.backoff import Backoff
@@ -47,7 +47,7 @@ class ReplayMonitor:
     def __init__(self, observer: Observer, runner: Runner) -> None:
         self._observer = observer
         pauses = Backoff(first=CHECK_EVERY, limit=DAMAGED_AFTER)
-        self._work = runner.add(Plan(name="checking why replay stands still", backoff=pauses))
+        self._work = runner.add(WorkPlan(name="checking why replay stands still", backoff=pauses))
         self._suspected_at = float("-inf")
         self._suspected_sleeps = 0
         self._blocked: tuple[int, int] | None = None

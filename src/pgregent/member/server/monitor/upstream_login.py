@@ -5,7 +5,7 @@ the same kind of connection itself.
 """
 
 from pgregent.common.periodic.runner import Runner
-from pgregent.common.periodic.work import Plan
+from pgregent.common.periodic.work import WorkPlan
 from pgregent.common.ports.postgres import Upstream
 from pgregent.core.backoff import Backoff
 from pgregent.core.errors import Unavailable
@@ -23,7 +23,7 @@ class UpstreamLogin:
     """`error` is why the last login failed. It is empty while the standby streams."""
 
     def __init__(self, runner: Runner) -> None:
-        plan = Plan(
+        plan = WorkPlan(
             name="trying the login to the upstream",
             interval=LOGIN_EVERY,
             delay=PAUSES.first,

@@ -2,7 +2,7 @@
 same ages."""
 
 from pgregent.common.periodic.runner import Runner
-from pgregent.common.periodic.work import Plan
+from pgregent.common.periodic.work import WorkPlan
 from pgregent.core.fitness.wraparound import OLD_ID, describe_age
 from pgregent.core.types.observation import PgState, Postgres, Problem
 from pgregent.core.types.problem_kinds import WRAPAROUND
@@ -22,7 +22,7 @@ class WraparoundMonitor:
     def __init__(self, observer: Observer, runner: Runner) -> None:
         self._observer = observer
         self._work = runner.add(
-            Plan(
+            WorkPlan(
                 name="checking the age of transaction IDs", interval=CHECK_EVERY, delay=CHECK_AFTER
             )
         )

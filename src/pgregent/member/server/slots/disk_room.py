@@ -12,7 +12,7 @@ from collections.abc import Mapping, Set
 from contextlib import suppress
 
 from pgregent.common.periodic.runner import Runner
-from pgregent.common.periodic.work import Plan
+from pgregent.common.periodic.work import WorkPlan
 from pgregent.common.ports.postgres import Upstream
 from pgregent.common.utilities import state_files
 from pgregent.common.utilities.asyncio_tasks import FileRunner
@@ -42,7 +42,7 @@ class DiskRoom:
 
     def __init__(self, files: FileRunner, runner: Runner) -> None:
         self._files = files
-        plan = Plan(
+        plan = WorkPlan(
             name="removing the WAL of dropped replication slots",
             time_limit=RESTARTPOINT_TIME,
             is_excused=lambda: True,  # A server that does not answer has findings of its own.

@@ -6,7 +6,7 @@ from collections.abc import Mapping
 from dataclasses import replace
 
 from pgregent.common.periodic.runner import Runner
-from pgregent.common.periodic.work import Plan
+from pgregent.common.periodic.work import WorkPlan
 from pgregent.common.ports.postgres import FOLLOWED, KeptSlots, Upstream
 from pgregent.common.utilities.asyncio_tasks import FileRunner
 from pgregent.core.errors import Refused, Unavailable
@@ -81,14 +81,14 @@ class MemberSlots:
     def __init__(self, observer: Observer, files: FileRunner, runner: Runner) -> None:
         self._observer = observer
         # A server that does not answer has findings of its own.
-        plan = Plan(
+        plan = WorkPlan(
             name="maintaining the members' replication slots",
             report_after=REPORTED_AFTER,
             is_excused=lambda: True,
         )
         self._upkeep = runner.add(plan)
         self._logical_upkeep = runner.add(
-            Plan(name="maintaining the logical replication slots", report_after=REPORTED_AFTER)
+            WorkPlan(name="maintaining the logical replication slots", report_after=REPORTED_AFTER)
         )
         self._files = files
         self._idle = IdleSlots()

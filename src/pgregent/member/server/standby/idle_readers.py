@@ -9,7 +9,7 @@ import logging
 from string.templatelib import Template
 
 from pgregent.common.periodic.runner import Runner
-from pgregent.common.periodic.work import Plan
+from pgregent.common.periodic.work import WorkPlan
 from pgregent.common.utilities.asyncio_tasks import now
 from pgregent.core.timing import REPORT_MISSED
 from pgregent.member.server.monitor.observer import Observer
@@ -50,7 +50,7 @@ class IdleReaders:
 
     def __init__(self, observer: Observer, runner: Runner) -> None:
         self._observer = observer
-        self._work = runner.add(Plan(name="ending the idle sessions of this standby"))
+        self._work = runner.add(WorkPlan(name="ending the idle sessions of this standby"))
         self._begun_before = 0.0
         self._requested_at = float("-inf")
         self._is_done = False

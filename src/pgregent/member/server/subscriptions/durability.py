@@ -8,7 +8,7 @@ import logging
 from collections.abc import Collection, Mapping
 
 from pgregent.common.periodic.runner import Runner
-from pgregent.common.periodic.work import Plan
+from pgregent.common.periodic.work import WorkPlan
 from pgregent.common.utilities.commit_levels import is_weak
 from pgregent.core.backoff import Backoff
 from pgregent.core.errors import Refused, Unavailable
@@ -47,7 +47,7 @@ class SubscriptionDurability:
 
     def __init__(self, observer: Observer, runner: Runner) -> None:
         self._observer = observer
-        plan = Plan(
+        plan = WorkPlan(
             name="making the subscriptions wait for the standbys",
             delay=CHECK_AFTER,
             backoff=PAUSES,

@@ -10,7 +10,7 @@ from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 
 from pgregent.common.periodic.runner import Runner
-from pgregent.common.periodic.work import Plan
+from pgregent.common.periodic.work import WorkPlan
 from pgregent.common.utilities import state_files
 from pgregent.common.utilities.asyncio_tasks import FileRunner
 from pgregent.common.utilities.atomic_files import remove_file
@@ -91,7 +91,7 @@ class SubscriptionGaps:
     def __init__(self, observer: Observer, runner: Runner, files: FileRunner) -> None:
         self._observer = observer
         self._files = files
-        plan = Plan(
+        plan = WorkPlan(
             name="checking which subscriptions a failover has affected",
             delay=CHECK_AFTER,
             report_after=REPORT_AFTER,

@@ -1,7 +1,7 @@
 """Reports the subscriptions whose lag keeps growing, which fills their publishers' disks."""
 
 from pgregent.common.periodic.runner import Runner
-from pgregent.common.periodic.work import Plan
+from pgregent.common.periodic.work import WorkPlan
 from pgregent.common.utilities.asyncio_tasks import now
 from pgregent.common.utilities.commit_levels import is_weak
 from pgregent.core.backoff import Backoff
@@ -30,7 +30,7 @@ class SubscriptionLag:
 
     def __init__(self, observer: Observer, runner: Runner) -> None:
         self._observer = observer
-        plan = Plan(
+        plan = WorkPlan(
             name="measuring the lag of the subscriptions",
             interval=SAMPLE_EVERY,
             delay=SAMPLE_EVERY,

@@ -7,7 +7,7 @@ PostgreSQL does not show which process holds an origin, so a disabled subscripti
 from collections.abc import Sequence
 
 from pgregent.common.periodic.runner import Runner
-from pgregent.common.periodic.work import Plan
+from pgregent.common.periodic.work import WorkPlan
 from pgregent.core.types.observation import PgState, Postgres, Problem
 from pgregent.core.types.problem_kinds import SUBSCRIPTION_UNPROTECTED
 from pgregent.member.server.monitor.observer import Observer
@@ -56,7 +56,7 @@ class OtherSubscriptions:
 
     def __init__(self, observer: Observer, runner: Runner) -> None:
         self._observer = observer
-        self._work = runner.add(Plan(name="reading the replication origins", delay=CHECK_AFTER))
+        self._work = runner.add(WorkPlan(name="reading the replication origins", delay=CHECK_AFTER))
         self._checked: object = None
         """The WAL position at the last check."""
         self.origins: tuple[str, ...] = ()

@@ -11,7 +11,7 @@ from collections.abc import Awaitable, Callable
 from typing import LiteralString
 
 from pgregent.common.periodic.runner import Runner
-from pgregent.common.periodic.work import Plan
+from pgregent.common.periodic.work import WorkPlan
 from pgregent.common.utilities.asyncio_tasks import now
 from pgregent.core.errors import Refused, Unavailable
 from pgregent.core.types.observation import PgState, Postgres
@@ -45,7 +45,7 @@ class StallReports:
         self._set_settled = set_settled
         self._is_needed = False
         self._work = runner.add(
-            Plan(
+            WorkPlan(
                 name="protecting waiting commits from cancel requests",
                 time_limit=math.inf,
                 report_after=30.0,

@@ -34,7 +34,7 @@ class Damaged(Refused):
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class Record:
+class BlockRecord:
     heat: Heat
     name: str
     count: int
@@ -65,7 +65,7 @@ def write_record(file: BinaryIO, heat: Heat, name: str, blocks: int) -> None:
         file.write(header + name.encode() + packed)
 
 
-def records(file: BinaryIO) -> Iterator[Record]:
+def records(file: BinaryIO) -> Iterator[BlockRecord]:
     offset = file.seek(0)
     while header := file.read(_HEADER.size):
         heat, name_length, count, length = _HEADER.unpack(header.ljust(_HEADER.size))
@@ -73,7 +73,7 @@ def records(file: BinaryIO) -> Iterator[Record]:
         if heat not in _HEATS or length > _LARGEST_BITMAP or not RELATION_FILE.fullmatch(name):
             raise Damaged
         offset += _HEADER.size + name_length
-        yield Record(heat=_HEATS[heat], name=name, count=count, offset=offset, length=length)
+        yield BlockRecord(heat=_HEATS[heat], name=name, count=count, offset=offset, length=length)
         offset = file.seek(offset + length)
 
 

@@ -10,7 +10,7 @@ from pathlib import Path
 from typing import BinaryIO
 
 from pgregent.member.warmup.cache import block_map, decisions, page_cache
-from pgregent.member.warmup.cache.block_map import Record
+from pgregent.member.warmup.cache.block_map import BlockRecord
 from pgregent.member.warmup.cache.decisions import Heat, Sizes
 from pgregent.member.warmup.cache.page_cache import BLOCK, FileSystems, opened
 from pgregent.member.warmup.pace import Pace
@@ -70,7 +70,7 @@ class Loading:
         note = decisions.explain_lack_of_room(self.wanted, room, has_readers=self.has_readers)
         return note or self._file_systems.note
 
-    def _records(self, file: BinaryIO) -> Iterator[Record]:
+    def _records(self, file: BinaryIO) -> Iterator[BlockRecord]:
         for record in block_map.records(file):
             if record.count >= self._fewest_blocks:
                 yield record
@@ -97,7 +97,7 @@ class Loading:
         return {heat: round(wanted[heat] * (1 - steps_missing[heat] / _SAMPLES)) for heat in wanted}
 
     @contextmanager
-    def _opened(self, file: BinaryIO, record: Record) -> Generator[tuple[int, int, int]]:
+    def _opened(self, file: BinaryIO, record: BlockRecord) -> Generator[tuple[int, int, int]]:
         """Yield a descriptor for the record's file, and its cached and its missing blocks."""
         with ExitStack() as stack:
             try:

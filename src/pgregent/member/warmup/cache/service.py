@@ -11,7 +11,7 @@ from typing import LiteralString
 
 from pgregent.common.messages.warmup import FetchBlockMap, WarmupProgress
 from pgregent.common.periodic.runner import Runner
-from pgregent.common.periodic.work import Plan
+from pgregent.common.periodic.work import WorkPlan
 from pgregent.common.ports.time_limits import time_limit
 from pgregent.common.utilities.asyncio_tasks import aligned
 from pgregent.common.utilities.threads import start_thread
@@ -50,7 +50,7 @@ _TICKETS = 16
 _SCHEDULED_EVERY_S = 30.0
 _NO_MAP = "the primary's agent has another key, or its `restapi` does not admit this member"
 _PAUSED = "loading has paused for a lagging replay"
-_ROUNDS = Plan(
+_ROUNDS = WorkPlan(
     name="warming the cache",
     time_limit=900.0,
     backoff=Backoff(first=2.0, limit=300.0),
@@ -119,7 +119,7 @@ class CacheWarmer:
         self._rounds = runner.add(_ROUNDS)
 
     def start(self) -> None:
-        self._runner.repeat(Plan(name="scheduling the cache's warmup"), self.look, self._wait)
+        self._runner.repeat(WorkPlan(name="scheduling the cache's warmup"), self.look, self._wait)
         self._runner.at_end(self._rounds.cancel)
 
     @property

@@ -9,7 +9,7 @@ from typing import BinaryIO
 
 from pgregent.member.warmup.cache.block_map import (
     RELATION_FILE,
-    Record,
+    BlockRecord,
     records,
     unpack,
     write_record,
@@ -26,7 +26,7 @@ def write_map(
     data_dir: Path, buffers: Mapping[str, bytes], pace: Pace, *, old: BinaryIO, new: BinaryIO
 ) -> str:
     """Return a note if the survey cannot be complete. Raises OSError, Damaged, Interrupted."""
-    earlier = defaultdict[str, list[Record]](list)
+    earlier = defaultdict[str, list[BlockRecord]](list)
     for record in records(old):
         if record.count > _FEW_BLOCKS // 2:
             earlier[record.name].append(record)

@@ -11,7 +11,7 @@ from dataclasses import dataclass, replace
 from functools import partial
 
 from pgregent.common.periodic.runner import Runner
-from pgregent.common.periodic.work import Plan
+from pgregent.common.periodic.work import WorkPlan
 from pgregent.common.ports.time_limits import time_limit
 from pgregent.common.utilities.booleans import is_off
 from pgregent.common.utilities.repeated_work import Attempts
@@ -229,7 +229,7 @@ class ArchiveGuard:
 
     def start(self, runner: Runner) -> None:
         name = "checking who owns the archive"
-        plan = Plan(name=name, interval=LOOK_S, delay=LOOK_S, time_limit=_HANGS_AFTER_S)
+        plan = WorkPlan(name=name, interval=LOOK_S, delay=LOOK_S, time_limit=_HANGS_AFTER_S)
         runner.repeat(plan, self.check_if_due)
 
     async def check_if_due(self) -> None:

@@ -10,7 +10,7 @@ from ssl import SSLContext
 from aiohttp import web
 
 from pgregent.common.periodic.runner import Runner
-from pgregent.common.periodic.work import Plan
+from pgregent.common.periodic.work import WorkPlan
 from pgregent.common.ports.keyring import Key
 from pgregent.common.utilities import state_files
 from pgregent.common.utilities.api_urls import api_address
@@ -116,7 +116,7 @@ class ReplacementNotices:
         return self._node.serving or self._node.is_standby_leader
 
     def start(self, runner: Runner) -> None:
-        plan = Plan(name="passing on which cluster has replaced another", interval=LOOK_S)
+        plan = WorkPlan(name="passing on which cluster has replaced another", interval=LOOK_S)
         runner.repeat(plan, self.take_turn)
 
     async def take_turn(self) -> None:

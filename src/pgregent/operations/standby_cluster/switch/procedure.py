@@ -14,7 +14,7 @@ from pgregent.operations.client.follow import IdleClock
 from pgregent.operations.client.output import Steps, warn
 from pgregent.operations.standby_cluster.promotion import record_kind
 from pgregent.operations.standby_cluster.switch.decisions import changes
-from pgregent.operations.standby_cluster.switch.decisions.situation import Record
+from pgregent.operations.standby_cluster.switch.decisions.situation import SwitchRecord
 from pgregent.operations.standby_cluster.switch.decisions.steps import (
     CANCEL,
     Step,
@@ -137,7 +137,7 @@ class Switch:
                 if refused.code != _CONFLICT:
                     raise
                 return "another command has changed the configuration; looking again"
-            if step is Step.BEGIN and (record := Record.stored_in(config)):
+            if step is Step.BEGIN and (record := SwitchRecord.stored_in(config)):
                 self._followed = record.id
         self._steps.show(_DONE[step])
         return ""
@@ -158,16 +158,16 @@ def _change_for(step: Step, survey: Survey) -> tuple[Reading, changes.Config]:
     match step, new.record, survey.old:
         case Step.BEGIN, _, _:
             return survey.new, changes.begun(new, survey.situation.old, secrets.token_hex(8))
-        case Step.NOTE_RESTART, Record() as record, _:
+        case Step.NOTE_RESTART, SwitchRecord() as record, _:
             return survey.new, changes.after_restart(new, survey.situation.servers, record)
-        case Step.PREPARE_OLD, Record() as record, Reading() as old:
+        case Step.PREPARE_OLD, SwitchRecord() as record, Reading() as old:
             return old, changes.prepared(old.site, new, record)
-        case Step.DEMOTE_OLD, Record() as record, Reading() as old:
+        case Step.DEMOTE_OLD, SwitchRecord() as record, Reading() as old:
             is_shared = _archive_of(old) == _archive_of(survey.new) != ""
             return old, changes.demoted(old.site, new, record, shares_archive=is_shared)
-        case Step.PROMOTE, Record() as record, _:
+        case Step.PROMOTE, SwitchRecord() as record, _:
             return survey.new, changes.promoted(new, record)
-        case Step.MARK_CANCELLED, Record() as record, _:
+        case Step.MARK_CANCELLED, SwitchRecord() as record, _:
             return survey.new, changes.cancelled(new, record)
         case Step.REOPEN_OLD, _, Reading() as old:
             return old, changes.reopened(old.site)

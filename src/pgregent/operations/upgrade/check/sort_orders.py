@@ -12,7 +12,7 @@ from pgregent.operations.upgrade.check.report import (
     SortOrders,
 )
 from pgregent.postgres.collations import changes
-from pgregent.postgres.collations.changes import Change
+from pgregent.postgres.collations.changes import CollationChange
 from pgregent.postgres.collations.in_use import NAMED
 from pgregent.postgres.collations.model import Affected, Collation, Definition, Tried
 
@@ -89,7 +89,7 @@ def _first_of(collations: Sequence[Collation]) -> str:
     return f"the {collations[0]}" + (f" and {more} more" if more else "")
 
 
-def _shortened(change: Change) -> Change:
+def _shortened(change: CollationChange) -> CollationChange:
     one = change.collation
     indexes, tables = (replace(o, names=o.names[:1]) for o in (one.indexes, one.partitioned))
     return replace(change, collation=replace(one, indexes=indexes, partitioned=tables))

@@ -26,7 +26,7 @@ _NETWORK_FAULT_S = 30.0
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class Plan:
+class UpgradePlan:
     """`members` are those that have to change to `version`."""
 
     version: str
@@ -36,7 +36,7 @@ class Plan:
     changed_collations: tuple[ChangedCollation, ...]
 
 
-def check_members(target: Target, bin_dir: str, *, accepts_collations: bool = False) -> Plan:
+def check_members(target: Target, bin_dir: str, *, accepts_collations: bool = False) -> UpgradePlan:
     """Check all members, and return the plan. Raises Refused with every obstacle, Unavailable."""
     statuses = poll_agents_or_fail(target)
     if unfit := [why for name, s in statuses.by_node.items() if (why := _why_unfit(name, s))]:
@@ -82,7 +82,7 @@ def _why_unfit(name: str, status: Status | None) -> str:
     return ""
 
 
-def judge(reports: Mapping[str, Report], bin_dir: str, *, accepts_collations: bool) -> Plan:
+def judge(reports: Mapping[str, Report], bin_dir: str, *, accepts_collations: bool) -> UpgradePlan:
     """Print what the members have found. Raises Refused if that prevents the upgrade."""
     blockers = _merged({name: _firm_blockers(report) for name, report in reports.items()})
     notes = _merged({name: report.notes for name, report in reports.items()})
@@ -108,7 +108,7 @@ def judge(reports: Mapping[str, Report], bin_dir: str, *, accepts_collations: bo
     if blockers:
         raise _blocked(blockers)
     members = tuple(n for n, r in reports.items() if r.running != r.version or r.moves)
-    plan = Plan(
+    plan = UpgradePlan(
         version=first.version,
         is_major=first.is_major,
         members=members,

@@ -13,16 +13,16 @@ from pgregent.operations.client.switchover import switch_over_if_harmless
 from pgregent.operations.client.target import Target, poll_agents_or_fail
 from pgregent.operations.client.unlogged import endangered_tables
 from pgregent.operations.comparison.client import warn_of_differences
-from pgregent.operations.rolling.procedure import Change, roll
+from pgregent.operations.rolling.procedure import RollingChange, roll
 from pgregent.operations.rolling.restart import restart_member
-from pgregent.operations.upgrade.client.checks import Plan
+from pgregent.operations.upgrade.client.checks import UpgradePlan
 from pgregent.operations.upgrade.messages import UseBinDir
 
 _TIMEOUT_S = 86400.0
 _START_S = 600.0
 
 
-def announce(target: Target, plan: Plan) -> None:
+def announce(target: Target, plan: UpgradePlan) -> None:
     """Say which work the update will abort, and what it will do with the primary."""
     statuses = poll_agents_or_fail(target)
     warn_of_running_work(target, statuses, plan.members)
@@ -33,7 +33,7 @@ def announce(target: Target, plan: Plan) -> None:
             warn_of_differences(target, statuses)
 
 
-def run(target: Target, bin_dir: str, plan: Plan, terminate: bool) -> None:
+def run(target: Target, bin_dir: str, plan: UpgradePlan, terminate: bool) -> None:
     """Update the members of `plan`. Raises Refused if no member was stopped, and Unavailable."""
 
     def update(target: Target, name: str, statuses: Statuses) -> bool:
@@ -49,7 +49,7 @@ def run(target: Target, bin_dir: str, plan: Plan, terminate: bool) -> None:
         _require_version(target, name, status, plan.version)
         return True
 
-    change = Change(
+    change = RollingChange(
         name="upgrade",
         apply=update,
         how_to_continue=lambda _: "correct that, then run the command again",

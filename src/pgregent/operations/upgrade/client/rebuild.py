@@ -6,7 +6,7 @@ from pgregent.operations.client.output import listed, say, warn
 from pgregent.operations.client.target import Target, poll_agents_or_fail
 from pgregent.operations.upgrade.check.report import ChangedCollation
 from pgregent.operations.upgrade.client import sort_orders
-from pgregent.operations.upgrade.client.checks import Plan
+from pgregent.operations.upgrade.client.checks import UpgradePlan
 from pgregent.operations.upgrade.messages import RecordStaleIndexes
 
 _RECORD_S = 120.0
@@ -20,7 +20,7 @@ _NOT_BY_REINDEX = (
 )
 
 
-def record_stale_indexes(target: Target, plan: Plan) -> bool:
+def record_stale_indexes(target: Target, plan: UpgradePlan) -> bool:
     """After a minor update, have the primary list the stale indexes. Return whether it has."""
     by_database: dict[str, list[ChangedCollation]] = {}
     for one in plan.changed_collations:
@@ -46,7 +46,7 @@ def record_stale_indexes(target: Target, plan: Plan) -> bool:
     return True
 
 
-def print_commands(plan: Plan, *, is_recorded: bool) -> None:
+def print_commands(plan: UpgradePlan, *, is_recorded: bool) -> None:
     changed = plan.changed_collations
     if lines := sort_orders.script(changed, is_recorded=is_recorded):
         if any(one.text for one in changed):

@@ -42,7 +42,7 @@ location may be a mount point, so the directory cannot leave it."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class Plan:
+class DirectoryPlan:
     """What this member creates for the upgrade `id`, besides `new_dir`: a directory of version
     `major` in each of `tablespaces`, and `wal_dir` if pg_wal is a link. `complete`: all of that is
     on disk."""
@@ -102,18 +102,18 @@ def obstacles(config: ServerConfig, major: int) -> list[str]:
     ]
 
 
-def read_plan(config: ServerConfig) -> Plan | None:
+def read_plan(config: ServerConfig) -> DirectoryPlan | None:
     path = config.state_dir / PLAN_FILE
     try:
         found = json.loads(path.read_bytes())
-        return Plan(**{name: found[name] for name in Plan.__slots__})
+        return DirectoryPlan(**{name: found[name] for name in DirectoryPlan.__slots__})
     except FileNotFoundError:
         return None
     except (OSError, ValueError, KeyError, TypeError) as error:
         raise Refused(f"could not read {path} ({error!r}): restore it, or move it away") from error
 
 
-def begin(config: ServerConfig, upgrade_id: int, major: int) -> Plan:
+def begin(config: ServerConfig, upgrade_id: int, major: int) -> DirectoryPlan:
     """Create the empty `new_dir`, and a directory for its WAL if that is on another disk."""
     revert(config)
     data = tablespaces.real_data_dir(config)
@@ -121,7 +121,7 @@ def begin(config: ServerConfig, upgrade_id: int, major: int) -> Plan:
         if found := obstacles(config, major):
             raise Refused(found[0])
     wal_dir = str(tablespaces.new_wal_dir(data) or "")
-    plan = Plan(
+    plan = DirectoryPlan(
         id=upgrade_id,
         major=major,
         tablespaces=[str(p.resolve()) for p in tablespace_links(data)],

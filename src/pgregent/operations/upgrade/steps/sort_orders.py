@@ -8,7 +8,7 @@ from pgregent.member.server.server_config import ServerConfig
 from pgregent.operations.upgrade.steps import facts
 from pgregent.operations.upgrade.steps.programs import Installed, Programs
 from pgregent.postgres.collations import changes, computed, in_use, stale, trial
-from pgregent.postgres.collations.changes import Change
+from pgregent.postgres.collations.changes import CollationChange
 from pgregent.postgres.connections import sql
 from pgregent.postgres.programs.installation import Version, postgres_version
 
@@ -21,7 +21,7 @@ class Outdated:
     """What the upgrade changes, and the OIDs of each database's indexes that an earlier one has
     left stale."""
 
-    changed: Sequence[Change] = ()
+    changed: Sequence[CollationChange] = ()
     earlier: Mapping[str, Sequence[int]] = frozendict()
     built_by: Mapping[str, Version] = frozendict()
     """The old version, for each database with indexes that the new one reads differently."""
@@ -56,7 +56,7 @@ async def _built_by(
 
 async def record(programs: Programs, new: Installed, outdated: Outdated) -> None:
     """Write it into the cluster that pg_upgrade has filled, before the standbys copy that."""
-    by_database: dict[str, list[Change]] = {
+    by_database: dict[str, list[CollationChange]] = {
         name: [] for name in (*outdated.earlier, *outdated.built_by)
     }
     for change in outdated.changed:
@@ -77,7 +77,7 @@ async def record(programs: Programs, new: Installed, outdated: Outdated) -> None
                         await _keep_old_version(conn, change)
 
 
-async def _keep_old_version(conn: sql.Connection, change: Change) -> None:
+async def _keep_old_version(conn: sql.Connection, change: CollationChange) -> None:
     """Record the old version, until the operator checks the partitions and runs REFRESH VERSION."""
     if name := change.collation.name:
         query = (

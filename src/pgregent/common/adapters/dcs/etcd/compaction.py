@@ -17,7 +17,7 @@ from pgregent.common.adapters.dcs.etcd.connection import Link, Rejected
 from pgregent.common.adapters.dcs.etcd.options import EtcdOptions
 from pgregent.common.adapters.dcs.network import CALL_TIMEOUT_S, OutcomeUnknown
 from pgregent.common.periodic.runner import Runner
-from pgregent.common.periodic.work import Plan
+from pgregent.common.periodic.work import WorkPlan
 from pgregent.common.ports.time_limits import time_limit
 from pgregent.core.backoff import Backoff
 from pgregent.core.errors import Refused, Unavailable
@@ -61,7 +61,7 @@ class Compactor:
         """Why the last attempt has failed, as long as etcd is full and nobody has compacted it."""
 
     def start(self, runner: Runner) -> None:
-        plan = Plan(
+        plan = WorkPlan(
             name="compacting a full etcd",
             interval=CHECK_EVERY_S,
             delay=CHECK_EVERY_S,

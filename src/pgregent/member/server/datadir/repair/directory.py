@@ -37,7 +37,7 @@ log = logging.getLogger("pgregent")
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class Record:
+class RepairRecord:
     """What a repair remembers in the state directory, because a method may remove the links."""
 
     links: dict[str, str]
@@ -88,7 +88,7 @@ def check_disks(config: ServerConfig) -> None:
         require_disks(config, record)
 
 
-def require_disks(config: ServerConfig, record: Record) -> None:
+def require_disks(config: ServerConfig, record: RepairRecord) -> None:
     """Refuse to write to the mount point of a disk that is away, as after a reboot."""
     with file_errors("could not check the disks", name_file=True):
         for location in record.links.values():
@@ -138,11 +138,11 @@ def take_away(config: ServerConfig, *, can_update: bool) -> None:
         fsync_dir(data.parent)
 
 
-def _describe(data: Path, *, can_update: bool) -> Record:
+def _describe(data: Path, *, can_update: bool) -> RepairRecord:
     found = (link for link in (data / _WAL, *list_dir(data / "pg_tblspc")) if link.is_symlink())
     links = {str(link.relative_to(data)): _target(link) for link in found}
     name = data.name.removesuffix(tablespaces.IN_REPAIR)
-    return Record(
+    return RepairRecord(
         links=links,
         inodes={str(disk): disk.stat().st_ino for disk in map(_lasting_directory, links.values())},
         can_update=can_update,
@@ -161,9 +161,9 @@ def _target(link: Path) -> str:
     return target if os.path.isabs(target) else os.path.realpath(link)
 
 
-def read_record(config: ServerConfig) -> Record:
+def read_record(config: ServerConfig) -> RepairRecord:
     """Return the record. If it is lost, make a new one from the links that are left."""
-    if record := state_files.load(config.state_dir / RECORD_FILE, Record):
+    if record := state_files.load(config.state_dir / RECORD_FILE, RepairRecord):
         return record
     with file_errors(f"could not read {path(config)}"):
         record = _describe(path(config), can_update=(path(config) / "base").exists())
@@ -175,7 +175,7 @@ def _change_record(config: ServerConfig, **changes: bool) -> None:
     state_files.save(config.state_dir / RECORD_FILE, replace(read_record(config), **changes))
 
 
-def move_own_files_out(config: ServerConfig, record: Record) -> None:
+def move_own_files_out(config: ServerConfig, record: RepairRecord) -> None:
     """Keep what exists only here: the operator's files, the configuration, the logs, and the WAL
     that is waiting to be archived."""
     if read_record(config).has_moved_own_files:
@@ -197,7 +197,7 @@ def move_own_files_out(config: ServerConfig, record: Record) -> None:
     log.info("moved the files that are not PostgreSQL's data to %s", kept)
 
 
-def _move_unarchived_wal(config: ServerConfig, record: Record) -> None:
+def _move_unarchived_wal(config: ServerConfig, record: RepairRecord) -> None:
     """Move the WAL that awaits archiving to the member's kept files. Raises OSError."""
     wal = Path(record.links.get(_WAL, path(config) / _WAL))
     kept = Path(record.own_files) / _WAL
@@ -222,7 +222,7 @@ def _copy_durably(source: str, target: str) -> None:
         fsync_dir(directory)
 
 
-def remove_own_state(config: ServerConfig, record: Record) -> None:
+def remove_own_state(config: ServerConfig, record: RepairRecord) -> None:
     """Before an update, remove the files that describe the old data and its disks, and give a
     replaced disk its directory."""
     place = path(config)
@@ -236,7 +236,7 @@ def remove_own_state(config: ServerConfig, record: Record) -> None:
                 marker.unlink()
 
 
-def remove_leftovers(config: ServerConfig, record: Record) -> None:
+def remove_leftovers(config: ServerConfig, record: RepairRecord) -> None:
     """After an update, remove what a backup does not have and a method may have left: the old WAL,
     the slots, and the tablespaces that the method has dropped or put elsewhere."""
     place = path(config)
@@ -253,7 +253,7 @@ def remove_leftovers(config: ServerConfig, record: Record) -> None:
             place.chmod(0o700)  # PostgreSQL would not start.
 
 
-def _clear_wal(config: ServerConfig, record: Record) -> None:
+def _clear_wal(config: ServerConfig, record: RepairRecord) -> None:
     """Leave an empty pg_wal, on the disk that it was on."""
     wal = path(config) / _WAL
     location = Path(record.links.get(_WAL, wal))
@@ -280,7 +280,7 @@ def put_back(config: ServerConfig) -> None:
     remove_file(config.state_dir / RECORD_FILE)
 
 
-def empty(config: ServerConfig, record: Record) -> None:
+def empty(config: ServerConfig, record: RepairRecord) -> None:
     """Remove all data. Only the links stay, which show a clone where its parts belong."""
     move_own_files_out(config, record)
     _change_record(config, can_update=False)
@@ -311,7 +311,7 @@ def remove_emptied(config: ServerConfig) -> None:
     remove_file(config.state_dir / RECORD_FILE)
 
 
-def _tablespaces(record: Record) -> list[Path]:
+def _tablespaces(record: RepairRecord) -> list[Path]:
     return [Path(location) for link, location in record.links.items() if link != _WAL]
 
 

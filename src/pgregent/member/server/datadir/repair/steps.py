@@ -196,7 +196,7 @@ async def _update(
     config: ServerConfig,
     method: ReplicaMethod,
     source: Upstream,
-    record: directory.Record,
+    record: directory.RepairRecord,
     backups: BackupChooser,
 ) -> Refused | None:
     """Update the old files, and return why the method has failed, if it has. Raises Refused for a
@@ -223,7 +223,7 @@ async def _update(
     return None
 
 
-async def _copy_own_files_out(config: ServerConfig, record: directory.Record) -> None:
+async def _copy_own_files_out(config: ServerConfig, record: directory.RepairRecord) -> None:
     """Keep a copy of the member's files before the operator's command first runs. They also stay in
     place, because the command may need them."""
     kept = Path(record.own_files)

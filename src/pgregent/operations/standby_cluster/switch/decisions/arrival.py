@@ -5,10 +5,10 @@ from collections.abc import Sequence
 from pgregent.common.utilities.wal_names import format_lsn
 from pgregent.core.types.register import Position
 from pgregent.operations.standby_cluster.switch.decisions.answers import ServerState
-from pgregent.operations.standby_cluster.switch.decisions.situation import Record, Site
+from pgregent.operations.standby_cluster.switch.decisions.situation import Site, SwitchRecord
 
 
-def why_not_arrived(new: Site, old: Site, record: Record) -> str:
+def why_not_arrived(new: Site, old: Site, record: SwitchRecord) -> str:
     """Say what the promotion has to wait for, after the old site's demotion was requested."""
     demotion = old.register.demotion
     # An agent that is cut off may still report the demotion of an earlier switch.
@@ -24,7 +24,7 @@ def why_not_arrived(new: Site, old: Site, record: Record) -> str:
     return _why_behind(new, Position(demotion.timeline, end)) or _why_slots_lag(new, old)
 
 
-def has_restarted(new: Site, servers: Sequence[ServerState], record: Record) -> bool:
+def has_restarted(new: Site, servers: Sequence[ServerState], record: SwitchRecord) -> bool:
     """Whether the upstream has written WAL after the shutdown checkpoint that counts so far."""
     leader = new.progress.get(new.leader)
     if leader is None:
@@ -32,7 +32,7 @@ def has_restarted(new: Site, servers: Sequence[ServerState], record: Record) -> 
     return any(max(record.lsn, 1) <= leader.shutdown_lsn < server.written for server in servers)
 
 
-def why_not_stopped(new: Site, servers: Sequence[ServerState], record: Record) -> str:
+def why_not_stopped(new: Site, servers: Sequence[ServerState], record: SwitchRecord) -> str:
     """Say what the promotion has to wait for, if the operator stops the upstream."""
     if not servers:
         return f"waiting for {new.leader} to look at the upstream"

@@ -10,8 +10,8 @@ from pgregent.operations.standby_cluster.switch.decisions.arrival import uncopie
 from pgregent.operations.standby_cluster.switch.decisions.situation import (
     RECORD,
     SECTION,
-    Record,
     Site,
+    SwitchRecord,
 )
 
 Config = dict[str, Any]
@@ -42,7 +42,7 @@ def _with_slot(config: Mapping[str, Any], new: Site) -> Config:
     return {**config, _slots_key(config): {**listed_slots(config), name: {"type": "physical"}}}
 
 
-def _with_record(config: Mapping[str, Any], record: Record) -> Config:
+def _with_record(config: Mapping[str, Any], record: SwitchRecord) -> Config:
     return {**config, RECORD: {key: value for key, value in asdict(record).items() if value}}
 
 
@@ -51,7 +51,7 @@ def without_record(site: Site) -> Config:
 
 
 def begun(new: Site, old: Site | None, switch_id: str) -> Config:
-    record = Record(
+    record = SwitchRecord(
         id=switch_id,
         phase=Phase.BEGUN,
         host=str(new.section.get("host") or ""),
@@ -65,23 +65,23 @@ def begun(new: Site, old: Site | None, switch_id: str) -> Config:
     return _with_record(_with_slot(new.config, new), record)
 
 
-def after_restart(new: Site, servers: Sequence[ServerState], record: Record) -> Config:
+def after_restart(new: Site, servers: Sequence[ServerState], record: SwitchRecord) -> Config:
     """Only a later shutdown checkpoint counts from now on."""
     return _with_record(new.config, replace(record, lsn=max(one.written for one in servers)))
 
 
-def _old_record(new: Site, record: Record, phase: Phase) -> Record:
+def _old_record(new: Site, record: SwitchRecord, phase: Phase) -> SwitchRecord:
     host, port = addresses(new)
-    return Record(id=record.id, phase=phase, host=host, port=port)
+    return SwitchRecord(id=record.id, phase=phase, host=host, port=port)
 
 
-def prepared(old: Site, new: Site, record: Record) -> Config:
+def prepared(old: Site, new: Site, record: SwitchRecord) -> Config:
     """This write precedes the demotion so that a cancellation has something to remove, which makes
     a delayed demotion fail."""
     return _with_record(_with_slot(old.config, new), _old_record(new, record, Phase.PREPARED))
 
 
-def demoted(old: Site, new: Site, record: Record, *, shares_archive: bool) -> Config:
+def demoted(old: Site, new: Site, record: SwitchRecord, *, shares_archive: bool) -> Config:
     ours = _old_record(new, record, Phase.DEMOTED)
     inherited = ["primary_slot_name", *["restore_command"] * shares_archive]
     section = {key: new.section[key] for key in inherited if new.section.get(key)}
@@ -89,14 +89,14 @@ def demoted(old: Site, new: Site, record: Record, *, shares_archive: bool) -> Co
     return _with_record({**old.config, SECTION: section}, ours)
 
 
-def promoted(new: Site, record: Record) -> Config:
+def promoted(new: Site, record: SwitchRecord) -> Config:
     """The LSN binds the agents, because the leader may be lost before it is promoted."""
     leader = new.progress[new.leader]
     record = replace(record, phase=Phase.PROMOTED, lsn=leader.shutdown_lsn or leader.replayed)
     return _with_record({**new.config, SECTION: {}}, record)
 
 
-def cancelled(new: Site, record: Record) -> Config:
+def cancelled(new: Site, record: SwitchRecord) -> Config:
     return _with_record(new.config, replace(record, phase=Phase.CANCELLED))
 
 

@@ -14,7 +14,7 @@ SECTION = "standby_cluster"
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class Record:
+class SwitchRecord:
     """The section `cluster_switch`; config/sections/cluster_switch.py explains its keys."""
 
     id: str
@@ -53,8 +53,8 @@ class Site:
     """That of the members that were asked, and have answered."""
 
     @property
-    def record(self) -> Record | None:
-        return Record.stored_in(self.config)
+    def record(self) -> SwitchRecord | None:
+        return SwitchRecord.stored_in(self.config)
 
     @property
     def section(self) -> Mapping[str, Any]:

@@ -13,7 +13,11 @@ from pgregent.operations.standby_cluster.switch.decisions.arrival import (
     why_not_arrived,
     why_not_stopped,
 )
-from pgregent.operations.standby_cluster.switch.decisions.situation import Record, Site, Situation
+from pgregent.operations.standby_cluster.switch.decisions.situation import (
+    Site,
+    Situation,
+    SwitchRecord,
+)
 
 CANCEL = "`pgregent switch-cluster --cancel`"
 
@@ -92,7 +96,7 @@ def upstream_accepts_writes(situation: Situation) -> bool:
     return _phase_of(situation.old, record) is not Phase.DEMOTED
 
 
-def _own_record(new: Site) -> Record | None:
+def _own_record(new: Site) -> SwitchRecord | None:
     record = new.record
     if record is not None and record.phase.is_of_old_site:
         raise Refused(
@@ -103,13 +107,15 @@ def _own_record(new: Site) -> Record | None:
     return record
 
 
-def _phase_of(old: Site, record: Record) -> Phase | None:
+def _phase_of(old: Site, record: SwitchRecord) -> Phase | None:
     """Return how far this switch has come in the old site."""
     theirs = old.record
     return theirs.phase if theirs is not None and theirs.id == record.id else None
 
 
-def _before_promotion(situation: Situation, record: Record, *, may_lose_slots: bool) -> Step | Wait:
+def _before_promotion(
+    situation: Situation, record: SwitchRecord, *, may_lose_slots: bool
+) -> Step | Wait:
     new = situation.new
     old = situation.old
     promotion = new.register.promotion
@@ -140,7 +146,7 @@ def _before_promotion(situation: Situation, record: Record, *, may_lose_slots: b
     return Step.PROMOTE
 
 
-def _stop_writes(old: Site, record: Record) -> Step | Wait | None:
+def _stop_writes(old: Site, record: SwitchRecord) -> Step | Wait | None:
     """Return None once the demotion is requested."""
     phase = _phase_of(old, record)
     if (phase is Phase.DEMOTED) != old.has_upstream:
@@ -160,7 +166,7 @@ def _wait_for_primary(old: Site) -> Wait:
     return Wait(f"waiting for the first site to have a primary; {old.leader_state}")
 
 
-def _after_promotion(situation: Situation, record: Record) -> Step | Wait:
+def _after_promotion(situation: Situation, record: SwitchRecord) -> Step | Wait:
     new = situation.new
     old = situation.old
     if new.has_upstream:
@@ -184,7 +190,7 @@ def _after_promotion(situation: Situation, record: Record) -> Step | Wait:
     return Wait(situation.why_no_old) if old is None else _finish(new, old, record)
 
 
-def _finish(new: Site, old: Site, record: Record) -> Step | Wait:
+def _finish(new: Site, old: Site, record: SwitchRecord) -> Step | Wait:
     if _phase_of(old, record) is None:
         return Step.CLEAR_NEW
     leader = old.members.get(old.leader)
@@ -221,7 +227,7 @@ def next_cancelling_step(situation: Situation) -> Step | Wait:
     return Wait(situation.why_no_old) if old is None else _reopen(old, record)
 
 
-def _reopen(old: Site, record: Record) -> Step | Wait:
+def _reopen(old: Site, record: SwitchRecord) -> Step | Wait:
     if (phase := _phase_of(old, record)) is not None:
         return Step.REOPEN_OLD if phase is Phase.DEMOTED else Step.CLEAR_OLD
     if not old.has_upstream and not old.is_writable:
