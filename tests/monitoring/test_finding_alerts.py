@@ -8,8 +8,8 @@ from pathlib import Path
 
 import pytest
 
-from pgregent.core.reports.finding_kinds import KINDS, NOTE
 from pgregent.member.api.metrics import PROBLEMS
+from pgregent.member.health.finding_kinds import KINDS, NOTE
 from tests.monitoring.alerts_helpers import ALERTS, run_promtool
 from tests.tools.docs.finding_tables import alert_name
 

@@ -300,7 +300,7 @@ k < 0 and (k or""",
     ),
     Mutant(
         name="an outage is judged by old records",
-        file="core/reports/verdict.py",
+        file="member/health/verdict.py",
         old="peer.record if writes else state.recent_record(name, NEWS_WITHIN)",
         new="peer.record",
         why="`why` says that a dead primary accepts writes.",
@@ -1804,7 +1804,7 @@ state.dcs.read_at = state.now
     ),
     Mutant(
         name="why misses a standby that runs",
-        file="core/reports/verdict.py",
+        file="member/health/verdict.py",
         old="if n not in running)",
         new="if n not in running or not running[n].streaming)",
         why="The operator is told to bring back a member that is running.",

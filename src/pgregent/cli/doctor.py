@@ -14,7 +14,9 @@ from pgregent.cli.options import format_option, print_json
 from pgregent.cli.target import target_options
 from pgregent.common.periodic.status import WorkStatus
 from pgregent.core.errors import Refused, Unavailable
-from pgregent.core.reports.finding_kinds import (
+from pgregent.member.api.client import fetch_statuses
+from pgregent.member.config.closest_name import did_you_mean
+from pgregent.member.health.finding_kinds import (
     CRITICAL,
     INTERNAL_ERROR,
     KINDS,
@@ -22,8 +24,6 @@ from pgregent.core.reports.finding_kinds import (
     UNKNOWN,
     WARNING,
 )
-from pgregent.member.api.client import fetch_statuses
-from pgregent.member.config.closest_name import did_you_mean
 from pgregent.member.health.findings import format_list
 from pgregent.operations.client.health import headline
 from pgregent.operations.client.target import Target

@@ -10,8 +10,8 @@ from pgregent.cli.target import target_options
 from pgregent.common.messages.operations import RemoveMember
 from pgregent.common.messages.status import Status
 from pgregent.core.errors import Refused, Unavailable
-from pgregent.core.reports.verdict import RELEASE_COMMAND
 from pgregent.member.config import strict_mode
+from pgregent.member.health.verdict import RELEASE_COMMAND
 from pgregent.operations.client.agent_requests import ask_agent
 from pgregent.operations.client.dynamic_config import read_stored, store_config
 from pgregent.operations.client.follow import Operation

@@ -9,7 +9,7 @@ from pathlib import Path
 import yaml
 
 from pgregent.common.manual.references import REFERENCE
-from pgregent.core.reports.finding_kinds import KINDS
+from pgregent.member.health.finding_kinds import KINDS
 from pgregent.member.health.findings import finding
 from tests.common.manual.served import has_section
 from tests.monitoring.alerts_helpers import ALERTS, ROOT

@@ -19,7 +19,6 @@ from pgregent.cli.main import main
 from pgregent.common.adapters.peers.keys import derive_keys
 from pgregent.common.ports.health import Disk
 from pgregent.common.ports.keyring import Keyring
-from pgregent.core.reports.finding_kinds import KINDS
 from pgregent.member.agent.authentication import build_access
 from pgregent.member.api.metrics import PROBLEMS
 from pgregent.member.api.server import application
@@ -27,6 +26,7 @@ from pgregent.member.api.shared import Shared
 from pgregent.member.api.status import routes as status_routes
 from pgregent.member.api.status import status
 from pgregent.member.config.load import check_config
+from pgregent.member.health.finding_kinds import KINDS
 from pgregent.member.health.findings import finding
 from pgregent.member.health.live import MAX_LAG
 from pgregent.operations.doctor import checks, endpoints

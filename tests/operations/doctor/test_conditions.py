@@ -10,7 +10,6 @@ import pytest
 
 from pgregent.cli.why import explanation_lines
 from pgregent.core.backoff import Retry
-from pgregent.core.reports.finding_kinds import KINDS
 from pgregent.core.state import State
 from pgregent.core.types import problem_kinds as kinds
 from pgregent.core.types.observation import Fault, PgState, Problem
@@ -18,6 +17,7 @@ from pgregent.core.wal.damaged_wal import damage_problem
 from pgregent.member.api import metrics
 from pgregent.member.api.client import Statuses
 from pgregent.member.api.status import status
+from pgregent.member.health.finding_kinds import KINDS
 from pgregent.operations.doctor.facts import Cluster
 from pgregent.operations.doctor.report import run_checks
 from tests.rigs.api import members

@@ -9,7 +9,7 @@ import pytest
 
 from pgregent.common.ports.time_limits import time_limit
 from pgregent.common.ports.unchecked import Unchecked
-from pgregent.core.reports.finding_kinds import NOTE, UNKNOWN
+from pgregent.member.health.finding_kinds import NOTE, UNKNOWN
 from pgregent.operations.doctor.checks.agents import check_completeness
 from pgregent.operations.doctor.facts import Cluster
 from pgregent.operations.doctor.probe_results import Probes

@@ -1,6 +1,6 @@
 """Checks that an outage ends in time (L11), and that `pgregent why` describes it truly (L12)."""
 
-from pgregent.core.reports.verdict import Condition
+from pgregent.member.health.verdict import Condition
 from tests.rigs.sim.agent import SimAgent
 from tests.rigs.sim.chaos import Chaos
 from tests.rigs.sim.operators import ask_to_accept_loss

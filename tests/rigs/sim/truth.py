@@ -3,8 +3,8 @@
 import re
 from collections.abc import Iterator
 
-from pgregent.core.reports.verdict import Condition, Verdict
 from pgregent.core.state import State
+from pgregent.member.health.verdict import Condition, Verdict
 from tests.rigs.sim.agent import SimAgent
 from tests.rigs.sim.chaos import Chaos
 from tests.rigs.sim.invariants import Checker

@@ -4,9 +4,9 @@ from types import SimpleNamespace
 from typing import Any
 
 from pgregent.core.heartbeats.heartbeat import record_of
-from pgregent.core.reports.verdict import Verdict, verdict
 from pgregent.member.api.dcs_survey import DcsSurvey
 from pgregent.member.api.status import verdict_fields
+from pgregent.member.health.verdict import Verdict, verdict
 from tests.rigs.sim.agent import SimAgent
 
 

@@ -18,7 +18,7 @@ from typing import Any
 import yaml
 
 from pgregent.common.manual.references import REFERENCE, address, in_file
-from pgregent.core.reports.finding_kinds import BY_SUBJECT, CRITICAL, KINDS, NOTE, PRIVATE, Kind
+from pgregent.member.health.finding_kinds import BY_SUBJECT, CRITICAL, KINDS, NOTE, PRIVATE, Kind
 from tests.tools.docs.config_tables import fill_page
 
 ROOT = Path(__file__).parents[3]

@@ -10,7 +10,6 @@ from pathlib import Path
 from typing import Any, cast
 
 from pgregent.core.errors import Refused
-from pgregent.core.reports.outdated_state import how_to_start_anew
 from pgregent.member.agent.settings import (
     build_server_config,
     initial_dynamic_config,
@@ -22,6 +21,7 @@ from pgregent.member.config.load import ParsedConfig, read
 from pgregent.member.config.schema import AgentConfig
 from pgregent.member.config.warnings import INVALID_HBA
 from pgregent.member.config.yaml_document import NO_EFFECT, Document, Finding, Keys
+from pgregent.member.health.outdated_state import how_to_start_anew
 from pgregent.member.server.conf import first_hba, hosts_file, logging_collector
 from pgregent.member.server.datadir import preflight
 from pgregent.member.server.process import upgraded_bin_dir

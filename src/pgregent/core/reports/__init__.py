@@ -1,4 +1,4 @@
-"""Explains the state to commands, metrics and the web page. `step` does not call this package.
+"""Derives facts from the state for commands, metrics and the web page. `step` does not call it.
 
-`verdict.py` gives the cluster's condition, and `forecast.py` says what a failure would do.
+`forecast.py` says what a failure would do. What an operator should do about it is in member/health.
 """

@@ -2,7 +2,7 @@
 
 A problem is a finding that the agent notices at once, and sends in its heartbeats. It needs its
 kind here, a monitor that reports it, called from server/monitor/health.py, and an entry
-in core/reports/finding_kinds.py, but no check function.
+in member/health/finding_kinds.py, but no check function.
 
 A problem also prevents a failback to its member, unless core/operations/failback.py exempts its
 kind. A primary of an older release does not know a new exemption.

@@ -290,7 +290,7 @@ class Record:
     known yet. None in a record that release 0.6 or `pgregent adopt` has stored."""
     has_restored_data: bool = False
     """Whether the sender seems to have a backup that was restored without pgregent; see
-    core/reports/outdated_state.py."""
+    member/health/outdated_state.py."""
     server_version: int = 0
     """The server_version_num that the sender's PostgreSQL has last run with; 0 if unknown."""
     release: str = ""

@@ -13,9 +13,9 @@ from typing import cast
 from pgregent.common.messages.events import AgentStoppedEvent, Event, LoggedEvent, SetAsideEvent
 from pgregent.core import events as core
 from pgregent.core.effects import Announce
-from pgregent.core.reports.outdated_state import warning_of_outdated_state
 from pgregent.core.state import State
 from pgregent.member.agent.earlier_writes import AGENT_STOPPED, earlier_stop
+from pgregent.member.health.outdated_state import warning_of_outdated_state
 from pgregent.member.history.decisions.changes import ObservedChange
 from pgregent.member.history.decisions.entries import DOWNTIME, HISTORY_EVENTS, length_of
 from pgregent.member.history.decisions.read_only import ReadOnlyWatch

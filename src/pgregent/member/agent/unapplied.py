@@ -3,7 +3,6 @@
 from collections.abc import Iterator
 
 from pgregent.core.errors import Refused, Unavailable
-from pgregent.core.reports.lost_primary import outdated_timeout
 from pgregent.core.state import State
 from pgregent.core.timing import replaced_after
 from pgregent.core.types.unapplied import LOCAL, NOT_APPLIED, OVERRIDDEN, UNSUPPORTED, Unapplied
@@ -13,6 +12,7 @@ from pgregent.member.api.polling import wait_until
 from pgregent.member.config import role_keys
 from pgregent.member.config.dynamic import DYNAMIC_HBA, Dcs
 from pgregent.member.config.schema import AgentConfig
+from pgregent.member.health.lost_primary import outdated_timeout
 from pgregent.member.server.conf import in_effect
 from pgregent.member.server.local_server import LocalServer
 

@@ -12,12 +12,12 @@ from pgregent.common.manual.references import manual_url
 from pgregent.core.failover.damping import is_damped
 from pgregent.core.heartbeats.heartbeat import record_of
 from pgregent.core.reasons import code_of
-from pgregent.core.reports.finding_kinds import KINDS
 from pgregent.core.reports.tolerance import silence_timeout
-from pgregent.core.reports.verdict import Condition, verdict
 from pgregent.core.types.observation import PgState
 from pgregent.member.api.node import Node, is_silent
 from pgregent.member.api.patroni_documents import COMPATIBLE_VERSION
+from pgregent.member.health.finding_kinds import KINDS
+from pgregent.member.health.verdict import Condition, verdict
 from pgregent.member.stalls.decisions.record import BUCKETS, KEPT_DAYS, Summary
 from pgregent.member.stalls.recorder import Totals
 

@@ -45,7 +45,6 @@ from pgregent.core.reasons import code_of
 from pgregent.core.reports import explain
 from pgregent.core.reports.forecast import Loss, forecasts
 from pgregent.core.reports.tolerance import explain_tolerance, silence_timeout
-from pgregent.core.reports.verdict import Condition, Verdict, verdict
 from pgregent.core.retries import lasting_clone_failure
 from pgregent.core.state import State
 from pgregent.core.state.roles import Primary
@@ -58,6 +57,7 @@ from pgregent.member.api.client import FORECAST_PATH, RENEW, Statuses
 from pgregent.member.api.node import Node, format_lsn, is_silent
 from pgregent.member.api.server import read_routes
 from pgregent.member.health.judge import judge_status
+from pgregent.member.health.verdict import Condition, Verdict, verdict
 
 VERSION = 1
 

@@ -3,7 +3,7 @@
 from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import dataclass, replace
 
-from pgregent.core.reports.finding_kinds import KINDS, SEVERITIES
+from pgregent.member.health.finding_kinds import KINDS, SEVERITIES
 
 DAY = 86400.0
 _LISTED = 5

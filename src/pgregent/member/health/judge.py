@@ -5,7 +5,9 @@ from collections.abc import Collection, Iterable, Mapping
 
 from pgregent.common.messages.health import Checks, Fact, Health, PlannedWork
 from pgregent.common.messages.status import Status
-from pgregent.core.reports.finding_kinds import (
+from pgregent.core.types.problem_kinds import READ_ONLY, REPLACED
+from pgregent.member.health import planned
+from pgregent.member.health.finding_kinds import (
     CRITICAL,
     KINDS,
     NOTE,
@@ -15,8 +17,6 @@ from pgregent.core.reports.finding_kinds import (
     UNKNOWN,
     WARNING,
 )
-from pgregent.core.types.problem_kinds import READ_ONLY, REPLACED
-from pgregent.member.health import planned
 from pgregent.member.health.findings import Finding
 from pgregent.member.health.live import Problems, leader_of, live_findings
 

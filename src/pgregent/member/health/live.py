@@ -4,9 +4,9 @@ from collections.abc import Collection, Iterator, Mapping, Sequence
 
 from pgregent.common.messages.status import MemberStatus, ProblemStatus, Status
 from pgregent.common.utilities.sizes import format_size
-from pgregent.core.reports.finding_kinds import KINDS, NOTE, WARNING
 from pgregent.core.types.problem_kinds import REPLACED
 from pgregent.core.types.register import ANALYZING, UPGRADED
+from pgregent.member.health.finding_kinds import KINDS, NOTE, WARNING
 from pgregent.member.health.findings import Finding, finding
 
 MAX_LAG = 100_000_000

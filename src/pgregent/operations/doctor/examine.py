@@ -10,10 +10,10 @@ from pgregent.common.ports.keyring import Key
 from pgregent.common.ports.unchecked import Unchecked
 from pgregent.core import codec
 from pgregent.core.errors import Refused
-from pgregent.core.reports.finding_kinds import INTERNAL_ERROR
 from pgregent.member.api.client import fetch_statuses, with_checked_dcs
 from pgregent.member.api.exchange import Endpoint, NoAnswer
 from pgregent.member.config.parse_thread import run_in_parse_thread
+from pgregent.member.health.finding_kinds import INTERNAL_ERROR
 from pgregent.member.health.findings import Finding, finding, worst_first
 from pgregent.operations.doctor.facts import Cluster, Facts
 from pgregent.operations.doctor.messages import GatherFacts, GatherRegularFacts, RunProbes

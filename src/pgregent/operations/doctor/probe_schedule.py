@@ -4,8 +4,8 @@ from collections.abc import Collection
 from dataclasses import replace
 
 from pgregent.common.messages.status import Status
-from pgregent.core.reports.finding_kinds import NOTE
 from pgregent.core.state import State
+from pgregent.member.health.finding_kinds import NOTE
 from pgregent.operations.doctor.facts import Cluster
 from pgregent.operations.doctor.report import run_checks
 

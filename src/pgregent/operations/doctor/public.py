@@ -5,8 +5,8 @@ from dataclasses import asdict, replace
 from typing import cast
 
 from pgregent.common.messages.health import CheckedFinding, Checks
-from pgregent.core.reports.finding_kinds import KINDS, NOTE, PRIVATE
 from pgregent.core.types.check_results import FindingLabels
+from pgregent.member.health.finding_kinds import KINDS, NOTE, PRIVATE
 from pgregent.member.health.findings import Finding, abridged, finding, worst_first
 from pgregent.member.health.judge import judge
 from pgregent.member.health.live import live_findings

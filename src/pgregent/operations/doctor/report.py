@@ -4,9 +4,9 @@ from collections.abc import Callable, Iterable, Sequence
 from dataclasses import dataclass
 
 from pgregent.common.messages.health import Health
-from pgregent.core.reports.finding_kinds import INTERNAL_ERROR, NOTE, OF_PRODUCTION, OK, SEVERITIES
 from pgregent.core.types.gate_status import GateStatus
 from pgregent.core.types.problem_kinds import REPLACED
+from pgregent.member.health.finding_kinds import INTERNAL_ERROR, NOTE, OF_PRODUCTION, OK, SEVERITIES
 from pgregent.member.health.findings import Finding, finding, worst_first
 from pgregent.member.health.judge import judge
 from pgregent.operations.doctor.checks import (

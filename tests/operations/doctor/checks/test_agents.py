@@ -5,8 +5,8 @@ from dataclasses import replace
 import pytest
 
 from pgregent.common.ports.unchecked import Unchecked
-from pgregent.core.reports.finding_kinds import KINDS
 from pgregent.member.api.metrics import PROBLEMS
+from pgregent.member.health.finding_kinds import KINDS
 from pgregent.operations.doctor.facts import Cluster, OldestId
 from tests.operations.doctor.checks.clusters import (
     found,

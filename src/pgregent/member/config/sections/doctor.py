@@ -8,10 +8,10 @@ from typing import Annotated
 
 from pydantic import AfterValidator, Field
 
-from pgregent.core.reports.finding_kinds import INTERNAL_ERROR, KINDS
 from pgregent.member.config.closest_name import did_you_mean
 from pgregent.member.config.sections.base import Lines, Section
 from pgregent.member.config.types import seconds
+from pgregent.member.health.finding_kinds import INTERNAL_ERROR, KINDS
 
 
 def _known_kinds(kinds: tuple[str, ...]) -> tuple[str, ...]:

@@ -19,11 +19,11 @@ from pgregent.common.utilities.timeline_history import restored_timeline
 from pgregent.core import replacement
 from pgregent.core.backoff import Backoff
 from pgregent.core.errors import Refused, Unavailable
-from pgregent.core.reports.finding_kinds import KINDS
 from pgregent.core.types.observation import Problem
 from pgregent.core.types.problem_kinds import FOREIGN_ARCHIVE, REPLACED
 from pgregent.core.types.register import REPLACEMENT, Promotion
 from pgregent.member.api.node import Node
+from pgregent.member.health.finding_kinds import KINDS
 from pgregent.member.server.archive.admission import Admission, load_admission, save_admission
 from pgregent.member.server.local_server import LocalServer
 from pgregent.member.server.pgbackrest.stanza import require_call

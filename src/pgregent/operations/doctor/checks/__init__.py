@@ -2,7 +2,7 @@
 
 `report.run_checks` calls every function of these modules whose name begins with `check_`. To add a
 check, write such a function in the module of its subject, and add its kind to
-core/reports/finding_kinds.py. A new module also needs an entry in `report.SUBJECTS`.
+member/health/finding_kinds.py. A new module also needs an entry in `report.SUBJECTS`.
 An unsafe value of a parameter needs only a row in `maintenance.UNSAFE`.
 
 A check must cope with the previous release's answers, which lack the new keys of the status and of

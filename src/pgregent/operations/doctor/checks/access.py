@@ -2,7 +2,7 @@
 
 from collections.abc import Iterator
 
-from pgregent.core.reports.finding_kinds import NOTE
+from pgregent.member.health.finding_kinds import NOTE
 from pgregent.member.health.findings import Finding, finding
 from pgregent.operations.comparison.decisions.proxy_access import find_gap
 from pgregent.operations.doctor.addresses import is_local

@@ -2,8 +2,8 @@
 
 from collections.abc import Iterator
 
-from pgregent.core.reports.finding_kinds import NOTE
 from pgregent.core.types.problem_kinds import CHECKSUM_FAILURE, READ_ONLY, WRAPAROUND
+from pgregent.member.health.finding_kinds import NOTE
 from pgregent.member.health.findings import Finding, finding
 from pgregent.member.health.live import problem_finding
 from pgregent.operations.doctor.facts import Cluster

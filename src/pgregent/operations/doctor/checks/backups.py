@@ -4,9 +4,9 @@ from collections.abc import Iterator, Mapping
 from dataclasses import dataclass
 
 from pgregent.common.utilities.timeline_history import STUB
-from pgregent.core.reports.finding_kinds import NOTE
 from pgregent.core.types.backup_status import BackupStatus, RepositoryStatus, RepositoryView
 from pgregent.core.types.problem_kinds import ARCHIVE_GAP
+from pgregent.member.health.finding_kinds import NOTE
 from pgregent.member.health.findings import DAY, Finding, finding, format_duration
 from pgregent.operations.doctor.facts import Cluster, Facts
 from pgregent.operations.standby_cluster.decisions.rehearsal import isolated_promotion

@@ -5,7 +5,7 @@ from dataclasses import replace
 
 from pgregent.common.ports.health import DcsFacts
 from pgregent.common.utilities.sizes import format_size
-from pgregent.core.reports.finding_kinds import CRITICAL, NOTE
+from pgregent.member.health.finding_kinds import CRITICAL, NOTE
 from pgregent.member.health.findings import Finding, finding
 from pgregent.member.health.live import dcs_findings
 from pgregent.operations.doctor.checks.storage import CRITICAL_FREE, MIN_FREE

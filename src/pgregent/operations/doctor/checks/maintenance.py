@@ -3,9 +3,9 @@
 from collections.abc import Iterator, Mapping
 
 from pgregent.core.fitness.wraparound import CRITICAL_ID, OLD_ID, describe_age
-from pgregent.core.reports.finding_kinds import CRITICAL, NOTE, WARNING
 from pgregent.core.types.problem_kinds import WRAPAROUND
 from pgregent.core.types.register import FINISHED
+from pgregent.member.health.finding_kinds import CRITICAL, NOTE, WARNING
 from pgregent.member.health.findings import DAY, Finding, finding, format_expiry
 from pgregent.operations.doctor.facts import CertificateFile, Cluster
 

@@ -2,8 +2,8 @@
 
 from collections.abc import Iterator, Mapping
 
-from pgregent.core.reports.finding_kinds import CRITICAL, NOTE, WARNING
 from pgregent.core.types.unapplied import LOCAL, NOT_APPLIED, OVERRIDDEN, UNSUPPORTED
+from pgregent.member.health.finding_kinds import CRITICAL, NOTE, WARNING
 from pgregent.member.health.findings import DAY, Finding, finding, format_expiry, format_list
 from pgregent.operations.doctor.checks.maintenance import RENEW_WITHIN
 from pgregent.operations.doctor.facts import Cluster

@@ -2,8 +2,8 @@
 
 from collections.abc import Iterator
 
-from pgregent.core.reports.finding_kinds import NOTE
 from pgregent.member.health import live
+from pgregent.member.health.finding_kinds import NOTE
 from pgregent.member.health.findings import Finding, finding
 from pgregent.operations.doctor.addresses import is_local
 from pgregent.operations.doctor.facts import Cluster

@@ -3,7 +3,7 @@
 from collections.abc import Iterator
 
 from pgregent.common.ports.health import DcsFacts
-from pgregent.core.reports.finding_kinds import NOTE
+from pgregent.member.health.finding_kinds import NOTE
 from pgregent.member.health.findings import Finding, finding, format_list
 from pgregent.operations.doctor.facts import Cluster
 

@@ -3,8 +3,8 @@
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass
 
-from pgregent.core.reports.finding_kinds import NOTE, WARNING
 from pgregent.core.timing import TAKEOVER_S
+from pgregent.member.health.finding_kinds import NOTE, WARNING
 from pgregent.member.health.findings import Finding, finding, format_duration
 from pgregent.member.stalls.decisions.absences import has_caused_failover
 from pgregent.member.stalls.decisions.advice import (

@@ -3,7 +3,7 @@
 from collections.abc import Iterator
 
 from pgregent.common.utilities.sizes import format_size
-from pgregent.core.reports.finding_kinds import CRITICAL
+from pgregent.member.health.finding_kinds import CRITICAL
 from pgregent.member.health.findings import Finding, finding
 from pgregent.member.health.live import MAX_LAG
 from pgregent.operations.doctor.facts import Cluster

@@ -5,8 +5,8 @@ from collections.abc import Iterable, Iterator
 from dataclasses import dataclass
 
 from pgregent.common.utilities.sizes import format_size
-from pgregent.core.reports.finding_kinds import CRITICAL, NOTE
 from pgregent.core.types import problem_kinds
+from pgregent.member.health.finding_kinds import CRITICAL, NOTE
 from pgregent.member.health.findings import Finding, finding, format_duration
 from pgregent.operations.doctor.facts import Cluster
 from pgregent.operations.standby_cluster.decisions.readiness import (

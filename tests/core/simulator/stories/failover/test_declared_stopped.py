@@ -7,7 +7,7 @@ from dataclasses import replace
 import pytest
 
 from pgregent.core.reasons import code_of
-from pgregent.core.reports.lost_primary import outdated_timeout
+from pgregent.member.health.lost_primary import outdated_timeout
 from tests.core.simulator.stories.failover.accepted_loss_helpers import PATIENCE, ask
 from tests.core.simulator.stories.failover.asynchronous_helpers import state_of
 from tests.core.simulator.stories.faults.network_faults_helpers import cluster

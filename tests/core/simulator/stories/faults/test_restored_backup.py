@@ -5,12 +5,12 @@ import pytest
 
 from pgregent.core.heartbeats.heartbeat import record_of
 from pgregent.core.reasons import code_of
-from pgregent.core.reports.outdated_state import (
+from pgregent.core.types.durable import Stage
+from pgregent.member.health.outdated_state import (
     how_to_start_anew,
     warning_of_outdated_state,
 )
-from pgregent.core.reports.verdict import Verdict, verdict
-from pgregent.core.types.durable import Stage
+from pgregent.member.health.verdict import Verdict, verdict
 from tests.core.simulator.stories.failover.sites_helpers import state_of
 from tests.rigs.sim.fake_wal import Wal
 from tests.rigs.sim.story import Story

@@ -9,7 +9,7 @@ import pytest
 from pgregent.core.effects import WriteRegister
 from pgregent.core.events import Leave, Restart, Switchover
 from pgregent.core.failover.election import with_election
-from pgregent.core.reports.verdict import Condition
+from pgregent.member.health.verdict import Condition
 from tests.core.simulator.stories.failover.sites_helpers import configure, state_of
 from tests.core.simulator.stories.operations.upgrade_helpers import begin
 from tests.rigs.sim.story import Story

@@ -8,8 +8,8 @@ import pytest
 from pgregent.core.events import KeepRole, Switchover
 from pgregent.core.heartbeats.heartbeat import record_of
 from pgregent.core.reasons import code_of
-from pgregent.core.reports.verdict import verdict
 from pgregent.core.timing import LONG_WAIT
+from pgregent.member.health.verdict import verdict
 from tests.core.simulator.stories.failover.sites_helpers import next_primary, state_of
 from tests.rigs.sim.story import Story
 

@@ -2,7 +2,7 @@
 
 import pytest
 
-from pgregent.core.reports.verdict import Condition
+from pgregent.member.health.verdict import Condition
 from tests.rigs.sim.story import Story
 from tests.rigs.sim.why import ask_why
 

@@ -9,9 +9,9 @@ import pytest
 from pgregent.core.cluster.standby_cluster import _with_promotion
 from pgregent.core.events import RecreateRegister, RollBackUpgrade, StartUpgrade
 from pgregent.core.failover.standby_leader import led_by
-from pgregent.core.reports.verdict import RELEASE_COMMAND
 from pgregent.core.types.record import Vote
 from pgregent.core.types.register import Position
+from pgregent.member.health.verdict import RELEASE_COMMAND
 from tests.core.simulator.stories.failover import accepted_loss_helpers
 from tests.core.simulator.stories.operations import upgrade_helpers
 from tests.core.simulator.stories.operations.restore_helpers import restore

@@ -7,7 +7,7 @@ import pytest
 from pgregent.core.heartbeats.heartbeat import record_of
 from pgregent.core.operations.accepted_loss import why_loss_cannot_be_accepted
 from pgregent.core.reasons import code_of
-from pgregent.core.reports.verdict import Verdict, verdict
+from pgregent.member.health.verdict import Verdict, verdict
 from tests.core.simulator.stories.failover.sites_helpers import configure, state_of
 from tests.rigs.sim.story import Story
 from tests.rigs.sim.truth import agents_to_stop

@@ -11,12 +11,6 @@ from pgregent.core.failover.detection import awaits_return
 from pgregent.core.failover.pre_vote import NO_CANDIDATE, pre_vote
 from pgregent.core.quorum import missing_voters, wal_ends
 from pgregent.core.reasons import Reason, code_of
-from pgregent.core.reports.lost_primary import advice_on_silence
-from pgregent.core.reports.outdated_state import (
-    how_to_keep_restore,
-    how_to_start_anew,
-    why_restore_waits,
-)
 from pgregent.core.reports.tolerance import silence_timeout
 from pgregent.core.requests import why_dcs_unavailable
 from pgregent.core.state import State
@@ -26,6 +20,12 @@ from pgregent.core.types.problem_kinds import MEMBER_UNFIT, REPLACED
 from pgregent.core.types.record import Record
 from pgregent.core.types.register import Register
 from pgregent.core.wal.damaged_wal import replayable_end
+from pgregent.member.health.lost_primary import advice_on_silence
+from pgregent.member.health.outdated_state import (
+    how_to_keep_restore,
+    how_to_start_anew,
+    why_restore_waits,
+)
 
 Records = dict[str, Record]
 
