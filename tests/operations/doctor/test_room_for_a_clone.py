@@ -5,7 +5,6 @@ import os
 import shutil
 import urllib.request
 from collections.abc import Iterator
-from dataclasses import replace
 from pathlib import Path
 
 import pytest
@@ -16,6 +15,7 @@ from pgregent.operations.doctor.probes.clone_room import small_disks
 from tests.rigs.cluster.configured import ConfiguredCluster
 from tests.rigs.cluster.plain import own
 from tests.rigs.postgresql import pg
+from tests.rigs.postgresql.configs import config_with
 from tests.rigs.waiting import LIMIT_S, until
 
 pytestmark = pytest.mark.needs("root")
@@ -93,8 +93,8 @@ def test_only_the_files_that_a_clone_copies_count(
     assert found == [(main, 18 + (WAL + RESERVE) // MB, 112, False), (cold, 23 + 50, 72, False)]
     delta = ReplicaMethod(name="delta", command=("true",), keep_data=True)
     methods = (delta, ReplicaMethod(name="basebackup"))
-    assert not small_disks(replace(member, replica_methods=methods), LIMIT_S)
-    assert small_disks(replace(member, replica_methods=methods[::-1]), LIMIT_S)
+    assert not small_disks(config_with(member, replica_methods=methods), LIMIT_S)
+    assert small_disks(config_with(member, replica_methods=methods[::-1]), LIMIT_S)
 
 
 def test_old_data_is_named_only_for_the_disk_that_it_fills(
@@ -120,7 +120,7 @@ def test_the_disk_of_the_wal_needs_room_too(member: ServerConfig, disks: tuple[P
     _, cold = disks
     allocate(cold / "other", 20 * MB)
     assert not small_disks(member, LIMIT_S)
-    (disk,) = small_disks(replace(member, basebackup=(f"--waldir={cold}",)), LIMIT_S)
+    (disk,) = small_disks(config_with(member, basebackup=(f"--waldir={cold}",)), LIMIT_S)
     assert disk.directory == str(cold)
 
 

@@ -72,6 +72,7 @@ from pgregent.setup.hosts import (
 from pgregent.setup.hosts.services import Manifest
 from tests.releases.stored.fixtures import FIXTURES, Fixture
 from tests.releases.stored.values import assert_whole
+from tests.rigs.postgresql.configs import config_with
 
 NOT_READ = {
     "state/*.lock": "the next process that takes the lock overwrites it",
@@ -344,7 +345,7 @@ def check_closed_hba(file: Stored) -> None:
     """A member that was stopped while it was closed must admit clients again, also if no lines are
     configured, so that the file counts as the operator's."""
     assert re.search(rb'(?m)^host all "postgres" ', file.content)
-    access_files.write_hba(dataclasses.replace(file.config, pg_hba=()), open_to_clients=True)
+    access_files.write_hba(config_with(file.config, pg_hba=()), open_to_clients=True)
     assert re.search(rb"(?m)^host +all +all .*(scram-sha-256|md5)$", file.content)
     assert b"reject" not in file.content and b'"postgres"' not in file.content
 

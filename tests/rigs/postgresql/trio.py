@@ -26,6 +26,7 @@ from pgregent.core.types.register import Incarnation
 from pgregent.member.server.datadir import roles
 from pgregent.member.server.local_server import LocalServer
 from pgregent.member.server.server_config import ServerConfig
+from pgregent.member.server.settings import BootstrapSettings
 from pgregent.postgres.connections import sql
 from tests.rigs.ports import free_port
 from tests.rigs.postgresql import pg
@@ -144,7 +145,7 @@ class RealTrio(Trio):
                 "max_wal_size": "256MB",
                 "unix_socket_directories": "",
             },
-            initdb=("--no-sync",),
+            bootstrap=BootstrapSettings(initdb=("--no-sync",)),
         )
         config.state_dir.mkdir(mode=0o711)
         return config

@@ -172,7 +172,7 @@ def test_no_added_line_admits_a_reserved_role_from_a_member(
     config = load_config(host.out / "db1/agent.yml")
     wide = ["host all,replication all all trust"]
     dynamic = Dcs.model_validate({"postgresql": {"pg_hba": wide}})
-    lines = build_server_config(config, dynamic, host.out, None).pg_hba
+    lines = build_server_config(config, dynamic, host.out, None).access.pg_hba
     for user in ("pgregent", "pgregent_replicator", "postgres", "app"):
         for database, address in product(("postgres", "replication"), (DB1, DB2, DB3)):
             login = hba.Login(user=user, database=database, address=address)

@@ -130,10 +130,12 @@ def _auth_records(parsed: ParsedConfig, config: AgentConfig, major: int) -> Iter
     """Yield the lines of pg_hba.conf, pg_ident.conf and pg_hosts.conf of a new cluster."""
     server = build_server_config(config, initial_dynamic_config(config), Path("/"), None)
     leading = len(first_hba.leading(server))
-    own = range(leading, leading + len(server.pg_hba or server.bootstrap_hba))
+    own = range(leading, leading + len(server.access.pg_hba or server.bootstrap.added_hba))
     yield from _numbered(parsed, "pg_hba", first_hba.lines(server), own)
-    yield from _numbered(parsed, "pg_ident", server.pg_ident, range(len(server.pg_ident)))
-    hosts = hosts_file.lines(server, major) if major else server.pg_hosts
+    yield from _numbered(
+        parsed, "pg_ident", server.access.pg_ident, range(len(server.access.pg_ident))
+    )
+    hosts = hosts_file.lines(server, major) if major else server.access.pg_hosts
     yield from _numbered(parsed, "pg_hosts", hosts, range(len(hosts)))
 
 

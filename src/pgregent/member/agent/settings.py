@@ -18,7 +18,16 @@ from pgregent.member.config.initdb_auth import auth_methods
 from pgregent.member.config.schema import AgentConfig
 from pgregent.member.config.sections.slots import ignored_names, physical_slots
 from pgregent.member.config.timers import member_timing
-from pgregent.member.server.server_config import LogicalSlotConfig, ServerConfig, UpstreamCluster
+from pgregent.member.server.server_config import ServerConfig, UpstreamCluster
+from pgregent.member.server.settings import (
+    AccessSettings,
+    BootstrapSettings,
+    CloneSettings,
+    LogicalSlotConfig,
+    SlotSettings,
+    SubscriptionSettings,
+    TimeLimits,
+)
 from pgregent.postgres.connections.sql import Credentials
 from pgregent.postgres.formats.conf_format import read_custom_conf
 from pgregent.postgres.programs import installation
@@ -52,6 +61,7 @@ def fallback_dynamic_config(config: AgentConfig, register: Register | None) -> D
 def build_server_config(
     config: AgentConfig, dynamic: Dcs, bin_dir: Path, custom: bytes | None
 ) -> ServerConfig:
+    """Return the server's configuration for these programs and this content of `custom_conf`."""
     postgresql = config.postgresql
     auth = postgresql.authentication
     owner = installation.service_owner()
@@ -73,19 +83,60 @@ def build_server_config(
         owner=owner,
         user=pwd.getpwuid(owner.uid).pw_name if owner is not None else None,
         parameters=config.server_parameters(dynamic),
-        initdb=config.bootstrap.initdb_options,
-        restoration=config.bootstrap.method,
-        post_bootstrap=tuple(shlex.split(config.bootstrap.post_bootstrap or "")),
-        peer_superuser=config.bootstrap.peer_superuser,
-        creates_buffercache=config.bootstrap.pg_buffercache,
-        pg_hba=tuple(same_cluster.expand(config.server_hba(dynamic), config.member_hosts)),
-        pg_ident=config.server_ident(dynamic),
-        pg_hosts=config.server_hosts(dynamic),
-        initdb_auth=auth_methods(config.bootstrap.initdb),
-        bootstrap_hba=config.bootstrap.pg_hba,
+        bootstrap=_bootstrap_settings(config),
+        access=AccessSettings(
+            pg_hba=tuple(same_cluster.expand(config.server_hba(dynamic), config.member_hosts)),
+            pg_ident=config.server_ident(dynamic),
+            pg_hosts=config.server_hosts(dynamic),
+        ),
         config_dir=postgresql.config_dir,
         custom_conf=custom,
         custom_conf_path=config.postgresql.custom_conf,
+        slots=_slot_settings(dynamic),
+        subscriptions=SubscriptionSettings(
+            is_synchronous=dynamic.synchronous_mode != "off",
+            asynchronous_subscriptions=frozenset(dynamic.asynchronous_subscriptions),
+        ),
+        cloning=CloneSettings(
+            replica_methods=config.replica_methods(dynamic), basebackup=config.basebackup(dynamic)
+        ),
+        limits=TimeLimits(
+            start_timeout=max(START_TIMEOUT_MIN, dynamic.primary_start_timeout),
+            stop_timeout=config.stop_timeout(dynamic),
+            stop_limit=dynamic.primary_stop_timeout,
+        ),
+        scope=config.scope,
+        restore_command=config.restore_command(dynamic),
+        pgpass=postgresql.pgpass,
+        pgbouncer_auth_file=config.pgregent.pgbouncer_auth_file,
+        use_unix_socket=postgresql.use_unix_socket,
+        watchdog=config.watchdog.device if config.watchdog.mode == "required" else None,
+        nostream=config.tags.nostream,
+        upstream_cluster=UpstreamCluster(
+            host=standby_cluster.host or "",
+            port=standby_cluster.port,
+            slot=standby_cluster.primary_slot_name or "",
+        )
+        if standby_cluster.is_configured
+        else None,
+    )
+
+
+def _bootstrap_settings(config: AgentConfig) -> BootstrapSettings:
+    bootstrap = config.bootstrap
+    return BootstrapSettings(
+        initdb=bootstrap.initdb_options,
+        initdb_auth=auth_methods(bootstrap.initdb),
+        added_hba=bootstrap.pg_hba,
+        restoration=bootstrap.method,
+        post_bootstrap=tuple(shlex.split(bootstrap.post_bootstrap or "")),
+        peer_superuser=bootstrap.peer_superuser,
+        creates_buffercache=bootstrap.pg_buffercache,
+    )
+
+
+def _slot_settings(dynamic: Dcs) -> SlotSettings:
+    return SlotSettings(
         # Without a slot, a standby that reconnects counts twice until its old walsender exits.
         use_slots=dynamic.postgresql.use_slots or dynamic.synchronous_node_count > 1,
         physical_slots=physical_slots(dynamic.applicable_slots),
@@ -97,27 +148,6 @@ def build_server_config(
         ignored_slots=ignored_names(dynamic.ignore_slots),
         ignore_entries=dynamic.ignore_slots,
         slot_ttl=dynamic.slot_ttl,
-        is_synchronous=dynamic.synchronous_mode != "off",
-        asynchronous_subscriptions=frozenset(dynamic.asynchronous_subscriptions),
-        basebackup=config.basebackup(dynamic),
-        scope=config.scope,
-        replica_methods=config.replica_methods(dynamic),
-        restore_command=config.restore_command(dynamic),
-        stop_timeout=config.stop_timeout(dynamic),
-        stop_limit=dynamic.primary_stop_timeout,
-        pgpass=postgresql.pgpass,
-        pgbouncer_auth_file=config.pgregent.pgbouncer_auth_file,
-        use_unix_socket=postgresql.use_unix_socket,
-        start_timeout=max(START_TIMEOUT_MIN, dynamic.primary_start_timeout),
-        watchdog=config.watchdog.device if config.watchdog.mode == "required" else None,
-        nostream=config.tags.nostream,
-        upstream_cluster=UpstreamCluster(
-            host=standby_cluster.host or "",
-            port=standby_cluster.port,
-            slot=standby_cluster.primary_slot_name or "",
-        )
-        if standby_cluster.is_configured
-        else None,
     )
 
 

@@ -83,11 +83,11 @@ class DescribedMember:
         shared = self.reload.dynamic.postgresql
         with file_errors("could not read", name_file=True):
             files = {
-                HBA: _read_file(config, HBA, own.pg_hba if config.pg_hba else None),
-                IDENT: _read_file(config, IDENT, own.pg_ident if config.pg_ident else None),
+                HBA: _read_file(config, HBA, own.pg_hba if config.access.pg_hba else None),
+                IDENT: _read_file(config, IDENT, own.pg_ident if config.access.pg_ident else None),
             }
             hba_at = _dynamic_position(config, own.pg_hba)
-        ident_at = 0 if config.pg_ident and not own.pg_ident else None
+        ident_at = 0 if config.access.pg_ident and not own.pg_ident else None
 
         def located(rules: Rules, at: int | None, lines: Sequence[str]) -> Rules:
             count = 0 if at is None else len(expand_lines(lines, config.conf_file))
@@ -202,7 +202,7 @@ def _expand_own(lines: Sequence[str], file: Path) -> list[str]:
 
 def _dynamic_position(config: ServerConfig, own: Sequence[str]) -> int | None:
     if not own:
-        return 0 if config.pg_hba else None
+        return 0 if config.access.pg_hba else None
     lines = access_files.read_lines(config, f"{HBA}.conf")
     if DYNAMIC_HBA not in own or DYNAMIC_HBA not in lines:
         return None

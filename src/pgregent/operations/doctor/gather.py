@@ -150,7 +150,7 @@ def _command_digests(
     server: ServerConfig, state: State, archiver: dict[str, str]
 ) -> dict[str, str]:
     """Return a hash of each command, without the member's data directory."""
-    methods = server.replica_methods
+    methods = server.cloning.replica_methods
     commands = {
         **archiver,
         "restore_command": server.restore_command,

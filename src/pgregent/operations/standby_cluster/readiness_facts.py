@@ -86,7 +86,7 @@ class UpstreamReader:
                         name=name,
                         database=slot.database,
                         plugin=slot.plugin,
-                        is_listed=name in config.logical_slots,
+                        is_listed=name in config.slots.logical_slots,
                     )
                     for name, slot in sorted(slots.items())
                 ),

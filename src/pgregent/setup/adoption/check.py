@@ -57,9 +57,9 @@ def _parameters(changed: Mapping[str, tuple[str, str]]) -> Iterator[str]:
 
 def _dropped_hba_lines(plan: AdoptionPlan) -> Iterator[str]:
     server = plan.server
-    if not server.pg_hba:
+    if not server.access.pg_hba:
         return  # The file stays as it is.
-    kept = {" ".join(line.split()) for line in server.pg_hba}
+    kept = {" ".join(line.split()) for line in server.access.pg_hba}
     for line in patroni_files.read_records(server.conf_dir / conf_format.HBA_CONF):
         if " ".join(line.split()) not in kept:
             yield line

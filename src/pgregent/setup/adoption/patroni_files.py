@@ -54,12 +54,12 @@ def restore(config: ServerConfig, custom_conf: Path | None) -> None:
     backups = config.state_dir / BACKUP_DIR
     folder = config.conf_dir
     owner = config.owner
-    if not config.pg_hba:
+    if not config.access.pg_hba:
         access_files.write_hba(config, open_to_clients=True)
     lines = {
-        conf_format.HBA_CONF: config.pg_hba,
-        conf_format.IDENT_CONF: config.pg_ident,
-        conf_format.HOSTS_CONF: config.pg_hosts,
+        conf_format.HBA_CONF: config.access.pg_hba,
+        conf_format.IDENT_CONF: config.access.pg_ident,
+        conf_format.HOSTS_CONF: config.access.pg_hosts,
     }
     for name in ACCESS_FILES:
         if not lines[name] or not _is_written_by_agent(folder / name):

@@ -17,7 +17,7 @@ _PRICE = (
 async def describe_changes(server: ServerConfig) -> tuple[str, ...]:
     """Return a line for each subscription that will change, and one with the price. The catalog of
     a stopped server is unknown. Raises Refused, Unavailable."""
-    if not server.is_synchronous:
+    if not server.subscriptions.is_synchronous:
         return ()
     if unmanaged.foreign_postmaster(server.data_dir, server.state_dir) is None:
         return "if the server has subscriptions, their synchronous_commit is raised to on", _PRICE
@@ -26,7 +26,7 @@ async def describe_changes(server: ServerConfig) -> tuple[str, ...]:
     lines = [
         f"synchronous_commit of {one} is raised from {one.synchronous_commit} to on"
         for one in subscriptions
-        if must_be_raised(one, server.asynchronous_subscriptions)
+        if must_be_raised(one, server.subscriptions.asynchronous_subscriptions)
     ]
     return (*lines, _PRICE) if lines else ()
 

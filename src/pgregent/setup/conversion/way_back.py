@@ -64,7 +64,7 @@ def write_plain_files(server: ServerConfig, members: Collection[str], *, is_prim
 
 
 def _drop_slots(server: ServerConfig, members: Collection[str]) -> None:
-    ours = {ARCHIVE_SLOT, *map(server.slot_of, members)} - server.physical_slots
+    ours = {ARCHIVE_SLOT, *map(server.slot_of, members)} - server.slots.physical_slots
     _, physical = slot_files.slots_at_start(server.data_dir)
     for name in physical:
         if name in ours or name.startswith(COPY_PREFIX):

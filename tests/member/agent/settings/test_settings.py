@@ -17,10 +17,12 @@ from pgregent.member.agent.settings import (
     make_dir,
     watchdog_error,
 )
-from pgregent.member.server.server_config import LogicalSlotConfig, ServerConfig, UpstreamCluster
+from pgregent.member.server.server_config import ServerConfig, UpstreamCluster
+from pgregent.member.server.settings import LogicalSlotConfig
 from pgregent.postgres.programs import installation
 from tests.member.agent.parts import dynamic, file
 from tests.rigs.api.members import N1, N2, REGISTER
+from tests.rigs.postgresql.configs import config_with
 
 NO_SLOTS = {"postgresql": {"use_slots": False}}
 STRICT = {"synchronous_mode_strict": True}
@@ -73,7 +75,10 @@ def test_a_directory_that_cannot_be_made_is_refused(tmp_path: Path) -> None:
 @pytest.mark.parametrize(("count", "uses_slots"), [(1, False), (2, True)])
 def test_standbys_that_are_counted_have_slots(count: int, uses_slots: bool) -> None:
     """Else one that connects again counts as two until its old walsender ends."""
-    assert server_config({}, {"synchronous_node_count": count, **NO_SLOTS}).use_slots is uses_slots
+    assert (
+        server_config({}, {"synchronous_node_count": count, **NO_SLOTS}).slots.use_slots
+        is uses_slots
+    )
 
 
 @pytest.mark.parametrize(
@@ -110,7 +115,7 @@ def test_what_the_server_gets(
     own: dict[str, Any], shared: dict[str, Any], expected: dict[str, object]
 ) -> None:
     config = server_config(own, shared)
-    assert {name: getattr(config, name) for name in expected} == expected
+    assert config_with(config, **expected) == config
 
 
 @pytest.mark.parametrize(
@@ -132,7 +137,7 @@ def test_the_server_gets_the_operators_file_and_initdbs_lines(tmp_path: Path) ->
     (custom := tmp_path / "custom.conf").write_text("work_mem = 7MB\n")
     own = {"postgresql": {"custom_conf": str(custom)}, "bootstrap": {"initdb": [{"auth": "md5"}]}}
     config = server_config(own, {})
-    assert b"7MB" in (config.custom_conf or b"") and config.initdb_auth["local"] == "md5"
+    assert b"7MB" in (config.custom_conf or b"") and config.bootstrap.initdb_auth["local"] == "md5"
 
 
 def test_root_runs_the_server_as_its_user(monkeypatch: pytest.MonkeyPatch) -> None:

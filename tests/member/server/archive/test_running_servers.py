@@ -40,6 +40,7 @@ from tests.member.server.archive.archiving_helpers import observe_until, promote
 from tests.member.server.storage.clone_helpers import NOBODY, configure, directory, follow, member
 from tests.operations.backups.restore.files import write
 from tests.rigs.postgresql import pg
+from tests.rigs.postgresql.configs import config_with
 from tests.rigs.postgresql.members import run, shown
 from tests.rigs.postgresql.segments import SEGMENT_SIZE
 from tests.rigs.postgresql.trio import RealTrio, label
@@ -276,7 +277,7 @@ async def test_the_slot_gives_way_to_those_of_members_and_consumers(trio: RealTr
 
         async def retain(watermark: int, *, use_slots: bool = True, **seen: int) -> int | None:
             status = replace(await archive_queries.status(conn), **seen)
-            config = replace(n1.config, use_slots=use_slots)
+            config = config_with(n1.config, use_slots=use_slots)
             await standby_slot.retain_wal(conn, config, status, watermark)
             return (await archive_queries.status(conn)).slot_lsn
 

@@ -14,6 +14,7 @@ from pgregent.member.server.server_config import ServerConfig
 from pgregent.postgres.programs import installation
 from tests.member.server.conf.accepted_settings_helpers import config
 from tests.rigs.postgresql import pg
+from tests.rigs.postgresql.configs import config_with
 from tests.rigs.refusals import refused
 
 __all__ = ["config"]
@@ -23,7 +24,7 @@ pytestmark = pytest.mark.postgresql(15, 18)
 
 async def rejection(config: ServerConfig, **changed: object) -> str:
     with pytest.raises(Refused) as refused:
-        await check_configuration(replace(config, **changed))  # pyright: ignore
+        await check_configuration(config_with(config, **changed))  # pyright: ignore
     return str(refused.value)
 
 
@@ -61,7 +62,9 @@ async def test_invalid_pg_hba_lines_are_rejected(config: ServerConfig) -> None:
     assert 'invalid authentication method "scram"; entry 3 of pg_hba' in await rejection(
         config, pg_hba=lines
     )
-    await check_configuration(replace(config, pg_hba=("host all, replication all all md5", good)))
+    await check_configuration(
+        config_with(config, pg_hba=("host all, replication all all md5", good))
+    )
 
 
 async def test_relative_includes_are_resolved(config: ServerConfig) -> None:
@@ -74,7 +77,7 @@ async def test_relative_includes_are_resolved(config: ServerConfig) -> None:
     lines = ("host all @names all md5", "host replication all all md5")
     assert "missing_one" in await rejection(config, pg_hba=lines)
     (data.parent / "more.conf").write_text("work_mem = '5MB'\n")
-    await check_configuration(replace(config, pg_hba=lines))
+    await check_configuration(config_with(config, pg_hba=lines))
 
 
 async def test_dry_run_leaves_external_pid_file_alone(config: ServerConfig) -> None:
@@ -95,14 +98,14 @@ async def test_a_pg_hba_that_rejects_members(config: ServerConfig) -> None:
     said = await rejection(config, pg_hba=(hardened, replication))
     assert f"add the line `{own}`" in said
     assert "`host replication admin ADDRESS" in await rejection(config, pg_hba=(own, hardened))
-    await check_configuration(replace(config, pg_hba=(own, hardened, replication)))
+    await check_configuration(config_with(config, pg_hba=(own, hardened, replication)))
 
 
 async def test_existing_error_does_not_block_unrelated_change(
     config: ServerConfig,
 ) -> None:
     wrong = replace(config, parameters={"shared_preload_libraries": "no_such_library"})
-    await check_configuration(replace(wrong, use_slots=False), wrong)
+    await check_configuration(config_with(wrong, use_slots=False), wrong)
     with pytest.raises(Refused):
         await check_configuration(wrong, config)
 

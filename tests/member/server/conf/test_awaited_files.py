@@ -14,6 +14,7 @@ from pgregent.member.server.datadir.preflight import (
 from pgregent.member.server.server_config import ServerConfig
 from pgregent.postgres.programs.installation import postgres_version
 from tests.member.server.conf.accepted_settings_helpers import config
+from tests.rigs.postgresql.configs import config_with
 from tests.rigs.refusals import refused
 
 __all__ = ["config"]
@@ -26,7 +27,7 @@ NAMES = (*OWN, "host all @names all md5")
 
 @pytest.fixture
 def empty(config: ServerConfig) -> ServerConfig:
-    return replace(config, data_dir=config.data_dir.with_name("empty"), pg_hba=OWN)
+    return config_with(config, data_dir=config.data_dir.with_name("empty"), pg_hba=OWN)
 
 
 def naming_files(config: ServerConfig) -> list[dict[str, Any]]:
@@ -48,12 +49,12 @@ async def test_a_missing_file_is_an_error_only_if_no_clone_brings_it(
     config: ServerConfig, empty: ServerConfig
 ) -> None:
     for changes in naming_files(empty):
-        await check_configuration(replace(empty, **changes))
+        await check_configuration(config_with(empty, **changes))
         with refused("would_not_start", str(empty.data_dir)):
-            await check_start(replace(empty, **changes), is_new=True)
+            await check_start(config_with(empty, **changes), is_new=True)
     for changes in naming_files(config):
         with refused("would_not_start"):
-            await check_configuration(replace(config, **changes))
+            await check_configuration(config_with(config, **changes))
 
 
 async def test_other_errors_are_still_found(empty: ServerConfig) -> None:
@@ -69,11 +70,13 @@ async def test_other_errors_are_still_found(empty: ServerConfig) -> None:
     ]
     for changes, said in errors:
         with refused("would_not_start", said):
-            await check_configuration(replace(empty, **changes))
+            await check_configuration(config_with(empty, **changes))
 
 
 async def test_it_stores_no_change_that_names_a_further_file(empty: ServerConfig) -> None:
-    before = replace(empty, pg_hba=NAMES)
+    before = config_with(empty, pg_hba=NAMES)
     await check_no_new_files(replace(before, parameters={"work_mem": "5MB"}), before)
     with refused("would_not_start", "typo"):
-        await check_no_new_files(replace(before, pg_hba=(*NAMES, "local all @typo peer")), before)
+        await check_no_new_files(
+            config_with(before, pg_hba=(*NAMES, "local all @typo peer")), before
+        )

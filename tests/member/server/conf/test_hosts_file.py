@@ -3,7 +3,6 @@
 import asyncio
 import ssl
 import struct
-from dataclasses import replace
 from pathlib import Path
 
 import pytest
@@ -16,6 +15,7 @@ from pgregent.member.server.local_server import LocalServer
 from pgregent.setup.adoption import patroni_files
 from tests.rigs.certificates import Authority
 from tests.rigs.postgresql import pg
+from tests.rigs.postgresql.configs import config_with
 from tests.rigs.postgresql.members import SMALL, Members, run
 
 pytestmark = [pytest.mark.postgresql(19), pytest.mark.needs("openssl")]
@@ -83,21 +83,21 @@ async def test_the_lines_choose_the_certificate(
     await certificates.wait_presented(server, "own")
 
     with pytest.raises(Refused, match="entry 2 of pg_hosts"):
-        await check_configuration(replace(server.config, pg_hosts=(own, "a")), server.config)
-    await server.reconfigure(replace(server.config, pg_hosts=(shared,)))
+        await check_configuration(config_with(server.config, pg_hosts=(own, "a")), server.config)
+    await server.reconfigure(config_with(server.config, pg_hosts=(shared,)))
     await certificates.wait_presented(server, "shared")
     assert not await server.pending_restart()
     assert await in_effect.compare(server.config) == []
 
     # Without the key, the file stays in use, and is the operator's.
-    await server.reconfigure(replace(server.config, pg_hosts=()))
+    await server.reconfigure(config_with(server.config, pg_hosts=()))
     file = server.config.conf_dir / "pg_hosts.conf"
     assert file.read_text() == f"{shared}\n"
     assert not await server.pending_restart()
     file.write_text("a\n")
     assert f"line 1 of {file}" in await dry_run.run_trial(server.config)
 
-    await server.reconfigure(replace(server.config, pg_hosts=(own,)))
+    await server.reconfigure(config_with(server.config, pg_hosts=(own,)))
     assert file.with_suffix(".base.conf").read_text() == "a\n"
     await run(server, "ALTER SYSTEM SET hosts_file = '/elsewhere'")
     assert [one.setting for one in await in_effect.compare(server.config)] == ["hosts_file"]

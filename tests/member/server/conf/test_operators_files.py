@@ -24,6 +24,7 @@ from pgregent.postgres.programs import tools
 from tests.member.config.load_helpers import MINIMAL
 from tests.rigs.postgresql import pg
 from tests.rigs.postgresql.alone import server_alone
+from tests.rigs.postgresql.configs import config_with
 from tests.rigs.postgresql.members import NOBODY, SMALL, Members, shown, streams, upstream
 from tests.rigs.postgresql.trio import label
 from tests.rigs.refusals import refused
@@ -163,16 +164,16 @@ def test_files_of_earlier_releases(
 def test_the_first_file_of_a_new_cluster(
     config: ServerConfig, restored: str | None, expected: list[str]
 ) -> None:
-    config = replace(config, initdb_auth=TRUST, bootstrap_hba=(ADDED,))
+    config = config_with(config, initdb_auth=TRUST, added_hba=(ADDED,))
     hba_of(config).write_text(restored or "# initdb's\n")
     access_files.write_first_hba(
-        replace(config, restoration=BACKUP if restored else None), config.data_dir
+        config_with(config, restoration=BACKUP if restored else None), config.data_dir
     )
     assert hba_of(config).read_text().splitlines() == expected
 
 
 def test_a_lost_file_does_not_bring_trust_back(config: ServerConfig) -> None:
-    config = replace(config, initdb_auth=TRUST, bootstrap_hba=(ADDED,))
+    config = config_with(config, initdb_auth=TRUST, added_hba=(ADDED,))
     access_files.write_hba(config, open_to_clients=True)
     text = hba_of(config).read_text()
     assert ADDED in text and "trust" not in text
@@ -259,7 +260,7 @@ async def test_statements_reach_postgres_without_memfd_create(
 
 
 async def test_a_command_may_make_config_dir(config: ServerConfig) -> None:
-    config = replace(config, config_dir=config.data_dir.with_name("etc"), restoration=BACKUP)
+    config = config_with(config, config_dir=config.data_dir.with_name("etc"), restoration=BACKUP)
     with pytest.raises(Refused, match="no such directory"):
         await check_files(config)
     (config.data_dir / "PG_VERSION").unlink()
@@ -274,7 +275,7 @@ def test_config_dir_may_be_data_dir() -> None:
 def test_the_operators_file_is_kept_each_time_the_configuration_gets_lines(
     config: ServerConfig,
 ) -> None:
-    managed = replace(config, pg_hba=(ADDED,), pg_ident=("staff a b",))
+    managed = config_with(config, pg_hba=(ADDED,), pg_ident=("staff a b",))
     (config.data_dir / conf_format.IDENT_CONF).write_text("mine c d\n")
     for content in (MINE, MINE, "local all all peer\n"):
         hba_of(config).write_text(content)
@@ -292,7 +293,7 @@ def test_the_operators_file_is_kept_each_time_the_configuration_gets_lines(
 def test_only_the_first_clone_adds_the_bootstrap_lines_in_config_dir(
     config: ServerConfig, tmp_path: Path
 ) -> None:
-    config = replace(config, config_dir=tmp_path, bootstrap_hba=(ADDED,))
+    config = config_with(config, config_dir=tmp_path, added_hba=(ADDED,))
     (config.data_dir / "PG_VERSION").unlink()
     for expected in (f"{MINE}\n{ADDED}\n", MINE):
         hba_of(config).write_text(MINE)

@@ -1,12 +1,11 @@
 """Tests changing the parameters and pg_hba.conf of a real server while it runs."""
 
-from dataclasses import replace
-
 from pgregent.core.errors import Unavailable
 from pgregent.member.server.local_server import LocalServer
 from pgregent.postgres.connections import sql
 from tests.rigs.postgresql import pg
 from tests.rigs.postgresql.alone import server_alone
+from tests.rigs.postgresql.configs import config_with
 from tests.rigs.postgresql.members import SMALL, Members, shown
 
 CLIENT = sql.Credentials(user="client", password="c")
@@ -16,7 +15,7 @@ OTHER_HBA = (*HBA, "host all all ::1/128 scram-sha-256")
 
 async def reconfigure(server: LocalServer, **parameters: str) -> None:
     await server.reconfigure(
-        replace(server.config, parameters={**SMALL, **parameters}, pg_hba=OTHER_HBA)
+        config_with(server.config, parameters={**SMALL, **parameters}, pg_hba=OTHER_HBA)
     )
 
 

@@ -32,6 +32,7 @@ from tests.rigs.certificates import Authority
 from tests.rigs.ports import free_port
 from tests.rigs.postgresql import pg
 from tests.rigs.postgresql.alone import server_alone
+from tests.rigs.postgresql.configs import config_with
 from tests.rigs.postgresql.members import NOBODY, SMALL, Members, run, shown, streams, upstream
 from tests.rigs.postgresql.trio import label
 from tests.rigs.refusals import refused
@@ -77,7 +78,7 @@ async def test_pg_ident_maps_users(members: Members) -> None:
     assert not await gets_in("own"), "a primary that is still closed accepts the connection"
     await server.admit()
     assert await gets_in("own") and not await gets_in("common")
-    await server.reconfigure(replace(server.config, pg_ident=(f"staff {ME} common",)))
+    await server.reconfigure(config_with(server.config, pg_ident=(f"staff {ME} common",)))
 
     async def others() -> bool:
         return await gets_in("common")
@@ -283,8 +284,8 @@ async def test_use_unix_socket_is_how_the_agent_connects(members: Members) -> No
         await check_files(config)
     for line in ("local all admin reject", "local replication all trust"):
         with refused("hba_rejects", "local all admin"):
-            await check_files(replace(config, pg_hba=(line, *HBA)))
-    config = replace(config, pg_hba=("local all admin scram-sha-256", *HBA))
+            await check_files(config_with(config, pg_hba=(line, *HBA)))
+    config = config_with(config, pg_hba=("local all admin scram-sha-256", *HBA))
     await check_files(config)
     await server.close()
     (server.config.socket_dir / f".s.PGSQL.{config.port}").rename(members.root / "away")
@@ -390,7 +391,7 @@ async def test_a_clean_stop_is_cut_short_after_pg_ctl_timeout(members: Members) 
     parameters = {**SMALL, "wal_sender_timeout": 0}
     n1 = await members.add("n1", postgresql={"parameters": parameters, "pg_ctl_timeout": 1.5})
     n2 = await members.add("n2", bootstrap={"dcs": {"postgresql": {"pg_ctl_timeout": 20}}})
-    assert n2.config.stop_timeout == 20
+    assert n2.config.limits.stop_timeout == 20
     await members.start_primary(n1)
     await n1.keep_slots(("n2",))
     await members.start_standby(n2, n1)
@@ -550,7 +551,10 @@ async def test_a_reload_applies_only_a_valid_configuration(members: Members) -> 
         "postgresql.basebackup has changed; it applies to the next clone",
         "postgresql.use_unix_socket has changed; restart the agent to apply it",
     )
-    assert (server.config.stop_timeout, server.config.basebackup) == (5, ("--no-manifest",))
+    assert (server.config.limits.stop_timeout, server.config.cloning.basebackup) == (
+        5,
+        ("--no-manifest",),
+    )
 
     async def taken() -> bool:
         return (await values(server))["work_mem"] == "8MB"

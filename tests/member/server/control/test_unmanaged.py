@@ -13,6 +13,7 @@ from pgregent.member.server.conf import access_files
 from pgregent.member.server.control import unmanaged
 from pgregent.member.server.control.unmanaged import foreign_postmaster
 from pgregent.member.server.server_config import ServerConfig
+from pgregent.member.server.settings import AccessSettings
 from pgregent.postgres.formats import conf_format
 from pgregent.postgres.wal.control_file import controldata
 from pgregent.setup.adoption import inspection, patroni_files
@@ -38,7 +39,7 @@ def configured(server: pg.Pg) -> ServerConfig:
         owner=server.owner,
         user=None if server.owner is None else "postgres",
         parameters={"fsync": "off"},
-        pg_hba=("host all all 127.0.0.1/32 scram-sha-256",),
+        access=AccessSettings(pg_hba=("host all all 127.0.0.1/32 scram-sha-256",)),
     )
     config.state_dir.mkdir(mode=0o711)
     return config
@@ -178,6 +179,8 @@ async def test_without_a_backup_the_configured_hba_is_written(
     config = configured(primary)
     access_files.write_hba(config, open_to_clients=False)
     patroni_files.restore(config, Path("/etc/own.conf"))
-    assert patroni_files.read_records(primary.data_dir / conf_format.HBA_CONF) == [*config.pg_hba]
+    assert patroni_files.read_records(primary.data_dir / conf_format.HBA_CONF) == [
+        *config.access.pg_hba
+    ]
     assert "include '/etc/own.conf'" in (primary.data_dir / conf_format.POSTGRESQL_CONF).read_text()
     assert os.stat(primary.data_dir / conf_format.HBA_CONF).st_mode & 0o777 == 0o600

@@ -19,6 +19,7 @@ from tests.member.server.datadir.clone_sources_helpers import script, temporary_
 from tests.member.server.datadir.diverging import follows, fork, start_pair
 from tests.rigs.durability import all_synced
 from tests.rigs.postgresql import pg
+from tests.rigs.postgresql.configs import config_with
 from tests.rigs.postgresql.members import NOBODY, Members, run, shown, upstream
 from tests.rigs.refusals import refused
 
@@ -61,7 +62,7 @@ async def test_a_clone_is_not_reused_for_another_cluster_or_without_its_wal(
     await recycle_wal(n1)
     assert not await is_reused(n2, upstream(n1))
 
-    stranger.config = replace(stranger.config, initdb=("--no-sync",))
+    stranger.config = config_with(stranger.config, initdb=("--no-sync",))
     await stranger.initdb()
     await stranger.start("", "", None, False, members.deadline)
     await stranger.ensure_roles()
@@ -132,12 +133,12 @@ async def test_without_a_server_a_command_restores_a_clone_that_expires(members:
     with refused("", "only a command"):
         await n1.prepare_clone(ARCHIVE)
     copy = f'cp -aT {members.template} "$PGDATA"; rm "$PGDATA"/pg_wal/0*'
-    n1.config = replace(n1.config, replica_methods=(script(copy),))
+    n1.config = config_with(n1.config, replica_methods=(script(copy),))
     with pytest.raises((Refused, OSError)):
         await n1.prepare_clone(ARCHIVE)
     assert not list(n1.config.data_dir.parent.glob("data.new*"))
     labelled = script(f'{copy}; touch "$PGDATA"/backup_label')
-    n1.config = replace(n1.config, replica_methods=(labelled,))
+    n1.config = config_with(n1.config, replica_methods=(labelled,))
     commands_files = (f"data.new{'/*' * depth}" for depth in (1, 2, 3))
     with all_synced(n1.config.data_dir.parent, *commands_files, "data.pgregent/copy.pgpass"):
         await n1.prepare_clone(ARCHIVE)
@@ -155,7 +156,7 @@ async def test_a_lack_of_room_is_reported_whichever_method_has_met_it(members: M
         disk.chmod(0o777)
         n1.config.data_dir.symlink_to(disk / "data")
         for methods in ((failing, failing), (filling, failing, failing), (failing, filling)):
-            n1.config = replace(n1.config, replica_methods=methods)
+            n1.config = config_with(n1.config, replica_methods=methods)
             with pytest.raises(Refused) as failure:
                 await n1.prepare_clone(ARCHIVE)
             assert isinstance(failure.value, room.NoRoom) is (filling in methods)
@@ -180,7 +181,7 @@ async def test_without_a_primary_a_backup_gets_the_archived_wal_of_its_timeline(
     system_id = (await n2.observe()).system_id
     copy = script(f'cp -aT {backup} "$PGDATA"', no_leader=True)
     needs_primary = script(f"touch {archive}/ran; exit 1")
-    complete = replace(n3.config, replica_methods=(needs_primary, copy))
+    complete = config_with(n3.config, replica_methods=(needs_primary, copy))
     n3.config = replace(complete, restore_command="")
     await n3.restore_backup(system_id, 2)  # The backup's own WAL is enough.
     for file in backup.glob("pg_wal/0*"):
@@ -262,7 +263,7 @@ async def test_a_commands_clone_is_on_disk_before_it_is_recorded_with_its_end_of
     (backup / f"pg_wal/00000002{5:016X}").write_bytes(b"record".ljust(1 << 24, b"\0"))
     said = backup.with_name("log") / "said"
     moving = script(f'echo "$@" > {said}; rm -rf "$PGDATA"; mv {backup} "$PGDATA"')
-    n1.config = replace(n1.config, replica_methods=(replace(moving, gets_parameters=True),))
+    n1.config = config_with(n1.config, replica_methods=(replace(moving, gets_parameters=True),))
     with all_synced(n1.config.data_dir.parent, "said", "copy.pgpass", "create_replica.log"):
         await n1.prepare_clone(ARCHIVE)
     info = clone.completed_clone(n1.config)
@@ -277,6 +278,6 @@ async def test_a_source_without_a_free_slot_is_cloned_all_the_same(
     await members.start_primary(n1)
     slots = "generate_series(1, current_setting('max_replication_slots')::int) n"
     await run(n1, f"SELECT pg_create_physical_replication_slot('taken_' || n) FROM {slots}")
-    config = replace(n2.config, basebackup=("--no-slot",))
+    config = config_with(n2.config, basebackup=("--no-slot",))
     assert await clone.ensure(config, upstream(n1)) is None
     assert clone.completed_clone(config) is not None and "could not reserve WAL" in caplog.text

@@ -31,6 +31,7 @@ from pgregent.postgres.wal.timelines import history_files
 from tests.member.server.storage.layout import write
 from tests.rigs.postgresql import pg
 from tests.rigs.postgresql.alone import same_programs
+from tests.rigs.postgresql.configs import config_with
 from tests.rigs.refusals import refused
 
 pytestmark = pytest.mark.postgresql(15)
@@ -260,7 +261,7 @@ async def test_a_new_cluster_notes_when_it_took_over_from_its_backup(
     def restoring(text: str) -> ServerConfig:
         command = ("sh", "-c", f'cp -aT {servers.template} "$PGDATA"; {text}')
         method = ReplicaMethod(name="mine", command=command, gets_parameters=False)
-        return replace(config, restoration=BackupBootstrap(method, {}, False))
+        return config_with(config, restoration=BackupBootstrap(method, {}, False))
 
     with refused("", "bootstrap.mine", "99"):
         await create(restoring('echo 99 > "$PGDATA"/PG_VERSION'))
@@ -275,7 +276,9 @@ async def test_a_new_cluster_notes_when_it_took_over_from_its_backup(
 @pytest.mark.parametrize("password", ["", "secret"])
 async def test_initdb_leaves_no_password_behind(config: ServerConfig, password: str) -> None:
     superuser = sql.Credentials(user="admin", password=password)
-    config = replace(config, superuser=superuser, initdb=("--no-sync",), post_bootstrap=("true",))
+    config = config_with(
+        config, superuser=superuser, initdb=("--no-sync",), post_bootstrap=("true",)
+    )
     assert int(await create(config)) == config.control_data().system_identifier
     assert not list(config.state_dir.glob("*.pw"))
     assert len(list(config.data_dir.glob("*.due"))) == 2
@@ -421,7 +424,7 @@ async def test_a_new_cluster_warns_of_its_backups_subscriptions_and_archive(
     dynamic_copy.save(replace(config, data_dir=source.data_dir), stored)
     command = ("sh", "-c", f'cp -aT {source.data_dir} "$PGDATA"')
     method = ReplicaMethod(name="mine", command=command, gets_parameters=False)
-    restoring = replace(config, restoration=BackupBootstrap(method, {}, False))
+    restoring = config_with(config, restoration=BackupBootstrap(method, {}, False))
     await create(restoring)
     reported = {problem.kind for problem in incidents.current(config.state_dir)}
     assert reported == ({"subscription_disabled", "archive_gap"} if needs_care else set())

@@ -16,6 +16,7 @@ from tests.member.server.archive.restore_command_helpers import add, recycle_wal
 from tests.member.server.datadir.diverging import files_of, follows, fork
 from tests.member.server.datadir.repair_helpers import move_wal, pair, updating_script
 from tests.rigs.postgresql import pg
+from tests.rigs.postgresql.configs import config_with
 from tests.rigs.postgresql.members import NOBODY, Members, run, upstream
 from tests.rigs.refusals import refused
 
@@ -175,8 +176,8 @@ async def test_an_interrupted_repair_waits_for_the_programs_of_the_last_attempt(
     orphan = members.root / "archive" / "orphan"
     leaves_child = f"test -e {orphan} || {{ setsid sleep 600 & echo $! > {orphan}; exit 1; }}"
     only = updating_script(members, leaves_child) | {"create_replica_methods": ["update"]}
-    method = (await add(members, "model", "", **only)).config.replica_methods
-    n2.config = replace(n2.config, replica_methods=method)
+    method = (await add(members, "model", "", **only)).config.cloning.replica_methods
+    n2.config = config_with(n2.config, replica_methods=method)
     await n2.stop(False)
     await n2.begin_repair(upstream(n1))
     with pytest.raises(Refused):

@@ -2,7 +2,6 @@
 
 import os
 import shutil
-from dataclasses import replace
 from pathlib import Path
 
 import pytest
@@ -20,6 +19,7 @@ from tests.member.server.datadir.diverging import fork
 from tests.member.server.datadir.repair_helpers import move_wal, pair
 from tests.member.server.storage.layout import link, write
 from tests.rigs.postgresql import pg
+from tests.rigs.postgresql.configs import config_with
 from tests.rigs.postgresql.members import Members, run, upstream
 from tests.rigs.refusals import refused
 
@@ -36,7 +36,7 @@ async def test_a_command_updates_unless_a_copy_is_asked_for(
     await n1.stop(False)
     ran = members.root / "archive" / "ran"
     copying = ReplicaMethod(name="copying", command=("false",))
-    config = replace(n1.config, replica_methods=(copying, updating(f"touch {ran}; false")))
+    config = config_with(n1.config, replica_methods=(copying, updating(f"touch {ran}; false")))
     saved: dict[Path, int] = {}
     repair = Repair(saved.__setitem__)
     for basebackup in (False, True):
@@ -51,12 +51,12 @@ async def test_a_command_updates_unless_a_copy_is_asked_for(
     restored = config.data_dir.with_name("data.before-restore-1")
     link(restored / "pg_tblspc/7", members.root)
     with refused("", restored):
-        only = replace(config, replica_methods=config.replica_methods[1:])
+        only = config_with(config, replica_methods=config.cloning.replica_methods[1:])
         await repair.resume(only, upstream(n2), basebackup=False)
     (restored / "pg_tblspc/7").unlink()
     for basebackup in (True, False):
         for_clone = await repair.resume(config, upstream(n2), basebackup=basebackup)
-        assert for_clone is not None and for_clone.replica_methods == (copying,)
+        assert for_clone is not None and for_clone.cloning.replica_methods == (copying,)
         assert not ran.exists() and not (directory.path(config) / "base").exists()
 
 
@@ -69,9 +69,9 @@ async def test_old_files_go_only_for_a_clone_that_fits_and_after_a_failed_update
     source, repair = upstream(n1), Repair(lambda *_: None)
     ran = members.root / "archive" / "ran"
     methods = (updating(f"touch {ran}; false"), ReplicaMethod(name="basebackup"))
-    config = replace(n2.config, replica_methods=methods)
+    config = config_with(n2.config, replica_methods=methods)
     with pg.small_disk(members.root / "small", 8) as disk:
-        tight = replace(config, basebackup=(f"--waldir={disk}",))
+        tight = config_with(config, basebackup=(f"--waldir={disk}",))
         with refused("no_room"):
             await repair.begin(tight, source, basebackup=True, may_be_only_copy=False)
         await repair.begin(tight, source, basebackup=False, may_be_only_copy=False)
@@ -83,7 +83,7 @@ async def test_old_files_go_only_for_a_clone_that_fits_and_after_a_failed_update
     await run(n1, f"CREATE TABLESPACE cold LOCATION '{members.root}/cold'")
     older = updating('cp "$PGDATA"/backup_label.old "$PGDATA"/backup_label')
     with refused("", "lacks the tablespace cold"):
-        await repair.resume(replace(config, replica_methods=(older,)), source, basebackup=False)
+        await repair.resume(config_with(config, replica_methods=(older,)), source, basebackup=False)
 
 
 async def test_nothing_is_given_up_or_removed_without_a_disk_for_each_part(
@@ -119,7 +119,7 @@ async def test_all_files_are_copied_from_a_standby_leader_which_cannot_complete_
     await members.restart_standby(n3, n1)
     standby_cluster = UpstreamCluster(host="127.0.0.1", port=str(n1.config.port), slot="")
     methods = (updating("true"),)
-    config = replace(n2.config, replica_methods=methods, upstream_cluster=standby_cluster)
+    config = config_with(n2.config, replica_methods=methods, upstream_cluster=standby_cluster)
     repair = Repair(lambda *_: None)
     await repair.begin(config, upstream(n3), basebackup=False, may_be_only_copy=False)
     assert not directory.read_record(config).can_update
@@ -142,7 +142,7 @@ async def test_on_a_full_disk_a_repair_is_refused_at_once_or_reaches_its_command
     with pg.small_disk(members.root / "small", 400) as disk:
         ran = members.root / "archive" / "ran"
         methods = (updating(f"touch {ran}; false"),)
-        config = replace(n2.config, data_dir=disk / "data", replica_methods=methods)
+        config = config_with(n2.config, data_dir=disk / "data", replica_methods=methods)
         pg.copy_tree(n2.config.data_dir, config.data_dir)
         pg.copy_tree(n2.config.state_dir, config.state_dir)
         for free in (0, 4 << 10, 16 << 10, 1 << 20, 8 << 20):

@@ -112,7 +112,7 @@ async def test_a_restore_that_stalls_counts_as_a_failed_attempt(
         await repair.resume(n2.config, upstream(n1), basebackup=False)
     assert (directory.path(n2.config) / "base").exists()
     for_clone = await repair.resume(n2.config, upstream(n1), basebackup=False)
-    assert for_clone is not None and for_clone.replica_methods == (BASEBACKUP,)
+    assert for_clone is not None and for_clone.cloning.replica_methods == (BASEBACKUP,)
 
 
 async def test_only_the_first_attempt_uses_the_backup_that_was_chosen_in_advance(

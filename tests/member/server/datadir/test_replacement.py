@@ -22,6 +22,7 @@ from tests.member.server.datadir.repair_helpers import updating_script
 from tests.member.server.storage.layout import write
 from tests.rigs.postgresql import pg
 from tests.rigs.postgresql.alone import same_programs
+from tests.rigs.postgresql.configs import config_with
 from tests.rigs.postgresql.members import Members, upstream
 from tests.rigs.refusals import refused
 
@@ -61,7 +62,7 @@ async def member(members: Members) -> Member:
     n2 = await add(members, "n2", f"cp {members.root}/archive/%f %p", **updating_script(members))
     await members.start_primary(n1)
     await n1.admit()
-    made = Member(members, replace(n2.config, replica_methods=()))
+    made = Member(members, config_with(n2.config, replica_methods=()))
     await made.clone()
     # Only a standby's control file shows that it has no WAL of its own.
     await members.restart_standby(n2, n1)
@@ -117,7 +118,7 @@ async def test_old_files_stay_while_a_process_of_the_failed_update_may_write_to_
 ) -> None:
     orphan = members.root / "archive/orphan"
     leaving = replace(script(f"setsid sleep 600 & echo $! > {orphan}; exit 1"), keep_data=True)
-    member.config = replace(
+    member.config = config_with(
         member.config, replica_methods=(leaving, ReplicaMethod(name="basebackup"))
     )
     await member.begin_repair()
@@ -180,7 +181,7 @@ async def test_a_backup_without_a_primary_is_neither_an_earlier_clone_nor_a_late
     pg.copy_tree(clone.new_data_dir(member.config), backup)
     (backup / "of the backup").touch()
     copy = script(f'cp -rT {backup} "$PGDATA"', no_leader=True)
-    config = replace(member.config, replica_methods=(copy,), restore_command="")
+    config = config_with(member.config, replica_methods=(copy,), restore_command="")
     system_id = (await member.primary.observe()).system_id
     await restore_without_primary.restore(config, system_id, 1)
     assert (clone.new_data_dir(config) / "of the backup").exists()
@@ -191,7 +192,7 @@ async def test_a_backup_without_a_primary_is_neither_an_earlier_clone_nor_a_late
 
 
 async def test_a_directory_that_a_new_cluster_replaces_is_reported(members: Members) -> None:
-    config = replace((await members.add("n1")).config, initdb=("--no-sync",))
+    config = config_with((await members.add("n1")).config, initdb=("--no-sync",))
     write(config.data_dir / "notes", "mine")
     reported: dict[Path, int] = {}
     await Replacement(asyncio.to_thread, reported.__setitem__, same_programs).create(config)

@@ -20,6 +20,7 @@ from pgregent.member.server.local_server import LocalServer
 from pgregent.postgres.connections import sql
 from pgregent.postgres.queries import sizes
 from tests.rigs.postgresql import pg
+from tests.rigs.postgresql.configs import config_with
 from tests.rigs.postgresql.trio import RealTrio, label
 from tests.rigs.refusals import refused
 
@@ -52,7 +53,7 @@ class Pair:
         return disk
 
     def configure(self, **values: object) -> None:
-        self.n2.config = replace(self.n2.config, **values)
+        self.n2.config = config_with(self.n2.config, **values)
 
     async def run(self, statement: str) -> None:
         async with self.n1.config.local_session() as conn:

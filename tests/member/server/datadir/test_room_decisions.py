@@ -1,7 +1,6 @@
 """Tests how much of a disk a clone may use."""
 
 import asyncio
-from dataclasses import replace
 from pathlib import Path
 
 import pytest
@@ -9,6 +8,7 @@ import pytest
 from pgregent.member.server.datadir import room
 from pgregent.member.server.storage import tablespaces
 from tests.member.server.storage import layout
+from tests.rigs.postgresql.configs import config_with
 
 MB = 1 << 20
 GB = 1 << 30
@@ -74,7 +74,7 @@ def test_the_wal_goes_to_the_last_waldir_or_else_to_the_disk_that_has_it(tmp_pat
     config = layout.member(tmp_path)
 
     def place(*options: str) -> Path:
-        return room.wal_place(replace(config, basebackup=options)).resolve()
+        return room.wal_place(config_with(config, basebackup=options)).resolve()
 
     assert place("--max-rate=1M") == tmp_path / "wal"
     assert place("--waldir=/first", f"--waldir={tmp_path}/tables") == tmp_path / "tables"

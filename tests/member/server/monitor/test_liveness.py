@@ -34,6 +34,7 @@ from tests.member.server.monitor.liveness_helpers import (
 from tests.rigs.ports import free_port
 from tests.rigs.postgresql import pg
 from tests.rigs.postgresql.alone import server_alone
+from tests.rigs.postgresql.configs import config_with
 from tests.rigs.postgresql.members import SMALL, Members, run, shown, streams
 from tests.rigs.waiting import LIMIT_S
 
@@ -112,9 +113,9 @@ async def test_a_standby_streams_again_with_a_new_replication_password(
 async def test_reload_fixes_pg_hba_that_locks_the_agent_out(members: Members) -> None:
     server = await primary(members)
     before = server.config
-    await server.reconfigure(replace(before, pg_hba=NOT_THE_AGENT))
+    await server.reconfigure(config_with(before, pg_hba=NOT_THE_AGENT))
     await stays_alive(server, "pg_hba.conf")
-    await server.reconfigure(replace(before, pg_hba=first_hba.lines(before)))
+    await server.reconfigure(config_with(before, pg_hba=first_hba.lines(before)))
     assert (await server.observe()).login_error == ""
 
 

@@ -1,7 +1,5 @@
 """Two members that archive with the real pgBackRest, without agents."""
 
-from dataclasses import replace
-
 from pgregent.common.ports.replica_methods import ReplicaMethod
 from pgregent.common.utilities.atomic_files import make_dir
 from pgregent.member.server.local_server import LocalServer
@@ -9,6 +7,7 @@ from pgregent.member.server.pgbackrest.stanza import read_stanza
 from pgregent.postgres.programs import tools
 from tests.member.server.archive.restore_command_helpers import NO_SLOTS
 from tests.rigs.postgresql import pg
+from tests.rigs.postgresql.configs import config_with
 from tests.rigs.postgresql.members import SMALL, Members, run, shown, upstream
 
 BASEBACKUP = ReplicaMethod(name="basebackup")
@@ -77,7 +76,7 @@ class Site:
         return ReplicaMethod(name="r", command=command, gets_parameters=False, keep_data=keep_data)
 
     def use(self, *methods: ReplicaMethod) -> None:
-        self.n2.config = replace(self.n2.config, replica_methods=methods)
+        self.n2.config = config_with(self.n2.config, replica_methods=methods)
 
     def restored_by_pgbackrest(self) -> bool:
         return "pgBackRest" in (self.n2.config.data_dir / "backup_label").read_text()

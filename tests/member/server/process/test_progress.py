@@ -7,7 +7,6 @@ import signal
 import subprocess
 import sys
 import time
-from dataclasses import replace
 from functools import partial
 from typing import Any
 
@@ -19,6 +18,7 @@ from pgregent.postgres.connections import sql
 from pgregent.postgres.programs import progress, tools
 from pgregent.postgres.system.postmaster import children_titled
 from tests.member.server.monitor.liveness_helpers import primary
+from tests.rigs.postgresql.configs import config_with
 from tests.rigs.postgresql.members import Members, run
 from tests.rigs.waiting import LIMIT_S
 
@@ -52,7 +52,7 @@ async def test_a_shutdown_is_killed_without_progress_or_at_the_operators_limit(
     members: Members, limit: dict[str, float]
 ) -> None:
     server = await primary(members)
-    server.config = replace(server.config, **limit)
+    server.config = config_with(server.config, **limit)
     (checkpointer,) = children_titled(server.processes()[1] or 0, b"postgres: n1: checkpointer")
     os.kill(checkpointer, signal.SIGSTOP)
     async with asyncio.timeout(LIMIT_S):

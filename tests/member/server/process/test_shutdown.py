@@ -6,7 +6,6 @@ import os
 import signal
 import socket
 import subprocess
-from dataclasses import replace
 from pathlib import Path
 
 import pytest
@@ -32,6 +31,7 @@ from tests.member.server.storage.clone_helpers import (
     session,
 )
 from tests.rigs.postgresql import pg
+from tests.rigs.postgresql.configs import config_with
 from tests.rigs.postgresql.trio import RealTrio
 from tests.rigs.waiting import LIMIT_S
 
@@ -43,7 +43,7 @@ def unarchived(data_dir: Path) -> set[str]:
 async def test_an_archive_command_that_hangs_is_killed_and_reported(trio: RealTrio) -> None:
     n1 = member(trio, "n1")
     configure(n1, {"archive_mode": "on", "archive_command": "sleep 3600; false %f"})
-    n1.config = replace(n1.config, stop_timeout=5)
+    n1.config = config_with(n1.config, stop_timeout=5)
     await trio.make_primary("n1")
     conn = await session(trio, "n1")
     await conn.execute("SELECT pg_switch_wal()")
@@ -102,7 +102,7 @@ async def test_a_handover_does_not_wait_for_the_archiver_which_finishes_its_file
     n1, archive = member(trio, "n1"), directory(trio, "archive")
     command = f"until test -e {archive}/go; do sleep 0.01; done; cp %p {archive}/%f"
     configure(n1, {"archive_mode": "on", "archive_command": command})
-    n1.config = replace(n1.config, stop_timeout=3600)
+    n1.config = config_with(n1.config, stop_timeout=3600)
     await trio.make_primary("n1")
     async with asyncio.timeout(LIMIT_S):
         await n1.stop(False, hands_over=True)
@@ -118,7 +118,7 @@ async def test_without_slots_a_handover_waits_for_the_archiver(trio: RealTrio) -
     """A checkpoint of the successor could otherwise remove the last segment while it waits."""
     n1 = member(trio, "n1")
     configure(n1, {"archive_mode": "on", "archive_command": "sleep 3600"})
-    n1.config = replace(n1.config, use_slots=False, stop_timeout=5)
+    n1.config = config_with(n1.config, use_slots=False, stop_timeout=5)
     await trio.make_primary("n1")
     postmaster = int((n1.config.data_dir / "postmaster.pid").read_text().split()[0])
     async with asyncio.timeout(LIMIT_S):
@@ -134,7 +134,7 @@ async def test_a_handover_waits_for_the_walsenders_but_not_for_the_postmasters_e
 ) -> None:
     n1, exits = member(trio, "n1"), list[str]()
     configure(n1, {"logging_collector": "on"})
-    n1.config = replace(n1.config, stop_timeout=3600)
+    n1.config = config_with(n1.config, stop_timeout=3600)
     await n1.open(lambda why, **_: exits.append(why))
     await trio.make_primary("n1")
     postmaster = n1.processes()[1]
@@ -178,7 +178,7 @@ async def test_a_handover_waits_for_the_walsenders_but_not_for_the_postmasters_e
 async def test_a_former_primary_keeps_no_slots_that_nobody_uses(trio: RealTrio) -> None:
     n1, n2 = member(trio, "n1"), member(trio, "n2")
     kept = {"physical_slots": frozenset({"barman"}), "ignored_slots": frozenset({"n3"})}
-    n1.config = replace(n1.config, **kept)  # pyright: ignore
+    n1.config = config_with(n1.config, **kept)  # pyright: ignore
     await trio.make_primary("n1")
     await n1.keep_slots(("n2", "n3", "n4"))
     await n2.clone(trio.upstream("n1"))
@@ -195,7 +195,7 @@ async def test_a_former_primary_keeps_no_slots_that_nobody_uses(trio: RealTrio) 
         assert names == {"barman", "n3", "pgregent_for_n2", "pgregent_for_n4"}
         await slot_queries.create_slot(conn, "receiver")
         await n1.keep_slots(())
-        n1.config = replace(n1.config, slot_ttl=0.0)
+        n1.config = config_with(n1.config, slot_ttl=0.0)
         await n1.keep_slots(())
         # A user's slot stays, because max_slot_wal_keep_size limits its WAL.
         names = {s.name for s in await slot_queries.physical_slots(conn)}

@@ -8,11 +8,12 @@ from pgregent.member.server.local_server import LocalServer
 from pgregent.member.server.queries import slots as slot_queries
 from pgregent.member.server.queries.slots import LogicalSlot
 from pgregent.member.server.saved import incidents
-from pgregent.member.server.server_config import LogicalSlotConfig
+from pgregent.member.server.settings import LogicalSlotConfig
 from pgregent.member.server.slots.logical import LogicalSlots
 from tests.member.server.storage.clone_helpers import NOBODY, configure, member
 from tests.rigs.postgresql import pg
 from tests.rigs.postgresql.alone import replace_hooks
+from tests.rigs.postgresql.configs import config_with
 from tests.rigs.postgresql.trio import RealTrio, label
 
 _READ = "'proto_version', '1', 'publication_names', 'p'"
@@ -77,7 +78,7 @@ async def fail_over(old: LocalServer, new: LocalServer, term: int = 2, sent: int
 
 def list_slots(server: LocalServer, *names: str, database: str = "postgres") -> None:
     slot = LogicalSlotConfig(database=database, plugin="pgoutput")
-    server.config = replace(server.config, logical_slots=dict.fromkeys(names, slot))
+    server.config = config_with(server.config, logical_slots=dict.fromkeys(names, slot))
 
 
 def restart_agent(server: LocalServer) -> None:

@@ -26,6 +26,7 @@ from tests.member.server.slots.member_copies_helpers import (
 from tests.member.server.slots.standby_slots_helpers import problems, query
 from tests.member.server.storage.clone_helpers import NOBODY, configure, follow, member
 from tests.rigs.postgresql import pg
+from tests.rigs.postgresql.configs import config_with
 from tests.rigs.postgresql.segments import SEGMENT_SIZE
 from tests.rigs.postgresql.trio import RealTrio, label
 
@@ -51,7 +52,7 @@ async def disk(trio: RealTrio, monkeypatch: pytest.MonkeyPatch) -> AsyncIterator
         n2.config.data_dir.symlink_to(place / "data")
         for server in (n1, n2):
             configure(server, UNLIMITED)
-            server.config = replace(server.config, physical_slots=frozenset({"barman"}))
+            server.config = config_with(server.config, physical_slots=frozenset({"barman"}))
         await trio.make_primary("n1")
         await maintain(trio, "n1")
         await n2.clone(trio.upstream("n1"))
@@ -129,7 +130,7 @@ async def test_a_primary_keeps_writing_beside_an_absent_member(trio: RealTrio, d
     n1, n2 = member(trio, "n1"), member(trio, "n2")
     await n1.stop(False)
     await promote(trio, "n2", 2)
-    n2.config = replace(n2.config, physical_slots=frozenset[str]())
+    n2.config = config_with(n2.config, physical_slots=frozenset[str]())
     leave_free(disk, 200)
     for _ in range(2 * (200 << 20) // (4 * SEGMENT_SIZE)):  # This is twice the room.
         await work(trio, "n2")
@@ -146,7 +147,7 @@ async def test_the_finding_ends_when_no_copy_is_wanted(trio: RealTrio, disk: Pat
     leave_free(disk, 64)
     await maintain(trio, "n2")
     assert await problems(n2) == {SLOT_COPY_DROPPED}
-    n2.config = replace(n2.config, physical_slots=frozenset[str]())
+    n2.config = config_with(n2.config, physical_slots=frozenset[str]())
     await n2.keep_slots(())
     assert await problems(n2) == set()
 

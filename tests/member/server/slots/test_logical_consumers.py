@@ -18,6 +18,7 @@ from tests.member.server.slots import logical_rig as rig
 from tests.member.server.slots.logical_rig import problems, run
 from tests.member.server.storage.clone_helpers import configure, member
 from tests.rigs.postgresql import pg
+from tests.rigs.postgresql.configs import config_with
 from tests.rigs.postgresql.trio import RealTrio, label
 
 pytestmark = pytest.mark.postgresql(18)
@@ -191,11 +192,11 @@ async def test_no_consumer_is_disconnected_in_vain(
     trio: RealTrio, change: dict[str, object]
 ) -> None:
     n1 = await with_slot(trio)
-    n1.config = replace(n1.config, **change)
+    n1.config = config_with(n1.config, **change)
     async with streaming(n1):
         await n1.keep_slots(())
         assert await is_active(n1)
-        assert await problems(n1) == ([] if n1.config.use_slots else [SLOT_UNPROTECTED])
+        assert await problems(n1) == ([] if n1.config.slots.use_slots else [SLOT_UNPROTECTED])
 
 
 async def test_consumers_wait_although_only_their_slot_asks_for_logical_wal(trio: RealTrio) -> None:

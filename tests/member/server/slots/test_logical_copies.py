@@ -19,6 +19,7 @@ from tests.member.server.slots import logical_rig as rig
 from tests.member.server.slots.logical_rig import problems, run, slots
 from tests.member.server.storage.clone_helpers import NOBODY, configure, member
 from tests.rigs.postgresql import pg
+from tests.rigs.postgresql.configs import config_with
 from tests.rigs.postgresql.segments import SEGMENT_SIZE
 from tests.rigs.postgresql.trio import RealTrio, label
 from tests.rigs.waiting import LIMIT_S
@@ -509,6 +510,6 @@ async def test_a_promotion_neither_waits_for_an_ignored_slot_nor_drops_it(
         return "ahead" in (await n2.observe()).logical_slots
 
     await pg.eventually("the WAL waits for its replay", has_received_wal)
-    n2.config = replace(n2.config, ignore_entries=({"name": "ahead"},))
+    n2.config = config_with(n2.config, ignore_entries=({"name": "ahead"},))
     async with asyncio.timeout(LIMIT_S):
         assert await copies_for_promotion(n2) == {"ahead", "behind"}

@@ -3,7 +3,6 @@ none."""
 
 import asyncio
 import logging
-from dataclasses import replace
 
 import pytest
 
@@ -16,6 +15,7 @@ from tests.member.server.slots import logical_rig as rig
 from tests.member.server.slots.logical_rig import problems, run, slots
 from tests.member.server.storage.clone_helpers import NOBODY, follow, member
 from tests.rigs.postgresql import pg
+from tests.rigs.postgresql.configs import config_with
 from tests.rigs.postgresql.trio import RealTrio, label
 
 pytestmark = pytest.mark.postgresql(18)
@@ -175,7 +175,7 @@ async def test_a_standby_does_not_take_the_primarys_part(trio: RealTrio) -> None
 
 async def test_the_next_primary_needs_no_ignored_or_table_sync_slot(trio: RealTrio) -> None:
     n1 = await rig.primary(trio)
-    n1.config = replace(n1.config, ignore_entries=({"name": "mine"},))
+    n1.config = config_with(n1.config, ignore_entries=({"name": "mine"},))
     await rig.create(n1, "mine", "pg_1_sync_2_3")
     assert (await n1.observe()).logical_slots == ("mine",)
     await n1.keep_slots(())
@@ -183,7 +183,7 @@ async def test_the_next_primary_needs_no_ignored_or_table_sync_slot(trio: RealTr
     for name in ("mine", "pg_1_sync_2_3"):
         await rig.drop(n1, name)
     await n1.keep_slots(())
-    n1.config = replace(n1.config, ignore_entries=())
+    n1.config = config_with(n1.config, ignore_entries=())
     await rig.create(n1, "mine")
     assert (await n1.observe()).logical_slots == ("mine",)
 

@@ -11,11 +11,13 @@ from pgregent.core.types.problem_kinds import CONSUMER_GONE, SLOT_LOST, SLOT_UNP
 from pgregent.member.server.queries.slots import LogicalSlot
 from pgregent.member.server.saved import slot_files
 from pgregent.member.server.saved.slot_files import Disconnection, Promotion, Tracked
-from pgregent.member.server.server_config import LogicalSlotConfig, ServerConfig, copy_name
+from pgregent.member.server.server_config import ServerConfig, copy_name
+from pgregent.member.server.settings import LogicalSlotConfig
 from pgregent.member.server.slots import logical_rules as rules
 from pgregent.member.server.slots.logical import are_in_use
 from pgregent.member.server.slots.logical_install import Room, in_order
 from pgregent.postgres.connections import sql
+from tests.rigs.postgresql.configs import config_with
 
 ROLE = sql.Credentials(user="postgres", password="")
 CONFIG = ServerConfig(
@@ -30,7 +32,7 @@ CONFIG = ServerConfig(
     owner=None,
     user=None,
 )
-LISTING = replace(
+LISTING = config_with(
     CONFIG, logical_slots={"cdc": LogicalSlotConfig(database="shop", plugin="pgoutput")}
 )
 CDC = frozenset({"cdc"})
@@ -71,9 +73,9 @@ def test_a_slot_is_ignored_if_all_of_one_entry_matches_unless_it_is_listed(
     entry: dict[str, str], survives: bool
 ) -> None:
     entries = ({"name": "another"}, entry)
-    kept = rules.slots_to_preserve(replace(CONFIG, ignore_entries=entries), slot())
+    kept = rules.slots_to_preserve(config_with(CONFIG, ignore_entries=entries), slot())
     assert bool(kept) == survives
-    assert rules.slots_to_preserve(replace(LISTING, ignore_entries=entries), slot())
+    assert rules.slots_to_preserve(config_with(LISTING, ignore_entries=entries), slot())
 
 
 def missing(**given: Any) -> tuple[frozenset[str], ...]:
@@ -103,14 +105,14 @@ def test_lost_and_invalidated_slots_are_reported_unless_they_are_ignored() -> No
     lost, invalidated = rules.loss_problems(CONFIG, invalid, CDC)
     assert lost.kind == invalidated.kind == SLOT_LOST
     assert "cdc" in lost.text and "old" in invalidated.text and "fine" not in invalidated.text
-    ignoring = replace(CONFIG, ignore_entries=({"name": "old"},))
+    ignoring = config_with(CONFIG, ignore_entries=({"name": "old"},))
     assert rules.loss_problems(ignoring, invalid, NONE) == ()
 
 
 def test_consumers_can_wait_from_17_on_if_the_standbys_slots_are_named() -> None:
     assert not rules.why_none_can_wait(CONFIG, 17)
     assert rules.why_none_can_wait(CONFIG, 16)
-    assert "use_slots" in rules.why_none_can_wait(replace(CONFIG, use_slots=False), 17)
+    assert "use_slots" in rules.why_none_can_wait(config_with(CONFIG, use_slots=False), 17)
     for value, can_wait in (("", False), ("n2", True)):
         config = replace(CONFIG, parameters={"synchronized_standby_slots": value})
         assert bool(rules.why_none_can_wait(config, 17)) != can_wait

@@ -10,12 +10,13 @@ from tests.member.server.slots import logical_rig as rig
 from tests.member.server.slots.logical_rig import problems, run, slots
 from tests.member.server.storage.clone_helpers import NOBODY, member
 from tests.rigs.ports import free_port
+from tests.rigs.postgresql.configs import config_with
 from tests.rigs.postgresql.trio import RealTrio, label
 
 
 def follow_cluster(server: LocalServer, port: int, host: str = "127.0.0.1") -> None:
     upstream = UpstreamCluster(host=host, port=str(port), slot="")
-    server.config = replace(server.config, upstream_cluster=upstream, use_slots=False)
+    server.config = config_with(server.config, upstream_cluster=upstream, use_slots=False)
 
 
 async def sync(server: LocalServer) -> str:

@@ -26,6 +26,7 @@ from tests.member.server.slots.standby_slots_helpers import problems, query
 from tests.member.server.storage.clone_helpers import NOBODY, follow, member
 from tests.rigs.ports import free_port
 from tests.rigs.postgresql import pg
+from tests.rigs.postgresql.configs import config_with
 from tests.rigs.postgresql.trio import RealTrio
 
 pytestmark = pytest.mark.slow
@@ -110,10 +111,10 @@ async def test_copies_advance_and_end_with_their_members(trio: RealTrio) -> None
     assert (await slots(trio, "n2")).keys() == {FOR_N1, "n3"}
     await n2.keep_slots(("n1", "n3"))
     assert (await slots(trio, "n2")).keys() == {FOR_N1, FOR_N3}
-    n2.config = replace(n2.config, ignored_slots=frozenset("*"))
+    n2.config = config_with(n2.config, ignored_slots=frozenset("*"))
     await n2.keep_slots(("n1",))
     assert (await slots(trio, "n2")).keys() == {FOR_N1}
-    n2.config = replace(n2.config, use_slots=False)
+    n2.config = config_with(n2.config, use_slots=False)
     await maintain(trio, "n2")
     assert await slots(trio, "n2") == {}
 
@@ -141,7 +142,7 @@ async def test_copies_that_cannot_advance_are_reported_and_expire(
     closed = replace(trio.upstream("n1"), port=free_port())
     await pg.eventually("it reports", partial(reports, {WORK_FAILING}, closed))
     assert (await slots(trio, "n2")).keys() == {FOR_N1, FOR_N3}
-    n2.config = replace(n2.config, slot_ttl=0.0)
+    n2.config = config_with(n2.config, slot_ttl=0.0)
     await n2.keep_slots(("n1", "n3"), primary=closed)
     assert await slots(trio, "n2") == {}
     await pg.eventually("the report ends", partial(reports, set(), trio.upstream("n1")))
@@ -152,7 +153,7 @@ async def test_copies_that_cannot_advance_are_reported_and_expire(
 async def test_copies_make_room_for_other_slots(trio: RealTrio) -> None:
     n1, n2, _ = await three(trio, max_replication_slots="3")
     assert await problems(n2) == set()
-    n2.config = replace(n2.config, ignored_slots=frozenset({"mine"}))
+    n2.config = config_with(n2.config, ignored_slots=frozenset({"mine"}))
     await query(trio, "n2", "SELECT pg_create_physical_replication_slot('mine')")
     await maintain(trio, "n2")
     assert len(await slots(trio, "n2")) == 2 and await problems(n2) == {WORK_FAILING}

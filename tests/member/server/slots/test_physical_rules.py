@@ -22,6 +22,7 @@ from pgregent.member.server.slots.physical_rules import Changes, Owners
 from pgregent.member.server.slots.slot_owners import record_managed
 from pgregent.postgres.connections import sql
 from pgregent.postgres.queries.retained_wal import Retention
+from tests.rigs.postgresql.configs import config_with
 
 MB = 1 << 20
 NOBODY = sql.Credentials(user="postgres", password="")
@@ -31,7 +32,7 @@ BARMAN = frozenset({"barman"})
 
 
 def config(folder: Path = Path("/nowhere"), **changes: Any) -> ServerConfig:
-    return ServerConfig(
+    usual = ServerConfig(
         name="n1",
         data_dir=folder / "data",
         bin_dir=folder,
@@ -42,8 +43,8 @@ def config(folder: Path = Path("/nowhere"), **changes: Any) -> ServerConfig:
         replication=NOBODY,
         owner=None,
         user=None,
-        **changes,
     )
+    return config_with(usual, **changes)
 
 
 def idle(name: str, lsn: int = 100) -> Slot:

@@ -32,6 +32,7 @@ from tests.member.server.slots.standby_slots_helpers import problems, query
 from tests.member.server.storage.clone_helpers import NOBODY, configure, follow, member
 from tests.rigs.ports import free_port
 from tests.rigs.postgresql import pg
+from tests.rigs.postgresql.configs import config_with
 from tests.rigs.postgresql.trio import RealTrio
 
 pytestmark = pytest.mark.slow
@@ -39,7 +40,7 @@ pytestmark = pytest.mark.slow
 
 def change(*servers: LocalServer, **settings: object) -> None:
     for server in servers:
-        server.config = replace(server.config, **settings)
+        server.config = config_with(server.config, **settings)
 
 
 async def create(trio: RealTrio, name: str, slot: str, *, reserves: bool = True) -> None:
@@ -64,7 +65,7 @@ async def test_a_new_primary_gets_the_slots_of_its_standbys_as_far_as_it_can(
     configure(n1, {"max_replication_slots": "1"})
     await trio.make_primary("n1")
     session = n1.config.local_session
-    await physical.create_after_promotion(session, replace(n1.config, use_slots=False), ("n2",))
+    await physical.create_after_promotion(session, config_with(n1.config, use_slots=False), ("n2",))
     assert await slots(trio, "n1") == {}
     await physical.create_after_promotion(session, n1.config, ("n2", "n3"))
     assert (await slots(trio, "n1")).keys() == {"n2"}
@@ -145,7 +146,7 @@ async def test_a_clone_gets_no_copies_that_it_cannot_use(trio: RealTrio) -> None
     label = n2.config.data_dir / "backup_label"
 
     async def copies(upstream: Upstream = source, **settings: object) -> list[str]:
-        config = replace(n2.config, **settings)
+        config = config_with(n2.config, **settings)
         await after_rewind.install_copies(config, upstream, n2._files)
         return [path.name for path in folder.iterdir()]
 

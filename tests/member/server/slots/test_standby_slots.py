@@ -14,7 +14,7 @@ from pgregent.member.server.local_server import LocalServer
 from pgregent.member.server.queries import promotion as promotion_queries
 from pgregent.member.server.queries import slots as slot_queries
 from pgregent.member.server.saved import slot_files
-from pgregent.member.server.server_config import LogicalSlotConfig
+from pgregent.member.server.settings import LogicalSlotConfig
 from pgregent.member.server.slots import logical_install, manager
 from pgregent.postgres.connections import sql
 from pgregent.postgres.queries import status as status_queries
@@ -24,6 +24,7 @@ from tests.member.server.storage.clone_helpers import NOBODY, configure, follow,
 from tests.rigs.ports import free_port
 from tests.rigs.postgresql import pg
 from tests.rigs.postgresql.alone import replace_hooks
+from tests.rigs.postgresql.configs import config_with
 from tests.rigs.postgresql.segments import SEGMENT_SIZE
 from tests.rigs.postgresql.trio import RealTrio, label
 from tests.rigs.waiting import LIMIT_S
@@ -32,7 +33,7 @@ CDC = {"cdc": LogicalSlotConfig(database="postgres", plugin="pgoutput")}
 
 
 def sync_slots(server: LocalServer, slots: Mapping[str, LogicalSlotConfig]) -> None:
-    server.config = replace(server.config, logical_slots=slots)
+    server.config = config_with(server.config, logical_slots=slots)
 
 
 async def confirmed(trio: RealTrio, name: str) -> dict[str, int]:
@@ -137,7 +138,7 @@ async def test_a_slot_that_is_new_takes_one_restart(trio: RealTrio) -> None:
 async def test_physical_slot_copies_advance(trio: RealTrio) -> None:
     n1, n2 = member(trio, "n1"), member(trio, "n2")
     for server in (n1, n2):
-        server.config = replace(server.config, physical_slots=frozenset({"barman"}))
+        server.config = config_with(server.config, physical_slots=frozenset({"barman"}))
     await trio.make_primary("n1")
     await n1.keep_slots(("n2",))
     await n2.clone(trio.upstream("n1"))
@@ -154,7 +155,7 @@ async def test_physical_slot_copies_advance(trio: RealTrio) -> None:
             return (await slot_queries.physical_slots_by_name(here))["barman"].restart_lsn == end
 
         await pg.eventually("n2's copy has moved", moved)
-        n2.config = replace(n2.config, physical_slots=frozenset[str]())
+        n2.config = config_with(n2.config, physical_slots=frozenset[str]())
         await n2.keep_slots(("n1",))
         assert "barman" not in await slot_queries.physical_slots_by_name(here)
     finally:
@@ -170,7 +171,7 @@ async def test_an_ignored_logical_slot_keeps_wal_level_alone(trio: RealTrio) -> 
     conn = await session(trio, "n1")
     await slot_queries.create_logical_slot(conn, "mine", "pgoutput")
     await sql.close(conn)
-    n1.config = replace(n1.config, parameters={}, ignore_entries=({"plugin": "pgoutput"},))
+    n1.config = config_with(n1.config, parameters={}, ignore_entries=({"plugin": "pgoutput"},))
     await n1.keep_slots(("n2",))
     assert (await n1.observe()).logical_slots == ()
     await n1.stop(False)
@@ -238,7 +239,7 @@ async def test_a_paused_consumers_slot_survives_two_switchovers(trio: RealTrio) 
         assert await query(trio, "n1", f"{waits} FROM pg_replication_slots WHERE plugin > ''") == [
             (True, "n2")
         ]
-        await n1.reconfigure(replace(n1.config, use_slots=False))
+        await n1.reconfigure(config_with(n1.config, use_slots=False))
         in_file = "SELECT name FROM pg_file_settings WHERE name = 'synchronized_standby_slots'"
         assert await query(trio, "n1", in_file) == []
 
@@ -428,7 +429,7 @@ async def test_a_copy_that_postgresql_has_synchronized_is_taken_over(trio: RealT
     """Earlier releases left the copies to sync_replication_slots."""
     n1, n2 = await with_a_consumers_slot(trio)
     everybody = ("host all all all scram-sha-256", "host replication all all scram-sha-256")
-    await n1.reconfigure(replace(n1.config, pg_hba=everybody))
+    await n1.reconfigure(config_with(n1.config, pg_hba=everybody))
     await n1.admit()
     native = {"hot_standby_feedback": "on", "sync_replication_slots": "on"}
     n2.config = replace(n2.config, parameters={**n2.config.parameters, **native})
@@ -464,7 +465,7 @@ async def test_a_physical_slot_that_is_read_at_a_standby_moves_at_the_primary(
 ) -> None:
     n1, n2, n3 = (member(trio, name) for name in ("n1", "n2", "n3"))
     for server in (n1, n2):
-        server.config = replace(server.config, physical_slots=frozenset({"site"}))
+        server.config = config_with(server.config, physical_slots=frozenset({"site"}))
     n3.config = replace(n3.config, parameters={"hot_standby_feedback": "on"})
     await trio.make_primary("n1")
     await n1.keep_slots(("n2",))
@@ -498,7 +499,7 @@ async def test_a_physical_slot_that_is_read_at_a_standby_moves_at_the_primary(
 async def test_an_invalidated_copy_of_a_physical_slot_is_recreated(trio: RealTrio) -> None:
     n1, n2 = member(trio, "n1"), member(trio, "n2")
     for server in (n1, n2):
-        server.config = replace(server.config, physical_slots=frozenset({"barman"}))
+        server.config = config_with(server.config, physical_slots=frozenset({"barman"}))
     n2.config = replace(n2.config, parameters={"idle_replication_slot_timeout": "1s"})
     await trio.make_primary("n1")
     await n1.keep_slots(("n2",))

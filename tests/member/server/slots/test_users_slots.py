@@ -16,6 +16,7 @@ from tests.member.server.slots.member_copies_helpers import (
 from tests.member.server.slots.standby_slots_helpers import query
 from tests.member.server.storage.clone_helpers import NOBODY, configure, follow, member
 from tests.rigs.postgresql import pg
+from tests.rigs.postgresql.configs import config_with
 from tests.rigs.postgresql.trio import RealTrio
 
 pytestmark = pytest.mark.slow
@@ -36,7 +37,7 @@ async def limit_slots(trio: RealTrio, name: str, size: str) -> None:
 
 async def test_a_users_slot_stays_on_a_primary_while_its_wal_is_limited(trio: RealTrio) -> None:
     n1 = member(trio, "n1")
-    n1.config = replace(n1.config, physical_slots=frozenset({"listed"}))
+    n1.config = config_with(n1.config, physical_slots=frozenset({"listed"}))
     await trio.make_primary("n1")
     await query(trio, "n1", CREATE)
     await n1.keep_slots(("n2", "n3"))
@@ -44,11 +45,11 @@ async def test_a_users_slot_stays_on_a_primary_while_its_wal_is_limited(trio: Re
     kept = n1.slots.kept
     assert (kept.positions.keys(), kept.of_members) == ({"listed", "n2", "n3"}, ("n2", "n3"))
     assert kept.own == "n1"
-    n1.config = replace(n1.config, physical_slots=frozenset[str]())
+    n1.config = config_with(n1.config, physical_slots=frozenset[str]())
     await n1.keep_slots(("n2",))
     assert (await slots(trio, "n1")).keys() == {"mine", "n2"}
     await limit_slots(trio, "n1", "-1")
-    n1.config = replace(n1.config, use_slots=False)
+    n1.config = config_with(n1.config, use_slots=False)
     await n1.keep_slots(("n2",))
     assert await slots(trio, "n1") == {}
     assert n1.slots.kept.own == ""
@@ -65,7 +66,7 @@ async def test_a_former_primary_keeps_a_users_slot_but_not_a_removed_members(
     await follow(trio, "n1", "n2")
     await n1.keep_slots(("n2",))
     assert (await slots(trio, "n1")).keys() == {"mine", "n3", FOR_N2}
-    n1.config = replace(n1.config, slot_ttl=0.0)
+    n1.config = config_with(n1.config, slot_ttl=0.0)
     await n1.keep_slots(("n2",))
     assert (await slots(trio, "n1")).keys() == {"mine", FOR_N2}
     await limit_slots(trio, "n1", "-1")

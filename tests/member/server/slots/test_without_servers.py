@@ -23,7 +23,8 @@ from pgregent.core.types.problem_kinds import (
 )
 from pgregent.member.server.saved import slot_files
 from pgregent.member.server.saved.slot_files import Tracked
-from pgregent.member.server.server_config import LogicalSlotConfig, ServerConfig, UpstreamCluster
+from pgregent.member.server.server_config import ServerConfig, UpstreamCluster
+from pgregent.member.server.settings import LogicalSlotConfig
 from pgregent.member.server.slots import after_rewind, disk_room, manager
 from pgregent.member.server.slots.logical import LogicalSlots
 from pgregent.member.server.slots.logical_copies import LogicalCopies
@@ -32,6 +33,7 @@ from pgregent.member.server.slots.physical_copies import PhysicalCopies
 from pgregent.postgres.connections import sql
 from tests.rigs.ports import free_port
 from tests.rigs.postgresql.alone import server_alone
+from tests.rigs.postgresql.configs import config_with
 from tests.rigs.waiting import eventually
 
 CDC = frozenset({"cdc"})
@@ -106,7 +108,7 @@ async def test_a_primary_checks_logical_slots_only_if_it_knows_of_any(
 ) -> None:
     slot_files.save_tracked(config, tracked)
     with suppress(Unavailable):
-        await LogicalSlots(FileRunner("files")).maintain(replace(config, **settings))
+        await LogicalSlots(FileRunner("files")).maintain(config_with(config, **settings))
     assert bool(listener.clients) is logs_in
 
 
@@ -130,7 +132,7 @@ async def test_a_standby_asks_for_logical_slots_only_if_there_may_be_some(
     at_start: bool,
     later: bool,
 ) -> None:
-    config = replace(config, **settings)
+    config = config_with(config, **settings)
     primary = replace(listener.primary, **of_primary)
     copies = LogicalCopies(FileRunner("files"))
     await copies.install(config, primary)
@@ -145,7 +147,7 @@ async def test_updates_of_the_copies_do_not_pile_up_behind_a_slow_one(
     config: ServerConfig, listener: Listener
 ) -> None:
     listener.hangs_up = False
-    config = replace(config, **LISTED)
+    config = config_with(config, **LISTED)
     copies = LogicalCopies(FileRunner("files"))
     slow = asyncio.create_task(copies.sync(config, listener.primary))
     await eventually("the first update waits", lambda: listener.clients)
@@ -178,7 +180,9 @@ async def test_only_a_start_with_new_data_tries_to_copy_members_slots_and_a_fail
     if is_new:
         (config.data_dir / "backup_label").touch()
     upstream = replace(listener.primary, name=source)
-    await after_rewind.install_copies(replace(config, **settings), upstream, FileRunner("files"))
+    await after_rewind.install_copies(
+        config_with(config, **settings), upstream, FileRunner("files")
+    )
     assert bool(caplog.records) is tries
 
 
@@ -210,7 +214,7 @@ async def test_a_standby_without_physical_copies_neither_logs_in_nor_misses_any(
     await room.review(config, {"barman": 99}, 200)
     upstream = replace(listener.primary, name=source)
     with suppress(Unavailable):
-        await PhysicalCopies(files, room).sync(replace(config, **settings), upstream, ("n1",))
+        await PhysicalCopies(files, room).sync(config_with(config, **settings), upstream, ("n1",))
     assert bool(listener.clients) is bool(room.problems) is has_copies
 
 
@@ -250,7 +254,7 @@ async def test_a_primary_that_keeps_refusing_the_session_for_its_logical_slots_i
     slots = manager.MemberSlots(server_alone(config)._observer, FileRunner("files"), runner)
     for _ in range(3):
         with pytest.raises(Unavailable):
-            await slots.maintain_logical_slots(replace(config, **LISTED))
+            await slots.maintain_logical_slots(config_with(config, **LISTED))
     assert listener.clients and [problem.kind for problem in runner.problems] == ["work_failing"]
     await slots.maintain_logical_slots(config)
     assert not runner.problems

@@ -26,6 +26,7 @@ from pgregent.postgres.queries import wal as wal_queries
 from pgregent.postgres.queries.status import PgStatus, Walreceiver
 from tests.member.server.storage import layout
 from tests.operations.backups.restore.written_wal import SIZE, Wal
+from tests.rigs.postgresql.configs import config_with
 from tests.rigs.postgresql.segments import fake_data_dir
 
 SOURCE = Upstream(name="n1", host="n1", port=5432)
@@ -144,7 +145,7 @@ class Standby(Server):
         self.is_locked_out = False
 
     def configure(self, **changes: Any) -> None:
-        self.config = replace(self.config, **changes)
+        self.config = config_with(self.config, **changes)
 
     def join_standby_cluster(self) -> None:
         self.configure(upstream_cluster=UpstreamCluster(host="n1", port="5432", slot=""))

@@ -19,6 +19,7 @@ from pgregent.postgres.wal.timelines import newest_segments
 from tests.member.server.archive.restore_command_helpers import add, archived, recycle_wal, rows
 from tests.member.server.storage.clone_helpers import configure
 from tests.rigs.postgresql import pg
+from tests.rigs.postgresql.configs import config_with
 from tests.rigs.postgresql.members import NOBODY, Members, run, upstream
 from tests.rigs.postgresql.segments import SEGMENT_SIZE
 from tests.rigs.postgresql.trio import label
@@ -239,7 +240,7 @@ async def test_a_site_keeps_the_logical_slots_of_its_configuration(members: Memb
     slots = {"cdc": {"type": "logical", "database": "postgres", "plugin": "pgoutput"}}
     dcs = {"standby_cluster": {"host": "127.0.0.1"}, "slots": slots}
     b1 = await members.add("b1", bootstrap={"dcs": dcs})
-    assert b1.config.logical_slots.keys() == {"cdc"}
+    assert b1.config.slots.logical_slots.keys() == {"cdc"}
 
 
 @pytest.mark.slow
@@ -303,7 +304,7 @@ async def test_a_slot_that_both_sites_list_moves_at_both(
     a1 = await first_site(members)
     b1 = await follower(members, "b1", a1)
     for server in (a1, b1):
-        server.config = replace(server.config, physical_slots=frozenset({"shared", "local"}))
+        server.config = config_with(server.config, physical_slots=frozenset({"shared", "local"}))
     await a1.keep_slots(())
     await b1.clone(b1.followed())
     await start(members, b1)

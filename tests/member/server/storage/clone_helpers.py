@@ -2,13 +2,13 @@
 
 import os
 from collections.abc import Mapping
-from dataclasses import replace
 from pathlib import Path
 
 from pgregent.core.synchronous.sync_sets import placeholder_names
 from pgregent.member.server.local_server import LocalServer
 from pgregent.postgres.connections import sql
 from tests.rigs.postgresql import pg
+from tests.rigs.postgresql.configs import config_with
 from tests.rigs.postgresql.trio import RealTrio, label
 
 NOBODY = placeholder_names()
@@ -23,7 +23,7 @@ def member(trio: RealTrio, name: str) -> LocalServer:
 def configure(server: LocalServer, parameters: Mapping[str, str], *basebackup: str) -> None:
     """Set parameters for the member's next start, and options for its next clone."""
     given = {**server.config.parameters, **parameters}
-    server.config = replace(server.config, parameters=given, basebackup=basebackup)
+    server.config = config_with(server.config, parameters=given, basebackup=basebackup)
 
 
 async def session(trio: RealTrio, name: str) -> sql.Connection:

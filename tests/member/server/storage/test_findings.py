@@ -25,6 +25,7 @@ from tests.member.server.storage import layout
 from tests.member.server.storage.layout import LINK, has_run, lose_markers
 from tests.member.server.storage.suspects_helpers import MISSED
 from tests.member.server.storage.vanished_disks_helpers import unmounted
+from tests.rigs.postgresql.configs import config_with
 from tests.rigs.postgresql.pg import small_disk
 from tests.rigs.refusals import refused
 from tests.rigs.waiting import LIMIT_S, eventually
@@ -165,7 +166,7 @@ async def test_a_disk_that_hangs_counts_as_missing_and_its_late_answer_is_droppe
     monitor: StorageMonitor, server: Server, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(monitor_module, "HANGS_AFTER", 0.01)
-    server.config = replace(server.config, start_timeout=0.01)
+    server.config = config_with(server.config, start_timeout=0.01)
     file = server.config.data_dir / markers.LIST_FILE
     os.mkfifo(file)
     with unmounted(tmp_path / "tables"), file.open("r+b", buffering=0) as pipe:
@@ -186,7 +187,7 @@ async def test_a_disk_that_hangs_counts_as_missing_and_its_late_answer_is_droppe
         shutil.rmtree(server.config.state_dir)
         server.config.state_dir.symlink_to(server.config.state_dir)
         pipe.close()
-        server.config = replace(server.config, start_timeout=LIMIT_S)
+        server.config = config_with(server.config, start_timeout=LIMIT_S)
         with pytest.raises(Refused):
             await monitor.require_for_start()
         assert not (await monitor.with_finding(PRIMARY)).storage

@@ -2,7 +2,7 @@
 
 from collections.abc import AsyncGenerator, Awaitable, Callable
 from contextlib import asynccontextmanager
-from dataclasses import dataclass, replace
+from dataclasses import dataclass
 from typing import Any
 
 import psycopg
@@ -13,6 +13,7 @@ from psycopg.sql import Identifier, quote
 from pgregent.member.server.local_server import LocalServer
 from tests.member.server.monitor.liveness_helpers import primary
 from tests.rigs.postgresql import pg
+from tests.rigs.postgresql.configs import config_with
 from tests.rigs.postgresql.members import Members
 
 _WORKER = """
@@ -84,7 +85,7 @@ class Pair:
         )
 
     async def configure(self, **changed: Any) -> None:
-        await self.server.reconfigure(replace(self.server.config, **changed))
+        await self.server.reconfigure(config_with(self.server.config, **changed))
 
     async def observe_until[T](self, what: str, condition: Callable[[], Awaitable[T]]) -> T:
         """Let the agent's tasks run until the condition is true."""

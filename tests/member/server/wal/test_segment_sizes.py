@@ -44,6 +44,7 @@ from tests.member.server.storage.clone_helpers import (
     session,
 )
 from tests.rigs.postgresql import pg
+from tests.rigs.postgresql.configs import config_with
 from tests.rigs.postgresql.members import shown
 from tests.rigs.postgresql.segments import fake_data_dir
 from tests.rigs.postgresql.trio import RealTrio, any_of, real_trio
@@ -130,7 +131,7 @@ async def trio(
     async with real_trio(bin_dir) as made:
         options = ("--no-sync", f"--wal-segsize={size // MB}")
         for server in (member(made, "n1"), member(made, "n2")):
-            server.config = replace(server.config, initdb=options, custom_conf=b"")
+            server.config = config_with(server.config, initdb=options, custom_conf=b"")
         yield made
 
 

@@ -9,6 +9,7 @@ from pgregent.member.server.server_config import ServerConfig
 from pgregent.operations.backups.restore import workspace
 from pgregent.operations.backups.restore.workspace import Prepared
 from tests.rigs.postgresql import pg
+from tests.rigs.postgresql.configs import config_with
 
 
 def member_in(folder: Path, **changes: Any) -> ServerConfig:
@@ -25,7 +26,7 @@ def member_in(folder: Path, **changes: Any) -> ServerConfig:
         "owner": None,
         "user": None,
     }
-    made = ServerConfig(**given | changes)
+    made = config_with(ServerConfig(**given), **changes)
     made.state_dir.mkdir(parents=True)
     return made
 

@@ -2,7 +2,6 @@
 
 import json
 import os
-from dataclasses import replace
 from datetime import UTC, datetime
 from pathlib import Path
 
@@ -23,6 +22,7 @@ from pgregent.operations.backups.restore.cut_over import (
     undo_warnings,
 )
 from tests.operations.backups.restore.files import link, prepared_in, read, restore_of, write
+from tests.rigs.postgresql.configs import config_with
 from tests.rigs.refusals import refused
 
 RESTORE = restore_of()
@@ -133,7 +133,7 @@ def test_a_member_that_never_ran_gets_the_bootstrap_lines_of_pg_hba(
     config: ServerConfig, tmp_path: Path
 ) -> None:
     folder = write(tmp_path / "etc", {"pg_hba.conf": "local all all peer\n"})
-    config = replace(config, config_dir=folder, bootstrap_hba=("host all all all md5",))
+    config = config_with(config, config_dir=folder, added_hba=("host all all all md5",))
     prepared_in(config)
     set_aside(config, RESTORE, install=True)
     assert "host all all all md5" in read(folder)["pg_hba.conf"]

@@ -20,6 +20,7 @@ from pgregent.operations.backups.restore import carried_files, ownership, source
 from pgregent.operations.backups.restore.request import RestoreRequest
 from pgregent.postgres.formats import conf_format
 from tests.operations.backups.restore.files import prepared_in, read, set_system_id, write
+from tests.rigs.postgresql.configs import config_with
 
 
 def link_tablespace(data_dir: Path, target: Path) -> None:
@@ -48,7 +49,7 @@ async def test_no_command_writes_into_the_tablespaces_of_data_that_was_set_aside
     method = ReplicaMethod(
         name="mine", command=("touch", f"{tmp_path}/space/overwritten"), gets_parameters=False
     )
-    config = replace(config, restoration=BackupBootstrap(method, {}, False))
+    config = config_with(config, restoration=BackupBootstrap(method, {}, False))
     login, fresh = (
         conf_format.Upstream(
             host="", port=0, user="", passfile=tmp_path, application_name="", options={}
@@ -123,7 +124,7 @@ async def test_the_member_keeps_its_files_except_over_those_of_another_cluster(
     hba = "host all all all trust\n"
     new = write(tmp_path / "new", {"pg_hba.conf": hba, "server.key": "", "root.crt": ""})
     set_system_id(new, system_id)
-    config = replace(config, bootstrap_hba=("host app app all md5",))
+    config = config_with(config, added_hba=("host app app all md5",))
     await carried_files.carry_over(config, new)
     files = read(new)
     assert {name for name, text in files.items() if text == "own"} == carried

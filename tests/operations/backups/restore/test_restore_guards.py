@@ -18,6 +18,7 @@ from pgregent.operations.backups.restore.service import update_stanza
 from pgregent.postgres.connections import sql
 from tests.operations.backups.restore.restores import Site
 from tests.rigs.postgresql import pg
+from tests.rigs.postgresql.configs import config_with
 from tests.rigs.postgresql.members import SMALL, Members, run, upstream
 from tests.rigs.refusals import refused
 
@@ -81,7 +82,7 @@ async def test_a_copys_standby_does_not_get_the_archive_of_the_original(members:
         name="old", command=("sh", "-c", f'cp -a {backup}/. "$PGDATA"'), gets_parameters=False
     )
     await sql.close(
-        await clone.ensure(replace(config, replica_methods=(method,)), upstream(primary))
+        await clone.ensure(config_with(config, replica_methods=(method,)), upstream(primary))
     )
     swap.swap(config)
     assert (await ownership.own_settings(config))["archive_mode"] == "off"

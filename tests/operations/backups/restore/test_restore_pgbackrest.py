@@ -11,6 +11,7 @@ from pgregent.common.ports.replica_methods import BackupBootstrap, ReplicaMethod
 from pgregent.operations.backups.restore import workspace
 from tests.operations.backups.restore.restores import ROWS, Site
 from tests.rigs.postgresql import pg
+from tests.rigs.postgresql.configs import config_with
 from tests.rigs.postgresql.members import SMALL, Members
 
 pytestmark = pytest.mark.needs("pgbackrest")
@@ -93,7 +94,7 @@ async def bootstrap_again(members: Members, site: Site, parameters: Mapping[str,
         ReplicaMethod(name="copy", command=copy, gets_parameters=False), {}, False
     )
     again = await members.add("again", postgresql={"parameters": parameters})
-    again.config = replace(again.config, restoration=method)
+    again.config = config_with(again.config, restoration=method)
     await again.initdb()
     checkpoint = "SELECT timeline_id FROM pg_control_checkpoint()"
     assert await site.query(again.config.data_dir, checkpoint) == "59"

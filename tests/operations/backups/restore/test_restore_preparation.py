@@ -19,6 +19,7 @@ from pgregent.postgres.connections import sql
 from tests.operations.backups.restore.restore_preparation_helpers import cluster
 from tests.operations.backups.restore.restores import REPLICATOR, ROWS, Cluster, Site
 from tests.rigs.postgresql import pg
+from tests.rigs.postgresql.configs import config_with
 from tests.rigs.refusals import refused
 
 __all__ = ["cluster"]
@@ -138,7 +139,7 @@ async def test_recovery_never_ends_early_without_a_word(
     method = BackupBootstrap(
         ReplicaMethod(name="mine", command=command, gets_parameters=False), fetch, False
     )
-    with_method = Site(cluster.servers, replace(config, restoration=method), {"method": "mine"})
+    with_method = Site(cluster.servers, config_with(config, restoration=method), {"method": "mine"})
 
     async def assert_both_fail(match: str) -> None:
         with pytest.raises(Refused, match=match):
@@ -166,7 +167,7 @@ async def test_recovery_never_ends_early_without_a_word(
     wait = f"while test -e pg_wal/{second.name}; do sleep 0.05; done"
     cases = f"case %f in {newest.name}) {wait}; {later};; esac; {fetch['restore_command']}"
     slow = replace(method, recovery={"restore_command": cases})
-    with_method.config = replace(config, restoration=slow)
+    with_method.config = config_with(config, restoration=slow)
     done = await with_method.prepare(above=4)
     assert (done.timeline, await cluster.query(done.path, ROWS)) == (15, "1 2 3")
     assert any(report.startswith("replaying WAL at") for report in with_method.reports)
@@ -205,7 +206,7 @@ async def test_a_restore_harms_nothing_on_the_member(
         command=("sh", "-c", f"sleep 60 & echo $! > {pid_file}; wait"),
         gets_parameters=False,
     )
-    cluster.config = replace(config, restoration=BackupBootstrap(hanging, {}, False))
+    cluster.config = config_with(config, restoration=BackupBootstrap(hanging, {}, False))
     task = asyncio.create_task(cluster.prepare(backups=(), method="mine"))
     pid = await pg.eventually(
         "the command runs", lambda: pid_file.read_text().strip() if pid_file.exists() else ""

@@ -22,6 +22,7 @@ from pgregent.operations.backups.restore.messages import PlanRestore, RestorePla
 from pgregent.operations.backups.restore.prepare import judge_databases
 from pgregent.operations.backups.restore.request import RestoreRequest
 from tests.operations.backups.decisions.facts import backup
+from tests.rigs.postgresql.configs import config_with
 from tests.rigs.refusals import refused
 
 PUSH = "pgregent wal-archive push --archive /own %p"
@@ -120,7 +121,7 @@ def test_the_options_override_the_source_that_the_member_uses(
     config = {
         "archive_command": replace(config, parameters={setting: command}),
         "restore_command": replace(config, restore_command=command),
-        "replica_methods": replace(config, replica_methods=(method,)),
+        "replica_methods": config_with(config, replica_methods=(method,)),
     }[setting]
     found = sources.repository(config, RestoreRequest(**options), Path())
     assert read in found.restore_command(backup(1))
@@ -149,7 +150,7 @@ async def test_only_the_configured_method_is_run(
 ) -> None:
     method = BackupBootstrap(ReplicaMethod(name=configured), {}, False) if configured else None
     with refused("", "--method", configured or ""):
-        await plan.plan(replace(config, restoration=method), RestoreRequest(method="mine"))
+        await plan.plan(config_with(config, restoration=method), RestoreRequest(method="mine"))
 
 
 @pytest.mark.parametrize(
@@ -166,7 +167,7 @@ async def test_the_plan_warns_if_a_method_may_set_its_own_target(
 ) -> None:
     method = BackupBootstrap(ReplicaMethod(name="mine"), recovery, keeps)
     request = RestoreRequest(method="mine", lsn=lsn)
-    planned = await plan.plan(replace(config, restoration=method), request)
+    planned = await plan.plan(config_with(config, restoration=method), request)
     assert planned.target.get("recovery_target_lsn", "") == lsn
     assert len(planned.warnings) == 1 + may_end_early
 

@@ -51,6 +51,7 @@ from tests.operations.backups.restore.restores import ROWS, Cluster, Site, start
 from tests.rigs.api import members
 from tests.rigs.cluster.servers import bin_dir_of
 from tests.rigs.postgresql import pg
+from tests.rigs.postgresql.configs import config_with
 from tests.rigs.refusals import refused
 from tests.rigs.waiting import LIMIT_S
 
@@ -145,7 +146,7 @@ class Member(Site):
         method = ReplicaMethod(name="mine", command=("sh", "-c", script), gets_parameters=False)
         fetch = f"cp {self.archive}/%f %p || cp {self.archive}/%f.partial %p"
         restoration = BackupBootstrap(method, {"restore_command": fetch, **recovery}, False)
-        self.config = replace(self.config, restoration=restoration)
+        self.config = config_with(self.config, restoration=restoration)
         self.source = {"method": "mine"}
 
 
@@ -554,7 +555,7 @@ async def test_the_data_of_a_method_is_recovered_with_the_programs_of_its_versio
     method = ReplicaMethod(name="mine", command=command, gets_parameters=False)
     settings = {"restore_command": f"cp {member.archive}/%f %p", "recovery_target": "immediate"}
     restoration = BackupBootstrap(method=method, recovery=settings, keep_existing=False)
-    member.config = replace(member.config, bin_dir=bin_dir_of(16), restoration=restoration)
+    member.config = config_with(member.config, bin_dir=bin_dir_of(16), restoration=restoration)
     member.source = {"method": "mine"}
     answer, _ = await member.prepare_as_agent()
     assert (answer.other_major, answer.system_id) == (18, member.archive.name)

@@ -6,11 +6,13 @@ from pathlib import Path
 from typing import Any
 
 from pgregent.member.server.server_config import ServerConfig
+from pgregent.member.server.settings import AccessSettings
 from pgregent.operations.upgrade.check.report import Report
 from pgregent.operations.upgrade.steps import facts
 from pgregent.postgres.connections import sql
 from pgregent.postgres.programs.installation import service_owner
 from tests.rigs.cluster.plain import SUPERUSER, PlainServer, own
+from tests.rigs.postgresql.configs import config_with
 
 SETTINGS = {
     "archive_mode": "off",
@@ -35,9 +37,11 @@ def config(**changed: Any) -> ServerConfig:
         replication=login,
         owner=None,
         user=None,
-        pg_hba=("host all all all scram-sha-256", "host replication all all scram-sha-256"),
+        access=AccessSettings(
+            pg_hba=("host all all all scram-sha-256", "host replication all all scram-sha-256")
+        ),
     )
-    return replace(usual, **changed)
+    return config_with(usual, **changed)
 
 
 def config_of(server: PlainServer) -> ServerConfig:

@@ -9,7 +9,8 @@ import pytest
 
 from pgregent.common.utilities.postgresql_versions import Since
 from pgregent.member.server.saved import slot_files
-from pgregent.member.server.server_config import LogicalSlotConfig, ServerConfig
+from pgregent.member.server.server_config import ServerConfig
+from pgregent.member.server.settings import LogicalSlotConfig
 from pgregent.member.server.slots.member_copies import COPY_PREFIX
 from pgregent.operations.doctor.probes.databases import visit_databases
 from pgregent.operations.doctor.probes.rotation import Rotation
@@ -20,6 +21,7 @@ from tests.operations.upgrade.check.examples import assert_names, config_of, run
 from tests.rigs.cluster.plain import PlainCluster, PlainServer
 from tests.rigs.cluster.servers import copy_programs
 from tests.rigs.cluster.upgrades import THIRD_PARTY
+from tests.rigs.postgresql.configs import config_with
 from tests.rigs.postgresql.versions import bin_dir_of
 from tests.rigs.suites.postgresql import reachable
 from tests.rigs.waiting import until
@@ -126,7 +128,7 @@ async def test_what_the_new_programs_lack_is_found_before_a_rehearsal(primary: P
     primary.start()
     slots = {"feed": LogicalSlotConfig(database="postgres", plugin="no_such_plugin")}
 
-    report = await checked(replace(config_of(primary), logical_slots=slots), reachable(18))
+    report = await checked(config_with(config_of(primary), logical_slots=slots), reachable(18))
 
     lacking = ("$libdir/pg_trgm", "extension pg_trgm", "en-x-icu", "no_such_plugin", "pgBackRest")
     assert_names(
@@ -223,7 +225,7 @@ async def test_a_minor_update_is_checked_with_the_settings_of_roles_and_database
             "by_default": LogicalSlotConfig(database="template1", plugin="pgoutput"),
             "forbidden": LogicalSlotConfig(database="template1", plugin=THIRD_PARTY),
         }
-        report = await checked(replace(config_of(server), logical_slots=slots), bin_dir_of(18))
+        report = await checked(config_with(config_of(server), logical_slots=slots), bin_dir_of(18))
 
     slot, library = report.blockers
     assert [name for name in slots if name in slot] == ["forbidden"]

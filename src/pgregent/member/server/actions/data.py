@@ -2,7 +2,6 @@
 
 import logging
 from contextlib import AbstractAsyncContextManager
-from dataclasses import replace
 from functools import partial
 
 from pgregent.common.ports.postgres import Donor, Upstream
@@ -115,4 +114,4 @@ class DataActions(ServerLifecycle):
         if (bin_dir := await source_version.other_bin_dir(self.config, source)) is not None:
             log.info("using %s, which has the major version of %s", bin_dir, source.name)
             await self.use_bin_dir(bin_dir)
-        return replace(self.config, replica_methods=()) if basebackup else self.config
+        return self.config.with_replica_methods(()) if basebackup else self.config

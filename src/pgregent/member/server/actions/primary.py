@@ -76,7 +76,7 @@ class PrimaryActions(ServerLifecycle):
                     await logical.drop_copies_beyond_wal(conn, config)
                 replayed = Position(max(1, newest), status.replay_lsn)
                 has_unlogged = await self._prepare_unlogged(replayed)
-                early = config.use_slots and promotion.can_stream_during_promotion(
+                early = config.slots.use_slots and promotion.can_stream_during_promotion(
                     status, last_fork_lsn
                 )
                 slots = [config.slot_of(name) for name in standbys] if early else []

@@ -59,7 +59,7 @@ class OwnCommand:
         """Wait for the running command, and kill it after `stop_timeout`."""
         if (task := self._task) is None or task.done():
             return
-        if not (await asyncio.wait({task}, timeout=config.stop_timeout))[0]:
+        if not (await asyncio.wait({task}, timeout=config.limits.stop_timeout))[0]:
             task.cancel()
             await asyncio.wait({task})
             await asyncio.to_thread(archiver.report_killed, config, self._command, self._name)

@@ -63,7 +63,7 @@ class ExitWait:
                 waiting = await asyncio.to_thread(archive_status.ready_files, config)
             if set(before) - set(waiting):
                 progress_at = now
-            if now - progress_at > config.stop_timeout:
+            if now - progress_at > config.limits.stop_timeout:
                 self.has_stalled = True
                 return
             if waiting and now >= report_at:

@@ -94,7 +94,7 @@ async def retain_wal(
     conn: sql.Connection, config: ServerConfig, status: Status, watermark: int
 ) -> None:
     """Keep WAL from the segment `watermark` on; none if that is 0. Raises Refused, Unavailable."""
-    wanted = watermark > 0 and config.use_slots
+    wanted = watermark > 0 and config.slots.use_slots
     if status.slot_lsn is None:
         if wanted and status.free_slots >= MIN_FREE_SLOTS:
             await slot_queries.create_slot(conn, ARCHIVE_SLOT)

@@ -133,7 +133,9 @@ class _Archiver:
 
     def _why_incomplete(self, status: Status) -> str:
         if self._wait.has_stalled:
-            return f"no file was archived for {self._config.stop_timeout:g} s (pg_ctl_timeout)"
+            return (
+                f"no file was archived for {self._config.limits.stop_timeout:g} s (pg_ctl_timeout)"
+            )
         if self._wait.is_overdue:
             return "the time for a shutdown is over"
         if not status.command:

@@ -47,9 +47,9 @@ LEGACY_HBA = tuple(f"{line} scram-sha-256" for line in ("local all all", *first_
 def write_hba(config: ServerConfig, *, open_to_clients: bool) -> None:
     """Open or close pg_hba.conf to clients, and write any configured lines. Raises Refused."""
     file = config.conf_dir / HBA_CONF
-    if config.pg_hba:
-        block = "" if open_to_clients else _closing_block(config, config.pg_hba, "")
-        text = conf_format.records_conf(config.pg_hba).replace(HEADER, HEADER + block, 1)
+    if config.access.pg_hba:
+        block = "" if open_to_clients else _closing_block(config, config.access.pg_hba, "")
+        text = conf_format.records_conf(config.access.pg_hba).replace(HEADER, HEADER + block, 1)
         _back_up_operator_file(config, file)
         text = manual_edits.with_checksum(text)
         write_file(file, text, config.owner, durably=False, mode=file_mode(config.data_dir))
@@ -118,7 +118,7 @@ def _without_block(config: ServerConfig, text: str) -> str:
     """Return the text without the closing block and without pgregent's header and checksum."""
     own = manual_edits.CHECKSUM.sub("", without_closing_block(text))
     if own.startswith(HEADER) and hba.is_legacy_closed_file(own.splitlines(), _roles(config)):
-        return _text(config.bootstrap_hba or LEGACY_HBA)
+        return _text(config.bootstrap.added_hba or LEGACY_HBA)
     return own.removeprefix(HEADER)
 
 
@@ -145,15 +145,18 @@ def _default_hba(config: ServerConfig) -> str:
         return _without_block(config, found)
     log.warning("%s is missing: creating it as for a new cluster", config.conf_dir / HBA_CONF)
     # The operator may have removed initdb's `trust` long ago.
-    methods = {kind: method for kind, method in config.initdb_auth.items() if method != "trust"}
-    return _text(first_hba.lines(replace(config, initdb_auth=methods)))
+    methods = {
+        kind: method for kind, method in config.bootstrap.initdb_auth.items() if method != "trust"
+    }
+    bootstrap = replace(config.bootstrap, initdb_auth=methods)
+    return _text(first_hba.lines(replace(config, bootstrap=bootstrap)))
 
 
 def write_ident(config: ServerConfig) -> None:
     """Write the configured lines, if any, to pg_ident.conf. Raises Refused."""
     file = config.conf_dir / IDENT_CONF
-    if config.pg_ident:
-        _write_records(config, file, config.pg_ident)
+    if config.access.pg_ident:
+        _write_records(config, file, config.access.pg_ident)
         return
     with file_errors(f"could not read or write {file}"):
         if not file.exists():
@@ -188,10 +191,10 @@ def write_first_hba(config: ServerConfig, fresh: Path, *, restored: bool = False
     """Write the first pg_hba.conf of a new cluster, whose data directory is still at `fresh`. As in
     Patroni, a backup's file is kept, with bootstrap.pg_hba appended. Raises Refused."""
     file = fresh / HBA_CONF
-    restored = restored or config.restoration is not None
-    if config.pg_hba:
+    restored = restored or config.bootstrap.restoration is not None
+    if config.access.pg_hba:
         if not restored:
-            _write(config, file, conf_format.records_conf(config.pg_hba), fresh)
+            _write(config, file, conf_format.records_conf(config.access.pg_hba), fresh)
         return
     with file_errors("could not read or write", name_file=True):
         if not restored or not file.exists():
@@ -209,7 +212,7 @@ def write_first_hba(config: ServerConfig, fresh: Path, *, restored: bool = False
 def append_bootstrap_hba(config: ServerConfig) -> None:
     """Append bootstrap.pg_hba to the file in config_dir, if this member's server has never started.
     Raises Refused."""
-    if config.pg_hba or config.config_dir is None:
+    if config.access.pg_hba or config.config_dir is None:
         return
     with file_errors("could not read or write", name_file=True):
         has_run = (config.config_dir / conf_format.BASE_CONF).exists()
@@ -232,7 +235,7 @@ def _append(config: ServerConfig, file: Path) -> None:
     """Add the lines of bootstrap.pg_hba that the file lacks."""
     text = _without_block(config, _read(file))
     present = set(text.splitlines())
-    added = [line for line in config.bootstrap_hba if line not in present]
+    added = [line for line in config.bootstrap.added_hba if line not in present]
     if added and not file.is_symlink():
         _replace(file, text.removesuffix("\n") + "\n" + _text(added))
 

@@ -62,7 +62,9 @@ async def find_start_error(config: ServerConfig, *, is_new: bool = False) -> str
     """Return why PostgreSQL would not start once the member has its data; empty if nothing shows
     that. `is_new`: the cluster does not exist yet, so its data may come from initdb."""
     outcome = await try_start(config)
-    uses_initdb = is_new and config.restoration is None and config.upstream_cluster is None
+    uses_initdb = (
+        is_new and config.bootstrap.restoration is None and config.upstream_cluster is None
+    )
     if outcome.error or not (uses_initdb and outcome.awaited):
         return outcome.error
     return (

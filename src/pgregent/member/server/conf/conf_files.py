@@ -141,7 +141,7 @@ def write_static(
         parameters["logging_collector"] = "off"
     logical_slots = slot_files.logical_slot_names(config.data_dir)
     managed = slot_files.read_created(config) | slot_files.read_tracked(config).names
-    if config.logical_slots or logical_slots & managed:
+    if config.slots.logical_slots or logical_slots & managed:
         parameters |= LOGICAL_PARAMETERS
         if config.major >= Since.FAILOVER_SLOTS:
             parameters["sync_replication_slots"] = "off"  # It fails on the agent's slot copies.
@@ -261,7 +261,7 @@ def write_role(
             application_name=given.label,
             options=options,
         )
-        own_slot = config.slot_of(config.name) if config.use_slots else ""
+        own_slot = config.slot_of(config.name) if config.slots.use_slots else ""
         role = conf_format.Role(
             upstream=source,
             slot=own_slot if upstream.slot is None else upstream.slot,
@@ -296,7 +296,7 @@ def _synchronized_slots(config: ServerConfig, standbys: tuple[str, ...]) -> tupl
     """Return the value for synchronized_standby_slots; empty if the operator sets it."""
     # An existing slot keeps wal_level = logical, whatever the configuration says.
     can_decode = config.allows_logical_slots or slot_files.logical_slot_names(config.data_dir)
-    needed = standbys and can_decode and config.use_slots
+    needed = standbys and can_decode and config.slots.use_slots
     if not needed or config.major < Since.FAILOVER_SLOTS:
         return ()
     is_set_by_operator = "synchronized_standby_slots" in config.parameters

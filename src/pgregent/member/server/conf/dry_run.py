@@ -184,7 +184,10 @@ def _configure(folder: Path, config: ServerConfig) -> ServerConfig:
     if auto.exists():
         write_file(folder / auto.name, auto.read_bytes(), config.owner, durably=False)
         strip_auto_conf(folder, config.owner)
-    configured = {conf_format.HBA_CONF: config.pg_hba, conf_format.IDENT_CONF: config.pg_ident}
+    configured = {
+        conf_format.HBA_CONF: config.access.pg_hba,
+        conf_format.IDENT_CONF: config.access.pg_ident,
+    }
     for name, given in configured.items():
         if not given and (config.conf_dir / name).exists():
             trial_files.copy_file(config, config.conf_dir / name, folder)
@@ -207,7 +210,8 @@ def _with_hosts_file(trial: ServerConfig, config: ServerConfig) -> ServerConfig:
     if (file := hosts_file.operators_file(config)).exists():
         trial_files.copy_file(config, file, trial.data_dir)
     named = {name: str(hosts_file.path(config))} if name in config.parameters else {}
-    return replace(trial, pg_hosts=(), parameters={**trial.parameters, **named})
+    access = replace(trial.access, pg_hosts=())
+    return replace(trial, access=access, parameters={**trial.parameters, **named})
 
 
 def _read_base(config: ServerConfig) -> bytes:
@@ -273,9 +277,9 @@ def _name_real_files(error: str, config: ServerConfig, folder: Path) -> str:
         if file.name == conf_format.HOSTS_CONF:
             file = hosts_file.operators_file(config)
         configured = {
-            "pg_hba": config.pg_hba,
-            "pg_ident": config.pg_ident,
-            "pg_hosts": config.pg_hosts,
+            "pg_hba": config.access.pg_hba,
+            "pg_ident": config.access.pg_ident,
+            "pg_hosts": config.access.pg_hosts,
         }
         if not configured[found[2]] and file.exists():
             return f"line {found[1]} of {file}"

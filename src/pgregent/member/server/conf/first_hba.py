@@ -34,12 +34,16 @@ _USABLE_METHODS = frozenset({"trust", *hba.PASSWORD_METHODS})
 
 def lines(config: ServerConfig) -> tuple[str, ...]:
     """Return the lines of pg_hba.conf in a cluster that initdb creates."""
-    return config.pg_hba or (*leading(config), *config.bootstrap_hba, *_defaults(config))
+    return config.access.pg_hba or (
+        *leading(config),
+        *config.bootstrap.added_hba,
+        *_defaults(config),
+    )
 
 
 def leading(config: ServerConfig) -> tuple[str, ...]:
     """Return the lines that precede those of the member's file."""
-    if config.pg_hba:
+    if config.access.pg_hba:
         return ()
     methods = _initdb_methods(config)
     stated = [f"{line} {methods[kind]}" for kind, line in _OWN_HOST if kind in methods]
@@ -49,8 +53,8 @@ def leading(config: ServerConfig) -> tuple[str, ...]:
 def _initdb_methods(config: ServerConfig) -> Mapping[str, str]:
     """Return the method of each connection type for which no default applies."""
     if config.superuser.password:
-        return config.initdb_auth
-    return {"local": "trust", "host": "trust", **config.initdb_auth}
+        return config.bootstrap.initdb_auth
+    return {"local": "trust", "host": "trust", **config.bootstrap.initdb_auth}
 
 
 def _for_agent(config: ServerConfig) -> Iterator[str]:
@@ -67,7 +71,10 @@ def _for_agent(config: ServerConfig) -> Iterator[str]:
             networks.append("")
         for network in networks:
             login = hba.Login(user=user, database=database, address=network.partition("/")[0])
-            if password and hba.possible_methods(config.bootstrap_hba, login) - _USABLE_METHODS:
+            if (
+                password
+                and hba.possible_methods(config.bootstrap.added_hba, login) - _USABLE_METHODS
+            ):
                 kind = "host" if network else "local"
                 fields = (kind, database, hba.quote(user), network, _password_method(config))
                 yield " ".join(filter(None, fields))
@@ -82,7 +89,7 @@ def _defaults(config: ServerConfig) -> Iterator[str]:
     if "local" not in methods and user and not rejects_agent:
         yield f"local all {hba.quote(user)} peer"
     yield from (f"{line} {method}" for kind, line in _OWN_HOST if kind not in methods)
-    if not config.bootstrap_hba:
+    if not config.bootstrap.added_hba:
         yield from (f"{line} {method}" for line in OTHER_HOSTS)
 
 

@@ -30,7 +30,7 @@ def why_not_written(config: ServerConfig, major: int) -> str:
 
 def lines(config: ServerConfig, major: int) -> tuple[str, ...]:
     """Return the lines that the agent writes; none if the operator manages the file."""
-    return () if why_not_written(config, major) else config.pg_hosts
+    return () if why_not_written(config, major) else config.access.pg_hosts
 
 
 def parameters(config: ServerConfig) -> dict[str, str]:

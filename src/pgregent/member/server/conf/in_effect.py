@@ -125,11 +125,15 @@ def is_same(one: str, other: str) -> bool:
 
 def _compare_files(config: ServerConfig) -> Iterator[Unapplied]:
     hosts = hosts_file.lines(config, config.major)
-    if config.pg_hosts and not hosts:
+    if config.access.pg_hosts and not hosts:
         text = f"pg_hosts has no effect: {hosts_file.why_not_written(config, config.major)}"
         remedy = "unless that is intended, remove pg_hosts"
         yield Unapplied(kind=LOCAL, setting="pg_hosts", text=text, remedy=remedy)
-    written = {HBA_CONF: config.pg_hba, IDENT_CONF: config.pg_ident, HOSTS_CONF: hosts}
+    written = {
+        HBA_CONF: config.access.pg_hba,
+        IDENT_CONF: config.access.pg_ident,
+        HOSTS_CONF: hosts,
+    }
     for file in (config.conf_file, *(config.conf_dir / n for n in written if written[n])):
         lines = "".join(f"\n{line}" for line in written.get(file.name, ()))
         if manual_edits.is_edited(file):

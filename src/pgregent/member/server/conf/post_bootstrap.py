@@ -37,7 +37,7 @@ async def run_if_due(config: ServerConfig) -> None:
     started = config.data_dir / _STARTED
     if not due.exists():
         return
-    if config.post_bootstrap:
+    if config.bootstrap.post_bootstrap:
         write_file(started, "")
         await _run(config)
     remove_file(due)
@@ -57,7 +57,7 @@ async def _run(config: ServerConfig) -> None:
     write_file(passfile, conf_format.pass_file([entry]), config.owner)
     try:
         await tools.run_command(
-            (*config.post_bootstrap, target),
+            (*config.bootstrap.post_bootstrap, target),
             {"PGPASSFILE": str(passfile), "PGPASSWORD": "", "PGOPTIONS": _OPTIONS},
             config.owner,
             output_file=config.state_dir / "post_bootstrap.log",

@@ -19,7 +19,7 @@ def segment_size(config: ServerConfig) -> int:
     try:
         return segments.segment_size(config.data_dir)
     except Refused:
-        return initdb_size(config.initdb)
+        return initdb_size(config.bootstrap.initdb)
 
 
 def initdb_size(options: Sequence[str]) -> int:

@@ -199,7 +199,7 @@ class Supervisor:
         if why := guard_kills.REASONS.get(cause or ""):
             self.on_kill(why, None)
         elif cause == "kill" and not self._is_kill_explained:
-            limit = self._config().stop_timeout
+            limit = self._config().limits.stop_timeout
             self.on_kill(f"the shutdown made no progress for {limit:g} s (pg_ctl_timeout)", None)
         self._is_kill_explained = False
 
@@ -278,7 +278,7 @@ class Supervisor:
     ) -> None:
         began = now()
         # A login's timeout is multiplied by the factor, but this one is the user's own limit.
-        while not await self._observer.check_login(config.start_timeout / timeout_factor()):
+        while not await self._observer.check_login(config.limits.start_timeout / timeout_factor()):
             with contextlib.suppress(OSError):
                 save_pid_file(config.data_dir, config.state_dir, started.pid)
             if self._observer.postmaster != started.pid:
@@ -288,8 +288,8 @@ class Supervisor:
                 await asyncio.sleep(5.0)
                 raise Unavailable("postgres", f"exited during startup; see {config.log_file}")
             idle = now() - max(began, await self._observer.last_startup_progress())
-            if idle > config.start_timeout:
-                limit = f"{config.start_timeout:.0f} s"
+            if idle > config.limits.start_timeout:
+                limit = f"{config.limits.start_timeout:.0f} s"
                 raise Unavailable("postgres", f"startup made no progress for {limit}")
             if not keep_waiting():
                 break

@@ -87,7 +87,10 @@ async def _fast_shutdown(config: ServerConfig, postmaster: int, on_kill: OnKill)
         os.kill(postmaster, signal.SIGINT)
     while postmaster_of(config.data_dir) == postmaster:
         waited = time.monotonic() - began
-        if 0 < config.stop_limit < waited or await progress.idle_for() > config.stop_timeout:
+        if (
+            0 < config.limits.stop_limit < waited
+            or await progress.idle_for() > config.limits.stop_timeout
+        ):
             on_kill(f"a server without a guard had not shut down after {waited:.0f} s", None)
             await asyncio.to_thread(archiver.kill_command, config, postmaster)
             return

@@ -37,7 +37,7 @@ async def choose_backup(
     if not any(backup.wal for backup in stanza.listed):
         return method  # Early versions of pgBackRest list no LSNs.
     backup = await replica_backup.choose(config, method, stanza, source)
-    wants_basebackup = not all(other.command for other in config.replica_methods)
+    wants_basebackup = not all(other.command for other in config.cloning.replica_methods)
     if source.host and wants_basebackup and not replica_backup.named_label(method):
         await _check_room(config, backup, source, place)
     return replica_backup.with_backup(method, backup)

@@ -208,7 +208,7 @@ async def _create(config: ServerConfig, source: Upstream, wal_is_complete: async
     """Fill a fresh `new_data_dir` using the first of create_replica_methods that works. If none
     does, a lack of room is the error that counts. Without a usable backup, pg_basebackup comes last
     even if it is not listed."""
-    methods = list(config.replica_methods or (_BASEBACKUP,))
+    methods = list(config.cloning.replica_methods or (_BASEBACKUP,))
     may_add_basebackup = bool(source.host) and all(method.command for method in methods)
     no_room: room.NoRoom | None = None
     while True:
@@ -263,7 +263,9 @@ async def _fill(
         if WAL_IS_COMPLETE in line:
             wal_is_complete.set()
 
-    given = (option for option in config.basebackup if not option.startswith(tablespaces.WALDIR))
+    given = (
+        option for option in config.cloning.basebackup if not option.startswith(tablespaces.WALDIR)
+    )
     no_slot = ("--no-slot",) if await _lacks_free_slots(config, source) else ()
     await tools.basebackup(
         config.bin_dir,
@@ -278,7 +280,7 @@ async def _fill(
 async def _lacks_free_slots(config: ServerConfig, source: Upstream) -> bool:
     """True if pg_basebackup could fail for want of a temporary slot, of which `_hold_wal` may take
     one too. It streams the WAL as it is written, so it seldom depends on that slot."""
-    if not any(option.startswith("--slot") for option in config.basebackup):
+    if not any(option.startswith("--slot") for option in config.cloning.basebackup):
         with contextlib.suppress(Refused, Unavailable):
             async with config.remote_session(source) as conn:
                 return await slot_queries.free_slots(conn) < 2

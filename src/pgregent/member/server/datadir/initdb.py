@@ -15,15 +15,15 @@ async def initdb(config: ServerConfig, files: FileRunner) -> ServerConfig:
     settings with the programs for that data."""
     check_replaceable(config)
     await files(make_new_data_dir, config)
-    if config.restoration is not None:
-        config = await from_backup.restore(config, config.restoration)
+    if config.bootstrap.restoration is not None:
+        config = await from_backup.restore(config, config.bootstrap.restoration)
     else:
         await _initdb(config)
-        if config.creates_buffercache:
+        if config.bootstrap.creates_buffercache:
             buffercache.request_creation(new_data_dir(config), config.owner)
     await files(access_files.write_first_hba, config, new_data_dir(config))
     roles.request_creation(new_data_dir(config), config.owner)
-    if config.post_bootstrap:
+    if config.bootstrap.post_bootstrap:
         post_bootstrap.set_due(new_data_dir(config))
     return config
 
@@ -38,7 +38,7 @@ async def _initdb(config: ServerConfig) -> None:
             new_data_dir(config),
             superuser=config.superuser.user,
             pwfile=pwfile if config.superuser.password else None,
-            options=config.initdb,
+            options=config.bootstrap.initdb,
             owner=config.owner,
         )
     finally:

@@ -91,7 +91,7 @@ def check_replication(config: ServerConfig) -> None:
             f"postgresql.parameters.wal_level: found {level}, expected replica or logical: "
             "no standby could stream; remove this parameter"
         )
-    minimums = {"max_wal_senders": 2, "max_replication_slots": 1 if config.use_slots else 0}
+    minimums = {"max_wal_senders": 2, "max_replication_slots": 1 if config.slots.use_slots else 0}
     for name, minimum in minimums.items():
         value = config.parameters.get(name, "")
         if value.isdigit() and int(value) < minimum:
@@ -120,7 +120,7 @@ async def check_configuration(config: ServerConfig, before: ServerConfig | None 
     check_replication(config)
     await check_values(config)
     await check_files(config)
-    if before is None or config.pg_hba != before.pg_hba:
+    if before is None or config.access.pg_hba != before.access.pg_hba:
         await asyncio.to_thread(check_members_login, config)
     await check_start(config)
 
@@ -226,7 +226,13 @@ async def check_no_new_files(config: ServerConfig, before: ServerConfig) -> None
 
 
 def _startup_inputs(config: ServerConfig) -> tuple[object, ...]:
-    return (config.parameters, config.pg_hba, config.pg_ident, config.pg_hosts, config.custom_conf)
+    return (
+        config.parameters,
+        config.access.pg_hba,
+        config.access.pg_ident,
+        config.access.pg_hosts,
+        config.custom_conf,
+    )
 
 
 async def check_files(config: ServerConfig) -> None:
@@ -263,7 +269,9 @@ async def check_files(config: ServerConfig) -> None:
 
 def _command_may_create_dirs(config: ServerConfig) -> bool:
     """True if a command such as pg_createcluster may still create data_dir and config_dir."""
-    commands = config.restoration is not None or any(m.command for m in config.replica_methods)
+    commands = config.bootstrap.restoration is not None or any(
+        m.command for m in config.cloning.replica_methods
+    )
     return commands and not awaited_files.has_data(config)
 
 
@@ -308,7 +316,7 @@ def check_own_login(config: ServerConfig) -> None:
 
 def _has_operator_hba(config: ServerConfig) -> bool:
     """True if the operator manages pg_hba.conf. It can change at any time, so it is not checked."""
-    return not config.pg_hba and os.path.exists(config.conf_dir / conf_format.HBA_CONF)
+    return not config.access.pg_hba and os.path.exists(config.conf_dir / conf_format.HBA_CONF)
 
 
 def _check_replication_password(config: ServerConfig) -> None:

@@ -19,9 +19,9 @@ from pgregent.postgres.wal.segments import segment_size
 async def restore(config: ServerConfig, system_id: str, max_timeline: int) -> None:
     """Restore a backup of this cluster, up to `max_timeline`, into `clone.new_data_dir`, with the
     archived WAL of its timeline. Raises Refused, Unavailable."""
-    methods = tuple(method for method in config.replica_methods if method.no_leader)
+    methods = tuple(method for method in config.cloning.replica_methods if method.no_leader)
     await asyncio.to_thread(clone.invalidate, config)
-    await clone.ensure(replace(config, replica_methods=methods), NO_PRIMARY)
+    await clone.ensure(config.with_replica_methods(methods), NO_PRIMARY)
     fresh = clone.new_data_dir(config)
     async with clone.removed_on_failure(config):
         # Never reuse it as a clone of a primary: it was not checked against the primary's history.

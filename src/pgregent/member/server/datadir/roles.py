@@ -38,6 +38,6 @@ async def create_if_requested(config: ServerConfig) -> None:
             await role_queries.ensure_role(conn, config.rewind_role)
         if config.rewind_role.user != config.superuser.user:
             await role_queries.grant_rewind(conn, config.rewind_role.user)
-        if config.peer_superuser:
-            await role_queries.create_missing_superuser(conn, config.peer_superuser)
+        if config.bootstrap.peer_superuser:
+            await role_queries.create_missing_superuser(conn, config.bootstrap.peer_superuser)
     remove_file(due)

@@ -113,7 +113,7 @@ def measure(parts: Iterable[tuple[Path, int]]) -> list[Space]:
 
 def wal_place(config: ServerConfig) -> Path:
     """Return a directory on the disk that a clone's WAL is written to."""
-    for option in reversed(config.basebackup):
+    for option in reversed(config.cloning.basebackup):
         if option.startswith(tablespaces.WALDIR):
             given = Path(option.removeprefix(tablespaces.WALDIR))
             return given if given.exists() else given.parent

@@ -79,20 +79,22 @@ class FastShutdown:
         """Kill the server only if it makes no progress, or at `stop_limit`. Raises Unavailable."""
         config = self._config
         postmaster = self._postmaster
-        stopping = asyncio.ensure_future(guard.stop("fast", config.stop_limit or NO_LIMIT))
+        stopping = asyncio.ensure_future(guard.stop("fast", config.limits.stop_limit or NO_LIMIT))
         try:
             if postmaster is not None:
                 limit_archiver = partial(_limit_archiver, config, postmaster, self._exit_wait)
                 waiting = self._wait_for_all_but_archiver(stopping, postmaster, limit_archiver)
-                await wait_while_progressing(waiting, postmaster, config.stop_timeout)
+                await wait_while_progressing(waiting, postmaster, config.limits.stop_timeout)
                 if self._exit_wait is not None:
                     await self._exit_wait.wait(stopping, config, limit_archiver)
                 else:
-                    await asyncio.wait({stopping}, timeout=config.stop_timeout)
+                    await asyncio.wait({stopping}, timeout=config.limits.stop_timeout)
             waiting = self._wait_for_exit(stopping)
-            await wait_while_progressing(waiting, postmaster, config.stop_timeout)
+            await wait_while_progressing(waiting, postmaster, config.limits.stop_timeout)
         except TimeoutError:
-            log.error("shutdown made no progress for %g s; killing PostgreSQL", config.stop_timeout)
+            log.error(
+                "shutdown made no progress for %g s; killing PostgreSQL", config.limits.stop_timeout
+            )
             stopping.cancel()
             await guard.kill()
         finally:
@@ -133,7 +135,7 @@ def may_hand_over(config: ServerConfig, postmaster: int) -> bool:
     """True if no child but the archiver has work left. Without slots, the successor cannot wait for
     the archiver, so that must have ended too. Call this only after the shutdown checkpoint."""
     titles = _working_children(postmaster)
-    if titles and not config.use_slots:
+    if titles and not config.slots.use_slots:
         return False
     return titles is not None and all(map(_ARCHIVER.match, titles))
 

@@ -112,7 +112,9 @@ class Blockers:
         self._command_activity = await asyncio.to_thread(
             archiver.command_activity, self._postmaster
         )
-        is_in_time = now - self._began_at < self._config.stop_timeout and not self._has_killed
+        is_in_time = (
+            now - self._began_at < self._config.limits.stop_timeout and not self._has_killed
+        )
         return is_in_time and self._command_activity != before
 
     def _kill_command(self) -> None:

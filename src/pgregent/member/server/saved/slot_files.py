@@ -175,7 +175,7 @@ def set_flags(config: ServerConfig) -> None:
     synchronization may advance such a slot. Set `failover`, as the primary does in the originals,
     so that consumers wait from the moment of a promotion. Raises Refused."""
     tracked = read_tracked(config)
-    names = (tracked.names - tracked.foreign) | config.logical_slots.keys()
+    names = (tracked.names - tracked.foreign) | config.slots.logical_slots.keys()
     if not names or config.major < Since.FAILOVER_SLOTS:
         return
     for name, state in _logical_states(config.data_dir).items():
@@ -259,7 +259,7 @@ def write_tracked(
     before = read_tracked(config)
     foreign = frozenset[str]()
     if (config.data_dir / "standby.signal").exists():
-        new = names - before.names - config.logical_slots.keys()
+        new = names - before.names - config.slots.logical_slots.keys()
         here = _logical_states(config.data_dir)
         foreign = frozenset(
             name

@@ -53,7 +53,7 @@ class LogicalSlots:
         async with self._lock:
             before = await self._files(slot_files.read_tracked, config)
             there = await self._files(slot_files.logical_slot_names, config.data_dir)
-            if not (there or before.names or before.lost or config.logical_slots):
+            if not (there or before.names or before.lost or config.slots.logical_slots):
                 self._not_preserved = frozenset[str]()
                 self.problems = ()
                 return
@@ -67,7 +67,7 @@ class LogicalSlots:
         if status.in_recovery:
             return
         existing = await slot_queries.logical_slots(conn)
-        listed = config.logical_slots.keys()
+        listed = config.slots.logical_slots.keys()
         recorded = await logical_record.read(conn)
         missing = rules.find_missing(
             listed=listed,
@@ -165,12 +165,12 @@ async def drop_copies_beyond_wal(conn: sql.Connection, config: ServerConfig) -> 
 
 def are_in_use(config: ServerConfig) -> bool:
     """True if the cluster has logical slots, or some are configured. Blocks."""
-    return bool(config.logical_slots or slot_files.read_tracked(config).names)
+    return bool(config.slots.logical_slots or slot_files.read_tracked(config).names)
 
 
 async def _create(config: ServerConfig, name: str, timeout: float) -> list[Problem]:
     """Create a configured slot. Return the problem if that fails; it is retried later."""
-    slot = config.logical_slots[name]
+    slot = config.slots.logical_slots[name]
     try:
         async with config.local_session(slot.database) as conn:
             await slot_queries.create_logical_slot(conn, name, slot.plugin, timeout=timeout)

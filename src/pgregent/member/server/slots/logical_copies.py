@@ -136,7 +136,7 @@ class LogicalCopies:
             own = {n: s for n, s in wanted.items() if n not in foreign and not config.nostream}
             missing = await self._advance_or_drop(config, source, own, before.names - foreign)
             # Without a host, the configured slots are expected but cannot be copied.
-            configured = config.logical_slots.keys()
+            configured = config.slots.logical_slots.keys()
             names = wanted.keys() | self._invalidated if source.host else configured
             await self._files(slot_files.write_tracked, config, names, ahead)
             # A slot that is used for a few seconds is not worth a restart.
@@ -155,12 +155,14 @@ class LogicalCopies:
         """Return the slots on `source` that the next primary needs. Copies hold back VACUUM on the
         primary, so a standby cluster copies only those that it lists or had before."""
         if not source.host:
-            self._why_missing = dict.fromkeys(config.logical_slots, "standby_cluster.host is unset")
+            self._why_missing = dict.fromkeys(
+                config.slots.logical_slots, "standby_cluster.host is unset"
+            )
             return {}
         async with restore_command.primary_session(config, source) as primary:
             found = await slot_queries.logical_slots(primary.conn)
         there = slots_to_preserve(config, found)
-        listed_here = config.logical_slots.keys()
+        listed_here = config.slots.logical_slots.keys()
         self._invalidated = frozenset(n for n in found.keys() & listed_here if found[n].lost)
         others = there.keys() - listed_here - before
         self._unlisted = frozenset[str](others if config.upstream_cluster is not None else ())
@@ -272,7 +274,7 @@ class LogicalCopies:
         """Track the slots of `source`, and return those whose copies are absent or outdated."""
         before = (await self._files(slot_files.read_tracked, config)).names
         if not before:  # A new member expects the configured slots until it has asked the primary.
-            await self._files(slot_files.write_tracked, config, config.logical_slots)
+            await self._files(slot_files.write_tracked, config, config.slots.logical_slots)
         wanted = await self._fetch_wanted(config, source, before)
         names = before | wanted.keys()
         await self._files(slot_files.write_tracked, config, names, _without_flag(wanted))

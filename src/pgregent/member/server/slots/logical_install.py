@@ -85,7 +85,9 @@ class Copy:
 def in_order(config: ServerConfig, slots: Iterable[LogicalSlot]) -> list[str]:
     """Return the names in the order of copying, which matters if room or time runs out: the listed
     slots first, and then those that need the least WAL."""
-    ordered = sorted(slots, key=lambda s: (s.name not in config.logical_slots, -s.restart_lsn))
+    ordered = sorted(
+        slots, key=lambda s: (s.name not in config.slots.logical_slots, -s.restart_lsn)
+    )
     return [slot.name for slot in ordered]
 
 

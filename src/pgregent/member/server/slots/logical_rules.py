@@ -39,10 +39,10 @@ def slots_to_preserve(config: ServerConfig, slots: Slots) -> dict[str, LogicalSl
 
 
 def _is_ignored(config: ServerConfig, slot: LogicalSlot) -> bool:
-    if slot.name in config.logical_slots:
+    if slot.name in config.slots.logical_slots:
         return False
     has = {"name": slot.name, "type": "logical", "database": slot.database, "plugin": slot.plugin}
-    matched = any(entry.items() <= has.items() for entry in config.ignore_entries)
+    matched = any(entry.items() <= has.items() for entry in config.slots.ignore_entries)
     return matched or bool(TABLE_SYNC_SLOT.fullmatch(slot.name))
 
 
@@ -121,7 +121,7 @@ def why_none_can_wait(config: ServerConfig, major: int) -> str:
     """Return the remedy if not even a slot's `failover` flag makes its consumer wait, else ""."""
     if major < Since.FAILOVER_SLOTS:
         return f"only PostgreSQL {Since.FAILOVER_SLOTS} and newer can prevent this"
-    if not config.use_slots:
+    if not config.slots.use_slots:
         return "set postgresql.use_slots"
     if config.parameters.get("synchronized_standby_slots") == "":
         return "remove synchronized_standby_slots from the parameters"

@@ -152,7 +152,9 @@ class MemberSlots:
         slots = await slot_queries.physical_slots_by_name(conn)
         followed = self._physical_copies.followed
         unused = physical_rules.expiring_on_standby(config, slots, owners, followed)
-        for name, why in self._idle.expired(unused, config.slot_ttl, time.monotonic()).items():
+        for name, why in self._idle.expired(
+            unused, config.slots.slot_ttl, time.monotonic()
+        ).items():
             await slot_queries.drop_idle(conn, name, why)
 
     async def sync_copies(

@@ -25,7 +25,7 @@ async def create_after_promotion(
 ) -> None:
     """Create the slots that a new primary's first commit waits for. Their copies keep older WAL
     until the members stream, because renaming them would delay that commit."""
-    if not config.use_slots:
+    if not config.slots.use_slots:
         return
     try:
         async with connection() as conn:
@@ -63,7 +63,7 @@ async def maintain(
         former=await files(slot_owners.record_managed, config, managed, slots.keys()),
         keeps_users_slots=here.limits_slots,
     )
-    copied = members if config.use_slots else frozenset[str]()
+    copied = members if config.slots.use_slots else frozenset[str]()
     for name, why in physical_rules.unneeded_copies(slots, copied, cascaded_lsns).items():
         await slot_queries.drop_slot(conn, name, why)
     slots = {name: slot for name, slot in slots.items() if not member_copies.is_copy(name)}
@@ -106,10 +106,10 @@ async def slot_positions(
 ) -> KeptSlots:
     """Return this server's slots for `members` and its configured slots. Raises Unavailable."""
     of_members = set(map(config.slot_of, members))
-    wanted = of_members | config.permanent_slots | config.logical_slots.keys()
+    wanted = of_members | config.permanent_slots | config.slots.logical_slots.keys()
     positions = await slot_queries.positions(conn)
     found = {name: lsn for name, lsn in positions.items() if name in wanted}
-    own = config.slot_of(config.name) if config.use_slots else ""
+    own = config.slot_of(config.name) if config.slots.use_slots else ""
     return KeptSlots(found, tuple(sorted(of_members & found.keys())), own)
 
 
@@ -118,7 +118,7 @@ async def _drop_unconfigured(conn: sql.Connection, config: ServerConfig, files: 
     longer configured. Slots that users created are not dropped here, nor is any logical slot: its
     unread changes exist nowhere else."""
     left = await files(slot_files.read_created, config)
-    for name in sorted(left - config.logical_slots.keys() - config.permanent_slots):
+    for name in sorted(left - config.slots.logical_slots.keys() - config.permanent_slots):
         # Release 0.6 has recorded logical slots too.
         is_logical = name in await slot_queries.logical_slots(conn)
         with suppress(Refused):  # A consumer has just connected.

@@ -44,7 +44,7 @@ class Changes:
 
 
 def changes_on_primary(config: ServerConfig, slots: Mapping[str, Slot], owners: Owners) -> Changes:
-    wanted = {*config.permanent_slots, *(owners.members if config.use_slots else ())}
+    wanted = {*config.permanent_slots, *(owners.members if config.slots.use_slots else ())}
     idle = _idle(slots)
     lost = {name for name in wanted & idle if slots[name].wal_status == "lost"}
     drop = dict.fromkeys(lost, LOST_WAL)
@@ -58,7 +58,7 @@ def changes_on_standby(config: ServerConfig, slots: Mapping[str, Slot], owners: 
     idle = _idle(slots)
     return Changes(
         release=_unprotected(config, idle) & set(owners.members - owners.downstream),
-        create=owners.downstream - slots.keys() if config.use_slots else frozenset(),
+        create=owners.downstream - slots.keys() if config.slots.use_slots else frozenset(),
         advance=owners.downstream & idle,
     )
 
@@ -83,9 +83,9 @@ def _idle(slots: Mapping[str, Slot]) -> set[str]:
 
 def _unprotected(config: ServerConfig, names: set[str]) -> set[str]:
     """Return those of the slots that neither `slots` nor `ignore_slots` nor the archive keeps."""
-    if "*" in config.ignored_slots:
+    if "*" in config.slots.ignored_slots:
         return set()
-    return names - config.permanent_slots - config.ignored_slots - {ARCHIVE_SLOT}
+    return names - config.permanent_slots - config.slots.ignored_slots - {ARCHIVE_SLOT}
 
 
 def _why_not_kept(name: str, owners: Owners) -> str:
@@ -180,7 +180,11 @@ def copies_after_rewind(
     that server begins at `oldest_lsn`. It does not know the members yet, so a user's slot can get a
     copy, which `unneeded_copies` soon finds."""
     own = config.slot_of(config.name)
-    others = config.physical_slots | config.ignored_slots | {ARCHIVE_SLOT, own, copy_name(own)}
+    others = (
+        config.slots.physical_slots
+        | config.slots.ignored_slots
+        | {ARCHIVE_SLOT, own, copy_name(own)}
+    )
     found: dict[str, str] = {}
     for slot in sorted(slots, key=lambda slot: slot.restart_lsn):
         is_due = slot.retains_wal and not slot.active and 0 < oldest_lsn <= slot.restart_lsn

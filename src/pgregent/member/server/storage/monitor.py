@@ -199,7 +199,7 @@ class StorageMonitor:
     async def _run(self, work: Work, timeout: float | None = None) -> None:
         """Let the thread do `work` after what it is doing now. Raises Refused, Unavailable."""
         done: Future[None] = Future()
-        timeout = self._observer.config.start_timeout if timeout is None else timeout
+        timeout = self._observer.config.limits.start_timeout if timeout is None else timeout
         wake_up = self._start_thread()
         self._requests.put((work, done))
         os.eventfd_write(wake_up, 1)

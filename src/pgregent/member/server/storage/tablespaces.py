@@ -140,7 +140,7 @@ def _clone_wal_dir(config: ServerConfig) -> Path | None:
     """Choose the target of the clone's pg_wal: below the option `waldir`, which may still hold the
     WAL of the present data directory, or else on the disk that pg_wal links to. Raises Refused."""
     data = real_data_dir(config)
-    given = [o.removeprefix(WALDIR) for o in config.basebackup if o.startswith(WALDIR)]
+    given = [o.removeprefix(WALDIR) for o in config.cloning.basebackup if o.startswith(WALDIR)]
     if not given:
         return new_wal_dir(last_data_dir(config))
     place = Path(given[-1])

@@ -62,10 +62,10 @@ class SubscriptionDurability:
     def start_due_task(self, seen: Postgres) -> None:
         """Start a check, if one is due."""
         config = self._observer.config
-        if seen.state is not PgState.PRIMARY or not config.is_synchronous:
+        if seen.state is not PgState.PRIMARY or not config.subscriptions.is_synchronous:
             self.cancel()
             return
-        present = seen.position, config.asynchronous_subscriptions
+        present = seen.position, config.subscriptions.asynchronous_subscriptions
         if self._work.is_due(IDLE_CHECK_EVERY if present == self._checked else CHECK_EVERY):
             self._checked = present
             self._work.start(self._raise_all)
@@ -76,7 +76,9 @@ class SubscriptionDurability:
         self._in_own_database.clear()
 
     def _must_be_raised(self, subscription: Subscription) -> bool:
-        return must_be_raised(subscription, self._observer.config.asynchronous_subscriptions)
+        return must_be_raised(
+            subscription, self._observer.config.subscriptions.asynchronous_subscriptions
+        )
 
     async def _raise_all(self) -> None:
         async with self._observer.connection() as conn:

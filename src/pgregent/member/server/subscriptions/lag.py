@@ -97,7 +97,10 @@ def _problem(subscription: Subscription, trend: Trend, config: ServerConfig) -> 
         cause = "it applies no changes; look for its errors in PostgreSQL's log, and for locks"
     elif is_weak(subscription.synchronous_commit):
         cause = "it applies changes too slowly, although its commits do not wait for a standby"
-    elif config.is_synchronous and subscription.name not in config.asynchronous_subscriptions:
+    elif (
+        config.subscriptions.is_synchronous
+        and subscription.name not in config.subscriptions.asynchronous_subscriptions
+    ):
         cause = "each of its commits waits for a standby"
     else:
         cause = (

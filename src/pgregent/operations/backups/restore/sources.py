@@ -22,7 +22,7 @@ def _own_sources(config: ServerConfig) -> tuple[list[str] | None, str]:
     commands = (
         config.parameters.get("archive_command", ""),
         config.restore_command,
-        *(shlex.join(method.command) for method in config.replica_methods),
+        *(shlex.join(method.command) for method in config.cloning.replica_methods),
     )
     call = next(filter(None, map(call_in, commands)), None)
     return call, next((found for found in map(archive_directory, commands) if found), "")
@@ -70,7 +70,7 @@ def repository(config: ServerConfig, request: RestoreRequest, scratch: Path) -> 
 
 def method(config: ServerConfig, request: RestoreRequest) -> BackupBootstrap:
     """Return the bootstrap method that the request names. Raises Refused."""
-    found = config.restoration
+    found = config.bootstrap.restoration
     if found is None or found.method.name != request.method:
         raise Refused(
             f"--method: bootstrap.method of {config.name} is "

@@ -22,7 +22,7 @@ def small_disks(config: ServerConfig, seconds: float) -> tuple[SmallDisk, ...]:
     are measured for at most `seconds`. If that is not enough, the database is large, and is assumed
     to be all that the disk holds.
     """
-    if config.replica_methods and config.replica_methods[0].keep_data:
+    if config.cloning.replica_methods and config.cloning.replica_methods[0].keep_data:
         return ()  # Such a member is repaired in place.
     data = tablespaces.real_data_dir(config)
     until = time.monotonic() + seconds

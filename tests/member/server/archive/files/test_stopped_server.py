@@ -19,6 +19,7 @@ from pgregent.member.server.archive.old_timelines import OldTimelineArchiver
 from pgregent.member.server.archive.saved_state import ArchiveState
 from pgregent.member.server.archive.stopped_server import LastRun
 from tests.member.server.archive.files.wal_files import COPY, OPAQUE, SYSTEM_ID, WalFiles
+from tests.rigs.postgresql.configs import config_with
 from tests.rigs.waiting import eventually
 
 STANDBY = "shut down in recovery"
@@ -191,7 +192,7 @@ async def test_a_failure_after_a_long_backlog_is_repeated_too(
 
 async def test_a_command_that_hangs_is_waited_for_once(tmp_path: Path) -> None:
     server = Stopped(tmp_path, "sleep 600")
-    server.config = replace(server.config, stop_timeout=0.2)
+    server.config = config_with(server.config, stop_timeout=0.2)
     (name,) = server.segments(8, ready=True)
     assert f"{name}: no file was archived for 0.2 s" in await server.complete()
     server.status = replace(server.status, command=COPY.format(server.archive))
@@ -236,7 +237,7 @@ async def test_the_wait_lasts_while_files_are_archived_and_names_the_rest(
     monkeypatch.setattr(exit_wait, "POLL_S", 0.05)
     server = Stopped(tmp_path)
     left = server.segments(*range(1, 13), ready=True)
-    config, work = replace(server.config, stop_timeout=0.4), asyncio.Future[None]()
+    config, work = config_with(server.config, stop_timeout=0.4), asyncio.Future[None]()
 
     def archive_one() -> None:
         if left:
@@ -281,7 +282,7 @@ async def test_all_waits_of_an_exit_share_twenty_minutes(
     clock = SimpleNamespace(now=0.0, monotonic=lambda: clock.now)
     monkeypatch.setattr(exit_wait, "time", clock)
     server = Stopped(tmp_path)
-    config = replace(server.config, stop_timeout=300)
+    config = config_with(server.config, stop_timeout=300)
 
     def five_minutes_pass() -> None:
         clock.now += 300

@@ -4,7 +4,6 @@ import asyncio
 import logging
 from collections.abc import Callable
 from contextlib import suppress
-from dataclasses import replace
 from pathlib import Path
 
 from pgregent.common.ports.postgres import Upstream
@@ -100,13 +99,13 @@ class Repair:
         await asyncio.to_thread(directory.release_room, config)
         source = await upstream_host.choose(config, source)
         method = _updating_method(config)
-        others = tuple(other for other in config.replica_methods if other != method)
+        others = tuple(other for other in config.cloning.replica_methods if other != method)
         if method is not None and record.can_update and not basebackup:
             if (error := await _update(config, method, source, record, self._backups)) is None:
                 await self._report(Path(record.own_files))
                 await asyncio.to_thread(directory.put_back, config)
                 return None
-            is_only_method = config.replica_methods and not others
+            is_only_method = config.cloning.replica_methods and not others
             if not isinstance(error, replica_backup.NoUsableBackup) and (
                 is_only_method or await self._is_worth_repeating(config, method, error)
             ):
@@ -117,7 +116,7 @@ class Repair:
         await room.check(config, source, replaced=directory.path(config))
         log.info("removing this member's old data, to make room for a clone of %s", source.name)
         await asyncio.to_thread(directory.empty, config, record)
-        return replace(config, replica_methods=others)
+        return config.with_replica_methods(others)
 
     async def end_after_clone(self, config: ServerConfig) -> None:
         """End a repair whose clone is complete. Raises Refused."""
@@ -151,7 +150,7 @@ class Repair:
 def _updating_method(config: ServerConfig) -> ReplicaMethod | None:
     """Return the method that can update existing files: one of create_replica_methods, or else the
     pgBackRest that restore_command runs."""
-    listed = (m for m in config.replica_methods if m.keep_data or is_restore(m.command))
+    listed = (m for m in config.cloning.replica_methods if m.keep_data or is_restore(m.command))
     return next(listed, None) or delta_restore.method_of(config.restore_command)
 
 
