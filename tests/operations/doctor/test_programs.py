@@ -5,7 +5,7 @@ It must not require a program that the command may never run.
 
 import pytest
 
-from pgregent.operations.doctor.probes.programs import programs_in
+from pgregent.postgres.formats.shell_commands import programs_in
 
 
 @pytest.mark.parametrize(

@@ -104,7 +104,8 @@ async def test_no_dump_is_started_that_would_fill_the_lock_table() -> None:
         (blocker,) = (await _check(config_of(server), 18)).blockers
         async with config_of(server).local_session() as conn:
             cluster = await facts.cluster(conn)
-        database = await facts.database(config_of(server), "postgres")
+        databases = await facts.read_databases(config_of(server).local_session)
+        (database,) = (one for one in databases if one.name == "postgres")
 
     assert "max_locks_per_transaction to 20" in blocker
     for tables, jobs in (((1, 2), 8), ((5, 60, 30, 20), 2), ((101, 1), 1), ((12,) * 50, 8)):

@@ -16,8 +16,11 @@ from pgregent.cli.main import main
 from pgregent.common.utilities.atomic_files import make_dir
 from pgregent.core.errors import Refused
 from pgregent.member.server.datadir import debian_clusters
+from pgregent.postgres.needs.this_host import lacks_for_copy
 from pgregent.setup.adoption.decisions.release import _released
 from pgregent.setup.adoption.scope import Scope, load_member_config, open_scope
+from pgregent.setup.conversion.exchange import NeededNames
+from pgregent.setup.conversion.plan import plan_conversion
 from pgregent.setup.hosts import systemd
 from tests.rigs.postgresql import pg
 from tests.rigs.postgresql.plain_server import RULES, PlainServer, plain_servers
@@ -177,6 +180,18 @@ def test_a_change_that_clients_notice_stops_until_it_is_accepted(server: PlainSe
     assert all(option.replace("=", " ") in said for option in options)
     assert files(server) == before and "register" not in dcs_text(server)
     run(server, "adopt", *options)
+
+
+def test_the_other_hosts_need_a_server_wide_plugin(server: PlainServer, bin_dir: Path) -> None:
+    # Without the plugin, only a role that overrides the parameter can log in.
+    server.sql("ALTER ROLE CURRENT_USER SET local_preload_libraries FROM CURRENT")
+    server.append("postgresql.conf", "local_preload_libraries = audit\n")
+    server.pg_ctl("restart")
+    config = load_member_config(str(server.file))
+    needs = asyncio.run(plan_conversion(config, bin_dir, ())).needs
+    asked = NeededNames.of(needs).as_needs()
+    (lack,) = lacks_for_copy(asked, bin_dir=bin_dir, data_dir=server.data_dir)
+    assert "plugins/audit" in lack
 
 
 def test_the_agents_superuser_is_created_through_the_socket(

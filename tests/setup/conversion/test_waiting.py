@@ -10,15 +10,15 @@ from click.testing import CliRunner
 
 from pgregent.cli.main import main
 from pgregent.common.ports.dcs import Dcs
-from pgregent.core.codec import encode
+from pgregent.core.codec import decode, encode
 from pgregent.core.errors import Refused
 from pgregent.member.agent.open_dcs import keys
 from pgregent.member.config.load import check_config
 from pgregent.member.config.schema import AgentConfig
 from pgregent.operations.client.target import opened_dcs
+from pgregent.postgres.needs.model import Kind, Need, Needs, Space
 from pgregent.setup.conversion import exchange, standalone
 from pgregent.setup.conversion.exchange import Answer, Exchange, Question, Request
-from pgregent.setup.conversion.needs import Needs
 from pgregent.setup.conversion.waiting import Waiter
 from tests.rigs.ports import free_port
 from tests.setup.adoption.decisions.facts import ADOPTED, RELEASED
@@ -107,7 +107,7 @@ async def test_the_others_wait_until_the_conversion_is_complete(hosts: Hosts) ->
 
 
 async def test_a_host_answers_each_question_anew(hosts: Hosts, tmp_path: Path) -> None:
-    needs = Needs(major=9, files=(str(tmp_path / "ca.crt"),))
+    needs = exchange.NeededNames(major=9, files=(str(tmp_path / "ca.crt"),))
     counts: list[int] = []
     for number in "12":
         await hosts.keys.put(exchange.QUESTION, Question(id=number, needs=needs))
@@ -118,6 +118,18 @@ async def test_a_host_answers_each_question_anew(hosts: Hosts, tmp_path: Path) -
         counts.append(len(answer.problems))
         (tmp_path / "ca.crt").touch()
     assert counts == [2, 1]
+
+
+def test_a_question_has_the_form_of_release_0_7() -> None:
+    stored = (
+        b'{"v":1,"id":"1","needs":{"major":15,"version":150008,"libraries":["plugins/a"],'
+        b'"library_path":"/lib","locales":["de_DE"],"files":["/ca.crt"],'
+        b'"spaces":[{"directory":"","size":1}]}}'
+    )
+    needs = decode(Question, stored, "the question").needs.as_needs()
+    assert Need(Kind.LIBRARY, "plugins/a") in needs.items
+    assert needs.spaces == (Space(directory="", size=1),)
+    assert encode(Question(id="1", needs=exchange.NeededNames.of(needs))) == stored
 
 
 async def test_an_old_answer_does_not_count(hosts: Hosts, monkeypatch: pytest.MonkeyPatch) -> None:

@@ -11,10 +11,12 @@ from pgregent.operations.upgrade.steps.facts import PLUGINS
 from pgregent.postgres.collations.changes import CollationChange, Comparison
 from pgregent.postgres.collations.model import ICU, Collation, Definition
 from pgregent.postgres.connections import sql
+from pgregent.postgres.needs.model import Kind, Need, Needs, Source
+from pgregent.postgres.needs.settings import with_settings
 from pgregent.postgres.programs.installation import postgres_version
 from pgregent.setup.kubernetes.chart_values import ImageChange
 from pgregent.setup.kubernetes.image_check import obstacles
-from pgregent.setup.kubernetes.image_check.needs import Needs, read_needs
+from pgregent.setup.kubernetes.image_check.survey import Survey, survey_server
 from pgregent.setup.kubernetes.image_check.trial import try_image
 from tests.operations.upgrade.check.examples import config_of, run
 from tests.rigs import conda
@@ -25,7 +27,6 @@ from tests.rigs.postgresql.versions import bin_dir_of
 
 PRELOAD = "shared_preload_libraries"
 CHANGE = ImageChange(image="pg:new", tag="new")
-NONE = obstacles.LibraryUse(libdir="/lib", parameters={}, altered={}, stored={}, of_functions={})
 
 
 def test_only_a_tag_that_is_pulled_again_can_differ_from_itself() -> None:
@@ -40,15 +41,16 @@ def test_only_a_tag_that_is_pulled_again_can_differ_from_itself() -> None:
     ("use", "values", "expected"),
     [
         ({"parameters": {PRELOAD: "a, b"}}, {"parameters": {PRELOAD: 'b,"c"'}}, "b c"),
-        ({"parameters": {PRELOAD: "a"}, "of_functions": {"$libdir/a": "f"}}, {}, ""),
-        ({"parameters": {PRELOAD: "a"}, "of_functions": {"$libdir/b": "f"}}, {}, "$libdir/b"),
-        ({"parameters": {PRELOAD: "a"}, "stored": {"a": "a role"}}, {}, "a"),
+        ({"parameters": {PRELOAD: "a"}, "of_functions": ["$libdir/a"]}, {}, ""),
+        ({"parameters": {PRELOAD: "a"}, "of_functions": ["$libdir/b"]}, {}, "$libdir/b"),
+        ({"parameters": {PRELOAD: "a"}, "stored": ["a"]}, {}, "a"),
         ({"altered": {PRELOAD: "a"}}, {"parameters": {PRELOAD: "b"}}, "a"),
+        ({}, {"parameters": {"lc_time": "de_DE", "lc_numeric": "C"}}, "de_DE"),
         ({}, {"parameters": {"local_preload_libraries": "a"}}, "$libdir/plugins/a"),
-        ({"stored": {"a": "a slot", "b": "a slot"}, "missing": {"a"}}, {}, "b"),
-        ({"stored": {"$libdir/a": "", "b": ""}}, {"mounts": ["/lib/a.so"]}, "b"),
+        ({"stored": ["a", "b"], "missing": {"a"}}, {}, "b"),
+        ({"stored": ["$libdir/a", "b"]}, {"mounts": ["/lib/a.so"]}, "b"),
         (
-            {"stored": {"a": "", "/mounted/b": "", "/other/c": ""}},
+            {"stored": ["a", "/mounted/b", "/other/c"]},
             {"mounts": ["/mounted"], "parameters": {"dynamic_library_path": "$libdir:/mounted/x"}},
             "/other/c",
         ),
@@ -57,8 +59,18 @@ def test_only_a_tag_that_is_pulled_again_can_differ_from_itself() -> None:
 def test_an_image_needs_the_libraries_that_stay_in_use(
     use: Any, values: Any, expected: str
 ) -> None:
-    needed = obstacles.needed_libraries(replace(NONE, **use), CHANGE.model_copy(update=values))
-    assert list(needed) == expected.split()
+    items = (
+        *(Need(Kind.LIBRARY, name, source=Source.DEFAULT) for name in use.get("stored", ())),
+        *(Need(Kind.LIBRARY, name) for name in use.get("of_functions", ())),
+    )
+    running = obstacles.Use(
+        needs=with_settings(Needs(major=15, items=items), use.get("parameters", {})),
+        libdir="/lib",
+        altered=use.get("altered", {}),
+        missing={(Kind.LIBRARY, name) for name in use.get("missing", ())},
+    )
+    needed = obstacles.to_try(running, CHANGE.model_copy(update=values))
+    assert [one.name for one in needed] == expected.split()
 
 
 @pytest.mark.parametrize(("installed", "count"), [((15, 18), 0), ((15,), 1), ((18,), 1), ((), 2)])
@@ -77,8 +89,8 @@ def test_a_changed_collation_can_be_accepted_but_not_a_missing_one() -> None:
     assert list(obstacles.collation_obstacles(Comparison(unusable=((one, "no ICU"),)), accepting))
 
 
-async def needs_of(pg: Pg) -> Needs:
-    return await read_needs(lambda name: sql.session(pg.server, ADMIN, timeout=5, dbname=name))
+async def needs_of(pg: Pg) -> Survey:
+    return await survey_server(lambda name: sql.session(pg.server, ADMIN, timeout=5, dbname=name))
 
 
 @pytest.mark.postgresql(15)
@@ -103,9 +115,9 @@ async def test_only_what_works_on_the_running_server_is_an_obstacle(
     )
     gone.unlink()
     needs = await needs_of(pg)
-    assert list(needs.skipped) == ["broken"]
+    assert list(needs.use.needs.skipped) == ["broken"]
     change = CHANGE.model_copy(update={"parameters": {PRELOAD: "pg_stat_statements"}})
-    assert obstacles.needed_libraries(needs.libraries, change).keys() == {
+    assert {one.name for one in obstacles.to_try(needs.use, change)} == {
         *("pg_stat_statements", "auto_explain", str(lost), str(damaged))
     }
     assert await try_image(bin_dir, needs, change) == ([], Comparison())
@@ -121,7 +133,7 @@ async def test_only_what_works_on_the_running_server_is_an_obstacle(
 async def test_an_image_must_allow_the_plugins_that_slots_use() -> None:
     bin_dir = bin_dir_of(18)
 
-    async def refusals(needs: Needs, **parameters: str) -> list[str]:
+    async def refusals(needs: Survey, **parameters: str) -> list[str]:
         change = CHANGE.model_copy(update={"parameters": parameters})
         return (await try_image(bin_dir, needs, change))[0]
 
@@ -130,7 +142,7 @@ async def test_an_image_must_allow_the_plugins_that_slots_use() -> None:
         (server,) = cluster.servers
         create = "SELECT pg_create_logical_replication_slot('{}', '{}')".format
         run(server, create("builtin", "pgoutput"), create("feed", THIRD_PARTY))
-        needs = await read_needs(config_of(server).local_session)
+        needs = await survey_server(config_of(server).local_session)
     assert await refusals(needs) == []
 
     # An earlier minor release lacks the parameter.
@@ -155,9 +167,10 @@ async def test_an_image_whose_minor_release_reads_an_index_differently_must_be_a
             await conn.execute("SET search_path = public")
             await conn.execute("CREATE EXTENSION ltree; CREATE TABLE places (path ltree)")
             await conn.execute("CREATE INDEX signatures ON places USING gist (path)")
-        needs = await read_needs(open_session, [postgres_version(new)])
+        needs = await survey_server(open_session, [postgres_version(new)])
     assert any("signatures" in text for text in (await try_image(new, needs, CHANGE))[0])
     accepting = CHANGE.model_copy(update={"accepts_collations": True})
     found, comparison = await try_image(new, needs, accepting)
     assert found == []
-    assert any("signatures" in t for t in obstacles.collation_warnings(comparison, needs.affected))
+    warnings = obstacles.collation_warnings(comparison, needs.use.needs.affected)
+    assert any("signatures" in text for text in warnings)

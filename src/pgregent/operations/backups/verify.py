@@ -20,21 +20,16 @@ from pgregent.operations.backups.restore import local_copy
 from pgregent.operations.backups.restore.request import RestoreRequest
 from pgregent.operations.backups.restore.workspace import directory_of_test
 from pgregent.postgres.connections import sql
-from pgregent.postgres.connections.text_loaders import REPLACEMENT
 from pgregent.postgres.programs import tools
 from pgregent.postgres.programs.environment import server_environment
 from pgregent.postgres.programs.progress import family_counters
+from pgregent.postgres.queries import databases
 from pgregent.postgres.system.own_thread import program_niceness
 from pgregent.postgres.system.postmaster import postmaster_of
 
 _LOWEST_PRIORITY = 19
 _SESSION = f"{sql.libpq_options()} -c session_replication_role=replica"
 """Lets pg_amcheck install its extension, whatever settings and event triggers a database has."""
-# A login needs the bytes of the name, which may be invalid in this session's encoding.
-_DATABASES = r"""
-SELECT oid, decode(replace(datname, '\', '\\'), 'escape') AS name FROM pg_database
-WHERE datallowconn AND datconnlimit <> -2
-"""
 _ANSWER_S = 60.0
 
 
@@ -112,17 +107,22 @@ async def _drop_amcheck(copy: local_copy.LocalCopy, progress: Progress) -> None:
     local = {"synchronous_commit": "off"}
     session = partial(sql.session, server, login, timeout=_ANSWER_S, settings=local, superuser=True)
     async with session() as conn:
-        rows = await sql.fetch(conn, _DATABASES, timeout=_ANSWER_S)
-        names = {row["oid"]: row["name"].decode(errors="replace") for row in rows}
-        for oid in [oid for oid, name in names.items() if REPLACEMENT in name]:
-            names[oid] = f"database {oid}"  # A name that is not in UTF-8 cannot be sent.
-            query = t"UPDATE pg_database SET datname = {names[oid]} WHERE oid = {oid}"
-            await sql.fetch(conn, query, timeout=_ANSWER_S)
-    for count, name in enumerate(names.values()):
+        for one in await databases.open_databases(conn, _ANSWER_S):
+            if not one.has_readable_name:
+                name = f"database {one.oid}"
+                query = t"UPDATE pg_database SET datname = {name} WHERE oid = {one.oid}"
+                await sql.fetch(conn, query, timeout=_ANSWER_S)
+        listed = await databases.open_databases(conn, _ANSWER_S)
+
+    async def drop(conn: sql.Connection, _: databases.Database) -> None:
+        await sql.fetch(conn, "DROP EXTENSION IF EXISTS amcheck CASCADE", timeout=_ANSWER_S)
+
+    count = 0
+    async for _, result in databases.visit(listed, lambda one: session(dbname=one.name), drop):
+        databases.required(result)
         if count % 20 == 0:
-            progress(f"preparing each database for pg_amcheck: {count} of {len(names)}")
-        async with session(dbname=name) as conn:
-            await sql.fetch(conn, "DROP EXTENSION IF EXISTS amcheck CASCADE", timeout=_ANSWER_S)
+            progress(f"preparing each database for pg_amcheck: {count} of {len(listed)}")
+        count += 1
 
 
 async def _run_amcheck(

@@ -1,7 +1,7 @@
 """Finds the indexes, partition keys and columns that hold results of functions which another
 version of PostgreSQL computes differently. It reads only catalogs, so a standby can answer too."""
 
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Mapping, Sequence
 from dataclasses import replace
 from string.templatelib import Template
 from typing import Any, LiteralString
@@ -98,19 +98,6 @@ def version_of(number: int) -> Version:
     """Convert a value of server_version_num."""
     major, minor = divmod(number, 10000)
     return Version(major=major, minor=minor)
-
-
-async def survey(
-    open_session: in_use.OpenSession, databases: Iterable[str], *, old: Version, new: Version
-) -> list[Affected]:
-    """Return the databases in which something is affected, one session at a time. Raises Refused,
-    Unavailable."""
-    found: list[Affected] = []
-    for database in databases if release_changes.between(old, new) else ():
-        async with open_session(database) as conn:
-            if one := await affected(conn, old=old, new=new):
-                found.append(one)
-    return found
 
 
 def _uses_query(pattern: str) -> Template:

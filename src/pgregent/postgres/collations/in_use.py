@@ -2,8 +2,7 @@
 answer too."""
 
 import platform
-from collections.abc import Callable, Iterable, Mapping
-from contextlib import AbstractAsyncContextManager
+from collections.abc import Mapping
 from dataclasses import replace
 from typing import Any, LiteralString
 
@@ -14,9 +13,6 @@ from pgregent.core.errors import Refused
 from pgregent.postgres.collations.dependents import DEPENDENTS
 from pgregent.postgres.collations.model import BUILTIN, ICU, LIBC, Collation, Definition, Objects
 from pgregent.postgres.connections import sql
-
-OpenSession = Callable[[str], AbstractAsyncContextManager[sql.Connection]]
-"""Opens a superuser's session in the named database, as `sql.session` does."""
 
 TIMEOUT_S = 120.0
 NAMED = 20
@@ -113,16 +109,6 @@ async def changed_defaults(
         for row in rows
     )
     return [one for one in defaults if has_changed(one.recorded, one.actual)]
-
-
-async def survey(open_session: OpenSession, databases: Iterable[str]) -> list[Collation]:
-    """Return the collations of these databases, one session at a time. Raises Refused,
-    Unavailable."""
-    found: list[Collation] = []
-    for database in databases:
-        async with open_session(database) as conn:
-            found += await collations_in_use(conn)
-    return found
 
 
 async def collations_in_use(conn: sql.Connection, timeout: float = TIMEOUT_S) -> list[Collation]:

@@ -28,6 +28,7 @@ from pgregent.postgres.connections import sql
 from pgregent.postgres.connections.text_loaders import REPLACEMENT
 from pgregent.postgres.formats import comment_records
 from pgregent.postgres.programs.installation import Version
+from pgregent.postgres.queries.databases import Database, open_databases
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -75,11 +76,7 @@ FROM stale JOIN pg_class c USING (oid) JOIN pg_namespace n ON n.oid = relnamespa
 ORDER BY 2 LIMIT {NAMED}
 """
 # A shared catalog tells which databases have a record, so that those can be visited first.
-_DATABASES = t"""
-SELECT oid::text, datname AS name FROM pg_database
-WHERE oid::text = ANY(string_to_array({_SHARED.record:q}, ' '))
-  AND datallowconn AND datconnlimit <> -2 ORDER BY random()
-"""
+_RECORDED = t"SELECT string_to_array({_SHARED.record:q}, ' ')"
 _OWN_OID: LiteralString = "SELECT oid::text FROM pg_database WHERE datname = current_database()"
 
 
@@ -99,7 +96,13 @@ async def stale_oids(conn: sql.Connection) -> list[int]:
 
 async def recorded_databases(conn: sql.Connection, timeout: float) -> list[str]:
     """Return the databases that have got a record, in a session of any database."""
-    return [row["name"] for row in await sql.fetch(conn, _DATABASES, timeout=timeout)]
+    return [one.name for one in await _recorded(conn, timeout)]
+
+
+async def _recorded(conn: sql.Connection, timeout: float) -> list[Database]:
+    if not (oids := await sql.value(conn, _RECORDED, timeout=timeout)):
+        return []
+    return [one for one in await open_databases(conn, timeout) if str(one.oid) in oids]
 
 
 async def record(
@@ -126,7 +129,7 @@ async def record(
     """
     if not (entries := await sql.value(conn, query, timeout=TIMEOUT_S)):
         return
-    databases = {row["oid"] for row in await sql.fetch(conn, _DATABASES, timeout=TIMEOUT_S)}
+    databases = {str(one.oid) for one in await _recorded(conn, TIMEOUT_S)}
     databases.add(await sql.value(conn, _OWN_OID, timeout=TIMEOUT_S))
     await _write(conn, _OF_DATABASE, entries.split())
     await _write(conn, _SHARED, sorted(databases))

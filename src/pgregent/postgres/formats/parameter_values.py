@@ -30,6 +30,11 @@ def canonical(name: str, text: str, *, kind: str = "string", unit: str = "") -> 
     return text
 
 
+def split_list(value: str) -> list[str]:
+    """Return the names in a parameter that lists libraries or directories."""
+    return [name for part in value.split(",") if (name := part.strip().strip('"'))]
+
+
 def _number(text: str, unit: str, *, is_integer: bool) -> str:
     """Return a number in the largest unit that it is a multiple of."""
     found = _QUANTITY.fullmatch(text)

@@ -2,25 +2,22 @@
 
 import os
 import pwd
-from collections.abc import Callable, Mapping
-from contextlib import AbstractAsyncContextManager
+from collections.abc import Mapping
 from dataclasses import dataclass, field, replace
 from typing import LiteralString
 
 from pgregent.core.errors import Refused, Unavailable
 from pgregent.member.server.control import unmanaged
 from pgregent.member.server.server_config import ServerConfig
-from pgregent.operations.doctor.probes.databases import FUNCTION_LIBRARIES, configured_libraries
 from pgregent.postgres.connections import sql
+from pgregent.postgres.needs.model import Needs
+from pgregent.postgres.needs.read import read_needs, read_spaces
+from pgregent.postgres.queries.databases import OpenSession
 from pgregent.postgres.system.plain_server import RunningServer
 from pgregent.setup.conversion.access import Role
-from pgregent.setup.conversion.needs import Needs, Space
 from pgregent.setup.conversion.settings import Usage
 
-Connect = Callable[[str], AbstractAsyncContextManager[sql.Connection]]
-"""Opens a superuser's session in this database; "" is the default one."""
 _TIMEOUT_S = 10.0
-_SIZES_S = 300.0
 _SERVER: LiteralString = """
 SELECT extract(epoch FROM pg_conf_load_time())::float8 AS loaded_at,
        ARRAY(SELECT lower(name) FROM pg_settings WHERE pending_restart) AS pending,
@@ -28,7 +25,6 @@ SELECT extract(epoch FROM pg_conf_load_time())::float8 AS loaded_at,
              WHERE client_addr IS NOT NULL AND pid <> pg_backend_pid()) AS clients,
        ARRAY(SELECT slot_name::text FROM pg_replication_slots
              WHERE slot_type = 'physical' AND NOT temporary) AS physical_slots,
-       ARRAY(SELECT plugin::text FROM pg_replication_slots WHERE plugin IS NOT NULL) AS plugins,
        greatest((SELECT count(*) FROM pg_replication_slots),
                 (SELECT count(*) FROM pg_stat_replication)) AS consumers,
        EXISTS (SELECT FROM pg_subscription) AS has_subscriptions
@@ -36,18 +32,6 @@ SELECT extract(epoch FROM pg_conf_load_time())::float8 AS loaded_at,
 _ENVIRONMENT: LiteralString = """
 SELECT lower(name) AS name, current_setting(name) AS value FROM pg_settings
 WHERE source = 'environment variable' AND name <> 'max_stack_depth'
-"""
-_DATABASES: LiteralString = """
-SELECT datname::text AS name, datcollate::text, datctype::text, datistemplate
-FROM pg_database WHERE datallowconn AND datconnlimit <> -2
-"""
-_COLLATIONS: LiteralString = """
-SELECT DISTINCT collcollate::text AS name FROM pg_collation c WHERE collprovider = 'c'
-AND EXISTS (SELECT FROM pg_depend WHERE refclassid = 'pg_collation'::regclass AND refobjid = c.oid)
-"""
-_SPACES: LiteralString = """
-SELECT pg_tablespace_location(oid) AS directory, sum(pg_tablespace_size(oid))::int8 AS size
-FROM pg_tablespace GROUP BY 1 ORDER BY 1
 """
 
 
@@ -64,8 +48,6 @@ class Catalog:
     physical_slots: tuple[str, ...] = ()
     usage: Usage = field(default_factory=Usage)
     roles: Mapping[str, Role] | None = None
-    unvisited: tuple[str, ...] = ()
-    """The databases that refused the login."""
 
 
 async def find_login(server: ServerConfig, running: RunningServer) -> ServerConfig:
@@ -91,11 +73,9 @@ async def find_login(server: ServerConfig, running: RunningServer) -> ServerConf
     )
 
 
-async def read_catalog(connect: Connect, role_names: list[str]) -> Catalog:
-    """Raises Refused, Unavailable."""
+async def read_catalog(connect: OpenSession, role_names: list[str]) -> Catalog:
+    """Read the server and each of its databases. Raises Refused, Unavailable."""
     async with connect("") as conn:
-        major = sql.major_of(conn)
-        version = conn.info.server_version
         (row,) = await sql.fetch(conn, _SERVER, timeout=_TIMEOUT_S)
         environment = await sql.fetch(conn, _ENVIRONMENT, timeout=_TIMEOUT_S)
         query = t"""
@@ -104,27 +84,14 @@ async def read_catalog(connect: Connect, role_names: list[str]) -> Catalog:
             FROM pg_authid WHERE rolname = ANY({role_names})
         """
         roles = await sql.fetch(conn, query, timeout=_TIMEOUT_S)
-        databases = await sql.fetch(conn, _DATABASES, timeout=_TIMEOUT_S)
-        spaces = await sql.fetch(conn, _SPACES, timeout=_SIZES_S)
-        libraries = {*row["plugins"], *await configured_libraries(conn)}
-    locales = {one[key] for one in databases for key in ("datcollate", "datctype")}
-    unvisited: list[str] = []
-    # A session in a template would hold up CREATE DATABASE.
-    for name in (one["name"] for one in databases if not one["datistemplate"]):
-        try:
-            async with connect(name) as conn:
-                libraries |= await _names(conn, FUNCTION_LIBRARIES)
-                locales |= await _names(conn, _COLLATIONS)
-        except Unavailable:
-            unvisited.append(name)
+        spaces = await read_spaces(conn)
+    needs = await read_needs(connect)
+    # A database that refuses the login is named in the plan. One that rejects a query is an error.
+    for error in needs.skipped.values():
+        if isinstance(error, Refused):
+            raise error
     return Catalog(
-        needs=Needs(
-            major=major,
-            version=version,
-            libraries=tuple(libraries),
-            locales=tuple(locales),
-            spaces=tuple(Space(**one) for one in spaces),
-        ),
+        needs=replace(needs, spaces=spaces),
         loaded_at=row["loaded_at"],
         pending_restart=tuple(row["pending"]),
         from_environment={one["name"]: one["value"] for one in environment},
@@ -132,9 +99,4 @@ async def read_catalog(connect: Connect, role_names: list[str]) -> Catalog:
         physical_slots=tuple(row["physical_slots"]),
         usage=Usage(consumers=row["consumers"], has_subscriptions=row["has_subscriptions"]),
         roles={one.pop("name"): Role(**one) for one in roles},
-        unvisited=tuple(unvisited),
     )
-
-
-async def _names(conn: sql.Connection, query: LiteralString) -> set[str]:
-    return {row["name"] for row in await sql.fetch(conn, query, timeout=_TIMEOUT_S)}

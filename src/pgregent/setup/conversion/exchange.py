@@ -19,7 +19,7 @@ from pgregent.core.errors import Unavailable
 from pgregent.core.types.register import Register
 from pgregent.member.agent.open_dcs import keys
 from pgregent.member.config.schema import AgentConfig
-from pgregent.setup.conversion.needs import Needs
+from pgregent.postgres.needs.model import LIBDIR, Kind, Need, Needs, Space
 
 POLL_S = 0.5
 REQUEST = "request"
@@ -35,11 +35,46 @@ class Request:
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
+class NeededNames:
+    """`Needs` as the DCS has them: only names, and nothing about the databases."""
+
+    major: int
+    version: int = 0
+    libraries: tuple[str, ...] = ()
+    library_path: str = LIBDIR
+    locales: tuple[str, ...] = ()
+    files: tuple[str, ...] = ()
+    spaces: tuple[Space, ...] = ()
+
+    @classmethod
+    def of(cls, needs: Needs) -> NeededNames:
+        return cls(
+            major=needs.major,
+            version=needs.version,
+            libraries=needs.names(Kind.LIBRARY),
+            library_path=needs.library_path,
+            locales=needs.names(Kind.LOCALE),
+            files=needs.names(Kind.FILE),
+            spaces=needs.spaces,
+        )
+
+    def as_needs(self) -> Needs:
+        kinds = {Kind.LIBRARY: self.libraries, Kind.LOCALE: self.locales, Kind.FILE: self.files}
+        return Needs(
+            major=self.major,
+            version=self.version,
+            items=tuple(Need(kind, name) for kind, names in kinds.items() for name in names),
+            library_path=self.library_path,
+            spaces=self.spaces,
+        )
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
 class Question:
     """Asks each other host what it lacks."""
 
     id: str
-    needs: Needs
+    needs: NeededNames
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -101,7 +136,7 @@ class Exchange:
 
     async def ask_hosts(self, needs: Needs) -> list[str]:
         """Return what the other members' hosts lack, each line with the host's name."""
-        question = Question(id=new_id(), needs=needs)
+        question = Question(id=new_id(), needs=NeededNames.of(needs))
         await self.put(QUESTION, question)
         silent = [name for name in self._config.pgregent.peers if name != self._config.name]
         problems: list[str] = []

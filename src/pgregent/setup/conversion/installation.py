@@ -13,9 +13,9 @@ from pgregent.member.config.schema import AgentConfig
 from pgregent.member.server.process import upgraded_bin_dir
 from pgregent.operations.client.output import listed, say
 from pgregent.operations.client.target import opened_dcs
+from pgregent.postgres.needs.model import Needs
 from pgregent.setup.conversion import exchange, standalone
 from pgregent.setup.conversion.exchange import Answer, Exchange, Request
-from pgregent.setup.conversion.needs import Needs
 from pgregent.setup.conversion.plan import plan_conversion
 from pgregent.setup.hosts import agent_start, other_hosts
 from pgregent.setup.hosts.existing_server import Pending

@@ -13,6 +13,7 @@ from pgregent.common.utilities.booleans import is_on
 from pgregent.common.utilities.parameter_names import HOST_FILES
 from pgregent.common.utilities.root_safety import acting_as
 from pgregent.core.errors import Refused
+from pgregent.core.minor_releases import FORMAT_CHANGES, needed_version, version_text
 from pgregent.member.agent.dynamic_config import merge_patch
 from pgregent.member.agent.settings import build_server_config, load_custom_conf
 from pgregent.member.config.dynamic import DYNAMIC_HBA, document
@@ -30,13 +31,14 @@ from pgregent.postgres.conf import plain_files
 from pgregent.postgres.conf.auto_conf import parse_settings
 from pgregent.postgres.conf.plain_files import Setup, Start
 from pgregent.postgres.formats import conf_format
+from pgregent.postgres.needs.model import Needs
+from pgregent.postgres.needs.settings import for_copy
 from pgregent.postgres.system.plain_server import RunningServer, running_server
 from pgregent.setup.adoption import inspection, subscriptions
 from pgregent.setup.adoption.decisions.adoption import DataDir
 from pgregent.setup.conversion import access, own_files
 from pgregent.setup.conversion.catalog import Catalog, find_login, read_catalog
 from pgregent.setup.conversion.changes import ServerChange, unaccepted
-from pgregent.setup.conversion.needs import Needs, needs_of
 from pgregent.setup.conversion.own_files import Handover
 from pgregent.setup.conversion.settings import SLOT_LIMIT, Carried, carry_settings
 
@@ -64,9 +66,23 @@ class ConversionPlan:
                 listed("Every member gets the server's:", self.kept),
                 listed("What changes:", changes),
                 f"Each other member needs {self.needs}.",
-                *filter(None, [self.needs.mix_warning]),
+                *filter(None, [mix_warning(self.needs.version)]),
             )
         )
+
+
+def mix_warning(version: int) -> str:
+    """Say what follows if the other hosts install a minor release that stores data differently
+    from this server_version_num, as the newest one does; empty if there is no such release."""
+    needed = max(needed_version(version, change) for change in FORMAT_CHANGES)
+    if not needed:
+        return ""
+    return (
+        f"This server has PostgreSQL {version_text(version)}, but {version_text(needed)} "
+        "and newer store data differently. Once a member with such a release has been the "
+        "primary, no switchover can return here, and a failover can leave unreadable rows. So "
+        "update this host right after the conversion; see docs/operations.md#patch-postgresql"
+    )
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -124,7 +140,7 @@ async def plan_conversion(
         login=found.login,
         document=_document(config, carried, rules, found.catalog.physical_slots),
         handover=handover,
-        needs=needs_of(
+        needs=for_copy(
             found.catalog.needs, {**of_all, "ssl": after.get("ssl", "off")}, server.data_dir
         ),
         kept=tuple(_kept(setup, carried, rules, found.catalog)),
@@ -325,7 +341,7 @@ def _of_the_restart(server: ServerConfig, found: _Found, log_file: Path) -> Iter
         yield ServerChange(
             text=f"the restart applies a change of {name} that is waiting for one", name=name
         )
-    if names := ", ".join(found.catalog.unvisited):
+    if names := ", ".join(found.catalog.needs.skipped):
         yield ServerChange(
             text=f"no login to the databases {names}: check their libraries and locales"
         )

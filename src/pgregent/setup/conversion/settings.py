@@ -24,8 +24,8 @@ from pgregent.common.utilities.parameter_names import (
 from pgregent.member.config.redact import is_secret_name
 from pgregent.member.config.shown_values import is_harmless_parameter, redact_dynamic
 from pgregent.member.server.server_config import DEFAULT_PARAMETERS, FIXED_PARAMETERS
-from pgregent.operations.doctor.probes.libraries import split_list
-from pgregent.operations.doctor.probes.programs import programs_in
+from pgregent.postgres.formats.parameter_values import split_list
+from pgregent.postgres.formats.shell_commands import programs_in
 from pgregent.setup.conversion.changes import ServerChange
 
 SLOT_LIMIT = "max_slot_wal_keep_size"

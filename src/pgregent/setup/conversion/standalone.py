@@ -25,6 +25,7 @@ from pgregent.member.server.datadir import roles
 from pgregent.member.server.datadir.preflight import check_start
 from pgregent.member.server.server_config import ServerConfig
 from pgregent.operations.client.output import listed, say
+from pgregent.postgres.needs.model import Needs
 from pgregent.postgres.queries import roles as role_queries
 from pgregent.postgres.system.plain_server import running_server
 from pgregent.setup.adoption import patroni_files, timeout
@@ -35,7 +36,6 @@ from pgregent.setup.adoption.plan import check_server
 from pgregent.setup.adoption.scope import Scope, load_member_config, open_scope
 from pgregent.setup.conversion import own_files
 from pgregent.setup.conversion.catalog import find_login
-from pgregent.setup.conversion.needs import Needs
 from pgregent.setup.conversion.plan import (
     ConversionPlan,
     plan_conversion,

@@ -17,9 +17,9 @@ from pgregent.member.config.lockfile import WAITING_LOCK, hold_lock
 from pgregent.member.config.public_texts import PublicTexts, secrets_of
 from pgregent.member.config.schema import AgentConfig
 from pgregent.operations.client.target import opened_dcs
+from pgregent.postgres.needs.this_host import lacks_for_copy
 from pgregent.setup.conversion import exchange, standalone
 from pgregent.setup.conversion.exchange import Answer, Exchange, Question, Request
-from pgregent.setup.conversion.needs import find_lacks
 
 log = logging.getLogger("pgregent")
 
@@ -104,7 +104,8 @@ class Waiter:
         if question is None or (answer is not None and answer.id == question.id):
             return
         postgresql = self._current().postgresql
-        lacks = find_lacks(question.needs, bin_dir=postgresql.bin_dir, data_dir=postgresql.data_dir)
+        needs = question.needs.as_needs()
+        lacks = lacks_for_copy(needs, bin_dir=postgresql.bin_dir, data_dir=postgresql.data_dir)
         await self._reply(key, question.id, lacks)
 
     async def _reply(self, key: str, asked: str, problems: Iterable[str]) -> None:

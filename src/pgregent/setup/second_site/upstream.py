@@ -14,9 +14,10 @@ from pgregent.member.server.process import upgraded_bin_dir
 from pgregent.operations.client.output import listed
 from pgregent.postgres.conf.plain_files import Setup
 from pgregent.postgres.connections import sql
+from pgregent.postgres.needs.settings import for_copy
+from pgregent.postgres.needs.this_host import lacks_for_copy
 from pgregent.setup.conversion.catalog import Catalog, read_catalog
 from pgregent.setup.conversion.changes import ServerChange
-from pgregent.setup.conversion.needs import find_lacks, needs_of
 from pgregent.setup.conversion.settings import SLOT_LIMIT
 from pgregent.setup.hosts.cluster_file import Upstream
 from pgregent.setup.hosts.services import CA, ETC
@@ -111,8 +112,8 @@ def lacks(site: Site, facts: Facts, settings: Mapping[str, str]) -> list[str]:
     if shared.get("ssl_ca_file") == str(ETC / CA):
         del shared["ssl_ca_file"]  # The installation brings it.
     data_dir = postgresql.data_dir
-    return find_lacks(
-        needs_of(facts.catalog.needs, {**shared, "ssl": "on"}, data_dir),
+    return lacks_for_copy(
+        for_copy(facts.catalog.needs, {**shared, "ssl": "on"}, data_dir),
         bin_dir=upgraded_bin_dir.find(postgresql.bin_dir, data_dir),
         # The installation creates the parent.
         data_dir=data_dir if data_dir.parent.exists() else data_dir.parent,

@@ -8,6 +8,8 @@ import pytest
 from pgregent.member.server.datadir import buffercache
 from pgregent.operations.upgrade.steps import buffercache as upgrade_buffercache
 from pgregent.operations.upgrade.steps import facts
+from pgregent.postgres.needs.model import Kind
+from pgregent.postgres.needs.read import read_needs
 from tests.operations.upgrade.check import examples
 from tests.rigs.cluster.cluster import Cluster
 from tests.rigs.cluster.upgrades import UpgradeCluster
@@ -58,6 +60,6 @@ async def test_only_an_extension_that_the_agent_has_created_counts_as_its_own(
         await server.execute("CREATE EXTENSION pg_buffercache")
     buffercache.request_creation(config.data_dir, None)
     await buffercache.create_if_requested(config)
-    database = await facts.database(config, "postgres")
-    assert "pg_buffercache" in database.extensions
-    assert upgrade_buffercache.is_own([database]) != is_operators
+    assert "pg_buffercache" in (await read_needs(config.local_session)).names(Kind.EXTENSION)
+    databases = await facts.read_databases(config.local_session)
+    assert upgrade_buffercache.is_own(databases) != is_operators

@@ -83,8 +83,6 @@ def cluster(**settings: str) -> facts.Cluster:
 def database(name: str = "shop", **changed: Any) -> facts.Database:
     empty = facts.Database(
         name=name,
-        libraries=[],
-        extensions={},
         catalog_size=0,
         tables=0,
         large_objects=0,

@@ -9,6 +9,7 @@ from pgregent.member.server.server_config import ARCHIVE_SLOT
 from pgregent.operations.upgrade.check import obstacles
 from pgregent.operations.upgrade.steps.facts import Slot
 from pgregent.operations.upgrade.steps.programs import ORIGINS
+from pgregent.postgres.needs.model import Kind, Need
 from tests.operations.upgrade.check.examples import cluster, config, database, expect
 
 MEMBERS = ("a", "b")
@@ -134,6 +135,6 @@ def test_objects_that_are_lost_or_take_long_are_named() -> None:
 
 
 def test_a_missing_extension_stops_the_upgrade_and_a_newer_one_needs_an_update() -> None:
-    databases = [database(extensions={"same": "1", "newer": "1", "absent": "1"})]
-    found = obstacles.of_extensions(databases, {"same": "1", "newer": "2"}, "18.1")
+    needs = [Need(Kind.EXTENSION, name, version="1") for name in ("same", "newer", "absent")]
+    found = obstacles.of_extensions(needs, {"same": "1", "newer": "2"}, "18.1")
     expect(found, blockers=["absent"], notes=["ALTER EXTENSION newer UPDATE"])

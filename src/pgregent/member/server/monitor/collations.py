@@ -4,19 +4,17 @@ which the data records other ones. core/fitness/collations.py judges the result.
 import asyncio
 from collections.abc import Callable
 from dataclasses import replace
-from typing import LiteralString
 
 from pgregent.common.periodic.runner import Runner
 from pgregent.common.periodic.work import WorkPlan
 from pgregent.common.ports.time_limits import time_limit
 from pgregent.common.utilities.asyncio_tasks import now
-from pgregent.core.errors import Refused, Unavailable
 from pgregent.core.types.observation import Collations, Mismatch, PgState, Postgres
 from pgregent.member.server.monitor.observer import Observer
-from pgregent.member.server.queries.guest import GaveWay, Guest
+from pgregent.member.server.queries.guest import Guest
 from pgregent.postgres.collations import in_use
 from pgregent.postgres.collations.model import Collation
-from pgregent.postgres.connections import sql
+from pgregent.postgres.queries import databases
 
 VERSIONS_WITHIN = 0.1
 """Seconds for which a standby's first observation waits for the versions, so that it gets no
@@ -28,12 +26,6 @@ once a mismatch is known."""
 SURVEY_SHARE = 0.02
 """With many databases, the surveys are so far apart that they take this part of the time."""
 TIMEOUT = 30.0
-
-# A session in a template would hold up CREATE DATABASE. A limit of -2 marks a half-dropped one.
-_DATABASES: LiteralString = """
-SELECT datname AS name, oid::int8 FROM pg_database
-WHERE datallowconn AND datconnlimit <> -2 AND NOT datistemplate ORDER BY datname
-"""
 
 
 class CollationMonitor:
@@ -109,14 +101,18 @@ class CollationMonitor:
                 settings={"lock_timeout": "1s"},
                 timeout=TIMEOUT,
             )
-            for row in await sql.fetch(watcher, _DATABASES, timeout=TIMEOUT):
-                name = row["name"]
-                try:
-                    async with guest.visit(row["oid"]) as conn:
-                        misordered[name] = await in_use.misordered(conn, TIMEOUT)
-                except GaveWay, Refused, Unavailable:
-                    if watcher.closed:
-                        raise
+            listed = await databases.open_databases(watcher, TIMEOUT)
+            async for database, result in databases.visit(
+                (one for one in listed if not one.is_template),
+                lambda one: guest.visit(one.oid),
+                lambda conn, _: in_use.misordered(conn, TIMEOUT),
+            ):
+                name = database.name
+                if not isinstance(result, databases.Failure):
+                    misordered[name] = result
+                elif watcher.closed:
+                    raise result.error
+                else:
                     # `doctor` reports a database that stays closed to the agent.
                     is_complete = False
                     assumed = [one for one in defaults if one.database == name]

@@ -5,33 +5,23 @@ The check enters none of these databases, so it holds up neither DROP DATABASE n
 takes one login however many there are. It takes none if all have the locale of the agent's session.
 """
 
-from collections.abc import Collection
-from typing import LiteralString
-
-from psycopg import errors
+from collections.abc import Sequence
 
 from pgregent.common.periodic.runner import Runner
 from pgregent.common.periodic.work import WorkPlan
 from pgregent.common.utilities.asyncio_tasks import now
-from pgregent.core.errors import Refused
 from pgregent.core.types.observation import PgState, Postgres, Problem
 from pgregent.core.types.problem_kinds import LOCALE_MISSING
 from pgregent.member.server.monitor.observer import Observer
-from pgregent.postgres.connections import sql
+from pgregent.postgres.needs.lacks import LiveServer, find_lacks
+from pgregent.postgres.needs.model import Need
+from pgregent.postgres.needs.read import database_locales
 
 LIST_EVERY = 10.0
 TEST_EVERY = 60.0
 """Seconds between readings of pg_database, and between tests of the same locales."""
 TIMEOUT = 2.0
 MAX_LISTED = 5
-
-_NEEDED: LiteralString = """
-SELECT locale, min(d.datname::text) AS database, count(DISTINCT d.oid) AS databases
-FROM pg_database d, unnest(ARRAY[d.datcollate::text, d.datctype::text]) locale, pg_database own
-WHERE own.datname = current_database() AND d.datallowconn AND d.datconnlimit <> -2
-  AND locale NOT IN ('C', 'POSIX', own.datcollate::text, own.datctype::text)
-GROUP BY locale ORDER BY locale
-"""
 
 
 class LocaleMonitor:
@@ -43,7 +33,8 @@ class LocaleMonitor:
             WorkPlan(name="checking the locales", interval=LIST_EVERY, delay=LIST_EVERY / 2)
         )
         self._tested_at = float("-inf")
-        self._is_missing: dict[str, bool] = {}
+        self._tested: set[str] = set()
+        self._missing: set[str] = set()
         self.problems: tuple[Problem, ...] = ()
 
     def start_due_task(self, seen: Postgres) -> None:
@@ -60,37 +51,22 @@ class LocaleMonitor:
 
     async def _check(self) -> None:
         async with self._observer.connection() as conn:
-            rows = await sql.fetch(conn, _NEEDED, timeout=TIMEOUT)
-        locales = {row["locale"] for row in rows}
+            needs = await database_locales(conn, TIMEOUT, without_own=True)
+        locales = {need.name for need in needs}
         is_due = now() - self._tested_at >= TEST_EVERY
-        if locales and (is_due or not locales <= self._is_missing.keys()):
-            self._is_missing = await self._test(locales)
+        if locales and (is_due or not locales <= self._tested):
+            self._missing = await self._test(needs)
+            self._tested = locales
             self._tested_at = now()
-        missing = [_describe(**row) for row in rows if self._is_missing[row["locale"]]]
+        missing = [f'"{one.name}" of {one.user}' for one in needs if one.name in self._missing]
         text = (
             f"this host lacks the locale {', '.join(missing[:MAX_LISTED])}, so logins there "
             "fail; install it, and restart PostgreSQL if this warning stays"
         )
         self.problems = (Problem(kind=LOCALE_MISSING, text=text),) if missing else ()
 
-    async def _test(self, locales: Collection[str]) -> dict[str, bool]:
-        """Return whether each is missing. A new session is needed: a process remembers locales."""
+    async def _test(self, needs: Sequence[Need]) -> set[str]:
+        """Return the missing locales. A new session is needed: a process remembers locales."""
         async with self._observer.config.local_session() as conn:
-            return {locale: await _is_missing(conn, locale) for locale in locales}
-
-
-async def _is_missing(conn: sql.Connection, locale: str) -> bool:
-    try:
-        # Like a login, this calls setlocale(). lc_collate and lc_ctype cannot be set.
-        query = t"SELECT set_config('lc_time', {locale}, true)"
-        await sql.fetch(conn, query, timeout=TIMEOUT)
-    except Refused as error:
-        if isinstance(error.__cause__, errors.InvalidParameterValue):
-            return True
-        raise
-    return False
-
-
-def _describe(locale: str, database: str, databases: int) -> str:
-    more = f" (and {databases - 1} more)" if databases > 1 else ""
-    return f'"{locale}" of database "{database}"{more}'
+            server = await LiveServer.of(conn)
+            return {need.name for need in await find_lacks(needs, server.test)}

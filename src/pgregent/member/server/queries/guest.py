@@ -21,6 +21,7 @@ from pgregent.core.errors import Refused, Unavailable
 from pgregent.member.server.server_config import ServerConfig
 from pgregent.postgres.connections import sql
 from pgregent.postgres.connections.text_loaders import REPLACEMENT
+from pgregent.postgres.queries.databases import IS_OPEN, NAME_BYTES
 
 _WATCH_EVERY_S = 0.5
 """Commands that drop, rename or copy a database wait for 5 s for its sessions to end."""
@@ -36,10 +37,10 @@ _NO_PID = -1
 
 
 def _situation_query(*, oid: int, pid: int) -> Template:
-    # A limit of -2 marks a half-dropped database. CREATE INDEX CONCURRENTLY waits for the virtual
-    # transaction of any query with an older snapshot.
+    # CREATE INDEX CONCURRENTLY waits for the virtual transaction of any query with an older
+    # snapshot.
     return t"""
-        SELECT datname AS name, d.xmin::text AS version, datconnlimit AS own_limit,
+        SELECT {NAME_BYTES:q} AS name, d.xmin::text AS version, datconnlimit AS own_limit,
                own_sessions, sessions,
                current_setting('max_connections')::int
                - current_setting('superuser_reserved_connections')::int
@@ -57,7 +58,7 @@ def _situation_query(*, oid: int, pid: int) -> Template:
                                   THEN {pid}::int = ANY (pg_blocking_pids(pid)) END
                    ) > 0 AS is_blocking
             FROM pg_locks) locks
-        WHERE d.oid = {oid}::int8::oid AND datallowconn AND datconnlimit <> -2
+        WHERE d.oid = {oid}::int8::oid AND {IS_OPEN:q}
     """
 
 
@@ -78,7 +79,9 @@ class Obstacle(Enum):
     BLOCKING = "another session has waited for the agent's lock"
 
 
-class GaveWay(Exception):
+class GaveWay(Refused):
+    """The agent has stayed out of a database, or has left it."""
+
     def __init__(self, obstacle: Obstacle) -> None:
         super().__init__(obstacle.value)
         self.obstacle = obstacle
@@ -148,6 +151,8 @@ class Guest:
                 pid = own["pid"]
                 async with self._watched(conn, pid, lambda: self._look(oid, pid=pid)):
                     yield conn
+        except GaveWay:
+            raise
         except Refused, Unavailable:
             # A command may have overtaken the login, or ended the session with FORCE.
             if (await self._look(oid)).version != before.version:
@@ -159,6 +164,7 @@ class Guest:
         rows = await sql.fetch(self.watcher, _situation_query(oid=oid, pid=pid), timeout=_ANSWER_S)
         if not rows:
             raise GaveWay(Obstacle.GONE)
+        rows[0]["name"] = rows[0]["name"].decode(errors="replace")
         seen = Situation(**rows[0])
         if obstacle := seen.obstacle(logins=logins):
             raise GaveWay(obstacle)

@@ -1,10 +1,7 @@
 """Finds the unlogged tables that have rows. Standbys lack them, so a switchover loses them."""
 
 import asyncio
-from collections.abc import Callable
-from contextlib import AbstractAsyncContextManager
 from functools import partial
-from typing import LiteralString
 
 from pgregent.common.ports.postgres import UnloggedTables
 from pgregent.common.ports.time_limits import time_limit
@@ -13,10 +10,7 @@ from pgregent.core.errors import Refused, Unavailable
 from pgregent.member.server.server_config import ServerConfig
 from pgregent.postgres.connections import sql
 from pgregent.postgres.formats.unlogged_files import unlogged_relations
-
-Session = AbstractAsyncContextManager[sql.Connection]
-Connect = Callable[[str], Session]
-"""Opens a superuser's session in a database, or in the default one."""
+from pgregent.postgres.queries.databases import OpenSession, Session, all_databases
 
 TIMEOUT_S = 2.0
 LIMIT_S = 10.0
@@ -29,11 +23,6 @@ _READ_BYTES_MAX = 4 << 20
 """A larger table is taken to have rows, because a table can only be read whole."""
 _files = FileRunner("unlogged")
 """A disk that hangs holds up only this thread."""
-
-_DATABASES: LiteralString = """
-SELECT oid::int8, convert_to(datname, getdatabaseencoding()) AS name FROM pg_database
-WHERE (datallowconn OR NOT datistemplate) AND datconnlimit <> -2 ORDER BY datname
-"""
 
 
 async def find_unlogged_tables(
@@ -81,10 +70,15 @@ async def find_unlogged_tables(
     return UnloggedTables(tuple(sorted(names)[:NAMES_MAX]), len(names) > NAMES_MAX, failure)
 
 
-async def _databases(connect: Connect) -> dict[str, int]:
+async def _databases(connect: OpenSession) -> dict[str, int]:
     async with connect("") as conn:
-        rows = await sql.fetch(conn, _DATABASES, timeout=TIMEOUT_S)
-    return {row["name"].decode(errors="replace"): row["oid"] for row in rows}
+        found = await all_databases(conn, TIMEOUT_S)
+    # A closed database is tried too, so that the result says that it was not checked.
+    return {
+        one.name: one.oid
+        for one in found
+        if one.is_open or not (one.is_template or one.is_half_dropped)
+    }
 
 
 async def _databases_with_pages(config: ServerConfig) -> dict[str, int]:
@@ -99,7 +93,7 @@ def _remote_session(config: ServerConfig, server: sql.Server, database: str) -> 
     return sql.session(server, config.superuser, timeout=TIMEOUT_S, dbname=database, superuser=True)
 
 
-async def _search_by_oid(connect: Connect, database: str, oid: int, names: list[str]) -> None:
+async def _search_by_oid(connect: OpenSession, database: str, oid: int, names: list[str]) -> None:
     """Follow a database that was renamed meanwhile. One that was dropped has no rows to lose."""
     try:
         await _search(connect, database, names)
@@ -117,7 +111,7 @@ async def _search_by_oid(connect: Connect, database: str, oid: int, names: list[
         await _search_by_oid(connect, renamed, oid, names)
 
 
-async def _search(connect: Connect, database: str, names: list[str]) -> None:
+async def _search(connect: OpenSession, database: str, names: list[str]) -> None:
     async with connect(database) as conn:
         await _limit_statements(conn, TIMEOUT_S)
         limit = _READ_MAX + NAMES_MAX + 1

@@ -3,21 +3,21 @@
 import json
 from collections.abc import Sequence
 from dataclasses import dataclass
-from typing import LiteralString
 
 from pgregent.postgres.connections import sql
+from pgregent.postgres.queries.databases import IS_OPEN
 from pgregent.postgres.queries.status import lsn_of
 
 TIMEOUT = 2.0
 MAX_LISTED = 5
 
 # No worker can start in a database that allows no connections.
-_SUBSCRIPTIONS: LiteralString = """
+_SUBSCRIPTIONS = t"""
 SELECT s.oid::int8, s.subname AS name, d.datname AS database,
        s.subsynccommit AS synchronous_commit, s.subenabled AS is_enabled,
        s.subenabled AND s.subconninfo IS NOT NULL AS can_ask_publisher
 FROM pg_subscription s JOIN pg_database d ON d.oid = s.subdbid
-WHERE d.datallowconn OR EXISTS (SELECT FROM pg_stat_get_subscription(s.oid))
+WHERE {IS_OPEN:q} OR EXISTS (SELECT FROM pg_stat_get_subscription(s.oid))
 ORDER BY s.oid
 """
 

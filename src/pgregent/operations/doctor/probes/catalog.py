@@ -7,10 +7,16 @@ from pgregent.common.utilities.booleans import is_on
 from pgregent.common.utilities.postgresql_versions import Since
 from pgregent.member.server.server_config import ServerConfig
 from pgregent.operations.doctor.probe_results import IN_CATALOG, Catalog, ReadOnly
-from pgregent.operations.doctor.probes.libraries import TIMEOUT_S, Libraries, split_list
+from pgregent.operations.doctor.probes import TIMEOUT_S
 from pgregent.postgres.connections import sql
+from pgregent.postgres.formats.parameter_values import split_list
+from pgregent.postgres.needs import read
+from pgregent.postgres.needs.lacks import LiveServer
+from pgregent.postgres.queries.defaults import read_defaults
 from pgregent.postgres.queries.read_only import read_only_files
 
+_READ_ONLY = "default_transaction_read_only"
+_PLUGINS = "output_plugin_libraries"
 _CHECKSUMS: LiteralString = """
 SELECT coalesce('database "' || datname || '"', 'shared catalogs') AS name, checksum_failures AS n
 FROM pg_stat_database WHERE checksum_failures > 0 ORDER BY 2 DESC LIMIT 100
@@ -31,26 +37,12 @@ SELECT file FROM unnest(ARRAY[current_setting('hba_file'), current_setting('iden
                               current_setting('data_directory') || '/postgresql.auto.conf']) file
 WHERE (pg_stat_file(file, true)).modification > pg_conf_load_time()
 """
-SLOT_PLUGINS: LiteralString = """
-SELECT slot_name, plugin FROM pg_replication_slots WHERE plugin IS NOT NULL AND NOT temporary
-"""
 _SETTINGS: LiteralString = """
 SELECT current_setting('archive_mode') <> 'off' AS archives,
        current_setting('archive_command') AS command,
        coalesce(current_setting('archive_library', true), '') AS library,
        current_setting('output_plugin_libraries', true) AS plugins
 """
-
-
-def defaults_of(parameter: str) -> Template:
-    """Return the query for the values that ALTER ROLE and ALTER DATABASE have given a parameter."""
-    return t"""
-        SELECT coalesce(datname, '') AS database, coalesce(rolname, '') AS role,
-               substr(entry, strpos(entry, '=') + 1) AS value
-        FROM pg_db_role_setting CROSS JOIN unnest(setconfig) entry
-        LEFT JOIN pg_database d ON d.oid = setdatabase LEFT JOIN pg_roles r ON r.oid = setrole
-        WHERE split_part(entry, '=', 1) = {parameter} ORDER BY 1, 2 LIMIT 1000
-    """
 
 
 def _expiry_of(roles: list[str]) -> Template:
@@ -75,20 +67,21 @@ async def read_catalog(config: ServerConfig) -> tuple[Catalog, str]:
         errors = await rows(_SETTING_ERRORS)
         if sql.major_of(conn) >= Since.IDENT_VIEW:
             errors += await rows(_IDENT_ERRORS)
+        defaults = await read_defaults(conn, TIMEOUT_S, (_READ_ONLY, _PLUGINS))
         read_only = [
-            ReadOnly(
-                database=row.get("database", ""),
-                role=row.get("role", ""),
-                source=row.get("sourcefile", IN_CATALOG),
-            )
+            ReadOnly(database="", role="", source=row["sourcefile"])
             for row in await read_only_files(conn, TIMEOUT_S)
-            + await rows(defaults_of("default_transaction_read_only"))
             if is_on(row["value"])
         ]
+        read_only += (
+            ReadOnly(database=one.database, role=one.role, source=IN_CATALOG)
+            for one in defaults
+            if one.name == _READ_ONLY and is_on(one.value)
+        )
         allowed = None
         if settings["plugins"] is not None:
             # A consumer's role or database may have its own list.
-            own = [row["value"] for row in await rows(defaults_of("output_plugin_libraries"))]
+            own = [one.value for one in defaults if one.name == _PLUGINS]
             allowed = tuple(sorted(set(split_list(",".join([settings["plugins"], *own])))))
         expiry = await rows(_expiry_of([role.user for role in roles if role.password]))
         catalog = Catalog(
@@ -98,7 +91,7 @@ async def read_catalog(config: ServerConfig) -> tuple[Catalog, str]:
             file_errors=tuple(row["error"] for row in errors),
             unloaded_files=tuple(row["file"] for row in await rows(_UNLOADED)),
             slot_plugins=await slot_plugins(conn, config),
-            installed_libraries=tuple(sorted(await (await Libraries.of(conn)).installed())),
+            installed_libraries=tuple(sorted(await (await LiveServer.of(conn)).libraries())),
             allowed_plugins=allowed,
             has_archiver=settings["archives"] and bool(settings["command"] or settings["library"]),
         )
@@ -107,6 +100,5 @@ async def read_catalog(config: ServerConfig) -> tuple[Catalog, str]:
 
 async def slot_plugins(conn: sql.Connection, config: ServerConfig) -> dict[str, str]:
     """Return the output plugin of each logical slot that exists or is configured."""
-    rows = await sql.fetch(conn, SLOT_PLUGINS, timeout=TIMEOUT_S)
     configured = {name: slot.plugin for name, slot in config.logical_slots.items()}
-    return configured | {row["slot_name"]: row["plugin"] for row in rows}
+    return configured | await read.slot_plugins(conn, TIMEOUT_S)

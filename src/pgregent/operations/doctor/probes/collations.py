@@ -6,7 +6,7 @@ import psycopg
 
 from pgregent.common.utilities.postgresql_versions import Since
 from pgregent.core.errors import Refused
-from pgregent.operations.doctor.probes.libraries import TIMEOUT_S
+from pgregent.operations.doctor.probes import TIMEOUT_S
 from pgregent.postgres.collations import in_use, stale
 from pgregent.postgres.collations.model import Objects
 from pgregent.postgres.connections import sql

@@ -1,6 +1,6 @@
 """Finds the indexes that a failed statement with CONCURRENTLY has left invalid."""
 
-from pgregent.operations.doctor.probes.libraries import TIMEOUT_S
+from pgregent.operations.doctor.probes import TIMEOUT_S
 from pgregent.postgres.connections import sql
 
 _NAMES_MAX = 100

@@ -7,15 +7,18 @@ from pgregent.member.server.server_config import LogicalSlotConfig, ServerConfig
 from pgregent.operations.upgrade.steps import facts
 from pgregent.operations.upgrade.steps.programs import Programs
 from pgregent.postgres.connections import sql
+from pgregent.postgres.needs.settings import SESSION_LIBRARIES
+from pgregent.postgres.queries.databases import IS_OPEN
+from pgregent.postgres.queries.defaults import Default
 
-_LOGINS = (
-    "SELECT DISTINCT ON (s.setrole, d.datname) r.rolname, d.datname"
-    " FROM pg_db_role_setting s JOIN pg_roles r ON r.oid = s.setrole AND rolcanlogin"
-    " JOIN pg_database d ON d.oid = s.setdatabase"
-    "  OR s.setdatabase = 0 AND d.datallowconn AND d.datname <> 'template1'"
-    " WHERE has_database_privilege(r.oid, d.oid, 'CONNECT') AND rolconnlimit <> 0"
-    " AND (d.datconnlimit <> 0 OR rolsuper)"
-)
+_LOGINS = t"""
+SELECT DISTINCT ON (s.setrole, d.datname) r.rolname, d.datname
+FROM pg_db_role_setting s JOIN pg_roles r ON r.oid = s.setrole AND rolcanlogin
+JOIN pg_database d ON d.oid = s.setdatabase
+  OR s.setdatabase = 0 AND {IS_OPEN:q} AND d.datname <> 'template1'
+WHERE has_database_privilege(r.oid, d.oid, 'CONNECT') AND rolconnlimit <> 0
+  AND (d.datconnlimit <> 0 OR rolsuper)
+"""
 """Each role that has settings of its own, with the databases in which they apply."""
 
 
@@ -42,12 +45,12 @@ async def refused_libraries(programs: Programs) -> list[str]:
     cluster = programs.cluster
     found = list[str]()
     own = [
-        facts.Default(role="", database="", name=name, value=cluster.settings[name])
-        for name in facts.SESSION_LIBRARIES
+        Default(role="", database="", name=name, value=cluster.settings[name])
+        for name in SESSION_LIBRARIES
     ]
     users: dict[tuple[str, str], list[str]] = {}
     for one in (*own, *cluster.defaults):
-        if one.name in facts.SESSION_LIBRARIES and one.value.strip('"'):
+        if one.name in SESSION_LIBRARIES and one.value.strip('"'):
             who = f"role {one.role}" if one.role else "any role"
             where = f" in database {one.database}" if one.database else ""
             users.setdefault((one.name, one.value), []).append(who + where)

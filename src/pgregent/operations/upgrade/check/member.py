@@ -5,7 +5,6 @@ import asyncio
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass, replace
 from pathlib import Path
-from typing import LiteralString
 
 from pgregent.core.errors import Refused, Unavailable
 from pgregent.member.server.archive import archive_status
@@ -23,18 +22,20 @@ from pgregent.operations.upgrade.check import (
 from pgregent.operations.upgrade.check.report import Note, Report
 from pgregent.operations.upgrade.steps import buffercache, facts
 from pgregent.operations.upgrade.steps.programs import Installed, Programs, workspace
-from pgregent.postgres.collations import computed, in_use, trial
-from pgregent.postgres.collations.model import Affected, Collation
+from pgregent.postgres.collations import computed, trial
 from pgregent.postgres.connections import sql
+from pgregent.postgres.needs.model import Needs
+from pgregent.postgres.needs.read import read_needs
 from pgregent.postgres.programs import installation
+from pgregent.postgres.queries.databases import IS_OPEN
 
 WORK_DIR = "upgrade-check"
 """In the state directory."""
-_ACTIVITY: LiteralString = """
+_ACTIVITY = t"""
 SELECT pg_is_in_recovery() AS is_standby,
        ARRAY(SELECT gid FROM pg_prepared_xacts ORDER BY 1) AS prepared,
        ARRAY(SELECT datname::text FROM pg_database WHERE datname <> 'template0'
-             AND (NOT datallowconn OR datconnlimit = -2) ORDER BY 1) AS closed_databases,
+             AND NOT {IS_OPEN:q} ORDER BY 1) AS closed_databases,
        ARRAY(SELECT application_name FROM pg_stat_replication WHERE pid NOT IN
              (SELECT active_pid FROM pg_replication_slots WHERE active) ORDER BY 1) AS streaming,
        ARRAY(SELECT subname::text FROM pg_subscription ORDER BY 1) AS subscriptions,
@@ -67,9 +68,7 @@ class _Server:
     activity: obstacles.Activity
     slots: Sequence[facts.Slot]
     databases: Sequence[facts.Database]
-    collations: Sequence[Collation]
-    version_number: int
-    affected: Sequence[Affected]
+    needs: Needs
 
 
 @dataclass(frozen=True, slots=True)
@@ -106,25 +105,23 @@ class _Check:
     async def _read_server(self, new: installation.Version) -> _Server:
         config = self.config
         async with config.local_session() as conn:
-            number = conn.info.server_version
-            old = computed.version_of(number)
-            self.report.running = str(old)
+            self.report.running = str(computed.version_of(conn.info.server_version))
             cluster = await facts.cluster(conn)
             slots = [s for s in await facts.slots(conn) if not member_copies.is_copy(s.name)]
-            names = await facts.database_names(conn)
             (activity,) = await sql.fetch(conn, _ACTIVITY, timeout=facts.TIMEOUT_S)
         self.report.uses_tls = cluster.settings["ssl"] == "on"
         self.report.checksums = cluster.has_checksums
+        databases = await facts.read_databases(config.local_session)
         # In a minor update, a standby's version says nothing about the one that wrote the data.
-        compared = names if self.report.is_major or not activity["is_standby"] else []
+        compared = new if self.report.is_major or not activity["is_standby"] else None
+        needs = await read_needs(config.local_session, compared)
+        needs.require_all_databases()
         return _Server(
             cluster=cluster,
             activity=obstacles.Activity(**activity),
             slots=slots,
-            databases=[await facts.database(config, name) for name in names],
-            collations=await in_use.survey(config.local_session, names),
-            version_number=number,
-            affected=await computed.survey(config.local_session, compared, old=old, new=new),
+            databases=databases,
+            needs=needs,
         )
 
     def _find_obstacles(self, server: _Server, major: int) -> None:
@@ -162,8 +159,7 @@ class _Check:
             await programs.allow_plugins(new, config)
             async with programs.server(new, "-c fsync=off"):
                 if drops_buffercache := await self._must_drop_buffercache(programs, server):
-                    databases = [buffercache.leave_out(one) for one in server.databases]
-                    server = replace(server, databases=databases)
+                    server = replace(server, needs=buffercache.leave_out(server.needs))
                 await self._try_sessions(programs, server)
             if not report.is_major:
                 return
@@ -196,9 +192,9 @@ class _Check:
     async def _try_sessions(self, programs: Programs, server: _Server) -> None:
         """Log in with the libraries that this member's sessions load, and use what they need."""
         report = self.report
-        collations = server.collations
+        collations = server.needs.collations
+        report.add(await new_server.try_needs(programs, server.needs, report.version))
         async with programs.session() as conn:
-            report.add(await new_server.try_extensions(conn, server.databases, report.version))
             tried = await trial.try_definitions(conn, (one.definition for one in collations))
             if server.cluster.settings["wal_level"] == "logical":
                 slots = dict(self.config.logical_slots) | {
@@ -216,6 +212,6 @@ class _Check:
             tried,
             is_major=report.is_major,
             is_standby=server.activity.is_standby,
-            affected=server.affected,
-            running=server.version_number,
+            affected=server.needs.affected,
+            running=server.needs.version,
         )

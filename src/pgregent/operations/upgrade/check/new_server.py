@@ -1,7 +1,6 @@
 """Tries the new programs with what this member needs: its configuration, and on an empty cluster
 its extensions, plugins, libraries and pgBackRest."""
 
-from collections.abc import Sequence
 from pathlib import Path
 
 from pgregent.member.server.conf import dry_run
@@ -12,8 +11,10 @@ from pgregent.operations.upgrade.check import obstacles
 from pgregent.operations.upgrade.check.report import Blocker, Note, Remark
 from pgregent.operations.upgrade.steps import facts
 from pgregent.operations.upgrade.steps.programs import Programs
-from pgregent.postgres.connections import sql
 from pgregent.postgres.formats import conf_format
+from pgregent.postgres.needs.lacks import NOT_LOADED, find_lacks, trial_server
+from pgregent.postgres.needs.model import Kind, Needs, Source
+from pgregent.postgres.needs.settings import ARCHIVER, LIBRARY_PATH
 
 
 async def try_configuration(config: ServerConfig, bin_dir: Path, major: int) -> list[Remark]:
@@ -35,17 +36,25 @@ async def try_configuration(config: ServerConfig, bin_dir: Path, major: int) -> 
     return found
 
 
-async def try_extensions(
-    conn: sql.Connection, databases: Sequence[facts.Database], version: str
-) -> list[Remark]:
-    """Check the libraries and extensions on the temporary server of `conn`, of `version`."""
-    found: list[Remark] = []
-    for library in sorted({library for d in databases for library in d.libraries}):
-        if error := await facts.load_error(conn, library):
-            found.append(Blocker(f"{error}: install it for PostgreSQL {version}"))
-    query = "SELECT jsonb_object_agg(name, default_version) FROM pg_available_extensions"
-    (available,) = await facts.rows(conn, query)
-    return [*found, *obstacles.of_extensions(databases, available, version)]
+async def try_needs(programs: Programs, needs: Needs, version: str) -> list[Remark]:
+    """Check the extensions, and the libraries of functions and of the archiver, on the running
+    temporary server of `version`. The trials of a start, of logins and of slots cover the rest."""
+    libraries = [one for one in needs.items if one.kind is Kind.LIBRARY]
+    async with trial_server(programs.session) as test:
+        lacks = await find_lacks((one for one in libraries if one.source is Source.DATA), test)
+    errors = list(lacks.values())
+    if programs.cluster.settings["archive_mode"] != "off":
+        path = {LIBRARY_PATH: needs.library_path}
+        async with trial_server(lambda: programs.session(settings=path)) as test:
+            lacks = await find_lacks((one for one in libraries if one.user == ARCHIVER), test)
+        errors += filter(NOT_LOADED.search, lacks.values())
+    async with programs.session() as conn:
+        query = "SELECT jsonb_object_agg(name, default_version) FROM pg_available_extensions"
+        (available,) = await facts.rows(conn, query)
+    return [
+        *(Blocker(f"{error}: install it for PostgreSQL {version}") for error in errors),
+        *obstacles.of_extensions(needs.items, available, version),
+    ]
 
 
 async def try_pgbackrest(programs: Programs, data_dir: Path, major: int) -> list[Remark]:

@@ -1,7 +1,7 @@
 """Decides which of a server's objects and settings prevent a major upgrade, or are lost by it. It
 uses no I/O. `major` is always the new version."""
 
-from collections.abc import Collection, Iterator, Mapping, Sequence
+from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 
 from pgregent.common.utilities.postgresql_versions import Since
@@ -10,6 +10,7 @@ from pgregent.member.server.server_config import ARCHIVE_SLOT, ServerConfig
 from pgregent.operations.upgrade.check.report import Blocker, Note, Remark
 from pgregent.operations.upgrade.steps.facts import Cluster, Database, Slot
 from pgregent.operations.upgrade.steps.programs import ORIGINS, ORIGINS_DEFAULT
+from pgregent.postgres.needs.model import Kind, Need
 
 MANY_LARGE_OBJECTS = 10_000
 LONG_BACKLOG = 4
@@ -164,18 +165,17 @@ def of_large_objects(databases: Sequence[Database]) -> Iterator[Remark]:
 
 
 def of_extensions(
-    databases: Sequence[Database], available: Mapping[str, str], version: str
+    needs: Iterable[Need], available: Mapping[str, str], version: str
 ) -> Iterator[Remark]:
     """Compare the extensions with the default versions that are `available` in `version`."""
-    for database in databases:
-        for name, installed in sorted(database.extensions.items()):
-            if name not in available:
-                yield Blocker(
-                    f"database {database.name} uses the extension {name}: install it for "
-                    f"PostgreSQL {version}, or drop it"
-                )
-            elif installed != available[name]:
-                yield Note(
-                    f"in database {database.name}, run ALTER EXTENSION {name} UPDATE "
-                    f"afterwards (from {installed} to {available[name]})"
-                )
+    for one in (need for need in needs if need.kind is Kind.EXTENSION):
+        if one.name not in available:
+            yield Blocker(
+                f"database {one.database} uses the extension {one.name}: install it for "
+                f"PostgreSQL {version}, or drop it"
+            )
+        elif one.version != available[one.name]:
+            yield Note(
+                f"in database {one.database}, run ALTER EXTENSION {one.name} UPDATE "
+                f"afterwards (from {one.version} to {available[one.name]})"
+            )

@@ -10,6 +10,7 @@ from dataclasses import replace
 from pgregent.member.server.datadir.buffercache import MARK
 from pgregent.operations.upgrade.steps import facts
 from pgregent.postgres.connections import sql
+from pgregent.postgres.needs.model import LIBDIR, Needs
 
 _NAME = "pg_buffercache"
 DATABASE = "postgres"
@@ -26,15 +27,14 @@ async def is_installed(conn: sql.Connection) -> bool:
     return bool(await sql.value(conn, query, timeout=facts.TIMEOUT_S))
 
 
-def leave_out(database: facts.Database) -> facts.Database:
-    """Return the database as it will be after `drop`."""
-    if database.name != DATABASE:
-        return database
-    return replace(
-        database,
-        extensions={name: one for name, one in database.extensions.items() if name != _NAME},
-        libraries=[one for one in database.libraries if one.removeprefix("$libdir/") != _NAME],
+def leave_out(needs: Needs) -> Needs:
+    """Return what the databases will need after `drop`."""
+    kept = (
+        one
+        for one in needs.items
+        if (one.database, one.name.removeprefix(f"{LIBDIR}/")) != (DATABASE, _NAME)
     )
+    return replace(needs, items=tuple(kept))
 
 
 async def drop(conn: sql.Connection) -> None:

@@ -5,47 +5,26 @@ from dataclasses import dataclass
 from itertools import accumulate
 from typing import Any
 
-import psycopg
-
 from pgregent.common.utilities.parameter_names import CLUSTER_WIDE
 from pgregent.common.utilities.postgresql_versions import Since
 from pgregent.core.errors import Refused
 from pgregent.member.server.server_config import ServerConfig
 from pgregent.postgres.collations import stale
 from pgregent.postgres.connections import sql
+from pgregent.postgres.needs.settings import SESSION_LIBRARIES
+from pgregent.postgres.queries import databases
+from pgregent.postgres.queries.defaults import SERVER_VALUE, Default, read_defaults
 
 TIMEOUT_S = 60.0
 PLUGINS = "output_plugin_libraries"
 """Only newer minor releases have this parameter."""
-SESSION_LIBRARIES = ("session_preload_libraries", "local_preload_libraries")
 _SETTINGS = sorted(
     CLUSTER_WIDE
     | {PLUGINS, *SESSION_LIBRARIES}
     | {"shared_preload_libraries", "archive_mode", "archive_command", "data_checksums", "ssl"}
 )
-_DEFAULTS = """
-SELECT coalesce(rolname, '') AS role, coalesce(datname, '') AS database,
-       split_part(entry, '=', 1) AS name, substr(entry, strpos(entry, '=') + 1) AS value
-FROM pg_db_role_setting CROSS JOIN unnest(setconfig) entry
-LEFT JOIN pg_database d ON d.oid = setdatabase LEFT JOIN pg_roles r ON r.oid = setrole
-WHERE rolcanlogin IS NOT FALSE AND datallowconn IS NOT FALSE
-"""
 _LOCALE_OPTIONS = {"i": ("icu", "--icu-locale"), "b": ("builtin", "--builtin-locale")}
 """The provider's name and initdb's option for each value of pg_database.datlocprovider."""
-
-
-@dataclass(frozen=True, slots=True, kw_only=True)
-class Default:
-    """A setting of ALTER ROLE or ALTER DATABASE. An empty `role` or `database` stands for all."""
-
-    role: str
-    database: str
-    name: str
-    value: str
-
-    @property
-    def is_for_all(self) -> bool:
-        return not self.role and not self.database
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -115,14 +94,12 @@ class Cluster:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Database:
-    """`extensions` has the installed version of each. `catalog_size` is in bytes. `undumped` are
-    users' objects in the system's schemas, which pg_dump leaves out. `stale_indexes` are the OIDs
-    of those that an earlier upgrade has left with an old sort order. `buffercache_comment` is
-    the comment on the extension pg_buffercache."""
+    """What pg_upgrade has to carry over. `catalog_size` is in bytes. `undumped` are users' objects
+    in the system's schemas, which pg_dump leaves out. `stale_indexes` are the OIDs of those that an
+    earlier upgrade has left with an old sort order. `buffercache_comment` is the comment on the
+    extension pg_buffercache."""
 
     name: str
-    libraries: list[str]
-    extensions: Mapping[str, str]
     catalog_size: int
     tables: int
     large_objects: int
@@ -154,16 +131,13 @@ async def cluster(conn: sql.Connection) -> Cluster:
         t"SELECT (SELECT rolname FROM pg_roles WHERE oid = 10) AS install_user,"
         t" to_jsonb(d) AS template0, pg_encoding_to_char(encoding) AS encoding,"
         t" (SELECT bytes_per_wal_segment FROM pg_control_init()) AS segment_size,"
-        # The agent's own role or database may hide the server's value.
-        t" (SELECT jsonb_object_agg(name, CASE WHEN source !~ 'database|user|global' THEN setting"
-        t"   ELSE coalesce((SELECT f.setting FROM pg_file_settings f WHERE lower(f.name) = s.name"
-        t"    ORDER BY seqno DESC LIMIT 1), boot_val) END)"
+        t" (SELECT jsonb_object_agg(name, {SERVER_VALUE:q})"
         t"  FROM pg_settings s WHERE name = ANY({_SETTINGS})"
         t"  OR name LIKE '%.%' AND source = 'configuration file')"
         t" AS settings FROM pg_database d WHERE datname = 'template0'"
     )
     (row,) = await sql.fetch(conn, query, timeout=TIMEOUT_S)
-    defaults = [Default(**one) for one in await sql.fetch(conn, _DEFAULTS, timeout=TIMEOUT_S)]
+    defaults = [one for one in await read_defaults(conn, TIMEOUT_S) if one.is_in_use]
     return Cluster(**row, defaults=defaults)
 
 
@@ -178,26 +152,29 @@ async def slots(conn: sql.Connection) -> list[Slot]:
 
 
 async def database_names(conn: sql.Connection) -> list[str]:
-    """Return the databases that accept connections. A login has to send the name's own bytes, and
-    psycopg can send only UTF-8. Raises Refused for another name."""
-    query = (
-        "SELECT convert_to(datname, getdatabaseencoding()) FROM pg_database"
-        " WHERE datallowconn AND datconnlimit <> -2 ORDER BY 1"
-    )
-    try:
-        return [name.decode() for name in await rows(conn, query)]
-    except UnicodeDecodeError as error:
-        name = error.object.decode(errors="replace")
-        raise Refused(f"the name of database {name} is not in UTF-8: rename it") from None
+    """Return the databases that accept connections. Raises Refused if a name is not in UTF-8."""
+    return [one.name for one in await _reachable(conn)]
 
 
-async def database(config: ServerConfig, name: str) -> Database:
+async def _reachable(conn: sql.Connection) -> list[databases.Database]:
+    listed = await databases.open_databases(conn, TIMEOUT_S)
+    for one in listed:
+        if not one.has_readable_name:
+            raise Refused(f"the name of database {one.name} is not in UTF-8: rename it")
+    return listed
+
+
+async def read_databases(open_session: databases.OpenSession) -> list[Database]:
+    """Read each database that accepts connections. Raises Refused, Unavailable."""
+    async with open_session("") as conn:
+        listed = await _reachable(conn)
+    visits = databases.visit(listed, lambda one: open_session(one.name), _read_database)
+    return [databases.required(result) async for _, result in visits]
+
+
+async def _read_database(conn: sql.Connection, database: databases.Database) -> Database:
     query = (
-        "SELECT ARRAY(SELECT DISTINCT probin FROM pg_proc"
-        "  WHERE prolang = 13 AND probin IS NOT NULL AND oid >= 16384) AS libraries,"
-        " (SELECT coalesce(jsonb_object_agg(extname, extversion), '{}') FROM pg_extension)"
-        "  AS extensions,"
-        " (SELECT obj_description(oid, 'pg_extension') FROM pg_extension"
+        "SELECT (SELECT obj_description(oid, 'pg_extension') FROM pg_extension"
         "  WHERE extname = 'pg_buffercache') AS buffercache_comment,"
         " (SELECT sum(pg_total_relation_size(oid))::bigint FROM pg_class WHERE oid < 16384"
         "  AND relkind = 'r' AND NOT relisshared AND relname <> 'pg_largeobject') AS catalog_size,"
@@ -214,15 +191,5 @@ async def database(config: ServerConfig, name: str) -> Database:
         "   WHERE (classid, objid) = (class, o.oid) AND deptype IN ('e', 'i')) ORDER BY 1)"
         "  AS undumped"
     )
-    async with config.local_session(name) as conn:
-        row = (await sql.fetch(conn, query, timeout=TIMEOUT_S))[0]
-        return Database(name=name, stale_indexes=await stale.stale_oids(conn), **row)
-
-
-async def load_error(conn: sql.Connection, library: str) -> str:
-    """Return why the server cannot load this library; empty if it can."""
-    try:
-        await conn.execute(t"LOAD {library:l}")
-    except psycopg.Error as error:
-        return sql.error_text(error)
-    return ""
+    (row,) = await sql.fetch(conn, query, timeout=TIMEOUT_S)
+    return Database(name=database.name, stale_indexes=await stale.stale_oids(conn), **row)

@@ -7,9 +7,10 @@ from dataclasses import dataclass
 from pgregent.member.server.server_config import ServerConfig
 from pgregent.operations.upgrade.steps import facts
 from pgregent.operations.upgrade.steps.programs import Installed, Programs
-from pgregent.postgres.collations import changes, computed, in_use, stale, trial
+from pgregent.postgres.collations import changes, computed, stale, trial
 from pgregent.postgres.collations.changes import CollationChange
 from pgregent.postgres.connections import sql
+from pgregent.postgres.needs.read import read_needs
 from pgregent.postgres.programs.installation import Version, postgres_version
 
 BINARY_UPGRADE = ("-b", "-c fsync=off")
@@ -31,27 +32,19 @@ async def find(
     config: ServerConfig, databases: Sequence[facts.Database], programs: Programs, new: Installed
 ) -> Outdated:
     """Compare the running server with the empty cluster `new`. Raises Refused, Unavailable."""
-    collations = await in_use.survey(config.local_session, (d.name for d in databases))
+    version = await asyncio.to_thread(postgres_version, new.bin_dir)
+    needs = await read_needs(config.local_session, version)
+    needs.require_all_databases()
     earlier = {d.name: d.stale_indexes for d in databases if d.stale_indexes}
-    built_by = await _built_by(config, databases, new)
-    if not (ordering := [one for one in collations if one.orders_data]):
+    # The databases are chosen here, so that writes need not wait for a visit to each of them.
+    old = computed.version_of(needs.version)
+    built_by = {one.database: old for one in needs.affected if one.indexes}
+    if not (ordering := [one for one in needs.collations if one.orders_data]):
         return Outdated(earlier=earlier, built_by=built_by)
     async with programs.server(new, *BINARY_UPGRADE), programs.session() as conn:
         tried = await trial.try_definitions(conn, (one.definition for one in ordering))
     changed = changes.compare(ordering, tried, since_built=True).changed
     return Outdated(changed=changed, earlier=earlier, built_by=built_by)
-
-
-async def _built_by(
-    config: ServerConfig, databases: Sequence[facts.Database], new: Installed
-) -> dict[str, Version]:
-    """Choose the databases now, so that writes need not wait for a visit to each of them."""
-    async with config.local_session() as conn:
-        old = computed.version_of(conn.info.server_version)
-    version = await asyncio.to_thread(postgres_version, new.bin_dir)
-    names = (d.name for d in databases)
-    affected = await computed.survey(config.local_session, names, old=old, new=version)
-    return {one.database: old for one in affected if one.indexes}
 
 
 async def record(programs: Programs, new: Installed, outdated: Outdated) -> None:

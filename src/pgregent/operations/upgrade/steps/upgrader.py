@@ -98,8 +98,7 @@ class Upgrader:
             await asyncio.to_thread(_check_version, config, upgrade)
             async with config.local_session() as conn:
                 self._cluster = await facts.cluster(conn)
-                names = await facts.database_names(conn)
-            self._databases = [await facts.database(config, name) for name in names]
+            self._databases = await facts.read_databases(config.local_session)
             plan = await self._files(directories.begin, config, upgrade.id, upgrade.major)
             create = partial(self._create_new_cluster, config, upgrade, plan.wal_dir)
             await in_own_loop(config.data_dir, create)

@@ -12,7 +12,7 @@ from pgregent.postgres.programs import installation
 from pgregent.setup.kubernetes.api_server import ApiServer
 from pgregent.setup.kubernetes.chart_values import ImageChange
 from pgregent.setup.kubernetes.image_check import obstacles
-from pgregent.setup.kubernetes.image_check.needs import read_needs
+from pgregent.setup.kubernetes.image_check.survey import survey_server
 from pgregent.setup.kubernetes.image_check.trial import try_image
 from pgregent.setup.kubernetes.image_check.tunnel import open_tunnel
 from pgregent.setup.kubernetes.release import Pod, Release
@@ -63,12 +63,13 @@ async def _compare(api: ApiServer, pods: Mapping[str, Pod], change: ImageChange)
         return []
     offered = [installation.postgres_version(path) for path in installed.values()]
     async with open_tunnel(api, member) as server:
-        needs = await read_needs(lambda database: _open_session(server, database), offered)
+        survey = await survey_server(lambda database: _open_session(server, database), offered)
+    needs = survey.use.needs
     if (bin_dir := installation.find_major(needs.major)) is None:
         return list(obstacles.version_obstacles({member: {"main": needs.major}}, installed))
-    found, comparison = await try_image(bin_dir, needs, change)
-    for name, why in needs.skipped.items():
-        warn(f'warning: database "{name}" is not checked: {why}')
+    found, comparison = await try_image(bin_dir, survey, change)
+    for name, error in needs.skipped.items():
+        warn(f'warning: database "{name}" is not checked: {sql.server_message(error)}')
     if not found:
         for text in obstacles.collation_warnings(comparison, needs.affected):
             warn(f"warning: {text}")

@@ -4,37 +4,29 @@ from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from pathlib import PurePosixPath
 
-from pgregent.operations.doctor.probes.libraries import split_list
 from pgregent.postgres.collations.changes import Comparison
 from pgregent.postgres.collations.in_use import NAMED
 from pgregent.postgres.collations.model import Affected
+from pgregent.postgres.needs.model import LIBDIR, Kind, Need, Needs, Source
+from pgregent.postgres.needs.settings import with_settings
 from pgregent.setup.kubernetes.chart_values import ImageChange
-
-LIBRARY_PATH = "dynamic_library_path"
-LOADING = (
-    "shared_preload_libraries",
-    "session_preload_libraries",
-    "local_preload_libraries",
-    "archive_library",
-)
-"""The parameters that name libraries."""
-_LIBDIR = "$libdir"
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class LibraryUse:
-    """The libraries of the running cluster. Each mapping of a library has one of its users."""
+class Use:
+    """What the running cluster needs, and what its pod has."""
 
+    needs: Needs
+    """It has only the collations that work on the running server."""
     libdir: str
-    parameters: Mapping[str, str]
-    """The values of LOADING in force."""
-    altered: Mapping[str, str]
+    altered: Mapping[str, str] = frozendict()
     """The values from ALTER SYSTEM, which override the chart's."""
-    stored: Mapping[str, str]
-    """The libraries of roles' and databases' settings, and of logical slots."""
-    of_functions: Mapping[str, str]
-    missing: Collection[str] = ()
-    """Those of all these that the running pod lacks too."""
+    missing: Collection[tuple[Kind, str]] = ()
+    """What the running pod lacks too."""
+
+    def after(self, change: ImageChange) -> Needs:
+        """Return the needs with the chart's new parameters."""
+        return with_settings(self.needs, {**change.parameters, **self.altered})
 
 
 def may_differ(change: ImageChange, images: Iterable[str]) -> bool:
@@ -42,44 +34,41 @@ def may_differ(change: ImageChange, images: Iterable[str]) -> bool:
     return any(change.is_pulled_always or image != change.image for image in images)
 
 
-def named_in(parameters: Mapping[str, str]) -> dict[str, str]:
-    """Return the libraries that these parameters load, each with its parameter."""
-    found: dict[str, str] = {}
-    for key in LOADING:
-        for name in split_list(parameters.get(key, "")):
-            in_plugins = key.startswith("local") and "/" not in name
-            found.setdefault(f"{_LIBDIR}/plugins/{name}" if in_plugins else name, key)
-    return found
+def to_try(use: Use, change: ImageChange) -> list[Need]:
+    """Return the libraries that the image must be able to load, in that order, and the locales of
+    the settings. The comparison of the collations covers the other locales."""
+    after = use.after(change)
+    removed = _loaded(use.needs) - _loaded(after)
+
+    def is_needed(one: Need) -> bool:
+        if one.kind is not Kind.LIBRARY:
+            return one.kind is Kind.LOCALE and one.source is Source.SETTING
+        # If the values stop loading a library, its functions may stay behind.
+        if one.source is Source.DATA and _stem(one.name) in removed:
+            return False
+        return not _may_be_mounted(one.name, use.libdir, after.library_path, change.mounts)
+
+    working = (one for one in after.items if (one.kind, one.name) not in use.missing)
+    return [one for one in working if is_needed(one)]
 
 
-def library_path(use: LibraryUse, change: ImageChange) -> str:
-    return {**change.parameters, **use.altered}.get(LIBRARY_PATH, _LIBDIR)
-
-
-def needed_libraries(use: LibraryUse, change: ImageChange) -> dict[str, str]:
-    """Return the libraries that the image must be able to load, in that order, each with a user. If
-    the values stop loading a library, its functions may stay behind."""
-    loaded = named_in({**change.parameters, **use.altered})
-    removed = {_stem(name) for name in named_in(use.parameters)} - {_stem(name) for name in loaded}
-    of_functions = {n: user for n, user in use.of_functions.items() if _stem(n) not in removed}
-    needed: dict[str, str] = {}
-    for name, user in (*loaded.items(), *use.stored.items(), *of_functions.items()):
-        if name not in use.missing and not _may_be_mounted(name, use, change):
-            needed.setdefault(name, user)
-    return needed
+def _loaded(needs: Needs) -> set[str]:
+    """Return the libraries that the server's settings load."""
+    of_settings = (one for one in needs.items if one.source is Source.SETTING)
+    return {_stem(one.name) for one in of_settings if one.kind is Kind.LIBRARY}
 
 
 def _stem(library: str) -> str:
     return PurePosixPath(library).name.removesuffix(".so")
 
 
-def _may_be_mounted(library: str, use: LibraryUse, change: ImageChange) -> bool:
+def _may_be_mounted(library: str, libdir: str, path: str, mounts: Collection[str]) -> bool:
     """Whether the library may be on one of the members' volumes, which the check's pod lacks."""
-    searched = library.removeprefix(f"{_LIBDIR}/")
-    directories = () if "/" in searched else library_path(use, change).split(":")
+    searched = library.removeprefix(f"{LIBDIR}/")
+    directories = () if "/" in searched else path.split(":")
     names = (library, *(f"{directory}/{searched}" for directory in directories))
-    files = (name.replace(_LIBDIR, use.libdir, 1) + end for name in names for end in ("", ".so"))
-    return any(PurePosixPath(f).is_relative_to(mount) for f in files for mount in change.mounts)
+    files = (name.replace(LIBDIR, libdir, 1) + end for name in names for end in ("", ".so"))
+    return any(PurePosixPath(f).is_relative_to(mount) for f in files for mount in mounts)
 
 
 def version_obstacles(
@@ -100,10 +89,11 @@ def version_obstacles(
         yield f"it lacks PostgreSQL {major}, whose data is on {', '.join(pods)}: {remedy}"
 
 
-def library_obstacles(needed: Mapping[str, str], errors: Mapping[str, str]) -> Iterator[str]:
-    for name, error in errors.items():
+def lack_obstacles(lacks: Mapping[Need, str]) -> Iterator[str]:
+    for need, error in lacks.items():
+        what = "load the library" if need.kind is Kind.LIBRARY else "use the locale"
         yield (
-            f"it cannot load the library {name}, for {needed[name]} ({error}): install it in the "
+            f"it cannot {what} {need.name}, for {need.user} ({error}): install it in the "
             "image, or remove what uses it"
         )
 
