@@ -289,7 +289,7 @@ BACKUP_MUTANTS: tuple[Mutant, ...] = (
     Mutant(
         name="keep the verdict about an earlier archive_command",
         file="operations/backups/ownership/guard.py",
-        old='fingerprint(member, config.parameters.get("archive_command", ""))',
+        old='fingerprint(member, instance.parameters.get("archive_command", ""))',
         new="fingerprint(member)",
         why="A copy that gets its original's archive_command archives there.",
         caught_by=GUARD + "test_a_changed_archive_command_is_checked_before_postgresql_gets_it",

@@ -1038,7 +1038,7 @@ state.dcs.read_at = state.now
     Mutant(
         name="WAL segment with a hole at a seal",
         file="member/server/standby/sealed_wal.py",
-        old="await self._files(complete_first_segments, config.data_dir, position.lsn)",
+        old="await self._files(complete_first_segments, instance.data_dir, position.lsn)",
         new="pass",
         why="PostgreSQL cannot read its last record again, and the promotion ends in a PANIC.",
         caught_by=HOLES + "test_promoted_without_a_restart",
@@ -1050,7 +1050,7 @@ state.dcs.read_at = state.now
         name="seal reported before the walreceiver has exited",
         file="member/server/standby/seal.py",
         old="""\
-            await _until_no_request_follows(conn, config)
+            await _until_no_request_follows(conn, instance)
             while not""",
         new="""\
             while False and not""",
@@ -1356,7 +1356,7 @@ state.dcs.read_at = state.now
     Mutant(
         name="seal reported while a walreceiver is still to start",
         file="member/server/standby/seal.py",
-        old="            await _until_no_request_follows(conn, config)\n",
+        old="            await _until_no_request_follows(conn, instance)\n",
         new="",
         why="The walreceiver needs no password, so the old primary acknowledges after the vote.",
         caught_by=REAL + "test_a_seal_waits_for_a_walreceiver_that_is_still_to_come",

@@ -13,8 +13,8 @@ SERVICE_MUTANTS: tuple[Mutant, ...] = (
     Mutant(
         name="standby without its tablespace taken for a primary",
         file="member/server/storage/inspection.py",
-        old='is_primary = not exists(config.data_dir / "standby.signal")',
-        new='is_primary = exists(config.data_dir / "standby.signal")',
+        old='is_primary = not exists(instance.data_dir / "standby.signal")',
+        new='is_primary = exists(instance.data_dir / "standby.signal")',
         why="A standby that lacks changes may be promoted, and an intact primary is distrusted.",
         caught_by=DISKS + "test_only_a_standby_may_lack_changes_after_its_tablespace_was_away",
         says="the roles are confused",

@@ -20,6 +20,7 @@ from pgregent.operations.backups.restore.client import Restore
 from pgregent.operations.backups.restore.request import RestoreRequest
 from pgregent.operations.client.output import Steps, say, warn
 from pgregent.operations.client.target import Target, poll_agents
+from pgregent.postgres.instance import Instance
 
 
 def run(
@@ -78,12 +79,12 @@ async def _make(config: ServerConfig, request: RestoreRequest, place: Path, chec
     _print_result(config, copy)
 
 
-def _print_result(config: ServerConfig, copy: local_copy.LocalCopy) -> None:
+def _print_result(instance: Instance, copy: local_copy.LocalCopy) -> None:
     def call(program: str, *arguments: object) -> str:
         return shlex.join(map(str, (copy.bin_dir / program, *arguments)))
 
     login = ("-h", copy.socket_dir, "-p", copy.port, "-U", copy.user)
-    switch = f"runuser -u {config.user} -- " if config.user else ""
+    switch = f"runuser -u {instance.user} -- " if instance.user else ""
     stop = switch + call("pg_ctl", "-D", copy.data_dir, "stop")
     last = copy.last_commit or "none since the backup began"
     say(

@@ -26,6 +26,7 @@ from pgregent.member.server.conf import first_hba, hosts_file, logging_collector
 from pgregent.member.server.datadir import preflight
 from pgregent.member.server.process import upgraded_bin_dir
 from pgregent.member.server.server_config import ServerConfig
+from pgregent.postgres.instance import Instance
 from pgregent.postgres.programs.installation import postgres_version
 
 WOULD_START = "would start with these settings"
@@ -152,7 +153,7 @@ def _hba_warnings(document: Document, server: ServerConfig) -> Iterator[Finding]
         yield _locate(document, str(refused), 0)
 
 
-def _hosts_warnings(document: Document, server: ServerConfig, major: int) -> Iterator[Finding]:
+def _hosts_warnings(document: Document, server: Instance, major: int) -> Iterator[Finding]:
     if major and (why := hosts_file.why_not_written(server, major)):
         places = ((*section, "pg_hosts") for section in _SECTIONS)
         yield from (document.finding(k, f"{NO_EFFECT}: {why}") for k in places if document.at(k))

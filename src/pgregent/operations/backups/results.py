@@ -4,24 +4,24 @@ in its state directory, so that a test does not have to write to the repository.
 from collections.abc import Iterable
 
 from pgregent.common.utilities import state_files
-from pgregent.member.server.server_config import ServerConfig
 from pgregent.operations.backups.messages import BackupTest, BackupTests
+from pgregent.postgres.instance import Directories
 
 _FILE = "backup-tests.json"
 
 
-def load_tests(config: ServerConfig, system_id: str) -> BackupTests:
+def load_tests(dirs: Directories, system_id: str) -> BackupTests:
     """Return what this member knows of the cluster's tests. Blocks."""
-    found = state_files.load(config.state_dir / _FILE, BackupTests) or BackupTests()
+    found = state_files.load(dirs.state_dir / _FILE, BackupTests) or BackupTests()
     return _newest((found.last, found.last_success), system_id)
 
 
-def add_tests(config: ServerConfig, system_id: str, new: BackupTests) -> BackupTests:
+def add_tests(dirs: Directories, system_id: str, new: BackupTests) -> BackupTests:
     """Save those of `new` that are newer than the saved ones, and return the result. Blocks."""
-    old = load_tests(config, system_id)
+    old = load_tests(dirs, system_id)
     merged = _newest((old.last, old.last_success, new.last, new.last_success), system_id)
     if merged != old:
-        state_files.save(config.state_dir / _FILE, merged)
+        state_files.save(dirs.state_dir / _FILE, merged)
     return merged
 
 

@@ -32,6 +32,7 @@ from pgregent.operations.doctor.dcs_health import DcsHealth
 from pgregent.operations.doctor.facts import AccessFacts, CertificateFile, Facts, ServerFacts
 from pgregent.operations.doctor.queries import server_facts
 from pgregent.operations.standby_cluster.decisions.readiness import UpstreamFacts
+from pgregent.postgres.instance import Instance
 from pgregent.postgres.programs.installation import installed_version
 
 SERVER_S = 3.0
@@ -135,10 +136,10 @@ async def attempt[T](
     return None
 
 
-async def _ask_server(config: ServerConfig) -> tuple[ServerFacts, dict[str, str]]:
+async def _ask_server(instance: Instance) -> tuple[ServerFacts, dict[str, str]]:
     """Return the facts, and the archiver's settings if archiving is on. Only warnings and digests
     of those leave the agent: a command may contain a password."""
-    facts = await server_facts(config, (*_PARAMETERS, *_WARNED_OF, *ARCHIVER))
+    facts = await server_facts(instance, (*_PARAMETERS, *_WARNED_OF, *ARCHIVER))
     settings = dict(facts.settings)
     warnings = parameter_warnings({key: settings[key] for key in _WARNED_OF}, local=False)
     archiver = {key: settings.pop(key, "") for key in ARCHIVER}

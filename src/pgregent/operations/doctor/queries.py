@@ -4,10 +4,11 @@ from collections.abc import Iterable
 from string.templatelib import Template
 from typing import LiteralString
 
-from pgregent.member.server.server_config import ARCHIVE_SLOT, COPY_PREFIX, ServerConfig
+from pgregent.member.server.server_config import ARCHIVE_SLOT, COPY_PREFIX
 from pgregent.operations.doctor.archive_command import discards_wal
 from pgregent.operations.doctor.facts import HbaLine, ServerFacts, Slot
 from pgregent.postgres.connections import sql
+from pgregent.postgres.instance import Instance
 from pgregent.postgres.queries.wraparound import oldest_ids
 
 TIMEOUT = 2.0
@@ -52,9 +53,9 @@ def _server_query(parameters: list[str]) -> Template:
     """
 
 
-async def server_facts(config: ServerConfig, parameters: Iterable[str]) -> ServerFacts:
+async def server_facts(instance: Instance, parameters: Iterable[str]) -> ServerFacts:
     """Return the facts, with the values of these parameters. Raises Refused, Unavailable."""
-    async with config.local_session() as conn:
+    async with instance.local_session() as conn:
         (server,) = await sql.fetch(conn, _server_query(list(parameters)), timeout=TIMEOUT)
         slots = await sql.fetch(conn, _SLOTS, timeout=TIMEOUT)
         hba = await sql.fetch(conn, _HBA, timeout=TIMEOUT)

@@ -13,10 +13,10 @@ from pgregent.core.types.observation import PgState
 from pgregent.core.types.record import Record
 from pgregent.core.types.register import Incarnation
 from pgregent.member.server.datadir import roles
-from pgregent.member.server.server_config import ServerConfig
 from pgregent.member.server.storage import tablespaces
 from pgregent.operations.client.output import say
 from pgregent.postgres.conf.auto_conf import read_owned_settings
+from pgregent.postgres.instance import Directories
 from pgregent.setup.adoption import patroni_files, timeout
 from pgregent.setup.adoption.decisions.adoption import NothingToDo, TakeOver
 from pgregent.setup.adoption.patroni_state import read_patroni_state
@@ -57,7 +57,7 @@ async def adopt_host(file: str, failover_timeout: float | None) -> None:
             say(line)
 
 
-def _back_up_files(scope: Scope, server: ServerConfig) -> None:
+def _back_up_files(scope: Scope, server: Directories) -> None:
     """Lock the state directory, and back up the files that the agent overwrites. Raises Refused."""
     lock_state_dir(scope, server)
     kept = patroni_files.back_up(server)
@@ -69,7 +69,7 @@ def _back_up_files(scope: Scope, server: ServerConfig) -> None:
         )
 
 
-def lock_state_dir(scope: Scope, server: ServerConfig) -> None:
+def lock_state_dir(scope: Scope, server: Directories) -> None:
     """Raises Refused."""
     if not scope.locked:
         scope.lock()

@@ -11,6 +11,7 @@ from pgregent.member.server.control.unmanaged import foreign_postmaster, session
 from pgregent.member.server.queries import slots as slot_queries
 from pgregent.member.server.server_config import ServerConfig
 from pgregent.postgres.connections import sql
+from pgregent.postgres.instance import Directories, Instance
 from pgregent.postgres.programs import tools
 from pgregent.postgres.queries import status as status_queries
 from pgregent.postgres.wal.timelines import read_history
@@ -52,43 +53,43 @@ async def inspect(config: ServerConfig) -> Inspection:
     return Inspection(data, standbys)
 
 
-async def read_application_name(config: ServerConfig) -> str:
+async def read_application_name(instance: Instance) -> str:
     """Return the application_name in this standby's primary_conninfo, or an empty string. Patroni
     sets it to the member's name."""
-    conninfo = await read_parameter(config, "primary_conninfo")
+    conninfo = await read_parameter(instance, "primary_conninfo")
     with contextlib.suppress(ProgrammingError):
         return str(conninfo_to_dict(conninfo or "").get("application_name", ""))
     return ""
 
 
-async def read_parameter(config: ServerConfig, name: str) -> str | None:
+async def read_parameter(instance: Instance, name: str) -> str | None:
     """Return the value that the server's present files give a parameter, as in pg_settings; None if
     PostgreSQL cannot read them."""
     # A line of the log would be taken for a value that is empty.
     quiet = () if name == "log_min_messages" else ("--log_min_messages=fatal",)
-    arguments = ("-C", name, *config.path_arguments, *quiet)
+    arguments = ("-C", name, *instance.path_arguments, *quiet)
     code, output = await tools.run_postgres(
-        config.bin_dir, arguments, config.owner, timeout=POSTGRES_TIMEOUT_S
+        instance.bin_dir, arguments, instance.owner, timeout=POSTGRES_TIMEOUT_S
     )
     return None if code else "".join(output[-1:])
 
 
-def _inspect_files(config: ServerConfig) -> DataDir:
-    control = config.control_data()
+def _inspect_files(instance: Instance) -> DataDir:
+    control = instance.control_data()
     signals = ("standby.signal", "recovery.signal")
-    standby = "recovery" in control.state or any((config.data_dir / s).exists() for s in signals)
+    standby = "recovery" in control.state or any((instance.data_dir / s).exists() for s in signals)
     timeline = control.newest_timeline
     return DataDir(
         system_id=str(control.system_identifier),
         timeline=timeline,
         is_standby=standby,
         wal_end=control.checkpoint_lsn if control.state == "shut down" else 0,
-        lineage=_lineage(config, timeline),
+        lineage=_lineage(instance, timeline),
     )
 
 
-def _lineage(config: ServerConfig, timeline: int) -> tuple[EndedTimeline, ...]:
-    history = read_history(config.data_dir, timeline)
+def _lineage(dirs: Directories, timeline: int) -> tuple[EndedTimeline, ...]:
+    history = read_history(dirs.data_dir, timeline)
     return tuple(
         EndedTimeline(timeline=e.timeline, at_lsn=e.switch_lsn) for e in parse_history(history)
     )

@@ -7,6 +7,7 @@ from pgregent.member.server.conf import access_files
 from pgregent.member.server.datadir import dynamic_copy
 from pgregent.member.server.server_config import ServerConfig
 from pgregent.postgres.formats import conf_format
+from pgregent.postgres.instance import Directories
 from pgregent.postgres.wal.timelines import remove_trailing_stubs
 
 BACKUP_DIR = "patroni"
@@ -15,14 +16,14 @@ ACCESS_FILES = (conf_format.HBA_CONF, conf_format.IDENT_CONF, conf_format.HOSTS_
 RELEASE_HEADER = "# Written when pgregent gave this data directory back to Patroni.\n"
 
 
-def back_up(config: ServerConfig) -> Path:
+def back_up(dirs: Directories) -> Path:
     """Back up, once, each file that pgregent will overwrite. Return the backup directory. Raises
     Refused."""
-    backups = config.state_dir / BACKUP_DIR
+    backups = dirs.state_dir / BACKUP_DIR
     with file_errors(f"could not create {backups}"):
         backups.mkdir(mode=0o700, exist_ok=True)
-    files = [config.conf_dir / name for name in (conf_format.POSTGRESQL_CONF, *ACCESS_FILES)]
-    for file in (*files, config.data_dir / conf_format.AUTO_CONF):
+    files = [dirs.conf_dir / name for name in (conf_format.POSTGRESQL_CONF, *ACCESS_FILES)]
+    for file in (*files, dirs.data_dir / conf_format.AUTO_CONF):
         copy = backups / file.name
         if copy.exists() or not file.exists():
             continue
@@ -78,9 +79,9 @@ def restore(config: ServerConfig, custom_conf: Path | None) -> None:
     remove_file(config.data_dir / dynamic_copy.COPY_FILE)
 
 
-def is_managed(config: ServerConfig) -> bool:
+def is_managed(dirs: Directories) -> bool:
     """True if pgregent wrote the server's configuration files. Raises Refused."""
-    return _is_written_by_agent(config.conf_file)
+    return _is_written_by_agent(dirs.conf_file)
 
 
 def _is_written_by_agent(file: Path) -> bool:

@@ -14,6 +14,7 @@ from pgregent.member.config.role_keys import refuse_role_keys
 from pgregent.member.config.timers import member_timing
 from pgregent.member.server.datadir.preflight import check_data_dir
 from pgregent.member.server.server_config import ServerConfig
+from pgregent.postgres.instance import Instance
 from pgregent.setup.adoption import inspection, timeout
 from pgregent.setup.adoption.decisions.adoption import (
     Join,
@@ -127,7 +128,7 @@ def _is_standby_cluster(scope: Scope, dynamic: Dynamic) -> bool:
     return dynamic.standby_cluster.is_configured
 
 
-async def _check_member_name(name: str, server: ServerConfig) -> None:
+async def _check_member_name(name: str, server: Instance) -> None:
     """Raise Refused if this standby streams under another member's name."""
     found = await inspection.read_application_name(server)
     if found not in ("", name):

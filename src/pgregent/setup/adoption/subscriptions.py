@@ -5,6 +5,7 @@ from pgregent.member.server.server_config import ServerConfig
 from pgregent.member.server.subscriptions.catalog import read_subscriptions
 from pgregent.member.server.subscriptions.durability import must_be_raised
 from pgregent.member.server.subscriptions.origins import warnings_about
+from pgregent.postgres.instance import Instance
 from pgregent.postgres.queries.origins import read_origins
 
 _PRICE = (
@@ -31,7 +32,7 @@ async def describe_changes(server: ServerConfig) -> tuple[str, ...]:
     return (*lines, _PRICE) if lines else ()
 
 
-async def describe_risks(server: ServerConfig) -> tuple[str, ...]:
+async def describe_risks(server: Instance) -> tuple[str, ...]:
     """Return a warning for each kind of subscription whose rows a failover can lose. `doctor`
     gives them later for a server that is stopped now. Raises Refused, Unavailable."""
     if unmanaged.foreign_postmaster(server.data_dir, server.state_dir) is None:

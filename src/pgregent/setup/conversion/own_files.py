@@ -21,9 +21,9 @@ from pgregent.common.utilities.atomic_files import (
 from pgregent.common.utilities.root_safety import acting_as
 from pgregent.core.codec import decode, encode
 from pgregent.member.server.datadir import debian_clusters
-from pgregent.member.server.server_config import ServerConfig
 from pgregent.postgres.conf.auto_conf import strip_auto_conf
 from pgregent.postgres.formats.conf_format import AUTO_CONF, BASE_CONF
+from pgregent.postgres.instance import Directories
 
 SUFFIX = ".before-pgregent"
 BASE_HEADER = "# The settings of the original server that are secrets, or name a host's files.\n"
@@ -53,7 +53,7 @@ class Handover:
         return f"postgresql@{folder.parent.name}-{folder.name}" if is_debians else ""
 
 
-def save(handover: Handover, server: ServerConfig) -> None:
+def save(handover: Handover, server: Directories) -> None:
     """Record the changes, and give numbers to the originals that an earlier conversion has kept."""
     config_file = Path(handover.config_file)
     files = (config_file, config_file.with_name(_START_CONF), server.data_dir / AUTO_CONF)
@@ -79,7 +79,7 @@ def has_variables(config_file: Path) -> bool:
         return file.is_file() and bool(re.search(r"(?m)^\s*\w", file.read_text(errors="replace")))
 
 
-def set_aside(handover: Handover, server: ServerConfig) -> None:
+def set_aside(handover: Handover, server: Directories) -> None:
     config_file = Path(handover.config_file)
     with acting_as(server.owner), file_errors("could not change", name_file=True):
         for folder in _base_folders(handover, server):
@@ -93,7 +93,7 @@ def set_aside(handover: Handover, server: ServerConfig) -> None:
             _replace(config_file.with_name(_START_CONF), _MANUAL, 0o644)
 
 
-def put_back(handover: Handover, server: ServerConfig) -> None:
+def put_back(handover: Handover, server: Directories) -> None:
     """Undo `set_aside` for a server that no agent has started."""
     config_file = Path(handover.config_file)
     with acting_as(server.owner), file_errors("could not change", name_file=True):
@@ -106,7 +106,7 @@ def put_back(handover: Handover, server: ServerConfig) -> None:
     allow_start(handover, server)
 
 
-def allow_start(handover: Handover, server: ServerConfig) -> None:
+def allow_start(handover: Handover, server: Directories) -> None:
     """Let Debian start the server at boot again, if it did before."""
     file = Path(handover.config_file).with_name(_START_CONF)
     with acting_as(server.owner), file_errors(f"could not change {file}"):
@@ -118,7 +118,7 @@ def original(file: Path) -> Path:
     return file.with_name(file.name + SUFFIX)
 
 
-def _base_folders(handover: Handover, server: ServerConfig) -> set[Path]:
+def _base_folders(handover: Handover, server: Directories) -> set[Path]:
     """Clones take the file from the data directory. Where the server's own file stays in use, the
     agent makes that the base file."""
     return {server.data_dir} if handover.stays_in_use else {server.data_dir, server.conf_dir}

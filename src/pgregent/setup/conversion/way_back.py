@@ -13,6 +13,7 @@ from pgregent.member.server.saved import slot_files
 from pgregent.member.server.server_config import ARCHIVE_SLOT, COPY_PREFIX, ServerConfig
 from pgregent.postgres.formats import conf_format
 from pgregent.postgres.formats.conf_format import HBA_CONF, IDENT_CONF, Value
+from pgregent.postgres.instance import Directories, Instance
 from pgregent.postgres.system.postmaster import PID_FILE_COPY
 from pgregent.postgres.wal.timelines import remove_trailing_stubs
 from pgregent.setup.adoption import patroni_files
@@ -23,7 +24,7 @@ from pgregent.setup.hosts import systemd
 _HEADER = "# Written by `pgregent release`. This file is yours now.\n"
 
 
-def undo_conversion(server: ServerConfig) -> bool:
+def undo_conversion(server: Directories) -> bool:
     """Put the files of a converted server back, unless an agent has started it. Return whether
     this is such a server."""
     handover = own_files.load(server.state_dir)
@@ -34,7 +35,7 @@ def undo_conversion(server: ServerConfig) -> bool:
     return True
 
 
-def _has_run(server: ServerConfig) -> bool:
+def _has_run(server: Directories) -> bool:
     return patroni_files.is_managed(server) or (server.state_dir / PID_FILE_COPY).exists()
 
 
@@ -71,7 +72,7 @@ def _drop_slots(server: ServerConfig, members: Collection[str]) -> None:
             slot_files.remove(server, name)
 
 
-def _write_files(server: ServerConfig) -> None:
+def _write_files(server: Instance) -> None:
     """Write postgresql.conf last, because it shows that the rest is done."""
     mode = file_mode(server.data_dir)
     for name in (HBA_CONF, IDENT_CONF):
@@ -92,7 +93,7 @@ def _is_kept(line: str) -> bool:
     return not line.startswith(dropped) and conf_format.ROLE_CONF not in line
 
 
-def _locations(server: ServerConfig) -> Mapping[str, Value]:
+def _locations(server: Directories) -> Mapping[str, Value]:
     folder = server.conf_dir.resolve()
     return {
         "data_directory": str(server.data_dir.resolve()),
@@ -101,14 +102,14 @@ def _locations(server: ServerConfig) -> Mapping[str, Value]:
     }
 
 
-def _can_return_to_debian(handover: Handover, server: ServerConfig) -> bool:
+def _can_return_to_debian(handover: Handover, server: Directories) -> bool:
     """False after a major upgrade, because Debian would run the old version's programs, and if
     Debian's file is the operator's custom_conf, which lacks the cluster's settings."""
     is_custom = handover.stays_in_use and server.config_dir is None
     return handover.debian_unit.startswith(f"postgresql@{server.major}-") and not is_custom
 
 
-def _return_to_debian(handover: Handover, server: ServerConfig) -> None:
+def _return_to_debian(handover: Handover, server: Directories) -> None:
     if not handover.stays_in_use:
         include = f"include {conf_format.conf_value(str(server.conf_file.resolve()))}\n"
         text = _HEADER + include + conf_format.settings(_locations(server))

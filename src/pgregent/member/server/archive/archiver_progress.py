@@ -9,7 +9,7 @@ from pgregent.core.types.observation import Problem
 from pgregent.core.types.problem_kinds import ARCHIVE_FAILING
 from pgregent.member.server.monitor import server_log
 from pgregent.member.server.queries.archive import Status
-from pgregent.member.server.server_config import ServerConfig
+from pgregent.postgres.instance import Instance
 from pgregent.postgres.wal.segment_files import extra_time
 
 FAILING_AFTER = 5.0
@@ -33,9 +33,9 @@ STALLED = Problem(
 )
 
 
-def with_log(problem: Problem, config: ServerConfig) -> Problem:
+def with_log(problem: Problem, instance: Instance) -> Problem:
     """Add where the reason is. This reads a file."""
-    return replace(problem, text=f"{problem.text}; see {server_log.location(config)}")
+    return replace(problem, text=f"{problem.text}; see {server_log.location(instance)}")
 
 
 def has_archiver(status: Status) -> bool:

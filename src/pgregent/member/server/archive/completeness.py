@@ -30,6 +30,7 @@ from pgregent.member.server.archive.saved_state import ArchiveState
 from pgregent.member.server.monitor.observer import Observer
 from pgregent.member.server.queries.archive import Status
 from pgregent.member.server.server_config import ServerConfig
+from pgregent.postgres.instance import Instance
 
 AFTER_PROMOTION = 0.5
 """Seconds for which a new primary leaves its disk to the first commits, if a slot keeps its WAL."""
@@ -195,12 +196,12 @@ def _is_other_cluster(upstream: Upstream | None) -> bool:
     return upstream is not None and upstream.name == FOLLOWED
 
 
-def _archive_shutdown_checkpoint(config: ServerConfig, notes: ArchiveState) -> None:
+def _archive_shutdown_checkpoint(instance: Instance, notes: ArchiveState) -> None:
     """Mark the last segment of a demoted cluster's primary .ready. PostgreSQL never archives it, so
     a cluster that reads only the archive would fork before the end of this server's WAL."""
-    control = config.control_data()
+    control = instance.control_data()
     # A cold backup of another cluster is also "shut down", but its timeline continues.
     if control.state == "shut down" and control.system_identifier == notes.system_id:
         size = control.wal_segment_size
         name = segment_name(control.timeline, control.checkpoint_lsn // size, size)
-        archive_status.mark_ready(config, name)
+        archive_status.mark_ready(instance, name)

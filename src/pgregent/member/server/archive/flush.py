@@ -9,7 +9,7 @@ from pgregent.member.server.archive import archive_status
 from pgregent.member.server.monitor import server_log
 from pgregent.member.server.promotion import promotion
 from pgregent.member.server.queries import archive as archive_queries
-from pgregent.member.server.server_config import ServerConfig
+from pgregent.postgres.instance import Instance
 from pgregent.postgres.system.postmaster import postmaster_of
 from pgregent.postgres.wal.segment_files import extra_time
 
@@ -19,23 +19,23 @@ FLUSH_STALLED_AFTER = 30.0
 
 
 async def archive_all(
-    config: ServerConfig, progress: Callable[[str], None], *, checkpoint: bool
+    instance: Instance, progress: Callable[[str], None], *, checkpoint: bool
 ) -> str:
     """Return why the newest WAL was not archived; empty if it was. `checkpoint` shortens a shutdown
     that follows. Raises Refused, Unavailable."""
-    async with config.local_session() as conn:
+    async with instance.local_session() as conn:
         if checkpoint:
             progress("running a checkpoint to shorten the shutdown")
-            await promotion.checkpoint(conn, postmaster_of(config.data_dir))
+            await promotion.checkpoint(conn, postmaster_of(instance.data_dir))
         status = await archive_queries.status(conn)
         if status.mode == "off":
             return Reason("archiving_off", "archive_mode is off")
         await archive_queries.commit_locally(conn)
         await archive_queries.switch_segment(conn, status.segment_size)
-        left = set(await asyncio.to_thread(archive_status.ready_files, config))
+        left = set(await asyncio.to_thread(archive_status.ready_files, instance))
         count = len(left)
         progress_at = time.monotonic()
-        while left := left & set(await asyncio.to_thread(archive_status.ready_files, config)):
+        while left := left & set(await asyncio.to_thread(archive_status.ready_files, instance)):
             progress("archiving the newest WAL" + (f": {len(left)} files" if len(left) > 9 else ""))
             if len(left) < count:
                 count = len(left)
@@ -43,12 +43,14 @@ async def archive_all(
             waited = time.monotonic() - progress_at
             status = await archive_queries.status(conn)
             if status.failing_on and waited > FAILING_AFTER:
-                return await _with_log(f"archive_command fails for {status.failing_on}", config)
+                return await _with_log(f"archive_command fails for {status.failing_on}", instance)
             if waited > FLUSH_STALLED_AFTER + extra_time(status.segment_size):
-                return await _with_log("archive_command hangs, is not found or is not set", config)
+                return await _with_log(
+                    "archive_command hangs, is not found or is not set", instance
+                )
             await asyncio.sleep(0.1)
     return ""
 
 
-async def _with_log(failure: str, config: ServerConfig) -> str:
-    return f"{failure}; see {await asyncio.to_thread(server_log.location, config)}"
+async def _with_log(failure: str, instance: Instance) -> str:
+    return f"{failure}; see {await asyncio.to_thread(server_log.location, instance)}"

@@ -11,6 +11,7 @@ from pathlib import Path
 from pgregent.core.errors import Refused, Unavailable
 from pgregent.member.server.archive.restore_command import NO_RESTART_POINT, extra_time_for
 from pgregent.member.server.server_config import ServerConfig
+from pgregent.postgres.instance import Directories
 from pgregent.postgres.programs import tools
 from pgregent.postgres.wal.layout import common_length, used_length
 
@@ -53,32 +54,32 @@ def wal_archive_reader(archive_command: str, system_id: int) -> str:
     return f"cp {folder}/%f %p"
 
 
-async def fetch_history(config: ServerConfig, restore_command: str, name: str) -> bytes | None:
+async def fetch_history(dirs: Directories, restore_command: str, name: str) -> bytes | None:
     """Return the content of an archived history file; None if the command fails. Raises Unavailable
     if the command hangs."""
     with contextlib.suppress(Refused, OSError):
-        async with _temporary_copy(config, restore_command, name) as path:
+        async with _temporary_copy(dirs, restore_command, name) as path:
             return await asyncio.to_thread(path.read_bytes)
     return None
 
 
 @contextlib.asynccontextmanager
 async def _temporary_copy(
-    config: ServerConfig, restore_command: str, name: str
+    dirs: Directories, restore_command: str, name: str
 ) -> AsyncGenerator[Path]:
     """Yield a temporary copy of an archived file. Raises Refused, Unavailable, OSError."""
     if not restore_command:
         raise Refused("restore_command is not set")
-    path = config.data_dir.absolute() / "pg_wal" / f"probe.{name}"
+    path = dirs.data_dir.absolute() / "pg_wal" / f"probe.{name}"
     given = {"f": name, "p": f"pg_wal/{path.name}", "r": NO_RESTART_POINT}
     try:
         path.unlink(missing_ok=True)
         await tools.run_command(
-            tools.shell_argv(config.data_dir, restore_command, given),
-            tools.data_dir_environment(config.data_dir),
-            config.owner,
-            output_file=config.state_dir / "archive_probe.out",
-            timeout=LOOKUP_TIMEOUT_S + extra_time_for(config.data_dir, name),
+            tools.shell_argv(dirs.data_dir, restore_command, given),
+            tools.data_dir_environment(dirs.data_dir),
+            dirs.owner,
+            output_file=dirs.state_dir / "archive_probe.out",
+            timeout=LOOKUP_TIMEOUT_S + extra_time_for(dirs.data_dir, name),
         )
         yield path
     finally:

@@ -25,6 +25,7 @@ from pgregent.member.server.archive.saved_state import ArchiveState
 from pgregent.member.server.queries.archive import Status
 from pgregent.member.server.saved import incidents
 from pgregent.member.server.server_config import ServerConfig
+from pgregent.postgres.instance import Directories
 from pgregent.postgres.wal import timelines
 from pgregent.postgres.wal.layout import check_segment
 
@@ -108,16 +109,16 @@ class OldTimelineArchiver:
         numbers = (segment_number(name, size) for name in left if archive_status.is_segment(name))
         return replace(notes, watermark=min([status.lsn // size, *numbers]), guessed=False)
 
-    def _oldest_waiting(self, config: ServerConfig) -> list[str]:
+    def _oldest_waiting(self, dirs: Directories) -> list[str]:
         """Return files among which is the oldest segment that is not archived."""
-        marked = self._marks.segments(config)
-        existing = (name for name in marked if (config.data_dir / "pg_wal" / name).exists())
+        marked = self._marks.segments(dirs)
+        existing = (name for name in marked if (dirs.data_dir / "pg_wal" / name).exists())
         return [*islice(existing, 1), *self._pending.keys() - marked]
 
-    def _archived(self, config: ServerConfig) -> list[str]:
+    def _archived(self, dirs: Directories) -> list[str]:
         """Return the pending files that have been archived."""
-        unmarked = self._pending.keys() - self._marks.segments(config)
-        return [name for name in unmarked if archive_status.is_done(config, name)]
+        unmarked = self._pending.keys() - self._marks.segments(dirs)
+        return [name for name in unmarked if archive_status.is_done(dirs, name)]
 
     async def queue_segments_again(
         self, config: ServerConfig, status: Status, notes: ArchiveState
@@ -129,9 +130,9 @@ class OldTimelineArchiver:
         skipped = [name for name, one in self._pending.items() if one.skipped_at_count is not None]
         await self._queue(config, skipped)
 
-    async def _queue(self, config: ServerConfig, names: Sequence[str]) -> None:
+    async def _queue(self, dirs: Directories, names: Sequence[str]) -> None:
         if names:
-            await self._files(archive_status.mark_ready, config, *names)
+            await self._files(archive_status.mark_ready, dirs, *names)
             for name in names:
                 self._pending.setdefault(name, _PendingFile()).skipped_at_count = None
             self._wake()
@@ -162,10 +163,10 @@ class OldTimelineArchiver:
         await self._queue(config, here)
 
     def _find_segments(
-        self, config: ServerConfig, status: Status, watermark: int
+        self, dirs: Directories, status: Status, watermark: int
     ) -> tuple[list[str], list[str]]:
         """Return the segments from `watermark` to the fork: those in pg_wal, and those missing."""
-        history = (config.data_dir / "pg_wal" / history_name(self.timeline)).read_bytes()
+        history = (dirs.data_dir / "pg_wal" / history_name(self.timeline)).read_bytes()
         size = status.segment_size
         system_id = status.system_id
         ends = [entry.switch_lsn // size for entry in parse_history(history)]
@@ -174,7 +175,7 @@ class OldTimelineArchiver:
         for number in range(watermark, ends[-1] if ends else 0):
             name = timelines.segment_in_history(history, self.timeline, number, size)
             try:
-                with open(config.data_dir / "pg_wal" / name, "rb") as file:
+                with open(dirs.data_dir / "pg_wal" / name, "rb") as file:
                     check_segment(file, name, system_id)
                 here.append(name)
             except Refused, OSError:
@@ -295,16 +296,16 @@ async def _is_pushed(config: ServerConfig, archive_command: str, name: str) -> b
     return True
 
 
-def _mark_ready_unless_done(config: ServerConfig, name: str) -> None:
-    if not archive_status.is_done(config, name):
-        archive_status.mark_ready(config, name)
+def _mark_ready_unless_done(dirs: Directories, name: str) -> None:
+    if not archive_status.is_done(dirs, name):
+        archive_status.mark_ready(dirs, name)
 
 
-async def _check_archive_readable(config: ServerConfig, archive_command: str, name: str) -> None:
+async def _check_archive_readable(dirs: Directories, archive_command: str, name: str) -> None:
     """Raise Unavailable if the archive cannot be read right now. Only the first attempt checks
     this: a command that can never read must not keep restores from finding the new timeline."""
     command = lookup.derive_restore_command(archive_command)
-    if command and not await lookup.fetch_history(config, command, name):
+    if command and not await lookup.fetch_history(dirs, command, name):
         raise Unavailable("archive", f"{name} was archived, but could not be read back")
 
 

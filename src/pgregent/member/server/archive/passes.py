@@ -21,6 +21,7 @@ from pgregent.member.server.archive.saved_state import ArchiveState
 from pgregent.member.server.archive.stopped_server import LastRun
 from pgregent.member.server.queries.archive import Status
 from pgregent.member.server.server_config import ServerConfig
+from pgregent.postgres.instance import Directories, Instance
 
 PASS_EVERY = 1.0
 BUSY_PASS_EVERY = 0.05
@@ -132,19 +133,21 @@ class Passes:
     def _needs_success(self) -> bool:
         return self._inherited is not None and self._inherited.needs_success
 
-    async def _watch_archiver(self, config: ServerConfig, status: Status) -> None:
-        has_work = self._needs_success or (has_archiver(status) and await _has_ready_files(config))
+    async def _watch_archiver(self, instance: Instance, status: Status) -> None:
+        has_work = self._needs_success or (
+            has_archiver(status) and await _has_ready_files(instance)
+        )
         self._progress.note(status, self._clock(), has_work=has_work)
         problem = self._progress.problem
-        self._archiver_problem = problem and await asyncio.to_thread(with_log, problem, config)
+        self._archiver_problem = problem and await asyncio.to_thread(with_log, problem, instance)
         if self._progress.take_wake():
             self._wake_archiver()
 
-    async def _is_switch_due(self, config: ServerConfig) -> bool:
+    async def _is_switch_due(self, dirs: Directories) -> bool:
         """An idle server archives nothing, so it would never show that the archive works."""
-        is_idle = self._needs_success and not await _has_ready_files(config)
+        is_idle = self._needs_success and not await _has_ready_files(dirs)
         return is_idle and self._progress.take_switch(self._clock())
 
 
-async def _has_ready_files(config: ServerConfig) -> bool:
-    return await asyncio.to_thread(archive_status.has_ready_files, config)
+async def _has_ready_files(dirs: Directories) -> bool:
+    return await asyncio.to_thread(archive_status.has_ready_files, dirs)

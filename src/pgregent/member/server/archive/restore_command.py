@@ -18,6 +18,7 @@ from pgregent.common.utilities.wal_names import format_lsn
 from pgregent.core.errors import Refused, Unavailable
 from pgregent.member.server.server_config import ServerConfig
 from pgregent.postgres.connections import sql
+from pgregent.postgres.instance import Directories, Instance
 from pgregent.postgres.programs import tools
 from pgregent.postgres.queries import status as status_queries
 from pgregent.postgres.queries import wal as wal_queries
@@ -109,13 +110,13 @@ async def complete_backup(
 
 
 async def download(
-    config: ServerConfig, primary: Primary, path: Path, length: int, *, archived: bool = False
+    dirs: Directories, primary: Primary, path: Path, length: int, *, archived: bool = False
 ) -> bool:
     """Install the first `length` bytes of the primary's segment as `path`, which has the same name.
     Return False if the primary has removed the segment. Raises Refused, Unavailable."""
     name = path.name
     size = primary.segment_size
-    with await asyncio.to_thread(NewSegment, path, config.owner) as segment:
+    with await asyncio.to_thread(NewSegment, path, dirs.owner) as segment:
         for start in range(0, length, MAX_PART):
             count = min(MAX_PART, length - start)
             part = await wal_queries.read_wal(primary.conn, name, start, count)
@@ -126,10 +127,10 @@ async def download(
     return True
 
 
-def check_backup(config: ServerConfig, data_dir: Path, system_id: int) -> tuple[int, int]:
+def check_backup(instance: Instance, data_dir: Path, system_id: int) -> tuple[int, int]:
     """Return the backup's start LSN and timeline. Raises Refused if it is from another cluster."""
     start = backup_start(data_dir)
-    found = config.control_data(data_dir).system_identifier
+    found = instance.control_data(data_dir).system_identifier
     if found != system_id:
         raise Refused(
             f"the backup is from another cluster: it has system identifier {found}, expected "
@@ -139,24 +140,24 @@ def check_backup(config: ServerConfig, data_dir: Path, system_id: int) -> tuple[
     return start
 
 
-def _prepare_backup(config: ServerConfig, data_dir: Path, primary: Primary) -> int:
+def _prepare_backup(instance: Instance, data_dir: Path, primary: Primary) -> int:
     """Write the primary's history files into the backup, and return the backup's first segment.
     Raises Refused if the backup is not on the primary's timeline history."""
-    start, timeline = check_backup(config, data_dir, primary.system_id)
+    start, timeline = check_backup(instance, data_dir, primary.system_id)
     fork = fork_point(primary.history, timeline)
     if timeline != primary.timeline and (fork is None or start > fork):
         raise Refused(
             f"the backup starts at {format_lsn(start)} on timeline {timeline}, which is not in the "
             f"timeline history of {primary.name}: take a new backup"
         )
-    write_history(config, data_dir, primary)
+    write_history(instance, data_dir, primary)
     return start // primary.segment_size
 
 
-def write_history(config: ServerConfig, data_dir: Path, lineage: Lineage) -> None:
+def write_history(dirs: Directories, data_dir: Path, lineage: Lineage) -> None:
     """Write the history files that recovery needs to find the timeline. Raises Refused."""
     if not is_stub(lineage.history):
-        timelines.write_history_chain(data_dir, lineage.timeline, lineage.history, config.owner)
+        timelines.write_history_chain(data_dir, lineage.timeline, lineage.history, dirs.owner)
 
 
 async def fetch(
@@ -188,6 +189,6 @@ def extra_time_for(data_dir: Path, name: str) -> float:
     return 0.0 if name.endswith(".history") else extra_time(segments.segment_size(data_dir))
 
 
-def install(config: ServerConfig, path: Path, name: str, lineage: Lineage) -> None:
+def install(dirs: Directories, path: Path, name: str, lineage: Lineage) -> None:
     """Install the file that was fetched to `path` as the segment `name`. Raises Refused."""
-    install_segment(path, path.with_name(name), config.owner, lineage.system_id, archived=True)
+    install_segment(path, path.with_name(name), dirs.owner, lineage.system_id, archived=True)

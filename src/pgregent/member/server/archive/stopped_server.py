@@ -21,6 +21,7 @@ from pgregent.member.server.archive.saved_state import ArchiveState
 from pgregent.member.server.queries.archive import Status
 from pgregent.member.server.saved import incidents
 from pgregent.member.server.server_config import ServerConfig
+from pgregent.postgres.instance import Directories, Instance
 from pgregent.postgres.programs import tools
 from pgregent.postgres.wal.control_file import ControlData
 
@@ -80,9 +81,9 @@ async def complete_archive(
     await _Archiver(config, control, inherited, wait).run(await _read_command(config, seen))
 
 
-def _incomplete(config: ServerConfig, missing: str, why: str) -> ArchiveIncomplete:
+def _incomplete(dirs: Directories, missing: str, why: str) -> ArchiveIncomplete:
     return ArchiveIncomplete(
-        f"the WAL archive may lack {missing}: {why}; keep {config.data_dir}, and start the agent "
+        f"the WAL archive may lack {missing}: {why}; keep {dirs.data_dir}, and start the agent "
         "again once archiving works"
     )
 
@@ -210,26 +211,26 @@ class _Archiver:
         return archived
 
 
-async def _read_command(config: ServerConfig, seen: Status | None) -> str:
+async def _read_command(instance: Instance, seen: Status | None) -> str:
     """Return archive_command; empty if archive_library is used. The files may be newer than the
     last query of the server, but may also have a mistake. Raises Refused, Unavailable."""
     try:
-        if await _read_parameter(config, "archive_library", is_optional=True):
+        if await _read_parameter(instance, "archive_library", is_optional=True):
             return ""
-        return await _read_parameter(config, "archive_command")
+        return await _read_parameter(instance, "archive_command")
     except Refused, Unavailable:
         if seen is None:
             raise
         return seen.command
 
 
-async def _read_parameter(config: ServerConfig, name: str, *, is_optional: bool = False) -> str:
+async def _read_parameter(instance: Instance, name: str, *, is_optional: bool = False) -> str:
     """Return the value in the server's files; empty for an optional parameter that this version
     lacks. Raises Refused, Unavailable."""
     code, output = await tools.run_postgres(
-        config.bin_dir,
-        ("-C", name, *config.path_arguments),
-        config.owner,
+        instance.bin_dir,
+        ("-C", name, *instance.path_arguments),
+        instance.owner,
         timeout=time_limit(PARSER_TIMEOUT_S),
     )
     if code and not is_optional:

@@ -29,6 +29,7 @@ from pgregent.member.server.server_config import ServerConfig
 from pgregent.postgres.conf import hba
 from pgregent.postgres.formats import conf_format
 from pgregent.postgres.formats.conf_format import HBA_CONF, HEADER, HOSTS_CONF, IDENT_CONF
+from pgregent.postgres.instance import Directories, Instance
 
 log = logging.getLogger("pgregent")
 
@@ -220,11 +221,11 @@ def append_bootstrap_hba(config: ServerConfig) -> None:
             _append(config, file)
 
 
-def accepts_agent(config: ServerConfig, text: str) -> bool:
+def accepts_agent(instance: Instance, text: str) -> bool:
     """False if a pg_hba.conf with this text is certain to reject the member's own agent."""
-    host = "127.0.0.1" if config.tcp_host == "localhost" else config.tcp_host
-    address = "" if config.use_unix_socket else host if is_address(host) else None
-    superuser = config.superuser
+    host = "127.0.0.1" if instance.tcp_host == "localhost" else instance.tcp_host
+    address = "" if instance.use_unix_socket else host if is_address(host) else None
+    superuser = instance.superuser
     login = hba.Login(
         user=superuser.user, database="postgres", address=address, has_password=superuser.has_secret
     )
@@ -240,23 +241,23 @@ def _append(config: ServerConfig, file: Path) -> None:
         _replace(file, text.removesuffix("\n") + "\n" + _text(added))
 
 
-def _copy_for_clones(config: ServerConfig, file: Path, text: str, *, linked: bool) -> None:
+def _copy_for_clones(dirs: Directories, file: Path, text: str, *, linked: bool) -> None:
     """Keep a copy in the data directory of a file that pg_basebackup would skip: one in config_dir,
     or a symbolic link."""
-    copy = _copy_path(config, file.name)
-    if config.config_dir is None and not linked:
+    copy = _copy_path(dirs, file.name)
+    if dirs.config_dir is None and not linked:
         copy.unlink(missing_ok=True)
     elif not copy.exists() or _read(copy) != text:
-        _write(config, copy, text)
+        _write(dirs, copy, text)
 
 
-def _copy_path(config: ServerConfig, name: str) -> Path:
-    return (config.data_dir / name).with_suffix(".copy.conf")
+def _copy_path(dirs: Directories, name: str) -> Path:
+    return (dirs.data_dir / name).with_suffix(".copy.conf")
 
 
-def _read_copy(config: ServerConfig, name: str) -> str | None:
+def _read_copy(dirs: Directories, name: str) -> str | None:
     """Return the data directory's copy of a missing file, if it has one."""
-    files = (_copy_path(config, name), config.data_dir / name)
+    files = (_copy_path(dirs, name), dirs.data_dir / name)
     return next((_read(file) for file in files if file.exists()), None)
 
 
@@ -268,8 +269,8 @@ def _read(file: Path) -> str:
     return file.read_bytes().decode("utf-8", "surrogateescape")
 
 
-def _write(config: ServerConfig, file: Path, text: str, data_dir: Path | None = None) -> None:
-    write_file(file, text, config.owner, mode=file_mode(data_dir or config.data_dir))
+def _write(dirs: Directories, file: Path, text: str, data_dir: Path | None = None) -> None:
+    write_file(file, text, dirs.owner, mode=file_mode(data_dir or dirs.data_dir))
 
 
 def _replace(file: Path, text: str) -> None:

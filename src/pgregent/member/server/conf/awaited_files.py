@@ -12,6 +12,7 @@ from pathlib import Path
 
 from pgregent.member.server.conf import dry_run
 from pgregent.member.server.server_config import ServerConfig
+from pgregent.postgres.instance import Directories
 
 _MISSING = re.compile(
     r"could not (?:open (?:secondary authentication file \"[^\"]*\" as|file|directory"
@@ -30,8 +31,8 @@ class Outcome:
     awaited: frozenset[Path] = frozenset()
 
 
-def has_data(config: ServerConfig) -> bool:
-    return os.path.exists(config.data_dir / "PG_VERSION")
+def has_data(dirs: Directories) -> bool:
+    return os.path.exists(dirs.data_dir / "PG_VERSION")
 
 
 def separate(error: str, data_dir: Path) -> Outcome:

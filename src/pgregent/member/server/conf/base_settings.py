@@ -6,17 +6,17 @@ from pathlib import Path
 from pgregent.common.utilities.atomic_files import Owner
 from pgregent.common.utilities.capture import capture
 from pgregent.core.errors import Refused, Unavailable
-from pgregent.member.server.server_config import ServerConfig
+from pgregent.postgres.instance import Instance
 
 _PARSER_TIMEOUT_S = 5.0
 
 
-def read(config: ServerConfig, base: Path, name: str) -> str:
+def read(instance: Instance, base: Path, name: str) -> str:
     """Return the parameter as compiled in or as set in the file `base`. It is empty if the file is
     missing, or if PostgreSQL's parser rejects it."""
     try:
         mtime = base.stat().st_mtime_ns
-        return _ask_parser(config.bin_dir, config.data_dir, config.owner, (base, mtime), name)
+        return _ask_parser(instance.bin_dir, instance.data_dir, instance.owner, (base, mtime), name)
     except OSError, Refused, Unavailable:
         return ""
 

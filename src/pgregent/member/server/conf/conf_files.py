@@ -43,6 +43,7 @@ from pgregent.member.server.server_config import (
 from pgregent.postgres.conf import auto_conf
 from pgregent.postgres.connections import sql
 from pgregent.postgres.formats import conf_format, layout
+from pgregent.postgres.instance import Directories, Instance
 from pgregent.postgres.system.postmaster import remove_stale_pid_file
 from pgregent.postgres.wal import torn_record
 from pgregent.postgres.wal.control_file import ControlData
@@ -167,9 +168,9 @@ def write_static(
     return raised
 
 
-def _write(config: ServerConfig, name: str, text: str | bytes, *, durably: bool = True) -> None:
-    file = config.conf_dir / name
-    write_file(file, text, config.owner, durably=durably, mode=file_mode(config.data_dir))
+def _write(dirs: Directories, name: str, text: str | bytes, *, durably: bool = True) -> None:
+    file = dirs.conf_dir / name
+    write_file(file, text, dirs.owner, durably=durably, mode=file_mode(dirs.data_dir))
 
 
 def _included_file(config: ServerConfig) -> str:
@@ -193,10 +194,10 @@ def _socket_directories(config: ServerConfig) -> str:
     return ", ".join(filter(None, (config.outside_data_dir(own), given)))
 
 
-def strip_auto_conf(config: ServerConfig, *also: str, state_dir: Path | None = None) -> None:
+def strip_auto_conf(dirs: Directories, *also: str, state_dir: Path | None = None) -> None:
     """Undo ALTER SYSTEM for the parameters that the agent manages, and for `also`."""
-    backup = (state_dir or config.state_dir) / REMOVED_CONF
-    stripped = auto_conf.strip_auto_conf(config.data_dir, config.owner, backup, also)
+    backup = (state_dir or dirs.state_dir) / REMOVED_CONF
+    stripped = auto_conf.strip_auto_conf(dirs.data_dir, dirs.owner, backup, also)
     if stripped:
         names = ", ".join(dict.fromkeys(name for name, _ in stripped))
         log.warning(
@@ -208,15 +209,15 @@ def strip_auto_conf(config: ServerConfig, *also: str, state_dir: Path | None = N
         )
 
 
-def _make_socket_dir(config: ServerConfig) -> None:
-    directory = config.socket_dir
-    if config.relative_socket_dir in config.socket_directories:
+def _make_socket_dir(instance: Instance) -> None:
+    directory = instance.socket_dir
+    if instance.relative_socket_dir in instance.socket_directories:
         directory.mkdir(mode=0o755, exist_ok=True)
         # No server runs, so these files are stale. If another process has reused the pid in a lock
         # file, PostgreSQL does not start.
         for stale in directory.glob(".s.PGSQL.*"):
             remove_file(stale)
-        set_owner(directory, config.owner)
+        set_owner(directory, instance.owner)
 
 
 def write_role(
@@ -279,12 +280,12 @@ def write_role(
             raise
 
 
-def _allows_sparse_segments(config: ServerConfig) -> bool:
+def _allows_sparse_segments(instance: Instance) -> bool:
     try:
-        free = shutil.disk_usage(config.data_dir / "pg_wal").free
+        free = shutil.disk_usage(instance.data_dir / "pg_wal").free
     except OSError:
         return False
-    return free >= SPARSE_NEEDS_BYTES and "wal_init_zero" not in config.parameters
+    return free >= SPARSE_NEEDS_BYTES and "wal_init_zero" not in instance.parameters
 
 
 def _host_selection_options(upstream: Upstream) -> Mapping[str, str]:

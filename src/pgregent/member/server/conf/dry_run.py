@@ -40,6 +40,7 @@ from pgregent.member.server.conf import (
 from pgregent.member.server.server_config import ServerConfig
 from pgregent.postgres.conf.auto_conf import strip_auto_conf
 from pgregent.postgres.formats import conf_format, layout
+from pgregent.postgres.instance import Instance
 from pgregent.postgres.programs import installation, tools
 
 TIMEOUT_S = 10.0
@@ -130,16 +131,18 @@ async def _with_time_limit[T](work: Callable[[], T]) -> T:
 
 
 @contextlib.asynccontextmanager
-async def _temporary_data_dir(config: ServerConfig) -> AsyncGenerator[Path]:
+async def _temporary_data_dir(instance: Instance) -> AsyncGenerator[Path]:
     """Create a temporary data directory, still without a control file."""
     # A sibling of the data directory, so that relative paths lead to the same files.
-    data = config.data_dir
+    data = instance.data_dir
     prefix = f".{data.name}.trial-"
     await asyncio.to_thread(_remove_stale, data.parent, prefix)
     folder = Path(await asyncio.to_thread(tempfile.mkdtemp, prefix=prefix, dir=data.parent))
     try:
-        major = await asyncio.to_thread(installation.installed_major, config.bin_dir, config.owner)
-        await asyncio.to_thread(_make_skeleton, folder, config.owner, major)
+        major = await asyncio.to_thread(
+            installation.installed_major, instance.bin_dir, instance.owner
+        )
+        await asyncio.to_thread(_make_skeleton, folder, instance.owner, major)
         yield folder
     finally:
         await asyncio.to_thread(shutil.rmtree, folder, ignore_errors=True)
@@ -161,7 +164,7 @@ def _make_skeleton(folder: Path, owner: Owner | None, major: int) -> None:
         set_owner(path, owner)
 
 
-async def _write_control_file(folder: Path, config: ServerConfig, major: int, size: int) -> None:
+async def _write_control_file(folder: Path, instance: Instance, major: int, size: int) -> None:
     """Have PostgreSQL write a control file, as initdb does. Raises Unavailable on failure, which
     does not mean that the configuration is wrong: the disk may be full."""
     first = (
@@ -172,7 +175,7 @@ async def _write_control_file(folder: Path, config: ServerConfig, major: int, si
         "-F",
     )
     options = ("-c", "shared_buffers=1MB", "-D", str(folder))
-    code, output = await _run_postgres(replace(config, data_dir=folder), (*first, *options))
+    code, output = await _run_postgres(replace(instance, data_dir=folder), (*first, *options))
     if code:
         raise Unavailable("postgres", _summarize(output))
 
@@ -224,7 +227,7 @@ def _read_base(config: ServerConfig) -> bytes:
     return b""
 
 
-async def _preload_options(trial: ServerConfig, libraries: Sequence[str]) -> tuple[str, ...]:
+async def _preload_options(trial: Instance, libraries: Sequence[str]) -> tuple[str, ...]:
     if not libraries:
         return ()
     name = "shared_preload_libraries"
@@ -234,7 +237,7 @@ async def _preload_options(trial: ServerConfig, libraries: Sequence[str]) -> tup
 
 
 async def _start(
-    trial: ServerConfig, major: int, server_stopped: bool, options: tuple[str, ...]
+    trial: Instance, major: int, server_stopped: bool, options: tuple[str, ...]
 ) -> str:
     small = () if server_stopped else _SMALL_MEMORY
     old = ("--stats_temp_directory=pg_stat_tmp",) if major < Since.STATISTICS_IN_MEMORY else ()
@@ -250,13 +253,13 @@ async def _start(
     return _memory_problem(int(needed) if needed.isdigit() else 0, trial.parameters)
 
 
-async def _setting(trial: ServerConfig, name: str, *options: str) -> str | None:
+async def _setting(trial: Instance, name: str, *options: str) -> str | None:
     """Return the value that the trial's parameter would have; None if PostgreSQL cannot tell."""
     code, output = await _run_postgres(trial, ("-C", name, *trial.path_arguments, *options))
     return None if code else "".join(output[-1:])
 
 
-async def _run_postgres(trial: ServerConfig, args: tuple[str, ...]) -> tuple[int, tuple[str, ...]]:
+async def _run_postgres(trial: Instance, args: tuple[str, ...]) -> tuple[int, tuple[str, ...]]:
     env = {"PGDATA": str(trial.data_dir.absolute())}
     return await tools.run_postgres(
         trial.bin_dir, args, trial.owner, timeout=time_limit(TIMEOUT_S), env=env

@@ -12,6 +12,7 @@ from collections.abc import Iterator, Mapping
 
 from pgregent.member.server.server_config import ServerConfig
 from pgregent.postgres.conf import hba
+from pgregent.postgres.instance import Directories, Instance
 
 _OWN_HOST = (
     ("local", "local all all"),
@@ -93,20 +94,20 @@ def _defaults(config: ServerConfig) -> Iterator[str]:
         yield from (f"{line} {method}" for line in OTHER_HOSTS)
 
 
-def _password_method(config: ServerConfig) -> str:
+def _password_method(instance: Instance) -> str:
     """Return a method that accepts the passwords that the server stores. md5 also accepts SCRAM."""
-    stores_md5 = config.parameters.get("password_encryption", "").lower() == "md5"
+    stores_md5 = instance.parameters.get("password_encryption", "").lower() == "md5"
     return "md5" if stores_md5 else "scram-sha-256"
 
 
-def _is_agent_peer(config: ServerConfig) -> bool:
+def _is_agent_peer(instance: Instance) -> bool:
     """True if `peer` admits the agent as the superuser."""
-    return config.owner is None and _system_user(config) == config.superuser.user
+    return instance.owner is None and _system_user(instance) == instance.superuser.user
 
 
-def _system_user(config: ServerConfig) -> str:
+def _system_user(dirs: Directories) -> str:
     """Return the name of the user that runs PostgreSQL; empty if it has none."""
     try:
-        return pwd.getpwuid(config.owner.uid if config.owner else os.geteuid()).pw_name
+        return pwd.getpwuid(dirs.owner.uid if dirs.owner else os.geteuid()).pw_name
     except KeyError:
         return ""

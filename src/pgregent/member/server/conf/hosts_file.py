@@ -10,20 +10,21 @@ from pathlib import Path
 from pgregent.common.utilities.postgresql_versions import Since
 from pgregent.member.server.server_config import ServerConfig
 from pgregent.postgres.formats.conf_format import HOSTS_CONF, has_records
+from pgregent.postgres.instance import Directories, Instance
 
 PARAMETER = "hosts_file"
 
 
-def path(config: ServerConfig) -> Path:
+def path(instance: Instance) -> Path:
     """Return the file that the configuration names, or else the one in config_dir."""
-    return Path(os.path.abspath(config.conf_dir / config.parameters.get(PARAMETER, HOSTS_CONF)))
+    return Path(os.path.abspath(instance.conf_dir / instance.parameters.get(PARAMETER, HOSTS_CONF)))
 
 
-def why_not_written(config: ServerConfig, major: int) -> str:
+def why_not_written(instance: Instance, major: int) -> str:
     """Return why configured lines have no effect on this version; empty if they have one."""
     if major < Since.HOSTS_FILE:
         return f"only PostgreSQL {Since.HOSTS_FILE} and later read {HOSTS_CONF}"
-    if path(config) != Path(os.path.abspath(config.conf_dir / HOSTS_CONF)):
+    if path(instance) != Path(os.path.abspath(instance.conf_dir / HOSTS_CONF)):
         return f"the parameter {PARAMETER} names another file, which the agent does not write"
     return ""
 
@@ -40,22 +41,22 @@ def parameters(config: ServerConfig) -> dict[str, str]:
     return {PARAMETER: str(path(config))} if is_set else {}
 
 
-def defaults(config: ServerConfig) -> dict[str, str]:
+def defaults(instance: Instance) -> dict[str, str]:
     """Return what applies unless the base file has the parameter."""
-    is_used = config.major >= Since.HOSTS_FILE and _is_in_config_dir(config)
-    return {PARAMETER: str(path(config))} if is_used else {}
+    is_used = instance.major >= Since.HOSTS_FILE and _is_in_config_dir(instance)
+    return {PARAMETER: str(path(instance))} if is_used else {}
 
 
-def operators_file(config: ServerConfig) -> Path:
+def operators_file(dirs: Directories) -> Path:
     """Return the file that PostgreSQL reads if nothing sets the lines or the parameter."""
-    return (config.conf_dir if _is_in_config_dir(config) else config.data_dir) / HOSTS_CONF
+    return (dirs.conf_dir if _is_in_config_dir(dirs) else dirs.data_dir) / HOSTS_CONF
 
 
-def _is_in_config_dir(config: ServerConfig) -> bool:
+def _is_in_config_dir(dirs: Directories) -> bool:
     """Whether a separate config_dir has a file with records, as under Patroni."""
-    if config.config_dir is None:
+    if dirs.config_dir is None:
         return False
     try:
-        return has_records((config.config_dir / HOSTS_CONF).read_text("utf-8", "replace"))
+        return has_records((dirs.config_dir / HOSTS_CONF).read_text("utf-8", "replace"))
     except OSError:
-        return os.path.exists(config.config_dir / HOSTS_CONF)  # PostgreSQL may be able to read it.
+        return os.path.exists(dirs.config_dir / HOSTS_CONF)  # PostgreSQL may be able to read it.

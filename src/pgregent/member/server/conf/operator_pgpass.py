@@ -10,6 +10,7 @@ from pathlib import Path
 from pgregent.common.utilities.atomic_files import file_error, write_file
 from pgregent.core.errors import Refused
 from pgregent.member.server.server_config import ServerConfig
+from pgregent.postgres.instance import Directories
 
 log = logging.getLogger("pgregent")
 
@@ -34,7 +35,7 @@ def update(config: ServerConfig, entries: str) -> None:
         log.warning("postgresql.pgpass: %s", error)
 
 
-def _read(config: ServerConfig, file: Path) -> str:
+def _read(dirs: Directories, file: Path) -> str:
     """Read the file. Raises Refused if another user owns it, whose passwords PostgreSQL's user must
     not get, and OSError, also for a symbolic link."""
     try:
@@ -42,6 +43,6 @@ def _read(config: ServerConfig, file: Path) -> str:
     except FileNotFoundError:
         return ""
     with open(fd, "rb") as opened:
-        if os.fstat(fd).st_uid != (os.geteuid() if config.owner is None else config.owner.uid):
+        if os.fstat(fd).st_uid != (os.geteuid() if dirs.owner is None else dirs.owner.uid):
             raise Refused(f"{file} does not belong to PostgreSQL's user: change its owner")
         return opened.read().decode("utf-8", "surrogateescape")

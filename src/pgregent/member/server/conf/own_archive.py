@@ -4,10 +4,10 @@ from collections.abc import Mapping
 from pathlib import Path
 
 from pgregent.common.utilities.atomic_files import file_errors, file_mode, write_file
-from pgregent.member.server.server_config import ServerConfig
 from pgregent.postgres.conf import auto_conf
 from pgregent.postgres.formats import conf_format
 from pgregent.postgres.formats.conf_format import AUTO_CONF, BASE_CONF
+from pgregent.postgres.instance import Directories, Instance
 
 UNSET = {
     "archive_mode": "off",
@@ -18,10 +18,10 @@ UNSET = {
 _COMMENT = "# Added by `pgregent restore`: the archive settings above are another cluster's.\n"
 
 
-def own_lines(config: ServerConfig, settings: Mapping[str, str]) -> dict[str, str]:
+def own_lines(instance: Instance, settings: Mapping[str, str]) -> dict[str, str]:
     """Return, by file, the lines that put the member's `own_settings` in place of a backup's."""
-    altered = dict(auto_conf.read_owned_settings(config.data_dir, settings))
-    elsewhere = {*altered, *config.parameters}
+    altered = dict(auto_conf.read_owned_settings(instance.data_dir, settings))
+    elsewhere = {*altered, *instance.parameters}
     base = {name: UNSET[name] if name in elsewhere else value for name, value in settings.items()}
     return {
         BASE_CONF: _COMMENT + conf_format.settings(base),
@@ -29,11 +29,11 @@ def own_lines(config: ServerConfig, settings: Mapping[str, str]) -> dict[str, st
     }
 
 
-def write_own_lines(config: ServerConfig, place: Path, lines: Mapping[str, str]) -> None:
+def write_own_lines(dirs: Directories, place: Path, lines: Mapping[str, str]) -> None:
     """Append `own_lines` to the files in `place`, where they also override included files."""
-    auto_conf.strip_auto_conf(place, config.owner, also=UNSET)
+    auto_conf.strip_auto_conf(place, dirs.owner, also=UNSET)
     for name, text in lines.items():
         with file_errors("could not read", name_file=True):
             before = (place / name).read_bytes() if (place / name).exists() else b""
         if not before.endswith(added := text.encode(errors="surrogateescape")):
-            write_file(place / name, before + b"\n" + added, config.owner, mode=file_mode(place))
+            write_file(place / name, before + b"\n" + added, dirs.owner, mode=file_mode(place))

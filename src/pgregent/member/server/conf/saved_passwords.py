@@ -10,6 +10,7 @@ from pgregent.common.utilities import state_files
 from pgregent.common.utilities.atomic_files import file_errors
 from pgregent.member.server.server_config import ServerConfig
 from pgregent.postgres.connections.sql import Credentials
+from pgregent.postgres.instance import Directories
 
 _FILE = "passwords.json"
 
@@ -33,8 +34,8 @@ def with_saved_passwords(config: ServerConfig) -> ServerConfig:
     return config
 
 
-def _read(config: ServerConfig) -> dict[str, str]:
-    return state_files.load(config.state_dir / _FILE, dict[str, str]) or {}
+def _read(dirs: Directories) -> dict[str, str]:
+    return state_files.load(dirs.state_dir / _FILE, dict[str, str]) or {}
 
 
 def _update_auth_file(path: Path, role: Credentials) -> None:

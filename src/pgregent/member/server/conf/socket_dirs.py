@@ -7,29 +7,29 @@ from pathlib import Path
 
 from pgregent.common.utilities.atomic_files import set_owner
 from pgregent.member.server.conf import base_settings
-from pgregent.member.server.server_config import ServerConfig
+from pgregent.postgres.instance import Directories, Instance
 from pgregent.postgres.programs.environment import may_write
 
 
-def default_directories(config: ServerConfig, base: Path) -> str:
+def default_directories(instance: Instance, base: Path) -> str:
     """Return unix_socket_directories as compiled in or as set in the file `base`, without the
     directories where this server could not create its socket and so would not start."""
-    found = base_settings.read(config, base, "unix_socket_directories")
+    found = base_settings.read(instance, base, "unix_socket_directories")
     directories = (directory.strip() for directory in found.split(","))
-    return ", ".join(d for d in directories if d and _is_usable(Path(d), config))
+    return ", ".join(d for d in directories if d and _is_usable(Path(d), instance))
 
 
-def _is_usable(directory: Path, config: ServerConfig) -> bool:
-    lock = _lock_file(directory, config)
+def _is_usable(directory: Path, instance: Instance) -> bool:
+    lock = _lock_file(directory, instance)
     try:
-        if not may_write(directory, config.owner):
+        if not may_write(directory, instance.owner):
             return False
-        return not lock.exists() or _is_ours(lock, config) or not _is_holder_alive(lock)
+        return not lock.exists() or _is_ours(lock, instance) or not _is_holder_alive(lock)
     except OSError, ValueError:
         return False
 
 
-def prepare(config: ServerConfig, directories: str) -> None:
+def prepare(instance: Instance, directories: str) -> None:
     """Create missing directories, as Patroni does, and remove the stale socket files of this data
     directory: if another process has reused their pid, PostgreSQL does not start. Call this only
     while no server runs."""
@@ -40,14 +40,14 @@ def prepare(config: ServerConfig, directories: str) -> None:
         with contextlib.suppress(OSError, ValueError):  # PostgreSQL will report the problem.
             if not directory.exists():
                 directory.mkdir(parents=True)
-                set_owner(directory, config.owner)
-            if _is_ours(lock := _lock_file(directory, config), config):
+                set_owner(directory, instance.owner)
+            if _is_ours(lock := _lock_file(directory, instance), instance):
                 lock.with_suffix("").unlink(missing_ok=True)
                 lock.unlink()
 
 
-def _lock_file(directory: Path, config: ServerConfig) -> Path:
-    return directory / f".s.PGSQL.{config.port}.lock"
+def _lock_file(directory: Path, instance: Instance) -> Path:
+    return directory / f".s.PGSQL.{instance.port}.lock"
 
 
 def _is_holder_alive(lock: Path) -> bool:
@@ -55,7 +55,7 @@ def _is_holder_alive(lock: Path) -> bool:
     return Path(f"/proc/{int(lock.read_text().splitlines()[0])}").exists()
 
 
-def _is_ours(lock: Path, config: ServerConfig) -> bool:
+def _is_ours(lock: Path, dirs: Directories) -> bool:
     """True if a server of this data directory wrote the lock file."""
     lines = lock.read_text().splitlines()
-    return os.path.realpath(lines[1]) == os.path.realpath(config.data_dir) if lines[1:] else False
+    return os.path.realpath(lines[1]) == os.path.realpath(dirs.data_dir) if lines[1:] else False

@@ -11,8 +11,8 @@ from itertools import islice
 from pathlib import Path
 
 from pgregent.common.utilities.atomic_files import Owner, create_file, make_dir
-from pgregent.member.server.server_config import ServerConfig
 from pgregent.postgres.formats import layout
+from pgregent.postgres.instance import Directories
 from pgregent.postgres.programs.environment import has_access
 
 ENTRY_BYTES = 4 << 20
@@ -33,23 +33,21 @@ class _Entry:
     is_complete: bool = True
 
 
-def data_places(config: ServerConfig) -> dict[Path, str]:
+def data_places(dirs: Directories) -> dict[Path, str]:
     """Return the real paths of the server's data, each with its stand-in in a trial's directory."""
-    data = config.data_dir
+    data = dirs.data_dir
     tablespaces = dict.fromkeys(data.glob("pg_tblspc/*/PG_*"), "pg_tblspc")
     places = {data: "", data / "pg_wal": "pg_wal", **tablespaces}
     return {Path(os.path.realpath(place)): name for place, name in places.items()}
 
 
-def copy_files(config: ServerConfig, folder: Path) -> set[str]:
+def copy_files(dirs: Directories, folder: Path) -> set[str]:
     """Copy what a start may need, such as certificates, lists of names and keys, the smallest
     first. Return the names of the entries that were not copied completely."""
-    sources = {
-        name: source for source in (config.conf_dir, config.data_dir) for name in _list(source)
-    }
+    sources = {name: source for source in (dirs.conf_dir, dirs.data_dir) for name in _list(source)}
     wanted = (name for name in sources if layout.kind_of(name) is layout.Kind.OPERATOR)
-    places = tuple(data_places(config))
-    entries = [_measure(_Entry(sources[name], name), config.owner) for name in wanted]
+    places = tuple(data_places(dirs))
+    entries = [_measure(_Entry(sources[name], name), dirs.owner) for name in wanted]
     size = 0
     count = 0
     for entry in sorted(entries, key=lambda one: (one.size, one.name)):
@@ -59,13 +57,13 @@ def copy_files(config: ServerConfig, folder: Path) -> set[str]:
             entry.is_complete = False
             continue
         for path in entry.paths:
-            _copy(path, folder / path.relative_to(entry.source), config.owner, places)
+            _copy(path, folder / path.relative_to(entry.source), dirs.owner, places)
     return {entry.name for entry in entries if not entry.is_complete}
 
 
-def copy_file(config: ServerConfig, file: Path, folder: Path) -> None:
+def copy_file(dirs: Directories, file: Path, folder: Path) -> None:
     """Copy one configuration file, whatever its size."""
-    _copy_content(file.resolve(), folder / file.name, config.owner)
+    _copy_content(file.resolve(), folder / file.name, dirs.owner)
 
 
 def _list(directory: Path) -> list[str]:

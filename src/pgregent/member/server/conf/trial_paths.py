@@ -11,8 +11,8 @@ from pathlib import Path
 
 from pgregent.common.utilities.atomic_files import make_dir, write_file
 from pgregent.member.server.conf.trial_files import data_places
-from pgregent.member.server.server_config import ServerConfig
 from pgregent.postgres.formats.conf_format import AUTO_CONF, POSTGRESQL_CONF
+from pgregent.postgres.instance import Directories
 
 _INCLUDE_DEPTH_MAX = 10
 _NEVER_RUN = ("archive_command", "archive_cleanup_command", "restore_command")
@@ -22,17 +22,17 @@ _WORD = re.compile(r"[^\s'\"\\,:;=<>|&()`]+")
 """What may be a path in a list or in a shell command."""
 
 
-def redirect_settings(config: ServerConfig, folder: Path) -> None:
+def redirect_settings(dirs: Directories, folder: Path) -> None:
     """Override each setting of the trial in `folder` that names a path in the data directory, the
-    WAL or a tablespace of `config`. Blocks. Raises OSError, Refused."""
+    WAL or a tablespace in `dirs`. Blocks. Raises OSError, Refused."""
     auto = folder / AUTO_CONF
     settings = dict([*_read_settings(folder / POSTGRESQL_CONF), *_read_settings(auto)])
-    paths = _Paths(config, folder)
+    paths = _Paths(dirs, folder)
     changed = {name: new for name, old in settings.items() if (new := paths.redirect(old)) != old}
     if changed:
         # Not on the command line: a command may contain a secret.
         lines = "".join(f"\n{name} = '{value}'" for name, value in changed.items())
-        write_file(auto, f"{_read(auto)}{lines}\n", config.owner, durably=False)
+        write_file(auto, f"{_read(auto)}{lines}\n", dirs.owner, durably=False)
 
 
 def _read_settings(file: Path, depth: int = 0) -> Iterator[tuple[str, str]]:
@@ -62,12 +62,12 @@ def _read(file: Path) -> str:
 class _Paths:
     """Finds the path in the trial's `folder` that stands for one in the server's data."""
 
-    def __init__(self, config: ServerConfig, folder: Path) -> None:
-        self._config = config
+    def __init__(self, dirs: Directories, folder: Path) -> None:
+        self._dirs = dirs
         self._folder = folder.absolute()
-        self._places = data_places(config)
+        self._places = data_places(dirs)
         # The longest first. These names may contain spaces, which otherwise end a path.
-        names = sorted(map(str, {config.data_dir, *self._places}), key=len, reverse=True)
+        names = sorted(map(str, {dirs.data_dir, *self._places}), key=len, reverse=True)
         known = "|".join(map(re.escape, names))
         self._path = re.compile(rf"(?:{known})(?:{_WORD.pattern})?|{_WORD.pattern}")
 
@@ -78,7 +78,7 @@ class _Paths:
         # Any other relative path stays in the trial's directory by itself.
         if not word.startswith("/") and ".." not in word.split("/"):
             return word
-        data = self._config.data_dir.absolute()
+        data = self._dirs.data_dir.absolute()
         named = Path(os.path.normpath(data / word))
         real = Path(os.path.realpath(data / word))
         candidates = [(named, data, ""), *((real, *place) for place in self._places.items())]
@@ -98,4 +98,4 @@ class _Paths:
             if (self._folder / directory).is_symlink():
                 return
             with suppress(FileExistsError):
-                make_dir(self._folder / directory, self._config.owner)
+                make_dir(self._folder / directory, self._dirs.owner)

@@ -22,6 +22,7 @@ from pgregent.member.server.standby import (
     upstream_archive,
 )
 from pgregent.member.server.standby.catch_up_from_archive import ArchiveRestorer
+from pgregent.postgres.instance import Directories
 
 COMPARE_AFTER = 1.0
 COMPARE_EVERY = 5.0
@@ -164,8 +165,8 @@ class BackgroundTasks:
         elif found.diverged_at is not None:
             self._record_divergence(found.diverged_at)
 
-    async def _compare_with_archive(self, config: ServerConfig, end: Position) -> None:
-        self.problems = await asyncio.to_thread(upstream_archive.divergence_problems, config, end)
+    async def _compare_with_archive(self, dirs: Directories, end: Position) -> None:
+        self.problems = await asyncio.to_thread(upstream_archive.divergence_problems, dirs, end)
         await asyncio.sleep(COMPARE_EVERY)
 
     def _record_divergence(self, lsn: int, archive_failed_for: float = math.inf) -> None:

@@ -20,6 +20,7 @@ from pgregent.member.server.conf import dry_run
 from pgregent.member.server.monitor import disks
 from pgregent.member.server.monitor.server_log import LogTail
 from pgregent.member.server.server_config import ServerConfig
+from pgregent.postgres.instance import Directories, Instance
 
 _REQUIRED_ENTRIES = re.compile(r"PG_VERSION|postgresql\.auto\.conf|base|global|pg_[a-z_]+")
 """The entries of the data directory that PostgreSQL reads regardless of its settings."""
@@ -58,9 +59,9 @@ def is_data_suspect(log_tail: LogTail) -> bool:
     return child_exited and not _EXTERNAL_CAUSE.search(log_tail.last_fatal)
 
 
-def _has_control_file(config: ServerConfig) -> bool:
+def _has_control_file(instance: Instance) -> bool:
     try:
-        config.control_data()
+        instance.control_data()
     except Refused:
         return False
     except Unavailable:
@@ -115,23 +116,23 @@ async def find_external_cause(config: ServerConfig) -> str:
     return found or await dry_run.find_start_error(config, server_stopped=True)
 
 
-def _environment_problem(config: ServerConfig) -> str:
-    data = config.data_dir
+def _environment_problem(instance: Instance) -> str:
+    data = instance.data_dir
     tablespaces = (data / "pg_tblspc").glob("*")
     return (
-        _port_problem(config)
-        or _ownership_problem(config)
+        _port_problem(instance)
+        or _ownership_problem(instance)
         or disks.full_disk_message(data, data / "pg_wal", *tablespaces)
     )
 
 
-def _port_problem(config: ServerConfig) -> str:
+def _port_problem(instance: Instance) -> str:
     """Return why the port cannot be bound; empty if one address works, which PostgreSQL accepts."""
     problem = ""
-    for host in config.listen_host.split(","):
+    for host in instance.listen_host.split(","):
         name = None if host.strip() in ("*", "") else host.strip()
         for family, kind, _, _, address in socket.getaddrinfo(
-            name, config.port, type=socket.SOCK_STREAM, flags=socket.AI_PASSIVE
+            name, instance.port, type=socket.SOCK_STREAM, flags=socket.AI_PASSIVE
         ):
             with socket.socket(family, kind) as sock:
                 sock.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
@@ -141,17 +142,17 @@ def _port_problem(config: ServerConfig) -> str:
                     sock.bind(address)
                     sock.listen(1)
                 except OSError as error:
-                    problem = f"could not listen on {address[0]}:{config.port}: {error.strerror}"
+                    problem = f"could not listen on {address[0]}:{instance.port}: {error.strerror}"
                 else:
                     return ""
     return problem
 
 
-def _ownership_problem(config: ServerConfig) -> str:
+def _ownership_problem(dirs: Directories) -> str:
     """Return a problem with the data directory's owner or mode. PostgreSQL must own its files, and
     rejects a directory that others can enter. Links and unrelated files do not matter."""
-    data = config.data_dir
-    uid = os.geteuid() if config.owner is None else config.owner.uid
+    data = dirs.data_dir
+    uid = os.geteuid() if dirs.owner is None else dirs.owner.uid
     required = (path for path in data.iterdir() if _REQUIRED_ENTRIES.fullmatch(path.name))
     for path in (data, *required, *(data / "global").iterdir()):
         if (found := path.stat().st_uid) != uid:

@@ -15,6 +15,7 @@ from pgregent.member.server.process.guard_client import is_guard_running
 from pgregent.member.server.promotion import promotion
 from pgregent.member.server.server_config import ServerConfig
 from pgregent.postgres.connections import sql
+from pgregent.postgres.instance import Instance
 from pgregent.postgres.programs.progress import Progress
 from pgregent.postgres.system.postmaster import (
     PID_FILE_COPY,
@@ -32,21 +33,21 @@ log = logging.getLogger("pgregent")
 
 
 def session(
-    config: ServerConfig, timeout: float = 5.0, database: str = ""
+    instance: Instance, timeout: float = 5.0, database: str = ""
 ) -> contextlib.AbstractAsyncContextManager[sql.Connection]:
     """Connect the way the agent will. Raises Unavailable."""
-    return sql.session(_address(config), config.superuser, timeout=timeout, dbname=database)
+    return sql.session(_address(instance), instance.superuser, timeout=timeout, dbname=database)
 
 
-def _address(config: ServerConfig) -> sql.Server:
+def _address(instance: Instance) -> sql.Server:
     """Return the server's address. With use_unix_socket, take the directory from postmaster.pid:
     this server has no socket in the agent's own directory yet."""
-    if config.use_unix_socket:
+    if instance.use_unix_socket:
         with contextlib.suppress(OSError, IndexError):
-            lines = (config.data_dir / "postmaster.pid").read_text().splitlines()
+            lines = (instance.data_dir / "postmaster.pid").read_text().splitlines()
             if folder := lines[4].strip():
-                return sql.Server(str(config.data_dir / folder), config.port)
-    return config.local
+                return sql.Server(str(instance.data_dir / folder), instance.port)
+    return instance.local
 
 
 async def shut_down(config: ServerConfig, on_kill: OnKill) -> None:

@@ -9,8 +9,8 @@ from typing import LiteralString
 
 from pgregent.common.utilities.atomic_files import Owner, remove_file, write_file
 from pgregent.core.errors import Bug, Refused, Unavailable
-from pgregent.member.server.server_config import ServerConfig
 from pgregent.postgres.connections import sql
+from pgregent.postgres.instance import Instance
 
 MARK = "pgregent has created this extension, and drops it if a major upgrade lacks it"
 """The comment on the extension, which pg_upgrade keeps."""
@@ -28,13 +28,13 @@ def request_creation(data_dir: Path, owner: Owner | None) -> None:
     write_file(data_dir / _DUE, "", owner)
 
 
-async def create_if_requested(config: ServerConfig) -> None:
+async def create_if_requested(instance: Instance) -> None:
     """Try once, in the running server. A cluster works without it, and `doctor` notes its lack."""
-    due = config.data_dir / _DUE
+    due = instance.data_dir / _DUE
     if not due.exists():
         return
     try:
-        async with config.local_session() as conn:
+        async with instance.local_session() as conn:
             await sql.fetch(conn, "SET synchronous_commit = local")  # No standby exists yet.
             if not await sql.value(conn, _EXISTS):  # bootstrap.post_bootstrap may have created it.
                 await sql.fetch(conn, _CREATE, timeout=10.0)

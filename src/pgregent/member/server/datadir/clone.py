@@ -29,6 +29,7 @@ from pgregent.member.server.server_config import ServerConfig
 from pgregent.member.server.standby import upstream_host
 from pgregent.member.server.storage import tablespaces
 from pgregent.postgres.connections import sql
+from pgregent.postgres.instance import Directories, Instance
 from pgregent.postgres.programs import tools
 from pgregent.postgres.queries import status as status_queries
 from pgregent.postgres.queries import wal as wal_queries
@@ -60,19 +61,19 @@ class CloneInfo:
     label: str
 
 
-def new_data_dir(config: ServerConfig) -> Path:
+def new_data_dir(dirs: Directories) -> Path:
     """Return the path that the new data directory has until it replaces the old one."""
-    data = tablespaces.real_data_dir(config)
+    data = tablespaces.real_data_dir(dirs)
     return data.with_name(data.name + ".new")
 
 
-def make_new_data_dir(config: ServerConfig) -> None:
+def make_new_data_dir(dirs: Directories) -> None:
     """Create `new_data_dir`, empty and owned by PostgreSQL's user, who need not own its parent."""
-    begun = config.state_dir / STARTED_FILE
-    fresh = new_data_dir(config)
-    ours = begun.exists() or (config.state_dir / INFO_FILE).exists()
-    remove_info(config)
-    tablespaces.remove_abandoned(config)
+    begun = dirs.state_dir / STARTED_FILE
+    fresh = new_data_dir(dirs)
+    ours = begun.exists() or (dirs.state_dir / INFO_FILE).exists()
+    remove_info(dirs)
+    tablespaces.remove_abandoned(dirs)
     for left in _with_unique_names(fresh):
         shutil.rmtree(left, ignore_errors=True)
     if fresh.exists() and ours:
@@ -84,7 +85,7 @@ def make_new_data_dir(config: ServerConfig) -> None:
             "renamed %s to %s: a clone needs that name, and pgregent did not create it", fresh, kept
         )
     write_file(begun, "")
-    make_dir(fresh, config.owner)
+    make_dir(fresh, dirs.owner)
 
 
 def rename_to_unique(fresh: Path) -> Path:
@@ -98,55 +99,55 @@ def _with_unique_names(fresh: Path) -> list[Path]:
 
 
 @contextlib.asynccontextmanager
-async def removed_on_failure(config: ServerConfig) -> AsyncGenerator[None]:
+async def removed_on_failure(dirs: Directories) -> AsyncGenerator[None]:
     """Remove the clone from all disks if the block fails or is cancelled. Enter this only after
     `make_new_data_dir`. A cancellation does not wait for the removal: an election may be next."""
     try:
         yield
     except asyncio.CancelledError:
         with contextlib.suppress(Refused, OSError):
-            _start_removal(config)
+            _start_removal(dirs)
         raise
     except Exception:
         with contextlib.suppress(Refused, OSError):
-            await _start_removal(config)
+            await _start_removal(dirs)
         raise
 
 
-def _start_removal(config: ServerConfig) -> asyncio.Future[None]:
+def _start_removal(dirs: Directories) -> asyncio.Future[None]:
     """Rename the unfinished clones, and delete them in a thread that cannot touch the next one."""
-    fresh = new_data_dir(config)
+    fresh = new_data_dir(dirs)
     with contextlib.suppress(FileNotFoundError):
         rename_to_unique(fresh)
-    places = [*_with_unique_names(fresh), *room.clone_dirs(config)]
+    places = [*_with_unique_names(fresh), *room.clone_dirs(dirs)]
 
     def remove() -> None:
         for place in places:
             shutil.rmtree(place, ignore_errors=True)
 
     removal = start_thread(remove, "remove clone")
-    remove_info(config)
+    remove_info(dirs)
     return removal
 
 
-def remove_info(config: ServerConfig) -> None:
+def remove_info(dirs: Directories) -> None:
     """Remove the record of a clone that has become the data directory or is about to be removed."""
-    remove_file(config.state_dir / INFO_FILE)
-    remove_file(config.state_dir / STARTED_FILE)
+    remove_file(dirs.state_dir / INFO_FILE)
+    remove_file(dirs.state_dir / STARTED_FILE)
 
 
-def invalidate(config: ServerConfig) -> None:
+def invalidate(dirs: Directories) -> None:
     """Mark a complete clone as unfinished, so that the next clone replaces it."""
-    if completed_clone(config) is not None:
-        write_file(config.state_dir / STARTED_FILE, "")
-        remove_file(config.state_dir / INFO_FILE)
+    if completed_clone(dirs) is not None:
+        write_file(dirs.state_dir / STARTED_FILE, "")
+        remove_file(dirs.state_dir / INFO_FILE)
 
 
-def completed_clone(config: ServerConfig) -> CloneInfo | None:
+def completed_clone(dirs: Directories) -> CloneInfo | None:
     """Return the description of the clone in `new_data_dir`; None if there is no complete clone."""
-    info = state_files.load(config.state_dir / INFO_FILE, CloneInfo)
+    info = state_files.load(dirs.state_dir / INFO_FILE, CloneInfo)
     try:
-        label = (new_data_dir(config) / BACKUP_LABEL).read_text()
+        label = (new_data_dir(dirs) / BACKUP_LABEL).read_text()
     except OSError, ValueError:
         return None
     return info if info is not None and info.label == label else None
@@ -293,9 +294,9 @@ def _allow_group_access(fresh: Path) -> None:
         fresh.chmod(0o750)
 
 
-def _write_info(config: ServerConfig, source: Upstream) -> CloneInfo:
-    fresh = new_data_dir(config)
-    control = config.control_data(fresh)
+def _write_info(instance: Instance, source: Upstream) -> CloneInfo:
+    fresh = new_data_dir(instance)
+    control = instance.control_data(fresh)
     timeline, end_lsn = _end_of_wal(fresh, control.wal_segment_size)
     label = (fresh / BACKUP_LABEL).read_text()
     info = CloneInfo(
@@ -306,7 +307,7 @@ def _write_info(config: ServerConfig, source: Upstream) -> CloneInfo:
         label=label,
     )
     fsync_dir(fresh.parent)
-    state_files.save(config.state_dir / INFO_FILE, info)
+    state_files.save(instance.state_dir / INFO_FILE, info)
     return info
 
 

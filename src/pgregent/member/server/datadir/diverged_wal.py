@@ -13,8 +13,8 @@ from pgregent.common.utilities.atomic_files import file_errors, fsync_dir, set_o
 from pgregent.common.utilities.wal_names import format_lsn
 from pgregent.core.errors import Refused
 from pgregent.core.reasons import CANNOT_REWIND
-from pgregent.member.server.server_config import ServerConfig
 from pgregent.member.server.storage import tablespaces
+from pgregent.postgres.instance import Directories
 from pgregent.postgres.wal import torn_record
 from pgregent.postgres.wal.segments import segment_size
 from pgregent.postgres.wal.written_end import written_end
@@ -31,11 +31,11 @@ class Incomplete(Refused):
         super().__init__(text, CANNOT_REWIND)
 
 
-def save(config: ServerConfig, lost_from: int) -> Path | None:
+def save(dirs: Directories, lost_from: int) -> Path | None:
     """Copy the segments from the LSN `lost_from` on into a directory next to the data directory.
     Return that directory, or None if they were saved already or there is no such WAL. Raises
     Incomplete and Refused."""
-    data = tablespaces.real_data_dir(config)
+    data = tablespaces.real_data_dir(dirs)
     kept = data.with_name(f"{data.name}{DIR_INFIX}{lost_from:016X}")
     with file_errors(f"could not read the WAL of {data}"):
         segments = torn_record.readable_segments(data, lost_from)
@@ -56,7 +56,7 @@ def save(config: ServerConfig, lost_from: int) -> Path | None:
         for segment in segments.values():
             shutil.copy2(segment, temporary)
         for path in (temporary, *temporary.iterdir()):
-            set_owner(path, config.owner)
+            set_owner(path, dirs.owner)
         for segment in temporary.iterdir():
             with segment.open("rb") as file:
                 os.fsync(file.fileno())

@@ -49,6 +49,7 @@ from pgregent.member.server.saved import incidents
 from pgregent.member.server.server_config import ServerConfig
 from pgregent.member.server.storage import markers
 from pgregent.postgres.conf import auto_conf
+from pgregent.postgres.instance import Directories, Instance
 from pgregent.postgres.programs import tools
 from pgregent.postgres.wal import segments, takeovers, timelines
 from pgregent.postgres.wal.control_file import backup_start
@@ -128,12 +129,12 @@ def recovery_settings(restoration: BackupBootstrap, work_dir: Path) -> dict[str,
 
 
 async def plan_recovery(
-    config: ServerConfig, work_dir: Path, settings: Mapping[str, str], *, cluster_timeline: int
+    instance: Instance, work_dir: Path, settings: Mapping[str, str], *, cluster_timeline: int
 ) -> Recovery:
     """Find the timelines of the archive, and choose one. Raises Refused, Unavailable."""
     command = settings.get("restore_command", "")
-    archive = await _Archive.open(config, work_dir, command, is_script=True)
-    first = await asyncio.to_thread(_backup_timeline, config, work_dir)
+    archive = await _Archive.open(instance, work_dir, command, is_script=True)
+    first = await asyncio.to_thread(_backup_timeline, instance, work_dir)
     # A restored cluster archives the placeholders below its timeline only after some time.
     found = await archive.histories(first, ahead=AFTER_RESTORE_ELSEWHERE + LOOK_AHEAD)
     real = {n: text for n, text in found.items() if not is_stub(text)}
@@ -152,7 +153,7 @@ async def plan_recovery(
             "choose another backup or timeline"
         )
     above = await last_used_timeline(
-        config, work_dir, of_cluster=cluster_timeline, in_archive=max((first, *histories))
+        instance, work_dir, of_cluster=cluster_timeline, in_archive=max((first, *histories))
     )
     # An empty target after the real one would be taken for a second target.
     given = {name: value for name, value in settings.items() if value}
@@ -203,7 +204,7 @@ async def recover(
 
 
 async def last_used_timeline(
-    config: ServerConfig,
+    instance: Instance,
     place: Path,
     *,
     of_cluster: int,
@@ -212,34 +213,34 @@ async def last_used_timeline(
 ) -> int:
     """Return the number above which the restored `place` begins its timeline, so that no other
     server takes the same; see `last_skipped_by_restore`. Raises Refused or Unavailable."""
-    is_own = is_own_archive and own_files.has_same_cluster(config, place)
+    is_own = is_own_archive and own_files.has_same_cluster(instance, place)
     skipped = last_skipped_by_restore(
         of_cluster=of_cluster, in_archive=in_archive, is_own_data=is_own
     )
-    return await _newest_written(config, place, skipped)
+    return await _newest_written(instance, place, skipped)
 
 
-async def _newest_written(config: ServerConfig, place: Path, known: int) -> int:
+async def _newest_written(instance: Instance, place: Path, known: int) -> int:
     """Return the highest timeline from `known` on in the archive that this member writes to, if
     pgregent knows its kind: an earlier attempt may have used it. Raises Refused or Unavailable."""
-    command = config.parameters.get("archive_command", "")
+    command = instance.parameters.get("archive_command", "")
     if directory := lookup.archive_directory(command):
-        system_id = config.control_data(place).system_identifier
+        system_id = instance.control_data(place).system_identifier
         files = await asyncio.to_thread(
             list_dir, Path(directory, str(system_id)), "[0-9A-F]" * 8 + "*"
         )
         return max((known, *(timeline_of(file.name) for file in files)))
     with contextlib.suppress(Refused, OSError):
         fetch = lookup.derive_restore_command(command)
-        archive = await _Archive.open(config, place, fetch, is_script=False)
+        archive = await _Archive.open(instance, place, fetch, is_script=False)
         return max((known, *await archive.histories(known + 1)))
     return known
 
 
-def _backup_timeline(config: ServerConfig, work_dir: Path) -> int:
+def _backup_timeline(instance: Instance, work_dir: Path) -> int:
     if (work_dir / "backup_label").exists():
         return backup_start(work_dir)[1]
-    return config.control_data(work_dir).newest_timeline
+    return instance.control_data(work_dir).newest_timeline
 
 
 def _zoned_time(text: str) -> datetime | None:
@@ -253,16 +254,16 @@ def _zoned_time(text: str) -> datetime | None:
 class _Archive:
     """An archive that is read with `command`, whose exit codes `missing` mean no such file."""
 
-    config: ServerConfig
+    dirs: Directories
     place: Path
     command: str
     is_script: bool
     missing: tuple[int, ...] = restore_command.NOT_FOUND_CODES
 
     @staticmethod
-    async def open(config: ServerConfig, place: Path, command: str, *, is_script: bool) -> _Archive:
+    async def open(dirs: Directories, place: Path, command: str, *, is_script: bool) -> _Archive:
         """Learn a script's exit code for a missing file, by asking for one that cannot exist."""
-        archive = _Archive(config, place, command, is_script)
+        archive = _Archive(dirs, place, command, is_script)
         try:
             await archive.read(history_name((1 << 32) - 1))
         except tools.CommandFailed as error:
@@ -286,14 +287,14 @@ class _Archive:
             return None
         path = self.place / "pg_wal" / "RECOVERYHISTORY"
         given = {"f": name, "p": f"pg_wal/{path.name}", "r": restore_command.NO_RESTART_POINT}
-        state_dir = self.config.state_dir
+        state_dir = self.dirs.state_dir
         what = f"your restore_command for {name}"
         try:
             with long_scripts.idle_limit(state_dir, what, is_script=self.is_script) as idle:
                 await tools.run_command(
                     tools.shell_argv(self.place, self.command, given),
                     tools.data_dir_environment(self.place),
-                    self.config.owner,
+                    self.dirs.owner,
                     output_file=state_dir / "archive_probe.out",
                     timeout=tools.NO_TIMEOUT_S,
                     idle=idle,

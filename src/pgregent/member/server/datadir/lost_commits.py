@@ -18,6 +18,7 @@ from pgregent.member.server.datadir.clone import new_data_dir
 from pgregent.member.server.datadir.matching_programs import major_of
 from pgregent.member.server.datadir.repair import own_wal
 from pgregent.member.server.server_config import ServerConfig
+from pgregent.postgres.instance import Instance
 
 log = logging.getLogger("pgregent")
 
@@ -49,8 +50,8 @@ async def save_or_keep(
     return False
 
 
-def _is_of_another_cluster(config: ServerConfig) -> bool:
+def _is_of_another_cluster(instance: Instance) -> bool:
     with suppress(Refused):
-        theirs = replace(config, data_dir=new_data_dir(config)).control_data()
-        return config.control_data().system_identifier != theirs.system_identifier
+        theirs = replace(instance, data_dir=new_data_dir(instance)).control_data()
+        return instance.control_data().system_identifier != theirs.system_identifier
     return False

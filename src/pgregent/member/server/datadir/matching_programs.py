@@ -13,6 +13,7 @@ from pgregent.core.errors import Refused
 from pgregent.member.server.datadir.preflight import unknown_parameters, without_parameters
 from pgregent.member.server.process import upgraded_bin_dir
 from pgregent.member.server.server_config import ServerConfig
+from pgregent.postgres.instance import Directories
 from pgregent.postgres.programs import installation
 
 WRONG_VERSION = "wrong_major_version"
@@ -58,9 +59,9 @@ def bin_dir_for(config: ServerConfig, major: int | None, what: str) -> Path:
     return found
 
 
-def _installed_major(config: ServerConfig, bin_dir: Path) -> int | None:
+def _installed_major(dirs: Directories, bin_dir: Path) -> int | None:
     with contextlib.suppress(Refused):
-        return installation.postgres_version(bin_dir, config.owner).major
+        return installation.postgres_version(bin_dir, dirs.owner).major
     return None
 
 

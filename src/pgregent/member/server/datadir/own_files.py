@@ -25,6 +25,7 @@ from pgregent.member.server.server_config import ServerConfig
 from pgregent.postgres.connections import sql
 from pgregent.postgres.formats.conf_format import POSTGRESQL_CONF
 from pgregent.postgres.formats.layout import Kind, kind_of
+from pgregent.postgres.instance import Directories, Instance
 from pgregent.postgres.programs.environment import has_access
 from pgregent.postgres.wal.control_file import system_id_of
 
@@ -67,54 +68,52 @@ async def require_startable(config: ServerConfig) -> None:
 
 
 async def copy(
-    config: ServerConfig, origin: Path, place: Path, *, is_same_cluster: bool = True
+    instance: Instance, origin: Path, place: Path, *, is_same_cluster: bool = True
 ) -> None:
     """Copy the access, TLS and configuration files from `origin`, which is a data directory or has
     the files of one, into `place`."""
     failure = f"could not copy the files of {origin}"
     with file_errors(failure):
-        files = await asyncio.to_thread(_files, config, origin, place, is_same_cluster)
+        files = await asyncio.to_thread(_files, instance, origin, place, is_same_cluster)
         if is_same_cluster:
             await asyncio.to_thread(_remove_included_files, origin, place)
         if files:
-            await _copy_entries(config, files, place, failure)
+            await _copy_entries(instance, files, place, failure)
             await asyncio.to_thread(_sync, place, [place / file.name for file in files])
 
 
-async def _copy_entries(
-    config: ServerConfig, entries: list[Path], place: Path, failure: str
-) -> None:
+async def _copy_entries(dirs: Directories, entries: list[Path], place: Path, failure: str) -> None:
     """Copy files, links, and the possible settings in directories, as PostgreSQL's user."""
     await asyncio.to_thread(_make_way, entries, place)
-    folders = await asyncio.to_thread(_folders, config, entries)
+    folders = await asyncio.to_thread(_folders, dirs, entries)
     files = [entry for entry in entries if entry not in folders]
     for at in range(0, len(files), _FILES_PER_CALL):
         batch = files[at : at + _FILES_PER_CALL]
-        await run(config, ["cp", "-RPp", "--remove-destination", *batch, place], failure)
+        await run(dirs, ["cp", "-RPp", "--remove-destination", *batch, place], failure)
     for folder, (mode, inner) in folders.items():
-        await run(config, ["mkdir", "-p", "-m", f"{mode:o}", place / folder.name], failure)
-        await _copy_entries(config, inner, place / folder.name, failure)
+        await run(dirs, ["mkdir", "-p", "-m", f"{mode:o}", place / folder.name], failure)
+        await _copy_entries(dirs, inner, place / folder.name, failure)
 
 
-def _folders(config: ServerConfig, entries: list[Path]) -> dict[Path, tuple[int, list[Path]]]:
+def _folders(dirs: Directories, entries: list[Path]) -> dict[Path, tuple[int, list[Path]]]:
     """Return the directories among `entries`, each with its mode and its possible settings."""
     return {
         entry: (
             stat.S_IMODE(entry.stat().st_mode) | stat.S_IRWXU,
-            [path for path in entry.iterdir() if _can_be_setting(config, path)],
+            [path for path in entry.iterdir() if _can_be_setting(dirs, path)],
         )
         for entry in entries
         if entry.is_dir() and not entry.is_symlink()
     }
 
 
-def _can_be_setting(config: ServerConfig, path: Path) -> bool:
+def _can_be_setting(dirs: Directories, path: Path) -> bool:
     """False for a file that no server can read, such as a key of root's, on which the copy would
     fail, and for a large one, such as a dump, for which the disk may have no room."""
     if path.is_symlink():
         return True
     is_small = path.suffix == ".conf" or path.is_dir() or path.stat().st_size <= _BYTES_MAX
-    return is_small and has_access(path, config.owner, os.R_OK)
+    return is_small and has_access(path, dirs.owner, os.R_OK)
 
 
 def _remove_included_files(origin: Path, place: Path) -> None:
@@ -145,9 +144,9 @@ def _sync(folder: Path, entries: list[Path]) -> None:
     fsync_dir(folder)
 
 
-def has_same_cluster(config: ServerConfig, place: Path) -> bool:
+def has_same_cluster(dirs: Directories, place: Path) -> bool:
     """Whether the member's data is of the same cluster as that in `place`."""
-    return system_id_of(config.data_dir) == system_id_of(place)
+    return system_id_of(dirs.data_dir) == system_id_of(place)
 
 
 def _is_carried(name: str) -> bool:
@@ -155,15 +154,15 @@ def _is_carried(name: str) -> bool:
     return name != POSTGRESQL_CONF and kind_of(name) in _CARRIED
 
 
-def _files(config: ServerConfig, origin: Path, place: Path, is_same_cluster: bool) -> list[Path]:
-    given = tls_files.paths(config).values()
-    tls = {origin / path.relative_to(config.data_dir).parts[0] for path in given}
+def _files(instance: Instance, origin: Path, place: Path, is_same_cluster: bool) -> list[Path]:
+    given = tls_files.paths(instance).values()
+    tls = {origin / path.relative_to(instance.data_dir).parts[0] for path in given}
 
     def is_needed(path: Path) -> bool:
         # Other directories may be large, or hold an extension's data.
         is_setting = path.is_file() or (path.is_dir() and (path in tls or any(path.glob("*.conf"))))
         is_required = kind_of(path.name) is Kind.CONFIGURATION
-        return is_setting and (is_required or _can_be_setting(config, path))
+        return is_setting and (is_required or _can_be_setting(instance, path))
 
     def is_lacking(path: Path) -> bool:
         return not path.match("postgresql.*") and not os.path.lexists(place / path.name)
@@ -176,14 +175,14 @@ def _files(config: ServerConfig, origin: Path, place: Path, is_same_cluster: boo
     ]
 
 
-async def _download(config: ServerConfig, conn: sql.Connection, into: Path, mode: int) -> None:
+async def _download(dirs: Directories, conn: sql.Connection, into: Path, mode: int) -> None:
     """Save the files named *.conf in the server's data directory, and in its subdirectories."""
     names: list[str] = []
     for entry in await sql.fetch(conn, _ENTRIES, timeout=_TIMEOUT_S):
         if not _is_carried(name := entry["name"]):
             continue
         if entry["isdir"]:
-            make_dir(into / name, config.owner)
+            make_dir(into / name, dirs.owner)
             query = t"SELECT name FROM pg_ls_dir({name}, true, false) name WHERE name ~ '[.]conf$'"
             rows = await sql.fetch(conn, query, timeout=_TIMEOUT_S)
             names += (f"{name}/{row['name']}" for row in rows)
@@ -192,4 +191,4 @@ async def _download(config: ServerConfig, conn: sql.Connection, into: Path, mode
     for name in names:
         query = t"SELECT pg_read_binary_file({name}, 0, 16777216, true)"
         if (content := await sql.value(conn, query, timeout=_TIMEOUT_S)) is not None:
-            write_file(into / name, content, config.owner, mode=mode, durably=False)
+            write_file(into / name, content, dirs.owner, mode=mode, durably=False)

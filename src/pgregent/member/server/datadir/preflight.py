@@ -20,6 +20,7 @@ from pgregent.member.server.conf.unreadable_values import unreadable_values
 from pgregent.member.server.server_config import CLUSTER_PARAMETERS, ServerConfig
 from pgregent.postgres.conf import hba
 from pgregent.postgres.formats import conf_format
+from pgregent.postgres.instance import Instance
 from pgregent.postgres.programs import installation
 from pgregent.postgres.wal.control_file import controldata
 
@@ -191,10 +192,10 @@ def without_parameters(config: ServerConfig, unknown: Collection[str]) -> Server
     )
 
 
-async def check_values(config: ServerConfig) -> None:
+async def check_values(instance: Instance) -> None:
     """Raise Refused for parameters that PostgreSQL's parser does not accept."""
-    parameters = conf_format.settings({**CLUSTER_PARAMETERS, **config.parameters})
-    result = await _parse(config, parameters.encode())
+    parameters = conf_format.settings({**CLUSTER_PARAMETERS, **instance.parameters})
+    result = await _parse(instance, parameters.encode())
     if result.code:
         # The line numbers are those of a temporary file.
         shown = re.sub(r" line \d+(, near [^;]*)?", "", result.text)
@@ -366,9 +367,9 @@ class _ParseResult:
     """All of the parser's messages."""
 
 
-async def _parse(config: ServerConfig, content: bytes) -> _ParseResult:
+async def _parse(instance: Instance, content: bytes) -> _ParseResult:
     try:
-        return await asyncio.to_thread(_run_parser, config.bin_dir / "postgres", content)
+        return await asyncio.to_thread(_run_parser, instance.bin_dir / "postgres", content)
     except OSError, Refused, Unavailable:
         return _ParseResult()
 

@@ -30,6 +30,7 @@ from pgregent.member.server.promotion import unlogged_sequences
 from pgregent.member.server.server_config import ServerConfig
 from pgregent.postgres.conf import hba
 from pgregent.postgres.formats import conf_format
+from pgregent.postgres.instance import Directories, Instance
 from pgregent.postgres.programs import tools
 from pgregent.postgres.wal import segments, timelines
 
@@ -172,7 +173,7 @@ async def recover(
 
 
 async def _disable_in_each_database(
-    restored: ServerConfig, done: Recovered, origins: Sequence[str], output_file: Path
+    restored: Instance, done: Recovered, origins: Sequence[str], output_file: Path
 ) -> tuple[str, ...]:
     """Disable the subscriptions that have these origins, and return the notes for the operator. A
     damaged database does not keep the others from being restored."""
@@ -201,10 +202,10 @@ def subscription_notes(done: Recovered) -> tuple[str, ...]:
 
 
 async def unusable_databases(
-    config: ServerConfig, place: Path, done: Recovered, progress: Progress, output_file: Path
+    instance: Instance, place: Path, done: Recovered, progress: Progress, output_file: Path
 ) -> dict[str, str]:
     """Connect to each database of the recovered `place`, and return the errors by name."""
-    restored = replace(config, data_dir=place, config_dir=None)
+    restored = replace(instance, data_dir=place, config_dir=None)
     errors = dict[str, str]()
     for count, name in enumerate(done.databases):
         if count % 20 == 0:
@@ -217,7 +218,7 @@ async def unusable_databases(
     return errors
 
 
-def _leave_for_archiver(restored: ServerConfig, done: Recovered) -> None:
+def _leave_for_archiver(restored: Instance, done: Recovered) -> None:
     """Mark the segments that have been completed since the recovery as ready for the archive."""
     place = restored.data_dir
     size = segments.segment_size(place)
@@ -267,7 +268,7 @@ class _Replay:
     """Follows the replay, and removes the segments that it has passed: in single-user mode there
     are no restartpoints, so pg_wal would grow by all WAL since the backup."""
 
-    def __init__(self, restored: ServerConfig) -> None:
+    def __init__(self, restored: Instance) -> None:
         self._restored = restored
         self._read = 0
         self._present: list[str] = []
@@ -294,7 +295,7 @@ class _Replay:
         return f"replaying WAL at {format_lsn(number * size)}, segment {newest}"
 
 
-def _write_histories(restored: ServerConfig, recovery: Recovery) -> int:
+def _write_histories(restored: Directories, recovery: Recovery) -> int:
     """Put a history file for every used timeline into pg_wal. Return the first unused one."""
     place = restored.data_dir
     own = timelines.history_files(restored.data_dir)
@@ -341,7 +342,7 @@ def _restore_command(recovery: Recovery) -> str:
     )
 
 
-def _clean_up(restored: ServerConfig, timeline: int) -> int:
+def _clean_up(restored: Instance, timeline: int) -> int:
     """Remove the recovery's settings, and return the LSN at which `timeline` begins."""
     place = restored.data_dir
     owner = restored.owner
@@ -380,7 +381,7 @@ def _found(pattern: re.Pattern[str], lines: Sequence[str]) -> tuple[str, ...]:
 
 
 async def _run_single_user(
-    restored: ServerConfig,
+    restored: Instance,
     output_file: Path,
     settings: dict[str, str],
     statements: str = "",

@@ -25,6 +25,7 @@ from pgregent.member.server.datadir.repair import directory as repaired
 from pgregent.member.server.datadir.repair.steps import Repair
 from pgregent.member.server.server_config import ServerConfig
 from pgregent.postgres.connections import sql
+from pgregent.postgres.instance import Directories
 
 UNUSED_AFTER = 60.0
 """Seconds for which the source keeps WAL for a complete clone that is not in use yet."""
@@ -120,21 +121,21 @@ class Replacement:
             await restore_without_primary.restore(config, system_id, newest)
             await self._swap(config)
 
-    async def set_aside(self, config: ServerConfig, move: Callable[[], Path | None]) -> None:
+    async def set_aside(self, dirs: Directories, move: Callable[[], Path | None]) -> None:
         """Run `move`, which renames the data directory for a restore, and returns its new path."""
         async with self._lock:
             await self.close()
             aside = await self._files(move)
-            if not repaired.is_unfinished(config):
-                aside = await self._files(repaired.give_up, config) or aside
-        self._after_swap(config, aside)
+            if not repaired.is_unfinished(dirs):
+                aside = await self._files(repaired.give_up, dirs) or aside
+        self._after_swap(dirs, aside)
 
-    async def confirm_working(self, config: ServerConfig) -> None:
+    async def confirm_working(self, dirs: Directories) -> None:
         """Record that the server follows its upstream, and remove all old directories but one."""
         if not self._is_confirmed:
             self._is_confirmed = True
             await self.close()
-            self._start_task(_REMOVING, self._remove_older_asides(config), REMOVAL_S)
+            self._start_task(_REMOVING, self._remove_older_asides(dirs), REMOVAL_S)
 
     async def close(self) -> None:
         """Close the connection to the newest clone's source, which releases its WAL."""
@@ -153,12 +154,12 @@ class Replacement:
             release = self._release_if_unused(config, wal_holder)
             self._start_task("releasing the WAL for an unused clone", release, math.inf)
 
-    async def _release_if_unused(self, config: ServerConfig, wal_holder: sql.Connection) -> None:
+    async def _release_if_unused(self, dirs: Directories, wal_holder: sql.Connection) -> None:
         """Let the source remove the WAL for a clone that the core no longer needs. If the core uses
         the clone later after all, `clone.ensure` checks that the source still has the WAL."""
         await asyncio.sleep(UNUSED_AFTER)
         async with self._lock:
-            unused = await asyncio.to_thread(clone.completed_clone, config) is not None
+            unused = await asyncio.to_thread(clone.completed_clone, dirs) is not None
             if unused and self._wal_holder is wal_holder:
                 await self.close()
 
@@ -170,19 +171,19 @@ class Replacement:
             await self._use_programs(matching.bin_dir)
         self._after_swap(config, await self._files(swap.swap, matching, has_lost_commits))
 
-    def _after_swap(self, config: ServerConfig, aside: Path | None) -> None:
+    def _after_swap(self, dirs: Directories, aside: Path | None) -> None:
         self._is_confirmed = False
         if aside is not None:
-            self._start_task(_REMOVING, self._report_aside(config, aside), REMOVAL_S)
+            self._start_task(_REMOVING, self._report_aside(dirs, aside), REMOVAL_S)
 
-    async def _report_aside(self, config: ServerConfig, aside: Path) -> None:
+    async def _report_aside(self, dirs: Directories, aside: Path) -> None:
         async with self._removal_lock:
-            size = await asyncio.to_thread(swap.prune_and_measure, config, aside)
+            size = await asyncio.to_thread(swap.prune_and_measure, dirs, aside)
         self._on_set_aside(aside, size)
 
-    async def _remove_older_asides(self, config: ServerConfig) -> None:
+    async def _remove_older_asides(self, dirs: Directories) -> None:
         async with self._removal_lock:
-            await asyncio.to_thread(swap.remove_older_asides, config)
+            await asyncio.to_thread(swap.remove_older_asides, dirs)
 
     def _start_task(self, name: str, work: Coroutine[None, None, None], limit: float) -> None:
         """Start work that may take minutes, without waiting for it."""

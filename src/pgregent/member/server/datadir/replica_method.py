@@ -23,6 +23,7 @@ from pgregent.member.server.process import long_scripts
 from pgregent.member.server.server_config import ServerConfig
 from pgregent.member.server.storage import tablespaces
 from pgregent.postgres.formats import conf_format
+from pgregent.postgres.instance import Directories
 from pgregent.postgres.programs import tools
 from pgregent.postgres.programs.environment import may_write
 
@@ -79,7 +80,7 @@ def _parameters(
 
 
 async def _call(
-    config: ServerConfig,
+    dirs: Directories,
     method: ReplicaMethod,
     place: Path,
     arguments: Mapping[str, str],
@@ -88,18 +89,18 @@ async def _call(
     output_file: str,
     pass_fds: Sequence[int] = (),
 ) -> None:
-    own = re.compile(re.escape(str(config.data_dir)) + r"(?![\w.-])")
+    own = re.compile(re.escape(str(dirs.data_dir)) + r"(?![\w.-])")
     argv = [own.sub(lambda _: str(place), word) for word in method.command]
     if method.gets_parameters:
         argv += [f"--{name}={value}" for name, value in arguments.items()]
     name = f"the command of the method {method.name}"
     is_script = not is_restore(method.command)
-    with long_scripts.idle_limit(config.state_dir, name, is_script=is_script) as idle:
+    with long_scripts.idle_limit(dirs.state_dir, name, is_script=is_script) as idle:
         await tools.run_command(
             argv,
             {**environ, **tools.data_dir_environment(place)},
-            config.owner,
-            output_file=config.state_dir / output_file,
+            dirs.owner,
+            output_file=dirs.state_dir / output_file,
             timeout=tools.NO_TIMEOUT_S,
             idle=idle,
             pass_fds=pass_fds,
@@ -107,7 +108,7 @@ async def _call(
 
 
 async def run(
-    config: ServerConfig,
+    dirs: Directories,
     method: ReplicaMethod,
     fresh: Path,
     arguments: Mapping[str, str],
@@ -117,10 +118,8 @@ async def run(
 ) -> None:
     """Run the command, passing `arguments` as `--name=value`. If it fails, its last lines are in
     `output_file` in the state directory. Raises Refused, Unavailable."""
-    command = partial(
-        _call, config, method, fresh, arguments, environ or {}, output_file=output_file
-    )
-    if not _is_empty_dir(config.data_dir) and may_write(fresh.parent, config.owner):
+    command = partial(_call, dirs, method, fresh, arguments, environ or {}, output_file=output_file)
+    if not _is_empty_dir(dirs.data_dir) and may_write(fresh.parent, dirs.owner):
         fresh.rmdir()  # As in Patroni, the command creates the directory.
     try:
         await command()
@@ -128,7 +127,7 @@ async def run(
         if fresh.exists():
             raise
         # The command may have been written for a release that always created the directory.
-        make_dir(fresh, config.owner)
+        make_dir(fresh, dirs.owner)
         await command()
     if not (fresh / "PG_VERSION").exists():
         raise Refused(

@@ -11,6 +11,7 @@ from pgregent.member.server.archive import restore_command
 from pgregent.member.server.datadir import clone, matching_programs, room
 from pgregent.member.server.pgbackrest.replica_backup import NO_PRIMARY
 from pgregent.member.server.server_config import ServerConfig
+from pgregent.postgres.instance import Instance
 from pgregent.postgres.programs import tools
 from pgregent.postgres.wal.listing import list_wal
 from pgregent.postgres.wal.segments import segment_size
@@ -62,13 +63,13 @@ async def _add_wal(config: ServerConfig, fresh: Path, system_id: str, max_timeli
 
 
 async def _reaches_consistency(
-    config: ServerConfig, fresh: Path, lineage: restore_command.Lineage, start: int
+    instance: Instance, fresh: Path, lineage: restore_command.Lineage, start: int
 ) -> bool:
     """True if the backup has all WAL that is needed to reach a consistent state."""
     # Only a standby's backup has its end in the control file.
-    end = (await asyncio.to_thread(config.control_data, fresh)).min_recovery_end_lsn
+    end = (await asyncio.to_thread(instance.control_data, fresh)).min_recovery_end_lsn
     if not end:
         timeline = lineage.timeline
-        return await tools.has_backup_end(config.bin_dir, fresh, timeline, start, config.owner)
+        return await tools.has_backup_end(instance.bin_dir, fresh, timeline, start, instance.owner)
     numbers = range(start // lineage.segment_size, (end - 1) // lineage.segment_size + 1)
     return set(map(lineage.segment_name, numbers)) <= set(list_wal(fresh).segments)

@@ -21,6 +21,7 @@ from pgregent.member.server.queries import promotion as promotion_queries
 from pgregent.member.server.server_config import ServerConfig
 from pgregent.postgres.connections import sql
 from pgregent.postgres.formats import conf_format
+from pgregent.postgres.instance import Directories
 from pgregent.postgres.queries import status as status_queries
 from pgregent.postgres.system.postmaster import remove_stale_pid_file
 from pgregent.postgres.wal.control_file import ControlData
@@ -124,12 +125,12 @@ async def _login(config: ServerConfig, source: Upstream) -> conf_format.Upstream
     return await prepare_tools_login(config, source, config.rewind_role, config.tools_passfile)
 
 
-def _check_no_shared_files(config: ServerConfig) -> None:
+def _check_no_shared_files(dirs: Directories) -> None:
     """Refuse a rewind while a tablespace has the old version's directory from `pg_upgrade --link`.
     pg_rewind overwrites its files in full, and through their hard links the tables in use."""
-    for folder in config.data_dir.glob("pg_tblspc/*/PG_*_*"):
+    for folder in dirs.data_dir.glob("pg_tblspc/*/PG_*_*"):
         with file_errors("could not read", name_file=True):
-            if not folder.name.startswith(f"PG_{config.major}_") and _has_hard_links(folder):
+            if not folder.name.startswith(f"PG_{dirs.major}_") and _has_hard_links(folder):
                 raise Refused(
                     f"pg_rewind could damage the tables whose files are also linked in "
                     f"{folder.resolve()}: remove that directory if an upgrade has left it",

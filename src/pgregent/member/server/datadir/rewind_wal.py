@@ -17,7 +17,7 @@ from typing import BinaryIO
 from pgregent.common.utilities.atomic_files import file_errors, list_dir, remove_file, write_file
 from pgregent.common.utilities.timeline_history import parse_history
 from pgregent.common.utilities.wal_names import segment_number, timeline_of, without_timeline
-from pgregent.member.server.server_config import ServerConfig
+from pgregent.postgres.instance import Directories, Instance
 from pgregent.postgres.wal.control_file import backup_start
 from pgregent.postgres.wal.listing import list_wal
 from pgregent.postgres.wal.segment_files import NewSegment
@@ -68,16 +68,16 @@ def _state(directory: Path, name: str) -> str:
     return next((state for state in _STATES if (status / f"{name}.{state}").exists()), "")
 
 
-def put_back(config: ServerConfig, held: Mapping[str, HeldFile], timeline: int) -> None:
+def put_back(instance: Instance, held: Mapping[str, HeldFile], timeline: int) -> None:
     """Restore the files that the rewind removed and this server still needs. `timeline` is the
     source's. WAL that neither server has comes from the archive after the start. Closes each file
     as early as possible, because it occupies the disk until then. Raises Refused."""
-    data = config.data_dir
-    size = segment_size(config.data_dir)
+    data = instance.data_dir
+    size = segment_size(instance.data_dir)
     history = read_history(data, timeline)
     first = backup_start(data)[0] // size
     # Later segments of the source's timeline may be here only as recycled files.
-    last = (config.control_data().min_recovery_end_lsn - 1) // size
+    last = (instance.control_data().min_recovery_end_lsn - 1) // size
     segments = {name: one for name, one in held.items() if "." not in name}
     needed: list[str] = []
     for name in sorted(segments):
@@ -92,38 +92,38 @@ def put_back(config: ServerConfig, held: Mapping[str, HeldFile], timeline: int) 
         held[name].file.close()
     for name in needed:
         if name in removed:
-            _write(config, name, held[name].file)
+            _write(instance, name, held[name].file)
         if name in removed or held[name].is_unarchived:
-            _restore_status(config, name, held[name].state)
-    _remove_diverged(config, history, timeline)
+            _restore_status(instance, name, held[name].state)
+    _remove_diverged(instance, history, timeline)
 
 
-def _remove_diverged(config: ServerConfig, history: bytes, timeline: int) -> None:
+def _remove_diverged(dirs: Directories, history: bytes, timeline: int) -> None:
     """Remove each segment of an older timeline whose successor has to come from the archive.
     Recovery would read it instead, and replay the records after the fork that the rewind has just
     undone."""
-    size = segment_size(config.data_dir)
-    there = frozenset(list_wal(config.data_dir).segments)
+    size = segment_size(dirs.data_dir)
+    there = frozenset(list_wal(dirs.data_dir).segments)
     for name in there:
         if segment_in_history(history, timeline, segment_number(name, size), size) not in there:
-            remove_file(config.data_dir / "pg_wal" / name)
-            _restore_status(config, name, "")
+            remove_file(dirs.data_dir / "pg_wal" / name)
+            _restore_status(dirs, name, "")
 
 
-def _write(config: ServerConfig, name: str, file: BinaryIO) -> None:
+def _write(instance: Instance, name: str, file: BinaryIO) -> None:
     """Put a file back into pg_wal, and close it. Raises Refused, also if the segment was recycled
     meanwhile."""
-    system_id = config.control_data().system_identifier
-    with file, NewSegment(config.data_dir / "pg_wal" / name, config.owner) as segment:
+    system_id = instance.control_data().system_identifier
+    with file, NewSegment(instance.data_dir / "pg_wal" / name, instance.owner) as segment:
         segment.copy(file.fileno(), os.fstat(file.fileno()).st_size)
         segment.install(0, system_id)
 
 
-def _restore_status(config: ServerConfig, name: str, state: str) -> None:
+def _restore_status(dirs: Directories, name: str, state: str) -> None:
     """Restore the archive status that the file had before the rewind."""
-    status = config.data_dir / "pg_wal" / "archive_status"
+    status = dirs.data_dir / "pg_wal" / "archive_status"
     for other in _STATES:
         if other != state:
             remove_file(status / f"{name}.{other}")
     if state:
-        write_file(status / f"{name}.{state}", b"", config.owner, durably=False)
+        write_file(status / f"{name}.{state}", b"", dirs.owner, durably=False)

@@ -24,6 +24,7 @@ from pgregent.core.reasons import no_room
 from pgregent.member.server.server_config import ServerConfig
 from pgregent.member.server.standby import upstream_host
 from pgregent.member.server.storage import tablespaces
+from pgregent.postgres.instance import Directories
 from pgregent.postgres.queries import sizes as size_queries
 from pgregent.postgres.system.postmaster import postmaster_of
 
@@ -241,18 +242,18 @@ def _full_disk(config: ServerConfig, data_dir: Path) -> NoRoom | None:
     return None
 
 
-def clone_dirs(config: ServerConfig) -> list[Path]:
+def clone_dirs(dirs: Directories) -> list[Path]:
     """Return the directories that were created on other disks for the clone in progress."""
     try:
-        listed = (config.state_dir / tablespaces.CLONE_DIRS_FILE).read_text().splitlines()
+        listed = (dirs.state_dir / tablespaces.CLONE_DIRS_FILE).read_text().splitlines()
     except OSError:
         return []
     return [place for place in map(Path, listed) if tablespaces.CLONE_MARKER in place.name]
 
 
-def _server_runs(config: ServerConfig) -> bool:
+def _server_runs(dirs: Directories) -> bool:
     try:
-        return postmaster_of(config.data_dir) is not None
+        return postmaster_of(dirs.data_dir) is not None
     except Unavailable:
         return True
 
@@ -267,18 +268,18 @@ def _advice(config: ServerConfig, device: int | None, *, in_place: bool) -> str:
     return text
 
 
-def old_data(config: ServerConfig, device: int | None) -> tuple[str, ...]:
+def old_data(dirs: Directories, device: int | None) -> tuple[str, ...]:
     """Return the directories with set-aside data on this disk, or on any disk if it is None."""
     with suppress(OSError):
-        return tuple(str(old) for old in _set_aside(config) if device in (None, old.stat().st_dev))
+        return tuple(str(old) for old in _set_aside(dirs) if device in (None, old.stat().st_dev))
     return ()
 
 
-def _set_aside(config: ServerConfig) -> Iterator[Path]:
+def _set_aside(dirs: Directories) -> Iterator[Path]:
     """Yield the old data directories, and their own directories on other disks. A directory that
     the operator made is left out, because the present data may be below it."""
-    data = tablespaces.real_data_dir(config)
-    in_use = _link_targets(tablespaces.last_data_dir(config))
+    data = tablespaces.real_data_dir(dirs)
+    in_use = _link_targets(tablespaces.last_data_dir(dirs))
     for kind in (".aside-", tablespaces.BEFORE_RESTORE):
         for old in sorted(data.parent.glob(f"{data.name}{kind}*")):
             yield old

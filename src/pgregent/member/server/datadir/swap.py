@@ -11,6 +11,7 @@ from pgregent.member.server.datadir import clone
 from pgregent.member.server.datadir.clone import new_data_dir
 from pgregent.member.server.server_config import ServerConfig
 from pgregent.member.server.storage import old_tablespaces, suspects, tablespaces
+from pgregent.postgres.instance import Directories
 
 KEPT = "aside.kept"
 """The file in the state directory that names the newest old data directory at the last time that
@@ -19,8 +20,8 @@ LOST_COMMITS = ".lost-commits"
 """Ends the name of an old data directory that only the operator removes."""
 
 
-def check_replaceable(config: ServerConfig) -> None:
-    if found := tablespaces.mount_point_problem(config.data_dir):
+def check_replaceable(dirs: Directories) -> None:
+    if found := tablespaces.mount_point_problem(dirs.data_dir):
         raise Refused(found)
 
 
@@ -49,20 +50,20 @@ def swap(config: ServerConfig, has_lost_commits: bool = False) -> Path | None:
     return aside
 
 
-def prune_and_measure(config: ServerConfig, aside: Path) -> int:
+def prune_and_measure(dirs: Directories, aside: Path) -> int:
     """Return the size in bytes of `aside`, the newest old data directory. Also remove clones that
     never worked: of those set aside since one last worked, all but the first and the last."""
-    asides = _list_removable(tablespaces.real_data_dir(config))
+    asides = _list_removable(tablespaces.real_data_dir(dirs))
     first = 1
     try:
-        last_kept = (config.state_dir / KEPT).read_text()
+        last_kept = (dirs.state_dir / KEPT).read_text()
         asides = [directory for directory in asides if directory.name > last_kept]
     except FileNotFoundError:
         first = 2  # The first one may be from an earlier incident.
     except OSError:
         asides = []  # Any of them may have worked.
     for unproven in asides[first:-1]:
-        if failure := _remove(config, unproven):
+        if failure := _remove(dirs, unproven):
             warn_once(failure)  # `remove_older_asides` tries again.
     return size_of(aside)
 
@@ -74,25 +75,25 @@ def size_of(directory: Path) -> int:
     return sum(os.lstat(file).st_size for file in files)
 
 
-def remove_older_asides(config: ServerConfig) -> None:
+def remove_older_asides(dirs: Directories) -> None:
     """Remove all old data directories but the newest, and those with lost commits. Call this only
     once the current one has proved to work. Raises Refused, OSError."""
-    asides = _list_removable(tablespaces.real_data_dir(config))
-    write_file(config.state_dir / KEPT, asides[-1].name if asides else "")
+    asides = _list_removable(tablespaces.real_data_dir(dirs))
+    write_file(dirs.state_dir / KEPT, asides[-1].name if asides else "")
     failures: list[str] = []
     for old in asides:
         # Earlier releases left the tablespaces in their locations.
-        old_tablespaces.move_out_of_reach(config, old)
-        if old != asides[-1] and (failure := _remove(config, old)):
+        old_tablespaces.move_out_of_reach(dirs, old)
+        if old != asides[-1] and (failure := _remove(dirs, old)):
             failures.append(failure)
     if failures:
         raise Refused("; ".join(failures))
 
 
-def _remove(config: ServerConfig, aside: Path) -> str:
+def _remove(dirs: Directories, aside: Path) -> str:
     """Return why files are left; empty if none are."""
     try:
-        tablespaces.remove_old_data_dir(config, aside)
+        tablespaces.remove_old_data_dir(dirs, aside)
     except (Refused, OSError) as error:
         return f"could not remove all files of the old data directory {aside}: {error}"
     return f"could not remove {aside}: check its owner and permissions" if aside.exists() else ""

@@ -12,7 +12,7 @@ from pgregent.common.ports.postgres import DISK_PROBE_EVERY
 from pgregent.core.errors import Refused
 from pgregent.core.types.observation import Fault, Postgres, Problem
 from pgregent.member.server.monitor.tablespace_disks import TablespaceDisks
-from pgregent.member.server.server_config import ServerConfig
+from pgregent.postgres.instance import Directories
 from pgregent.postgres.wal.segments import SEGMENT_SIZES, segment_size
 
 MIN_FREE_BYTES = 32 << 20
@@ -61,9 +61,9 @@ class DiskMonitor:
         """Those of the running server's tablespaces, which are no fault of the whole server."""
         return self._tablespaces.problems() if self._writers else ()
 
-    def check(self, config: ServerConfig, seen: Postgres) -> Fault | None:
+    def check(self, dirs: Directories, seen: Postgres) -> Fault | None:
         """Process an observation of the running server, and return any fault of its disks."""
-        self._tablespaces.start_due_check(config.data_dir)
+        self._tablespaces.start_due_check(dirs.data_dir)
         now = time.monotonic()
         end = seen.position.lsn if seen.position else 0
         if end != self._end:
@@ -71,8 +71,8 @@ class DiskMonitor:
             self._moved_at = now
         with self._lock:
             if not self._writers:
-                data = config.data_dir
-                pg_wal = config.data_dir / "pg_wal"
+                data = dirs.data_dir
+                pg_wal = dirs.data_dir / "pg_wal"
                 apart = os.path.islink(pg_wal) or os.path.ismount(pg_wal)
                 self._writers = [_Writer(place) for place in ((pg_wal, data) if apart else (data,))]
         if now - self._moved_at >= WAL_IDLE_AFTER and now - self._tried_at >= WRITE_EVERY:

@@ -18,7 +18,7 @@ from pgregent.core.backoff import Backoff
 from pgregent.core.errors import Unavailable
 from pgregent.core.types.register import Position
 from pgregent.member.server.monitor.observer import Observer
-from pgregent.member.server.server_config import ServerConfig
+from pgregent.postgres.instance import Directories, Instance
 from pgregent.postgres.programs import tools
 from pgregent.postgres.programs.installation import spawn
 from pgregent.postgres.system.postmaster import children_titled
@@ -44,7 +44,7 @@ _STARTUP_TITLE = re.compile(rb"startup (?:recovering|waiting for) ([0-9A-F]{24})
 """The title of the startup process once it reads WAL: "postgres: n1: startup recovering 0000…"."""
 
 
-async def record_end_of_wal(config: ServerConfig, observer: Observer) -> None:
+async def record_end_of_wal(instance: Instance, observer: Observer) -> None:
     """After a short wait, check whether the starting server has replayed all its WAL. If so, record
     the end of WAL in `observer`. Raises Refused, Unavailable."""
     postmaster = observer.postmaster
@@ -52,58 +52,58 @@ async def record_end_of_wal(config: ServerConfig, observer: Observer) -> None:
     await asyncio.sleep(CHECK_INTERVAL)
     if postmaster is None or postmaster != observer.postmaster:
         return
-    if not await asyncio.to_thread(_is_waiting_without_upstream, config, postmaster):
+    if not await asyncio.to_thread(_is_waiting_without_upstream, instance, postmaster):
         return
-    end = await read_end_of_wal(config)
+    end = await read_end_of_wal(instance)
     is_same = (postmaster, restored_at) == (observer.postmaster, observer.restored_at)
-    if is_same and not config.passfile.exists():
+    if is_same and not instance.passfile.exists():
         observer.starting_wal_end = end
 
 
-def _is_waiting_without_upstream(config: ServerConfig, postmaster: int) -> bool:
+def _is_waiting_without_upstream(dirs: Directories, postmaster: int) -> bool:
     """True if this is a standby that waits for WAL and has no upstream."""
-    receives = config.passfile.exists()
-    standby = (config.data_dir / "standby.signal").exists()
-    return standby and not receives and awaited_segment(config, postmaster) is not None
+    receives = dirs.passfile.exists()
+    standby = (dirs.data_dir / "standby.signal").exists()
+    return standby and not receives and awaited_segment(dirs, postmaster) is not None
 
 
-def awaited_segment(config: ServerConfig, postmaster: int) -> int | None:
+def awaited_segment(dirs: Directories, postmaster: int) -> int | None:
     """Return the number of the segment that recovery waits for; None while it has a segment open,
     which means that it is reading. Raises Refused."""
     for pid, cmdline in children_titled(postmaster, b"postgres: ").items():
         if title := _STARTUP_TITLE.search(cmdline):
             with contextlib.suppress(OSError):
                 # In a container, root may not see what other users' processes have open.
-                listing = spawn(["ls", "-l", f"/proc/{pid}/fd"], config.owner)
+                listing = spawn(["ls", "-l", f"/proc/{pid}/fd"], dirs.owner)
                 files = listing.communicate()[0]
                 waits = listing.returncode == 0 and not _OPEN_SEGMENT.search(files)
-                size = segment_size(config.data_dir)
+                size = segment_size(dirs.data_dir)
                 return segment_number(title[1].decode(), size) if waits else None
     return None
 
 
-async def read_end_of_wal(config: ServerConfig, flushed: int = 0) -> Position:
+async def read_end_of_wal(instance: Instance, flushed: int = 0) -> Position:
     """Return where recovery will find the end of WAL. Reads all WAL since the last checkpoint,
     which may take minutes, or only the part after `flushed`, up to which WAL is known to be
     complete. Call this only while nothing writes WAL. Raises Refused, Unavailable."""
-    control = await asyncio.to_thread(config.control_data)
+    control = await asyncio.to_thread(instance.control_data)
     start = max(control.redo_lsn, (flushed - 1) // LONG_TAIL * LONG_TAIL)
     if flushed - SHORT_TAIL > start:
         with contextlib.suppress(Unavailable):
-            return await _read_from(config, control, flushed - SHORT_TAIL)
-    return await _read_from(config, control, start)
+            return await _read_from(instance, control, flushed - SHORT_TAIL)
+    return await _read_from(instance, control, start)
 
 
-async def _read_from(config: ServerConfig, control: ControlData, start: int) -> Position:
-    folder = config.state_dir / "log"
+async def _read_from(instance: Instance, control: ControlData, start: int) -> Position:
+    folder = instance.state_dir / "log"
     size = control.wal_segment_size
     try:
-        last = await asyncio.to_thread(_link_segments, config.data_dir, folder, start, size)
-        begin = await tools.last_record(config.bin_dir, folder, start, last, size)
+        last = await asyncio.to_thread(_link_segments, instance.data_dir, folder, start, size)
+        begin = await tools.last_record(instance.bin_dir, folder, start, last, size)
         end = end_for_recovery(folder, 1, begin, size)
     finally:
         shutil.rmtree(folder, ignore_errors=True)
-    return Position(wal_timeline_at(config.data_dir, end) or control.timeline, end)
+    return Position(wal_timeline_at(instance.data_dir, end) or control.timeline, end)
 
 
 def _link_segments(data_dir: Path, folder: Path, start: int, size: int) -> int:

@@ -4,7 +4,7 @@ import asyncio
 
 from pgregent.common.periodic.runner import Runner
 from pgregent.common.periodic.work import WorkPlan
-from pgregent.member.server.server_config import ServerConfig
+from pgregent.postgres.instance import Instance
 from pgregent.postgres.programs.installation import installed_version
 
 
@@ -17,15 +17,15 @@ class InstalledVersion:
         )
         self.number = 0
 
-    def start_due_task(self, config: ServerConfig) -> None:
-        self._reading.start_if_due(self._read, config)
+    def start_due_task(self, instance: Instance) -> None:
+        self._reading.start_if_due(self._read, instance)
 
     def cancel(self) -> None:
         self._reading.cancel()
 
-    async def _read(self, config: ServerConfig) -> None:
+    async def _read(self, instance: Instance) -> None:
         number = 0
         try:
-            number = await asyncio.to_thread(installed_version, config.bin_dir, config.owner)
+            number = await asyncio.to_thread(installed_version, instance.bin_dir, instance.owner)
         finally:
             self.number = number

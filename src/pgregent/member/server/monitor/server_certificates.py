@@ -15,8 +15,8 @@ from pgregent.common.utilities.parameter_names import HOST_FILES
 from pgregent.core.errors import Refused, Unavailable
 from pgregent.core.types.observation import PgState, Postgres
 from pgregent.member.server.monitor.observer import Observer
-from pgregent.member.server.server_config import ServerConfig
 from pgregent.postgres.connections.sql import fetch
+from pgregent.postgres.instance import Instance
 
 log = logging.getLogger("pgregent")
 
@@ -46,28 +46,28 @@ class ServerCertificates:
         self._settings: Mapping[str, str] = {}
         self._loaded: list[Stamp] = []
 
-    def files(self, config: ServerConfig) -> dict[str, Path]:
+    def files(self, instance: Instance) -> dict[str, Path]:
         """Return the file of each parameter; none without TLS. The agent's configuration stands in
         for a server that it cannot log in to, as with an expired certificate."""
-        settings = {**_DEFAULTS, **config.parameters, **self._settings}
+        settings = {**_DEFAULTS, **instance.parameters, **self._settings}
         if not is_on(settings["ssl"]):
             return {}
         names = (name for name in _DEFAULTS if name != "ssl" and settings[name])
-        return {name: config.data_dir / settings[name] for name in names}
+        return {name: instance.data_dir / settings[name] for name in names}
 
-    def start_due_task(self, config: ServerConfig, seen: Postgres) -> None:
+    def start_due_task(self, instance: Instance, seen: Postgres) -> None:
         """Start a comparison, if one is due."""
         is_up = seen.state in (PgState.PRIMARY, PgState.STANDBY) or self._observer.login_error
         if self._observer.postmaster is None or not is_up:
             self._work.forget_failures()
             self._work.make_due(after=CHECK_EVERY)  # Nothing here may delay a start.
         else:
-            self._work.start_if_due(self._check, config)
+            self._work.start_if_due(self._check, instance)
 
     def cancel(self) -> None:
         self._work.cancel()
 
-    async def _check(self, config: ServerConfig) -> None:
+    async def _check(self, instance: Instance) -> None:
         loaded_at = self._observer.loaded_at
         if loaded_at != self._settings_of:
             with contextlib.suppress(Refused, Unavailable):
@@ -78,7 +78,7 @@ class ServerCertificates:
                     rows = await fetch(conn, query, timeout=2.0)
                 self._settings = {row["name"]: row["setting"] for row in rows}
                 self._settings_of = loaded_at
-        if not (files := [*self.files(config).values()]):
+        if not (files := [*self.files(instance).values()]):
             return
         stamps = await asyncio.to_thread(lambda: [stamp(file) for file in files])
         # The files may have changed while no agent was running.

@@ -9,7 +9,7 @@ import signal
 from dataclasses import dataclass
 from pathlib import Path
 
-from pgregent.member.server.server_config import ServerConfig
+from pgregent.postgres.instance import Directories, Instance
 
 LOG_TAIL_BYTES = 1 << 18
 MAX_MESSAGE_LENGTH = 300
@@ -60,36 +60,36 @@ class Mark:
     at: float = float("inf")
 
 
-def mark(config: ServerConfig, now: float) -> Mark:
+def mark(instance: Instance, now: float) -> Mark:
     """Return the current position in the server log. `now` is the Unix time."""
     try:
-        return Mark(config.log_file.stat().st_size, now)
+        return Mark(instance.log_file.stat().st_size, now)
     except OSError:
         return Mark(0, now)
 
 
-def read_since(config: ServerConfig, start: Mark) -> LogTail:
+def read_since(instance: Instance, start: Mark) -> LogTail:
     """Return what the server has logged since `start`, also through logging_collector."""
-    text = _read_log_file(config.log_file, start)
+    text = _read_log_file(instance.log_file, start)
     with contextlib.suppress(OSError):
-        is_of_this_run = (config.data_dir / _CURRENT).stat().st_mtime >= start.at - 1.0
-        if is_of_this_run and (collected := _collected_file(config)):
+        is_of_this_run = (instance.data_dir / _CURRENT).stat().st_mtime >= start.at - 1.0
+        if is_of_this_run and (collected := _collected_file(instance)):
             text += _tail(collected, 0)
     return LogTail(text)
 
 
-def read_end(config: ServerConfig) -> LogTail:
+def read_end(instance: Instance) -> LogTail:
     """Return the last messages, also of a server that an earlier agent has started."""
-    return read_since(config, Mark(0, 0.0))
+    return read_since(instance, Mark(0, 0.0))
 
 
-def location(config: ServerConfig) -> str:
+def location(instance: Instance) -> str:
     """Return where the running server's messages go, for a sentence that ends in "see ..."."""
-    if collected := _collected_file(config):
+    if collected := _collected_file(instance):
         return f"PostgreSQL's log, `{collected}`"
-    if config.parameters.get("log_destination", "").strip().lower() == "syslog":
-        return f"syslog, and the output of PostgreSQL's commands in `{config.log_file}`"
-    return f"PostgreSQL's log, `{config.log_file}`"
+    if instance.parameters.get("log_destination", "").strip().lower() == "syslog":
+        return f"syslog, and the output of PostgreSQL's commands in `{instance.log_file}`"
+    return f"PostgreSQL's log, `{instance.log_file}`"
 
 
 def rotated(log_file: Path) -> Path:
@@ -111,11 +111,11 @@ def _read_log_file(log_file: Path, start: Mark) -> str:
     return _tail(log_file, start.size)
 
 
-def _collected_file(config: ServerConfig) -> Path | None:
+def _collected_file(dirs: Directories) -> Path | None:
     """Return the file to which the logging collector writes, if it runs and is not forwarded."""
-    first_line = _tail(config.data_dir / _CURRENT, 0).partition("\n")[0]
+    first_line = _tail(dirs.data_dir / _CURRENT, 0).partition("\n")[0]
     name = first_line.partition(" ")[2]
-    return config.data_dir / name if name and not is_forwarded(config.data_dir / name) else None
+    return dirs.data_dir / name if name and not is_forwarded(dirs.data_dir / name) else None
 
 
 def _tail(path: Path, start: int) -> str:

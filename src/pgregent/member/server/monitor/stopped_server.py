@@ -2,7 +2,7 @@
 
 from pgregent.common.utilities.atomic_files import exists, file_errors
 from pgregent.core.types.observation import PgState, Postgres
-from pgregent.member.server.server_config import ServerConfig
+from pgregent.postgres.instance import Instance
 from pgregent.postgres.wal.control_file import ControlFile
 from pgregent.postgres.wal.timelines import newest_history
 
@@ -11,19 +11,19 @@ RAN_AS_PRIMARY = ("in production", "shutting down", "shut down")
 
 
 @file_errors("could not read", name_file=True)
-def observe_stopped(config: ServerConfig, control_file: ControlFile) -> Postgres:
+def observe_stopped(instance: Instance, control_file: ControlFile) -> Postgres:
     """Return what the data directory shows. Blocks. Raises Refused."""
-    if not exists(config.data_dir / "PG_VERSION"):
+    if not exists(instance.data_dir / "PG_VERSION"):
         return Postgres(PgState.ABSENT)
-    control = control_file.read(config.bin_dir, config.data_dir)
+    control = control_file.read(instance.bin_dir, instance.data_dir)
     return Postgres(
         PgState.STOPPED,
         disk_timeline=control.newest_timeline,
         clean=control.shut_down,
         was_primary=control.state in RAN_AS_PRIMARY
-        and not exists(config.data_dir / "backup_label"),
+        and not exists(instance.data_dir / "backup_label"),
         # The WAL of a standby that was shut down does not end with the last checkpoint.
         checkpoint_lsn=control.checkpoint_lsn if control.state == "shut down" else 0,
         system_id=str(control.system_identifier),
-        newest_history=newest_history(config.data_dir),
+        newest_history=newest_history(instance.data_dir),
     )

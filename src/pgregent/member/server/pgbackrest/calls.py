@@ -33,7 +33,7 @@ from pgregent.member.server.pgbackrest.output import (
 )
 from pgregent.member.server.pgbackrest.output_warnings import split_warnings
 from pgregent.member.server.pgbackrest.programs import READ_TIMEOUT_S, run, scratch_dir
-from pgregent.member.server.server_config import ServerConfig
+from pgregent.postgres.instance import Directories
 from pgregent.postgres.programs import tools
 from pgregent.postgres.programs.environment import script_environment
 
@@ -81,7 +81,7 @@ def _split_archive_push(command: str) -> tuple[list[str], list[str]] | None:
 class Call:
     """Runs pgBackRest's commands as PostgreSQL's user. `words` is a result of `call_in`."""
 
-    config: ServerConfig
+    dirs: Directories
     words: Sequence[str]
 
     async def info(self, *, timeout: float = READ_TIMEOUT_S, failure: str = "") -> list[Stanza]:
@@ -148,7 +148,7 @@ class Call:
     async def _measure(
         self, argv: Sequence[str], on_size: OnSize, on_reached: Callable[[str], object]
     ) -> None:
-        said = await measure_listings(self.config, argv, on_size, on_reached)
+        said = await measure_listings(self.dirs, argv, on_size, on_reached)
         _log_warnings("\n".join(said).encode())
 
     async def history(self, repository: int, path: str) -> bytes:
@@ -188,10 +188,10 @@ class Call:
         return True
 
     async def _names(self, argv: Sequence[str]) -> ArchivedNames:
-        async with scratch_dir(self.config) as scratch:
+        async with scratch_dir(self.dirs) as scratch:
             output = scratch / "output"
             failure = "`pgbackrest repo-ls` failed"
-            await run(self.config, argv, failure, output=output, idle=READ_TIMEOUT_S)
+            await run(self.dirs, argv, failure, output=output, idle=READ_TIMEOUT_S)
             return await read_names(output)
 
     async def create_stanza(self) -> None:
@@ -229,10 +229,10 @@ class Call:
             options.append(f"--annotation={OWNER_ANNOTATION}={owner}")
         ended = await tools.run(
             self._argv(*options, "backup", log_level="detail"),
-            owner=self.config.owner,
+            owner=self.dirs.owner,
             timeout=tools.LONG_TIMEOUT_S,
             idle=tools.IDLE_TIMEOUT_S,
-            env=script_environment(self.config.owner),
+            env=script_environment(self.dirs.owner),
             on_line=on_line,
         )
         if ended.code:
@@ -269,7 +269,7 @@ class Call:
         """Copy an archived file to `path`. The control file in `data_dir` selects the archive.
         `repository` 0 means any."""
         argv = self._argv(f"--pg1-path={data_dir}", *_archive_get(repository), name, str(path))
-        await run(self.config, argv, f"pgBackRest could not fetch {name}", timeout=READ_TIMEOUT_S)
+        await run(self.dirs, argv, f"pgBackRest could not fetch {name}", timeout=READ_TIMEOUT_S)
 
     def restore_command(self, *, repository: int = 0) -> str:
         call = shlex.join(self._argv(*_archive_get(repository)))
@@ -303,7 +303,7 @@ class Call:
         # whole host, which would keep a repair or another restore from running.
         env = {"PGBACKREST_SPOOL_PATH": str(scratch), "PGBACKREST_LOCK_PATH": str(scratch)}
         failure = f"pgBackRest could not restore {backup.stored.label}"
-        said = await run(self.config, argv, failure, env=env, idle=tools.IDLE_TIMEOUT_S)
+        said = await run(self.dirs, argv, failure, env=env, idle=tools.IDLE_TIMEOUT_S)
         _log_warnings("\n".join(said).encode())
 
     async def accepting_damaged_pages(self) -> list[str]:
@@ -335,10 +335,10 @@ class Call:
         """Run a command. Yield the file with its output, which may begin with warnings, and the
         warnings on its standard error."""
         failure = failure or f"`pgbackrest {arguments[0]}` failed"
-        async with scratch_dir(self.config) as scratch:
+        async with scratch_dir(self.dirs) as scratch:
             output = scratch / "output"
             argv = self._argv(*arguments)
-            said = await run(self.config, argv, failure, output=output, timeout=timeout)
+            said = await run(self.dirs, argv, failure, output=output, timeout=timeout)
             yield output, _log_warnings("\n".join(said).encode())[0]
 
 
@@ -366,12 +366,12 @@ def _log_warnings(output: bytes) -> tuple[list[str], bytes]:
     return warnings, answer
 
 
-async def upgrade_stanza(config: ServerConfig, archive_command: str) -> None:
+async def upgrade_stanza(dirs: Directories, archive_command: str) -> None:
     """Run stanza-upgrade as `archive_command` runs archive-push, if it does. Only then does
     pgBackRest accept WAL of another major version or system identifier."""
     if (words := _split_archive_push(archive_command)) is None:
         return
-    if (admission := load_admission(config.state_dir)) and admission.foreign_key:
+    if (admission := load_admission(dirs.state_dir)) and admission.foreign_key:
         raise Refused(
             "the stanza belongs to another cluster, which could no longer archive: give this "
             "cluster its own, or if that one is gone, run `pgbackrest stanza-upgrade` yourself",
@@ -381,10 +381,10 @@ async def upgrade_stanza(config: ServerConfig, archive_command: str) -> None:
     given = [word for word in options(arguments, _STANZA_UPGRADE_OPTIONS) if "%p" not in word]
     command = shlex.join(["env", *program, *given, "--no-online", "stanza-upgrade"])
     await tools.run_command(
-        tools.shell_argv(config.data_dir, command, {}),
-        tools.data_dir_environment(config.data_dir),
-        config.owner,
-        output_file=config.state_dir / "stanza-upgrade.log",
+        tools.shell_argv(dirs.data_dir, command, {}),
+        tools.data_dir_environment(dirs.data_dir),
+        dirs.owner,
+        output_file=dirs.state_dir / "stanza-upgrade.log",
         timeout=_STANZA_UPGRADE_TIMEOUT_S,
     )
 

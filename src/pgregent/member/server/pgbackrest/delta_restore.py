@@ -18,6 +18,7 @@ from pgregent.member.server.pgbackrest.decisions.stanzas import ListedBackup, Ta
 from pgregent.member.server.pgbackrest.replica_backup import NoUsableBackup
 from pgregent.member.server.server_config import ServerConfig
 from pgregent.member.server.storage import tablespaces
+from pgregent.postgres.instance import Directories
 from pgregent.postgres.queries import status as status_queries
 
 _OWN_PLACES = (
@@ -79,8 +80,8 @@ async def choose(config: ServerConfig, method: ReplicaMethod, source: Upstream) 
     return Choice(method=method, source=source, backup=backup, tablespaces=stored)
 
 
-def _room_for_wal(config: ServerConfig) -> float:
-    wal = tablespaces.last_data_dir(config) / "pg_wal"
+def _room_for_wal(dirs: Directories) -> float:
+    wal = tablespaces.last_data_dir(dirs) / "pg_wal"
     try:
         return shutil.disk_usage(wal).free + sum(file.stat().st_size for file in wal.iterdir())
     except OSError:

@@ -13,7 +13,7 @@ from pathlib import Path
 from pgregent.core.errors import Refused
 from pgregent.member.server.pgbackrest.decisions.archived_names import ArchivedNames
 from pgregent.member.server.pgbackrest.programs import READ_TIMEOUT_S, run, scratch_dir
-from pgregent.member.server.server_config import ServerConfig
+from pgregent.postgres.instance import Directories
 from pgregent.postgres.programs import tools
 from pgregent.postgres.programs.progress import family_counters
 
@@ -44,7 +44,7 @@ async def read_names(path: Path) -> ArchivedNames:
 
 
 async def measure_listings(
-    config: ServerConfig, argv: Sequence[str], on_size: OnSize, on_reached: Callable[[str], object]
+    dirs: Directories, argv: Sequence[str], on_size: OnSize, on_reached: Callable[[str], object]
 ) -> Sequence[str]:
     """Run a program that lists backups, and return its messages. The listings pass through a pipe,
     because they could fill the data directory's disk. Raises Refused, Unavailable."""
@@ -59,12 +59,12 @@ async def measure_listings(
         """An agent in a container may be unable to read the program's counters."""
         return last_reached, family_counters(pid)
 
-    async with scratch_dir(config) as scratch:
+    async with scratch_dir(dirs) as scratch:
         os.mkfifo(pipe := scratch / "output", 0o600)
-        if owner := config.owner:
+        if owner := dirs.owner:
             os.chown(pipe, owner.uid, owner.gid, follow_symlinks=False)
         failure = "`pgbackrest repo-ls` failed"
-        listing = run(config, argv, failure, output=pipe, idle=LISTING_TIMEOUT_S, activity=activity)
+        listing = run(dirs, argv, failure, output=pipe, idle=LISTING_TIMEOUT_S, activity=activity)
         writer = asyncio.create_task(listing)
         reader = asyncio.create_task(read_sizes(pipe, on_size, note_reached))
         try:

@@ -19,22 +19,23 @@ from pgregent.member.server.pgbackrest.decisions.stanzas import Stanza
 from pgregent.member.server.pgbackrest.stanza import require_call
 from pgregent.member.server.server_config import ServerConfig
 from pgregent.member.server.storage import mounts
+from pgregent.postgres.instance import Directories
 
 _FILE = "stanza-directories.json"
 _SAVING = threading.Lock()
 
 
-def seen_directories(config: ServerConfig) -> list[str]:
+def seen_directories(dirs: Directories) -> list[str]:
     """Return the directories in which this member knows that a stanza has been. Blocks."""
-    return state_files.load(config.state_dir / _FILE, list[str]) or []
+    return state_files.load(dirs.state_dir / _FILE, list[str]) or []
 
 
-def add_directories(config: ServerConfig, directories: Iterable[str]) -> None:
+def add_directories(dirs: Directories, directories: Iterable[str]) -> None:
     """Save further such directories. Blocks."""
     with _SAVING, _logging_failure():
-        seen = set(seen_directories(config))
+        seen = set(seen_directories(dirs))
         if new := set(filter(None, directories)) - seen:
-            state_files.save(config.state_dir / _FILE, seen | new)
+            state_files.save(dirs.state_dir / _FILE, seen | new)
 
 
 async def remember_directory(config: ServerConfig, stanza: Stanza) -> None:

@@ -11,7 +11,7 @@ from contextlib import asynccontextmanager
 from pathlib import Path
 
 from pgregent.common.utilities.atomic_files import file_errors, set_owner
-from pgregent.member.server.server_config import ServerConfig
+from pgregent.postgres.instance import Directories
 from pgregent.postgres.programs import tools
 from pgregent.postgres.programs.environment import script_environment
 from pgregent.postgres.programs.progress import family_counters
@@ -22,7 +22,7 @@ READ_TIMEOUT_S = 600.0
 
 
 async def run(
-    config: ServerConfig,
+    dirs: Directories,
     argv: Sequence[str | Path],
     failure: str,
     *,
@@ -38,9 +38,9 @@ async def run(
     words = [str(word) for word in argv]
     if output is not None:
         words = ["/bin/sh", "-c", f'exec "$@" > {shlex.quote(str(output))}', "sh", *words]
-    full_env = {**script_environment(config.owner), **(env or {})}
+    full_env = {**script_environment(dirs.owner), **(env or {})}
     ended = await tools.run(
-        words, owner=config.owner, timeout=timeout, idle=idle, activity=activity, env=full_env
+        words, owner=dirs.owner, timeout=timeout, idle=idle, activity=activity, env=full_env
     )
     if ended.code:
         # pgBackRest quotes a malformed line of its configuration, which may have a passphrase.
@@ -50,13 +50,13 @@ async def run(
 
 
 @asynccontextmanager
-async def scratch_dir(config: ServerConfig) -> AsyncGenerator[Path]:
+async def scratch_dir(dirs: Directories) -> AsyncGenerator[Path]:
     """Yield a temporary directory of PostgreSQL's user. An OSError becomes Refused."""
-    parent = config.state_dir.absolute() if os.access(config.state_dir, os.W_OK) else None
+    parent = dirs.state_dir.absolute() if os.access(dirs.state_dir, os.W_OK) else None
     with file_errors("could not access", name_file=True):
         path = Path(tempfile.mkdtemp(prefix=SCRATCH_PREFIX, dir=parent))
         try:
-            set_owner(path, config.owner)
+            set_owner(path, dirs.owner)
             yield path
         finally:
             await asyncio.to_thread(shutil.rmtree, path, ignore_errors=True)

@@ -26,6 +26,7 @@ from pgregent.member.server.pgbackrest.decisions.stanzas import ListedBackup, St
 from pgregent.member.server.pgbackrest.stanza import only_stanza, segment_size_of
 from pgregent.member.server.pgbackrest.survey import TIMEOUT_S, Surveyor
 from pgregent.member.server.server_config import ServerConfig
+from pgregent.postgres.instance import Directories
 from pgregent.postgres.programs.tools import CommandFailed
 from pgregent.postgres.queries import wal as wal_queries
 
@@ -46,10 +47,10 @@ def reading_repository() -> Generator[None]:
         raise Refused(f"pgBackRest's repository does not respond: {error.reason}") from error
 
 
-def call_of(config: ServerConfig, method: ReplicaMethod, *more: str) -> Call:
+def call_of(dirs: Directories, method: ReplicaMethod, *more: str) -> Call:
     """Return pgBackRest with the method's shared options, and those that begin with `more`."""
     program, arguments = split_words(method.command) or ([], [])
-    return Call(config, [*program, *options(arguments, (*SHARED_OPTIONS, *more))])
+    return Call(dirs, [*program, *options(arguments, (*SHARED_OPTIONS, *more))])
 
 
 def spare_restore_command(config: ServerConfig, method: ReplicaMethod) -> str:
@@ -66,10 +67,10 @@ def named_label(method: ReplicaMethod) -> str:
     return next((label for label in labels if label != "latest"), "")
 
 
-async def read_stanza(config: ServerConfig, method: ReplicaMethod) -> Stanza:
+async def read_stanza(dirs: Directories, method: ReplicaMethod) -> Stanza:
     """Return the method's stanza. Raises Refused if it lists no backup while a repository is
     unreadable or not mounted."""
-    call = call_of(config, method, "repo=", "repo$")
+    call = call_of(dirs, method, "repo=", "repo$")
     with reading_repository():
         stanza = only_stanza(await call.info(timeout=time_limit(TIMEOUT_S)))
     faults = filter(None, map(stanza.fault_of, stanza.repositories))
@@ -114,11 +115,11 @@ def with_backup(method: ReplicaMethod, backup: ListedBackup) -> ReplicaMethod:
     return replace(method, command=(*program, *named, *without(arguments, "repo|set")))
 
 
-async def accepting_damaged_pages(config: ServerConfig, method: ReplicaMethod) -> ReplicaMethod:
+async def accepting_damaged_pages(dirs: Directories, method: ReplicaMethod) -> ReplicaMethod:
     """Return the method with the options for such a backup, unless it has decided that itself."""
     if any(word.endswith("checksum-page-error") for word in method.command):
         return method
-    added = await call_of(config, method).accepting_damaged_pages()
+    added = await call_of(dirs, method).accepting_damaged_pages()
     return replace(method, command=(*method.command, *added))
 
 

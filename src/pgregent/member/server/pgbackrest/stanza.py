@@ -15,11 +15,12 @@ from pgregent.member.server.pgbackrest.output import UnparsableInfo
 from pgregent.member.server.pgbackrest.programs import READ_TIMEOUT_S
 from pgregent.member.server.server_config import ServerConfig
 from pgregent.postgres.conf import auto_conf
+from pgregent.postgres.instance import Instance
 from pgregent.postgres.wal.layout import SEGMENT_SIZES
 
 
-def uses_pgbackrest(config: ServerConfig) -> bool:
-    return call_in(config.parameters.get("archive_command", "")) is not None
+def uses_pgbackrest(instance: Instance) -> bool:
+    return call_in(instance.parameters.get("archive_command", "")) is not None
 
 
 def require_call(config: ServerConfig) -> Call:

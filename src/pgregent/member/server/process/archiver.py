@@ -9,7 +9,7 @@ import signal
 from pgregent.core.types.observation import Problem
 from pgregent.core.types.problem_kinds import ARCHIVE_GAP
 from pgregent.member.server.saved import incidents
-from pgregent.member.server.server_config import ServerConfig
+from pgregent.postgres.instance import Directories
 from pgregent.postgres.programs.progress import family_counters
 from pgregent.postgres.system.postmaster import children_titled
 from pgregent.postgres.wal.control_file import is_shut_down
@@ -20,19 +20,19 @@ _ATOMIC = re.compile(r"\b(archive-push|wal-push|wal-archive\s+push)\b")
 log = logging.getLogger("pgregent")
 
 
-def stop(config: ServerConfig, postmaster: int) -> None:
+def stop(dirs: Directories, postmaster: int) -> None:
     """Make the archiver exit after its running command, once the shutdown checkpoint is written.
 
     After SIGTERM it starts no further command. Otherwise pgarch.c would work off its backlog, and
     try a failing command three times.
     """
     with contextlib.suppress(OSError):
-        if is_shut_down(config.data_dir, or_in_recovery=True):
+        if is_shut_down(dirs.data_dir, or_in_recovery=True):
             for archiver in _archivers(postmaster):
                 os.kill(archiver, signal.SIGTERM)
 
 
-def kill_command(config: ServerConfig, postmaster: int) -> None:
+def kill_command(dirs: Directories, postmaster: int) -> None:
     """Kill an archive_command that hangs, and report what it may have left. The file is archived
     again, so none of its programs may survive. The shell comes first: it must not report a success.
     Blocks."""
@@ -42,10 +42,10 @@ def kill_command(config: ServerConfig, postmaster: int) -> None:
                 _kill_with_descendants(shell)
                 found = re.search(rb"archiving (\S+?)[\0 ]", title + b" ")
                 name = found[1].decode() if found else "a WAL file"
-                report_killed(config, command.replace(b"\0", b" ").decode(errors="replace"), name)
+                report_killed(dirs, command.replace(b"\0", b" ").decode(errors="replace"), name)
 
 
-def report_killed(config: ServerConfig, command: str, name: str) -> None:
+def report_killed(dirs: Directories, command: str, name: str) -> None:
     """Report that the command was killed while it archived the file `name`. A command that skips
     existing files would later take a truncated one for archived. Blocks."""
     text = f"archive_command did not end in time, and was killed while it archived {name}"
@@ -53,7 +53,7 @@ def report_killed(config: ServerConfig, command: str, name: str) -> None:
         log.warning("%s", text)
     else:
         text += ": check that the archive's copy is complete, or take a new base backup"
-        incidents.add(config.state_dir, Problem(kind=ARCHIVE_GAP, text=text))
+        incidents.add(dirs.state_dir, Problem(kind=ARCHIVE_GAP, text=text))
 
 
 def command_activity(postmaster: int) -> object:

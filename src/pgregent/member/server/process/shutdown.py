@@ -16,6 +16,7 @@ from typing import Any, Protocol
 from pgregent.member.server.process import archiver
 from pgregent.member.server.process.guard_client import Guard
 from pgregent.member.server.server_config import ServerConfig
+from pgregent.postgres.instance import Directories
 from pgregent.postgres.programs.progress import wait_while_progressing
 from pgregent.postgres.system.postmaster import children_titled
 from pgregent.postgres.wal.control_file import is_shut_down
@@ -124,11 +125,11 @@ class FastShutdown:
             _terminate(self._consumers, postmaster)
 
 
-def _limit_archiver(config: ServerConfig, postmaster: int, exit_wait: ArchiverWait | None) -> None:
+def _limit_archiver(dirs: Directories, postmaster: int, exit_wait: ArchiverWait | None) -> None:
     """Let the archiver finish its file, but begin another only if the agent exits and could not
     archive it. Blocks."""
     if exit_wait is None or not exit_wait.library_archives or exit_wait.is_overdue:
-        archiver.stop(config, postmaster)
+        archiver.stop(dirs, postmaster)
 
 
 def may_hand_over(config: ServerConfig, postmaster: int) -> bool:
@@ -140,12 +141,12 @@ def may_hand_over(config: ServerConfig, postmaster: int) -> bool:
     return titles is not None and all(map(_ARCHIVER.match, titles))
 
 
-def is_archiver_alone(config: ServerConfig, postmaster: int) -> bool:
+def is_archiver_alone(dirs: Directories, postmaster: int) -> bool:
     """True if the server has shut down, and waits only for its archiver. Blocks."""
     titles = _working_children(postmaster)
     is_alone = bool(titles) and all(map(_ARCHIVER.match, titles))
     # The disk comes last, since it may hang under a running server.
-    return is_alone and is_shut_down(config.data_dir, or_in_recovery=True)
+    return is_alone and is_shut_down(dirs.data_dir, or_in_recovery=True)
 
 
 def _working_children(postmaster: int) -> list[bytes] | None:

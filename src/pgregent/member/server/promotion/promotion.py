@@ -16,8 +16,8 @@ from pgregent.member.server.monitor.stalled_replay import ReplayMonitor
 from pgregent.member.server.process.shutdown import NO_LIMIT
 from pgregent.member.server.promotion.promotion_blockers import Blockers
 from pgregent.member.server.queries import promotion as promotion_queries
-from pgregent.member.server.server_config import ServerConfig
 from pgregent.postgres.connections import sql
+from pgregent.postgres.instance import Directories
 from pgregent.postgres.programs.progress import (
     CHECKPOINTER,
     POLL_EVERY,
@@ -34,20 +34,20 @@ REPLAY_TIMEOUT = 15.0
 """Each of these timeouts is in seconds, and counts from the last progress."""
 
 
-def fill_history_below(config: ServerConfig, term: int) -> int:
+def fill_history_below(dirs: Directories, term: int) -> int:
     """Create history files so that the next promotion picks timeline `term`, and return their
     `last_fork_lsn`. If a clone lacks an ancestor's file, rebuild it: a stub in its place could
     reach the archive."""
-    newest, history = timelines.newest_timeline(config.data_dir)
-    timelines.write_history_chain(config.data_dir, newest, history, config.owner)
-    timelines.write_stubs(config.data_dir, term, config.owner)
-    return timelines.last_fork_lsn(config.data_dir)
+    newest, history = timelines.newest_timeline(dirs.data_dir)
+    timelines.write_history_chain(dirs.data_dir, newest, history, dirs.owner)
+    timelines.write_stubs(dirs.data_dir, term, dirs.owner)
+    return timelines.last_fork_lsn(dirs.data_dir)
 
 
-def correct_history(config: ServerConfig, timeline: int) -> None:
+def correct_history(dirs: Directories, timeline: int) -> None:
     """Apply `correct_fork` to a primary that may just have been promoted. Raises Refused."""
-    if not is_stub(timelines.read_history(config.data_dir, timeline)):
-        timelines.correct_fork(config.data_dir, timeline, config.owner)
+    if not is_stub(timelines.read_history(dirs.data_dir, timeline)):
+        timelines.correct_fork(dirs.data_dir, timeline, dirs.owner)
 
 
 async def finish_replay(

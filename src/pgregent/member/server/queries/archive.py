@@ -5,8 +5,9 @@ from typing import LiteralString
 
 from pgregent.common.utilities.last_listing import LastListing
 from pgregent.common.utilities.wal_names import segment_number
-from pgregent.member.server.server_config import ARCHIVE_SLOT, ServerConfig
+from pgregent.member.server.server_config import ARCHIVE_SLOT
 from pgregent.postgres.connections import sql
+from pgregent.postgres.instance import Instance
 from pgregent.postgres.queries.status import lsn_of
 from pgregent.postgres.wal.segment_files import extra_time
 
@@ -78,10 +79,10 @@ FROM pg_ls_dir('pg_wal/archive_status', true, false) name WHERE name ~ '^[0-9A-F
 """
 
 
-async def last_archived_time(config: ServerConfig) -> tuple[bool, float | None]:
+async def last_archived_time(instance: Instance) -> tuple[bool, float | None]:
     """Return whether archive_mode is on, and the Unix time of the archiver's last success, which a
     crash resets. Raises Refused, Unavailable."""
-    async with config.local_session() as conn:
+    async with instance.local_session() as conn:
         (row,) = await sql.fetch(conn, _LAST_ARCHIVED, timeout=TIMEOUT)
     return row["archives"], row["at"]
 

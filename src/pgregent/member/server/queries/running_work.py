@@ -2,8 +2,8 @@
 
 from pgregent.common.ports.postgres import RunningSession, RunningWork
 from pgregent.core.errors import Refused, Unavailable
-from pgregent.member.server.server_config import ServerConfig
 from pgregent.postgres.connections import sql
+from pgregent.postgres.instance import Instance
 
 OLD_AFTER_S = 60
 SESSIONS_MAX = 10
@@ -22,7 +22,7 @@ _DDL = (
 """Captures nothing but key words, so that no other part of a statement leaves the server."""
 
 
-async def find_running_work(config: ServerConfig, old_after: int = OLD_AFTER_S) -> RunningWork:
+async def find_running_work(instance: Instance, old_after: int = OLD_AFTER_S) -> RunningWork:
     """Return the sessions with DDL first, and then the oldest transactions."""
     # The progress views also show the work of functions, and of statements whose text is cut off.
     query = t"""
@@ -42,7 +42,7 @@ async def find_running_work(config: ServerConfig, old_after: int = OLD_AFTER_S) 
         ORDER BY command = '', seconds DESC LIMIT {SESSIONS_MAX + 1}
     """
     try:
-        async with config.local_session() as conn:
+        async with instance.local_session() as conn:
             rows = await sql.fetch(conn, query, timeout=_TIMEOUT_S)
     except (Refused, Unavailable) as error:
         return RunningWork(failure=str(error))

@@ -15,6 +15,7 @@ from pgregent.common.utilities.postgresql_versions import MAJORS, SUPPORTED, Sin
 from pgregent.common.utilities.small_files import read_small_file
 from pgregent.core.errors import Refused
 from pgregent.member.server.server_config import ServerConfig
+from pgregent.postgres.instance import Directories
 from pgregent.postgres.wal.intact_records import crc32c
 
 CREATED_FILE = "slots"
@@ -95,18 +96,18 @@ def _fields(state: bytes) -> tuple[Any, ...]:
     return _FIELDS.unpack_from(state)
 
 
-def remove_conflict_slot(config: ServerConfig) -> None:
+def remove_conflict_slot(dirs: Directories) -> None:
     """Remove the slot for conflict detection. On a former primary, nothing advances it, and the
     standby's feedback would hold back VACUUM in the whole cluster. A promotion creates it again.
     Raises Refused."""
-    exists = (config.data_dir / "pg_replslot" / CONFLICT_SLOT).exists()
-    if config.major >= Since.CONFLICT_SLOT and exists:
-        remove(config, CONFLICT_SLOT)
+    exists = (dirs.data_dir / "pg_replslot" / CONFLICT_SLOT).exists()
+    if dirs.major >= Since.CONFLICT_SLOT and exists:
+        remove(dirs, CONFLICT_SLOT)
 
 
-def remove(config: ServerConfig, name: str) -> None:
+def remove(dirs: Directories, name: str) -> None:
     """Drop a stopped server's slot. Raises Refused."""
-    slot = config.data_dir / "pg_replslot" / name
+    slot = dirs.data_dir / "pg_replslot" / name
     with file_errors(f"could not remove {slot}"):
         slot.rename(slot.with_suffix(".tmp"))  # PostgreSQL removes that at its start.
 
@@ -185,39 +186,39 @@ def set_flags(config: ServerConfig) -> None:
                 write_file(config.data_dir / "pg_replslot" / name / "state", changed, config.owner)
 
 
-def clear_feedback(config: ServerConfig) -> None:
+def clear_feedback(dirs: Directories) -> None:
     """Clear the xmin of the physical slots of a stopped primary that becomes a standby. Their
     standbys report to the next primary, to which this server would pass on the stale values. No
     query can clear them without releasing WAL. Raises Refused."""
-    for name, state in _states(config.data_dir).items():
+    for name, state in _states(dirs.data_dir).items():
         is_physical = not _fields(state)[0] and name != CONFLICT_SLOT
         if is_physical and any(state[_XMINS]) and _with_checksum(state) == state:
-            path = config.data_dir / "pg_replslot" / name / "state"
-            write_file(path, _without_feedback(state, name), config.owner)
+            path = dirs.data_dir / "pg_replslot" / name / "state"
+            write_file(path, _without_feedback(state, name), dirs.owner)
 
 
-def install(config: ServerConfig, name: str, state: bytes) -> None:
+def install(dirs: Directories, name: str, state: bytes) -> None:
     """Give a stopped server a slot, or replace it. PostgreSQL removes a directory whose name ends
     in .tmp. Raises Refused."""
-    slot = config.data_dir / "pg_replslot" / name
+    slot = dirs.data_dir / "pg_replslot" / name
     unfinished = slot.with_name(f"{name}.tmp")
     with file_errors(f"could not create {slot}"):
         if slot.exists():
-            write_file(slot / "state", state, config.owner)
+            write_file(slot / "state", state, dirs.owner)
             return
         unfinished.mkdir(mode=0o700, exist_ok=True)
-        set_owner(unfinished, config.owner)
-        write_file(unfinished / "state", state, config.owner)
+        set_owner(unfinished, dirs.owner)
+        write_file(unfinished / "state", state, dirs.owner)
         unfinished.rename(slot)
         fsync_dir(slot.parent)
 
 
-def install_physical(config: ServerConfig, name: str, state: bytes) -> None:
+def install_physical(dirs: Directories, name: str, state: bytes) -> None:
     """Give a stopped server the slot `name`, which retains the same WAL as the slot that `state` is
     from. Raises Refused."""
     if _with_checksum(state) != state:
         raise Refused(f"the file for replication slot {name} has a wrong checksum")
-    install(config, name, _without_feedback(state, name))
+    install(dirs, name, _without_feedback(state, name))
 
 
 def _without_feedback(state: bytes, name: str) -> bytes:
@@ -233,22 +234,22 @@ def _with_checksum(state: bytes) -> bytes:
     return state[:_CHECKSUM] + struct.pack("=I", crc32c(checked)) + checked
 
 
-def read_tracked(config: ServerConfig) -> Tracked:
+def read_tracked(dirs: Directories) -> Tracked:
     """Return what `save_tracked` last saved."""
-    return state_files.load(config.state_dir / TRACKED_FILE, Tracked) or Tracked()
+    return state_files.load(dirs.state_dir / TRACKED_FILE, Tracked) or Tracked()
 
 
-def save_tracked(config: ServerConfig, tracked: Tracked) -> None:
+def save_tracked(dirs: Directories, tracked: Tracked) -> None:
     """Save the list of tracked slots if it has changed. Raises Refused."""
-    before = read_tracked(config)
+    before = read_tracked(dirs)
     if tracked != before and (tracked.names or tracked.lost or before.names or before.lost):
-        state_files.save(config.state_dir / TRACKED_FILE, tracked)
+        state_files.save(dirs.state_dir / TRACKED_FILE, tracked)
 
 
-def add_tracked(config: ServerConfig, names: frozenset[str]) -> None:
+def add_tracked(dirs: Directories, names: frozenset[str]) -> None:
     """Save that the primary has had these slots too. Raises Refused."""
-    before = read_tracked(config)
-    save_tracked(config, replace(before, names=before.names | names))
+    before = read_tracked(dirs)
+    save_tracked(dirs, replace(before, names=before.names | names))
 
 
 def write_tracked(
@@ -269,46 +270,46 @@ def write_tracked(
     save_tracked(config, Tracked(names=names, foreign=foreign, unprotected=unprotected))
 
 
-def read_disconnections(config: ServerConfig) -> dict[str, Disconnection]:
+def read_disconnections(dirs: Directories) -> dict[str, Disconnection]:
     """Return the consumers that this member's agents have disconnected, by slot."""
-    path = config.state_dir / DISCONNECTIONS_FILE
+    path = dirs.state_dir / DISCONNECTIONS_FILE
     return state_files.load(path, dict[str, Disconnection]) or {}
 
 
-def write_disconnections(config: ServerConfig, found: Mapping[str, Disconnection]) -> None:
+def write_disconnections(dirs: Directories, found: Mapping[str, Disconnection]) -> None:
     """Save the disconnections of the slots' consumers if they have changed. Raises Refused."""
-    if found != read_disconnections(config):
-        state_files.save(config.state_dir / DISCONNECTIONS_FILE, found)
+    if found != read_disconnections(dirs):
+        state_files.save(dirs.state_dir / DISCONNECTIONS_FILE, found)
 
 
-def save_promotion(config: ServerConfig, promotion: Promotion) -> None:
+def save_promotion(dirs: Directories, promotion: Promotion) -> None:
     """Save a promotion, with the slots that are unprotected. Raises Refused."""
-    promotion = replace(promotion, unprotected=read_tracked(config).unprotected)
-    if (before := read_promotion(config)) is not None and before.timeline == promotion.timeline:
+    promotion = replace(promotion, unprotected=read_tracked(dirs).unprotected)
+    if (before := read_promotion(dirs)) is not None and before.timeline == promotion.timeline:
         # An earlier agent's attempt may have known more.
         promotion = replace(promotion, sent=max(promotion.sent, before.sent))
-    state_files.save(config.state_dir / PROMOTION_FILE, promotion)
+    state_files.save(dirs.state_dir / PROMOTION_FILE, promotion)
 
 
-def read_promotion(config: ServerConfig) -> Promotion | None:
+def read_promotion(dirs: Directories) -> Promotion | None:
     """Return what `save_promotion` saved for an unfinished promotion."""
-    return state_files.load(config.state_dir / PROMOTION_FILE, Promotion)
+    return state_files.load(dirs.state_dir / PROMOTION_FILE, Promotion)
 
 
-def add_created(config: ServerConfig, names: Iterable[str]) -> None:
+def add_created(dirs: Directories, names: Iterable[str]) -> None:
     """Record that this member's agent creates these configured slots. Raises Refused."""
-    before = read_created(config)
+    before = read_created(dirs)
     if not before.issuperset(names):
-        write_created(config, before.union(names))
+        write_created(dirs, before.union(names))
 
 
-def read_created(config: ServerConfig) -> frozenset[str]:
+def read_created(dirs: Directories) -> frozenset[str]:
     """Return the slots that this member's agent has created from the configuration."""
     try:
-        return frozenset((config.state_dir / CREATED_FILE).read_text().split())
+        return frozenset((dirs.state_dir / CREATED_FILE).read_text().split())
     except OSError:
         return frozenset()
 
 
-def write_created(config: ServerConfig, names: frozenset[str]) -> None:
-    write_file(config.state_dir / CREATED_FILE, "".join(f"{name}\n" for name in sorted(names)))
+def write_created(dirs: Directories, names: frozenset[str]) -> None:
+    write_file(dirs.state_dir / CREATED_FILE, "".join(f"{name}\n" for name in sorted(names)))

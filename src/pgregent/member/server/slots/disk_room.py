@@ -26,6 +26,7 @@ from pgregent.member.server.queries import slots as slot_queries
 from pgregent.member.server.server_config import ServerConfig
 from pgregent.member.server.slots import physical_rules
 from pgregent.postgres.connections import sql
+from pgregent.postgres.instance import Directories
 from pgregent.postgres.queries.retained_wal import retention
 
 FILE = "dropped-slot-copies.json"
@@ -55,17 +56,17 @@ class DiskRoom:
         """A restartpoint beyond this LSN removes the WAL of the dropped copies; 0 if one has."""
 
     async def drop_copies(
-        self, conn: sql.Connection, config: ServerConfig, followers: Set[str]
+        self, conn: sql.Connection, dirs: Directories, followers: Set[str]
     ) -> None:
         """Drop what `physical_rules.copies_beyond_room` names."""
-        await self._load(config)
+        await self._load(dirs)
         slots = await slot_queries.physical_slots(conn)
         here = await retention(conn)
         if not here.in_recovery:
             return  # It has just been promoted, so its slots are the originals.
-        _, free = await self._files(_size_and_free, config)
+        _, free = await self._files(_size_and_free, dirs)
         for slot in physical_rules.copies_beyond_room(slots, followers, here, free):
-            await self._save(config, {**self.dropped, slot.name: here.wal_end})
+            await self._save(dirs, {**self.dropped, slot.name: here.wal_end})
             await self._drop(conn, slot, free)
 
     async def drop_members_slots(
@@ -106,12 +107,10 @@ class DiskRoom:
                 await asyncio.sleep(RESTARTPOINT_EVERY)
         self._awaited_redo = 0
 
-    async def review(
-        self, config: ServerConfig, needed: Mapping[str, int], replay_lsn: int
-    ) -> None:
+    async def review(self, dirs: Directories, needed: Mapping[str, int], replay_lsn: int) -> None:
         """Allow copies again; see `physical_rules.still_dropped`."""
-        await self._load(config)
-        await self._save(config, physical_rules.still_dropped(self.dropped, needed, replay_lsn))
+        await self._load(dirs)
+        await self._save(dirs, physical_rules.still_dropped(self.dropped, needed, replay_lsn))
 
     @property
     def problems(self) -> tuple[Problem, ...]:
@@ -123,25 +122,25 @@ class DiskRoom:
         )
         return (Problem(kind=SLOT_COPY_DROPPED, text=text),)
 
-    async def _load(self, config: ServerConfig) -> None:
+    async def _load(self, dirs: Directories) -> None:
         if not self._is_loaded:
-            saved = await self._files(state_files.load, config.state_dir / FILE, dict[str, int])
+            saved = await self._files(state_files.load, dirs.state_dir / FILE, dict[str, int])
             self.dropped = saved or {}
             self._is_loaded = True
 
-    async def _save(self, config: ServerConfig, dropped: Mapping[str, int]) -> None:
+    async def _save(self, dirs: Directories, dropped: Mapping[str, int]) -> None:
         if dropped == self.dropped:
             return
         self.dropped = dropped
         try:
-            await self._files(state_files.save, config.state_dir / FILE, dropped)
+            await self._files(state_files.save, dirs.state_dir / FILE, dropped)
         except Refused as error:  # A full disk must not keep a copy from being dropped.
             log.warning("could not save the list of dropped slot copies: %s", error)
 
 
-def _size_and_free(config: ServerConfig) -> tuple[int, int]:
+def _size_and_free(dirs: Directories) -> tuple[int, int]:
     with file_errors("could not measure the free space for WAL"):
-        usage = shutil.disk_usage(config.data_dir / "pg_wal")
+        usage = shutil.disk_usage(dirs.data_dir / "pg_wal")
     return usage.total, usage.free
 
 

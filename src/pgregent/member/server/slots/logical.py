@@ -18,6 +18,7 @@ from pgregent.member.server.slots import logical_consumers, logical_record
 from pgregent.member.server.slots import logical_rules as rules
 from pgregent.member.server.slots.logical_rules import TABLE_SYNC_SLOT, slots_to_preserve
 from pgregent.postgres.connections import sql
+from pgregent.postgres.instance import Directories
 from pgregent.postgres.queries import status as status_queries
 from pgregent.postgres.wal import timelines
 
@@ -38,9 +39,9 @@ class LogicalSlots:
         self._catching_up = frozenset[str]()
         self.problems: tuple[Problem, ...] = ()
 
-    def names(self, config: ServerConfig) -> tuple[str, ...]:
+    def names(self, dirs: Directories) -> tuple[str, ...]:
         """Return the slots that the next primary needs, including brand-new ones. Blocks."""
-        there = slot_files.usable_logical_slots(config.data_dir)
+        there = slot_files.usable_logical_slots(dirs.data_dir)
         found = there.keys() - self._not_preserved
         lasting = {name for name in found if not TABLE_SYNC_SLOT.fullmatch(name)}
         return tuple(sorted(lasting | self._catching_up.intersection(there)))

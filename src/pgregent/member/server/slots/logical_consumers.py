@@ -20,6 +20,7 @@ from pgregent.member.server.saved import slot_files
 from pgregent.member.server.server_config import ServerConfig
 from pgregent.member.server.slots import logical_rules as rules
 from pgregent.postgres.connections import sql
+from pgregent.postgres.instance import Directories, Instance
 
 WAIT_POLL = 0.01
 _KEEPS_CLEARING = (
@@ -55,13 +56,13 @@ async def make_wait(
 
 
 async def _set_flag(
-    conn: sql.Connection, config: ServerConfig, slot: LogicalSlot, files: FileRunner
+    conn: sql.Connection, instance: Instance, slot: LogicalSlot, files: FileRunner
 ) -> None:
     if not await slot_queries.has_free_walsender(conn):
-        await _disconnect(conn, config, slot.name, files)  # The command needs its walsender.
-    role = config.superuser.for_replication("database")
+        await _disconnect(conn, instance, slot.name, files)  # The command needs its walsender.
+    role = instance.superuser.for_replication("database")
     async with sql.session(
-        config.local, role, timeout=2.0, dbname=slot.database, superuser=True
+        instance.local, role, timeout=2.0, dbname=slot.database, superuser=True
     ) as replication:
         pid = replication.info.backend_pid
         command = asyncio.ensure_future(slot_queries.set_failover(replication, slot.name))
@@ -69,7 +70,7 @@ async def _set_flag(
             while not command.done() and not await slot_queries.waits_for_slot(conn, pid):
                 await asyncio.wait([command], timeout=WAIT_POLL)
             if not command.done():
-                await _disconnect(conn, config, slot.name, files)
+                await _disconnect(conn, instance, slot.name, files)
             await command
         except BaseException:
             command.cancel()
@@ -80,17 +81,17 @@ async def _set_flag(
 
 
 async def _disconnect(
-    conn: sql.Connection, config: ServerConfig, name: str, files: FileRunner
+    conn: sql.Connection, dirs: Directories, name: str, files: FileRunner
 ) -> None:
     """Disconnect the slot's consumer if it streams. One that calls SQL functions releases the slot
     after each call."""
-    disconnected = await files(slot_files.read_disconnections, config)
+    disconnected = await files(slot_files.read_disconnections, dirs)
     last = disconnected.get(name)
     if not rules.may_disconnect(last) or not await slot_queries.is_streamed(conn, name):
         return
     log.info("disconnecting the consumer of %s, so that it waits for the standbys", name)
     # It counts even if something fails from here on.
     this = slot_files.Disconnection(at=time.time(), count=last.count + 1 if last else 1)
-    await files(slot_files.write_disconnections, config, disconnected | {name: this})
+    await files(slot_files.write_disconnections, dirs, disconnected | {name: this})
     this = replace(this, confirmed_lsn=await slot_queries.disconnect_consumer(conn, name))
-    await files(slot_files.write_disconnections, config, disconnected | {name: this})
+    await files(slot_files.write_disconnections, dirs, disconnected | {name: this})

@@ -33,6 +33,7 @@ from pgregent.member.server.slots.logical import are_in_use
 from pgregent.member.server.slots.logical_rules import format_names, slots_to_preserve
 from pgregent.member.server.standby import upstream_archive
 from pgregent.postgres.connections import sql
+from pgregent.postgres.instance import Directories, Instance
 from pgregent.postgres.queries import status as status_queries
 from pgregent.postgres.wal.segments import segment_size
 from pgregent.postgres.wal.timelines import newest_history, oldest_segment
@@ -100,7 +101,7 @@ class LogicalCopies:
             problems.append(Problem(kind=SLOT_UNPROTECTED, text=text))
         return have, bool(missing - unlisted), tuple(problems)
 
-    def report_unlisted(self, config: ServerConfig) -> None:
+    def report_unlisted(self, dirs: Directories) -> None:
         """Report the slots that this standby cluster was promoted without. Blocks."""
         if self._unlisted:
             text = (
@@ -108,7 +109,7 @@ class LogicalCopies:
                 f"{format_names(self._unlisted)}: their consumers have lost unread changes; "
                 "resynchronize the consumers"
             )
-            incidents.add(config.state_dir, Problem(kind=SLOT_LOST, text=text))
+            incidents.add(dirs.state_dir, Problem(kind=SLOT_LOST, text=text))
             self._unlisted = frozenset[str]()
 
     async def sync(self, config: ServerConfig, source: Upstream) -> str:
@@ -318,7 +319,7 @@ async def _request_checkpoint(config: ServerConfig, source: Upstream) -> None:
 
 
 async def _advance(
-    config: ServerConfig, copy: LogicalSlot, original: LogicalSlot, oldest: int
+    instance: Instance, copy: LogicalSlot, original: LogicalSlot, oldest: int
 ) -> bool:
     """Advance a copy to its original, or as far as this standby has replayed. Return False if the
     copy is unusable. `oldest` is the LSN at which this standby's WAL begins. Raises Unavailable."""
@@ -329,7 +330,7 @@ async def _advance(
     if original.confirmed_lsn <= copy.confirmed_lsn:
         return True
     try:
-        await advance_to(config, copy, original.confirmed_lsn)
+        await advance_to(instance, copy, original.confirmed_lsn)
     except Bug as error:  # PostgreSQL finds no valid record where the copy begins.
         log.warning(
             "the copy of logical slot %s is damaged and will be dropped: %s", copy.name, error
@@ -338,10 +339,10 @@ async def _advance(
     return True
 
 
-async def advance_to(config: ServerConfig, copy: LogicalSlot, lsn: int) -> None:
+async def advance_to(instance: Instance, copy: LogicalSlot, lsn: int) -> None:
     """Advance a copy to `lsn`, or as far as this standby has replayed. Raises Refused, Unavailable,
     and Bug if the copy is damaged."""
-    async with config.local_session(copy.database) as conn:
+    async with instance.local_session(copy.database) as conn:
         end = min(lsn, (await status_queries.observe(conn)).replay_lsn)
         for start in range(copy.confirmed_lsn, end, ADVANCE_STEP):
             await slot_queries.advance_copy(conn, copy.name, min(start + ADVANCE_STEP, end))

@@ -24,6 +24,7 @@ from pgregent.member.server.queries.slots import LogicalSlot
 from pgregent.member.server.saved import slot_files
 from pgregent.member.server.server_config import COPY_PREFIX, ServerConfig
 from pgregent.postgres.connections import sql
+from pgregent.postgres.instance import Directories, Instance
 from pgregent.postgres.wal.timelines import oldest_segment
 
 MAX_FETCHED_BYTES = 1 << 30
@@ -146,22 +147,22 @@ async def install_copies(
                 log.warning("could not copy logical slot %s: %s", name, error)
 
 
-async def _fetch_wal(config: ServerConfig, primary: Primary, segments: range) -> None:
+async def _fetch_wal(dirs: Directories, primary: Primary, segments: range) -> None:
     for number in reversed(segments):  # An interruption leaves no gap.
-        path = config.data_dir / "pg_wal" / primary.segment_name(number)
+        path = dirs.data_dir / "pg_wal" / primary.segment_name(number)
         size = primary.segment_size
-        if not await restore_command.download(config, primary, path, size, archived=True):
+        if not await restore_command.download(dirs, primary, path, size, archived=True):
             raise Refused(f"{primary.name} has removed {path.name}")
 
 
-def _write(config: ServerConfig, copy: Copy) -> None:
+def _write(dirs: Directories, copy: Copy) -> None:
     for name in copy.displaced:
-        slot_files.remove(config, name)
+        slot_files.remove(dirs, name)
         log.warning("dropped replication slot %s: max_replication_slots is too low", name)
     if copy.snapshot is not None:
         file = slot_queries.snapshot_name(slot_files.restart_lsn(copy.state))
-        write_file(config.data_dir / "pg_logical" / "snapshots" / file, copy.snapshot, config.owner)
-    slot_files.install(config, copy.name, copy.state)
+        write_file(dirs.data_dir / "pg_logical" / "snapshots" / file, copy.snapshot, dirs.owner)
+    slot_files.install(dirs, copy.name, copy.state)
 
 
 async def wait_for_feedback(config: ServerConfig, primary: sql.Connection) -> None:
@@ -178,11 +179,11 @@ async def wait_for_feedback(config: ServerConfig, primary: sql.Connection) -> No
         await asyncio.sleep(FEEDBACK_POLL)
 
 
-async def _feedback(config: ServerConfig) -> tuple[float, str | None]:
+async def _feedback(instance: Instance) -> tuple[float, str | None]:
     """Return the seconds between this standby's reports to its upstream, which are 0 while it sends
     none, and the catalog_xmin that it reports."""
     with suppress(Refused, Unavailable):
-        async with config.local_session() as conn:
+        async with instance.local_session() as conn:
             interval = await slot_queries.feedback_interval(conn)
             return interval, await slot_queries.oldest_catalog_xmin(conn)
     return 0.0, None

@@ -32,6 +32,7 @@ from pgregent.member.server.saved import incidents
 from pgregent.member.server.server_config import ServerConfig
 from pgregent.member.server.standby import divergence, upstream_archive, upstream_host
 from pgregent.postgres.connections import sql
+from pgregent.postgres.instance import Directories
 from pgregent.postgres.queries import status as status_queries
 from pgregent.postgres.queries import wal as wal_queries
 from pgregent.postgres.wal.timelines import read_history, wal_timeline_at
@@ -325,13 +326,13 @@ async def restore_batch(
         await asyncio.gather(fetching, return_exceptions=True)
 
 
-async def recovery_reaches(config: ServerConfig, observer: Observer, number: int) -> bool:
+async def recovery_reaches(dirs: Directories, observer: Observer, number: int) -> bool:
     """Wait until a starting server has read its WAL up to this segment, so that restored WAL does
     not pile up. Return False if it stops starting, or takes long. Raises Refused."""
     async for _ in Poll(timeout=REPLAY_TIMEOUT, interval=divergence.AWAITED_CHECK_INTERVAL):
         if (postmaster := observer.postmaster) is None or not observer.is_starting():
             break
-        awaited = await asyncio.to_thread(end_of_wal.awaited_segment, config, postmaster)
+        awaited = await asyncio.to_thread(end_of_wal.awaited_segment, dirs, postmaster)
         if awaited is not None and awaited >= number:
             return True
     return False

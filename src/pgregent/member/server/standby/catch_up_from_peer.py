@@ -11,7 +11,7 @@ from pgregent.common.utilities.asyncio_tasks import FileRunner
 from pgregent.common.utilities.atomic_files import file_errors
 from pgregent.common.utilities.wal_names import segment_name
 from pgregent.core.errors import Refused
-from pgregent.member.server.server_config import ServerConfig
+from pgregent.postgres.instance import Directories
 from pgregent.postgres.wal.segment_files import MAX_PART, NewSegment, extend_segment
 from pgregent.postgres.wal.segments import segment_size
 from pgregent.postgres.wal.timelines import newest_segment
@@ -35,22 +35,22 @@ def read_part(data_dir: Path, number: int, start: int, end: int) -> tuple[int, b
 
 
 async def fetch_missing_wal(
-    config: ServerConfig, files: FileRunner, fetch: Fetch, end: int, until: int
+    dirs: Directories, files: FileRunner, fetch: Fetch, end: int, until: int
 ) -> None:
     """Add the WAL from this standby's `end` of WAL to `until`. Raises Refused, Unavailable."""
     at = end
-    size = await files(segment_size, config.data_dir)
+    size = await files(segment_size, dirs.data_dir)
     while at < until:
         number, start = divmod(at, size)
         at = min(until, (number + 1) * size)
         stop = at - number * size
         timeline, data = await fetch(number, start, min(start + MAX_PART, stop))
-        path = config.data_dir / "pg_wal" / segment_name(timeline, number, size)
+        path = dirs.data_dir / "pg_wal" / segment_name(timeline, number, size)
         if start:
             await files(extend_segment, path, start, data, size)
             at = min(at, number * size + start + MAX_PART)
             continue
-        with await files(NewSegment, path, config.owner) as segment:
+        with await files(NewSegment, path, dirs.owner) as segment:
             await files(segment.write, 0, data)
             for offset in range(MAX_PART, stop, MAX_PART):
                 found, data = await fetch(number, offset, min(offset + MAX_PART, stop))

@@ -19,6 +19,7 @@ from pgregent.member.server.monitor.observer import Observer
 from pgregent.member.server.server_config import ServerConfig
 from pgregent.member.server.standby import upstream_host
 from pgregent.postgres.connections import sql
+from pgregent.postgres.instance import Directories, Instance
 from pgregent.postgres.queries import status as status_queries
 from pgregent.postgres.queries import wal as wal_queries
 from pgregent.postgres.wal.layout import CHECKPOINT_REDO, PAGE, written_until
@@ -91,14 +92,14 @@ async def compare(
 
 
 async def _diverged_at(
-    config: ServerConfig, conn: sql.Connection, status: status_queries.PgStatus, end: Position
+    instance: Instance, conn: sql.Connection, status: status_queries.PgStatus, end: Position
 ) -> int:
     """Return where the WAL that ends at `end` diverges from the server at `conn`; 0 if it does not.
     Return NEEDS_CLONE if both wrote the same timeline: pg_rewind would miss that fork."""
     timeline = status.timeline
     reached = status.end_lsn
     theirs = await wal_queries.history(conn, timeline)
-    ours = await asyncio.to_thread(read_history, config.data_dir, end.timeline)
+    ours = await asyncio.to_thread(read_history, instance.data_dir, end.timeline)
     left = divergence_point(end, ours, timeline, theirs)
     if status.in_recovery:
         return left if left < reached else 0  # Otherwise that standby is just lagging.
@@ -112,12 +113,12 @@ async def _diverged_at(
 
     common = left or min(end.lsn, reached)
     name = segment_in_history(ours, end.timeline, (common - 1) // size, size)
-    segment = config.data_dir / "pg_wal" / name
+    segment = instance.data_dir / "pg_wal" / name
     start, own = await asyncio.to_thread(_last_bytes, segment, common, size)
     if own and await read(start, len(own)) not in (own, b""):
         return NEEDS_CLONE
     # The walreceiver may have overwritten that segment with the upstream's, but not pg_control.
-    control = await asyncio.to_thread(config.control_data)
+    control = await asyncio.to_thread(instance.control_data)
     at = control.checkpoint_lsn
     redo = control.redo_lsn
     if at + CHECKPOINT_REDO.size <= min(common, (at // PAGE + 1) * PAGE):
@@ -140,14 +141,14 @@ def _last_bytes(segment: Path, end: int, size: int) -> tuple[int, bytes]:
         return first, b""
 
 
-async def awaited_segment(config: ServerConfig, observer: Observer) -> int | None:
+async def awaited_segment(dirs: Directories, observer: Observer) -> int | None:
     """Return the number of the segment that a starting server waits for. Raises Refused."""
     postmaster = observer.postmaster
     awaited = set[int | None]()
     for _ in range(CHECKS):
         if postmaster is None or not observer.is_starting():
             return None
-        awaited.add(await asyncio.to_thread(end_of_wal.awaited_segment, config, postmaster))
+        awaited.add(await asyncio.to_thread(end_of_wal.awaited_segment, dirs, postmaster))
         await asyncio.sleep(AWAITED_CHECK_INTERVAL)
     number = awaited.pop()
     is_same_start = postmaster == observer.postmaster and observer.is_starting()

@@ -9,6 +9,7 @@ from pgregent.core.errors import Refused, Unavailable
 from pgregent.member.server.server_config import ServerConfig
 from pgregent.member.server.standby.upstream_host import each_host
 from pgregent.postgres.connections import sql
+from pgregent.postgres.instance import Instance
 
 _TIMEOUT_S = 3.0
 
@@ -48,11 +49,11 @@ async def ask_with_senders(
     return list(found.values()), bool(asked) and asked <= found.keys()
 
 
-async def _sender_of(config: ServerConfig, server: sql.Server) -> sql.Server | None:
+async def _sender_of(instance: Instance, server: sql.Server) -> sql.Server | None:
     query = "SELECT sender_host, sender_port FROM pg_stat_wal_receiver WHERE status = 'streaming'"
     with suppress(Refused, Unavailable):
         async with sql.session(
-            server, config.superuser, timeout=_TIMEOUT_S, superuser=True
+            server, instance.superuser, timeout=_TIMEOUT_S, superuser=True
         ) as conn:
             for row in await sql.fetch(conn, query, timeout=_TIMEOUT_S):
                 return sql.Server(row["sender_host"], str(row["sender_port"]))

@@ -13,8 +13,8 @@ from typing import LiteralString
 
 from pgregent.core.errors import Unavailable
 from pgregent.member.server.monitor.probe import read_first_message
-from pgregent.member.server.server_config import ServerConfig
 from pgregent.postgres.connections import sql
+from pgregent.postgres.instance import Instance
 from pgregent.postgres.queries import status as status_queries
 
 TIMEOUT = 10.0
@@ -44,11 +44,11 @@ SELECT pid FROM pg_stat_get_activity(NULL) WHERE backend_type = 'walreceiver'
 """
 
 
-async def wait_until_sealed(conn: sql.Connection, config: ServerConfig) -> None:
+async def wait_until_sealed(conn: sql.Connection, instance: Instance) -> None:
     """Wait until nothing writes WAL any more. Call this after the reload. Raises Unavailable."""
     try:
         async with asyncio.timeout(TIMEOUT):
-            await _until_no_request_follows(conn, config)
+            await _until_no_request_follows(conn, instance)
             while not await status_queries.is_walreceiver_gone(conn):
                 # Recovery stops it only after replaying all WAL, which a delay or query can block.
                 for row in await sql.fetch(conn, _WALRECEIVER):
@@ -58,7 +58,7 @@ async def wait_until_sealed(conn: sql.Connection, config: ServerConfig) -> None:
         raise Unavailable("postgres", f"walreceiver did not stop within {TIMEOUT:.0f} s") from None
 
 
-async def _until_no_request_follows(conn: sql.Connection, config: ServerConfig) -> None:
+async def _until_no_request_follows(conn: sql.Connection, instance: Instance) -> None:
     """Wait until a walreceiver with the old primary_conninfo either runs, or never will."""
     replayed: set[str] = set()
     while rows := await sql.fetch(conn, _STARTUP):
@@ -81,7 +81,7 @@ async def _until_no_request_follows(conn: sql.Connection, config: ServerConfig) 
         ):
             # Recovery handles signals before it requests another walreceiver. A postmaster that
             # answers has served any earlier request.
-            await read_first_message(config.local, config.superuser.user, timeout=TIMEOUT)
+            await read_first_message(instance.local, instance.superuser.user, timeout=TIMEOUT)
             return
         await asyncio.sleep(SEAL_POLL)
 

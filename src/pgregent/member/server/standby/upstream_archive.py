@@ -15,6 +15,7 @@ from pgregent.core.types.register import Position
 from pgregent.member.server.archive import restore_command
 from pgregent.member.server.server_config import ServerConfig
 from pgregent.member.server.standby.divergence import divergence_point
+from pgregent.postgres.instance import Directories
 from pgregent.postgres.wal import timelines
 from pgregent.postgres.wal.segments import segment_size
 
@@ -48,12 +49,12 @@ def command(config: ServerConfig) -> str:
         return ""
 
 
-def divergence_problems(config: ServerConfig, end: Position) -> tuple[Problem, ...]:
+def divergence_problems(dirs: Directories, end: Position) -> tuple[Problem, ...]:
     """Report if a server that runs restore_command itself has replayed, up to `end`, WAL that a
     failover discarded. PostgreSQL then fetches the new history file, but stays on its old timeline
     forever. Raises Refused."""
-    timeline, theirs = timelines.newest_timeline(config.data_dir)
-    ours = timelines.read_history(config.data_dir, end.timeline)
+    timeline, theirs = timelines.newest_timeline(dirs.data_dir)
+    ours = timelines.read_history(dirs.data_dir, end.timeline)
     if timeline <= end.timeline or not (fork := divergence_point(end, ours, timeline, theirs)):
         return ()
     text = (

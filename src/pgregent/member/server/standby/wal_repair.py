@@ -18,6 +18,7 @@ from pgregent.common.utilities.wal_names import format_lsn
 from pgregent.core.errors import Refused
 from pgregent.core.types.register import Position
 from pgregent.member.server.server_config import ServerConfig
+from pgregent.postgres.instance import Directories
 from pgregent.postgres.queries import wal as wal_queries
 from pgregent.postgres.wal.intact_records import Read, repairs
 from pgregent.postgres.wal.layout import CHUNK, PAGE
@@ -62,21 +63,21 @@ async def repair(
     raise Refused(f"{source.name} has no intact copy of the WAL at {format_lsn(start)}")
 
 
-def _repair_records(config: ServerConfig, theirs: Read, start: int, end: int, size: int) -> bool:
+def _repair_records(dirs: Directories, theirs: Read, start: int, end: int, size: int) -> bool:
     """Repair the records between `start` and `end`. Return False if the first is not repaired."""
-    local = newest_segments(config.data_dir)
+    local = newest_segments(dirs.data_dir)
     if missing := [n for n in range(start // size, (end - 1) // size + 1) if n not in local]:
         raise Refused(f"the WAL segment at {format_lsn(missing[0] * size)} is missing")
     timeline = local[(end - 1) // size][0]
-    with file_errors(f"could not repair the WAL in {config.data_dir / 'pg_wal'}"):
-        with WalFiles(data_dir=config.data_dir, timeline=timeline, size=size) as ours:
+    with file_errors(f"could not repair the WAL in {dirs.data_dir / 'pg_wal'}"):
+        with WalFiles(data_dir=dirs.data_dir, timeline=timeline, size=size) as ours:
             found = list(repairs(ours.read, theirs, start, end, size, rejected=True))
         with ExitStack() as cleanup:
             opened: dict[int, BinaryIO] = {}
             for lsn, intact in found:
                 for number in range(lsn // size, (lsn + len(intact) - 1) // size + 1):
                     if number not in opened:
-                        _keep(local[number][1], config.state_dir / "damaged-wal")
+                        _keep(local[number][1], dirs.state_dir / "damaged-wal")
                         # In place, because walsenders may have the file open.
                         opened[number] = cleanup.enter_context(local[number][1].open("r+b"))
                     at = max(lsn, number * size)

@@ -13,7 +13,7 @@ from pathlib import Path
 
 from pgregent.common.utilities.atomic_files import exists
 from pgregent.core.storage.parts import Content
-from pgregent.member.server.server_config import ServerConfig
+from pgregent.postgres.instance import Directories
 
 WAL = "pg_wal"
 _SEGMENT = re.compile(r"[0-9A-F]{24}")
@@ -37,27 +37,27 @@ def locations(data_dir: Path) -> dict[str, str]:
     return found
 
 
-def content_of(config: ServerConfig, key: str, location: Path) -> Content:
+def content_of(dirs: Directories, key: str, location: Path) -> Content:
     if not exists(location):
         return Content.NO_LOCATION
     if key == WAL:
-        return _wal_content(config, location)
-    return _tablespace_content(directory_of(config, key, location))
+        return _wal_content(dirs, location)
+    return _tablespace_content(directory_of(dirs, key, location))
 
 
-def _wal_content(config: ServerConfig, location: Path) -> Content:
+def _wal_content(dirs: Directories, location: Path) -> Content:
     has_segments = any(map(_SEGMENT.fullmatch, _names(location)))
     # A restored backup gets all its WAL from elsewhere.
-    has_data = has_segments or exists(config.data_dir / "backup_label")
+    has_data = has_segments or exists(dirs.data_dir / "backup_label")
     return Content.DATA if has_data else Content.NO_DIRECTORY
 
 
-def directory_of(config: ServerConfig, key: str, location: Path) -> Path | None:
+def directory_of(dirs: Directories, key: str, location: Path) -> Path | None:
     """Return the directory with the part's files: the location of pg_wal itself, or this version's
     directory in a tablespace's location."""
     if key == WAL:
         return location
-    prefix = f"PG_{config.major}_"
+    prefix = f"PG_{dirs.major}_"
     return next((location / name for name in _names(location) if name.startswith(prefix)), None)
 
 

@@ -21,8 +21,8 @@ from pathlib import Path
 from pgregent.common.utilities import state_files
 from pgregent.common.utilities.atomic_files import create_file, exists, file_mode, fsync_dir
 from pgregent.core.storage.parts import Marker
-from pgregent.member.server.server_config import ServerConfig
 from pgregent.member.server.storage.tablespaces import CLONE_MARKER, DISK_MARKER
+from pgregent.postgres.instance import Directories
 
 LIST_FILE = f"global/{DISK_MARKER}disks.json"
 """It is in a subdirectory, because pg_rewind does copy such a name from the top level."""
@@ -58,16 +58,16 @@ class KnownPart:
     is known. It exposes an old copy that has no marker."""
 
 
-def read_list(config: ServerConfig) -> dict[str, KnownPart]:
+def read_list(dirs: Directories) -> dict[str, KnownPart]:
     """Return the known parts, by their paths in the data directory."""
-    return state_files.load(config.data_dir / LIST_FILE, dict[str, KnownPart]) or {}
+    return state_files.load(dirs.data_dir / LIST_FILE, dict[str, KnownPart]) or {}
 
 
-def write_list(config: ServerConfig, parts: Mapping[str, KnownPart]) -> None:
-    path = config.data_dir / LIST_FILE
+def write_list(dirs: Directories, parts: Mapping[str, KnownPart]) -> None:
+    path = dirs.data_dir / LIST_FILE
     temporary = path.with_suffix(".new")
     temporary.unlink(missing_ok=True)
-    _create(config, temporary, json.dumps({key: asdict(part) for key, part in parts.items()}))
+    _create(dirs, temporary, json.dumps({key: asdict(part) for key, part in parts.items()}))
     temporary.replace(path)
     fsync_dir(path.parent)
 
@@ -117,20 +117,20 @@ def files_of(known: KnownPart) -> list[str]:
     return [known.marker + suffix for suffix in suffixes]
 
 
-def explain(config: ServerConfig, known: KnownPart) -> None:
+def explain(dirs: Directories, known: KnownPart) -> None:
     """Put the file that says what the marker is next to it, unless that file is there."""
     path = Path(known.location, known.marker + _NOTE_SUFFIX)
     if not exists(path):
-        _create_whole(config, path, _NOTE.format(marker=known.marker))
+        _create_whole(dirs, path, _NOTE.format(marker=known.marker))
 
 
-def create(config: ServerConfig, part: KnownPart) -> KnownPart:
+def create(dirs: Directories, part: KnownPart) -> KnownPart:
     """Mark the part's location, and return the changed record. The marker keeps its name, so that
     the disk that was marked before counts as outdated."""
     name = part.marker if _is_marker(part.marker) else f"{DISK_MARKER}{secrets.token_hex(8)}"
     if part.wal_counter:
-        _create_whole(config, Path(part.location, name + _WAL_SUFFIX), _text(part.wal_counter))
-    _create_whole(config, Path(part.location, name), _text(part.counter + 1))
+        _create_whole(dirs, Path(part.location, name + _WAL_SUFFIX), _text(part.wal_counter))
+    _create_whole(dirs, Path(part.location, name), _text(part.counter + 1))
     return replace(part, marker=name, counter=part.counter + 1)
 
 
@@ -140,20 +140,20 @@ def advance(known: KnownPart) -> int:
     return known.counter + 1
 
 
-def advance_wal(config: ServerConfig, known: KnownPart) -> int:
+def advance_wal(dirs: Directories, known: KnownPart) -> int:
     """Raise the `wal_counter` on the disk, and return it."""
     path = Path(known.location, known.marker + _WAL_SUFFIX)
     if known.wal_counter:
         _overwrite_counter(path, known.wal_counter + 1)
     else:
-        _create_whole(config, path, _text(1))
+        _create_whole(dirs, path, _text(1))
     return known.wal_counter + 1
 
 
-def _create_whole(config: ServerConfig, path: Path, content: str) -> None:
+def _create_whole(dirs: Directories, path: Path, content: str) -> None:
     try:
         path.unlink(missing_ok=True)
-        _create(config, path, content)
+        _create(dirs, path, content)
         fsync_dir(path.parent)
     except OSError:
         path.unlink(missing_ok=True)
@@ -184,8 +184,8 @@ def _text(counter: int) -> str:
     return f"{counter:0{_DIGITS}}\n"
 
 
-def _create(config: ServerConfig, path: Path, content: str) -> None:
-    with create_file(path, config.owner, file_mode(config.data_dir)) as file:
+def _create(dirs: Directories, path: Path, content: str) -> None:
+    with create_file(path, dirs.owner, file_mode(dirs.data_dir)) as file:
         file.write(content.encode())
         file.flush()
         os.fsync(file.fileno())

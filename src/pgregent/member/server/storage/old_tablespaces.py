@@ -13,36 +13,36 @@ from pathlib import Path
 from pgregent.common.utilities.atomic_files import exists, fsync_dir, make_dir
 from pgregent.common.utilities.failure_log import warn_once
 from pgregent.core.storage.parts import Marker
-from pgregent.member.server.server_config import ServerConfig
 from pgregent.member.server.storage import contents, markers, tablespaces, users
 from pgregent.member.server.storage.markers import KnownPart
+from pgregent.postgres.instance import Directories
 
 
-def move_out_of_reach(config: ServerConfig, aside: Path) -> None:
+def move_out_of_reach(dirs: Directories, aside: Path) -> None:
     """Move those tablespaces that belong to `aside` alone, or finish an interrupted move. What
     stays is reported once `aside` is gone; see `stale_copies`."""
     for link in users.links_of(aside):
         try:
             if tablespaces.CLONE_MARKER not in link.resolve().name:
-                _move(config, aside, link)
+                _move(dirs, aside, link)
         except OSError as error:
             warn_once(f"could not move the old tablespace of {link} out of its location: {error}")
 
 
-def _move(config: ServerConfig, aside: Path, link: Path) -> None:
+def _move(dirs: Directories, aside: Path, link: Path) -> None:
     location = link.resolve()
     pattern = f"PG_{(aside / 'PG_VERSION').read_text().strip()}_*"
-    listed = markers.read_list(replace(config, data_dir=aside))
+    listed = markers.read_list(replace(dirs, data_dir=aside))
     known = listed.get(f"pg_tblspc/{link.name}", KnownPart(location="", has_data=True))
     # After an interruption, the name leads to what has been moved already.
     digest = hashlib.sha256(f"{aside.name}/{link.name}".encode()).hexdigest()
     copy = location / f"{tablespaces.CLONE_MARKER}{digest[:8]}"
     if not any(copy.glob(pattern)):
         found = list(location.glob(pattern))
-        if len(found) != 1 or not _belongs_only_to(config, aside, known, old := found.pop()):
+        if len(found) != 1 or not _belongs_only_to(dirs, aside, known, old := found.pop()):
             return
         with suppress(FileExistsError):
-            make_dir(copy, config.owner, location.stat().st_mode & 0o750)
+            make_dir(copy, dirs.owner, location.stat().st_mode & 0o750)
         old.rename(copy / old.name)
     for name in markers.files_of(known):
         if exists(location / name):
@@ -57,9 +57,9 @@ def _move(config: ServerConfig, aside: Path, link: Path) -> None:
     fsync_dir(link.parent)
 
 
-def _belongs_only_to(config: ServerConfig, aside: Path, known: KnownPart, directory: Path) -> bool:
+def _belongs_only_to(dirs: Directories, aside: Path, known: KnownPart, directory: Path) -> bool:
     """False if this is another disk than the old server used, or if anybody else may use it."""
-    others = (one for one in users.own_data_dirs(config) if one.name != aside.name)
+    others = (one for one in users.own_data_dirs(dirs) if one.name != aside.name)
     set_aside_at = aside.stat().st_ctime
     return not (
         directory.is_symlink()

@@ -10,24 +10,24 @@ from contextlib import suppress
 from pgregent.common.utilities import state_files
 from pgregent.common.utilities.atomic_files import remove_file
 from pgregent.core.errors import Refused
-from pgregent.member.server.server_config import ServerConfig
 from pgregent.member.server.storage import first_sight
+from pgregent.postgres.instance import Directories, Instance
 
 FILE = "suspect-tablespaces.json"
 
 
-def find(config: ServerConfig, *, is_first_sight: bool) -> frozenset[str]:
+def find(instance: Instance, *, is_first_sight: bool) -> frozenset[str]:
     """Return their paths in the data directory. The log is searched only once."""
-    saved = state_files.load(config.state_dir / FILE, frozenset[str])
+    saved = state_files.load(instance.state_dir / FILE, frozenset[str])
     if saved is not None or not is_first_sight:
         return saved or frozenset()
-    if found := first_sight.missed_at_earlier_starts(config):
+    if found := first_sight.missed_at_earlier_starts(instance):
         with suppress(Refused):  # This agent still warns.
-            state_files.save(config.state_dir / FILE, found)
+            state_files.save(instance.state_dir / FILE, found)
     return found
 
 
-def clear(config: ServerConfig) -> None:
+def clear(dirs: Directories) -> None:
     """End the suspicion, because the data was replaced or the operator trusts it. Raises
     Refused."""
-    remove_file(config.state_dir / FILE)
+    remove_file(dirs.state_dir / FILE)

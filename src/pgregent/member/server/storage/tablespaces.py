@@ -28,6 +28,7 @@ from pgregent.common.utilities.atomic_files import (
 from pgregent.core.errors import Refused
 from pgregent.member.server.server_config import ServerConfig
 from pgregent.postgres.connections import sql
+from pgregent.postgres.instance import Directories
 from pgregent.postgres.queries import status as status_queries
 
 CLONE_MARKER = "pgregent-copy-"
@@ -61,24 +62,24 @@ def timestamp_name() -> str:
     return datetime.now().strftime("%Y%m%dT%H%M%S%f")
 
 
-def real_data_dir(config: ServerConfig) -> Path:
+def real_data_dir(dirs: Directories) -> Path:
     """Return the real data directory, to which `data_dir` may be a symbolic link."""
-    data = config.data_dir
+    data = dirs.data_dir
     return data.resolve() if data.is_symlink() else data
 
 
-def all_links(config: ServerConfig) -> list[Path]:
+def all_links(dirs: Directories) -> list[Path]:
     """Return pg_wal and the tablespace links of the data directory, and of those set aside."""
-    data = real_data_dir(config).absolute()
+    data = real_data_dir(dirs).absolute()
     directories = (data, *data.parent.glob(f"{data.name}.*"))
     found = (link for d in directories for link in (d / "pg_wal", *d.glob("pg_tblspc/*")))
     return [link for link in found if os.path.islink(link)]
 
 
-def last_data_dir(config: ServerConfig) -> Path:
+def last_data_dir(dirs: Directories) -> Path:
     """Return the directory whose links show this member's disks, also during a repair in place and
     just after a restore."""
-    data = real_data_dir(config)
+    data = real_data_dir(dirs)
     if (data / "PG_VERSION").exists():
         return data
     if (in_repair := data.with_name(data.name + IN_REPAIR)).exists():
@@ -86,10 +87,10 @@ def last_data_dir(config: ServerConfig) -> Path:
     return max(data.parent.glob(f"{data.name}{BEFORE_RESTORE}*"), default=data)
 
 
-def user_of_tablespaces(config: ServerConfig) -> Path | None:
+def user_of_tablespaces(dirs: Directories) -> Path | None:
     """Return a data directory that has tablespaces: the member's, or one that a restore has set
     aside. The operator's own commands restore tablespaces wherever the backup had them."""
-    data = real_data_dir(config)
+    data = real_data_dir(dirs)
     kept = (data, *data.parent.glob(f"{data.name}{BEFORE_RESTORE}*"))
     return next((place for place in kept if list_dir(place / "pg_tblspc")), None)
 
@@ -127,13 +128,13 @@ def _create_directories(
     )
 
 
-def create_listed(config: ServerConfig, list_file: str, places: Sequence[Path]) -> None:
+def create_listed(dirs: Directories, list_file: str, places: Sequence[Path]) -> None:
     """Create directories, after listing them in this file of the state directory. Raises
     Refused."""
-    write_file(config.state_dir / list_file, "".join(f"{place}\n" for place in places))
+    write_file(dirs.state_dir / list_file, "".join(f"{place}\n" for place in places))
     for place in places:
         with file_errors(f"could not create directory {place}"):
-            make_dir(place, config.owner)
+            make_dir(place, dirs.owner)
 
 
 def _clone_wal_dir(config: ServerConfig) -> Path | None:
@@ -162,12 +163,12 @@ def _clone_wal_dir(config: ServerConfig) -> Path | None:
 
 
 async def _map_tablespace(
-    config: ServerConfig, upstream: Upstream, conn: sql.Connection, space: status_queries.Tablespace
+    dirs: Directories, upstream: Upstream, conn: sql.Connection, space: status_queries.Tablespace
 ) -> TablespaceMapping:
     """Choose a tablespace's directory in the clone: below its current location on this member, or
     else below its path on the upstream. Raises Refused, Unavailable."""
     upstream_dir = without_marker(Path(space.location))
-    local_dir, probe = await asyncio.to_thread(_create_probe, config, upstream, space)
+    local_dir, probe = await asyncio.to_thread(_create_probe, dirs, upstream, space)
     try:
         shared = await status_queries.has_file(conn, str(upstream_dir / probe.name))
     finally:
@@ -184,13 +185,13 @@ async def _map_tablespace(
 
 
 def _create_probe(
-    config: ServerConfig, upstream: Upstream, space: status_queries.Tablespace
+    dirs: Directories, upstream: Upstream, space: status_queries.Tablespace
 ) -> tuple[Path, Path]:
     """Return the tablespace's location on this member, and a new probe file in it. If the upstream
     sees that file, both members use the same directory. Raises Refused."""
-    link = last_data_dir(config) / "pg_tblspc" / str(space.oid)
+    link = last_data_dir(dirs) / "pg_tblspc" / str(space.oid)
     local_dir = without_marker(Path(os.readlink(link) if link.is_symlink() else space.location))
-    if local_dir.resolve().is_relative_to(real_data_dir(config).resolve()):
+    if local_dir.resolve().is_relative_to(real_data_dir(dirs).resolve()):
         raise Refused(
             f"the tablespace {space.name} is in {local_dir}, inside the data directory that a "
             "clone replaces: move its tables to a tablespace elsewhere, and drop it",
@@ -229,33 +230,33 @@ def _escaped(path: str) -> str:
     return path.replace("=", "\\=")
 
 
-def remove_abandoned(config: ServerConfig) -> None:
+def remove_abandoned(dirs: Directories) -> None:
     """Remove the newest clone's directories, unless that clone was installed."""
     try:
-        places = (config.state_dir / CLONE_DIRS_FILE).read_text().splitlines()
+        places = (dirs.state_dir / CLONE_DIRS_FILE).read_text().splitlines()
     except FileNotFoundError:
         return
-    kept = _directories_in_use(config)
+    kept = _directories_in_use(dirs)
     for place in places:
         if CLONE_MARKER in Path(place).name and os.path.realpath(place) not in kept:
             shutil.rmtree(place, ignore_errors=True)
-    keep_clone_dirs(config)
+    keep_clone_dirs(dirs)
 
 
-def keep_clone_dirs(config: ServerConfig) -> None:
+def keep_clone_dirs(dirs: Directories) -> None:
     """Keep the newest clone's directories, because the clone has been installed."""
-    remove_file(config.state_dir / CLONE_DIRS_FILE)
+    remove_file(dirs.state_dir / CLONE_DIRS_FILE)
 
 
-def remove_old_data_dir(config: ServerConfig, aside: Path) -> None:
+def remove_old_data_dir(dirs: Directories, aside: Path) -> None:
     """Remove an old data directory, with its WAL and the tablespace directories that the agent
     created. A tablespace that storage/old_tablespaces.py has left directly in its location stays:
     another server on this machine may use that directory."""
     outside = [Path(place) for place in _link_targets(aside)]
     wal = Path(os.path.realpath(aside / "pg_wal")) if (aside / "pg_wal").is_symlink() else None
     shutil.rmtree(aside, ignore_errors=True)
-    data = real_data_dir(config)
-    kept = {*_directories_in_use(config), *_link_targets(data.with_name(f"{data.name}.new"))}
+    data = real_data_dir(dirs)
+    kept = {*_directories_in_use(dirs), *_link_targets(data.with_name(f"{data.name}.new"))}
     for place in outside:
         if str(place) in kept:
             continue
@@ -282,9 +283,9 @@ def _remove(path: Path) -> None:
         path.unlink(missing_ok=True)
 
 
-def _directories_in_use(config: ServerConfig) -> set[str]:
+def _directories_in_use(dirs: Directories) -> set[str]:
     """Return the link targets of the data directory and of the old ones that were set aside."""
-    data = real_data_dir(config)
+    data = real_data_dir(dirs)
     old = (
         d
         for kind in (".aside-", BEFORE_RESTORE, IN_REPAIR)

@@ -11,6 +11,7 @@ from pgregent.core.storage.trust import Evidence, disk_refusal
 from pgregent.member.server.server_config import ServerConfig
 from pgregent.member.server.storage import contents, markers, mounts
 from pgregent.member.server.storage.markers import KnownPart
+from pgregent.postgres.instance import Directories
 
 
 def mark_again(
@@ -30,13 +31,11 @@ def mark_again(
         markers.write_list(config, marked)
 
 
-def _gather_evidence(
-    config: ServerConfig, key: str, part: Part, known: KnownPart | None
-) -> Evidence:
+def _gather_evidence(dirs: Directories, key: str, part: Part, known: KnownPart | None) -> Evidence:
     if known is None or part.content is not Content.DATA:
         return Evidence()
     location = Path(part.location)
-    written_at = contents.last_write(contents.directory_of(config, key, location))
+    written_at = contents.last_write(contents.directory_of(dirs, key, location))
     return Evidence(
         unmounted=str(mounts.unmounted_above(location) or ""),
         other_marker=markers.other_marker(known, part.location),

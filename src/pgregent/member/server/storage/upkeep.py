@@ -11,9 +11,9 @@ from pathlib import Path
 from pgregent.common.utilities.atomic_files import exists, file_errors, fsync_dir, make_dir
 from pgregent.common.utilities.failure_log import warn_once
 from pgregent.core.storage.parts import Content, Marker, Part, why_missing
-from pgregent.member.server.server_config import ServerConfig
 from pgregent.member.server.storage import contents, markers, tablespaces
 from pgregent.member.server.storage.markers import KnownPart
+from pgregent.postgres.instance import Directories, Instance
 
 _SAMPLE = 1000
 """How many of a part's files are looked at for its `written_at`."""
@@ -28,7 +28,7 @@ class Upkeep:
 
     def record(
         self,
-        config: ServerConfig,
+        dirs: Directories,
         known: Mapping[str, KnownPart],
         parts: Mapping[str, Part],
         *,
@@ -39,28 +39,28 @@ class Upkeep:
         disk from before the last checkpoint is recognized. Recovery repairs a later copy of a
         tablespace, but not of pg_wal, whose second counter therefore advances every time. The
         observed end of WAL is no guide: a server can commit while its agent has no session."""
-        changed_at = (config.data_dir / "global" / "pg_control").stat().st_mtime_ns
+        changed_at = (dirs.data_dir / "global" / "pg_control").stat().st_mtime_ns
         advances = changed_at != self._marked_control_file
-        existing = contents.locations(config.data_dir)
+        existing = contents.locations(dirs.data_dir)
         new = {key: part for key, part in known.items() if existing.get(key) == part.location}
         for key, part in parts.items():
             doubt = part.doubt.value if part.doubt else ""
             if marks and not why_missing(part):
-                marked = _marked(config, part, known.get(key), advances=advances)
+                marked = _marked(dirs, part, known.get(key), advances=advances)
                 if marked.marker and (advances or part.marker is not Marker.CURRENT):
-                    marked = _described(config, key, marked)
+                    marked = _described(dirs, key, marked)
                 if part.is_wal and marked.marker:
                     with suppress(OSError):
-                        marked = replace(marked, wal_counter=markers.advance_wal(config, marked))
+                        marked = replace(marked, wal_counter=markers.advance_wal(dirs, marked))
                 new[key] = replace(marked, doubt=doubt)
             elif key in known or running:
                 before = known.get(key, KnownPart(location=part.location, has_data=True))
                 new[key] = replace(before, has_data=part.had_data, doubt=doubt)
         try:
             if new != known:
-                markers.write_list(config, new)
+                markers.write_list(dirs, new)
         except OSError as error:
-            warn_once(f"could not record the disks of {config.data_dir}: {error.strerror}")
+            warn_once(f"could not record the disks of {dirs.data_dir}: {error.strerror}")
             _remove_markers([*new.values()], kept=known)
             return
         _remove_markers([*known.values()], kept=new)
@@ -68,9 +68,7 @@ class Upkeep:
             self._marked_control_file = changed_at
 
 
-def _marked(
-    config: ServerConfig, part: Part, known: KnownPart | None, *, advances: bool
-) -> KnownPart:
+def _marked(dirs: Directories, part: Part, known: KnownPart | None, *, advances: bool) -> KnownPart:
     """Mark a part that is in place, and return its record. A disk that takes no writes keeps its
     old marker, or stays without one."""
     has_data = part.content is Content.DATA
@@ -83,16 +81,16 @@ def _marked(
     # The files of a part in doubt may be in a mount point, and the disk may still come.
     if part.doubt is None:
         with suppress(OSError):
-            return markers.create(config, new)
+            return markers.create(dirs, new)
     return unmarked
 
 
-def _described(config: ServerConfig, key: str, known: KnownPart) -> KnownPart:
+def _described(dirs: Directories, key: str, known: KnownPart) -> KnownPart:
     """Prepare for the loss of the marker: explain it, and note how recent the part's files are."""
     with suppress(OSError):
-        directory = contents.directory_of(config, key, Path(known.location))
+        directory = contents.directory_of(dirs, key, Path(known.location))
         known = replace(known, written_at=contents.last_write(directory, _SAMPLE))
-        markers.explain(config, known)
+        markers.explain(dirs, known)
     return known
 
 
@@ -104,13 +102,13 @@ def _remove_markers(parts: list[KnownPart], *, kept: Mapping[str, KnownPart]) ->
                 markers.remove(part)
 
 
-def create_directory(config: ServerConfig, part: Part) -> None:
+def create_directory(instance: Instance, part: Part) -> None:
     """Create a tablespace's empty directory, which PostgreSQL does only in CREATE TABLESPACE and
     during recovery. Raises Refused, Unavailable."""
     location = Path(part.location)
-    directory = location / f"PG_{config.major}_{config.control_data().catalog_version}"
+    directory = location / f"PG_{instance.major}_{instance.control_data().catalog_version}"
     with file_errors("could not create directory", name_file=True):
         for path in (tablespaces.without_marker(location), location, directory):
             if not exists(path):
-                make_dir(path, config.owner)
+                make_dir(path, instance.owner)
                 fsync_dir(path.parent)

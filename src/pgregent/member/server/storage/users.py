@@ -4,13 +4,13 @@ import os
 from contextlib import suppress
 from pathlib import Path
 
-from pgregent.member.server.server_config import ServerConfig
 from pgregent.member.server.storage import tablespaces
+from pgregent.postgres.instance import Directories
 
 
-def own_data_dirs(config: ServerConfig) -> list[Path]:
+def own_data_dirs(dirs: Directories) -> list[Path]:
     """Return the data directory, and the old and unfinished ones next to it."""
-    data = tablespaces.real_data_dir(config).absolute()
+    data = tablespaces.real_data_dir(dirs).absolute()
     return [data, *data.parent.glob(f"{data.name}.*")]
 
 

@@ -15,6 +15,7 @@ from pgregent.common.utilities.wal_names import parse_lsn
 from pgregent.core.errors import Refused
 from pgregent.member.server.conf.passfile import prepare_tools_login
 from pgregent.member.server.server_config import ServerConfig
+from pgregent.postgres.instance import Instance
 from pgregent.postgres.programs import tools
 from pgregent.postgres.programs.environment import server_environment
 
@@ -62,17 +63,17 @@ async def ask_publisher(config: ServerConfig, oid: int, database: str) -> Positi
     raise Refused("the publisher does not have the subscription's replication slot")
 
 
-async def _run_psql(config: ServerConfig, conninfo: str, oid: int) -> tools.Result:
+async def _run_psql(instance: Instance, conninfo: str, oid: int) -> tools.Result:
     argv = [
-        str(config.bin_dir / "psql"),
+        str(instance.bin_dir / "psql"),
         *("--no-psqlrc", "--no-password", "--quiet", "--no-align", "--tuples-only"),
         *("--set=ON_ERROR_STOP=1", f"--set=oid={oid}", f"--dbname={conninfo}"),
     ]
     env = {
-        **server_environment(config.owner),
+        **server_environment(instance.owner),
         "PGAPPNAME": "pgregent",
         "PGCONNECT_TIMEOUT": str(round(time_limit(CONNECT_TIMEOUT))),
     }
     return await tools.run(
-        argv, owner=config.owner, timeout=time_limit(TIMEOUT), env=env, stdin=_SCRIPT.encode()
+        argv, owner=instance.owner, timeout=time_limit(TIMEOUT), env=env, stdin=_SCRIPT.encode()
     )

@@ -5,11 +5,11 @@ import struct
 from string.templatelib import Template
 from typing import LiteralString
 
-from pgregent.member.server.server_config import ServerConfig
 from pgregent.member.warmup.cache.block_map import pack
 from pgregent.member.warmup.cache.page_cache import BLOCK
 from pgregent.member.warmup.pace import Pace
 from pgregent.postgres.connections import sql
+from pgregent.postgres.instance import Instance
 
 _SEGMENT = (1 << 30) // BLOCK
 _LISTING_S = 120.0
@@ -58,11 +58,11 @@ def _cursor_query(schema: str, major: int) -> Template:
     """
 
 
-async def list_blocks(config: ServerConfig, schema: str, pace: Pace) -> dict[str, bytes]:
+async def list_blocks(instance: Instance, schema: str, pace: Pace) -> dict[str, bytes]:
     """Return each file's packed blocks. Blocks its event loop. Raises Refused, Unavailable,
     Interrupted."""
     found: dict[str, bytes] = {}
-    async with config.local_session() as conn:
+    async with instance.local_session() as conn:
         query = _cursor_query(schema, sql.major_of(conn))
         await sql.fetch(conn, query, timeout=_LISTING_S)
         while rows := await sql.fetch(conn, "FETCH 10 FROM buffers", timeout=_LISTING_S):

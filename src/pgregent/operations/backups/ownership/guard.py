@@ -50,6 +50,7 @@ from pgregent.operations.backups.repositories.owner_records import (
     selector,
     write_owner,
 )
+from pgregent.postgres.instance import Directories, Instance
 from pgregent.postgres.system.own_thread import in_own_loop
 from pgregent.postgres.system.postmaster import postmaster_of
 from pgregent.postgres.wal.control_file import system_id_of
@@ -159,13 +160,13 @@ class ArchiveGuard:
         member = replace(member, has_claim=found.member.has_claim)
         return must_hold_wal(found.ownership, member)
 
-    async def _may_have_been_away(self, config: ServerConfig) -> bool:
+    async def _may_have_been_away(self, instance: Instance) -> bool:
         """True if this agent has yet to start a server that has archived before. Its cluster may
         have been replaced meanwhile, which the archive would say."""
-        has_archived = has_records(config) and _archives(config) and self._is_admitted(config)
+        has_archived = has_records(instance) and _archives(instance) and self._is_admitted(instance)
         if not has_archived or self._is_standby_cluster or self._node.state.running:
             return False
-        return self._last is None and not await asyncio.to_thread(postmaster_of, config.data_dir)
+        return self._last is None and not await asyncio.to_thread(postmaster_of, instance.data_dir)
 
     async def _check_briefly(self, config: ServerConfig) -> _Check | None:
         """Return a check's result if it is quick. One that hangs in a lost mount cannot be
@@ -294,10 +295,10 @@ class ArchiveGuard:
         is_heir = inherits(found.archives, found.member, found.claim, self._promotion)
         return is_heir or self._admission.original_is_gone
 
-    async def _apply(self, config: ServerConfig, found: _Check) -> None:
+    async def _apply(self, instance: Instance, found: _Check) -> None:
         is_copy = must_hold_wal(found.ownership, found.member)
-        await self._hold(is_copy or self.holds_as_replaced(config))
-        await self._remember(config, found)
+        await self._hold(is_copy or self.holds_as_replaced(instance))
+        await self._remember(instance, found)
 
     async def _hold(self, is_held: bool) -> None:
         if is_held != self._server.config.holds_wal or not self._is_applied:
@@ -305,9 +306,9 @@ class ArchiveGuard:
             await self._server.hold_wal(is_held)
             self._is_applied = True
 
-    async def _remember(self, config: ServerConfig, found: _Check) -> None:
+    async def _remember(self, instance: Instance, found: _Check) -> None:
         """Save what a check has found about the archive's owner. Raises Refused."""
-        key = self._key(config)
+        key = self._key(instance)
         # A restore's --original-is-gone must be kept until the DCS has the claim.
         is_claim_due = self._admission.original_is_gone and not found.member.has_claim
         if found.ownership.is_ours and not is_claim_due:
@@ -367,14 +368,14 @@ class ArchiveGuard:
                     found.add(await self._keys.identity_of(record.scope))
         return found
 
-    def _may_write(self, config: ServerConfig, found: _Check) -> bool:
+    def _may_write(self, instance: Instance, found: _Check) -> bool:
         leads = self._node.serving or self._node.is_standby_leader
         is_barred = self._is_replaced or self._server.config.rehearsal is not None
-        return leads and bool(found.member.identity) and _archives(config) and not is_barred
+        return leads and bool(found.member.identity) and _archives(instance) and not is_barred
 
-    async def _update_claim(self, config: ServerConfig, found: _Check, *, displaces: bool) -> bool:
+    async def _update_claim(self, instance: Instance, found: _Check, *, displaces: bool) -> bool:
         """Return True if the DCS had another claim. A standby cluster has given its own up."""
-        name = fingerprint(found.member.identity, selector(config))
+        name = fingerprint(found.member.identity, selector(instance))
         claim = next_claim(found.archives, found.member, name, displaces=displaces)
         if claim is not None:
             promotion = self._promotion
@@ -412,39 +413,39 @@ class ArchiveGuard:
             del self._unwritten[archive.key]
         return is_complete
 
-    async def _claimant(self, config: ServerConfig) -> Claimant:
+    async def _claimant(self, instance: Instance) -> Claimant:
         """Return what the member knows without the DCS."""
-        system_id, timeline = await asyncio.to_thread(_read_origin, config)
+        system_id, timeline = await asyncio.to_thread(_read_origin, instance)
         return Claimant(
             system_id=system_id,
             fingerprint=self._own_fingerprint,
             restored_timeline=timeline,
-            is_admitted=self._is_admitted(config),
+            is_admitted=self._is_admitted(instance),
             has_moved=self._admission.owner_at not in ("", self._own_fingerprint),
-            has_same_command=self._admission.key == _key_at(self._admission.owner_at, config),
-            was_foreign=self._was_foreign(config),
+            has_same_command=self._admission.key == _key_at(self._admission.owner_at, instance),
+            was_foreign=self._was_foreign(instance),
         )
 
-    def _was_foreign(self, config: ServerConfig) -> bool:
+    def _was_foreign(self, instance: Instance) -> bool:
         """Whether the archive was found to be foreign, also by a check that is not saved yet."""
-        last = self._last_check(config)
+        last = self._last_check(instance)
         if last is not None and last.ownership is Ownership.FOREIGN:
             return True
-        return self._admission.foreign_key == self._key(config)
+        return self._admission.foreign_key == self._key(instance)
 
     async def _save(self, admission: Admission) -> None:
         if admission != self._admission:
             await asyncio.to_thread(save_admission, self._server.config.state_dir, admission)
             self._admission = admission
 
-    def _last_check(self, config: ServerConfig) -> _Check | None:
-        if self._last is None or self._last[0] != self._key(config):
+    def _last_check(self, instance: Instance) -> _Check | None:
+        if self._last is None or self._last[0] != self._key(instance):
             return None
         return self._last[1]
 
-    def _is_admitted(self, config: ServerConfig) -> bool:
+    def _is_admitted(self, instance: Instance) -> bool:
         """Whether this member may archive. A standby cluster only copies its upstream's WAL."""
-        is_saved = self._admission.key == self._key(config)
+        is_saved = self._admission.key == self._key(instance)
         return is_saved or self._admission.original_is_gone or self._is_standby_cluster
 
     @property
@@ -462,9 +463,9 @@ class ArchiveGuard:
     def _is_replaced(self) -> bool:
         return replacement.bars_archiving(self._node.replacement, self._node.state.register)
 
-    def holds_as_replaced(self, config: ServerConfig) -> bool:
+    def holds_as_replaced(self, instance: Instance) -> bool:
         """No member can tell whether an archive_command writes where the successor's does."""
-        return self._is_replaced and bool(config.parameters.get("archive_command"))
+        return self._is_replaced and bool(instance.parameters.get("archive_command"))
 
     @property
     def _own_fingerprint(self) -> str:
@@ -478,8 +479,8 @@ class ArchiveGuard:
         members = {(state.me.base, state.settings.api_url), *peers}
         return tuple(sorted(fingerprint(scope, *member) for member in members))
 
-    def _key(self, config: ServerConfig) -> str:
-        return _key_at(self._own_fingerprint, config)
+    def _key(self, instance: Instance) -> str:
+        return _key_at(self._own_fingerprint, instance)
 
 
 def _refuse_rehearsal(config: ServerConfig) -> None:
@@ -503,18 +504,18 @@ def _require_claimable(found: _Check) -> None:
         raise Unavailable("could not claim the archive", "it is unreadable: see `pgregent doctor`")
 
 
-def _key_at(member: str, config: ServerConfig) -> str:
-    return fingerprint(member, config.parameters.get("archive_command", ""))
+def _key_at(member: str, instance: Instance) -> str:
+    return fingerprint(member, instance.parameters.get("archive_command", ""))
 
 
-def _archives(config: ServerConfig) -> bool:
+def _archives(instance: Instance) -> bool:
     """Whether archiving is configured. The command is held even if not, until the next restart."""
-    return not is_off(config.parameters.get("archive_mode"))
+    return not is_off(instance.parameters.get("archive_mode"))
 
 
-def _read_origin(config: ServerConfig) -> tuple[str, int]:
+def _read_origin(dirs: Directories) -> tuple[str, int]:
     """Return the data's system identifier, and the timeline of its last restore. Blocks."""
     timeline = 0
     with suppress(Refused, OSError):
-        timeline = restored_timeline(newest_timeline(config.data_dir)[1])
-    return str(system_id_of(config.data_dir) or ""), timeline
+        timeline = restored_timeline(newest_timeline(dirs.data_dir)[1])
+    return str(system_id_of(dirs.data_dir) or ""), timeline

@@ -17,20 +17,21 @@ from pgregent.member.server.pgbackrest.decisions.stanzas import Stanza, StanzaRe
 from pgregent.member.server.pgbackrest.stanza import require_call, uses_pgbackrest
 from pgregent.member.server.server_config import ServerConfig
 from pgregent.operations.backups.decisions.ownership import Archive, OwnerRecord, archive_in
+from pgregent.postgres.instance import Instance
 
 TIMEOUT_S = 60.0
 _RECORDS = TypeAdapter(OwnerRecord)
 
 
-def has_records(config: ServerConfig) -> bool:
+def has_records(instance: Instance) -> bool:
     """True if archive_command writes to an archive that can have a record."""
-    return uses_pgbackrest(config) or bool(_directory(config))
+    return uses_pgbackrest(instance) or bool(_directory(instance))
 
 
-def selector(config: ServerConfig) -> str:
+def selector(instance: Instance) -> str:
     """Return the part of archive_command that says where the archive is."""
-    words = call_in(config.parameters.get("archive_command", "")) or ()
-    return _directory(config) or " ".join(word for word in words if not word.startswith("--log-"))
+    words = call_in(instance.parameters.get("archive_command", "")) or ()
+    return _directory(instance) or " ".join(word for word in words if not word.startswith("--log-"))
 
 
 async def read_archives(config: ServerConfig, system_id: str) -> list[Archive]:
@@ -57,8 +58,8 @@ async def write_owner(config: ServerConfig, archive: Archive, record: OwnerRecor
     return True
 
 
-def _directory(config: ServerConfig) -> str:
-    return archive_directory(config.parameters.get("archive_command", ""))
+def _directory(instance: Instance) -> str:
+    return archive_directory(instance.parameters.get("archive_command", ""))
 
 
 def read_directory(directory: Path, system_id: str) -> Archive:

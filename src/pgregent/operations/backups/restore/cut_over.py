@@ -19,12 +19,13 @@ from pgregent.member.server.server_config import ServerConfig
 from pgregent.member.server.storage import tablespaces
 from pgregent.operations.backups.restore import ownership
 from pgregent.operations.backups.restore.workspace import Prepared, prepared
+from pgregent.postgres.instance import Directories
 from pgregent.postgres.wal import takeovers
 
 
-def old_data_dir(config: ServerConfig, restore: Restore) -> Path:
+def old_data_dir(dirs: Directories, restore: Restore) -> Path:
     """Return where this member keeps its data from before the restore, if it had any."""
-    data = tablespaces.real_data_dir(config)
+    data = tablespaces.real_data_dir(dirs)
     at = datetime.fromtimestamp(restore.old_until, UTC)
     return data.with_name(f"{data.name}{tablespaces.BEFORE_RESTORE}{at:%Y%m%dT%H%M%SZ}")
 
@@ -106,9 +107,9 @@ def _complete(config: ServerConfig, restore: Restore, new: Prepared) -> None:
         write_file(new.path / dynamic_copy.DUE_FILE, text, config.owner)
 
 
-def _forget_old_cluster(config: ServerConfig, *, keeps_slots: bool) -> None:
+def _forget_old_cluster(dirs: Directories, *, keeps_slots: bool) -> None:
     """Remove the files about the old cluster. The new primary keeps its list of logical slots, so
     that it reports those that are lost."""
     names = [saved_state.FILE, slot_files.PROMOTION_FILE]
     for name in names if keeps_slots else (*names, slot_files.TRACKED_FILE):
-        remove_file(config.state_dir / name)
+        remove_file(dirs.state_dir / name)

@@ -27,6 +27,7 @@ from pgregent.operations.backups.restore.plan import config_for, plan
 from pgregent.operations.backups.restore.request import RestoreRequest
 from pgregent.postgres.conf.auto_conf import parse_settings
 from pgregent.postgres.formats import conf_format
+from pgregent.postgres.instance import Directories, Instance
 from pgregent.postgres.system.postmaster import postmaster_of
 
 _MARKER = "pgregent.copy"
@@ -113,14 +114,14 @@ async def make(
         return await placement.watching_space(work, [directory], is_copy=True)
 
 
-async def start(config: ServerConfig, copy: LocalCopy) -> None:
+async def start(dirs: Directories, copy: LocalCopy) -> None:
     """Start the copy's server, which outlives this process."""
     log = copy.directory / "postgresql.log"
     argv = [copy.bin_dir / "pg_ctl", "start", "-st", "3600", "-D", copy.data_dir, "-l", log]
-    await run(config, argv, f"could not start the copy; see {log}")
+    await run(dirs, argv, f"could not start the copy; see {log}")
 
 
-async def remove(config: ServerConfig, directory: Path) -> None:
+async def remove(instance: Instance, directory: Path) -> None:
     """Stop the copy's server, and delete the copy, also an unfinished one."""
     with file_errors("could not remove", name_file=True):
         if not os.path.exists(directory):
@@ -128,8 +129,8 @@ async def remove(config: ServerConfig, directory: Path) -> None:
         if os.listdir(directory) and not (directory / _MARKER).exists():
             raise Refused(f"{directory} is not a copy that pgregent has made: move it away")
         if postmaster_of(data := directory / "data") is not None:
-            argv = [config.bin_dir / "pg_ctl", "stop", "-m", "immediate", "-D", data]
-            await run(config, argv, f"could not stop the copy in {directory}")
+            argv = [instance.bin_dir / "pg_ctl", "stop", "-m", "immediate", "-D", data]
+            await run(instance, argv, f"could not stop the copy in {directory}")
         await asyncio.to_thread(_delete, directory, itself=True)
 
 
@@ -141,10 +142,10 @@ def _delete(directory: Path, *, itself: bool) -> None:
             directory.rmdir()
 
 
-def _check_directory(config: ServerConfig, directory: Path) -> None:
+def _check_directory(dirs: Directories, directory: Path) -> None:
     real = directory.resolve()
-    uid = config.owner.uid if config.owner else os.geteuid()
-    used = [path.resolve() for path in (config.data_dir, *all_links(config))]
+    uid = dirs.owner.uid if dirs.owner else os.geteuid()
+    used = [path.resolve() for path in (dirs.data_dir, *all_links(dirs))]
     used += [parent for parent in real.parents if (parent / "PG_VERSION").exists()]
     if any(real.is_relative_to(path) for path in used) or used[0].is_relative_to(real):
         why = "overlaps a data directory, its WAL or a tablespace"
@@ -219,7 +220,7 @@ async def _recover(
     )
 
 
-def _take_configuration(config: ServerConfig, place: Path) -> dict[str, str]:
+def _take_configuration(instance: Instance, place: Path) -> dict[str, str]:
     """Remove the backup's configuration, and return the parameters that the copy needs."""
     found: dict[str, str] = {}
     for kind in (".base", ".custom", "", ".auto"):
@@ -227,8 +228,8 @@ def _take_configuration(config: ServerConfig, place: Path) -> dict[str, str]:
             file = place / f"postgresql{kind}.conf"
             found |= parse_settings(file.read_text(errors="replace"))
             file.unlink()
-    found |= config.parameters
-    for name, minimum in config.control_data(place).standby_minimums.items():
+    found |= instance.parameters
+    for name, minimum in instance.control_data(place).standby_minimums.items():
         given = str(found.get(name, ""))
         found[name] = str(max(minimum, int(given) if given.isdigit() else 0))
     return {name: found[name] for name in _INHERITED if name in found}

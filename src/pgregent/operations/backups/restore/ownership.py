@@ -32,6 +32,7 @@ from pgregent.operations.backups.decisions.ownership import (
 from pgregent.operations.backups.repositories.owner_records import read_directory
 from pgregent.postgres.conf import auto_conf
 from pgregent.postgres.formats.conf_format import AUTO_CONF, BASE_CONF, POSTGRESQL_CONF
+from pgregent.postgres.instance import Directories
 
 _UNKNOWN_OWNER = "could not find out whose stanza archive_command writes to; see `pgbackrest info`"
 
@@ -96,21 +97,21 @@ def _foreign(where: str) -> Refused:
     )
 
 
-async def owns_stanza(config: ServerConfig, command: str, restore: Restore, new_id: str) -> bool:
+async def owns_stanza(dirs: Directories, command: str, restore: Restore, new_id: str) -> bool:
     """True if `command` writes to a stanza that may be given the system identifier `new_id` after
     `restore`. Raises Refused, Unavailable."""
     if (call := call_in(command)) is None:
         return False
-    archives = await _read_archives(config, call)
+    archives = await _read_archives(dirs, call)
     return may_get_system_id(
         archives, old_id=restore.old_system_id, new_id=new_id, undo=restore.is_undo
     )
 
 
-async def _read_archives(config: ServerConfig, call: list[str]) -> list[Archive]:
+async def _read_archives(dirs: Directories, call: list[str]) -> list[Archive]:
     """Raise Refused if any repository is unreadable, because it may be another cluster's."""
     try:
-        stanzas = await Call(config, call).info(failure=_UNKNOWN_OWNER)
+        stanzas = await Call(dirs, call).info(failure=_UNKNOWN_OWNER)
     except UnparsableInfo as error:
         raise Refused(_UNKNOWN_OWNER) from error
     if any(stanza.errors for stanza in stanzas):

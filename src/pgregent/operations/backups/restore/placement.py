@@ -19,6 +19,7 @@ from pgregent.member.server.server_config import ServerConfig
 from pgregent.member.server.storage import tablespaces
 from pgregent.operations.backups.decisions.route import Backup
 from pgregent.operations.backups.restore.workspace import directory_of_test, leftovers
+from pgregent.postgres.instance import Directories
 
 _CLOCK_TICK_S = 0.02
 """How far the time of a file can be behind the clock."""
@@ -46,9 +47,9 @@ def new_tablespace_dirs(config: ServerConfig, spaces: Sequence[Tablespace]) -> d
     return {s.oid: location(config, s) / name for s, name in zip(spaces, names, strict=True)}
 
 
-def new_wal_dir(config: ServerConfig) -> Path | None:
+def new_wal_dir(dirs: Directories) -> Path | None:
     """Return a new directory for pg_wal if the member's is a link."""
-    return tablespaces.new_wal_dir(tablespaces.real_data_dir(config))
+    return tablespaces.new_wal_dir(tablespaces.real_data_dir(dirs))
 
 
 def check_space(
@@ -81,16 +82,16 @@ def check_space(
             _require_room([place], needed, _removable(config))
 
 
-def check_space_for_clone(config: ServerConfig, size: int) -> None:
+def check_space_for_clone(dirs: Directories, size: int) -> None:
     """Raise Refused unless the member's disks together have room for a clone of `size` bytes."""
-    data = tablespaces.real_data_dir(config).absolute()
+    data = tablespaces.real_data_dir(dirs).absolute()
     spaces = (link.resolve() for link in data.glob("pg_tblspc/*") if link.exists())
-    _require_room([*spaces, data.parent], size, _removable(config))
+    _require_room([*spaces, data.parent], size, _removable(dirs))
 
 
-def _removable(config: ServerConfig) -> list[Path]:
+def _removable(dirs: Directories) -> list[Path]:
     """Return the directories that a restore removes before it needs their room."""
-    return [*leftovers(config), directory_of_test(config)]
+    return [*leftovers(dirs), directory_of_test(dirs)]
 
 
 def _require_room(places: Sequence[Path], size: int, removable: Sequence[Path]) -> None:

@@ -39,6 +39,7 @@ from pgregent.operations.backups.restore.plan import config_for
 from pgregent.operations.backups.restore.plan import plan as make_plan
 from pgregent.operations.backups.restore.wal_search import WalSearch
 from pgregent.operations.backups.restore.workspace import Prepared, discard, prepared
+from pgregent.postgres.instance import Directories
 from pgregent.postgres.system.postmaster import postmaster_of
 from pgregent.postgres.wal import timelines
 
@@ -247,22 +248,22 @@ class Source:
 
     @contextlib.asynccontextmanager
     async def _planned_command(
-        self, config: ServerConfig, place: Path, route: Route
+        self, dirs: Directories, place: Path, route: Route
     ) -> AsyncGenerator[str]:
         """Yield a restore_command for the route's segments. PostgreSQL would also take a parent
         timeline's file, and replay it beyond the fork."""
-        await asyncio.to_thread(_write_planned, config, place, route)
+        await asyncio.to_thread(_write_planned, dirs, place, route)
         fetch = self.repository.restore_command(self.backup)
         yield f"grep -qxF %f {_PLANNED} || exit $?; {fetch} || exit 2"
         remove_file(place / _PLANNED)
 
 
-def _write_planned(config: ServerConfig, place: Path, route: Route) -> None:
+def _write_planned(dirs: Directories, place: Path, route: Route) -> None:
     names = bytearray()
     for segment in route.segments:
         if segment.is_whole:
             names += f"{segment.name}\n".encode()
-    write_file(place / _PLANNED, bytes(names), config.owner)
+    write_file(place / _PLANNED, bytes(names), dirs.owner)
 
 
 def judge_databases(plan: RestorePlan, errors: Mapping[str, str]) -> Warnings:
@@ -291,13 +292,13 @@ def _route(archive: Archive, backup: Backup, plan: RestorePlan) -> tuple[int, Ro
     return timeline, route
 
 
-async def _fetch_partial(config: ServerConfig, place: Path, archive: Archive, route: Route) -> None:
+async def _fetch_partial(dirs: Directories, place: Path, archive: Archive, route: Route) -> None:
     """Put a partial segment into pg_wal, since recovery cannot fetch it."""
     for segment in (segment for segment in route.segments[-1:] if not segment.is_whole):
         path = place / "pg_wal" / segment.name[:24]
         await archive.fetch(segment, path)
         # Otherwise the promotion would archive this file, as another version of the original.
-        write_file(path.parent / "archive_status" / f"{path.name}.done", "", config.owner)
+        write_file(path.parent / "archive_status" / f"{path.name}.done", "", dirs.owner)
 
 
 async def _copy[T](
@@ -329,9 +330,9 @@ async def _arrange(config: ServerConfig, place: Path, wal_dir: Path | None) -> N
     await carried_files.carry_over(config, place)
 
 
-def _finish(config: ServerConfig, place: Path, done: Recovered, notes: Sequence[str]) -> Prepared:
+def _finish(dirs: Directories, place: Path, done: Recovered, notes: Sequence[str]) -> Prepared:
     with file_errors("could not access", name_file=True):
-        roles.request_creation(place, config.owner)
+        roles.request_creation(place, dirs.owner)
         copies = (place / name for name in DYNAMIC_CONFIG_FILES)
         dynamic = next((path.read_text() for path in copies if path.exists()), None)
         fsync_dir(place.parent)
@@ -347,5 +348,5 @@ def _finish(config: ServerConfig, place: Path, done: Recovered, notes: Sequence[
         dynamic_config=dynamic,
         warnings=warnings,
     )
-    workspace.save(config, result)
+    workspace.save(dirs, result)
     return result

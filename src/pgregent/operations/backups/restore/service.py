@@ -48,6 +48,7 @@ from pgregent.operations.backups.restore.prepare import OUTPUT_FILE, prepare, pr
 from pgregent.operations.backups.restore.request import RestoreRequest
 from pgregent.operations.backups.restore.workspace import Prepared, prepared
 from pgregent.operations.jobs.messages import Done
+from pgregent.postgres.instance import Directories
 from pgregent.postgres.system.own_thread import in_own_loop
 
 
@@ -186,11 +187,11 @@ class RestoreService:
         return Started()
 
 
-def _old_data(config: ServerConfig, restore: Restore | None) -> Path:
+def _old_data(dirs: Directories, restore: Restore | None) -> Path:
     """Return this member's data directory from before `restore`. Blocks. Raises Refused."""
     if restore is None:
         raise Refused("there is no restore to undo", "nothing_to_undo")
-    if not (old := old_data_dir(config, restore)).is_dir():
+    if not (old := old_data_dir(dirs, restore)).is_dir():
         raise Refused(
             f"{old} does not exist: choose a member that has it with --member", "no_old_data"
         )

@@ -12,8 +12,8 @@ from pgregent.core.errors import Refused
 from pgregent.member.server.datadir.recovery import Progress
 from pgregent.member.server.pgbackrest.decisions.segments import Segment, Segments
 from pgregent.member.server.pgbackrest.programs import READ_TIMEOUT_S, run
-from pgregent.member.server.server_config import ServerConfig
 from pgregent.operations.backups.restore.archive import Archive
+from pgregent.postgres.instance import Instance
 from pgregent.postgres.programs.tools import CommandFailed
 from pgregent.postgres.wal import layout
 
@@ -32,9 +32,9 @@ class WalSearch:
     """Methods raise Refused, Unavailable, OSError."""
 
     def __init__(
-        self, config: ServerConfig, archive: Archive, scratch: Path, progress: Progress
+        self, instance: Instance, archive: Archive, scratch: Path, progress: Progress
     ) -> None:
-        self._config = config
+        self._instance = instance
         self._archive = archive
         self._scratch = scratch
         self._progress = progress
@@ -211,14 +211,14 @@ class WalSearch:
         output = self._scratch / "records"
         overlap = self._size if option == "--rmgr=Transaction" else _OVERLAP
         until = end + (overlap if segment.number + 1 in self._fetched else 0)
-        program = self._config.bin_dir / "pg_waldump"
+        program = self._instance.bin_dir / "pg_waldump"
         limits = (f"--start={format_lsn(start)}", f"--end={format_lsn(until)}")
         argv = [program, f"--path={self._scratch}", *limits, option]
         env = {"TZ": "UTC", "LC_ALL": "C"}
         failure = f"could not run {program}"
         self._unread.pop(segment, None)
         try:
-            await run(self._config, argv, failure, output=output, env=env, timeout=READ_TIMEOUT_S)
+            await run(self._instance, argv, failure, output=output, env=env, timeout=READ_TIMEOUT_S)
         except CommandFailed as error:
             if error.exit_code != 1:  # It also fails at the end of WAL.
                 raise

@@ -14,8 +14,8 @@ from pathlib import Path
 from pgregent.common.utilities import state_files
 from pgregent.common.utilities.atomic_files import remove_file
 from pgregent.member.server.pgbackrest.programs import SCRATCH_PREFIX
-from pgregent.member.server.server_config import ServerConfig
 from pgregent.member.server.storage import tablespaces
+from pgregent.postgres.instance import Directories
 
 PREPARED_FILE = "restore.prepared.json"
 PLACES_FILE = "restore.places"
@@ -43,46 +43,46 @@ class Prepared:
     """See `own_archive.own_lines`. None if the directory's files stay as they are."""
 
 
-def prepared(config: ServerConfig) -> Prepared | None:
+def prepared(dirs: Directories) -> Prepared | None:
     """Return the directory that is complete, and has not been moved into place yet."""
-    found = state_files.load(config.state_dir / PREPARED_FILE, Prepared)
+    found = state_files.load(dirs.state_dir / PREPARED_FILE, Prepared)
     return found if found is not None and found.path.is_dir() else None
 
 
-def save(config: ServerConfig, result: Prepared) -> None:
-    state_files.save(config.state_dir / PREPARED_FILE, result)
+def save(dirs: Directories, result: Prepared) -> None:
+    state_files.save(dirs.state_dir / PREPARED_FILE, result)
 
 
-def create(config: ServerConfig, others: Iterable[Path]) -> Path:
+def create(dirs: Directories, others: Iterable[Path]) -> Path:
     """Create an empty directory next to the data directory, and `others`. Return the former."""
-    data = tablespaces.real_data_dir(config).absolute()
+    data = tablespaces.real_data_dir(dirs).absolute()
     places = [data.with_name(f"{data.name}.restoring-{tablespaces.timestamp_name()}"), *others]
-    tablespaces.create_listed(config, PLACES_FILE, places)
+    tablespaces.create_listed(dirs, PLACES_FILE, places)
     return places[0]
 
 
-def directory_of_test(config: ServerConfig) -> Path:
+def directory_of_test(dirs: Directories) -> Path:
     """Return where a backup test has its copy."""
-    return Path(f"{tablespaces.real_data_dir(config).absolute()}-backup-test")
+    return Path(f"{tablespaces.real_data_dir(dirs).absolute()}-backup-test")
 
 
-def discard(config: ServerConfig) -> None:
+def discard(dirs: Directories) -> None:
     """Remove what the last restore created and no data directory uses. A directory that was
     prepared for an undo stays. This can take minutes."""
-    remove_file(config.state_dir / PREPARED_FILE)
-    for scratch in config.state_dir.glob(f"{SCRATCH_PREFIX}*"):
+    remove_file(dirs.state_dir / PREPARED_FILE)
+    for scratch in dirs.state_dir.glob(f"{SCRATCH_PREFIX}*"):
         with contextlib.suppress(OSError):
             if time.time() - scratch.stat().st_mtime > _SCRATCH_TTL_S:
                 shutil.rmtree(scratch)
-    for place in leftovers(config):
+    for place in leftovers(dirs):
         shutil.rmtree(place, ignore_errors=True)
-    remove_file(config.state_dir / PLACES_FILE)
+    remove_file(dirs.state_dir / PLACES_FILE)
 
 
-def leftovers(config: ServerConfig) -> list[Path]:
+def leftovers(dirs: Directories) -> list[Path]:
     """Return the directories that the last restore created and no data directory uses."""
     try:
-        work_dir, *others = (config.state_dir / PLACES_FILE).read_text().splitlines()
+        work_dir, *others = (dirs.state_dir / PLACES_FILE).read_text().splitlines()
     except FileNotFoundError:
         return []
     # Once it has been moved into place, the others hold its data, wherever it is now.
@@ -90,7 +90,7 @@ def leftovers(config: ServerConfig) -> list[Path]:
         return []
     used = {
         os.path.realpath(at)
-        for at in tablespaces.all_links(config)
+        for at in tablespaces.all_links(dirs)
         if not at.is_relative_to(work_dir)
     }
     return [Path(place) for place in (*others, work_dir) if os.path.realpath(place) not in used]

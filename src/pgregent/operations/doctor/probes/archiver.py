@@ -15,7 +15,7 @@ from pgregent.common.ports.time_limits import time_limit
 from pgregent.member.server.archive.directory import INCOMING
 from pgregent.member.server.archive.lookup import archive_directory
 from pgregent.member.server.pgbackrest.command_line import split_call
-from pgregent.member.server.server_config import ServerConfig
+from pgregent.postgres.instance import Directories
 from pgregent.postgres.programs import tools
 from pgregent.postgres.programs.environment import server_environment
 
@@ -53,13 +53,13 @@ class _Rejected(Exception):
 class _Pgbackrest:
     """`words` are those of archive_command, without the command and the file."""
 
-    config: ServerConfig
+    dirs: Directories
     words: Sequence[str]
 
     async def values(self, option: str) -> Mapping[int, str]:
         """Return the option's value for archive-push, by repository. Raises _Rejected."""
         argv = (*self.words, "help", _PUSH, option)
-        code, lines = await _shell(self.config, 'exec env "$@"', *argv)
+        code, lines = await _shell(self.dirs, 'exec env "$@"', *argv)
         if code:
             raise _Rejected(code)
         # The current value precedes the default, and overrides it.
@@ -70,18 +70,18 @@ class _Pgbackrest:
         return (await self.values(option)).get(_ALL, "")
 
 
-async def find_obstacles(config: ServerConfig, command: str, system_id: str) -> tuple[str, ...]:
+async def find_obstacles(dirs: Directories, command: str, system_id: str) -> tuple[str, ...]:
     """Return what would make the archive_command `command` fail. Raises Refused, Unavailable."""
     if directory := archive_directory(command):
-        if not await _test(config, 'test -d "$1"', directory):
+        if not await _test(dirs, 'test -d "$1"', directory):
             return (f"{directory} is not a directory",)
         folder = f"{directory}/{system_id}"
-        return await _unwritable(config, _OR_PARENT, folder, f"{folder}/{INCOMING}")
+        return await _unwritable(dirs, _OR_PARENT, folder, f"{folder}/{INCOMING}")
     if (call := split_call(command)) is None or _PUSH not in call[1]:
         return ()
     program, arguments = call
     options = [one.replace("%%", "%") for one in arguments if one != _PUSH and "%p" not in one]
-    pgbackrest = _Pgbackrest(config, [*program, *options])
+    pgbackrest = _Pgbackrest(dirs, [*program, *options])
     try:
         return (
             *(await _check_data_path(pgbackrest) if "%p" in arguments else ()),
@@ -96,9 +96,9 @@ async def find_obstacles(config: ServerConfig, command: str, system_id: str) -> 
 
 async def _check_data_path(pgbackrest: _Pgbackrest) -> tuple[str, ...]:
     """Report a pg1-path that is not the data directory, since PostgreSQL passes relative paths."""
-    data_dir = str(pgbackrest.config.data_dir.absolute())
+    data_dir = str(pgbackrest.dirs.data_dir.absolute())
     path = await pgbackrest.value("pg1-path")
-    if path and await _test(pgbackrest.config, _SAME_FOLDER, path, data_dir):
+    if path and await _test(pgbackrest.dirs, _SAME_FOLDER, path, data_dir):
         return ()
     return (f"pgBackRest's pg1-path is {path or 'not set'}, but the data is in {data_dir}",)
 
@@ -108,12 +108,12 @@ async def _check_spool(pgbackrest: _Pgbackrest) -> tuple[str, ...]:
         return ()
     spool = await pgbackrest.value("spool-path")
     locks = await pgbackrest.value("lock-path")
-    return await _unwritable(pgbackrest.config, _OR_PARENT, f"{spool}/archive", locks)
+    return await _unwritable(pgbackrest.dirs, _OR_PARENT, f"{spool}/archive", locks)
 
 
 async def _check_repositories(pgbackrest: _Pgbackrest) -> list[str]:
     """Report unwritable local repositories. The backups' checks report a missing stanza."""
-    config = pgbackrest.config
+    config = pgbackrest.dirs
     stanza = await pgbackrest.value("stanza")
     paths = await pgbackrest.values("repo-path")
     types = await pgbackrest.values("repo-type")
@@ -130,26 +130,26 @@ def _of(values: Mapping[int, str], key: int) -> str:
     return values.get(key, values.get(_ALL, ""))
 
 
-async def _unwritable(config: ServerConfig, choice: str, *arguments: str) -> tuple[str, ...]:
+async def _unwritable(dirs: Directories, choice: str, *arguments: str) -> tuple[str, ...]:
     """Report the unwritable folders among those for which the script `choice` calls `check`."""
-    _, folders = await _shell(config, f"{_CHECK}\n{choice}", *arguments)
+    _, folders = await _shell(dirs, f"{_CHECK}\n{choice}", *arguments)
     return tuple(f"PostgreSQL's user cannot write to {one}" for one in dict.fromkeys(folders))
 
 
-async def _test(config: ServerConfig, script: str, *arguments: str) -> bool:
-    code, _ = await _shell(config, script, *arguments)
+async def _test(dirs: Directories, script: str, *arguments: str) -> bool:
+    code, _ = await _shell(dirs, script, *arguments)
     return code == 0
 
 
-async def _shell(config: ServerConfig, script: str, *arguments: str) -> tuple[int, list[str]]:
+async def _shell(dirs: Directories, script: str, *arguments: str) -> tuple[int, list[str]]:
     """Run a script as PostgreSQL runs archive_command. Return its exit code and its output."""
     lines: list[str] = []
     ended = await tools.run(
         ["/bin/sh", "-c", script, "sh", *arguments],
-        owner=config.owner,
+        owner=dirs.owner,
         timeout=time_limit(_TIMEOUT_S),
-        env=server_environment(config.owner),
+        env=server_environment(dirs.owner),
         on_line=lines.append,
-        cwd=config.data_dir.absolute(),
+        cwd=dirs.data_dir.absolute(),
     )
     return ended.code, lines

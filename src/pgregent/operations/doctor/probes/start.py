@@ -12,6 +12,7 @@ from pathlib import Path
 from pgregent.core.errors import Refused, Unavailable
 from pgregent.member.server.conf import dry_run
 from pgregent.member.server.server_config import ServerConfig
+from pgregent.postgres.instance import Directories, Instance
 from pgregent.postgres.programs import installation
 from pgregent.postgres.programs.environment import has_access, may_write
 
@@ -32,46 +33,48 @@ async def find_obstacle(config: ServerConfig) -> str:
     return re.sub(r", near [^;]*", "", found)
 
 
-def _host_problem(config: ServerConfig) -> str:
+def _host_problem(instance: Instance) -> str:
     """Check what the trial replaces with its own: the data directory and the addresses."""
-    found = _data_problem(config) or _socket_problem(config) or _address_problem(config)
-    if not found and shutil.disk_usage(config.data_dir.parent).free < _MIN_FREE:
-        raise Unavailable("disk", f"{config.data_dir.parent} is too full for a trial start")
+    found = _data_problem(instance) or _socket_problem(instance) or _address_problem(instance)
+    if not found and shutil.disk_usage(instance.data_dir.parent).free < _MIN_FREE:
+        raise Unavailable("disk", f"{instance.data_dir.parent} is too full for a trial start")
     return found
 
 
-def _data_problem(config: ServerConfig) -> str:
-    data = config.data_dir
-    uid = os.geteuid() if config.owner is None else config.owner.uid
+def _data_problem(instance: Instance) -> str:
+    data = instance.data_dir
+    uid = os.geteuid() if instance.owner is None else instance.owner.uid
     for path in (data / "PG_VERSION", data / "global" / "pg_control", data / "pg_wal"):
         if not path.exists():
             return f"{os.path.realpath(path)} does not exist"
     if (found := data.stat().st_uid) != uid:
         return f"{data} is owned by uid {found}, but PostgreSQL runs as {uid}"
     try:
-        installed = installation.postgres_version(config.bin_dir, config.owner)
+        installed = installation.postgres_version(instance.bin_dir, instance.owner)
     except Refused as refused:
         return str(refused)
-    if installed.major != config.major:
-        return f"{config.bin_dir} has version {installed}, but the data has version {config.major}"
+    if installed.major != instance.major:
+        return (
+            f"{instance.bin_dir} has version {installed}, but the data has version {instance.major}"
+        )
     return ""
 
 
-def _socket_problem(config: ServerConfig) -> str:
+def _socket_problem(instance: Instance) -> str:
     """Say why a socket directory is unusable; empty if all work, or the agent can create them."""
-    for directory in map(Path, config.socket_directories.split(", ")):
+    for directory in map(Path, instance.socket_directories.split(", ")):
         if directory.is_absolute():
             nearest = next(path for path in (directory, *directory.parents) if path.exists())
-            user = config.owner if nearest == directory else None
+            user = instance.owner if nearest == directory else None
             if not nearest.is_dir() or not may_write(nearest, user):
                 return f"unix_socket_directories: {nearest} is not a writable directory"
     return ""
 
 
-def _address_problem(config: ServerConfig) -> str:
+def _address_problem(instance: Instance) -> str:
     """Say why PostgreSQL could listen on none of its addresses; empty if one works."""
     problem = ""
-    for host in map(str.strip, config.listen_host.split(",")):
+    for host in map(str.strip, instance.listen_host.split(",")):
         if host in ("*", ""):
             return ""
         try:
@@ -90,19 +93,19 @@ def _address_problem(config: ServerConfig) -> str:
     return problem
 
 
-def missing_tablespaces(config: ServerConfig) -> tuple[str, ...]:
+def missing_tablespaces(dirs: Directories) -> tuple[str, ...]:
     """Return the locations that lack this version's directory. Blocks. Raises OSError."""
-    links = sorted((config.data_dir / "pg_tblspc").iterdir())
-    pattern = f"PG_{config.major}_*"
+    links = sorted((dirs.data_dir / "pg_tblspc").iterdir())
+    pattern = f"PG_{dirs.major}_*"
     return tuple(os.path.realpath(link) for link in links if not any(link.glob(pattern)))
 
 
-def unreadable_files(config: ServerConfig, seconds: float) -> tuple[str, ...]:
+def unreadable_files(dirs: Directories, seconds: float) -> tuple[str, ...]:
     """Return some of the paths that pg_basebackup could not read. The upper levels come first, and
     the search ends after `seconds`: a database may have millions of files. Blocks."""
     found: list[str] = []
     until = time.monotonic() + seconds
-    folders = [config.data_dir, *config.data_dir.glob(f"pg_tblspc/*/PG_{config.major}_*")]
+    folders = [dirs.data_dir, *dirs.data_dir.glob(f"pg_tblspc/*/PG_{dirs.major}_*")]
     for folder in folders:
         with suppress(FileNotFoundError), os.scandir(folder) as entries:
             for entry in entries:
@@ -113,7 +116,7 @@ def unreadable_files(config: ServerConfig, seconds: float) -> tuple[str, ...]:
                 path = Path(entry)
                 is_dir = entry.is_dir()
                 with suppress(FileNotFoundError):
-                    if not has_access(path, config.owner, os.R_OK | os.X_OK * is_dir):
+                    if not has_access(path, dirs.owner, os.R_OK | os.X_OK * is_dir):
                         found += [entry.path] if path.exists() else []
                     elif is_dir:
                         folders.append(path)

@@ -38,6 +38,7 @@ from pgregent.operations.standby_cluster.switch.messages import (
     ReportProgress,
 )
 from pgregent.postgres.connections import sql
+from pgregent.postgres.instance import Directories, Instance
 from pgregent.postgres.queries import status as status_queries
 from pgregent.postgres.wal.records import shutdown_checkpoint_before
 from pgregent.postgres.wal.timelines import wal_timeline_at
@@ -100,8 +101,8 @@ class SignedSwitch:
         return await find_unlogged_tables(config, primary)
 
 
-def _archive_of(config: ServerConfig) -> str:
-    parameters = config.parameters
+def _archive_of(instance: Instance) -> str:
+    parameters = instance.parameters
     command = parameters.get("archive_command") or parameters.get("archive_library")
     if not command or is_off(parameters.get("archive_mode")):
         return ""
@@ -138,7 +139,7 @@ async def _refuses_connections(server: sql.Server) -> bool:
 
 
 async def _advance_copies(
-    config: ServerConfig,
+    instance: Instance,
     conn: sql.Connection,
     usable: Mapping[str, int],
     originals: Mapping[str, int],
@@ -146,10 +147,10 @@ async def _advance_copies(
     for name, copy in (await slot_queries.logical_slots(conn)).items():
         if name in usable and originals.get(name, 0) > copy.confirmed_lsn:
             with suppress(Refused):  # The regular update may be using the copy.
-                await advance_to(config, copy, originals[name])
+                await advance_to(instance, copy, originals[name])
 
 
-async def _with_positions(config: ServerConfig, conn: sql.Connection, found: Progress) -> Progress:
+async def _with_positions(dirs: Directories, conn: sql.Connection, found: Progress) -> Progress:
     running = await slot_queries.logical_slots(conn)
     usable = (one for one in running.values() if one.name in found.slots and not one.lost)
     found = replace(found, slots={one.name: one.confirmed_lsn for one in usable})
@@ -158,9 +159,9 @@ async def _with_positions(config: ServerConfig, conn: sql.Connection, found: Pro
     if not status.in_recovery:
         return found
     replayed = status.replay_lsn
-    timeline = await asyncio.to_thread(wal_timeline_at, config.data_dir, replayed) or 0
+    timeline = await asyncio.to_thread(wal_timeline_at, dirs.data_dir, replayed) or 0
     shutdown = await asyncio.to_thread(
-        shutdown_checkpoint_before, config.data_dir, timeline, replayed
+        shutdown_checkpoint_before, dirs.data_dir, timeline, replayed
     )
     return replace(
         found,

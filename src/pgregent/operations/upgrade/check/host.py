@@ -11,6 +11,7 @@ from pgregent.member.server.server_config import ServerConfig
 from pgregent.member.server.storage import tablespaces
 from pgregent.operations.upgrade.check.report import Blocker, Remark
 from pgregent.operations.upgrade.steps import directories, facts
+from pgregent.postgres.instance import Directories
 
 SPARE_BYTES = 100 << 20
 _COPIES = 3
@@ -47,9 +48,9 @@ def _of_programs(bin_dir: Path) -> Iterator[Remark]:
 
 
 def _of_space(
-    config: ServerConfig, cluster: facts.Cluster, databases: Sequence[facts.Database]
+    dirs: Directories, cluster: facts.Cluster, databases: Sequence[facts.Database]
 ) -> Iterator[Remark]:
-    data = tablespaces.real_data_dir(config)
+    data = tablespaces.real_data_dir(dirs)
     logs = (f for name in ("pg_xact", "pg_multixact") for f in (data / name).rglob("*"))
     size = sum(d.catalog_size for d in databases) + sum(f.stat().st_size for f in logs)
     wal = 2 * cluster.segment_size

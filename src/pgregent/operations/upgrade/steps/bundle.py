@@ -18,21 +18,21 @@ from typing import IO
 
 from pgregent.common.utilities.atomic_files import create_file, file_errors, file_mode
 from pgregent.core.errors import Refused
-from pgregent.member.server.server_config import ServerConfig
 from pgregent.operations.upgrade.steps import directories
+from pgregent.postgres.instance import Directories
 
 _RELATION_FILE = re.compile(r"(\d+)(_fsm|_vm|_init)?(\.\d+)?")
 _COPY_BYTES = 1 << 20
 
 
-def write(config: ServerConfig, major: int, checksum_version: int, target: Path) -> None:
+def write(dirs: Directories, major: int, checksum_version: int, target: Path) -> None:
     """Describe the new cluster that pg_upgrade has made from the data directory."""
-    old = config.data_dir
-    new = directories.new_dir(config)
+    old = dirs.data_dir
+    new = directories.new_dir(dirs)
     with file_errors("could not pack", name_file=True), create_file(target, None) as out:
         old_names = {
             _inode(old / folder / name): f"{folder}/{name}"
-            for folder, names in _walk(old, config.major)
+            for folder, names in _walk(old, dirs.major)
             for name in names
             if name.isdigit()
         }
@@ -94,7 +94,7 @@ def _copy(source: IO[bytes], target: IO[bytes], size: int) -> None:
 
 
 def unpack(
-    config: ServerConfig,
+    dirs: Directories,
     source: Path,
     checksum_version: int,
     wal_dir: str,
@@ -104,11 +104,11 @@ def unpack(
 ) -> None:
     """Fill the empty `new_dir` from the bundle and this standby's own files. Of the primary's
     replication slots, take only `slots`."""
-    old = config.data_dir
-    new = directories.new_dir(config)
+    old = dirs.data_dir
+    new = directories.new_dir(dirs)
     mode = file_mode(old)
     with file_errors("could not link or create", name_file=True), open(source, "rb") as bundle:
-        own = _relation_files(config)
+        own = _relation_files(dirs)
         while (entry := json.loads(bundle.readline() or "[]")) != ["end"]:
             on_entry()
             match entry:
@@ -117,7 +117,7 @@ def unpack(
                 case ["checksums", _] | ["dir", "."]:
                     pass
                 case ["dir", str(name)] if _is_wanted(name, slots):
-                    _make_dir(config, name, wal_dir)
+                    _make_dir(dirs, name, wal_dir)
                 case ["dir", _]:
                     pass
                 case ["link", str(name), str(old_name)] if "" in own.get(old_name, ()):
@@ -128,7 +128,7 @@ def unpack(
                         f"{old / old_name} is missing on this standby", "relation_missing"
                     )
                 case ["file", str(name), int(size)] if _is_wanted(name, slots):
-                    with create_file(_inside(new, name), config.owner, mode) as file:
+                    with create_file(_inside(new, name), dirs.owner, mode) as file:
                         _copy(bundle, file, size)
                 case ["file", _, int(size)]:
                     bundle.seek(size, os.SEEK_CUR)
@@ -136,10 +136,10 @@ def unpack(
                     raise Refused("the upgrade's bundle is incomplete, or from another release")
 
 
-def _relation_files(config: ServerConfig) -> dict[str, list[str]]:
+def _relation_files(dirs: Directories) -> dict[str, list[str]]:
     """Map the path of each relation to the suffixes of its files, except the init fork's."""
     found = defaultdict[str, list[str]](list)
-    for folder, names in _walk(config.data_dir, config.major):
+    for folder, names in _walk(dirs.data_dir, dirs.major):
         for name in names:
             if (parts := _RELATION_FILE.fullmatch(name)) and parts[2] != "_init":
                 found[f"{folder}/{parts[1]}"].append(name.removeprefix(parts[1]))
@@ -151,15 +151,15 @@ def _is_wanted(name: str, slots: Container[str]) -> bool:
     return parts[0] != "pg_replslot" or len(parts) == 1 or parts[1] in slots
 
 
-def _make_dir(config: ServerConfig, name: str, wal_dir: str) -> None:
+def _make_dir(dirs: Directories, name: str, wal_dir: str) -> None:
     """Create a directory. pg_wal and tablespaces stay on this member's own disks."""
-    path = _inside(directories.new_dir(config), name)
+    path = _inside(directories.new_dir(dirs), name)
     if name == "pg_wal" and wal_dir:
         path.symlink_to(wal_dir)
         return
     if not path.parent.exists():  # The link to a tablespace.
-        path.parent.symlink_to((config.data_dir / name).parent.resolve(strict=True))
-    directories.make_dir(config, path)
+        path.parent.symlink_to((dirs.data_dir / name).parent.resolve(strict=True))
+    directories.make_dir(dirs, path)
 
 
 def _inside(root: Path, name: str) -> Path:

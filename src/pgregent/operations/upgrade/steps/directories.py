@@ -24,10 +24,10 @@ from pgregent.common.utilities.atomic_files import (
     set_owner,
 )
 from pgregent.core.errors import Refused
-from pgregent.member.server.server_config import ServerConfig
 from pgregent.member.server.storage import tablespaces
 from pgregent.member.server.storage.mounts import mount_points
 from pgregent.postgres.formats.layout import Kind, kind_of
+from pgregent.postgres.instance import Directories
 from pgregent.postgres.wal.control_file import read_system_id
 
 PLAN_FILE = "upgrade.json"
@@ -54,14 +54,14 @@ class DirectoryPlan:
     complete: bool = False
 
 
-def new_dir(config: ServerConfig) -> Path:
-    data = tablespaces.real_data_dir(config).absolute()
+def new_dir(dirs: Directories) -> Path:
+    data = tablespaces.real_data_dir(dirs).absolute()
     return data.with_name(f"{data.name}.upgrade-new")
 
 
-def old_dir(config: ServerConfig) -> Path:
+def old_dir(dirs: Directories) -> Path:
     """Return where the old data directory is kept until the operator finishes the upgrade."""
-    data = tablespaces.real_data_dir(config).absolute()
+    data = tablespaces.real_data_dir(dirs).absolute()
     return data.with_name(f"{data.name}.upgrade-old")
 
 
@@ -69,9 +69,9 @@ def tablespace_links(data_dir: Path) -> list[Path]:
     return list_dir(data_dir / "pg_tblspc")
 
 
-def obstacles(config: ServerConfig, major: int) -> list[str]:
+def obstacles(dirs: Directories, major: int) -> list[str]:
     """Return what keeps this member's directories from being upgraded, with the remedies."""
-    data = tablespaces.real_data_dir(config).resolve()
+    data = tablespaces.real_data_dir(dirs).resolve()
     mounts = mount_points()
     found = [
         f"{path} is a mount point, and cannot be renamed: mount that disk elsewhere, and link to it"
@@ -87,9 +87,9 @@ def obstacles(config: ServerConfig, major: int) -> list[str]:
         for path in changed
         if not os.access(path, os.W_OK)
     ]
-    if old_dir(config).exists():
-        found.append(f"{old_dir(config)} exists: run `pgregent upgrade --finish`, or move it away")
-    taken = [new_dir(config)] if new_dir(config).exists() else []
+    if old_dir(dirs).exists():
+        found.append(f"{old_dir(dirs)} exists: run `pgregent upgrade --finish`, or move it away")
+    taken = [new_dir(dirs)] if new_dir(dirs).exists() else []
     for link in tablespace_links(data):
         taken += link.resolve().glob(f"PG_{major}_*")
         if link.resolve().is_relative_to(data):
@@ -102,8 +102,8 @@ def obstacles(config: ServerConfig, major: int) -> list[str]:
     ]
 
 
-def read_plan(config: ServerConfig) -> DirectoryPlan | None:
-    path = config.state_dir / PLAN_FILE
+def read_plan(dirs: Directories) -> DirectoryPlan | None:
+    path = dirs.state_dir / PLAN_FILE
     try:
         found = json.loads(path.read_bytes())
         return DirectoryPlan(**{name: found[name] for name in DirectoryPlan.__slots__})
@@ -113,12 +113,12 @@ def read_plan(config: ServerConfig) -> DirectoryPlan | None:
         raise Refused(f"could not read {path} ({error!r}): restore it, or move it away") from error
 
 
-def begin(config: ServerConfig, upgrade_id: int, major: int) -> DirectoryPlan:
+def begin(dirs: Directories, upgrade_id: int, major: int) -> DirectoryPlan:
     """Create the empty `new_dir`, and a directory for its WAL if that is on another disk."""
-    revert(config)
-    data = tablespaces.real_data_dir(config)
+    revert(dirs)
+    data = tablespaces.real_data_dir(dirs)
     with file_errors("could not read", name_file=True):
-        if found := obstacles(config, major):
+        if found := obstacles(dirs, major):
             raise Refused(found[0])
     wal_dir = str(tablespaces.new_wal_dir(data) or "")
     plan = DirectoryPlan(
@@ -127,30 +127,30 @@ def begin(config: ServerConfig, upgrade_id: int, major: int) -> DirectoryPlan:
         tablespaces=[str(p.resolve()) for p in tablespace_links(data)],
         wal_dir=wal_dir,
     )
-    state_files.save(config.state_dir / PLAN_FILE, plan)
+    state_files.save(dirs.state_dir / PLAN_FILE, plan)
     with file_errors("could not create", name_file=True):
-        for path in (new_dir(config), *([Path(wal_dir)] if wal_dir else [])):
-            make_dir(config, path)
+        for path in (new_dir(dirs), *([Path(wal_dir)] if wal_dir else [])):
+            make_dir(dirs, path)
     return plan
 
 
-def make_dir(config: ServerConfig, path: Path) -> None:
+def make_dir(dirs: Directories, path: Path) -> None:
     """Create a directory with the data directory's owner and mode. Raises OSError."""
     path.mkdir(mode=0o700)
-    if has_group_access(config.data_dir):
+    if has_group_access(dirs.data_dir):
         path.chmod(0o750)
-    set_owner(path, config.owner)
+    set_owner(path, dirs.owner)
 
 
-def complete(config: ServerConfig) -> None:
+def complete(dirs: Directories) -> None:
     """Sync the new cluster, and record that it can be installed."""
-    plan = read_plan(config)
+    plan = read_plan(dirs)
     assert plan is not None
     with file_errors("could not sync", name_file=True):
-        places = filter(None, (str(new_dir(config)), plan.wal_dir, *plan.tablespaces))
+        places = filter(None, (str(new_dir(dirs)), plan.wal_dir, *plan.tablespaces))
         for place in {os.stat(place).st_dev: place for place in places}.values():
             _sync_file_system(place)
-    state_files.save(config.state_dir / PLAN_FILE, replace(plan, complete=True))
+    state_files.save(dirs.state_dir / PLAN_FILE, replace(plan, complete=True))
 
 
 def _sync_file_system(path: str) -> None:
@@ -163,14 +163,14 @@ def _sync_file_system(path: str) -> None:
         os.close(fd)
 
 
-def revert(config: ServerConfig) -> None:
+def revert(dirs: Directories) -> None:
     """Remove the new cluster unless it is installed, and make the old one usable again."""
-    if (plan := read_plan(config)) is None:
+    if (plan := read_plan(dirs)) is None:
         return
-    data = tablespaces.real_data_dir(config)
+    data = tablespaces.real_data_dir(dirs)
     with file_errors("could not undo the upgrade of", name_file=True):
         if _major(data) != plan.major:
-            _move_back(config)
+            _move_back(dirs)
             if (data / _DISABLED_CONTROL).exists() and not (data / _CONTROL).exists():
                 (data / _DISABLED_CONTROL).rename(data / _CONTROL)
                 fsync_dir(data / "global")
@@ -178,28 +178,28 @@ def revert(config: ServerConfig) -> None:
             for path in (
                 *created,
                 *([Path(plan.wal_dir)] if plan.wal_dir else []),
-                new_dir(config),
+                new_dir(dirs),
             ):
                 if path.exists():
                     shutil.rmtree(path)
                     fsync_dir(path.parent)
-    remove_file(config.state_dir / MOVED_FILE)
-    remove_file(config.state_dir / PLAN_FILE)
+    remove_file(dirs.state_dir / MOVED_FILE)
+    remove_file(dirs.state_dir / PLAN_FILE)
 
 
-def _moved(config: ServerConfig) -> list[str]:
-    path = config.state_dir / MOVED_FILE
+def _moved(dirs: Directories) -> list[str]:
+    path = dirs.state_dir / MOVED_FILE
     return json.loads(path.read_bytes()) if path.exists() else []
 
 
-def _move_back(config: ServerConfig) -> None:
+def _move_back(dirs: Directories) -> None:
     """Undo an interrupted `install`, which has moved the operator's files into the new cluster."""
-    data = tablespaces.real_data_dir(config)
-    new = new_dir(config)
-    if not (names := _moved(config)):
+    data = tablespaces.real_data_dir(dirs)
+    new = new_dir(dirs)
+    if not (names := _moved(dirs)):
         return
-    if not data.exists() and old_dir(config).exists():
-        old_dir(config).rename(data)
+    if not data.exists() and old_dir(dirs).exists():
+        old_dir(dirs).rename(data)
         fsync_dir(data.parent)
     for name in names:
         if os.path.lexists(new / name):
@@ -207,12 +207,12 @@ def _move_back(config: ServerConfig) -> None:
     fsync_dir(data)
 
 
-def install(config: ServerConfig, upgrade_id: int) -> None:
+def install(dirs: Directories, upgrade_id: int) -> None:
     """Make the new cluster the data directory, if it is complete. The configuration and the
     operator's other files move along."""
-    plan = read_plan(config)
-    data = tablespaces.real_data_dir(config)
-    new = new_dir(config)
+    plan = read_plan(dirs)
+    data = tablespaces.real_data_dir(dirs)
+    new = new_dir(dirs)
     if plan is None or not plan.complete or plan.id != upgrade_id:
         return
     with file_errors("could not rename", name_file=True):
@@ -223,27 +223,27 @@ def install(config: ServerConfig, upgrade_id: int) -> None:
                 fsync_dir(data / "global")
             names = [p.name for p in data.iterdir() if kind_of(p.name) is not Kind.DATA]
             names = [name for name in names if not os.path.lexists(new / name)]
-            state_files.save(config.state_dir / MOVED_FILE, [*_moved(config), *names])
+            state_files.save(dirs.state_dir / MOVED_FILE, [*_moved(dirs), *names])
             for name in names:
                 (data / name).rename(new / name)
             fsync_dir(new)
-            data.rename(old_dir(config))
+            data.rename(old_dir(dirs))
         if new.exists():
             new.rename(data)
         fsync_dir(data.parent)
-        for link in tablespace_links(old := old_dir(config)):
+        for link in tablespace_links(old := old_dir(dirs)):
             for path in list(link.glob(f"PG_{_major(old)}_*")):
                 path.rename(link / f"{_RETIRED}{path.name}")
             fsync_dir(link)
-    remove_file(config.state_dir / MOVED_FILE)
-    remove_file(config.state_dir / PLAN_FILE)
+    remove_file(dirs.state_dir / MOVED_FILE)
+    remove_file(dirs.state_dir / PLAN_FILE)
 
 
-def remove_old(config: ServerConfig, major: int) -> None:
+def remove_old(dirs: Directories, major: int) -> None:
     """Remove the old cluster's directories, also those on other disks. The cluster now has version
     `major`."""
-    old = old_dir(config)
-    data = config.data_dir
+    old = old_dir(dirs)
+    data = dirs.data_dir
     removed = old.with_name(f"{old.name}.removed")
     with file_errors("could not remove", name_file=True):
         if (old / _DISABLED_CONTROL).exists():
@@ -261,11 +261,11 @@ def remove_old(config: ServerConfig, major: int) -> None:
             shutil.rmtree(removed)
 
 
-def system_id(config: ServerConfig) -> str:
+def system_id(dirs: Directories) -> str:
     """Return the data directory's system identifier, whatever its version; empty if it has none."""
     for name in (_CONTROL, _DISABLED_CONTROL):
         with contextlib.suppress(FileNotFoundError):
-            return str(read_system_id(config.data_dir / name))
+            return str(read_system_id(dirs.data_dir / name))
     return ""
 
 

@@ -8,9 +8,9 @@ from pgregent.core.errors import Refused
 from pgregent.core.types.register import Upgrade
 from pgregent.member.server.monitor.observer import Observer
 from pgregent.member.server.promotion import promotion
-from pgregent.member.server.server_config import ServerConfig
 from pgregent.operations.upgrade.steps import facts
 from pgregent.postgres.connections import sql
+from pgregent.postgres.instance import Instance
 from pgregent.postgres.queries import status as status_queries
 from pgregent.postgres.wal.control_file import ControlData
 
@@ -27,13 +27,13 @@ _END_BLOCKERS = (
 """Ends a standby's transactions while replay waits for one. The upgrade would end them anyway."""
 
 
-async def flush(config: ServerConfig, upgrade: Upgrade, observer: Observer) -> ControlData:
+async def flush(instance: Instance, upgrade: Upgrade, observer: Observer) -> ControlData:
     """Wait until this standby has replayed the primary's shutdown checkpoint, and has written
     all pages. From then on, its files have the same rows as the primary's."""
-    async with config.local_session() as conn:
+    async with instance.local_session() as conn:
         await wait_for_replay(conn, upgrade.checkpoint_lsn)
         await promotion.checkpoint(conn, observer.postmaster)
-    control = await asyncio.to_thread(config.control_data)
+    control = await asyncio.to_thread(instance.control_data)
     is_ours = str(control.system_identifier) == upgrade.old_system_id
     if not is_ours or control.timeline != upgrade.from_term:
         raise Refused(f"this standby is not on the primary's timeline {upgrade.from_term}")

@@ -10,16 +10,16 @@ from contextlib import contextmanager, suppress
 from pgregent.common.utilities.atomic_files import create_file, file_errors, remove_file
 from pgregent.common.utilities.file_locks import try_flock
 from pgregent.core.errors import Refused
-from pgregent.member.server.server_config import ServerConfig
+from pgregent.postgres.instance import Directories
 
 LOCK_FILE = "repair.lock"
 
 
 @contextmanager
-def command_lock(config: ServerConfig) -> Generator[int]:
+def command_lock(dirs: Directories) -> Generator[int]:
     """Yield the descriptor for the command to inherit. A command that has succeeded may leave a
     helper running, such as ssh's, so its lock is removed. Raises Refused."""
-    path = config.state_dir / LOCK_FILE
+    path = dirs.state_dir / LOCK_FILE
     remove_file(path)
     with file_errors(f"could not lock {path}"):
         file = create_file(path, None)
@@ -29,9 +29,9 @@ def command_lock(config: ServerConfig) -> Generator[int]:
     remove_file(path)
 
 
-def require_no_command(config: ServerConfig) -> None:
+def require_no_command(dirs: Directories) -> None:
     """Raise Refused if a process of an earlier command is still running."""
-    path = config.state_dir / LOCK_FILE
+    path = dirs.state_dir / LOCK_FILE
     with file_errors(f"could not lock {path}"), suppress(FileNotFoundError), path.open() as file:
         if not try_flock(file):
             raise Refused(

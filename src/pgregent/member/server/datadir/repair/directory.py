@@ -19,9 +19,9 @@ from pgregent.common.utilities.atomic_files import (
     write_file,
 )
 from pgregent.core.errors import Refused
-from pgregent.member.server.server_config import ServerConfig
 from pgregent.member.server.storage import markers, mounts, suspects, tablespaces
 from pgregent.postgres.formats import layout
+from pgregent.postgres.instance import Directories, Instance
 from pgregent.postgres.programs.installation import postgres_version
 
 RECORD_FILE = "repair.json"
@@ -51,25 +51,25 @@ class RepairRecord:
     has_moved_own_files: bool = False
 
 
-def path(config: ServerConfig) -> Path:
-    data = tablespaces.real_data_dir(config)
+def path(dirs: Directories) -> Path:
+    data = tablespaces.real_data_dir(dirs)
     return data.with_name(data.name + tablespaces.IN_REPAIR)
 
 
-def is_unfinished(config: ServerConfig) -> bool:
+def is_unfinished(dirs: Directories) -> bool:
     """Whether a repair has begun, and the member has got no other data since."""
-    return path(config).exists() and not (config.data_dir / "PG_VERSION").exists()
+    return path(dirs).exists() and not (dirs.data_dir / "PG_VERSION").exists()
 
 
-def own_files_place(config: ServerConfig) -> Path:
+def own_files_place(dirs: Directories) -> Path:
     """Return the directory that has the member's own files during an unfinished repair."""
-    kept = Path(read_record(config).own_files)
-    return kept if kept.exists() else path(config)
+    kept = Path(read_record(dirs).own_files)
+    return kept if kept.exists() else path(dirs)
 
 
-def check_disks(config: ServerConfig) -> None:
+def check_disks(dirs: Directories) -> None:
     """Refuse a data directory that cannot be renamed, or whose disks are not mounted."""
-    data = tablespaces.real_data_dir(config)
+    data = tablespaces.real_data_dir(dirs)
     with file_errors(f"could not read {data}"):
         inner = (place for place in mounts.mount_points() if place.is_relative_to(data.resolve()))
         if mounted := next(inner, None):
@@ -85,10 +85,10 @@ def check_disks(config: ServerConfig) -> None:
                     "move its files elsewhere",
                     "inside_data_dir",
                 )
-        require_disks(config, record)
+        require_disks(dirs, record)
 
 
-def require_disks(config: ServerConfig, record: RepairRecord) -> None:
+def require_disks(dirs: Directories, record: RepairRecord) -> None:
     """Refuse to write to the mount point of a disk that is away, as after a reboot."""
     with file_errors("could not check the disks", name_file=True):
         for location in record.links.values():
@@ -98,42 +98,42 @@ def require_disks(config: ServerConfig, record: RepairRecord) -> None:
             if not os.path.exists(disk) or os.stat(disk).st_ino != inode:
                 raise Refused(
                     f"{disk} is not on the disk on which the repair began: mount that disk, or, if "
-                    f"you have replaced it, remove {config.state_dir / RECORD_FILE}",
+                    f"you have replaced it, remove {dirs.state_dir / RECORD_FILE}",
                     "storage_missing",
                 )
 
 
-def reserve_room(config: ServerConfig, *, can_update: bool) -> None:
+def reserve_room(dirs: Directories, *, can_update: bool) -> None:
     """Occupy the room for a repair's first steps, so that a full disk refuses it while the data is
     still in place. The content is random, because a file system may compress."""
     size = _UPDATE_RESERVE_BYTES if can_update else _RESERVE_BYTES
-    write_file(config.state_dir / _RESERVE_FILE, os.urandom(size))
+    write_file(dirs.state_dir / _RESERVE_FILE, os.urandom(size))
 
 
-def release_room(config: ServerConfig) -> None:
-    remove_file(config.state_dir / _RESERVE_FILE)
+def release_room(dirs: Directories) -> None:
+    remove_file(dirs.state_dir / _RESERVE_FILE)
 
 
-def give_up(config: ServerConfig) -> Path | None:
+def give_up(dirs: Directories) -> Path | None:
     """End an unfinished repair, because the member has got other data. Return where its files are.
     They are kept like an old data directory, until a later one replaces them."""
-    if not (place := path(config)).exists():
+    if not (place := path(dirs)).exists():
         return None
-    data = tablespaces.real_data_dir(config)
+    data = tablespaces.real_data_dir(dirs)
     with file_errors(f"could not rename {place}"):
         aside = place.rename(f"{data}.aside-{tablespaces.timestamp_name()}")
         fsync_dir(data.parent)
-    remove_file(config.state_dir / RECORD_FILE)
+    remove_file(dirs.state_dir / RECORD_FILE)
     return aside
 
 
-def take_away(config: ServerConfig, *, can_update: bool) -> None:
-    data = tablespaces.real_data_dir(config)
-    place = path(config)
+def take_away(dirs: Directories, *, can_update: bool) -> None:
+    data = tablespaces.real_data_dir(dirs)
+    place = path(dirs)
     with file_errors(f"could not rename {data} to {place}"):
         if place.exists():  # The member got other data during an earlier repair.
             place.rename(f"{data}.kept-{tablespaces.timestamp_name()}")
-        state_files.save(config.state_dir / RECORD_FILE, _describe(data, can_update=can_update))
+        state_files.save(dirs.state_dir / RECORD_FILE, _describe(data, can_update=can_update))
         data.rename(place)
         fsync_dir(data.parent)
 
@@ -161,52 +161,52 @@ def _target(link: Path) -> str:
     return target if os.path.isabs(target) else os.path.realpath(link)
 
 
-def read_record(config: ServerConfig) -> RepairRecord:
+def read_record(dirs: Directories) -> RepairRecord:
     """Return the record. If it is lost, make a new one from the links that are left."""
-    if record := state_files.load(config.state_dir / RECORD_FILE, RepairRecord):
+    if record := state_files.load(dirs.state_dir / RECORD_FILE, RepairRecord):
         return record
-    with file_errors(f"could not read {path(config)}"):
-        record = _describe(path(config), can_update=(path(config) / "base").exists())
-    state_files.save(config.state_dir / RECORD_FILE, record)
+    with file_errors(f"could not read {path(dirs)}"):
+        record = _describe(path(dirs), can_update=(path(dirs) / "base").exists())
+    state_files.save(dirs.state_dir / RECORD_FILE, record)
     return record
 
 
-def _change_record(config: ServerConfig, **changes: bool) -> None:
-    state_files.save(config.state_dir / RECORD_FILE, replace(read_record(config), **changes))
+def _change_record(dirs: Directories, **changes: bool) -> None:
+    state_files.save(dirs.state_dir / RECORD_FILE, replace(read_record(dirs), **changes))
 
 
-def move_own_files_out(config: ServerConfig, record: RepairRecord) -> None:
+def move_own_files_out(dirs: Directories, record: RepairRecord) -> None:
     """Keep what exists only here: the operator's files, the configuration, the logs, and the WAL
     that is waiting to be archived."""
-    if read_record(config).has_moved_own_files:
+    if read_record(dirs).has_moved_own_files:
         return
-    place = path(config)
+    place = path(dirs)
     kept = Path(record.own_files)
     with file_errors(f"could not move the operator's files from {place} to {kept}"):
         if not kept.exists():
-            make_dir(kept, config.owner)
+            make_dir(kept, dirs.owner)
         for entry in list_dir(place):
             # What is there already was saved before a command could bring a backup's version.
             is_saved = os.path.lexists(kept / entry.name)
             if layout.kind_of(entry.name) is not layout.Kind.DATA and not is_saved:
                 entry.rename(kept / entry.name)
-        _move_unarchived_wal(config, record)
+        _move_unarchived_wal(dirs, record)
         fsync_dir(kept)
         fsync_dir(kept.parent)
-    _change_record(config, has_moved_own_files=True)
+    _change_record(dirs, has_moved_own_files=True)
     log.info("moved the files that are not PostgreSQL's data to %s", kept)
 
 
-def _move_unarchived_wal(config: ServerConfig, record: RepairRecord) -> None:
+def _move_unarchived_wal(dirs: Directories, record: RepairRecord) -> None:
     """Move the WAL that awaits archiving to the member's kept files. Raises OSError."""
-    wal = Path(record.links.get(_WAL, path(config) / _WAL))
+    wal = Path(record.links.get(_WAL, path(dirs) / _WAL))
     kept = Path(record.own_files) / _WAL
     statuses = list_dir(wal / "archive_status", "*.ready")
     if not (waiting := [file for status in statuses if (file := wal / status.stem).exists()]):
         return
     for directory in (kept.parent, kept):
         if not directory.exists():
-            make_dir(directory, config.owner)
+            make_dir(directory, dirs.owner)
     for file in waiting:
         shutil.move(file, kept / file.name, copy_function=_copy_durably)
     for directory in (kept, *kept.parents[:2]):
@@ -222,102 +222,102 @@ def _copy_durably(source: str, target: str) -> None:
         fsync_dir(directory)
 
 
-def remove_own_state(config: ServerConfig, record: RepairRecord) -> None:
+def remove_own_state(dirs: Directories, record: RepairRecord) -> None:
     """Before an update, remove the files that describe the old data and its disks, and give a
     replaced disk its directory."""
-    place = path(config)
+    place = path(dirs)
     with file_errors("could not prepare the repair", name_file=True):
         for name in ("backup_label", "tablespace_map", markers.LIST_FILE):
             (place / name).unlink(missing_ok=True)
         for location in map(Path, record.links.values()):
             if not location.exists():
-                make_dir(location, config.owner)
+                make_dir(location, dirs.owner)
             for marker in list_dir(location, f"{tablespaces.DISK_MARKER}*"):
                 marker.unlink()
 
 
-def remove_leftovers(config: ServerConfig, record: RepairRecord) -> None:
+def remove_leftovers(instance: Instance, record: RepairRecord) -> None:
     """After an update, remove what a backup does not have and a method may have left: the old WAL,
     the slots, and the tablespaces that the method has dropped or put elsewhere."""
-    place = path(config)
+    place = path(instance)
     with file_errors("could not remove the old data", name_file=True):
         for slot in list_dir(place / "pg_replslot"):
             _remove(slot)
-        _move_unarchived_wal(config, record)  # The operator's command has got it in place.
-        _clear_wal(config, record)
+        _move_unarchived_wal(instance, record)  # The operator's command has got it in place.
+        _clear_wal(instance, record)
         in_use = {os.path.realpath(link) for link in list_dir(place / "pg_tblspc")}
         for location in _tablespaces(record):
             if os.path.realpath(location) not in in_use:
-                _remove_tablespace(config, location)
+                _remove_tablespace(instance, location)
         if place.stat().st_mode & 0o027:
             place.chmod(0o700)  # PostgreSQL would not start.
 
 
-def _clear_wal(config: ServerConfig, record: RepairRecord) -> None:
+def _clear_wal(dirs: Directories, record: RepairRecord) -> None:
     """Leave an empty pg_wal, on the disk that it was on."""
-    wal = path(config) / _WAL
+    wal = path(dirs) / _WAL
     location = Path(record.links.get(_WAL, wal))
     if _WAL in record.links or wal.is_symlink():
         _remove(wal)
     if location.is_dir():
         tablespaces.remove_wal(location, keep_directory=True)
     else:
-        make_dir(location, config.owner)
-    make_dir(location / "archive_status", config.owner)
+        make_dir(location, dirs.owner)
+    make_dir(location / "archive_status", dirs.owner)
     fsync_dir(location)
     if location != wal:
         wal.symlink_to(location)
     fsync_dir(wal.parent)
 
 
-def put_back(config: ServerConfig) -> None:
+def put_back(dirs: Directories) -> None:
     """Make the repaired directory the data directory."""
-    data = tablespaces.real_data_dir(config)
-    suspects.clear(config)
-    with file_errors(f"could not rename {path(config)} to {data}"):
-        path(config).rename(data)
+    data = tablespaces.real_data_dir(dirs)
+    suspects.clear(dirs)
+    with file_errors(f"could not rename {path(dirs)} to {data}"):
+        path(dirs).rename(data)
         fsync_dir(data.parent)
-    remove_file(config.state_dir / RECORD_FILE)
+    remove_file(dirs.state_dir / RECORD_FILE)
 
 
-def empty(config: ServerConfig, record: RepairRecord) -> None:
+def empty(instance: Instance, record: RepairRecord) -> None:
     """Remove all data. Only the links stay, which show a clone where its parts belong."""
-    move_own_files_out(config, record)
-    _change_record(config, can_update=False)
-    place = path(config)
+    move_own_files_out(instance, record)
+    _change_record(instance, can_update=False)
+    place = path(instance)
     with file_errors("could not remove the old data", name_file=True):
         # A failed update may have made directories for the backup's other tablespaces.
         made = (Path(_target(link)) for link in list_dir(place / "pg_tblspc") if link.is_symlink())
         own = [location for location in made if tablespaces.CLONE_MARKER in location.name]
         for location in (*_tablespaces(record), *own):
-            _remove_tablespace(config, location)
+            _remove_tablespace(instance, location)
         if _WAL in record.links and Path(record.links[_WAL]).is_dir():
             tablespaces.remove_wal(Path(record.links[_WAL]), keep_directory=True)
         for entry in list_dir(place):
             _remove(entry)
-        make_dir(place / "pg_tblspc", config.owner)
+        make_dir(place / "pg_tblspc", instance.owner)
         for link, location in record.links.items():
             (place / link).symlink_to(location)
 
 
-def remove_emptied(config: ServerConfig) -> None:
+def remove_emptied(dirs: Directories) -> None:
     """Remove what `empty` has left, once the clone is complete."""
-    place = path(config)
+    place = path(dirs)
     wal = (place / _WAL).resolve()
     with file_errors(f"could not remove {place}"):
         shutil.rmtree(place)
         if tablespaces.CLONE_MARKER in wal.name and wal.is_dir() and not list_dir(wal):
             wal.rmdir()
-    remove_file(config.state_dir / RECORD_FILE)
+    remove_file(dirs.state_dir / RECORD_FILE)
 
 
 def _tablespaces(record: RepairRecord) -> list[Path]:
     return [Path(location) for link, location in record.links.items() if link != _WAL]
 
 
-def _remove_tablespace(config: ServerConfig, location: Path) -> None:
+def _remove_tablespace(instance: Instance, location: Path) -> None:
     """Remove this version's files. The location may also hold the operator's, or an upgrade's."""
-    major = postgres_version(config.bin_dir).major
+    major = postgres_version(instance.bin_dir).major
     for pattern in (f"PG_{major}_*", f"{tablespaces.DISK_MARKER}*"):
         for entry in list_dir(location, pattern):
             _remove(entry)

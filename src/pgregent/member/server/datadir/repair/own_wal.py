@@ -12,6 +12,7 @@ from pgregent.core.types.register import Position
 from pgregent.member.server.datadir import diverged_wal
 from pgregent.member.server.server_config import ServerConfig
 from pgregent.member.server.standby.divergence import divergence_point
+from pgregent.postgres.instance import Directories, Instance
 from pgregent.postgres.queries import status as status_queries
 from pgregent.postgres.queries import wal as wal_queries
 from pgregent.postgres.wal.listing import list_wal
@@ -43,37 +44,39 @@ async def save_diverged(
         raise _needed(config, f"may have the only copy of commits ({error})") from error
 
 
-def _find_fork(config: ServerConfig, theirs: status_queries.PgStatus, history: bytes) -> int:
+def _find_fork(instance: Instance, theirs: status_queries.PgStatus, history: bytes) -> int:
     """Return where this server's WAL leaves that of the source, or else 0."""
-    data = config.data_dir
+    data = instance.data_dir
     control = None
     with suppress(Refused):
-        control = config.control_data()
+        control = instance.control_data()
     if control is None:
         # Without the control file, only the names in pg_wal can be read.
         newest = timeline_of(max(list_wal(data).segments, default="0"))
         same = newest == theirs.timeline and read_history(data, newest) == history
         if not (same and (data / "standby.signal").exists()):
-            raise _needed(config, "has no readable control file, so its WAL cannot be compared")
+            raise _needed(instance, "has no readable control file, so its WAL cannot be compared")
         return 0
     if control.system_identifier != theirs.system_identifier:
-        raise _needed(config, "belongs to another cluster or major version")
+        raise _needed(instance, "belongs to another cluster or major version")
     if control.state in _PRIMARY_STATES and control.timeline == theirs.timeline:
-        raise _needed(config, f"has been promoted to timeline {control.timeline}, like the primary")
+        raise _needed(
+            instance, f"has been promoted to timeline {control.timeline}, like the primary"
+        )
     # The control file counts if the disk of pg_wal is lost.
     replayed = max(control.min_recovery_end_lsn, control.checkpoint_lsn)
     end = Position(control.newest_timeline, replayed)
     if (data / "pg_wal").exists():
         end = max(end, written_end(data))
     if end.timeline == theirs.timeline and end.lsn > theirs.end_lsn and not theirs.in_recovery:
-        raise _needed(config, f"has WAL up to {format_lsn(end.lsn)}, which the primary lacks")
+        raise _needed(instance, f"has WAL up to {format_lsn(end.lsn)}, which the primary lacks")
     ours = read_history(data, end.timeline)
     return divergence_point(end, ours, theirs.timeline, history)
 
 
-def _needed(config: ServerConfig, why: str) -> Refused:
+def _needed(dirs: Directories, why: str) -> Refused:
     return Refused(
-        f"will not overwrite {config.data_dir}, which {why}: reclone the member without "
+        f"will not overwrite {dirs.data_dir}, which {why}: reclone the member without "
         "--in-place, or remove that directory yourself",
         "only_copy",
     )

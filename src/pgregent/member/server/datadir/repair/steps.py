@@ -24,6 +24,7 @@ from pgregent.member.server.server_config import ServerConfig
 from pgregent.member.server.standby import upstream_host
 from pgregent.member.server.storage import tablespaces
 from pgregent.postgres.connections import sql
+from pgregent.postgres.instance import Directories, Instance
 from pgregent.postgres.programs.tools import CommandFailed
 from pgregent.postgres.queries import status as status_queries
 from pgregent.postgres.system.postmaster import remove_stale_pid_file
@@ -118,12 +119,12 @@ class Repair:
         await asyncio.to_thread(directory.empty, config, record)
         return config.with_replica_methods(others)
 
-    async def end_after_clone(self, config: ServerConfig) -> None:
+    async def end_after_clone(self, instance: Instance) -> None:
         """End a repair whose clone is complete. Raises Refused."""
-        record = await asyncio.to_thread(directory.read_record, config)
-        await own_files.copy(config, Path(record.own_files), clone.new_data_dir(config))
+        record = await asyncio.to_thread(directory.read_record, instance)
+        await own_files.copy(instance, Path(record.own_files), clone.new_data_dir(instance))
         await self._report(Path(record.own_files))
-        await asyncio.to_thread(directory.remove_emptied, config)
+        await asyncio.to_thread(directory.remove_emptied, instance)
 
     async def _report(self, kept: Path) -> None:
         with suppress(OSError):  # The operator may be removing the files.
@@ -131,7 +132,7 @@ class Repair:
                 self._on_saved(kept, await asyncio.to_thread(swap.size_of, kept))
 
     async def _is_worth_repeating(
-        self, config: ServerConfig, method: ReplicaMethod, error: Refused
+        self, dirs: Directories, method: ReplicaMethod, error: Refused
     ) -> bool:
         """Whether the failure may be a short outage, which costs less than copying everything."""
         if not is_restore(method.command):
@@ -139,7 +140,7 @@ class Repair:
         if isinstance(error, CommandFailed) and error.exit_code == IS_LOCKED:
             return True  # Another restore runs on this host, however long that takes.
         try:
-            await replica_backup.read_stanza(config, method)
+            await replica_backup.read_stanza(dirs, method)
         except Refused:
             self._repository_failures += 1
             return self._repository_failures <= REPOSITORY_ATTEMPTS
@@ -185,10 +186,10 @@ async def _try_tablespaces(config: ServerConfig, source: Upstream) -> None:
         await asyncio.to_thread(_remove_empty_clone, config)
 
 
-def _remove_empty_clone(config: ServerConfig) -> None:
-    tablespaces.remove_abandoned(config)
-    clone.new_data_dir(config).rmdir()
-    clone.remove_info(config)
+def _remove_empty_clone(dirs: Directories) -> None:
+    tablespaces.remove_abandoned(dirs)
+    clone.new_data_dir(dirs).rmdir()
+    clone.remove_info(dirs)
 
 
 async def _update(
@@ -222,7 +223,7 @@ async def _update(
     return None
 
 
-async def _copy_own_files_out(config: ServerConfig, record: directory.RepairRecord) -> None:
+async def _copy_own_files_out(instance: Instance, record: directory.RepairRecord) -> None:
     """Keep a copy of the member's files before the operator's command first runs. They also stay in
     place, because the command may need them."""
     kept = Path(record.own_files)
@@ -230,8 +231,8 @@ async def _copy_own_files_out(config: ServerConfig, record: directory.RepairReco
         unfinished = kept.with_name(f"{kept.name}.partial")
         with file_errors("could not create", name_file=True):
             if not unfinished.exists():
-                make_dir(unfinished, config.owner)
-            await own_files.copy(config, directory.path(config), unfinished)
+                make_dir(unfinished, instance.owner)
+            await own_files.copy(instance, directory.path(instance), unfinished)
             unfinished.rename(kept)
             fsync_dir(kept.parent)
 
