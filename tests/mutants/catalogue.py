@@ -1103,7 +1103,7 @@ state.dcs.read_at = state.now
     ),
     Mutant(
         name="guard kills only the postmaster",
-        file="member/server/process/guard.py",
+        file="member/server/process/guard/server.py",
         old="""\
         signal_descendants(signal.SIGKILL)
         self.sweep_at""",
@@ -1117,7 +1117,7 @@ state.dcs.read_at = state.now
     ),
     Mutant(
         name="guard ignores its deadline",
-        file="member/server/process/guard.py",
+        file="member/server/process/guard/server.py",
         old="        self.deadline = deadline\n        self.grace = None\n",
         new="        self.deadline = None\n        self.grace = None\n",
         why="A primary whose agent has died goes on beside its successor.",
@@ -1126,9 +1126,9 @@ state.dcs.read_at = state.now
     ),
     Mutant(
         name="guard that does not own orphans",
-        file="member/server/process/guard.py",
+        file="member/server/process/guard/main.py",
         old="""\
-    prctl(PR_SET_CHILD_SUBREAPER, 1)
+    prctl(_PR_SET_CHILD_SUBREAPER, 1)
 """,
         new="",
         why="A dead postmaster leaves backends that the guard does not track.",
@@ -1137,7 +1137,7 @@ state.dcs.read_at = state.now
     ),
     Mutant(
         name="renewed lease resumes waiting commits",
-        file="member/server/process/guard.py",
+        file="member/server/process/guard/server.py",
         old="            if pid not in waiting:\n",
         new="            if pid:\n",
         why="A pending cancel request turns a commit that no standby has into a success.",
@@ -1147,7 +1147,7 @@ state.dcs.read_at = state.now
     ),
     Mutant(
         name="backend of a suspended server is resumed",
-        file="member/server/waiting_commits/suspension.py",
+        file="member/server/process/guard/suspension.py",
         old="            self._may_resume = False\n",
         new="            self._may_resume = True\n",
         why="A session runs although the lease has ended.",
@@ -1157,7 +1157,7 @@ state.dcs.read_at = state.now
     ),
     Mutant(
         name="any wait counts as the wait on the latch",
-        file="member/server/waiting_commits/suspension.py",
+        file="member/server/process/guard/suspension.py",
         old='fdinfo.count(b"\\ntfd:") == 2',
         new='fdinfo.count(b"\\ntfd:") >= 2',
         why="A backend that waits for its client stays suspended.",
@@ -1365,7 +1365,7 @@ state.dcs.read_at = state.now
     ),
     Mutant(
         name="dying guard kills only the postmaster",
-        file="member/server/process/guard.py",
+        file="member/server/process/guard/launch.py",
         old="PR_SET_PDEATHSIG, signal.SIGQUIT",
         new="PR_SET_PDEATHSIG, signal.SIGKILL",
         why="A long statement is acknowledged after an asynchronous failover, and lost.",
@@ -1515,7 +1515,7 @@ state.dcs.read_at = state.now
     ),
     Mutant(
         name="guard does not suspend",
-        file="member/server/process/guard.py",
+        file="member/server/process/guard/server.py",
         old="        signal_descendants(signal.SIGSTOP)\n        self.sweep_at",
         new="        self.sweep_at",
         why="The old primary acknowledges commits after an asynchronous failover.",
@@ -1732,7 +1732,7 @@ state.dcs.read_at = state.now
     ),
     Mutant(
         name="suspended server resumed after its deadline",
-        file="member/server/process/guard.py",
+        file="member/server/process/guard/server.py",
         old="        if since is None or (until is not None and until <= boottime()):",
         new="        if since is None:",
         why="A primary that may have been replaced acknowledges commits.",

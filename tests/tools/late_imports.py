@@ -15,8 +15,7 @@ PROGRAMS = (
     "pgregent.entry.pgbouncer_resumer",
     "pgregent.entry.gate.main",
     "pgregent.setup.kubernetes.gate",
-    "pgregent.member.server.process.guard",
-    "pgregent.member.server.waiting_commits.suspension",
+    "pgregent.member.server.process.guard.main",
     "pgregent.entry.watchers.haproxy",
     "pgregent.entry.watchers.pgbouncer",
 )
@@ -47,7 +46,11 @@ class Source:
 
     def _parse(self, module: str) -> ast.Module:
         file = self._file(module)
-        return ast.parse(file.read_text() if file else "")
+        tree = ast.parse(file.read_text() if file else "")
+        for statement in _imports(tree):
+            if isinstance(statement, ast.ImportFrom) and statement.level:  # The guard has these.
+                statement.module = f"{module.rsplit('.', statement.level)[0]}.{statement.module}"
+        return tree
 
     def target(self, statement: Import, alias: ast.alias) -> str:
         """Return the module that has to be loaded for an imported name."""

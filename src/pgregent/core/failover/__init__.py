@@ -7,7 +7,7 @@ enough votes records the winner.
 
 After PostgreSQL has crashed, a failover takes these steps:
 
-1. The guard (server/process/guard.py) sees the postmaster exit: `PostgresExited`.
+1. The guard (server/process/guard) sees the postmaster exit: `PostgresExited`.
 2. primary/restart.py and heartbeats/heartbeat.py inform the other agents with the effect `Publish`.
 3. In detection.py, `PeerHeard` leads to a suspicion. After mere silence, `WriteRegister` would
    start an election.

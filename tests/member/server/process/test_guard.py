@@ -4,7 +4,6 @@ them in time."""
 import asyncio
 import contextlib
 import fcntl
-import importlib.util
 import json
 import os
 import pty
@@ -22,6 +21,7 @@ import pytest
 
 from pgregent.core.errors import Unavailable
 from pgregent.member.server.process import guard_client
+from pgregent.member.server.process.guard import system
 from pgregent.member.server.process.guard_client import (
     DeadlinePassed,
     Emptied,
@@ -749,16 +749,20 @@ async def test_guard_is_small(site: Site) -> None:
 
 
 async def test_children_are_found_without_the_children_file() -> None:
-    file = guard_client.GUARD_SCRIPT.with_name("guard.py")
-    spec = importlib.util.spec_from_file_location("guard_script", file)
-    assert spec is not None
-    assert spec.loader is not None
-    script = importlib.util.module_from_spec(spec)
-    spec.loader.exec_module(script)
     process = spawn("sleep", "600")
     try:
-        assert process.pid in script.children_by_stat(os.getpid())
-        assert process.pid in script.children_by_task(os.getpid())
+        assert process.pid in system.children_by_stat(os.getpid())
+        assert process.pid in system.children_by_task(os.getpid())
     finally:
         process.kill()
         process.wait()
+
+
+def test_the_guard_loads_all_its_files_at_its_start_and_nothing_else_of_pgregent() -> None:
+    script = guard_client.GUARD_SCRIPT
+    program = f"__file__ = {str(script)!r}; __name__ = 'test'; exec(open(__file__).read())"
+    command = [sys.executable, "-I", "-S", "-c", f"{program}; print(*sys.modules)"]
+    loaded = subprocess.run(command, capture_output=True, text=True, check=True).stdout.split()
+    files = {file.stem for file in script.with_name("guard").glob("*.py")} - {"__init__"}
+    assert {f"guard.{name}" for name in files} <= {*loaded}
+    assert {"pgregent", "typing"}.isdisjoint(loaded)

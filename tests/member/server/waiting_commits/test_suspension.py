@@ -17,9 +17,9 @@ import pytest
 from pgregent.common.adapters.faults import frozen
 from pgregent.common.utilities.asyncio_tasks import now
 from pgregent.member.server.local_server import LocalServer
+from pgregent.member.server.process.guard import suspension
 from pgregent.member.server.process.guard_client import Guard
 from pgregent.member.server.process.sessions import is_frozen
-from pgregent.member.server.waiting_commits import suspension
 from pgregent.postgres.connections.sql import hang_up
 from tests.rigs.postgresql import pg
 from tests.rigs.postgresql.members import NOBODY, Members, run, shown

@@ -15,7 +15,7 @@ from pgregent.common.periodic.work import WorkPlan
 from pgregent.common.utilities.asyncio_tasks import now
 from pgregent.core.errors import Refused, Unavailable
 from pgregent.core.types.observation import PgState, Postgres
-from pgregent.member.server.waiting_commits.suspension import LOOK_AFTER_S
+from pgregent.member.server.process.guard.suspension import LOOK_AFTER_S
 
 REPORT_AFTER_S = LOOK_AFTER_S - 0.02
 """The age of the reported time at which the next report is due, shortly before the guard looks."""

@@ -1,5 +1,5 @@
 """Suspends the backends whose commits have waited long for a standby, and resumes each when
-PostgreSQL ends its wait. This is part of the guard, and imports nothing of pgregent.
+PostgreSQL ends its wait. The package `waiting_commits` says why, and has the agent's part.
 
 The argument rests on SyncRepWaitForLSN in PostgreSQL's syncrep.c, and on proc(5):
 
@@ -21,12 +21,14 @@ import os
 import re
 import signal
 import threading
-import time
 from collections.abc import Callable
+
+from .system import boottime
 
 LOOK_AFTER_S = 0.2
 """The age of the agent's report at which the looks at all titles begin."""
 LOOK_EVERY_S = 0.03
+"""The shortest pause between two looks at all titles."""
 SUSPEND_AFTER_S = 0.2
 """A backend is suspended once it may have waited this long. The rest of the manual's 0.3 s is for
 many backends and a busy host."""
@@ -34,11 +36,16 @@ CHECK_EVERY_S = 0.01
 """The pause between checks of the known waits. No wait is suspended in the turn that finds it, so
 that a late report of the agent delays no commit of a healthy cluster."""
 LONGEST_PAUSE_S = 0.06
+"""The longest pause that the thread takes because its turns are long."""
 RETRY_AFTER_S = 0.001
+"""The pause before another attempt to suspend a backend that has not stopped on its latch."""
 QUICK_ATTEMPTS = 100
-"""A backend that gets many signals can need several attempts until it stops on its latch."""
+"""How many attempts to suspend a backend follow each other quickly. One that gets many signals
+can need several until it stops on its latch."""
 NICENESS = -10
+"""The thread's priority, if the guard may raise it: busy backends must not starve the thread."""
 HANGS_AFTER_S = 30.0
+"""A turn of the thread that takes longer than this is reported as hanging."""
 
 _WAITING = re.compile(rb"postgres: .* waiting for [0-9A-F]+/[0-9A-F]+", re.DOTALL)
 _NO_TIMEOUT = 0xFFFFFFFF
@@ -53,10 +60,6 @@ _TERMINATION = _mask(signal.SIGTERM, signal.SIGQUIT)
 _HANDLED = _TERMINATION | _mask(
     signal.SIGINT, signal.SIGALRM, signal.SIGHUP, signal.SIGUSR1, signal.SIGUSR2
 )
-
-
-def _now() -> float:
-    return time.clock_gettime(time.CLOCK_BOOTTIME)
 
 
 def _read(pid: int, name: str) -> bytes:
@@ -183,7 +186,7 @@ class WaitingCommits:
     def problem(self) -> str:
         """Why waiting commits may not be suspended; empty if they are."""
         since = self._busy_since
-        if since is not None and _now() - since > HANGS_AFTER_S:
+        if since is not None and boottime() - since > HANGS_AFTER_S:
             return "reading the backends' titles hangs"
         return self._error
 
@@ -219,7 +222,7 @@ class WaitingCommits:
             return
         while not self._has_ended:
             self._news.clear()
-            self._busy_since = began = _now()
+            self._busy_since = began = boottime()
             try:
                 self._suspend_old_waits()
                 self._check_suspended()
@@ -227,7 +230,7 @@ class WaitingCommits:
             except Exception as error:  # Without this thread, no backend would be resumed.
                 self._error = f"a bug in pgregent: {error!r}"
             self._busy_since = None
-            self._news.wait(self._pause(_now() - began))
+            self._news.wait(self._pause(boottime() - began))
 
     def _next_look(self) -> float | None:
         settled_at = self._settled_at
@@ -240,7 +243,7 @@ class WaitingCommits:
         then grow too, as far as the promised time allows."""
         pauses: list[float] = []
         if (next_look := self._next_look()) is not None:
-            pauses.append(next_look - _now())
+            pauses.append(next_look - boottime())
         if waits := (*self._seen.values(), *self._suspended.values()):
             is_urgent = self._may_resume and any(wait.is_urgent for wait in waits)
             pauses.append(RETRY_AFTER_S if is_urgent else CHECK_EVERY_S)
@@ -250,7 +253,7 @@ class WaitingCommits:
 
     def _look_if_due(self) -> None:
         """Read the titles of all backends, and note the new waits."""
-        now = _now()
+        now = boottime()
         next_look = self._next_look()
         if next_look is None or now < next_look:
             return
@@ -264,7 +267,7 @@ class WaitingCommits:
 
     def _suspend_old_waits(self) -> None:
         for wait in list(self._seen.values()):
-            if _now() - wait.began_after >= SUSPEND_AFTER_S:
+            if boottime() - wait.began_after >= SUSPEND_AFTER_S:
                 del self._seen[wait.pid]
                 if _title(wait.pid) == wait.title:
                     self._suspend(wait)
