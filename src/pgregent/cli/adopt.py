@@ -5,8 +5,9 @@ import asyncio
 import click
 
 from pgregent.cli.help_text import Command
-from pgregent.cli.options import accept_change_option, failover_timeout_option
+from pgregent.cli.options import accept_change_option, accept_option, failover_timeout_option
 from pgregent.core.errors import Refused
+from pgregent.setup.conversion.changes import CONVERSION, name_of
 lazy from pgregent.setup.adoption.adopt import adopt_host
 lazy from pgregent.setup.adoption.check import show_changes
 lazy from pgregent.setup.adoption.scope import check_patroni_dcs, load_member_config
@@ -40,13 +41,16 @@ lazy from pgregent.setup.release import release_host
     help="Make a standalone server (no Patroni) the first member of a new cluster. FILE is the "
     "configuration file for its agent.",
 )
+@accept_option(CONVERSION, "With --standalone, convert the server")
 @accept_change_option
 @failover_timeout_option("as long as under Patroni; with --standalone, as in a new cluster")
 def adopt(
     file: str,
+    *,
     check: bool,
     standalone: bool,
     accepted: tuple[str, ...],
+    accepted_changes: tuple[str, ...],
     failover_timeout: float | None,
 ) -> None:
     """Migrate this host's PostgreSQL from Patroni or a plain server.
@@ -65,10 +69,11 @@ def adopt(
     If commits could be lost, the command fails and changes nothing. If it is interrupted, run it
     again. To go back, use `pgregent release`.
     """
-    if accepted and not standalone:
-        raise Refused("--accept-change applies only with --standalone: leave it out")
+    names = (*map(name_of, accepted), *accepted_changes)
+    if names and not standalone:
+        raise Refused("--accept and --accept-change apply only with --standalone: leave them out")
     if standalone:
-        asyncio.run(adopt_standalone(file, failover_timeout, accepted, only_check=check))
+        asyncio.run(adopt_standalone(file, failover_timeout, names, only_check=check))
     elif check:
         asyncio.run(show_changes(file, failover_timeout))
     else:

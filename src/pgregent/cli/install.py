@@ -6,8 +6,15 @@ from pathlib import Path
 import click
 
 from pgregent.cli.help_text import Command
-from pgregent.cli.options import accept_change_option, confirm, force_option, keep_option
+from pgregent.cli.options import (
+    accept_change_option,
+    accept_option,
+    confirm,
+    force_option,
+    keep_option,
+)
 from pgregent.core.errors import Refused, Unavailable
+from pgregent.setup.conversion.changes import CONVERSION, name_of
 lazy from pgregent.operations.client.dynamic_config import find_unapplied, format_unapplied
 lazy from pgregent.operations.client.target import Source, target_from
 lazy from pgregent.setup.conversion import installation
@@ -41,6 +48,7 @@ lazy from pgregent.setup.second_site.link import plan_link
     help="In such a cluster: let them go on admitting every role from every network, and sharing "
     "sessions.",
 )
+@accept_option(CONVERSION, "Convert or follow an existing server")
 @accept_change_option
 @keep_option
 @force_option
@@ -51,6 +59,7 @@ def command(
     close_proxies: bool,
     keep_proxies_open: bool,
     accepted: tuple[str, ...],
+    accepted_changes: tuple[str, ...],
     keep: tuple[str, ...],
     force: bool,
 ) -> None:
@@ -74,10 +83,11 @@ def command(
         raise Refused("--close-proxies and --keep-proxies-open exclude each other; omit one")
     wish = "closed" if close_proxies else "kept" if keep_proxies_open else None
     kept = [Path(file) for file in keep]
-    plan_host = partial(plan, Path(folder), kept, check_reload, accepted, wish=wish)
+    names = (*map(name_of, accepted), *accepted_changes)
+    plan_host = partial(plan, Path(folder), kept, check_reload, names, wish=wish)
     found = plan_host()
     host = found.host
-    link = plan_link(found, Path(folder), accepted)
+    link = plan_link(found, Path(folder), names)
     shown = [f"  {step.text}" for step in (*link.steps, *found.steps) if step.text]
     title = f"{host.name} ({host.address}) of the cluster {host.scope}"
     click.echo("\n".join([f"{title}:", *shown]) if shown else f"{title}: nothing to change")

@@ -10,6 +10,7 @@ lazy from rich.cells import cell_len
 
 from pgregent.cli.terminal import as_printed, echo_data
 from pgregent.cli.values import FAILOVER_TIMEOUT, WAL_SEGMENT_SIZE, duration
+from pgregent.member.health.obstacles import Policy
 from pgregent.operations.client.output import as_yaml
 
 FORMATS = ("pretty", "json", "yaml", "yml", "tsv")
@@ -27,11 +28,10 @@ force_option = click.option(
 )
 accept_change_option = click.option(
     "--accept-change",
-    "accepted",
+    "accepted_changes",
     metavar="NAME",
     multiple=True,
-    help="Convert or follow an existing server although this changes for its clients. The command "
-    "names each such change, and stops. Repeatable.",
+    help="The same as --accept, with the name of a change or of any parameter. Repeatable.",
 )
 keep_option = click.option(
     "--keep",
@@ -57,6 +57,30 @@ def format_option(*formats: str, default: str = "pretty") -> Any:
         default=default,
         show_default=True,
         help="The form of the output: `pretty` is for people, and the others are for programs.",
+    )
+
+
+class _AcceptableKind(click.Choice[str]):
+    def __init__(self, policy: Policy) -> None:
+        super().__init__(policy.acceptable)
+        self._policy = policy
+
+    def convert(self, value: Any, param: click.Parameter | None, ctx: click.Context | None) -> str:
+        if not self._policy.is_acceptable(value):
+            why = "cannot be overridden" if value in self._policy.firm else "is unknown"
+            self.fail(f"the kind {value} {why}; use one of {', '.join(self.choices)}", param, ctx)
+        return value
+
+
+def accept_option(policy: Policy, verb: str) -> Any:
+    """Return the option --accept of an operation, passed as `accepted`. `verb` begins its help."""
+    return click.option(
+        "--accept",
+        "accepted",
+        metavar="KIND",
+        type=_AcceptableKind(policy),
+        multiple=True,
+        help=f"{verb} in spite of the obstacles of this kind, which the check names. Repeatable.",
     )
 
 

@@ -9,18 +9,19 @@ import pytest
 from pgregent.common.utilities.same_cluster import guard
 from pgregent.member.config.hba_syntax import hba_errors
 from pgregent.member.config.types import HostPort
+from pgregent.member.health.findings import Finding
 from pgregent.postgres.connections.sql import Credentials
 from pgregent.setup.conversion import access
-from pgregent.setup.conversion.changes import ServerChange
+from pgregent.setup.conversion.changes import CONVERSION, name_of
 
 APP = "host shop app 10.1.2.0/24 scram-sha-256"
 EVERYWHERE = HostPort("*", 5432)
 MEMBER = HostPort("10.0.0.1", 5432)
 
 
-def names(changes: Iterable[ServerChange]) -> list[str]:
+def names(changes: Iterable[Finding]) -> list[str]:
     """Return the name under which each change must be accepted; "" if it is only shown."""
-    return [change.name for change in changes]
+    return [name_of(one.kind) if CONVERSION.blocking([one]) else "" for one in changes]
 
 
 @pytest.mark.parametrize(

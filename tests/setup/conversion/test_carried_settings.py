@@ -4,8 +4,9 @@ from collections.abc import Mapping
 
 import pytest
 
+from pgregent.core.errors import Refused
 from pgregent.member.server.server_config import cluster_defaults
-from pgregent.setup.conversion.changes import ServerChange, unaccepted
+from pgregent.setup.conversion.changes import CONVERSION, change, lacking, name_of, refuse_obstacles
 from pgregent.setup.conversion.settings import Carried, Usage, carry_settings
 
 UNLIMITED = {"max_slot_wal_keep_size": "-1"}
@@ -23,7 +24,7 @@ def carry(
 
 
 def to_accept(carried: Carried) -> list[str]:
-    return [change.name for change in carried.changes if change.name]
+    return [name_of(one.kind) for one in CONVERSION.blocking(carried.changes)]
 
 
 def said(carried: Carried) -> str:
@@ -198,10 +199,15 @@ def test_another_archive_command_does_not_turn_archiving_off() -> None:
 
 
 def test_only_a_change_that_needs_consent_and_has_none_stops() -> None:
-    changes = [
-        ServerChange(text="one"),
-        ServerChange(text="two", name="port"),
-        ServerChange(text="three", name="datestyle"),
-    ]
-    [line] = unaccepted(changes, ["DateStyle"])
-    assert line.startswith("two") and line.endswith("--accept-change port")
+    changes = [change("one"), change("two", "port"), change("three", "datestyle")]
+    with pytest.raises(Refused) as refusal:
+        refuse_obstacles("stopped:", changes, ["DateStyle"])
+    _, line = str(refusal.value).splitlines()
+    assert "two" in line and "--accept port" in line
+    refuse_obstacles("stopped:", changes, ["DateStyle", "port"])
+
+
+def test_no_name_of_a_change_overrides_what_a_host_lacks() -> None:
+    (lack,) = lacking(["no room"])
+    with pytest.raises(Refused):
+        refuse_obstacles("stopped:", [lack], [lack.kind])

@@ -174,9 +174,8 @@ def test_a_change_that_clients_notice_stops_until_it_is_accepted(server: PlainSe
     server.sql("CREATE ROLE replicator LOGIN REPLICATION PASSWORD 'mine'")
     before = files(server)
     said = run(server, "adopt", code=2)
-    options = [
-        f"--accept-change={name}" for name in ("roles", "shared_buffers", "synchronous_commit")
-    ]
+    kinds = ("roles", "setting:shared_buffers", "synchronous_commit")
+    options = [f"--accept={kind}" for kind in kinds]
     assert all(option.replace("=", " ") in said for option in options)
     assert files(server) == before and "register" not in dcs_text(server)
     run(server, "adopt", *options)
@@ -188,7 +187,7 @@ def test_the_other_hosts_need_a_server_wide_plugin(server: PlainServer, bin_dir:
     server.append("postgresql.conf", "local_preload_libraries = audit\n")
     server.pg_ctl("restart")
     config = load_member_config(str(server.file))
-    needs = asyncio.run(plan_conversion(config, bin_dir, ())).needs
+    needs = asyncio.run(plan_conversion(config, bin_dir)).needs
     asked = NeededNames.of(needs).as_needs()
     (lack,) = lacks_for_copy(asked, bin_dir=bin_dir, data_dir=server.data_dir)
     assert "plugins/audit" in lack
@@ -230,7 +229,7 @@ def test_a_stopped_debian_server_is_found_and_its_variables_need_consent(
     (other / "postgresql.conf").write_text("data_directory = '/elsewhere'")
     debian.write("environment", "# comment\nKRB5_CONFIG = '/etc/mine'\n")
     said = run(debian, "adopt", code=2)
-    assert "--accept-change environment" in said and "--accept-change roles" in said
+    assert "--accept environment" in said and "--accept roles" in said
     run(debian, "adopt", "--accept-change", "environment", "--accept-change", "roles")
     assert "DMY" in dcs_text(debian)
 

@@ -68,7 +68,7 @@ def test_a_tuned_server_becomes_a_cluster_and_a_plain_server_again(
         type_lines(db1, "\n".join(setup), "y")
 
         said = refusal(db1, "pgregent install db1")
-        assert "--accept-change certificate" in said and "db3: the library pg_stat_stat" in said
+        assert "--accept certificate" in said and "db3: the library pg_stat_stat" in said
         db1.sh("test ! -e /etc/pgregent")
         for host in (db2, db3):
             host.sh("test ! -e /var/lib/postgresql/pgregent/main")
@@ -154,7 +154,7 @@ def test_the_servers_host_is_installed_first_and_keeps_its_certificate(
         db1.sh("rm /backup/db*; chown postgres: /backup")
         db3.sh(f"mv {LIBRARY} /root")
         commands = recipe("existing-server.md", "3. Install the server's host", "apt")
-        type_lines(db1, commands.replace("--accept-change certificate", ""), "y")
+        type_lines(db1, commands.replace("--accept certificate", ""), "y")
         *setup, install = recipe("existing-server.md", "2. Install the new hosts").splitlines()
         type_lines(db2, "\n".join((*setup, install)), "y")
         type_lines(db3, "\n".join(setup), "y")

@@ -207,7 +207,7 @@ def test_the_existing_server_is_linked_and_left_alone(
     host.clusters = f"15 mine 5432 online postgres {server.data_dir} log"
     before = sorted(server.data_dir.iterdir()), server.sql("SELECT count(*) FROM pg_roles")
 
-    host.refuses("--accept-change port")
+    host.refuses("--accept port")
     host.install("--accept-change", "port")
     assert host.running == UNITS and host.data_dir.resolve() == server.data_dir
     assert before == (

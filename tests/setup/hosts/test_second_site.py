@@ -312,7 +312,7 @@ def test_a_plain_server_moves_onto_new_hosts(built: packages.Packages, tmp_path:
         for file in ("server-roles.sql", "server-hba.conf"):
             db1.receive(demo.folders / file)
         db1.sh(recipe(PAGE, PLAIN, "server-roles.sql"))
-        consent = "--accept-change max_slot_wal_keep_size"
+        consent = "--accept max_slot_wal_keep_size"
         assert consent in refusal(db4, install)
         assert sql(db1, "SHOW max_slot_wal_keep_size") == "-1"
         with load(db1):

@@ -84,9 +84,12 @@ def test_a_changed_collation_can_be_accepted_but_not_a_missing_one() -> None:
     one = Collation(database="shop", name="en", definition=english, recorded="1", actual="1")
     changed = Comparison(changed=(CollationChange(collation=one, old="1", new="2"),))
     accepting = CHANGE.model_copy(update={"accepts_collations": True})
-    assert list(obstacles.collation_obstacles(changed, CHANGE))
-    assert not list(obstacles.collation_obstacles(changed, accepting))
-    assert list(obstacles.collation_obstacles(Comparison(unusable=((one, "no ICU"),)), accepting))
+
+    def is_refused(comparison: Comparison, change: ImageChange) -> bool:
+        return bool(obstacles.blocking(obstacles.collation_obstacles(comparison, change), change))
+
+    assert is_refused(changed, CHANGE) and not is_refused(changed, accepting)
+    assert is_refused(Comparison(unusable=((one, "no ICU"),)), accepting)
 
 
 async def needs_of(pg: Pg) -> Survey:
@@ -125,7 +128,7 @@ async def test_only_what_works_on_the_running_server_is_an_obstacle(
     lost.unlink()
     damaged.write_text("This is no library.")
     found, _ = await try_image(bin_dir, needs, change)
-    assert [[str(file) in text for text in found].count(True) for file in (lost, damaged)] == [1, 1]
+    assert [sum(str(file) in one.text for one in found) for file in (lost, damaged)] == [1, 1]
     assert len(found) == 2
 
 
@@ -135,7 +138,7 @@ async def test_an_image_must_allow_the_plugins_that_slots_use() -> None:
 
     async def refusals(needs: Survey, **parameters: str) -> list[str]:
         change = CHANGE.model_copy(update={"parameters": parameters})
-        return (await try_image(bin_dir, needs, change))[0]
+        return [one.text for one in (await try_image(bin_dir, needs, change))[0]]
 
     allowing = {PLUGINS: f"pgoutput, {THIRD_PARTY}", PRELOAD: "pg_stat_statements"}
     with PlainCluster(bin_dir, 1, {"wal_level": "logical", **allowing}) as cluster:
@@ -168,7 +171,7 @@ async def test_an_image_whose_minor_release_reads_an_index_differently_must_be_a
             await conn.execute("CREATE EXTENSION ltree; CREATE TABLE places (path ltree)")
             await conn.execute("CREATE INDEX signatures ON places USING gist (path)")
         needs = await survey_server(open_session, [postgres_version(new)])
-    assert any("signatures" in text for text in (await try_image(new, needs, CHANGE))[0])
+    assert any("signatures" in one.text for one in (await try_image(new, needs, CHANGE))[0])
     accepting = CHANGE.model_copy(update={"accepts_collations": True})
     found, comparison = await try_image(new, needs, accepting)
     assert found == []

@@ -14,10 +14,11 @@ from pgregent.common.utilities.candidates import Candidates, prefix, prefixes
 from pgregent.common.utilities.same_cluster import is_guard
 from pgregent.member.config.redact import apparent_secrets, is_secret_name
 from pgregent.member.config.types import HostPort
+from pgregent.member.health.findings import Finding
 from pgregent.postgres.conf import hba
 from pgregent.postgres.connections.sql import Credentials
 from pgregent.postgres.queries.roles import is_stored_as
-from pgregent.setup.conversion.changes import ServerChange
+from pgregent.setup.conversion.changes import change
 
 Network = ipaddress.IPv4Network | ipaddress.IPv6Network
 _REPLICATION = hba.Token("replication")
@@ -134,7 +135,7 @@ def _is_secret(option: str) -> bool:
 
 def changed_rules(
     before: Sequence[str], after: Sequence[str], listen: HostPort
-) -> Iterator[ServerChange]:
+) -> Iterator[Finding]:
     """Yield the server's rules that would no longer decide their logins."""
     old = _rules(before)
     former = _Lookup(old)
@@ -145,15 +146,13 @@ def changed_rules(
         if now is not None and _admits_alike(was, now):
             continue
         if _is_unused(rule, listen):
-            yield ServerChange(
-                text=f"the line `{rule}`, which only this host could use, no longer applies"
-            )
+            yield change(f"the line `{rule}`, which only this host could use, no longer applies")
             continue
         if now is not None:
             text = f"the member's line `{now}` takes the place of the server's `{rule}`"
         else:
             text = f"postgresql.pg_hba in the member's file lacks the server's line `{rule}`"
-        yield ServerChange(text=text, name="pg_hba")
+        yield change(text, name="pg_hba")
 
 
 def _admits_alike(was: Rule, now: Rule) -> bool:
@@ -180,15 +179,15 @@ def _has_loopback(listen: HostPort, version: int) -> bool:
     return is_named or any(one.is_loopback and one.version == version for one in addresses)
 
 
-def lost_maps(before: Sequence[str], after: Sequence[str]) -> Iterator[ServerChange]:
+def lost_maps(before: Sequence[str], after: Sequence[str]) -> Iterator[Finding]:
     kept = {hba.parse_record(line) for line in after}
     for line in before:
         if hba.parse_record(line) not in kept:
             text = f"postgresql.pg_ident in the member's file lacks the server's line `{line}`"
-            yield ServerChange(text=text, name="pg_ident")
+            yield change(text, name="pg_ident")
 
 
-def opened_by_proxies(lines: Sequence[str], proxies: Collection[str]) -> Iterator[ServerChange]:
+def opened_by_proxies(lines: Sequence[str], proxies: Collection[str]) -> Iterator[Finding]:
     """Yield the lines that ask for no password from the addresses of `proxies`, on whose hosts
     HAProxy forwards anybody's connections."""
     networks = [ipaddress.ip_network(address) for address in proxies if is_address(address)]
@@ -200,12 +199,12 @@ def opened_by_proxies(lines: Sequence[str], proxies: Collection[str]) -> Iterato
                 f"the line `{rule}` will admit everyone who reaches HAProxy on a member, unless "
                 "you restrict it or the firewall"
             )
-            yield ServerChange(text=text, name="pg_hba")
+            yield change(text, name="pg_hba")
 
 
 def closed_by_guard(
     before: Sequence[str], after: Sequence[str], members: Collection[str]
-) -> Iterator[ServerChange]:
+) -> Iterator[Finding]:
     """Yield the loss of the logins of postgres from the addresses of the `members`' proxies."""
     login = partial(hba.Login, user="postgres", database="all")
     lost = [
@@ -216,27 +215,23 @@ def closed_by_guard(
             f"postgres will be rejected from {', '.join(lost)}, where HAProxy "
             "forwards anybody's connections; the Unix socket and localhost still work"
         )
-        yield ServerChange(text=text, name="pg_hba")
+        yield change(text, name="pg_hba")
 
 
 def changed_address(
     before: HostPort, after: HostPort, clients: Collection[str]
-) -> Iterator[ServerChange]:
+) -> Iterator[Finding]:
     """Yield the changes of the server's address. `clients` are the addresses of its sessions."""
     if before.port != after.port:
-        yield ServerChange(text=f"the port changes from {before.port} to {after.port}", name="port")
+        yield change(f"the port changes from {before.port} to {after.port}", name="port")
     if before.host.replace(" ", "") == after.host:
         return
     text = f"listen_addresses changes from '{before.host}' to '{after.host}'"
     addresses = (ipaddress.ip_address(client) for client in clients)
     if any(one.is_loopback and not _has_loopback(after, one.version) for one in addresses):
-        yield ServerChange(
-            text=f"{text}, but sessions use the loopback address", name="listen_addresses"
-        )
+        yield change(f"{text}, but sessions use the loopback address", name="listen_addresses")
     else:
-        yield ServerChange(
-            text=text, name="listen_addresses" if _loses_address(before, after) else ""
-        )
+        yield change(text, name="listen_addresses" if _loses_address(before, after) else "")
 
 
 def _loses_address(before: HostPort, after: HostPort) -> bool:
@@ -250,18 +245,18 @@ def _loses_address(before: HostPort, after: HostPort) -> bool:
     )
 
 
-def changed_certificate(before: str, after: str) -> Iterator[ServerChange]:
+def changed_certificate(before: str, after: str) -> Iterator[Finding]:
     """Compare the server's certificate with the member's. Each is empty without TLS."""
     if before and not after:
-        yield ServerChange(text="the server no longer offers TLS", name="certificate")
+        yield change("the server no longer offers TLS", name="certificate")
     elif after and not before:
-        yield ServerChange(text="the server begins to offer TLS")
+        yield change("the server begins to offer TLS")
     elif before != after:
         text = (
             "the server gets another TLS certificate, so a client with sslmode=verify-ca or "
             "verify-full must first trust the cluster's ca.crt"
         )
-        yield ServerChange(text=text, name="certificate")
+        yield change(text, name="certificate")
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -276,10 +271,10 @@ class Role:
 
 def changed_roles(
     wanted: Mapping[str, Credentials], found: Mapping[str, Role]
-) -> Iterator[ServerChange]:
+) -> Iterator[Finding]:
     """Compare the agent's roles, by their keys in postgresql.authentication, with the server's."""
     for user in dict.fromkeys(role.user for role in wanted.values() if role.user not in found):
-        yield ServerChange(text=f"the role {user} is created")
+        yield change(f"the role {user} is created")
     for key, login in wanted.items():
         if (role := found.get(login.user)) is None:
             continue
@@ -294,4 +289,4 @@ def changed_roles(
             f"the role {login.user} exists, and gets {what}, unless you correct "
             f"postgresql.authentication.{key} or name a new role there"
         )
-        yield ServerChange(text=text, name="roles")
+        yield change(text, name="roles")

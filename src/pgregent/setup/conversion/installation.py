@@ -43,15 +43,14 @@ async def _show_conversion(pending: Pending, *, can_ask: bool) -> None:
     config = pending.config
     postgresql = config.postgresql
     bin_dir = upgraded_bin_dir.find(postgresql.bin_dir, postgresql.data_dir)
-    accepted = standalone.accepted_in(config)
     log_file = pending.member.postgresql.log_file
-    plan = await plan_conversion(pending.as_installed, bin_dir, accepted, log_file)
+    plan = await plan_conversion(pending.as_installed, bin_dir, log_file)
     say(f"The server in {postgresql.data_dir} becomes the primary, and its data stays there.")
     say(plan.describe())
     lacks = await _ask_hosts(config, plan.needs) if can_ask else None
     if lacks is None:
         say("That cannot be checked yet, but will be before the restart.")
-    standalone.refuse_obstacles((*plan.obstacles, *(lacks or ())))
+    standalone.require_no_obstacle(config, plan, lacks=lacks or ())
 
 
 async def _ask_hosts(config: AgentConfig, needs: Needs) -> list[str] | None:

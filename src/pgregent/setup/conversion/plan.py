@@ -19,6 +19,7 @@ from pgregent.member.agent.settings import build_server_config, load_custom_conf
 from pgregent.member.config.dynamic import DYNAMIC_HBA, document
 from pgregent.member.config.schema import AgentConfig
 from pgregent.member.config.types import HostPort
+from pgregent.member.health.findings import Finding
 from pgregent.member.server.control import unmanaged
 from pgregent.member.server.datadir import debian_clusters
 from pgregent.member.server.server_config import (
@@ -38,7 +39,7 @@ from pgregent.setup.adoption import inspection, subscriptions
 from pgregent.setup.adoption.decisions.adoption import DataDir
 from pgregent.setup.conversion import access, own_files
 from pgregent.setup.conversion.catalog import Catalog, find_login, read_catalog
-from pgregent.setup.conversion.changes import ServerChange, unaccepted
+from pgregent.setup.conversion.changes import change, unsuited
 from pgregent.setup.conversion.own_files import Handover
 from pgregent.setup.conversion.settings import SLOT_LIMIT, Carried, carry_settings
 
@@ -56,11 +57,12 @@ class ConversionPlan:
     """None for the data directory of a former member, whose files an agent has written."""
     needs: Needs
     kept: tuple[str, ...]
-    changes: tuple[ServerChange, ...]
-    obstacles: tuple[str, ...]
+    changes: tuple[Finding, ...]
+    obstacles: tuple[Finding, ...]
+    """Those besides the changes."""
 
     def describe(self) -> str:
-        changes = (change.text for change in self.changes)
+        changes = (one.text for one in self.changes)
         return "\n".join(
             (
                 listed("Every member gets the server's:", self.kept),
@@ -97,11 +99,10 @@ class _Found:
 
 
 async def plan_conversion(
-    config: AgentConfig, bin_dir: Path, accepted: Collection[str], log_file: Path | None = None
+    config: AgentConfig, bin_dir: Path, log_file: Path | None = None
 ) -> ConversionPlan:
-    """Plan the conversion of the server in the member's data directory. `accepted` names the
-    changes that the operator accepts. `log_file` is for a member that will reach the directory
-    through a link. Raises Refused, Unavailable."""
+    """Plan the conversion of the server in the member's data directory. `log_file` is for a member
+    that will reach the directory through a link. Raises Refused, Unavailable."""
     server = build_server_config(config, config.bootstrap.dcs, bin_dir, load_custom_conf(config))
     found = await _inspect(server)
     in_control = {n: str(v) for n, v in cluster_wide_parameters(server.control_data()).items()}
@@ -128,13 +129,10 @@ async def plan_conversion(
             *_of_logins(config, server, setup, found.catalog, rules),
             *(_of_files(handover, server, carried) if handover else ()),
             # A former member has had the settings of these files already.
-            *(one if handover else replace(one, name="") for one in carried.changes),
+            *(one if handover else change(one.text) for one in carried.changes),
             *_of_the_restart(server, found, log_file or server.log_file),
         )
-        obstacles = (
-            *_obstacles(server, setup, found, handover, rules),
-            *unaccepted(changes, accepted),
-        )
+        obstacles = tuple(unsuited(_obstacles(server, setup, found, handover, rules)))
     return ConversionPlan(
         data=found.data,
         login=found.login,
@@ -253,7 +251,7 @@ def _kept(
 
 def _of_connections(
     config: AgentConfig, setup: Setup, found: _Found, after: Mapping[str, str]
-) -> Iterator[ServerChange]:
+) -> Iterator[Finding]:
     """Yield the changes in how clients reach the server, and verify it."""
     listen = config.postgresql.listen
     if found.running is not None:
@@ -271,7 +269,7 @@ def _of_logins(
     setup: Setup,
     catalog: Catalog,
     rules: Mapping[str, tuple[str, ...]],
-) -> Iterator[ServerChange]:
+) -> Iterator[Finding]:
     dcs = config.bootstrap.dcs
     dcs = dcs.model_copy(update={"postgresql": dcs.postgresql.model_copy(update=rules)})
     yield from access.changed_rules(setup.hba, config.server_hba(dcs), config.postgresql.listen)
@@ -281,8 +279,8 @@ def _of_logins(
         yield from access.opened_by_proxies(setup.hba, members)
         yield from access.closed_by_guard(setup.hba, config.postgresql.pg_hba, members)
     if catalog.roles is None:
-        yield ServerChange(
-            text=f"the role {server.replication.user}, if the stopped server has it, gets the "
+        yield change(
+            f"the role {server.replication.user}, if the stopped server has it, gets the "
             "password in the member's file",
             name="roles" if setup.files else "",
         )
@@ -306,50 +304,44 @@ def _certificate(settings: Mapping[str, str], data_dir: Path) -> str:
     return "".join(found[1].split()) if found else str(file)
 
 
-def _of_files(handover: Handover, server: ServerConfig, carried: Carried) -> Iterator[ServerChange]:
+def _of_files(handover: Handover, server: ServerConfig, carried: Carried) -> Iterator[Finding]:
     file = Path(handover.config_file)
     if not handover.stays_in_use:
-        yield ServerChange(text=f"{file} gets the suffix {own_files.SUFFIX}, and no longer counts")
+        yield change(f"{file} gets the suffix {own_files.SUFFIX}, and no longer counts")
     if handover.debian_unit:
-        yield ServerChange(text=f"Debian's unit {handover.debian_unit} no longer starts the server")
+        yield change(f"Debian's unit {handover.debian_unit} no longer starts the server")
     if handover.debian_unit and handover.stays_in_use:
-        yield ServerChange(
-            text=f"`apt purge postgresql-{server.major}` would still delete the data: the "
+        yield change(
+            f"`apt purge postgresql-{server.major}` would still delete the data: the "
             f"member's file names {file.parent}: leave config_dir and custom_conf out to end that"
         )
     if handover.stays_in_use and carried.in_file:
-        yield ServerChange(
-            text=f"a member whose config_dir has a {file.name} uses that in place of "
+        yield change(
+            f"a member whose config_dir has a {file.name} uses that in place of "
             f"{conf_format.BASE_CONF}: add those settings there"
         )
     if handover.debian_unit and own_files.has_variables(file):
-        yield ServerChange(
-            text=f"the variables in {file.with_name('environment')} no longer reach the server, "
+        yield change(
+            f"the variables in {file.with_name('environment')} no longer reach the server, "
             "unless you set them for the service pgregent on every member",
             name="environment",
         )
     if server.custom_conf is not None and not handover.stays_in_use:
         custom = parse_settings(server.custom_conf.decode(errors="replace"))
         for name in sorted(carried.in_file.keys() - custom.keys()):
-            yield ServerChange(
-                text=f"{name} is lost, unless you add it to postgresql.custom_conf", name=name
-            )
+            yield change(f"{name} is lost, unless you add it to postgresql.custom_conf", name=name)
 
 
-def _of_the_restart(server: ServerConfig, found: _Found, log_file: Path) -> Iterator[ServerChange]:
+def _of_the_restart(server: ServerConfig, found: _Found, log_file: Path) -> Iterator[Finding]:
     for name in found.catalog.pending_restart:
-        yield ServerChange(
-            text=f"the restart applies a change of {name} that is waiting for one", name=name
-        )
+        yield change(f"the restart applies a change of {name} that is waiting for one", name=name)
     if names := ", ".join(found.catalog.needs.skipped):
-        yield ServerChange(
-            text=f"no login to the databases {names}: check their libraries and locales"
-        )
-    yield from (ServerChange(text=line) for line in found.subscriptions)
+        yield change(f"no login to the databases {names}: check their libraries and locales")
+    yield from (change(line) for line in found.subscriptions)
     if server.is_synchronous:
-        yield ServerChange(text="each commit waits for a standby, once there is one")
-    yield ServerChange(text=f"PostgreSQL's log moves to {log_file}, unless logging_collector is on")
-    yield ServerChange(text="PostgreSQL restarts once, which ends all sessions")
+        yield change("each commit waits for a standby, once there is one")
+    yield change(f"PostgreSQL's log moves to {log_file}, unless logging_collector is on")
+    yield change("PostgreSQL restarts once, which ends all sessions")
 
 
 def _obstacles(

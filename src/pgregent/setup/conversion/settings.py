@@ -23,10 +23,11 @@ from pgregent.common.utilities.parameter_names import (
 )
 from pgregent.member.config.redact import is_secret_name
 from pgregent.member.config.shown_values import is_harmless_parameter, redact_dynamic
+from pgregent.member.health.findings import Finding
 from pgregent.member.server.server_config import DEFAULT_PARAMETERS, FIXED_PARAMETERS
 from pgregent.postgres.formats.parameter_values import split_list
 from pgregent.postgres.formats.shell_commands import programs_in
-from pgregent.setup.conversion.changes import ServerChange
+from pgregent.setup.conversion.changes import change
 
 SLOT_LIMIT = "max_slot_wal_keep_size"
 _INTEGER = re.compile("0|-?[1-9][0-9]{0,14}")
@@ -60,7 +61,7 @@ class Carried:
     dynamic: Mapping[str, str]
     """All parameters of the dynamic configuration."""
     in_file: Mapping[str, str]
-    changes: tuple[ServerChange, ...]
+    changes: tuple[Finding, ...]
 
     @property
     def as_stored(self) -> dict[str, str | int]:
@@ -90,10 +91,7 @@ def carry_settings(
     in_file = {n: v for n, v in kept.items() if _stays_in_file(n, v)}
     changes = (
         *filter(None, replaced.values()),
-        *(
-            ServerChange(text=f"{n} rises from {server.get(n, defaults[n])} to {v}")
-            for n, v in raised.items()
-        ),
+        *(change(f"{n} rises from {server.get(n, defaults[n])} to {v}") for n, v in raised.items()),
         *_added({**shared, **own}, own, kept | raised),
         *_of_the_agent(server, {**wanted, **own}),
     )
@@ -131,16 +129,16 @@ def _stays_in_file(name: str, value: str) -> bool:
 
 def _replaced(
     server: Mapping[str, str], given: Mapping[str, str]
-) -> Iterator[tuple[str, ServerChange | None]]:
+) -> Iterator[tuple[str, Finding | None]]:
     """Yield the settings with which the cluster cannot work, or which would undo its archiving."""
     for name, is_unsafe in (("fsync", is_off), ("synchronous_commit", is_weak)):
         if is_unsafe(value := server.get(name, "on")):
             text = f"{name} changes from {value} to on, so commits take longer but are never lost"
-            yield name, ServerChange(text=text, name=name)
+            yield name, change(text, name=name)
     if server.get("wal_level", "").lower() == "minimal":
         yield (
             "wal_level",
-            ServerChange(text="wal_level rises from minimal, which allows no standby"),
+            change("wal_level rises from minimal, which allows no standby"),
         )
     if any(given.get(name) for name in _ARCHIVERS):
         yield from dict.fromkeys({*_ARCHIVERS, *given.keys() & {"archive_mode"}}).items()
@@ -148,7 +146,7 @@ def _replaced(
         for name in _ARCHIVERS:
             if archives and server.get(name, "") not in ("", given.get(name)):
                 text = f"the cluster's archiving replaces the server's {name}, and so its backups"
-                yield name, ServerChange(text=text, name=name)
+                yield name, change(text, name=name)
 
 
 def _raised(
@@ -181,14 +179,14 @@ def _without_lower_limits(
 
 def _added(
     given: Mapping[str, str], own: Mapping[str, str], kept: Mapping[str, str]
-) -> Iterator[ServerChange]:
+) -> Iterator[Finding]:
     """Yield what the member's file asks for, and the server does not have."""
     for name, value in sorted(given.items()):
         if name not in kept or (name in own and as_shown(kept[name]) != as_shown(value)):
             shown = "the value" if may_be_secret(name, value) else f"{value}, the value"
             text = f"{name} becomes {shown} in the member's file"
             is_noticed = _do_clients_notice(name, kept.get(name, ""), value)
-            yield ServerChange(text=text, name=name if is_noticed else "")
+            yield change(text, name=name if is_noticed else "")
 
 
 def _do_clients_notice(name: str, before: str, after: str) -> bool:
@@ -201,16 +199,14 @@ def _do_clients_notice(name: str, before: str, after: str) -> bool:
     return not (has_own_rule or belongs_to_host(name) or is_tuning(name))
 
 
-def _of_the_agent(server: Mapping[str, str], wanted: Mapping[str, str]) -> Iterator[ServerChange]:
+def _of_the_agent(server: Mapping[str, str], wanted: Mapping[str, str]) -> Iterator[Finding]:
     for name in ("synchronous_standby_names", "synchronized_standby_slots"):
         if server.get(name):
-            yield ServerChange(
-                text=f"the agent replaces {name}, so nothing waits for those standbys", name=name
+            yield change(
+                f"the agent replaces {name}, so nothing waits for those standbys", name=name
             )
     if server.get("restore_command"):
-        yield ServerChange(
-            text="restore_command is not used: set it under postgresql.recovery_conf"
-        )
-    yield ServerChange(text="the agent restarts PostgreSQL after a crash, and sets cluster_name")
+        yield change("restore_command is not used: set it under postgresql.recovery_conf")
+    yield change("the agent restarts PostgreSQL after a crash, and sets cluster_name")
     if unset := [name for name in sorted(DEFAULT_PARAMETERS) if name not in wanted]:
-        yield ServerChange(text=f"pgregent's defaults apply to {', '.join(unset)}")
+        yield change(f"pgregent's defaults apply to {', '.join(unset)}")

@@ -24,7 +24,7 @@ from pgregent.member.server.control import unmanaged
 from pgregent.member.server.datadir import roles
 from pgregent.member.server.datadir.preflight import check_start
 from pgregent.member.server.server_config import ServerConfig
-from pgregent.operations.client.output import listed, say
+from pgregent.operations.client.output import say
 from pgregent.postgres.needs.model import Needs
 from pgregent.postgres.queries import roles as role_queries
 from pgregent.postgres.system.plain_server import running_server
@@ -36,6 +36,7 @@ from pgregent.setup.adoption.plan import check_server
 from pgregent.setup.adoption.scope import Scope, load_member_config, open_scope
 from pgregent.setup.conversion import own_files
 from pgregent.setup.conversion.catalog import find_login
+from pgregent.setup.conversion.changes import lacking, refuse_obstacles
 from pgregent.setup.conversion.plan import (
     ConversionPlan,
     plan_conversion,
@@ -74,9 +75,9 @@ async def adopt_standalone(
                 await _complete(scope, begun, Path(file))
                 _say_next_steps(config)
             return
-        checked = await _check(scope, failover_timeout, (*accepted, *accepted_in(config)))
+        checked = await _check(scope, failover_timeout)
         say(checked.plan.describe())
-        refuse_obstacles(checked.plan.obstacles)
+        require_no_obstacle(config, checked.plan, accepted=accepted)
         if only_check:
             say(f"{config.name} can become the first member; nothing was changed")
         else:
@@ -105,20 +106,26 @@ async def convert_for_install(
         if isinstance(begun, TakeOver):
             await _complete(scope, begun, file)
         elif begun is None:
-            checked = await _check(scope, None, accepted_in(config))
-            refuse_obstacles((*checked.plan.obstacles, *await ask_hosts(checked.plan.needs)))
+            checked = await _check(scope, None)
+            require_no_obstacle(config, checked.plan, lacks=await ask_hosts(checked.plan.needs))
             await _convert(scope, checked, file)
 
 
-def accepted_in(config: AgentConfig) -> tuple[str, ...]:
-    """Return the changes that the member's file accepts."""
+def require_no_obstacle(
+    config: AgentConfig,
+    plan: ConversionPlan,
+    *,
+    lacks: Sequence[str] = (),
+    accepted: Collection[str] = (),
+) -> None:
+    """Raise Refused if the server cannot be converted. `lacks` are the other hosts' answers.
+    `accepted` names the changes that the operator accepts, besides those in the member's file."""
     existing = config.bootstrap.existing_server
-    return existing.accept_changes if existing else ()
-
-
-def refuse_obstacles(obstacles: Sequence[str]) -> None:
-    if obstacles:
-        raise Refused(listed("the server runs as before, because:", obstacles), "would_change")
+    refuse_obstacles(
+        "the server runs as before, because:",
+        (*plan.obstacles, *plan.changes, *lacking(lacks)),
+        (*accepted, *(existing.accept_changes if existing else ())),
+    )
 
 
 def way_back(file: Path) -> str:
@@ -133,18 +140,16 @@ def _begun(scope: Scope) -> TakeOver | NothingToDo | None:
     return resumed(scope.store.load(scope.config.name), system_id, scope.register)
 
 
-async def _check(
-    scope: Scope, failover_timeout: float | None, accepted: Collection[str]
-) -> _Checked:
+async def _check(scope: Scope, failover_timeout: float | None) -> _Checked:
     config = scope.config
     refuse_role_keys(config, config.bootstrap.dcs)
-    plan = await plan_conversion(config, scope.bin_dir, accepted)
+    plan = await plan_conversion(config, scope.bin_dir)
     if plan.handover is None and (stored := scope.entries.get(f"{scope.base}/config")):
         # A former member's settings and access rules are there, and not in its files.
         shared = _settings_in(stored.value, f"the DCS key {scope.base}/config")
         bootstrap = config.bootstrap.model_copy(update={"dcs": shared})
         restored = config.model_copy(update={"bootstrap": bootstrap})
-        plan = await plan_conversion(restored, scope.bin_dir, accepted)
+        plan = await plan_conversion(restored, scope.bin_dir)
     dynamic = await scope.dynamic.validate(plan.document)
     take_over = first_member(
         scope.store.load(config.name),

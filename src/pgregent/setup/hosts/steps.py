@@ -104,8 +104,8 @@ def plan(
         member = _load_agent(updates[_AGENT], folder)
     if accepted and not (pending and pending.server) and host.standby_of is None:
         raise Refused(
-            "--accept-change applies only on the host of an existing server that is still to be "
-            "converted, and on a second site: leave it out"
+            "--accept and --accept-change apply only on the host of an existing server that is "
+            "still to be converted, and on a second site: leave them out"
         )
     if any(updates[file].verb for file in files.keys() & {CA, HOST_PEM, DCS_CA, DCS_PEM}):
         trust.check_trust(host, folder)

@@ -23,7 +23,6 @@ from pgregent.operations.client.dynamic_config import (
 )
 from pgregent.operations.client.output import say, warn
 from pgregent.operations.client.target import Agents, Target
-from pgregent.setup.conversion.changes import unaccepted
 from pgregent.setup.conversion.settings import SLOT_LIMIT
 from pgregent.setup.hosts import hba_lines
 from pgregent.setup.hosts.services import REST_PORT
@@ -122,7 +121,7 @@ class FirstSite:
         others = [name for name in names if name not in own and not name.startswith(COPY_PREFIX)]
         changes = upstream.new_limit(self._facts, others) if site.is_new else ()
         lacks = upstream.lacks(site, self._facts, self._facts.setup.settings)
-        upstream.refuse_obstacles((*unaccepted(changes, site.accepted), *lacks))
+        upstream.require_no_obstacle(site, (*changes, *lacks))
 
     def _keep_wal(self) -> None:
         self._check()

@@ -13,6 +13,7 @@ from typing import Any, LiteralString
 
 from pgregent.common.utilities.parameter_names import ARCHIVER, NOT_ALTERED
 from pgregent.core.errors import Refused, Unavailable
+from pgregent.member.health.findings import Finding
 from pgregent.member.server.conf.remote_files import RemoteFiles
 from pgregent.member.server.server_config import cluster_defaults
 from pgregent.operations.client.output import listed, say
@@ -20,7 +21,7 @@ from pgregent.postgres.conf.auto_conf import parse_settings
 from pgregent.postgres.connections import sql
 from pgregent.postgres.formats.conf_format import AUTO_CONF
 from pgregent.setup.conversion import access
-from pgregent.setup.conversion.changes import ServerChange, unaccepted
+from pgregent.setup.conversion.changes import change, unsuited
 from pgregent.setup.conversion.settings import SLOT_LIMIT, Carried, carry_settings
 from pgregent.setup.hosts import upstream_keys
 from pgregent.setup.hosts.second_site import HBA_FILE, ROLES_FILE
@@ -36,7 +37,7 @@ _ONE_AT_A_TIME: LiteralString = "SELECT pg_advisory_lock(hashtextextended('pgreg
 class _Plan:
     facts: Facts
     carried: Carried
-    changes: tuple[ServerChange, ...]
+    changes: tuple[Finding, ...]
 
 
 class PlainServer:
@@ -83,18 +84,19 @@ class PlainServer:
             *carried.changes,
             *access.opened_by_proxies(facts.setup.hba, site.addresses),
             *(
-                ServerChange(text=f"{name} gets the value that is waiting for a restart", name=name)
+                change(f"{name} gets the value that is waiting for a restart", name=name)
                 for name in facts.catalog.pending_restart
             ),
-            ServerChange(text="the members' certificates come from the cluster's CA, in ca.crt"),
+            change("the members' certificates come from the cluster's CA, in ca.crt"),
         )
         asked = (*changes, *upstream.new_limit(facts, others)) if site.is_new else ()
-        upstream.refuse_obstacles(
+        upstream.require_no_obstacle(
+            site,
             (
-                *unaccepted(asked, site.accepted),
-                *(self._obstacles(facts) if site.is_new else ()),
+                *asked,
+                *unsuited(self._obstacles(facts) if site.is_new else ()),
                 *upstream.lacks(site, facts, {**carried.in_file, **carried.dynamic}),
-            )
+            ),
         )
         return _Plan(facts=facts, carried=carried, changes=changes)
 

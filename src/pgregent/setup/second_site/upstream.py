@@ -1,23 +1,22 @@
 """Asks the upstream's primary over SQL, and checks that this host can hold a copy of it."""
 
 import asyncio
-from collections.abc import Collection, Iterator, Mapping, Sequence
+from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from contextlib import AbstractAsyncContextManager
 from dataclasses import dataclass
 from typing import LiteralString
 
-from pgregent.core.errors import Refused
 from pgregent.member.agent.settings import credentials
 from pgregent.member.config.schema import AgentConfig
+from pgregent.member.health.findings import Finding
 from pgregent.member.server.conf import remote_files
 from pgregent.member.server.process import upgraded_bin_dir
-from pgregent.operations.client.output import listed
 from pgregent.postgres.conf.plain_files import Setup
 from pgregent.postgres.connections import sql
 from pgregent.postgres.needs.settings import for_copy
 from pgregent.postgres.needs.this_host import lacks_for_copy
 from pgregent.setup.conversion.catalog import Catalog, read_catalog
-from pgregent.setup.conversion.changes import ServerChange
+from pgregent.setup.conversion.changes import change, lacking, refuse_obstacles
 from pgregent.setup.conversion.settings import SLOT_LIMIT
 from pgregent.setup.hosts.cluster_file import Upstream
 from pgregent.setup.hosts.services import CA, ETC
@@ -93,17 +92,17 @@ async def has_limit(site: Site) -> bool:
         return await sql.value(conn, _HAS_LIMIT, timeout=TIMEOUT_S)
 
 
-def new_limit(facts: Facts, of_consumers: Collection[str]) -> Iterator[ServerChange]:
+def new_limit(facts: Facts, of_consumers: Collection[str]) -> Iterator[Finding]:
     """Yield the limit that the upstream needs. It also applies to the slots `of_consumers`."""
     if facts.has_limit:
         return
     text = f"the upstream's {SLOT_LIMIT} becomes {DEFAULT_LIMIT}, unless you set a limit first"
     if of_consumers:
         text += f", so that these slots are lost if they lag more: {', '.join(of_consumers)}"
-    yield ServerChange(text=text, name=SLOT_LIMIT if of_consumers else "")
+    yield change(text, name=SLOT_LIMIT if of_consumers else "")
 
 
-def lacks(site: Site, facts: Facts, settings: Mapping[str, str]) -> list[str]:
+def lacks(site: Site, facts: Facts, settings: Mapping[str, str]) -> list[Finding]:
     """Return what this host lacks for a copy with these settings, unless it was checked before."""
     if site.is_installed:
         return []
@@ -112,14 +111,15 @@ def lacks(site: Site, facts: Facts, settings: Mapping[str, str]) -> list[str]:
     if shared.get("ssl_ca_file") == str(ETC / CA):
         del shared["ssl_ca_file"]  # The installation brings it.
     data_dir = postgresql.data_dir
-    return lacks_for_copy(
+    found = lacks_for_copy(
         for_copy(facts.catalog.needs, {**shared, "ssl": "on"}, data_dir),
         bin_dir=upgraded_bin_dir.find(postgresql.bin_dir, data_dir),
         # The installation creates the parent.
         data_dir=data_dir if data_dir.parent.exists() else data_dir.parent,
     )
+    return lacking(found)
 
 
-def refuse_obstacles(obstacles: Sequence[str]) -> None:
-    if obstacles:
-        raise Refused(listed("this host was not installed, because:", obstacles), "would_change")
+def require_no_obstacle(site: Site, found: Iterable[Finding]) -> None:
+    """Raise Refused if one of the findings prevents the installation."""
+    refuse_obstacles("this host was not installed, because:", found, site.accepted)

@@ -6,6 +6,7 @@ from contextlib import AbstractAsyncContextManager, suppress
 
 from pgregent.common.ports.time_limits import time_limit
 from pgregent.core.errors import Refused, Unavailable
+from pgregent.member.health.findings import Finding
 from pgregent.operations.client.output import listed, say, warn
 from pgregent.postgres.connections import sql
 from pgregent.postgres.programs import installation
@@ -40,21 +41,21 @@ def require_fitting_image(release: Release, change: ImageChange) -> None:
     if not obstacles.may_differ(change, (pod.image for pod in pods.values())):
         say(f"no member has another image than {change.image}")
     elif found := release.retry(lambda: _find_obstacles(release, change)):
-        refusal = listed(f"the image {change.image} is refused:", found)
+        refusal = listed(f"the image {change.image} is refused:", (one.text for one in found))
         raise Refused(f"{refusal}\n{_AFTER_ROLLBACK}" if change.is_by_helm else refusal)
 
 
-def _find_obstacles(release: Release, change: ImageChange) -> list[str]:
+def _find_obstacles(release: Release, change: ImageChange) -> list[Finding]:
     pods = {name: pod for name, pod in release.pods("member").items() if pod.running}
     return asyncio.run(_compare(release.api, pods, change))
 
 
-async def _compare(api: ApiServer, pods: Mapping[str, Pod], change: ImageChange) -> list[str]:
+async def _compare(api: ApiServer, pods: Mapping[str, Pod], change: ImageChange) -> list[Finding]:
     answers = await asyncio.gather(*(_read_versions(api, name) for name in pods))
     directories = dict(zip(pods, answers, strict=True))
     majors = {major for own in answers for major in own.values()}
     installed = {major: path for major in majors if (path := installation.find_major(major))}
-    if found := list(obstacles.version_obstacles(directories, installed)):
+    if found := obstacles.blocking(obstacles.version_obstacles(directories, installed), change):
         return found
     member = await _choose_member(api, pods)
     if not member:
@@ -66,7 +67,8 @@ async def _compare(api: ApiServer, pods: Mapping[str, Pod], change: ImageChange)
         survey = await survey_server(lambda database: _open_session(server, database), offered)
     needs = survey.use.needs
     if (bin_dir := installation.find_major(needs.major)) is None:
-        return list(obstacles.version_obstacles({member: {"main": needs.major}}, installed))
+        lacking = obstacles.version_obstacles({member: {"main": needs.major}}, installed)
+        return obstacles.blocking(lacking, change)
     found, comparison = await try_image(bin_dir, survey, change)
     for name, error in needs.skipped.items():
         warn(f'warning: database "{name}" is not checked: {sql.server_message(error)}')

@@ -4,12 +4,23 @@ from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from pathlib import PurePosixPath
 
+from pgregent.core.minor_releases import old_release_refusal
+from pgregent.core.types.problem_kinds import POSTGRES_TOO_OLD
+from pgregent.member.health.findings import Finding
+from pgregent.member.health.obstacles import Policy
 from pgregent.postgres.collations.changes import Comparison
 from pgregent.postgres.collations.in_use import NAMED
 from pgregent.postgres.collations.model import Affected
 from pgregent.postgres.needs.model import LIBDIR, Kind, Need, Needs, Source
 from pgregent.postgres.needs.settings import with_settings
 from pgregent.setup.kubernetes.chart_values import ImageChange
+
+_VERSION_MISSING = "version_missing"
+_NEED_UNMET = "need_unmet"
+_COLLATION_CHANGE = "collation_change"
+IMAGE = Policy(
+    firm=(_VERSION_MISSING, POSTGRES_TOO_OLD, _NEED_UNMET), acceptable=(_COLLATION_CHANGE,)
+)
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -27,6 +38,11 @@ class Use:
     def after(self, change: ImageChange) -> Needs:
         """Return the needs with the chart's new parameters."""
         return with_settings(self.needs, {**change.parameters, **self.altered})
+
+
+def blocking(found: Iterable[Finding], change: ImageChange) -> list[Finding]:
+    """Return the findings that refuse the image. The chart has a value in place of --accept."""
+    return IMAGE.blocking(found, [_COLLATION_CHANGE] if change.accepts_collations else [])
 
 
 def may_differ(change: ImageChange, images: Iterable[str]) -> bool:
@@ -73,8 +89,8 @@ def _may_be_mounted(library: str, libdir: str, path: str, mounts: Collection[str
 
 def version_obstacles(
     directories: Mapping[str, Mapping[str, int]], installed: Collection[int]
-) -> Iterator[str]:
-    """Yield a message for each needed major version that is not installed. `directories` has the
+) -> Iterator[Finding]:
+    """Yield an obstacle for each needed major version that is not installed. `directories` has the
     major version of each pod's data directories, by their names. A major upgrade has two until it
     is finished, and a rollback needs both on every member."""
     for major in sorted({m for own in directories.values() for m in own.values()} - {*installed}):
@@ -86,38 +102,52 @@ def version_obstacles(
             else "add it to the build argument VERSIONS; only `pgregent upgrade` changes the "
             "cluster's version"
         )
-        yield f"it lacks PostgreSQL {major}, whose data is on {', '.join(pods)}: {remedy}"
+        text = f"it lacks PostgreSQL {major}, whose data is on {', '.join(pods)}: {remedy}"
+        yield IMAGE.obstacle(_VERSION_MISSING, text)
 
 
-def lack_obstacles(lacks: Mapping[Need, str]) -> Iterator[str]:
+def age_obstacles(*, offered: int, running: int) -> Iterator[Finding]:
+    """Yield an obstacle if the image's server_version_num stores data in an older format."""
+    if why := old_release_refusal({"the image": offered}, running):
+        yield IMAGE.obstacle(POSTGRES_TOO_OLD, why)
+
+
+def lack_obstacles(lacks: Mapping[Need, str], refused_slots: Iterable[str]) -> Iterator[Finding]:
     for need, error in lacks.items():
         what = "load the library" if need.kind is Kind.LIBRARY else "use the locale"
-        yield (
+        text = (
             f"it cannot {what} {need.name}, for {need.user} ({error}): install it in the "
             "image, or remove what uses it"
         )
+        yield IMAGE.obstacle(_NEED_UNMET, text)
+    yield from (IMAGE.obstacle(_NEED_UNMET, text) for text in refused_slots)
 
 
-def collation_obstacles(comparison: Comparison, change: ImageChange) -> Iterator[str]:
+def collation_obstacles(comparison: Comparison, change: ImageChange) -> Iterator[Finding]:
     for collation, why in comparison.unusable:
-        yield f"it cannot use the {collation} ({why}): install that locale or library in the image"
-    if comparison.changed and not change.accepts_collations:
-        yield from (f"it changes the {one}" for one in comparison.changed)
-        yield (
+        text = f"it cannot use the {collation} ({why}): install that locale or library in the image"
+        yield IMAGE.obstacle(_NEED_UNMET, text)
+    for one in comparison.changed:
+        yield IMAGE.obstacle(_COLLATION_CHANGE, f"it changes the {one}")
+    if comparison.changed:
+        text = (
             "with another sort order, these would miss rows and accept duplicates: build the image "
             "on the present one's base system, or set image.acceptCollationsOf to "
             f'"{change.tag}", and rebuild them after the update'
         )
+        yield IMAGE.obstacle(_COLLATION_CHANGE, text)
 
 
-def release_obstacles(affected: Sequence[Affected], change: ImageChange) -> Iterator[str]:
-    if affected and not change.accepts_collations:
-        for database in affected:
-            yield f"its PostgreSQL reads text differently in {database.describe(NAMED)}"
-        yield (
+def release_obstacles(affected: Sequence[Affected], change: ImageChange) -> Iterator[Finding]:
+    for database in affected:
+        text = f"its PostgreSQL reads text differently in {database.describe(NAMED)}"
+        yield IMAGE.obstacle(_COLLATION_CHANGE, text)
+    if affected:
+        text = (
             f'queries on these would miss rows: set image.acceptCollationsOf to "{change.tag}", '
             "and rebuild them after the update"
         )
+        yield IMAGE.obstacle(_COLLATION_CHANGE, text)
 
 
 def collation_warnings(comparison: Comparison, affected: Sequence[Affected]) -> Iterator[str]:

@@ -6,7 +6,7 @@ from dataclasses import replace
 from pathlib import Path
 
 from pgregent.common.utilities.atomic_files import write_file
-from pgregent.core.minor_releases import old_release_refusal
+from pgregent.member.health.findings import Finding
 from pgregent.member.server.server_config import LogicalSlotConfig
 from pgregent.operations.upgrade.check import logins
 from pgregent.operations.upgrade.steps import facts
@@ -30,7 +30,7 @@ _ANY_LOCALE = {"datcollate": "C", "datctype": "C"}
 
 async def try_image(
     bin_dir: Path, survey: Survey, change: ImageChange
-) -> tuple[list[str], Comparison]:
+) -> tuple[list[Finding], Comparison]:
     """Return the obstacles, and how the collations compare. Raises Refused, Unavailable."""
     # The server needs nothing of the cluster's, so that it starts and can name all that is missing.
     plain = replace(survey.cluster, template0=_ANY_LOCALE, segment_size=1 << 20, settings=_SMALL)
@@ -49,15 +49,14 @@ async def try_image(
             names = {one.name for one in needed}
             refused = [] if lacks else await _try_slots(programs, empty, survey, change, names)
     comparison = compare(needs.collations, tried)
-    offered = {"the image": installation.postgres_version(bin_dir).number}
+    offered = installation.postgres_version(bin_dir).number
     found = [
-        *filter(None, [old_release_refusal(offered, needs.version)]),
-        *obstacles.lack_obstacles(lacks),
-        *refused,
+        *obstacles.age_obstacles(offered=offered, running=needs.version),
+        *obstacles.lack_obstacles(lacks, refused),
         *obstacles.collation_obstacles(comparison, change),
         *obstacles.release_obstacles(needs.affected, change),
     ]
-    return found, comparison
+    return obstacles.blocking(found, change), comparison
 
 
 async def _lacks(programs: Programs, needed: Iterable[Need], path: str) -> dict[Need, str]:
