@@ -5,7 +5,7 @@ import shutil
 import time
 from collections.abc import Generator
 from contextlib import ExitStack, contextmanager
-from dataclasses import asdict, replace
+from dataclasses import replace
 from pathlib import Path
 from typing import Self
 
@@ -29,6 +29,7 @@ from bench.timeout import SHORT_TIMEOUT
 from bench.wal_position import position_for_fault, position_of_fork
 from bench.workloads import BULK_LOAD, Workload
 from pgregent.common.adapters.faults import frozen, kill_at_once, victims
+from pgregent.common.messages.status import ProcessIds
 from pgregent.operations.drill.writers import Pace
 from tests.rigs.cluster.writers import Writers
 
@@ -141,7 +142,8 @@ class Failovers:
     def _inject(self, fault: Fault, primary: str) -> Generator[float]:
         """Yield the time of the fault. A node stays away until the block ends."""
         cluster = self._cluster
-        processes = asdict(cluster.node(primary))
+        node = cluster.node(primary)
+        processes = ProcessIds(agent=node.agent, guard=node.guard, postmaster=node.postmaster)
         match fault:
             case Fault.POSTGRES_KILLED:
                 yield kill_at_once(victims("postgres", processes))

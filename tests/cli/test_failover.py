@@ -12,7 +12,7 @@ from click.testing import CliRunner, Result
 
 from pgregent.cli.main import main
 from pgregent.common.messages.signing import RUNNING_WORK, SETUP, UNLOGGED_TABLES
-from tests.rigs.api.members import status_with
+from tests.rigs.api.statuses import completed, status_json
 from tests.rigs.cli.refusals import assert_names
 
 FILE = """\
@@ -27,9 +27,9 @@ postgresql:
     superuser: {{username: postgres, password: one}}
     replication: {{username: replicator, password: two}}
 """
-WRITABLE = status_with()["verdict"]
+WRITABLE = status_json()["verdict"]
 ELECTING: dict[str, Any] = {
-    **status_with(verdict=WRITABLE | {"condition": "no_primary"}),
+    **status_json(verdict=WRITABLE | {"condition": "no_primary"}),
     "name": "n1",
     "primary": "n2",
     "serving": False,
@@ -74,7 +74,7 @@ class Handler(BaseHTTPRequestHandler):
     def do_GET(self) -> None:
         self.server.polls += 1
         statuses = self.server.statuses
-        self._answer(200, statuses.pop(0) if len(statuses) > 1 else statuses[0])
+        self._answer(200, completed(statuses.pop(0) if len(statuses) > 1 else statuses[0]))
 
     def do_POST(self) -> None:
         if self.path == SETUP:

@@ -14,10 +14,9 @@ from pgregent.member.api.client import Statuses
 from pgregent.operations.client.members import has_role
 from pgregent.operations.client.target import Target
 from tests.cli.list_helpers import TARGET
-from tests.rigs.api.members import status_with
+from tests.rigs.api.statuses import status_with
 
 N1: dict[str, Any] = {
-    **status_with(),
     "members": [
         {"name": "n1", "host": "pg1", "port": 5432, "role": "leader", "state": "running"},
         {"name": "n2", "host": "pg2", "port": 5432, "role": "quorum_standby", "why": "it streams"},
@@ -30,7 +29,7 @@ ALWAYS = 12
 
 
 def test_optional_columns_are_shown_if_a_member_has_a_value():
-    rows = member_rows(TARGET, Statuses({"n1": N1, "n2": None}))
+    rows = member_rows(TARGET, Statuses({"n1": status_with(**N1), "n2": None}))
     assert [row["Host"] for row in rows] == ["pg1:5432", "pg2:5432"]
     assert [row["Role"] for row in rows] == ["Leader", "Quorum Standby"]
     assert [row["Pending restart"] for row in rows] == ["*", ""]
@@ -48,7 +47,7 @@ def test_optional_columns_are_shown_if_a_member_has_a_value():
 
 
 def test_an_expired_member_is_listed_only_if_its_agent_answers():
-    reported = {**N1, "forgotten": {"n2": "no heartbeat for 40 s"}}
+    reported = status_with(**N1, forgotten={"n2": "no heartbeat for 40 s"})
     rows = member_rows(TARGET, Statuses({"n1": reported, "n2": None}))
     assert [row["Member"] for row in rows] == ["n1"]
     rows = member_rows(
@@ -58,8 +57,8 @@ def test_an_expired_member_is_listed_only_if_its_agent_answers():
 
 
 def test_columns_without_a_value_are_shown_when_they_are_asked_for():
-    empty = dict.fromkeys(("tags", "pending_restart", "scheduled_restart"))
-    rows = member_rows(TARGET, Statuses({"n1": {**N1, **empty}}))
+    empty = {"tags": {}, "pending_restart": {}, "scheduled_restart": None}
+    rows = member_rows(TARGET, Statuses({"n1": status_with(**N1 | empty)}))
     assert len(columns_of(rows)) == ALWAYS
     assert len(columns_of(rows, extended=True)) == ALWAYS + 4
 

@@ -8,7 +8,7 @@ from pgregent.operations.backups.restore.messages import (
     RestorePlan,
 )
 from pgregent.operations.backups.restore.request import RestoreRequest
-from tests.rigs.api.members import status_with
+from tests.rigs.api.statuses import status_with
 
 
 @pytest.mark.parametrize(

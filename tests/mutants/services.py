@@ -64,8 +64,8 @@ SERVICE_MUTANTS: tuple[Mutant, ...] = (
     Mutant(
         name="host is critical only if its loss does both harms",
         file="member/health/live.py",
-        old='loss["stops_writes"] or (is_synchronous',
-        new='loss["stops_writes"] and (is_synchronous',
+        old="loss.stops_writes or (is_synchronous",
+        new="loss.stops_writes and (is_synchronous",
         why="A host whose loss only stops writes, or only loses commits, is not reported.",
         caught_by=REDUNDANCY + "test_each_harm_alone_makes_a_host_critical",
         says="host_critical",

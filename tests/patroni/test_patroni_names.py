@@ -25,7 +25,7 @@ from pgregent.core.errors import Refused
 from pgregent.member.api.client import Statuses
 from pgregent.member.config.client import load_client
 from tests.rigs import timeouts
-from tests.rigs.api.members import status_with
+from tests.rigs.api.statuses import changed_status, status_with
 from tests.rigs.certificates import Authority
 from tests.rigs.cluster.command import Finished, clean_environment, run_command
 from tests.rigs.cluster.plain import own
@@ -294,7 +294,7 @@ def test_no_removal_that_agents_could_not_undo(status: dict[str, Any]) -> None:
     idle = status_with(primary="n2")
     check_recreatable(Statuses({"n1": None, "n2": idle}))
     with pytest.raises(Refused, match="nothing was removed: "):
-        check_recreatable(Statuses({"n1": None, "n2": idle | status}))
+        check_recreatable(Statuses({"n1": None, "n2": changed_status(idle, **status)}))
 
 
 def test_a_file_without_a_member(tmp_path: Path) -> None:

@@ -10,7 +10,7 @@ from pgregent.common.messages.status import LossStatus, MissingMember, WalEnd
 from pgregent.core.errors import Refused, Unavailable
 from pgregent.operations.client.agent_requests import ask_agent
 from pgregent.operations.client.follow import Operation, require_commits
-from pgregent.operations.client.members import require_member, require_register, state_message
+from pgregent.operations.client.members import require_member, require_register
 from pgregent.operations.client.succession import longest_lease
 from pgregent.operations.client.target import Target, poll_agents_or_fail
 
@@ -27,31 +27,29 @@ def accept_loss(target: Target, candidate: str | None, force: bool) -> None:
     status = statuses.by_node[candidate]
     if status is None:
         raise Unavailable(f"agent {candidate}", f"no answer, so {candidate} cannot be promoted")
-    loss = status.get("loss")
+    loss = status.loss
     if loss is None:
-        raise Refused(
-            f"{candidate} has not joined a cluster, or its pgregent version lacks --accept-loss"
-        )
-    if loss["refusal"]:
-        raise Refused(f"{candidate}: {loss['refusal']}", loss["refusal_code"])
+        raise Refused(f"{candidate} has not joined a cluster")
+    if loss.refusal:
+        raise Refused(f"{candidate}: {loss.refusal}", loss.refusal_code)
     _print_possible_loss(candidate, loss)
-    missing = [str(member["name"]) for member in loss["missing"]]
+    missing = [str(member.name) for member in loss.missing]
     names = " and ".join(missing)
     question = (
         f"Will {names} stay stopped or isolated until {candidate} is primary? Accept the loss?"
     )
     confirm(question, force)
-    request = PromoteWithLoss(seq=require_register(status)["seq"], missing=tuple(missing))
+    request = PromoteWithLoss(seq=require_register(status).seq, missing=tuple(missing))
     ask_agent(target, candidate, request)
     click.echo(f"{candidate}: promotion requested")
     promotion = Operation(target, candidate, _TIMEOUT_S + longest_lease(status))
     for status in promotion:
-        if status["primary"] == candidate:
-            if status["serving"]:
+        if status.primary == candidate:
+            if status.serving:
                 break
-        elif (loss := status["loss"]) and promotion.has_ended(loss["under_way"]):
-            why = loss["given_up"] or state_message(status)
-            code = loss["given_up_code"]
+        elif (loss := status.loss) and promotion.has_ended(loss.under_way):
+            why = loss.given_up or status.own.why
+            code = loss.given_up_code
             raise Unavailable(f"member {candidate}", f"promotion was canceled: {why}", code)
     require_commits(target, f"{candidate} is promoted")
     click.echo(f"Successfully failed over to {candidate!r} after {promotion.seconds:.1f} s")
@@ -59,12 +57,12 @@ def accept_loss(target: Target, candidate: str | None, force: bool) -> None:
 
 def _print_possible_loss(candidate: str, loss: LossStatus) -> None:
     click.echo(f"{candidate} would become the primary; its WAL ends at {_format_position(loss)}")
-    if loss["replayed_at"]:
-        at = datetime.fromtimestamp(loss["replayed_at"], UTC)
+    if loss.replayed_at:
+        at = datetime.fromtimestamp(loss.replayed_at, UTC)
         click.echo(f"  its last replayed commit is from {at:%Y-%m-%d %H:%M:%S} UTC")
-    for member in loss["missing"]:
-        click.echo(f"{member['name']} does not answer: {_describe_wal(member, candidate)}")
-    for rule in loss["rules"]:
+    for member in loss.missing:
+        click.echo(f"{member.name} does not answer: {_describe_wal(member, candidate)}")
+    for rule in loss.rules:
         primary, _, confirmed_by = rule.partition(": ")
         click.echo(f"commits of {primary} may be lost; they were confirmed by: {confirmed_by}")
     click.echo(
@@ -78,12 +76,12 @@ def _print_possible_loss(candidate: str, loss: LossStatus) -> None:
 
 
 def _format_position(position: WalEnd) -> str:
-    return f"{position['lsn']} on timeline {position['timeline']}"
+    return f"{position.lsn} on timeline {position.timeline}"
 
 
 def _describe_wal(member: MissingMember, candidate: str) -> str:
-    if member["lsn"] is None:
+    if member.lsn is None:
         return "its end of WAL is unknown"
-    ago = "" if member["seconds"] is None else f", {member['seconds']:.0f} s ago"
-    more = f"{member['more']} bytes ahead of {candidate}, plus any WAL written since"
+    ago = "" if member.seconds is None else f", {member.seconds:.0f} s ago"
+    more = f"{member.more} bytes ahead of {candidate}, plus any WAL written since"
     return f"at its last report{ago}, its WAL ended at {_format_position(member)}: {more}"

@@ -38,5 +38,5 @@ def command(target: Target, force: bool) -> None:
     status = require_status(primary, statuses.by_node.get(primary))
     question = f"Is {target.scope} the only cluster that still uses this archive and its backups?"
     confirm(question, force)
-    ask_agent(target, primary, ClaimArchive(started_at=status["started_at"]), _CLAIM_S)
+    ask_agent(target, primary, ClaimArchive(started_at=status.started_at), _CLAIM_S)
     click.echo(f"The archive now belongs to {target.scope}. Take a backup now.")

@@ -117,10 +117,10 @@ def restore(target: Target, member: str | None, accept_loss: bool) -> None:
     chosen = member or statuses.best_name or ""
     require_member("--member", chosen, statuses)
     status = statuses.by_node[chosen]
-    register = status.get("register") if status else None
+    register = status.register if status else None
     if status is None or register is None:
         raise Refused(f"{chosen} has no saved cluster state; choose another member with --member")
-    if not status["dcs"].get("lost"):
+    if not status.dcs.lost:
         raise Refused(
             f"nothing to restore: {chosen} has detected no data loss in the DCS",
             "nothing_to_restore",
@@ -137,7 +137,7 @@ def restore(target: Target, member: str | None, accept_loss: bool) -> None:
             "loss_not_accepted",
         )
     steps = Steps()
-    recreate_register(target, chosen, register["seq"], steps)
+    recreate_register(target, chosen, register.seq, steps)
     restored = PrimarySearch(target, unreachable, steps).run().register
     role = "the standby leader" if restored.is_standby_cluster else "the primary and accepts writes"
     click.echo(
@@ -148,19 +148,19 @@ def restore(target: Target, member: str | None, accept_loss: bool) -> None:
 def _refuse_to_undo_restore(statuses: Statuses) -> None:
     """Raise Refused if a member has a restored backup, which the old register would discard."""
     for status in filter(None, statuses.by_node.values()):
-        verdict = status["verdict"]
-        if verdict["code"] == "restored_data":
-            why = f"nothing was changed: {verdict['reason']}; {verdict['remedy']}"
-            raise Refused(why, verdict["code"])
+        verdict = status.verdict
+        if verdict.code == "restored_data":
+            why = f"nothing was changed: {verdict.reason}; {verdict.remedy}"
+            raise Refused(why, verdict.code)
 
 
 def _unreachable_members(status: Status, statuses: Statuses) -> list[str]:
     """Return the members that do not answer, including those named only in this copy of the
     register, whose addresses were lost with the DCS."""
     register = require_register(status)
-    named = {register["primary"]["name"], *(m["name"] for m in status.get("members") or ())}
-    for rule in register["rules"]:
-        named |= {m["name"] for m in (rule["writer"], *rule["members"])}
+    named = {register.primary.name, *(m.name for m in status.members)}
+    for rule in register.sync_sets:
+        named |= {m.name for m in (rule.primary, *rule.members)}
     answering = {name for name, status in statuses.by_node.items() if status is not None}
     return sorted((named | statuses.by_node.keys()) - answering)
 
@@ -169,9 +169,9 @@ def _print_possible_loss(
     chosen: str, status: Status, cluster: Succession, unreachable: list[str]
 ) -> None:
     register = require_register(status)
-    primary = register["primary"]["name"]
-    click.echo(f"cluster state saved on {chosen}: term {register['term']}, primary {primary}")
-    click.echo(f"the agents have not restored it automatically: {status['dcs']['lost']}")
+    primary = register.primary.name
+    click.echo(f"cluster state saved on {chosen}: term {register.term}, primary {primary}")
+    click.echo(f"the agents have not restored it automatically: {status.dcs.lost}")
     if unreachable:
         names = " or ".join(unreachable)
         click.echo(
@@ -208,5 +208,5 @@ def _print_next_primary(status: Status, cluster: Succession, unreachable: list[s
         how = f"promoted after the lease of {old} (about {lease:.0f} s)"
     click.echo(
         f"{new} would be {how}: of the eligible members, it has the most WAL "
-        f"({end['lsn']} on timeline {end['timeline']})"
+        f"({end.lsn} on timeline {end.timeline})"
     )

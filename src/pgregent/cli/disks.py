@@ -18,7 +18,6 @@ from pgregent.member.api.client import Statuses
 from pgregent.operations.client.agent_requests import ask_agent
 from pgregent.operations.client.follow import remaining_problem
 from pgregent.operations.client.members import (
-    find_member,
     require_member,
     require_status,
     verdict_lines,
@@ -98,7 +97,7 @@ def command(target: Target, trust: str | None, *, accept_loss: bool, force: bool
 
 
 def _texts(statuses: Statuses, name: str, kinds: tuple[str, ...]) -> tuple[str, ...]:
-    return tuple(p["text"] for p in statuses.problems.get(name, ()) if p["kind"] in kinds)
+    return tuple(p.text for p in statuses.problems.get(name, ()) if p.kind in kinds)
 
 
 def _faults(statuses: Statuses) -> list[str]:
@@ -117,16 +116,16 @@ def _trust(target: Target, statuses: Statuses, name: str, *, force: bool) -> Non
     for text in texts:
         click.echo(f"{name}: {text}")
     confirm(f"Does {name} have the right disks, with all files? If not, rows can be lost", force)
-    ask_agent(target, name, TrustDisks(started_at=status["started_at"], texts=texts), _ACCEPT_S)
+    ask_agent(target, name, TrustDisks(started_at=status.started_at, texts=texts), _ACCEPT_S)
     click.echo(f"{name}: its disks are trusted; `pgregent list` shows when it runs")
 
 
 def _serving_member(statuses: Statuses) -> str:
     """The primary that serves, or the running leader of a standby cluster; else empty."""
     for name, status in statuses.by_node.items():
-        leads = status and status.get("standby_leader") == name and status["state"] == "running"
+        leads = status and status.standby_leader == name and status.state == "running"
         # `serving` describes the cluster, so the standbys report it too.
-        if leads or (status and status["serving"] and status["primary"] == name):
+        if leads or (status and status.serving and status.primary == name):
             return name
     return ""
 
@@ -158,19 +157,19 @@ def _adopt_data_of(target: Target, leader: str) -> None:
     """Make the data of the primary `leader` that of all members whose storage has a fault."""
     statuses = poll_agents_or_fail(target)
     faulty = _faults(statuses)
-    is_primary = require_status(leader, statuses.by_node.get(leader))["serving"]
+    is_primary = require_status(leader, statuses.by_node.get(leader)).serving
     if leader in faulty and is_primary:
         _accept(target, statuses, leader)
         click.echo(f"{leader}: runs as the primary; drop or rebuild what was in the tablespace")
     for name in (name for name in faulty if name != leader):
         status = require_status(name, statuses.by_node.get(name))
-        kinds = {problem["kind"] for problem in statuses.problems[name]}
-        if STORAGE_MISSING in kinds and not status["reinitializing"]:
-            incarnation = find_member(status, name)["incarnation"]
+        kinds = {problem.kind for problem in statuses.problems[name]}
+        if STORAGE_MISSING in kinds and not status.reinitializing:
+            incarnation = status.own.incarnation
             ask_agent(target, name, ReinitializeMember(incarnation=incarnation))
         click.echo(f"{name}: is recloned from {leader}; `pgregent list` shows when it streams")
 
 
 def _accept(target: Target, statuses: Statuses, name: str) -> None:
     status = require_status(name, statuses.by_node.get(name))
-    ask_agent(target, name, AcceptStorage(started_at=status["started_at"]), _ACCEPT_S)
+    ask_agent(target, name, AcceptStorage(started_at=status.started_at), _ACCEPT_S)

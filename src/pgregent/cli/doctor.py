@@ -102,7 +102,7 @@ def command(target: Target, form: str, ignore: tuple[str, ...], work: bool) -> N
         answering = {name: target.agents[name] for name, _ in cluster.answers()}
         asyncio.run(fetch_statuses(answering, target.tls, renew=True))
     report = build_report(target.scope, findings, cluster, ignore)
-    tolerance = (cluster.status["tolerance"] or None) if cluster else None
+    tolerance = (cluster.status.tolerance or None) if cluster else None
     listed = {name: one.work for name, one in cluster.facts.items()} if work and cluster else {}
     if form == "json":
         by_member = {name: [*map(asdict, own)] for name, own in listed.items()}

@@ -107,7 +107,7 @@ def _possible_faults(target: Target) -> list[str]:
     """Return the faults that can be injected into this cluster."""
     never = {"switchover"} if len(target.agents) == 1 else set[str]()
     never.add("dcs" if target.directory is None else "partition")
-    if len((poll_agents(target).best or {}).get("sites") or ()) < 2:
+    if (best := poll_agents(target).best) is None or len(best.sites) < 2:
         never.add("site")
     return [fault for fault in FAULTS if fault not in never]
 

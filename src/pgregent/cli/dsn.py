@@ -103,13 +103,13 @@ def _gate(target: Target, read_only: bool) -> Destination:
 
 
 def _one_member(statuses: Statuses, role: str, wanted: str | None) -> Destination:
-    members = [m for m in (statuses.best or {}).get("members") or () if m.get("host")]
+    members = [m for m in statuses.members if m.host]
     for member in members:
-        name = member["name"]
+        name = member.name
         in_role = has_role(name, statuses.primary, role, statuses.standby_leader)
         if wanted in (None, name) and in_role:
-            return Destination(addresses=((member["host"], member["port"]),))
-    known = ", ".join(m["name"] for m in members) or "none"
+            return Destination(addresses=((member.host, member.port),))
+    known = ", ".join(m.name for m in members) or "none"
     asked = f"--member {wanted}" if wanted else f"--role {role}"
     raise Refused(
         f"{asked}: no such member; known: {known}, primary: {statuses.primary}", "unknown_member"
@@ -117,9 +117,9 @@ def _one_member(statuses: Statuses, role: str, wanted: str | None) -> Destinatio
 
 
 def _all_members(statuses: Statuses, read_only: bool) -> Destination:
-    members = [m for m in (statuses.best or {}).get("members") or () if m.get("host")]
+    members = [m for m in statuses.members if m.host]
     return Destination(
-        addresses=tuple((member["host"], member["port"]) for member in members),
+        addresses=tuple((member.host, member.port) for member in members),
         target_session_attrs="prefer-standby" if read_only else "read-write",
     )
 

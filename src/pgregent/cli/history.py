@@ -74,7 +74,7 @@ def command(target: Target, form: str, only_record: bool, *, only_changes: bool 
 
 
 def _print_record(statuses: Statuses, events: Sequence[Event], form: str) -> None:
-    found = entries((statuses.best or {}).get("history") or (), events)
+    found = entries(statuses.judged.history, events)
     rows = [_record_row(entry) for entry in reversed(found)]
     if form != "pretty":
         print_rows(form, RECORD_KEYS, rows)
@@ -112,9 +112,9 @@ def print_history(
 ) -> None:
     """Print the changes of primary. `stalls` has the agents' records, by their names. With
     `only_changes`, the first primary has no row."""
-    terms = (statuses.best or {}).get("history") or ()
-    rows = [_row(entry) for entry in terms if entry.get("ended_timeline") or not only_changes]
-    register = statuses.decode_register() if stalls else None
+    terms = statuses.judged.history
+    rows = [_row(entry) for entry in terms if entry.ended_timeline or not only_changes]
+    register = statuses.register if stalls else None
     came_back = returns(register.terms, stalls) if register and stalls else {}
     if form == "pretty":
         print_table(f"Cluster: {scope}", COLUMNS, rows)
@@ -132,8 +132,8 @@ def print_history(
 
 
 def _has_silence(statuses: Statuses) -> bool:
-    stored = (statuses.best or {}).get("register") or {}
-    return any(term.get("after_silence") for term in stored.get("terms", ()))
+    register = statuses.register
+    return register is not None and any(term.after_silence for term in register.terms)
 
 
 def _timestamp(at: float) -> str:
@@ -142,10 +142,10 @@ def _timestamp(at: float) -> str:
 
 def _row(entry: HistoryEntry) -> dict[str, Any]:
     return {
-        "TL": entry.get("ended_timeline"),
-        "LSN": entry.get("ended_lsn"),
-        "Reason": entry.get("why"),
-        "Timestamp": _timestamp(entry.get("at")),
-        "New Leader": entry.get("member"),
-        "Term": entry.get("term"),
+        "TL": entry.ended_timeline,
+        "LSN": entry.ended_lsn,
+        "Reason": entry.why,
+        "Timestamp": _timestamp(entry.at),
+        "New Leader": entry.member,
+        "Term": entry.term,
     }

@@ -14,7 +14,7 @@ from pgregent.common.messages.status import MemberStatus
 from pgregent.member.api.client import TIMEOUT_S, Statuses
 from pgregent.operations.client.cluster_dir import HOST
 from pgregent.operations.client.health import fact_lines, headline, health_of, newest_checks
-from pgregent.operations.client.members import age_note, find_member, verdict_lines
+from pgregent.operations.client.members import age_note, verdict_lines
 from pgregent.operations.client.target import Target, check_dcs, poll_agents
 
 Rows = Sequence[dict[str, Any]]
@@ -101,13 +101,13 @@ def _print(target: Target, statuses: Statuses, form: str, extended: bool) -> Non
         click.echo(f"{row['Member']}: {row['Why']}{age_note(statuses, row['Member'])}")
     for name, why in expired_members(statuses).items():
         click.echo(f"{name} is missing: {why}")
-    best = statuses.best or {}
-    if best.get("paused"):
+    if (best := statuses.best) is None:
+        return
+    if best.paused:
         click.echo("Maintenance mode: on")
-    if switchover := best.get("scheduled_switchover"):
+    if switchover := best.scheduled_switchover:
         click.echo(format_scheduled_switchover(switchover))
-    if statuses.best is not None:
-        _print_health(check_dcs(target, statuses, TIMEOUT_S))
+    _print_health(check_dcs(target, statuses, TIMEOUT_S))
 
 
 def _print_health(statuses: Statuses) -> None:
@@ -137,45 +137,46 @@ def patroni_columns(rows: Rows, extended: bool) -> list[str]:
 
 def member_rows(target: Target, statuses: Statuses) -> list[dict[str, Any]]:
     """Return one row per member, whether or not its agent answers."""
-    known = {m["name"] for m in statuses.judged.get("members") or ()}
+    known = {m.name for m in statuses.members}
     expired = expired_members(statuses)
     names = sorted({*target.agents, *known} - expired.keys())
-    return [_row(target, statuses, name, find_member(statuses.best, name)) for name in names]
+    return [_row(target, statuses, name) for name in names]
 
 
 def expired_members(statuses: Statuses) -> dict[str, str]:
     """Return the members that have not reported for `ttl`, each with the effect of its absence. The
     table omits them, as Patroni's tools do."""
-    expired: dict[str, str] = (statuses.best or {}).get("forgotten") or {}
+    expired: Mapping[str, str] = statuses.best.forgotten if statuses.best else {}
     return {name: why for name, why in expired.items() if statuses.by_node.get(name) is None}
 
 
-def _row(target: Target, statuses: Statuses, name: str, member: MemberStatus) -> dict[str, Any]:
-    is_silent = name in statuses.unreachable
+def _row(target: Target, statuses: Statuses, name: str) -> dict[str, Any]:
+    member = statuses.member(name)
     # Only the member's own agent knows its version, its tags and its pending restart.
-    own = statuses.by_node.get(name) or {}
-    pending: Mapping[str, Sequence[str]] = own.get("pending_restart") or {}
-    why = str(member.get("why") or "")
-    if is_silent:
-        why = f"{NO_ANSWER}; {why}" if why and member.get("state") != "not answering" else NO_ANSWER
+    own = statuses.by_node.get(name)
+    pending: Mapping[str, Sequence[str]] = own.pending_restart if own else {}
+    why = member.why if member else ""
+    if name in statuses.unreachable:
+        is_heard = member is not None and member.state != "not answering"
+        why = f"{NO_ANSWER}; {why}" if why and is_heard else NO_ANSWER
     return {
         "Cluster": target.scope,
         "Member": name,
         "Host": _server_address(target, name, member),
-        "Role": str(member.get("role") or "").replace("_", " ").title(),
-        "State": member.get("state") or "unknown",
-        "TL": member.get("timeline"),
-        "Receive LSN": member.get("receive_lsn"),
-        "Receive Lag": _megabytes(member.get("receive_lag")),
-        "Replay LSN": member.get("replay_lsn"),
-        "Replay Lag": _megabytes(member.get("replay_lag")),
+        "Role": member.role.replace("_", " ").title() if member else "",
+        "State": member.state if member else "unknown",
+        "TL": member and member.timeline,
+        "Receive LSN": member and member.receive_lsn,
+        "Receive Lag": member and _megabytes(member.receive_lag),
+        "Replay LSN": member and member.replay_lsn,
+        "Replay Lag": member and _megabytes(member.replay_lag),
         "Pending restart": "*" if pending else "",
         "Pending restart reason": "\n".join(f"{k}: {v[0]}->{v[1]}" for k, v in pending.items()),
-        "Scheduled restart": format_scheduled_restart(own.get("scheduled_restart")),
-        "Tags": own.get("tags") or "",
+        "Scheduled restart": format_scheduled_restart(own.scheduled_restart) if own else "",
+        "Tags": (own and own.tags) or "",
         "Why": why,
-        "Version": own.get("version", ""),
-        "Site": member.get("site") or "",
+        "Version": own.version if own else "",
+        "Site": (member and member.site) or "",
     }
 
 
@@ -191,9 +192,9 @@ def format_scheduled_restart(restart: ScheduledRestartDocument | None) -> str:
     return f"{restart.get('schedule', '')}{f' if version < {below}' if below else ''}"
 
 
-def _server_address(target: Target, name: str, member: MemberStatus) -> str:
-    if member.get("host"):
-        return f"{member['host']}:{member.get('port')}"
+def _server_address(target: Target, name: str, member: MemberStatus | None) -> str:
+    if member and member.host:
+        return f"{member.host}:{member.port}"
     return f"{HOST}:{target.directory.node(name).port}" if target.directory else ""
 
 
@@ -220,9 +221,8 @@ def topology(target: Target, every: float | None) -> None:
 
 def _show_tree(target: Target, statuses: Statuses) -> None:
     rows = member_rows(target, statuses)
-    best = statuses.best or {}
-    if (root := statuses.primary or statuses.standby_leader) is not None:
-        upstreams = {m["name"]: m.get("upstream") for m in best.get("members") or ()}
+    if (root := statuses.leader) is not None:
+        upstreams = {m.name: m.upstream for m in statuses.members}
         rows = [
             {**row, "Member": f"{'  ' * (depth - 1)}+ {row['Member']}" if depth else row["Member"]}
             for depth, row in _walk_tree(root, {row["Member"]: row for row in rows}, upstreams)

@@ -82,9 +82,9 @@ def _check_members(target: Target, paused: bool, wait: bool) -> None:
     ):
         silent = statuses.unreachable
         late = [
-            f"{name} has not applied it: {own['dcs']['why'] or 'see the log of its agent'}"
+            f"{name} has not applied it: {own.dcs.why or 'see the log of its agent'}"
             for name, own in statuses.by_node.items()
-            if own and own["paused"] != paused
+            if own and own.paused != paused
         ]
         if statuses.best is None:
             late = ["no agent answers any more"]

@@ -66,7 +66,8 @@ def _postgres_pids(cluster: ClusterDir, which: str) -> list[int]:
     if which == "primary":
         statuses = asyncio.run(fetch_statuses(cluster.agents))
         if statuses.primary is None:
-            why = (statuses.best or {}).get("why") or "no agent answers; is `pgregent up` running?"
+            best = statuses.best
+            why = best.why if best else "no agent answers; is `pgregent up` running?"
             raise Unavailable(f"cluster {cluster.scope}", f"there is no primary: {why}")
         which = statuses.primary
     postmaster = postmaster_of(cluster.data_dir(cluster.node(which).name))

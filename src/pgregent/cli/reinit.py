@@ -11,7 +11,7 @@ from pgregent.core.errors import Refused
 from pgregent.operations.client.agent_requests import ask_agent
 from pgregent.operations.client.follow import Operation
 from pgregent.operations.client.members import require_status, select_members
-from pgregent.operations.client.outcomes import incarnation_of, rebuild_outcome
+from pgregent.operations.client.outcomes import rebuild_outcome
 from pgregent.operations.client.target import Target, poll_agents_or_fail
 
 _TIMEOUT_S = 7 * 86400.0
@@ -70,11 +70,11 @@ def command(
         raise Refused("MEMBER: missing; name the standbys to rebuild")
     members = select_members(target, statuses, names)
     shown = {name: require_status(name, statuses.by_node.get(name)) for name in members}
-    keeps_data = not from_leader and any(s.get("repairs_in_place") for s in shown.values())
+    keeps_data = not from_leader and any(s.repairs_in_place for s in shown.values())
     action = "stop and overwrite" if in_place or keeps_data else "rebuild"
     confirm(f"{target.scope}: {action} {', '.join(members)}?", force)
     for name in members:
-        old = incarnation_of(shown[name])
+        old = shown[name].own.incarnation
         confirmed = Situation.of(statuses.judged, name)
         request = ReinitializeMember(
             incarnation=old, from_leader=from_leader, in_place=in_place, confirmed=confirmed

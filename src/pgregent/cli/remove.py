@@ -15,7 +15,6 @@ from pgregent.member.health.verdict import RELEASE_COMMAND
 from pgregent.operations.client.agent_requests import ask_agent
 from pgregent.operations.client.dynamic_config import read_stored, store_config
 from pgregent.operations.client.follow import Operation
-from pgregent.operations.client.members import find_member, state_message
 from pgregent.operations.client.output import warn
 from pgregent.operations.client.target import Target, poll_agents_or_fail
 lazy from pgregent.member.config.load import parse_stored
@@ -65,22 +64,22 @@ def command(target: Target, name: str, *, strict: bool | None, force: bool) -> N
     status = statuses.by_node.get(primary) if primary is not None else None
     if primary is None or status is None:
         raise Unavailable("primary", "no answer, and only the primary can remove members")
-    member = find_member(status, name)
-    if not member:
-        known = ", ".join(m["name"] for m in status["members"])
+    member = status.member(name)
+    if member is None:
+        known = ", ".join(m.name for m in status.members)
         raise Refused(f"no member {name!r}; {target.scope} has {known}", "unknown_member")
     ends_strict_mode = _ends_strict_mode(target, status, name, answer=strict, force=force)
     confirm(f"{target.scope}: remove {name} permanently?", force)
-    ask_agent(target, primary, RemoveMember(name=name, beat=member["beat"]))
+    ask_agent(target, primary, RemoveMember(name=name, beat=member.beat))
     click.echo(f"{name}: removal requested from the primary, {primary}")
     if ends_strict_mode:
         _end_strict_mode(target)
     removal = Operation(target, primary, limit=_TIMEOUT_S)
     for status in removal:
-        if not find_member(status, name):
+        if not status.member(name):
             break
-        if removal.has_ended(name in status["removing"]):
-            raise Unavailable(f"member {name}", f"removal failed: {state_message(status)}")
+        if removal.has_ended(name in status.removing):
+            raise Unavailable(f"member {name}", f"removal failed: {status.own.why}")
     click.echo(f"{name}: removed after {removal.seconds:.1f} s")
     try:
         _warn_of_kept_slot(target, name, status)
@@ -93,7 +92,7 @@ def _ends_strict_mode(
 ) -> bool:
     """Return whether to turn strict mode off with the removal, and ask if that is open. Raises
     Refused, Unavailable."""
-    able = {m["name"] for m in status["members"] if m.get("may_be_synchronous", True)}
+    able = {m.name for m in status.members if m.may_be_synchronous}
     if name not in able or len(able - {name}) >= strict_mode.MEMBERS_MIN:
         return False
     if answer is not None:
@@ -131,8 +130,8 @@ def _end_strict_mode(target: Target) -> None:
 def _warn_of_kept_slot(target: Target, name: str, status: Status) -> None:
     """Raises Refused, Unavailable."""
     dynamic = parse_stored(json.dumps(read_stored(target).config), "the dynamic configuration").dcs
-    register = status["register"]
-    slot = member_slot_name(name, is_plain=register is None or register.get("plain_slots", False))
+    register = status.register
+    slot = member_slot_name(name, is_plain=register is None or register.plain_slots)
     kept = {
         "slots": physical_slots(dynamic.applicable_slots),
         "ignore_slots": ignored_names(dynamic.ignore_slots),

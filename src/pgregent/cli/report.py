@@ -153,5 +153,5 @@ def _doctor(found: Collected) -> str:
     findings, cluster = found.doctor
     report = build_report(found.scope, findings, cluster)
     work = {name: facts.work for name, facts in cluster.facts.items()} if cluster else {}
-    tolerance = found.statuses.judged.get("tolerance")
+    tolerance = found.statuses.judged.tolerance
     return "\n".join((*finding_lines(report, tolerance), *work_lines(work))) + "\n"

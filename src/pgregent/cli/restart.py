@@ -157,5 +157,5 @@ def _parse_version(text: str) -> int:
 
 def _is_older(status: Status | None, below: float | None) -> bool:
     """True if the member matches --pg-version. An unknown version does not match."""
-    version = (status or {}).get("server_version")
+    version = status.server_version if status else None
     return below is None or (version is not None and version < below)

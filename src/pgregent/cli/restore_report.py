@@ -4,7 +4,7 @@ from collections.abc import Mapping
 
 import click
 
-from pgregent.common.messages.register import RegisterDocument
+from pgregent.core.types.register import Register
 from pgregent.member.api.client import Statuses
 from pgregent.operations.backups.restore.messages import PreparedData, RestorePlan, UndoPlan
 from pgregent.operations.backups.restore.request import RestoreRequest
@@ -40,9 +40,7 @@ def print_plan(
         "all sessions end, and there is no standby until the first clone is complete",
         *([f"ALL MEMBERS CHANGE TO POSTGRESQL {plan.other_major}"] if plan.other_major else []),
         *plan.warnings,
-        *_archive_notes(
-            plan, statuses.best["register"] if statuses.best else None, original_is_gone
-        ),
+        *_archive_notes(plan, statuses.best.register if statuses.best else None, original_is_gone),
         *([f"{name} becomes the primary"] if name != statuses.primary else []),
     ]
     if statuses.unreachable:
@@ -51,7 +49,7 @@ def print_plan(
 
 
 def _archive_notes(
-    plan: RestorePlan | UndoPlan, register: RegisterDocument | None, original_is_gone: bool
+    plan: RestorePlan | UndoPlan, register: Register | None, original_is_gone: bool
 ) -> list[str]:
     """Return the warnings about two clusters that could write to one archive."""
     if original_is_gone:
@@ -61,15 +59,15 @@ def _archive_notes(
         ]
     if isinstance(plan, UndoPlan):
         return []
-    if register is None or plan.system_id != register["system_id"]:
+    if register is None or plan.system_id != register.system_id:
         return [
             "this cluster keeps its own archive settings, and only reads another cluster's "
             "backups: to replace a lost cluster and take over its archive, add --original-is-gone"
         ]
-    if plan.timeline > register["term"]:
+    if plan.timeline > register.term:
         return [
             f"THIS CLUSTER HAS NEVER USED TIMELINE {plan.timeline}, so another server has "
-            f"archived it: for this cluster's commits, add --timeline {register['term']}"
+            f"archived it: for this cluster's commits, add --timeline {register.term}"
         ]
     return []
 

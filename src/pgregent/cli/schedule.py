@@ -62,15 +62,16 @@ def schedule_restarts(
     Unavailable."""
     when = at.isoformat()
     for name in members:
-        if not force and (other := (statuses.by_node.get(name) or {}).get("scheduled_restart")):
+        status = statuses.by_node.get(name)
+        if not force and status and (other := status.scheduled_restart):
             why = f"another restart is scheduled for {other['schedule']}; --force replaces it"
             raise Refused(f"{name}: {why}", "already_scheduled")
     confirm(f"{target.scope}: restart {with_roles(members, statuses)} at {when}?", force)
     for name in members:
         status = require_status(name, statuses.by_node.get(name))
         request = ScheduleRestart(
-            started_at=status["started_at"],
-            schedules=status["schedules"],
+            started_at=status.started_at,
+            schedules=status.schedules,
             asked={**conditions, "schedule": when},
             confirmed=Situation.of(statuses.judged, name),
         )
@@ -92,8 +93,8 @@ def schedule_switchover(
     primary = str(statuses.primary or statuses.standby_leader)
     status = require_status(primary, statuses.by_node.get(primary))
     request = ScheduleSwitchover(
-        started_at=status["started_at"],
-        schedules=status["schedules"],
+        started_at=status.started_at,
+        schedules=status.schedules,
         asked=PlannedSwitchover(
             leader=primary,
             candidate=candidate,

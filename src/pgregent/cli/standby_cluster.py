@@ -94,10 +94,10 @@ def promote_cluster(
 
 def _reopen(target: Target, statuses: Statuses, force: bool) -> None:
     section = read_stored(target, statuses).config.get(promotion.KEY)
-    is_replaced = any(one["kind"] == REPLACED for own in statuses.problems.values() for one in own)
+    is_replaced = any(one.kind == REPLACED for own in statuses.problems.values() for one in own)
     if not is_replaced and section != promotion.NO_UPSTREAM:
         raise Refused(f"{target.scope} does not report that it was replaced", "no_change")
-    if statuses.judged.get("paused"):
+    if statuses.judged.paused:
         raise Refused(f"{target.scope} is paused; run `pgregent resume` first", "paused")
     warn(
         "warning: this cluster lacks the commits of the one that has replaced it, and its unlogged "
@@ -122,9 +122,9 @@ def _confirm(target: Target, statuses: Statuses, question: str, force: bool) -> 
 
 
 def _role_of_cluster(statuses: Statuses) -> tuple[object, ...]:
-    register = statuses.judged["register"] or {}
-    kind = register.get("promotion", {}).get("kind")
-    return statuses.judged["term"], statuses.standby_leader is None, kind
+    register = statuses.register
+    kind = register.promotion.kind if register and register.promotion else ""
+    return statuses.judged.term, statuses.standby_leader is None, kind
 
 
 def _change_kind(target: Target, statuses: Statuses, kind: str, force: bool) -> None:

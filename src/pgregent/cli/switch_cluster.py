@@ -130,4 +130,4 @@ def _cancel(sites: Sites) -> None:
     if old is None:
         say("The switch is cancelled. If you have stopped the upstream, start it again.")
     else:
-        say(f"The switch is cancelled. On the first site, {old.site.status['why']}")
+        say(f"The switch is cancelled. On the first site, {old.site.status.why}")

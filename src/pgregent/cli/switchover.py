@@ -14,7 +14,7 @@ from pgregent.cli.target import cluster_argument, target_options
 from pgregent.core.errors import Refused, Unavailable
 from pgregent.core.reasons import UNLOGGED_REMEDY
 from pgregent.member.api.client import Statuses
-from pgregent.operations.client.members import find_member, require_member
+from pgregent.operations.client.members import require_member
 from pgregent.operations.client.output import Steps, warn
 from pgregent.operations.client.running_work import warn_of_running_work
 from pgregent.operations.client.switchover import (
@@ -51,9 +51,9 @@ def _require_responsive_primary(target: Target, statuses: Statuses) -> None:
     """Raise Unavailable if the standbys are waiting for a silent primary, since only that member
     can hand its role over. The message says how to shorten their wait."""
     status = statuses.judged
-    is_awaited = status["verdict"]["code"] == "waiting_for_primary"
+    is_awaited = status.verdict.code == "waiting_for_primary"
     if is_awaited and statuses.by_node.get(statuses.primary or "") is None:
-        raise Unavailable(f"cluster {target.scope}", f"{status['why']}; {status['succession']}")
+        raise Unavailable(f"cluster {target.scope}", f"{status.why}; {status.succession}")
 
 
 @click.command(
@@ -129,9 +129,9 @@ def switchover(
     at = parse_scheduled(scheduled, terminate)
     statuses = poll_agents_or_fail(target)
     status = statuses.judged
-    primary = status.get("primary") or status.get("standby_leader")
+    primary = status.leader
     if primary is None:
-        raise Unavailable(f"cluster {target.scope}", f"there is no primary: {status.get('why')}")
+        raise Unavailable(f"cluster {target.scope}", f"there is no primary: {status.why}")
     _require_responsive_primary(target, statuses)
     if leader not in (None, primary):
         raise Refused(f"--leader {leader}: the primary is {primary}", "leader_mismatch")
@@ -139,7 +139,7 @@ def switchover(
         raise Refused(
             f"--candidate {candidate}: this member is already the primary", "already_primary"
         )
-    if at and candidate and not find_member(status, candidate):
+    if at and candidate and not status.member(candidate):
         require_member("--candidate", candidate, statuses)  # The agent checks only at that time.
     to = candidate or (f"site {site}" if site else "the best standby")
     when = "" if at is None else f" at {at.isoformat()}"
@@ -214,17 +214,17 @@ def failover(
             click.echo(f"Successfully failed over to {candidate!r} after {steps.seconds:.1f} s")
             return
     status = statuses.judged
-    primary = status.get("primary") or status.get("standby_leader")
-    register = status.get("register") or {}
-    is_stuck = not status.get("serving") and status["verdict"]["remedy"]
-    if primary is None or register.get("electing") or is_stuck:
-        why = f"{status.get('why')}; {status.get('succession')}"
+    primary = status.leader
+    is_electing = status.register is not None and status.register.electing
+    is_stuck = not status.serving and status.verdict.remedy
+    if primary is None or is_electing or is_stuck:
+        why = f"{status.why}; {status.succession}"
         raise Unavailable(f"cluster {target.scope}", f"waiting for a primary to be elected: {why}")
     _require_responsive_primary(target, statuses)
     if candidate is None:
         if force:
             raise Refused("--candidate: missing; `pgregent switchover` chooses a standby itself")
-        standbys = sorted({m["name"] for m in status.get("members") or ()} - {primary})
+        standbys = sorted({m.name for m in status.members} - {primary})
         candidate = str(click.prompt(f"Candidate ({', '.join(standbys)})"))
     if candidate == primary:
         raise Refused(

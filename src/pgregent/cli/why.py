@@ -7,6 +7,7 @@ import click
 from pgregent.cli.help_text import Command
 from pgregent.cli.options import format_option, print_json
 from pgregent.cli.target import target_options
+from pgregent.common.messages.json_format import write_answer
 from pgregent.common.ports.time_limits import time_limit
 from pgregent.member.api.client import Statuses
 from pgregent.member.api.last_checks import RENEW_AFTER_S
@@ -56,28 +57,28 @@ def _summary(statuses: Statuses) -> dict[str, object]:
     best = statuses.judged
     problems = statuses.problems
     members = {
-        m["name"]: {
-            "state": m.get("state"),
-            "why": m.get("why"),
-            "code": _state_code(statuses, m["name"]),
-            "problems": problems[m["name"]],
+        m.name: {
+            "state": m.state,
+            "why": m.why,
+            "code": _state_code(statuses, m.name),
+            "problems": [*map(write_answer, problems[m.name])],
         }
-        for m in best.get("members") or ()
+        for m in best.members
     }
     return {
         "v": 1,
-        "primary": best.get("primary"),
-        "serving": best.get("serving"),
-        "term": best.get("term"),
-        "why": best.get("why"),
-        "succession": best.get("succession"),
-        "tolerance": best.get("tolerance"),
-        "if_dies": best.get("if_dies"),
-        "dcs": best.get("dcs"),
-        "verdict": best.get("verdict"),
+        "primary": best.primary,
+        "serving": best.serving,
+        "term": best.term,
+        "why": best.why,
+        "succession": best.succession,
+        "tolerance": best.tolerance,
+        "if_dies": best.if_dies,
+        "dcs": write_answer(best.dcs),
+        "verdict": write_answer(best.verdict),
         "health": health_of(statuses),
-        "hosts": best.get("hosts") or {},
-        "sites": best.get("sites") or {},
+        "hosts": write_answer(best.hosts),
+        "sites": write_answer(best.sites),
         "failback": _failback(statuses),
         "members": members,
         "silent": statuses.unreachable,
@@ -85,37 +86,38 @@ def _summary(statuses: Statuses) -> dict[str, object]:
 
 
 def _state_code(statuses: Statuses, name: str) -> str:
-    return (statuses.by_node.get(name) or {}).get("state_code", "")
+    status = statuses.by_node.get(name)
+    return status.state_code if status else ""
 
 
 def _failback(statuses: Statuses) -> str:
-    return (statuses.by_node.get(statuses.primary or "") or {}).get("failback") or ""
+    status = statuses.by_node.get(statuses.primary or "")
+    return status.failback if status else ""
 
 
 def explanation_lines(statuses: Statuses) -> list[str]:
-    best = statuses.judged
-    members = {member["name"]: member for member in best.get("members") or ()}
-    if not best:
+    if (best := statuses.best) is None:
         return ["the agents have not reported a cluster state yet"]
+    members = {member.name: member for member in best.members}
     health = health_of(statuses)
     lines = [headline(health), *verdict_lines(statuses)]
     if not is_outage(statuses):
-        lines += filter(None, (best.get("tolerance"), _failback(statuses)))
+        lines += filter(None, (best.tolerance, _failback(statuses)))
     facts = fact_lines(health, newest_checks(statuses), with_remedies=True)
     lines += [*(line for _, line in facts), ""]
     for name, member in members.items():
-        parts = (member.get("state"), member.get("why"))
+        parts = (member.state, member.why)
         code = _state_code(statuses, name)
         note = f" [{code}]" if code else age_note(statuses, name)
         lines.append(f"{name}: {': '.join(str(part) for part in parts if part)}{note}")
-    shown = {name for name, m in members.items() if m.get("state") == "not answering"}
+    shown = {name for name, m in members.items() if m.state == "not answering"}
     lines += [f"{n}: its agent does not answer" for n in statuses.unreachable if n not in shown]
-    dcs = best.get("dcs") or {}
-    lines.append(f"DCS: {dcs.get('why') or ('reachable' if dcs.get('ok') else 'unknown')}")
+    dcs = best.dcs
+    lines.append(f"DCS: {dcs.why or ('reachable' if dcs.ok else 'unknown')}")
     if is_outage(statuses):
         return lines
-    if_dies = best.get("if_dies") or {}
+    if_dies = best.if_dies
     lines += ["", *(f"if {name} failed now: {sentence}" for name, sentence in if_dies.items())]
-    for site, loss in (best.get("sites") or {}).items():
-        lines.append(f"if site {site} ({', '.join(loss['members'])}) failed now: {loss['text']}")
+    for site, loss in best.sites.items():
+        lines.append(f"if site {site} ({', '.join(loss.members)}) failed now: {loss.text}")
     return lines

@@ -24,8 +24,8 @@ from operator import attrgetter
 from typing import Any, cast
 
 from pgregent.core.errors import Refused
-from pgregent.core.types.record import Record
 from pgregent.core.types.register import Position, Register, Stored
+lazy from pgregent.core.types.record import Record
 
 VERSION = 1
 READABLE = (1, 2)
@@ -41,7 +41,8 @@ _Readers = Mapping[str, tuple[str, Callable[[Any], Any]]]
 """For each JSON key of a dataclass, the field's name and the function that parses its value."""
 
 _SCALARS = frozenset({int, float, bool, str, type(None)})
-_MALFORMED = (ValueError, KeyError, TypeError, AttributeError)
+MALFORMED = (ValueError, KeyError, TypeError, AttributeError)
+"""What `from_plain` raises for a value that does not fit its class."""
 _NEXT_LINE = b",\n"
 _REGISTER_LINE = b'"register":'
 _to_json = json.JSONEncoder(separators=(",", ":"), check_circular=False).encode
@@ -63,10 +64,10 @@ def decode[T](cls: type[T], data: bytes, where: str) -> T:
                 f"{where} has format version {version}, this pgregent reads up to {max(READABLE)}: "
                 "use the pgregent that wrote it, or a newer one"
             )
-        return cast(T, _reader(cls)(fields))
+        return from_plain(cls, fields)
     except Refused:
         raise
-    except _MALFORMED as error:
+    except MALFORMED as error:
         raise Refused(
             f"{where} is corrupt ({type(error).__name__}: {error}): it was not written by pgregent "
             "or was damaged; restore it, or move it away"
@@ -118,7 +119,7 @@ class HeartbeatDecoder:
         """Parse one heartbeat. Raises Refused if it is corrupt or has an unknown format version."""
         try:
             return self._decode_lines(data)
-        except _MALFORMED:
+        except MALFORMED:
             # It may be valid JSON with other line breaks.
             return decode(Record, data, self._where)
 
@@ -150,6 +151,11 @@ def _parse_line(line: bytes) -> dict[str, Any]:
 
 _parse_shared = lru_cache(maxsize=4)(_parse_line)
 """A cached parser for the heartbeat's register line, which is mostly the same from all members."""
+
+
+def from_plain[T](cls: type[T], value: object) -> T:
+    """Convert a JSON value to the dataclass `cls`. Raises one of MALFORMED."""
+    return cast(T, _reader(cls)(value))
 
 
 def plain(value: Any) -> Any:

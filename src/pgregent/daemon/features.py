@@ -239,7 +239,7 @@ class Features:
 
 def _processes(server: LocalServer) -> ProcessIds:
     guard, postmaster = server.processes()
-    return {"agent": os.getpid(), "guard": guard, "postmaster": postmaster}
+    return ProcessIds(agent=os.getpid(), guard=guard, postmaster=postmaster)
 
 
 def _configured_passwords(server: LocalServer) -> dict[str, str]:

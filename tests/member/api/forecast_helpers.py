@@ -2,7 +2,7 @@
 
 from dataclasses import replace
 
-from pgregent.common.messages.status import Status
+from pgregent.common.messages.status import ProcessIds, Status
 from pgregent.core.reports.dcs_majority import Ensemble, Server
 from pgregent.core.state import State
 from pgregent.member.api import status as status_api
@@ -30,4 +30,6 @@ def ensemble(servers: str, voters: int = 0) -> Ensemble:
 
 
 def status(made: State, servers: str, voters: int = 0) -> Status:
-    return status_api.status(node(made, dcs_survey=DcsSurvey(ensemble(servers, voters))), dict)
+    return status_api.status(
+        node(made, dcs_survey=DcsSurvey(ensemble(servers, voters))), ProcessIds
+    )

@@ -21,6 +21,7 @@ from click.testing import CliRunner, Result
 
 from pgregent.cli.main import main
 from pgregent.common.adapters.peers.auth import derive_key
+from pgregent.common.messages.status import ProcessIds
 from pgregent.core.errors import Refused, Unavailable
 from pgregent.member.agent.dynamic_config import DynamicConfig
 from pgregent.member.api import status
@@ -80,7 +81,7 @@ class Agent:
         subject = node(state, tags={"zone": "b"})
         signed = SignedConfig(derive_key("two", "demo"), stored, self._reload)
         self._loop, self._end = asyncio.get_running_loop(), asyncio.Event()
-        async with served(subject, [*status.routes(subject, dict), *signed.routes()]) as port:
+        async with served(subject, [*status.routes(subject, ProcessIds), *signed.routes()]) as port:
             text = FILE.format(place=self.place, host=LOOPBACK, port=port)
             Path(self.file).write_text(text)
             self._ready.set()

@@ -8,6 +8,7 @@ import aiohttp
 from prometheus_client.parser import text_string_to_metric_families
 
 from pgregent import __version__
+from pgregent.common.messages.status import ProcessIds
 from pgregent.core.state import State
 from pgregent.core.types.observation import PgState, Postgres, Walsender
 from pgregent.core.types.register import SyncSet
@@ -247,7 +248,7 @@ def test_a_dead_member_is_forgotten_as_patroni_does() -> None:
         return [m["name"] for m in patroni_documents.cluster(node(made), {})["members"]]
 
     assert names() == ["n1", "n3"]
-    forgotten = status.status(node(made), dict)["forgotten"]
+    forgotten = status.status(node(made), ProcessIds).forgotten
     assert forgotten == {"n2": "no heartbeat for 31 s; commits or a failover may need this member"}
     silent.beat_changed_at = NOW - 5.0
     assert names() == ["n1", "n2", "n3"], "it still writes to the DCS"
@@ -358,6 +359,6 @@ def test_pending_restart() -> None:
 
 def test_status_and_metrics_have_the_version() -> None:
     subject = node(standby())
-    assert status.status(subject, dict)["version"] == __version__
+    assert status.status(subject, ProcessIds).version == __version__
     info = f'pgregent_info{{scope="demo",name="n2",version="{__version__}"}} 1\n'
     assert info in metrics.render(subject)

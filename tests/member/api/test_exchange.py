@@ -22,7 +22,8 @@ from pgregent.operations.doctor.examine import ask_for_probes
 from pgregent.operations.doctor.messages import RunProbes
 from pgregent.operations.doctor.probe_results import Probes
 from pgregent.postgres.wal.segment_files import MAX_PART
-from tests.rigs.api.members import LOOPBACK, node, primary, served, status_with
+from tests.rigs.api.members import LOOPBACK, node, primary, served
+from tests.rigs.api.statuses import status_json, status_with
 
 KEY = b"the old key"
 
@@ -58,7 +59,7 @@ async def test_the_largest_part_of_a_wal_segment_arrives() -> None:
 
 async def test_an_agent_with_an_ipv6_address_is_reached() -> None:
     async def show(_: web.Request) -> web.Response:
-        return web.json_response(status_with())
+        return web.json_response(status_json())
 
     routes = [PROBES, web.get("/pgregent/status", show)]
     ready = server.runner(server.application(routes, None))

@@ -8,6 +8,7 @@ from typing import Any
 import pytest
 import yaml
 
+from pgregent.common.messages.status import LossForecast, ProcessIds
 from pgregent.core.reports.dcs_majority import Ensemble
 from pgregent.core.types.register import SyncSet
 from pgregent.member.agent.dcs_servers import dcs_survey
@@ -24,8 +25,8 @@ from tests.rigs.dcs import etcd_servers, zookeeper_servers
 from tests.rigs.ports import free_port
 
 
-def majority(loss: dict[str, Any]) -> str:
-    return "lost" if loss["stops_dcs"] else "unknown" if loss["may_stop_dcs"] else "kept"
+def majority(loss: LossForecast) -> str:
+    return "lost" if loss.stops_dcs else "unknown" if loss.may_stop_dcs else "kept"
 
 
 @pytest.mark.parametrize(
@@ -53,17 +54,17 @@ def majority(loss: dict[str, Any]) -> str:
 )
 def test_the_loss_of_the_primarys_host(servers: str, voters: int, expected: str) -> None:
     document = status(on_hosts(), servers, voters)
-    loss = document["hosts"]["n1"]
-    assert (majority(loss), loss["stops_writes"]) == (expected, expected == "lost")
-    for sentence in (document["if_dies"]["n1"], document["succession"]):
+    loss = document.hosts["n1"]
+    assert (majority(loss), loss.stops_writes) == (expected, expected == "lost")
+    for sentence in (document.if_dies["n1"], document.succession):
         assert ("DCS" in sentence) == (expected != "kept")
     # A switchover, as in a minor upgrade, leaves the host's DCS server running.
-    assert document["candidates"] == ["n2", "n3"]
+    assert document.candidates == ["n2", "n3"]
 
 
 def test_a_standby_that_commits_need_is_not_replaced_without_the_dcs() -> None:
     document = status(on_hosts(), "n1 n2 -n3")
-    stops = {name: loss["stops_writes"] for name, loss in document["hosts"].items()}
+    stops = {name: loss.stops_writes for name, loss in document.hosts.items()}
     assert stops == {"n1": True, "n2": True, "n3": False}
     found = check_hosts(Cluster(document, None, {}, {}))
     assert [one.member for one in found] == ["n1", "n2"]
@@ -71,18 +72,18 @@ def test_a_standby_that_commits_need_is_not_replaced_without_the_dcs() -> None:
 
 def test_commits_continue_without_the_dcs_while_enough_standbys_are_left() -> None:
     made = with_register(on_hosts(), sync_sets=(SyncSet(primary=N1, k=1, members=(N2, N3)),))
-    loss = status(made, "n1 n2 -n3")["hosts"]["n2"]
-    assert (majority(loss), loss["stops_writes"]) == ("lost", False)
+    loss = status(made, "n1 n2 -n3").hosts["n2"]
+    assert (majority(loss), loss.stops_writes) == ("lost", False)
 
 
 def test_members_on_one_host_fail_together() -> None:
-    hosts = status(on_hosts("x x y"), "d1 d2 d3")["hosts"]
-    assert [hosts[name]["loses_commits"] for name in hosts] == [True, True, False]
+    hosts = status(on_hosts("x x y"), "d1 d2 d3").hosts
+    assert [hosts[name].loses_commits for name in hosts] == [True, True, False]
 
 
 def test_members_that_all_share_one_address_fail_separately() -> None:
-    hosts = status(on_hosts("x x x"), "x x x")["hosts"]
-    assert {(majority(loss), loss["stops_writes"]) for loss in hosts.values()} == {("kept", False)}
+    hosts = status(on_hosts("x x x"), "x x x").hosts
+    assert {(majority(loss), loss.stops_writes) for loss in hosts.values()} == {("kept", False)}
 
 
 @pytest.mark.parametrize(
@@ -97,22 +98,22 @@ def test_members_that_all_share_one_address_fail_separately() -> None:
     ],
 )
 def test_the_loss_of_a_site(sites: str, servers: str, expected: str) -> None:
-    loss = status(on_hosts(sites=sites), servers)["sites"]["a"]
-    assert (majority(loss), loss["stops_writes"]) == (expected, expected == "lost")
+    loss = status(on_hosts(sites=sites), servers).sites["a"]
+    assert (majority(loss), loss.stops_writes) == (expected, expected == "lost")
 
 
 def test_only_a_forecast_waits_for_the_dcs() -> None:
     async def run(subject: Node) -> None:
-        async with served(subject, status_api.routes(subject, dict)) as port:
+        async with served(subject, status_api.routes(subject, ProcessIds)) as port:
             agents = {"n1": (LOOPBACK, port)}
             before = await fetch_statuses(agents)
             assert not is_asked.is_set()
             checking = asyncio.create_task(with_checked_dcs(before, agents, None))
             await is_asked.wait()
             meanwhile = await fetch_statuses(agents)
-            assert majority(meanwhile.best["hosts"]["n1"]) == "unknown"
+            assert majority(meanwhile.best.hosts["n1"]) == "unknown"
             may_answer.set()
-            assert majority((await checking).best["hosts"]["n1"]) == "lost"
+            assert majority((await checking).best.hosts["n1"]) == "lost"
 
     async def ask() -> Ensemble:
         is_asked.set()

@@ -12,6 +12,7 @@ from pgregent.common.messages.operations import (
     RestartServer,
 )
 from pgregent.common.messages.request import Request, Started
+from pgregent.common.messages.status import ProcessIds
 from pgregent.core.errors import Refused, Unavailable
 from pgregent.member.api import status
 from pgregent.member.api.exchange import NoAnswer
@@ -46,7 +47,7 @@ async def test_an_agent_refuses_an_unknown_option_only_if_it_is_used() -> None:
 
     member = node(primary())
     route = signed_route(target().key(), Served(RestartServer, restart))
-    async with served(member, [route, *status.routes(member, dict)]) as port:
+    async with served(member, [route, *status.routes(member, ProcessIds)]) as port:
         with pytest.raises(Refused, match="gently") as refused:
             await ask(port, FutureRestart(started_at="1", gently=True))
         assert await ask(port, FutureRestart(started_at="2", trial=True)) == Started()

@@ -7,6 +7,7 @@ import pytest
 
 from pgregent.cli import list as list_command
 from pgregent.cli import why
+from pgregent.common.messages.status import ProblemStatus, ProcessIds
 from pgregent.core.state import State
 from pgregent.core.state.peer import Peer
 from pgregent.core.types.observation import Problem
@@ -35,8 +36,8 @@ def with_problems() -> State:
 
 
 def test_status_and_page_show_the_problems_of_responding_members() -> None:
-    members = status(node(with_problems()), dict)["members"]
-    assert members[0]["problems"] == [{"kind": "archive_gap", "text": "a gap"}]
+    members = status(node(with_problems()), ProcessIds).members
+    assert members[0].problems == [ProblemStatus(kind="archive_gap", text="a gap")]
     shown = view(node(with_problems()), [], {})["members"]
     assert [member["problems"] for member in shown] == [["a gap"], ["no copy of cdc"], []]
 
@@ -48,7 +49,7 @@ def test_gauges_are_always_there_and_count_only_the_members_own() -> None:
 
 
 def test_list_and_why_show_them(capsys: pytest.CaptureFixture[str]) -> None:
-    statuses = Statuses({"n1": status(node(with_problems()), dict)})
+    statuses = Statuses({"n1": status(node(with_problems()), ProcessIds)})
     list_command._print(TARGET, statuses, "pretty", False)
     for lines in (capsys.readouterr().out.splitlines(), why.explanation_lines(statuses)):
         assert {"critical: n1: a gap", "warning: n2: no copy of cdc"} <= set(lines)

@@ -19,6 +19,7 @@ from yarl import URL
 
 from pgregent.common.adapters.peers.auth import derive_key
 from pgregent.common.adapters.peers.channel import PeerChannel
+from pgregent.common.messages.status import ProcessIds
 from pgregent.common.ports.peers import PeerClosed, PeerEvent, PeerMessage
 from pgregent.member.api import health, server, status
 from pgregent.member.api.node import Node
@@ -34,7 +35,7 @@ IDLE_S = 0.2
 
 
 def own_routes(subject: Node) -> list[web.RouteDef]:
-    return status.routes(subject, lambda: {"agent": 1})
+    return status.routes(subject, lambda: ProcessIds(agent=1))
 
 
 @pytest.mark.parametrize("subject", [node(primary()), node(standby(), mode="on")])

@@ -6,6 +6,7 @@ from typing import Any
 import aiohttp
 
 from pgregent.common.messages.signing import HEADER, SCHEDULE, sign
+from pgregent.common.messages.status import ProcessIds
 from pgregent.member.api.schedule import ScheduledSwitchover, parse_time
 from pgregent.member.api.status import status
 from tests.member.api.switchover_helpers import LATER, PAST, FakeSchedule, operations
@@ -25,14 +26,14 @@ async def test_each_request_counts_once() -> None:
                 return answer.status, (await answer.json()).get("code", "")
 
         def body(action: str, **asked: Any) -> bytes:
-            reported = status(subject, dict)
-            seen = {key: reported[key] for key in ("started_at", "schedules")}
+            reported = status(subject, ProcessIds)
+            seen = {"started_at": reported.started_at, "schedules": reported.schedules}
             return json.dumps({"action": action, "asked": asked, **seen}).encode()
 
         restart = body("restart", schedule=LATER)
         assert (await ask(restart, b"another key"))[0] == 401
         assert await ask(restart) == (202, "")
-        assert status(subject, dict)["scheduled_restart"] == {"schedule": LATER}
+        assert status(subject, ProcessIds).scheduled_restart == {"schedule": LATER}
         subject.scheduled_restart = None
         assert await ask(restart) == (409, "state_changed")
         assert subject.scheduled_restart is None, "it was withdrawn, and stays so"

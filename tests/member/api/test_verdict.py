@@ -4,6 +4,7 @@ the cluster's condition."""
 import pytest
 
 from pgregent.cli.why import explanation_lines
+from pgregent.common.messages.status import ProcessIds
 from pgregent.core.state import State
 from pgregent.core.types.record import Suspicion
 from pgregent.core.types.register import SyncSet
@@ -37,7 +38,7 @@ def blocked() -> State:
     ],
 )
 def test_all_report_the_outage(made: State, condition: str, metric: str) -> None:
-    statuses = Statuses({made.me.name: status(node(made), dict)})
+    statuses = Statuses({made.me.name: status(node(made), ProcessIds)})
     assert not any("failed now" in line for line in explanation_lines(statuses))
     assert next(check_leader(Cluster(statuses.judged, made.register, {}, {}))).kind == condition
     assert view(node(made), [], {})["verdict"]["condition"] == condition
@@ -45,8 +46,8 @@ def test_all_report_the_outage(made: State, condition: str, metric: str) -> None
 
 
 def test_why_begins_with_the_time_the_reason_and_the_remedy() -> None:
-    document = status(node(survivor()), dict)
-    assert (document["serving"], document["verdict"]["since"]) == (False, EPOCH - 35)
+    document = status(node(survivor()), ProcessIds)
+    assert (document.serving, document.verdict.since) == (False, EPOCH - 35)
     _, first, reason, remedy, *rest = explanation_lines(Statuses({"n3": document}))
     of_n1 = next(line for line in rest if line.startswith("n1: "))
     assert "35 s" in first and "35 s" in of_n1
@@ -58,4 +59,4 @@ def test_a_forecast_does_not_count_on_a_dead_standby() -> None:
         primary(minimum_k=1), sync_sets=(SyncSet(primary=N1, k=1, members=(N2, N3)),)
     )
     made.peers["n3"].heard_at = NOW - 5
-    assert "synchronous_mode_strict" in status(node(made), dict)["if_dies"]["n2"]
+    assert "synchronous_mode_strict" in status(node(made), ProcessIds).if_dies["n2"]

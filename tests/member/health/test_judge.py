@@ -8,7 +8,7 @@ from typing import Any
 import pytest
 
 from pgregent.common.messages.health import Checks, Health
-from pgregent.common.messages.status import Status
+from pgregent.common.messages.status import ProcessIds, Status
 from pgregent.common.ports.unchecked import Unchecked
 from pgregent.core.heartbeats.announced_work import (
     SETTLES_WITHIN,
@@ -92,14 +92,14 @@ def status_of(state: State, result: Checks | None, valid_until: float = NOW + 60
     subject = node(state, checks=CheckResults(valid_until=valid_until))
     subject.last_checks.result = result
     subject.last_checks.ended_at = NOW - 30
-    return status(subject, dict)
+    return status(subject, ProcessIds)
 
 
 def judged(*changes: Change, result: Checks | None = None) -> Health:
     state = standby(N3)
     for change in changes:
         change(state)
-    return status_of(state, result or checks())["health"]
+    return status_of(state, result or checks()).health
 
 
 def outline(health: Health) -> str:
@@ -238,8 +238,8 @@ def test_the_public_report_counts_a_private_finding_as_the_status_does(
 
 
 def test_missing_and_overdue_checks_are_never_green() -> None:
-    assert status_of(primary(), None)["health"]["level"] == "unknown"
-    assert status_of(primary(), checks(), valid_until=NOW - 1)["health"]["level"] == "unknown"
+    assert status_of(primary(), None).health["level"] == "unknown"
+    assert status_of(primary(), checks(), valid_until=NOW - 1).health["level"] == "unknown"
 
 
 def test_a_finding_of_the_checks_has_its_age() -> None:
@@ -276,8 +276,8 @@ def test_the_status_does_not_grow_with_the_findings_of_one_kind() -> None:
 
 def test_a_host_that_the_dcs_needs_is_known_between_the_surveys() -> None:
     cluster = healthy()
-    hosts = cluster.status["hosts"]
-    surveyed: Any = cluster.status | {"hosts": hosts | {"n1": hosts["n1"] | {"stops_dcs": True}}}
+    hosts = cluster.status.hosts
+    surveyed = replace(cluster.status, hosts={**hosts, "n1": replace(hosts["n1"], stops_dcs=True)})
     cluster = replace(cluster, status=surveyed)
     result = public_checks(run_checks(cluster), cluster, EPOCH)
     assert outline(judged(result=result)) == "warning host_critical n1"
@@ -287,7 +287,7 @@ def test_scheduled_work_is_shown_and_announced() -> None:
     subject = node(primary())
     subject.scheduled_switchover = ScheduledSwitchover(at=LATER, leader="n1", candidate="n2")
     subject.scheduled_restart = ScheduledRestart(LATER, {}, 0.0)
-    planned = status(subject, dict)["health"]["planned"]
+    planned = status(subject, ProcessIds).health["planned"]
     assert [(one["kind"], one["members"], one["at"]) for one in planned] == [
         ("switchover", ["n1", "n2"], LATER.isoformat()),
         ("restart", ["n1"], LATER.isoformat()),

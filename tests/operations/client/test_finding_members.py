@@ -18,7 +18,8 @@ from pgregent.core.types.observation import PgState
 from pgregent.core.types.record import Record
 from pgregent.core.types.register import Incarnation
 from pgregent.operations.client.target import find_target
-from tests.rigs.api.members import LOOPBACK, node, primary, served, status_with
+from tests.rigs.api.members import LOOPBACK, node, primary, served
+from tests.rigs.api.statuses import status_json
 
 DCS_OK = {"ok": True, "why": "", "lost": ""}
 PRINT_MODULES = """
@@ -34,10 +35,10 @@ async def member_file(place: Path, changes: dict[str, Any]) -> AsyncIterator[Pat
     """Yield the file of n1, whose agent knows n2. The DCS knows only n3."""
 
     async def respond(request: web.Request) -> web.Response:
-        own = status_with()["members"][0]
+        own = status_json()["members"][0]
         members = [own | {"name": name, "api_url": url} for name in ("n1", "n2")]
         usual = {"name": "n1", "scope": "demo", "dcs": DCS_OK, "members": members}
-        return web.json_response(status_with(**usual | changes))
+        return web.json_response(status_json(**usual | changes))
 
     async with served(node(primary()), [web.get("/pgregent/status", respond)]) as port:
         url = f"http://{LOOPBACK}:{port}/patroni"

@@ -4,7 +4,7 @@
 import asyncio
 import json
 from collections.abc import AsyncIterator
-from contextlib import asynccontextmanager
+from contextlib import asynccontextmanager, nullcontext
 from pathlib import Path
 from typing import Any
 
@@ -13,9 +13,11 @@ from aiohttp import web
 from click.testing import CliRunner, Result
 
 from pgregent.cli.main import main
-from pgregent.member.api.client import why_unsupported
+from pgregent.common.messages.status import read_status
+from pgregent.core.errors import Refused
 from tests.rigs import releases
-from tests.rigs.api.members import LOOPBACK, node, primary, served, status_with
+from tests.rigs.api.members import LOOPBACK, node, primary, served
+from tests.rigs.api.statuses import status_json
 from tests.rigs.cluster.configured import ConfiguredCluster
 from tests.rigs.report_archives import unpack
 
@@ -56,7 +58,8 @@ async def run_against(place: Path, n1: str, n2: str, *words: str) -> Result:
     [("0.6.9", False), ("0.7.0", True), ("0.10.0", True), ("1.0.0rc1", True), ("junk", False)],
 )
 def test_releases_are_compared_by_their_numbers(version: str, is_supported: bool) -> None:
-    assert (not why_unsupported(status_with(version=version))) == is_supported
+    with nullcontext() if is_supported else pytest.raises(Refused):
+        read_status(status_json(version=version))
 
 
 @pytest.mark.parametrize(
@@ -67,7 +70,7 @@ async def test_the_newest_agent_gets_a_change_of_the_configuration(
 ) -> None:
     """An older one would refuse a new key."""
     requests: dict[str, list[str]] = {"n1": [], "n2": []}
-    first, second = (status_with(version=version, dcs={"ok": True}) for version in versions)
+    first, second = (status_json(version=version, dcs={"ok": True}) for version in versions)
     async with (
         agent(first, requests["n1"]) as n1,
         agent({**second, "name": "n2"}, requests["n2"]) as n2,
@@ -94,13 +97,13 @@ async def test_the_newest_agent_gets_a_change_of_the_configuration(
 async def test_a_command_is_refused_before_it_changes_anything(
     place: Path, command: str, old: Any
 ) -> None:
-    result, changes = await run(place, [status_with(), old], *command.split())
+    result, changes = await run(place, [status_json(), old], *command.split())
     assert (result.exit_code, changes) == (2, []), result.output
     assert "n2" in result.stderr and result.stderr.endswith("[old_release]\n")
 
 
 async def test_doctor_finds_the_old_agent_critical_and_checks_the_other(place: Path) -> None:
-    result, changes = await run(place, [status_with(), OLD], "doctor", "--format=json")
+    result, changes = await run(place, [status_json(), OLD], "doctor", "--format=json")
     (found,) = (one for one in json.loads(result.stdout)["findings"] if one["member"] == "n2")
     assert (result.exit_code, found["severity"], changes) == (2, "critical", ["/pgregent/facts"])
     assert "0.6.0" in found["text"]
@@ -112,7 +115,7 @@ async def test_doctor_fails_if_all_agents_are_old(place: Path) -> None:
 
 
 async def test_a_report_says_why_it_lacks_the_old_agent(place: Path) -> None:
-    await run(place, [status_with(), OLD], "report", "--output", str(path := place / "a.tar.gz"))
+    await run(place, [status_json(), OLD], "report", "--output", str(path := place / "a.tar.gz"))
     archive = unpack(path.read_bytes())
     assert archive.lacks("n2:", "0.6.0") and "members/n1/status.json" in archive.files
 

@@ -7,6 +7,7 @@ from typing import Any
 
 import yaml
 
+from pgregent.common.messages.status import ProcessIds
 from pgregent.core import codec
 from pgregent.member.agent.settings import build_server_config
 from pgregent.member.api.access import Access
@@ -53,6 +54,6 @@ def gather(place: Path, sections: Mapping[str, Any]) -> Facts:
 
 
 def findings(place: Path, kind: str, **sections: Any) -> list[Finding]:
-    own = status(node(primary()), dict)
+    own = status(node(primary()), ProcessIds)
     cluster = Cluster(own, REGISTER, {"n1": own}, {}, {"n1": gather(place, sections)})
     return [one for one in run_checks(cluster) if one.kind.startswith(kind)]

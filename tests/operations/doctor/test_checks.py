@@ -17,6 +17,7 @@ from click.testing import CliRunner
 
 from pgregent.cli.main import main
 from pgregent.common.adapters.peers.keys import derive_keys
+from pgregent.common.messages.status import ProcessIds
 from pgregent.common.ports.health import Disk
 from pgregent.common.ports.keyring import Keyring
 from pgregent.member.agent.authentication import build_access
@@ -49,7 +50,7 @@ ROOT = Path(__file__).parents[3]
 
 
 def test_an_exception_in_a_check_is_a_defect_and_the_other_checks_run() -> None:
-    own = status(node(primary()), dict)
+    own = status(node(primary()), ProcessIds)
     impossible = Disk(directory="/data", size=0, free=-1)
     facts = {"n1": Facts(disks=(impossible,), config_warnings=1)}
     statuses = dict.fromkeys(("n1", "n2", "n3"), own)
@@ -63,7 +64,9 @@ def test_an_exception_in_a_check_is_a_defect_and_the_other_checks_run() -> None:
 
 async def test_an_exception_in_an_agent_is_a_defect() -> None:
     broken = endpoints.routes(b"key", cast(Any, None))
-    async with TestServer(application([*status_routes(node(primary()), dict), *broken])) as agent:
+    async with TestServer(
+        application([*status_routes(node(primary()), ProcessIds), *broken])
+    ) as agent:
         assert agent.port is not None
         findings, _ = await examine({"n1": (agent.host, agent.port)}, b"key", None)
     assert ("internal_error", "n1") in {(one.kind, one.member) for one in findings}

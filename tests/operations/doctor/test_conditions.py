@@ -9,6 +9,7 @@ from typing import Any
 import pytest
 
 from pgregent.cli.why import explanation_lines
+from pgregent.common.messages.status import ProcessIds
 from pgregent.core.backoff import Retry
 from pgregent.core.state import State
 from pgregent.core.types import problem_kinds as kinds
@@ -77,7 +78,7 @@ CONDITIONS: dict[str, tuple[State, str]] = {
 def test_it_is_in_why_in_doctor_and_in_a_metric(cause: str) -> None:
     state, kind = CONDITIONS[cause]
     node = members.node(state)
-    own = status(node, dict)
+    own = status(node, ProcessIds)
     statuses = Statuses({"n2": own})
     assert any(cause in line for line in explanation_lines(statuses))
     findings = run_checks(Cluster(own, state.register, statuses.by_node, statuses.problems))

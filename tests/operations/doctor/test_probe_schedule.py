@@ -6,7 +6,6 @@ from typing import Any
 import pytest
 import yaml
 
-from pgregent.member.api.status import status
 from pgregent.member.config.load import check_config
 from pgregent.operations.doctor.facts import Cluster
 from pgregent.operations.doctor.probe_results import Probes
@@ -15,13 +14,14 @@ from pgregent.operations.doctor.probes.rotation import PER_PROBE, Rotation
 from pgregent.operations.doctor.public import public_findings
 from pgregent.operations.doctor.report import run_checks
 from tests.member.config.load_helpers import MINIMAL
-from tests.rigs.api.members import node, primary, standby, with_register
+from tests.rigs.api.members import standby, with_register
+from tests.rigs.api.statuses import status_with
 
 BROKEN = {"n2": Probes(start_error="s3cret")}
 
 
 def examined(**of_primary: Any) -> Cluster:
-    own = status(node(primary()), dict) | of_primary
+    own = status_with(**of_primary)
     return Cluster(own, None, {"n1": own}, {})
 
 

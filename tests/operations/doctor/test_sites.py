@@ -5,6 +5,7 @@ The check runs on prepared statuses, without servers.
 
 import pytest
 
+from pgregent.common.messages.status import ProcessIds
 from pgregent.common.ports.health import DcsFacts, DcsServer
 from pgregent.core.types.register import SyncSet
 from pgregent.member.api.dcs_survey import DcsSurvey
@@ -22,7 +23,7 @@ def findings(servers: str, synchronous=N3) -> list[tuple[str, str]]:
         on_hosts(sites="aab"), sync_sets=(SyncSet(primary=N1, k=1, members=(synchronous,)),)
     )
     known = ensemble(servers)
-    document = status(node(made, dcs_survey=DcsSurvey(known)), dict)
+    document = status(node(made, dcs_survey=DcsSurvey(known)), ProcessIds)
     dcs = DcsFacts("etcd3", tuple(DcsServer(name=one.host, host=one.host) for one in known.servers))
     cluster = Cluster(document, None, {}, {}, {"n1": Facts(dcs=dcs)})
     return [

@@ -5,11 +5,14 @@ from typing import Any
 
 import pytest
 
+from pgregent.common.messages.json_format import write_answer
+from pgregent.common.messages.status import ProcessIds
 from pgregent.core.types.register import SyncSet
 from pgregent.member.api.client import Statuses
 from pgregent.member.api.status import status
 from pgregent.operations.drill.redundancy import why_not_redundant
-from tests.rigs.api.members import N1, N2, N3, node, primary, status_with, with_register
+from tests.rigs.api.members import N1, N2, N3, node, primary, with_register
+from tests.rigs.api.statuses import status_with
 
 Change = Callable[[dict[str, Any]], object]
 
@@ -17,10 +20,10 @@ Change = Callable[[dict[str, Any]], object]
 def verdict_after(change: Change) -> str:
     """Return the verdict on a healthy cluster after `change` is applied to its primary's status."""
     state = with_register(primary(), sync_sets=(SyncSet(primary=N1, k=1, members=(N2, N3)),))
-    answer = status(node(state), dict)
+    answer = write_answer(status(node(state), ProcessIds))
     change(answer)
     other = status_with(register=None)
-    return why_not_redundant(Statuses({"n1": answer, "n2": other, "n3": other}))
+    return why_not_redundant(Statuses({"n1": status_with(**answer), "n2": other, "n3": other}))
 
 
 def without_a_standby(answer: dict[str, Any]) -> None:
@@ -61,7 +64,7 @@ def test_tags_may_exclude_a_standby_from_the_sync_set(
     n2: object, n3: object, redundant: bool
 ) -> None:
     state = with_register(primary(), sync_sets=(SyncSet(primary=N1, k=1, members=(N2,)),))
-    answers = {"n1": status(node(state), dict)}
+    answers = {"n1": status(node(state), ProcessIds)}
     answers |= {n: status_with(register=None, tags=tags) for n, tags in (("n2", n2), ("n3", n3))}
     assert (why_not_redundant(Statuses(answers)) == "") == redundant
 

@@ -18,6 +18,7 @@ from click.testing import CliRunner
 from pgregent.cli.main import main
 from pgregent.common.adapters.dcs.local import LocalDcs
 from pgregent.common.adapters.peers.keys import derive_keys
+from pgregent.common.messages.status import ProcessIds
 from pgregent.core.codec import encode
 from pgregent.core.state import State
 from pgregent.core.types.durable import Durable
@@ -148,7 +149,7 @@ class Agents:
                 lambda name=name: load(self.file(name), environ or {}),
             )
             routes = [
-                *status.routes(subject, dict),
+                *status.routes(subject, ProcessIds),
                 *Events(subject, GivenEvents(events), None).routes(),
                 *(report.routes() if instead is None else instead),
             ]

@@ -18,6 +18,7 @@ from pgregent.member.api.client import Statuses
 from pgregent.operations.client import follow, output, target
 from pgregent.operations.doctor.probe_results import Probes
 from pgregent.operations.rolling import procedure, restart
+from tests.rigs.api.statuses import status_with
 
 POLL_S = 5.0
 FOREVER = math.inf
@@ -117,7 +118,7 @@ class ScriptedCluster:
             "replay_lsn": "0/500",
             "replay_lag": 0,
         }
-        return {
+        document = {
             "name": name,
             "primary": self.primary,
             "standby_leader": None,
@@ -127,7 +128,7 @@ class ScriptedCluster:
             "restart_failure": "",
             "restart_failure_code": "",
             "state": "running",
-            "started_at": 1.0,
+            "started_at": "1",
             "restarting": False,
             "processes": {"postmaster": 100 + self.order.count(name)},
             "tags": member.tags,
@@ -137,3 +138,4 @@ class ScriptedCluster:
             "members": [own | changes.get("own", {})],
             **changes,
         }
+        return status_with(**document)

@@ -7,7 +7,7 @@ import pytest
 
 from pgregent.core.reasons import code_of
 from pgregent.operations.rolling.readiness import Duty, duty_of, wal_end, why_not_back
-from tests.rigs.api.members import status_with
+from tests.rigs.api.statuses import status_with
 
 BARRED = ({"nofailover": True}, {"failover_priority": 0})
 
@@ -18,8 +18,7 @@ def status(
     """The status of a member that streams from `a`. Each sync set is a string of names."""
     member = {"state": "streaming", "receive_lsn": "0/500", "receive_lag": 0x100, "why": ""}
     rules = [{"members": [{"id": one} for one in names]} for names in sync_sets]
-    return {
-        **status_with(),
+    document = {
         "name": name,
         "primary": "a",
         "serving": True,
@@ -32,6 +31,7 @@ def status(
         ],
         **changes,
     }
+    return status_with(**document)
 
 
 def stuck(*sync_sets: str, **changes: Any) -> Any:
@@ -41,7 +41,7 @@ def stuck(*sync_sets: str, **changes: Any) -> Any:
 def waits_for(before: Any, now: Any, *, catch_up_to: int = 0) -> tuple[str, str]:
     """Return what the procedure waits for before another member's turn, and at its end."""
     duty = replace(duty_of(before, usual_size=2), catch_up_to=catch_up_to)
-    name = now["name"] if now else "b"
+    name = now.name if now else "b"
     between, at_end = (why_not_back(name, now, duty, is_relied_on=one) for one in (True, False))
     return code_of(between), code_of(at_end)
 
@@ -59,7 +59,6 @@ def test_a_standby_that_has_kept_its_place_in_the_set_has_to_catch_up() -> None:
     [
         (None, "no_answer"),
         (status(state="starting"), "not_running"),
-        (status(members=[]), "not_running"),
         (stuck("bc"), "not_streaming"),
     ],
 )
@@ -67,7 +66,7 @@ def test_a_standby_that_is_not_back(now: Any, code: str) -> None:
     assert waits_for(status("bc"), now) == (code, code)
 
 
-@pytest.mark.parametrize("before", [stuck(), None, status(state="stopped"), status(members=[])])
+@pytest.mark.parametrize("before", [stuck(), None, status(state="stopped")])
 def test_a_standby_that_was_broken_before_holds_up_only_other_members(before: Any) -> None:
     assert waits_for(before, stuck()) == ("not_streaming", "")
 
@@ -128,7 +127,7 @@ def test_commits_have_as_many_standbys_as_before(
 
 
 def test_an_asynchronous_standby_has_to_reach_what_the_primary_had_after_its_turn() -> None:
-    goal = wal_end(status())
+    goal = wal_end(status().members)
     assert waits_for(status(), status(), catch_up_to=goal) == ("catching_up", "")
     for own in ({"receive_lsn": "0/600"}, {"receive_lag": 0}):
         assert waits_for(status(), status(own=own), catch_up_to=goal) == ("", "")
@@ -136,8 +135,7 @@ def test_an_asynchronous_standby_has_to_reach_what_the_primary_had_after_its_tur
 
 def test_unknown_positions_hold_nobody_up() -> None:
     unknown = status(own={"receive_lsn": None, "receive_lag": None}, register=None)
-    nobody_answers: Any = {}
-    assert wal_end(unknown) == wal_end(status(own={"receive_lag": None})) == 0
-    assert wal_end(nobody_answers) == 0
+    assert wal_end(unknown.members) == wal_end(status(own={"receive_lag": None}).members) == 0
+    assert wal_end([]) == 0
     assert duty_of(unknown, usual_size=2) == Duty(has_streamed=True)
     assert waits_for(unknown, unknown) == ("", "")

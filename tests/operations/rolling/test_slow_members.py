@@ -11,6 +11,7 @@ from pgregent.core.errors import Refused, Unavailable
 from pgregent.operations.doctor.probe_results import FailedLogin, Probes
 from pgregent.operations.rolling import procedure, restart
 from tests.operations.rolling.scripted import BEHIND, FOREVER, STARTING, STUCK, ScriptedCluster
+from tests.rigs.api.statuses import changed_status
 
 LOWERED = {"max_connections": ("200", "100")}
 RAISED = {"max_wal_senders": ("10", "20")}
@@ -326,7 +327,7 @@ def test_the_agents_answer_about_pending_parameters_beats_its_status(
     cluster: ScriptedCluster,
 ) -> None:
     def pending(*, needed: bool = True, **changes: Any) -> restart.Pending:
-        status = cluster.status("b") | {"pending_restart": RAISED} | changes
+        status = changed_status(cluster.status("b"), pending_restart=RAISED, **changes)
         return restart.fetch_pending_restart(cluster.target, "b", status, needed)
 
     cluster.members["b"].pending = LOWERED

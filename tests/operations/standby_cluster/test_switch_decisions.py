@@ -21,6 +21,7 @@ from pgregent.operations.standby_cluster.switch.decisions.arrival import (
     why_not_stopped,
 )
 from pgregent.operations.standby_cluster.switch.decisions.situation import Site, SwitchRecord
+from tests.rigs.api.statuses import status_with
 
 RECORD = SwitchRecord(id="x", phase=Phase.BEGUN, host="a1", port="5432", term=7, lsn=900)
 DEMOTION = Demotion(primary=Incarnation(name="a1", id="id"), timeline=7, checkpoint_lsn=1000)
@@ -36,8 +37,8 @@ def site(demotion: Demotion | None = None, **progress: Progress) -> Site:
     return Site(
         config={},
         register=replace(register, demotion=demotion),
-        status={"members": []},
-        by_node={name: {"tags": {}} for name in progress},
+        status=status_with(members=[]),
+        by_node={name: status_with() for name in progress},
         progress=progress,
     )
 
@@ -133,7 +134,7 @@ def test_a_site_whose_release_stores_data_differently_is_refused(
     newest: int, leader: int, other: int, is_refused: bool
 ) -> None:
     def with_versions(**versions: int) -> Site:
-        by_node = {name: {"tags": {}, "server_version": v} for name, v in versions.items()}
+        by_node = {name: status_with(server_version=v) for name, v in versions.items()}
         return replace(site(**dict.fromkeys(versions, ARRIVED)), by_node=by_node)
 
     old = with_versions(a1=150018)

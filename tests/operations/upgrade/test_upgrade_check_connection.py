@@ -7,9 +7,9 @@ from http.server import BaseHTTPRequestHandler, HTTPServer
 
 from pgregent.operations.client.target import Target
 from pgregent.operations.upgrade.client.checks import check_members
-from tests.rigs.api.members import status_with
+from tests.rigs.api.statuses import status_json
 
-STATUS = status_with(name="a")
+STATUS = status_json(name="a")
 REPORT = {
     "version": "18.1",
     "running": "18.1",

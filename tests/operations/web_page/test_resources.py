@@ -7,6 +7,7 @@ from pgregent.common.ports.health import DcsFacts, DcsServer, Disk
 from pgregent.common.ports.unchecked import Unchecked
 from pgregent.operations.doctor.facts import Cluster, Facts, ServerFacts, Slot
 from pgregent.operations.web_page.resources import resources
+from tests.rigs.api.statuses import status_with
 
 GB = 1 << 30
 SERVER = ServerFacts(
@@ -24,8 +25,8 @@ SERVER = ServerFacts(
 
 
 def shown(**facts: Facts) -> dict[str, Any]:
-    statuses: Any = {name: {"server_version": 150013} for name in facts} | {"dead": None}
-    status: Any = {"primary": "n1"}
+    status = status_with(server_version=150013)
+    statuses = dict.fromkeys(facts, status) | {"dead": None}
     return resources(Cluster(status, None, statuses, {}, facts))
 
 

@@ -17,7 +17,7 @@ from pgregent.core.types.observation import PgState, Postgres, Walsender
 from pgregent.core.types.record import Record
 from pgregent.core.types.register import Incarnation, Position, Register, SyncSet, Term
 from pgregent.core.types.settings import Settings
-from pgregent.member.api import cluster, server, status
+from pgregent.member.api import cluster, server
 from pgregent.member.api.access import Access
 from pgregent.member.api.node import Node
 
@@ -126,11 +126,6 @@ def with_register(made: State, **changes: Any) -> State:
 def node(made: State, *, late: float = 0.0, mode: str = "quorum", **more: Any) -> Node:
     """Wrap a state for the REST API. The core's last event was `late` seconds ago."""
     return Node(state=made, scope="demo", clock=lambda: NOW + late, synchronous_mode=mode, **more)
-
-
-def status_with(**changes: Any) -> Any:
-    """Return the complete status of a healthy primary, with these fields replaced."""
-    return status.status(node(primary()), dict) | changes
 
 
 @contextlib.asynccontextmanager

@@ -66,10 +66,9 @@ class Clients:
         return await self._workload.finish(self._to_primary) if self._workload else []
 
     async def _to_primary(self) -> AsyncConnection[Any]:
-        best = (await self._cluster.statuses()).best or {}
-        if best.get("primary") is None:
+        if (primary := (await self._cluster.statuses()).primary) is None:
             raise psycopg.OperationalError("no primary is known")
-        return await connect(self._cluster.direct(str(best["primary"])))
+        return await connect(self._cluster.direct(primary))
 
     @property
     def unknown(self) -> int:

@@ -260,8 +260,8 @@ class ChaosCluster(Nodes):
     async def lossy_timelines(self) -> set[int]:
         """Return the timelines whose last commits the register says may be lost."""
         best: Any = (await self.statuses()).best
-        terms = (term for term in best["register"]["terms"] if term.get("lossy"))
-        return {timeline for term in terms for timeline in range(term["parent"], term["term"])}
+        terms = (term for term in best.register.terms if term.lossy)
+        return {timeline for term in terms for timeline in range(term.parent, term.term)}
 
     async def why_not_redundant(self) -> str:
         """Return why the cluster might not survive the failure of one node, or "" if it would."""
@@ -270,13 +270,13 @@ class ChaosCluster(Nodes):
             return why
         best: Any = found.best
         # Such a member looks healthy, but a failover may still follow the fault that has ended.
-        if refused := [m["why"] for m in best["members"] if "cannot log in" in m["why"]]:
+        if refused := [m.why for m in best.members if "cannot log in" in m.why]:
             return str(refused[0])
-        sync_set = best["register"]["rules"][-1]
+        sync_set = best.register.sync_sets[-1]
         k = self.settings.count if self.settings.synchronous else 0
-        if (sync_set["k"], len(best["members"])) != (k, len(self.names)):
+        if (sync_set.k, len(best.members)) != (k, len(self.names)):
             return f"unexpected synchronous standby set: {sync_set}"
-        sentence = str(best["if_dies"][best["primary"]])
+        sentence = str(best.if_dies[best.primary])
         # The comma excludes "no standby would take over from ...".
         return "" if "would take over," in sentence else sentence
 
@@ -290,7 +290,7 @@ class ChaosCluster(Nodes):
             assert not why, why
             best = (await self.statuses()).best
             assert best
-            return str(best["primary"])
+            return str(best.primary)
 
         what = "the cluster is healthy"
         return await eventually(what, primary, timeout=timeout, every=0.2, ignoring=AssertionError)

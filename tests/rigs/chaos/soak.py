@@ -98,6 +98,6 @@ async def _fill_register(cluster: ChaosCluster) -> None:
 
 async def _wait_replaced(cluster: ChaosCluster, primary: str) -> None:
     async def is_replaced() -> bool:
-        return ((await cluster.statuses()).best or {}).get("primary") not in (None, primary)
+        return (await cluster.statuses()).primary not in (None, primary)
 
     await eventually(f"{primary} is replaced", is_replaced, timeout=REDUNDANT_WITHIN_S)

@@ -17,4 +17,4 @@ def ask_why(agent: SimAgent) -> Verdict:
 def gives_forecasts(agent: SimAgent) -> bool:
     node: Any = SimpleNamespace(state=agent.state, to_epoch=float, dcs_survey=DcsSurvey())
     fields = verdict_fields(node, record_of(agent.state))
-    return bool(fields["sites"]) or any("would" in text for text in fields["if_dies"].values())
+    return bool(fields.sites) or any("would" in text for text in fields.if_dies.values())

@@ -6,6 +6,7 @@ from typing import Any
 import pytest
 
 from pgregent.setup.hosts import systemd
+from tests.rigs.api.statuses import status_json
 from tests.setup.hosts.init_helpers import FOURTH, HOSTS, edit
 from tests.setup.hosts.sandbox_helpers import (
     AGENT,
@@ -26,7 +27,7 @@ REJOIN = ("dcs", "rejoin", "--force")
 
 
 def agent(**dcs: Any) -> Peer:
-    return Peer(status={"dcs": {"ok": False, "why": "", "lost": "", **dcs}})
+    return Peer(status=status_json(dcs={"ok": False, **dcs}))
 
 
 def install(host: Host, *options: str) -> Path:

@@ -12,6 +12,7 @@ import pytest
 from pgregent.core.errors import Refused
 from pgregent.member.server.storage import mounts
 from pgregent.setup.hosts import agent_start, certificates, keepalived, system_files
+from tests.rigs.api.statuses import status_json
 from tests.setup.hosts.init_helpers import FOURTH, HOSTS, edit, share
 from tests.setup.hosts.sandbox_helpers import (
     AGENT,
@@ -621,7 +622,7 @@ def test_a_host_that_is_cut_off_already_may_be_repaired(host: Host) -> None:
 
 
 def test_the_other_agents_must_trust_the_folders_ca(new: Host) -> None:
-    agent = new.network.peers[DB2, AGENT] = Peer(status={"trusted_cas": ["another"]})
+    agent = new.network.peers[DB2, AGENT] = Peer(status=status_json(trusted_cas=["another"]))
     assert "does not trust the folder's CA" in new.refuses()
     for trusted in ([], ["another", (new.out / "ca.crt").read_text().strip()]):
         agent.status = {"trusted_cas": trusted}

@@ -70,7 +70,7 @@ def stop_api_server(release: Release, writers: Writers) -> None:
 
     def noticed() -> bool:
         statuses = asyncio.run(fetch_statuses(*agents)).by_node.values()
-        return all(status and not status["dcs"]["ok"] for status in statuses)
+        return all(status and not status.dcs.ok for status in statuses)
 
     with release.cluster.stopped_api_server():
         wait_for_commits(writers, after=lease + 1)
@@ -79,7 +79,7 @@ def stop_api_server(release: Release, writers: Writers) -> None:
 
 
 def _all_reach_dcs(release: Release) -> bool:
-    return all(status and status["dcs"]["ok"] for status in release.statuses().by_node.values())
+    return all(status and status.dcs.ok for status in release.statuses().by_node.values())
 
 
 def wait_for_new_term(writers: Writers, old: int) -> None:

@@ -18,6 +18,7 @@ import psycopg
 from psycopg.conninfo import make_conninfo
 
 from pgregent.common.adapters import x509
+from pgregent.common.messages.json_format import write_answer
 from pgregent.member.api.client import Statuses, fetch_statuses
 from pgregent.operations.drill.verdict import lost_or_repeated
 from pgregent.operations.drill.writers import Pace
@@ -216,7 +217,7 @@ class Release:
         return asyncio.run(fetch_statuses(*self.agents()))
 
     def healthy(self) -> Mapping[str, Any]:
-        """Wait until all members are ready and could take over; return the primary's status."""
+        """Wait until all members could take over, and return the primary's status as JSON."""
 
         def look() -> Mapping[str, Any] | None:
             pods, count = self.pods(), self.values.get("replicas", 3)
@@ -224,11 +225,12 @@ class Release:
                 return None
             statuses = self.statuses()
             status = statuses.by_node.get(statuses.primary or "")
-            if statuses.unreachable or status is None or not status["serving"]:
+            if statuses.unreachable or status is None or not status.serving:
                 return None
-            sync_sets = status["register"]["rules"]
-            states = [m["state"] for m in status["members"] if m["role"] == "quorum_standby"]
-            return status if len(sync_sets) == 1 and states == ["streaming"] * (count - 1) else None
+            sync_sets = status.register.sync_sets
+            states = [m.state for m in status.members if m.role == "quorum_standby"]
+            is_redundant = len(sync_sets) == 1 and states == ["streaming"] * (count - 1)
+            return write_answer(status) if is_redundant else None
 
         return until("the cluster is healthy", look, timeout=SLOW_S, every=0.4)
 

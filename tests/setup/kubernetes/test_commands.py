@@ -14,6 +14,7 @@ from pgregent.operations.client.target import Target
 from pgregent.setup.kubernetes.cross_site import expected_synchronous, require_in_force
 from pgregent.setup.kubernetes.release import Members, Pod
 from pgregent.setup.kubernetes.update import Goal, require_leader
+from tests.rigs.api.statuses import status_with
 
 
 @pytest.mark.parametrize(
@@ -68,7 +69,7 @@ def test_without_a_primary_an_update_names_one_pod_and_only_after_waiting() -> N
 
 def primary_status(mode: str, *sites: str, unprotected: bool = False) -> Any:
     """The status of the primary p, with r in its sync set. Each site is its members' names."""
-    return {
+    document = {
         "name": "p",
         "standby_leader": None,
         "synchronous_cross_site": mode,
@@ -79,6 +80,7 @@ def primary_status(mode: str, *sites: str, unprotected: bool = False) -> Any:
             for site in sites
         },
     }
+    return status_with(**document)
 
 
 @pytest.mark.parametrize(

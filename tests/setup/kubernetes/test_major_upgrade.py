@@ -60,7 +60,7 @@ def roles(pg: Release) -> tuple[str, str]:
 
 def is_running(pg: Release, pod: str) -> bool:
     status = pg.statuses().by_node.get(pod)
-    return status is not None and status["state"] == "running"
+    return status is not None and status.state == "running"
 
 
 def upgrade_directories(pg: Release) -> list[str]:

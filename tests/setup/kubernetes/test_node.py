@@ -10,6 +10,7 @@ from typing import Any
 import psycopg
 import pytest
 
+from pgregent.common.messages.json_format import write_answer
 from tests.rigs import timeouts
 from tests.rigs.cluster.writers import TABLE
 from tests.rigs.waiting import until
@@ -199,7 +200,7 @@ def test_sites_are_turned_on_and_off(pg: Release) -> None:
 
     def primary() -> Any:
         statuses = pg.statuses()
-        return statuses.by_node[statuses.primary or ""]
+        return write_answer(statuses.by_node[statuses.primary or ""])
 
     label("a")
     with pg.checked_writes(), ThreadPoolExecutor() as pool:

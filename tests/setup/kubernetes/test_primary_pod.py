@@ -14,7 +14,7 @@ from pgregent.operations.client import switchover, unlogged
 from pgregent.operations.client.target import Target
 from pgregent.setup.kubernetes import update
 from pgregent.setup.kubernetes.release import Members, NoRetry, Pod
-from tests.rigs.api.members import status_with
+from tests.rigs.api.statuses import status_with
 
 OUTDATED = Pod(uid="1", revision="old", ready=True, deleted=False, running=True, address="")
 
@@ -34,7 +34,7 @@ def replace_primary(
         api=SimpleNamespace(evict=lambda name, _: done.append(name)),
         steps=SimpleNamespace(show=lambda _: None),
     )
-    status: Any = {**status_with(), "primary": "n1", "serving": True, **changes}
+    status = status_with(**changes)
     target = Target(scope="pg", origin=Path(), agents={}, key=bytes)
     members = Members({"n1": OUTDATED}, target, {"n1": status}, leader="n1")
     return update._replace_pod(release, update.Goal(["n1", "n2"], "new"), "n1", members)

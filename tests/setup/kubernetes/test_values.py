@@ -183,4 +183,4 @@ def test_a_major_upgrade_is_rolled_back_and_repeated(pg: Release) -> None:
         maintenance.replace_member(pg)
         faults.kill(pg, writers)
     assert major() == "18"
-    assert len({one["server_version"] for one in pg.statuses().by_node.values() if one}) == 1
+    assert len({one.server_version for one in pg.statuses().by_node.values() if one}) == 1

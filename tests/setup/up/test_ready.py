@@ -12,12 +12,13 @@ import psycopg
 import pytest
 import yaml
 
+from pgregent.common.messages.status import Status
 from pgregent.member.agent.state_file import SLOTS
 from pgregent.member.api.client import Statuses
 from pgregent.setup.up.plan import UpOptions
 from pgregent.setup.up.prepare import prepare
 from pgregent.setup.up.ready import failover_obstacle
-from tests.rigs.api.members import status_with
+from tests.rigs.api.statuses import status_with
 from tests.rigs.cluster.cluster import Cluster
 from tests.rigs.cluster.nodes import execute
 from tests.rigs.cluster.processes import send
@@ -154,8 +155,9 @@ def test_a_single_node_is_ready_when_the_application_can_write(bin_dir: Path) ->
         assert not cluster.ever("writable")
 
 
-def status(**changed: object) -> dict[str, object]:
-    return status_with(term=2, candidates=["n2"], succession="what the agent says") | changed
+def status(**changed: object) -> Status:
+    usual = {"term": 2, "candidates": ["n2"], "succession": "what the agent says"}
+    return status_with(**usual | changed)
 
 
 @pytest.mark.parametrize(
@@ -170,7 +172,7 @@ def status(**changed: object) -> dict[str, object]:
     ],
 )
 def test_the_primary_and_a_standby_both_have_to_report_a_candidate(
-    primary: dict[str, object] | None, standby: dict[str, object] | None
+    primary: Status | None, standby: Status | None
 ) -> None:
     assert failover_obstacle(Statuses({"n1": status(), "n2": status(), "n3": None})) is None
     assert failover_obstacle(Statuses({"n1": primary, "n2": standby, "n3": None}))

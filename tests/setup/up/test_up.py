@@ -18,7 +18,7 @@ from pgregent.operations.client import cluster_processes as processes
 from pgregent.operations.client.cluster_dir import ClusterDir, open_cluster
 from pgregent.setup.up.plan import UpOptions
 from pgregent.setup.up.prepare import prepare
-from tests.rigs.api.members import status_with
+from tests.rigs.api.statuses import status_json
 from tests.rigs.cli.refusals import assert_names
 from tests.rigs.cluster.command import COMMAND, OBEYING_MODES, run_cli, run_command
 from tests.rigs.cluster.nodes import Events
@@ -35,7 +35,7 @@ class Up:
 
     def __init__(self, path: Path, *arguments: str) -> None:
         self.path = path
-        status = status_with(serving=False, succession=SUCCESSION)
+        status = status_json(serving=False, succession=SUCCESSION)
         self.process = subprocess.Popen(
             [sys.executable, str(STANDIN), "up", str(path), *arguments],
             env=os.environ | {STATUS: json.dumps(status)},

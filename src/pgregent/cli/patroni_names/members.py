@@ -102,8 +102,8 @@ def print_members(target: Target, statuses: Statuses, form: str, extended: bool 
     if form == "tsv":
         print_separated(columns, [[row[c] for c in columns] for row in rows])
         return
-    register = (statuses.best or {}).get("register") or {}
-    state = register.get("system_id") or ("uninitialized" if agent or not target.agents else "?")
+    system_id = statuses.register.system_id if statuses.register else ""
+    state = system_id or ("uninitialized" if agent or not target.agents else "?")
     headers = ["Lag" if column.endswith(" Lag") else column for column in columns[1:]]
     cells = [[row[c] for c in columns[1:]] for row in rows]
     print_table(headers, cells, f" Cluster: {target.scope} ({state}) ", _RIGHT)

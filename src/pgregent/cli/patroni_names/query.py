@@ -109,11 +109,11 @@ def _run(
 
 def _address(target: Target, role: str, wanted: str | None) -> dict[str, Any] | None:
     statuses = poll_agents(target)
-    for member in (statuses.best or {}).get("members") or ():
-        name = member["name"]
-        is_there = wanted == name or (wanted is None and member["state"] != "not answering")
+    for member in statuses.members:
+        name = member.name
+        is_there = wanted == name or (wanted is None and member.state != "not answering")
         if is_there and has_role(name, statuses.primary, role, statuses.standby_leader):
-            return {"host": member["host"], "port": member["port"]}
+            return {"host": member.host, "port": member.port}
     return None
 
 

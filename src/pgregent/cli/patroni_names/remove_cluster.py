@@ -48,8 +48,8 @@ def command(source: Source, cluster: str, form: str) -> None:
     warning = f"You are about to remove all information in DCS for {cluster}"
     if click.prompt(f'{warning}, please type: "{_AWARE}"') != _AWARE:
         raise Refused(f'You did not exactly type "{_AWARE}"')
-    if (statuses.best or {}).get("serving") or statuses.standby_leader:
-        leader = statuses.primary or statuses.standby_leader
+    if (statuses.best and statuses.best.serving) or statuses.standby_leader:
+        leader = statuses.leader
     question = "This cluster currently is healthy. Please specify the leader name to continue"
     if leader and click.prompt(question) != leader:
         raise Refused("You did not specify the current leader of the cluster")
@@ -75,9 +75,9 @@ def check_recreatable(statuses: Statuses) -> None:
         )
     for name, status in statuses.by_node.items():
         if status and (
-            status.get("switchover")
-            or (status.get("register") or {}).get("electing")
-            or (status.get("upgrade") or {}).get("pending")
+            status.switchover
+            or (status.register and status.register.electing)
+            or (status.upgrade and status.upgrade.pending)
         ):
             raise Refused(
                 f"nothing was removed: {name} takes part in an election, a switchover or an "

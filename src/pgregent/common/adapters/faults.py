@@ -19,9 +19,9 @@ _FREEZE = 'kill -STOP "$@"; sleep "$0"; kill -CONT "$@"'
 def victims(what: str, processes: ProcessIds) -> list[int]:
     """Return the pids that a fault affects, parents first. `what` is "agent", "postgres" or
     "node"."""
-    agent = processes["agent"]
-    postmaster = processes["postmaster"]
-    whole_node = [agent, processes["guard"], postmaster]
+    agent = processes.agent
+    postmaster = processes.postmaster
+    whole_node = [agent, processes.guard, postmaster]
     roots = {"agent": [agent], "postgres": [postmaster]}.get(what, whole_node)
     living = [pid for pid in roots if pid is not None]
     below = [] if what == "agent" else [pid for root in living for pid in descendants(root)]

@@ -5,6 +5,8 @@ has all its fields, because scripts and older commands read them, and may have u
 
 Sharing the reader of `core/codec.py` was rejected. The two treat nulls, Booleans and unknown fields
 differently, and only that one may show a wrong value, so a shared one would be mostly options.
+A `Stored` value, such as the register, has the DCS's format in a message too. A TypedDict is passed
+on as it is.
 """
 
 from collections.abc import Mapping, Sequence
@@ -12,10 +14,12 @@ from contextlib import suppress
 from dataclasses import MISSING, Field, field, fields, is_dataclass
 from functools import cache
 from types import NoneType, UnionType
-from typing import Any, Literal, Union, cast, get_args, get_origin, get_type_hints
+from typing import Any, Literal, Union, cast, get_args, get_origin, get_type_hints, is_typeddict
 
 from pgregent.common.messages.request import Request
+from pgregent.core import codec
 from pgregent.core.errors import Bug
+from pgregent.core.types.register import Stored
 
 _OMIT_NONE = "omit_none"
 _NAMES: Mapping[object, str] = {
@@ -73,6 +77,8 @@ def _default_of(declared: Field[Any]) -> object:
 
 
 def _write(value: Any, *, is_request: bool) -> Any:
+    if isinstance(value, Stored):
+        return codec.plain(value)
     if is_dataclass(value):
         document: dict[str, Any] = {}
         for declared in fields(value):
@@ -95,6 +101,10 @@ def _read(kind: Any, value: Any, where: str, *, is_request: bool) -> Any:
     arguments = get_args(kind)
     if kind is Any or kind is object:
         return value
+    if is_typeddict(kind):
+        return _require(dict, value, where)
+    if Stored in getattr(kind, "__mro__", ()):
+        return _read_stored(kind, value, where)
     if is_dataclass(origin or kind):
         return _read_dataclass(kind, _require(dict, value, where), where, is_request=is_request)
     if origin in (UnionType, Union):
@@ -117,6 +127,13 @@ def _read(kind: Any, value: Any, where: str, *, is_request: bool) -> Any:
     if kind is bool and isinstance(value, str | int):
         value = _BOOLEANS.get(str(value).lower())
     return _require(kind, value, where)
+
+
+def _read_stored(kind: type[Stored], value: object, where: str) -> Stored:
+    try:
+        return codec.from_plain(kind, value)
+    except codec.MALFORMED:
+        raise Malformed(f"{where}: expected the format that the DCS stores") from None
 
 
 def _read_union(kinds: tuple[Any, ...], value: Any, where: str, *, is_request: bool) -> Any:

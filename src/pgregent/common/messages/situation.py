@@ -18,15 +18,15 @@ class Situation:
     @classmethod
     def of(cls, status: Status, member: str) -> Situation:
         """Return the member's situation according to any agent's status."""
-        term = status["term"]
-        if member == status["standby_leader"]:
+        term = status.term
+        if member == status.standby_leader:
             return cls(term=term, role="standby_leader")
-        return cls(term=term, role="primary" if member == status["primary"] else "standby")
+        return cls(term=term, role="primary" if member == status.primary else "standby")
 
     def require_current(self, status: Status) -> None:
         """Raise Refused if the member whose status this is has moved on. One that has not heard of
         the term yet has not: the operator knew more than it does."""
-        name = status["name"]
+        name = status.name
         now = Situation.of(status, name)
         if now.term >= self.term and now != self:
             raise Refused(

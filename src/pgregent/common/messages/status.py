@@ -1,33 +1,45 @@
-"""The document of GET /pgregent/status, as this release writes it.
+"""The document of GET /pgregent/status. `write_answer` writes it, and `read_status` reads it.
 
-The agents of the previous release lack a field that is new, so read such a field with `get`.
-Sentences are for people: a program decides by the code beside them.
+A new field needs a default, because the agents of the previous release leave it out. Unknown fields
+are ignored. Sentences are for people: a program decides by the code beside them.
 """
 
+import re
 from collections.abc import Mapping, Sequence
-from typing import Any, Literal, NotRequired, TypedDict
+from dataclasses import dataclass
+from typing import Any
 
+from pgregent import __version__
 from pgregent.common.messages.health import Checks, Health
+from pgregent.common.messages.json_format import Malformed, read_answer
 from pgregent.common.messages.patroni import ScheduledRestartDocument, ScheduledSwitchoverDocument
-from pgregent.common.messages.register import RegisterDocument
+from pgregent.core.errors import Refused
+from pgregent.core.types.register import Register
+
+OLDEST_RELEASE = (0, 7)
+"""The oldest release whose statuses and answers this one understands."""
 
 
-class VerdictStatus(TypedDict):
-    condition: Literal["writable", "commits_blocked", "no_primary", "unknown", "standby_cluster"]
+@dataclass(frozen=True, kw_only=True)
+class VerdictStatus:
+    condition: str
+    """`writable`, `commits_blocked`, `no_primary`, `unknown` or `standby_cluster`."""
     summary: str
     since: float | None
     reason: str
     code: str
-    needed: list[str]
+    needed: Sequence[str]
     remedy: str
 
 
-class ProblemStatus(TypedDict):
+@dataclass(frozen=True, kw_only=True)
+class ProblemStatus:
     kind: str
     text: str
 
 
-class MemberStatus(TypedDict):
+@dataclass(frozen=True, kw_only=True)
+class MemberStatus:
     name: str
     incarnation: str
     beat: int
@@ -45,11 +57,11 @@ class MemberStatus(TypedDict):
     replay_lag: int | None
     serving: bool
     why: str
-    problems: list[ProblemStatus]
+    problems: Sequence[ProblemStatus]
     heard_ms_ago: int | None
     eligible: bool
     """Whether it may become the primary."""
-    may_be_synchronous: NotRequired[bool]
+    may_be_synchronous: bool = True
     """Whether its tags let it confirm commits. Release 0.7 leaves this out."""
     replay_paused: bool
     dcs_ok: bool
@@ -60,23 +72,27 @@ class MemberStatus(TypedDict):
     restart_at: str
 
 
-class DcsStatus(TypedDict):
+@dataclass(frozen=True, kw_only=True)
+class DcsStatus:
     ok: bool
     why: str
     lost: str
 
 
-class WalEnd(TypedDict):
+@dataclass(frozen=True, kw_only=True)
+class WalEnd:
     timeline: int | None
     lsn: str | None
 
 
+@dataclass(frozen=True, kw_only=True)
 class MissingMember(WalEnd):
     name: str
     seconds: float | None
     more: int | None
 
 
+@dataclass(frozen=True, kw_only=True)
 class LossStatus(WalEnd):
     """What `failover --accept-loss` would do on this member, and why its last attempt ended."""
 
@@ -89,16 +105,17 @@ class LossStatus(WalEnd):
     given_up: str
     given_up_code: str
     replayed_at: float | None
-    rules: list[str]
-    missing: list[MissingMember]
+    rules: Sequence[str]
+    missing: Sequence[MissingMember]
 
 
-class UpgradeStatus(TypedDict):
+@dataclass(frozen=True, kw_only=True)
+class UpgradeStatus:
     id: int
     phase: str
     pending: bool
     major: int
-    members: list[str]
+    members: Sequence[str]
     why: str
     step: str
     failure: str
@@ -108,23 +125,27 @@ class UpgradeStatus(TypedDict):
     is_rollback: bool
 
 
-class OperationStatus(TypedDict):
+@dataclass(frozen=True, kw_only=True)
+class OperationStatus:
     under_way: bool
     failure: str
     failure_code: str
 
 
-class WorkStatus(TypedDict):
+@dataclass(frozen=True, kw_only=True)
+class WorkStatus:
     under_way: bool
     rewinding: bool
     replayed: int
 
 
-class WarmupFields(TypedDict):
+@dataclass(frozen=True, kw_only=True)
+class WarmupFields:
     warm_bytes: int
 
 
-class HistoryEntry(TypedDict):
+@dataclass(frozen=True, kw_only=True)
+class HistoryEntry:
     """The start of a term, with the point at which the previous timeline ended."""
 
     term: int
@@ -135,13 +156,15 @@ class HistoryEntry(TypedDict):
     ended_lsn: int
 
 
-class ProcessIds(TypedDict):
-    agent: int | None
-    guard: int | None
-    postmaster: int | None
+@dataclass(frozen=True, kw_only=True)
+class ProcessIds:
+    agent: int | None = None
+    guard: int | None = None
+    postmaster: int | None = None
 
 
-class LossForecast(TypedDict):
+@dataclass(frozen=True, kw_only=True)
+class LossForecast:
     """What would happen if the hosts of `members` failed. See core.reports.forecast.Loss."""
 
     members: Sequence[str]
@@ -152,7 +175,8 @@ class LossForecast(TypedDict):
     may_stop_dcs: bool
 
 
-class VerdictFields(TypedDict):
+@dataclass(frozen=True, kw_only=True)
+class VerdictFields:
     verdict: VerdictStatus
     serving: bool
     """Whether a primary is open to clients. Only `verdict` tells whether it commits."""
@@ -162,17 +186,18 @@ class VerdictFields(TypedDict):
     """For how long the primary's host may now be silent before it is replaced."""
     candidates: Sequence[str]
     succession: str
-    if_dies: dict[str, str]
-    hosts: dict[str, LossForecast]
-    sites: dict[str, LossForecast]
+    if_dies: Mapping[str, str]
+    hosts: Mapping[str, LossForecast]
+    sites: Mapping[str, LossForecast]
 
 
+@dataclass(frozen=True, kw_only=True)
 class Status(VerdictFields):
     v: int
     version: str
     scope: str
     name: str
-    register: RegisterDocument | None
+    register: Register | None
     """None if there is no cluster yet."""
     primary: str | None
     standby_leader: str | None
@@ -180,28 +205,28 @@ class Status(VerdictFields):
     state_code: str
     synchronous_cross_site: str | None
     failback: str
-    forgotten: dict[str, str]
-    members: list[MemberStatus]
+    forgotten: Mapping[str, str]
+    members: Sequence[MemberStatus]
     dcs: DcsStatus
-    history: list[HistoryEntry]
+    history: Sequence[HistoryEntry]
     hold_timeout: float
     trusted_cas: Sequence[str]
     switchover: bool
     switchovers_ended: int
     switchover_failure: str
     switchover_failure_code: str
-    checks_losses: bool
+    checks_losses: bool = False
     """Whether the agent refuses a switchover that empties unlogged tables, can keep its role when
     it stops, and names running work. Release 0.7 omits this field."""
-    checks_operations: bool
+    checks_operations: bool = True
     """Always true. Without it, release 0.7 asks the agent to check no confirmed situation."""
     loss: LossStatus | None
-    removing: list[str]
+    removing: Sequence[str]
     paused: bool
     restarting: bool
     restart_failure: str
     restart_failure_code: str
-    poolers: list[str]
+    poolers: Sequence[str]
     reinitializing: bool
     repairs_in_place: bool
     clone_failure: str
@@ -228,11 +253,48 @@ class Status(VerdictFields):
     processes: ProcessIds
     checks: Checks | None
     """None until this agent has run its checks."""
-    health: NotRequired[Health]
+    health: Health | None = None
     """What all the rest amounts to."""
 
+    @property
+    def own(self) -> MemberStatus:
+        """The entry of the member whose status this is."""
+        return next(member for member in self.members if member.name == self.name)
 
-def may_take_over(status: Status) -> bool:
-    """Whether the member's tags allow its promotion."""
-    tags = status.get("tags") or {}
-    return not tags.get("nofailover") and int(tags.get("failover_priority", 1)) > 0
+    @property
+    def leader(self) -> str | None:
+        """The name of the primary, or of a standby cluster's leader."""
+        return self.primary or self.standby_leader
+
+    @property
+    def may_take_over(self) -> bool:
+        """Whether the member's tags allow its promotion."""
+        return not self.tags.get("nofailover") and int(self.tags.get("failover_priority", 1)) > 0
+
+    def member(self, name: str | None) -> MemberStatus | None:
+        """Return the entry of a member; None if this agent does not know it."""
+        return next((member for member in self.members if member.name == name), None)
+
+
+def release_of(version: str) -> tuple[int, ...]:
+    """Return the major, minor and patch number of a version of pgregent."""
+    return tuple(int(number) for number in re.findall(r"\d+", version)[:3])
+
+
+def read_status(document: Mapping[str, object]) -> Status:
+    """Decode an agent's status. Raises Refused if this release cannot work with that agent."""
+    version = str(document.get("version", "0.1.0"))  # Only that release names none.
+    agent = f"the agent of {document.get('name')} is of release {version}"
+    if release_of(version) < OLDEST_RELEASE:
+        oldest = "{}.{}".format(*OLDEST_RELEASE)
+        raise Refused(
+            f"{agent}, but pgregent {__version__} needs {oldest} or later: first upgrade it to "
+            f"{oldest}, or stop it"
+        )
+    try:
+        return read_answer(Status, document)
+    except Malformed as error:
+        raise Refused(
+            f"{agent}, whose status pgregent {__version__} cannot read ({error}): use the commands "
+            "of that release"
+        ) from None

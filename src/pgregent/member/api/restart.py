@@ -138,8 +138,8 @@ class RestartService:
         Refused, also if the member has changed during the check."""
         before = own_status(self.node)
         await self.require_return()
-        Situation.of(before, before["name"]).require_current(own_status(self.node))
-        require_same_run(self.node.state, before["started_at"])
+        Situation.of(before, before.name).require_current(own_status(self.node))
+        require_same_run(self.node.state, before.started_at)
         if not wanted.are_met(self.node):
             raise Refused("restart conditions are not satisfied", "conditions_not_met")
 

@@ -6,23 +6,30 @@ GET /pgregent/forecast returns the same, after asking the DCS's servers which of
 
 import time
 from collections.abc import Callable
+from dataclasses import replace
 
 from aiohttp import web
 
 from pgregent import __version__
+from pgregent.common.messages.json_format import write_answer
 from pgregent.common.messages.status import (
+    DcsStatus,
+    HistoryEntry,
     LossForecast,
     LossStatus,
     MemberStatus,
     MissingMember,
+    OperationStatus,
+    ProblemStatus,
     ProcessIds,
     Status,
     UpgradeStatus,
     VerdictFields,
+    VerdictStatus,
     WalEnd,
+    WarmupFields,
     WorkStatus,
 )
-from pgregent.core.codec import plain
 from pgregent.core.effects import (
     Clone,
     PrepareRewind,
@@ -80,91 +87,87 @@ def status(node: Node, processes: Processes) -> Status:
     end = primary_record.position.lsn if primary_record and primary_record.position else 0
     restart = node.scheduled_restart
     switchover = node.scheduled_switchover
-    document: Status = {
-        "v": VERSION,
-        "version": __version__,
-        "scope": node.scope,
-        "name": state.me.name,
-        "register": plain(register) if register else None,
-        "primary": primary,
-        "standby_leader": register.primary.name
-        if register and register.is_standby_cluster
-        else None,
-        "term": register.term if register else 0,
-        **verdict_fields(node, own),
-        "state_code": code_of(state.why),
-        "synchronous_cross_site": state.settings.cross_site.value,
-        "failback": state.role.failback.why if isinstance(state.role, Primary) else "",
-        "forgotten": {
+    document = Status(
+        v=VERSION,
+        version=__version__,
+        scope=node.scope,
+        name=state.me.name,
+        register=register,
+        primary=primary,
+        standby_leader=register.primary.name if register and register.is_standby_cluster else None,
+        term=register.term if register else 0,
+        **vars(verdict_fields(node, own)),
+        state_code=code_of(state.why),
+        synchronous_cross_site=state.settings.cross_site.value,
+        failback=state.role.failback.why if isinstance(state.role, Primary) else "",
+        forgotten={
             n: explain.explain_silence(state, n) for n in sorted(records) if node.is_expired(n)
         },
-        "members": [_member(state, r, register, end) for _, r in sorted(records.items())],
-        "dcs": {
-            "ok": state.dcs.ok,
-            "why": state.dcs.error,
-            "lost": state.dcs.loss.progress if state.dcs.loss else "",
-        },
-        "history": [
-            {
-                "term": t.term,
-                "member": t.primary.name,
-                "at": t.at,
-                "why": t.why,
-                "ended_timeline": t.parent,
-                "ended_lsn": t.start,
-            }
+        members=[_member(state, r, register, end) for _, r in sorted(records.items())],
+        dcs=DcsStatus(
+            ok=state.dcs.ok,
+            why=state.dcs.error,
+            lost=state.dcs.loss.progress if state.dcs.loss else "",
+        ),
+        history=[
+            HistoryEntry(
+                term=t.term,
+                member=t.primary.name,
+                at=t.at,
+                why=t.why,
+                ended_timeline=t.parent,
+                ended_lsn=t.start,
+            )
             for t in (register.terms if register else ())
         ],
-        "hold_timeout": node.hold_timeout,
-        "trusted_cas": node.trusted_cas,
-        "switchover": state.operations.switchover is not None,
-        "switchovers_ended": state.operations.last.switchovers,
-        "switchover_failure": state.operations.last.switchover_failure,
-        "switchover_failure_code": code_of(state.operations.last.switchover_failure),
-        "checks_operations": True,
-        "checks_losses": True,
-        "loss": estimate_loss(state),
-        "removing": sorted(state.operations.removals),
-        "paused": state.settings.paused,
-        "restarting": state.operations.restart is not None,
-        "restart_failure": state.operations.last.restart_failure,
-        "restart_failure_code": code_of(state.operations.last.restart_failure),
-        "poolers": sorted(state.poolers.reports),
-        "reinitializing": state.operations.reinit is not None
+        hold_timeout=node.hold_timeout,
+        trusted_cas=node.trusted_cas,
+        switchover=state.operations.switchover is not None,
+        switchovers_ended=state.operations.last.switchovers,
+        switchover_failure=state.operations.last.switchover_failure,
+        switchover_failure_code=code_of(state.operations.last.switchover_failure),
+        checks_losses=True,
+        loss=estimate_loss(state),
+        removing=sorted(state.operations.removals),
+        paused=state.settings.paused,
+        restarting=state.operations.restart is not None,
+        restart_failure=state.operations.last.restart_failure,
+        restart_failure_code=code_of(state.operations.last.restart_failure),
+        poolers=sorted(state.poolers.reports),
+        reinitializing=state.operations.reinit is not None
         or isinstance(state.running_effect, Clone),
-        "repairs_in_place": state.settings.repairs_in_place,
-        "clone_failure": state.rejoining.clone_failure,
-        "lasting_clone_failure": lasting_clone_failure(state),
-        "reads_archive": state.reads_archive,
-        "started_at": run_id(state),
-        "state": node.pg_state,
-        "server_version": node.server_version(),
-        "tags": node.visible_tags,
-        "drill": node.drill,
-        "has_own_hba": node.has_own_hba,
-        "pending_restart": node.current_pending_restart,
-        "scheduled_restart": restart.document if restart is not None else None,
-        "scheduled_switchover": switchover.document if switchover is not None else None,
-        "schedules": node.schedules,
-        "upgrade": _upgrade(node),
-        "rollback": {
-            "under_way": state.operations.upgrade_work.rollback is not None,
-            "failure": state.operations.upgrade_work.rollback_failure,
-            "failure_code": code_of(state.operations.upgrade_work.rollback_failure),
-        },
-        "restore": {
-            "under_way": state.operations.restore_work.request is not None,
-            "failure": state.operations.restore_work.failure,
-            "failure_code": code_of(state.operations.restore_work.failure),
-        },
-        "work": _work(state),
-        "warmup": {"warm_bytes": node.warmup.warm_bytes},
-        "processes": processes(),
-        "checks": node.last_checks.document(node.clock(), node.checks.valid_until),
-    }
+        repairs_in_place=state.settings.repairs_in_place,
+        clone_failure=state.rejoining.clone_failure,
+        lasting_clone_failure=lasting_clone_failure(state),
+        reads_archive=state.reads_archive,
+        started_at=run_id(state),
+        state=node.pg_state,
+        server_version=node.server_version(),
+        tags=node.visible_tags,
+        drill=node.drill,
+        has_own_hba=node.has_own_hba,
+        pending_restart=node.current_pending_restart,
+        scheduled_restart=restart.document if restart is not None else None,
+        scheduled_switchover=switchover.document if switchover is not None else None,
+        schedules=node.schedules,
+        upgrade=_upgrade(node),
+        rollback=OperationStatus(
+            under_way=state.operations.upgrade_work.rollback is not None,
+            failure=state.operations.upgrade_work.rollback_failure,
+            failure_code=code_of(state.operations.upgrade_work.rollback_failure),
+        ),
+        restore=OperationStatus(
+            under_way=state.operations.restore_work.request is not None,
+            failure=state.operations.restore_work.failure,
+            failure_code=code_of(state.operations.restore_work.failure),
+        ),
+        work=_work(state),
+        warmup=WarmupFields(warm_bytes=node.warmup.warm_bytes),
+        processes=processes(),
+        checks=node.last_checks.document(node.clock(), node.checks.valid_until),
+    )
     problems = Statuses({state.me.name: document}).problems
-    document["health"] = judge_status(document, problems, document["checks"])
-    return document
+    return replace(document, health=judge_status(document, problems, document.checks))
 
 
 def _work(state: State) -> WorkStatus:
@@ -174,13 +177,13 @@ def _work(state: State) -> WorkStatus:
         state.postgres.streaming or state.reads_archive
     )
     rewinds = isinstance(state.running_effect, PrepareRewind | Rewind)
-    return {
-        "under_way": state.server.checkpoint is not None
+    return WorkStatus(
+        under_way=state.server.checkpoint is not None
         or rewinds
         or isinstance(state.running_effect, Stop | Start | ReadWalEnd | Promote),
-        "rewinding": rewinds,
-        "replayed": state.postgres.replay_lsn if is_local else 0,
-    }
+        rewinding=rewinds,
+        replayed=state.postgres.replay_lsn if is_local else 0,
+    )
 
 
 def _upgrade(node: Node) -> UpgradeStatus | None:
@@ -191,25 +194,25 @@ def _upgrade(node: Node) -> UpgradeStatus | None:
         return None
     pending = register.pending_upgrade is not None
     cancelled = not pending and register.committed_upgrade is None
-    return {
-        "id": upgrade.id,
-        "phase": CANCELLED if cancelled else upgrade.phase,
-        "pending": pending,
-        "major": upgrade.major,
-        "members": [member.name for member in upgrade.members],
-        "why": upgrade.why or ("the primary has failed, or the DCS lost data" if cancelled else ""),
-        "step": node.texts.mask(node.upgrade_step()),
-        "failure": own.failure if isinstance(own.failed, RemoveOldVersion) else "",
-        "old_removed": own.removed == upgrade.id,
-        "kept": upgrade.kept,
-        "committed_at": upgrade.committed_at,
-        "is_rollback": upgrade.is_rollback,
-    }
+    return UpgradeStatus(
+        id=upgrade.id,
+        phase=CANCELLED if cancelled else upgrade.phase,
+        pending=pending,
+        major=upgrade.major,
+        members=[member.name for member in upgrade.members],
+        why=upgrade.why or ("the primary has failed, or the DCS lost data" if cancelled else ""),
+        step=node.texts.mask(node.upgrade_step()),
+        failure=own.failure if isinstance(own.failed, RemoveOldVersion) else "",
+        old_removed=own.removed == upgrade.id,
+        kept=upgrade.kept,
+        committed_at=upgrade.committed_at,
+        is_rollback=upgrade.is_rollback,
+    )
 
 
 def own_status(node: Node) -> Status:
     """Return the status without the process IDs, for a check within this agent."""
-    return status(node, lambda: ProcessIds(agent=None, guard=None, postmaster=None))
+    return status(node, ProcessIds)
 
 
 def run_id(state: State) -> str:
@@ -233,35 +236,37 @@ def _member(state: State, record: Record, register: Register | None, end: int) -
     primary = register is not None and register.primary == record.incarnation
     receive = None if primary or record.position is None else record.position.lsn
     replay = None if primary or record.position is None else record.replay_lsn
-    return {
-        "name": name,
-        "incarnation": record.incarnation.id,
-        "beat": record.beat,
-        "site": record.site,
-        "host": record.host,
-        "port": record.port,
-        "api_url": record.api_url,
-        "role": _role(record, register),
-        "upstream": record.upstream or None,
-        "state": "not answering" if silent else _state(record),
-        "timeline": record.position.timeline if record.position else None,
-        "receive_lsn": format_lsn(receive),
-        "receive_lag": _lag(receive, end),
-        "replay_lsn": format_lsn(replay),
-        "replay_lag": _lag(replay, end),
-        "serving": record.serving and not silent,
-        "why": "its agent does not answer" if silent else record.why,
-        "problems": [] if silent else [{"kind": p.kind, "text": p.text} for p in record.problems],
-        "heard_ms_ago": int(ago * 1000) if ago < float("inf") else None,
-        "eligible": record.eligible,
-        "may_be_synchronous": record.sync and not record.nostream,
-        "replay_paused": record.replay_paused,
-        "dcs_ok": record.dcs_ok,
-        "dcs_lost": record.dcs_lost,
-        "operation": "" if silent else record.operation or (RESTART if record.restarts else ""),
-        "ended_operation": "" if silent else record.ended_operation,
-        "restart_at": "" if silent else record.restart_at,
-    }
+    return MemberStatus(
+        name=name,
+        incarnation=record.incarnation.id,
+        beat=record.beat,
+        site=record.site,
+        host=record.host,
+        port=record.port,
+        api_url=record.api_url,
+        role=_role(record, register),
+        upstream=record.upstream or None,
+        state="not answering" if silent else _state(record),
+        timeline=record.position.timeline if record.position else None,
+        receive_lsn=format_lsn(receive),
+        receive_lag=_lag(receive, end),
+        replay_lsn=format_lsn(replay),
+        replay_lag=_lag(replay, end),
+        serving=record.serving and not silent,
+        why="its agent does not answer" if silent else record.why,
+        problems=[]
+        if silent
+        else [ProblemStatus(kind=p.kind, text=p.text) for p in record.problems],
+        heard_ms_ago=int(ago * 1000) if ago < float("inf") else None,
+        eligible=record.eligible,
+        may_be_synchronous=record.sync and not record.nostream,
+        replay_paused=record.replay_paused,
+        dcs_ok=record.dcs_ok,
+        dcs_lost=record.dcs_lost,
+        operation="" if silent else record.operation or (RESTART if record.restarts else ""),
+        ended_operation="" if silent else record.ended_operation,
+        restart_at="" if silent else record.restart_at,
+    )
 
 
 def _role(record: Record, register: Register | None) -> str:
@@ -287,7 +292,7 @@ def routes(node: Node, processes: Processes) -> list[web.RouteDef]:
     def answer(request: web.Request) -> web.Response:
         if RENEW in request.query:
             node.last_checks.renew_if_old(node.clock())
-        return web.json_response(status(node, processes))
+        return web.json_response(write_answer(status(node, processes)))
 
     async def answer_after_survey(request: web.Request) -> web.Response:
         await node.dcs_survey.refresh()
@@ -305,18 +310,18 @@ def estimate_loss(state: State) -> LossStatus | None:
     own = replayable_end(state.postgres)
     if register is None or register.term == 0:
         return None
-    return {
-        "is_needed": _is_needed(state, register),
-        "refusal": (refusal := why_loss_cannot_be_accepted(state)),
-        "refusal_code": code_of(refusal),
-        "under_way": state.operations.accepted_loss is not None,
-        "given_up": state.operations.last.accepted_loss_failure,
-        "given_up_code": code_of(state.operations.last.accepted_loss_failure),
-        **_position(own),
-        "replayed_at": state.postgres.replayed_at or None,
-        "rules": [f"{r.primary.name}: {r}" for r in unsatisfied_sync_sets(state, register)],
-        "missing": [_missing(m, own) for m in missing_members(state, register)],
-    }
+    return LossStatus(
+        is_needed=_is_needed(state, register),
+        refusal=(refusal := why_loss_cannot_be_accepted(state)),
+        refusal_code=code_of(refusal),
+        under_way=state.operations.accepted_loss is not None,
+        given_up=state.operations.last.accepted_loss_failure,
+        given_up_code=code_of(state.operations.last.accepted_loss_failure),
+        **vars(_position(own)),
+        replayed_at=state.postgres.replayed_at or None,
+        rules=[f"{r.primary.name}: {r}" for r in unsatisfied_sync_sets(state, register)],
+        missing=[_missing(m, own) for m in missing_members(state, register)],
+    )
 
 
 def _is_needed(state: State, register: Register) -> bool:
@@ -328,14 +333,16 @@ def _is_needed(state: State, register: Register) -> bool:
 
 def _position(position: Position | None) -> WalEnd:
     timeline = position.timeline if position is not None else None
-    return {"timeline": timeline, "lsn": format_lsn(position.lsn if position is not None else None)}
+    return WalEnd(timeline=timeline, lsn=format_lsn(position.lsn if position is not None else None))
 
 
 def _missing(missing: Missing, own: Position | None) -> MissingMember:
     end = missing.position
     more = None if end is None or own is None else max(0, end.lsn - own.lsn)
     seconds = None if missing.seconds is None else round(missing.seconds, 1)
-    return {"name": missing.name, "seconds": seconds, "more": more, **_position(missing.position)}
+    return MissingMember(
+        name=missing.name, seconds=seconds, more=more, **vars(_position(missing.position))
+    )
 
 
 def verdict_fields(node: Node, own: Record) -> VerdictFields:
@@ -357,37 +364,37 @@ def verdict_fields(node: Node, own: Record) -> VerdictFields:
         if_dies = dict.fromkeys(names, "no forecast during an outage")
         hosts = {}
         sites = {}
-    return {
-        "verdict": {
-            "condition": found.condition.value,
-            "summary": found.summary,
-            "since": None if found.since is None else node.to_epoch(found.since),
-            "reason": found.reason or "",
-            "code": code_of(found.reason or ""),
-            "needed": list(found.needed),
-            "remedy": found.remedy,
-        },
-        "serving": has_primary,
-        "why": _first_line(node, found),
-        "tolerance": explain_tolerance(state) if has_primary else "",
-        "tolerance_seconds": silence_timeout(state),
-        "candidates": explain.failover_candidates(state, own),
-        "succession": succession,
-        "if_dies": if_dies,
-        "hosts": {name: _forecast(loss) for name, loss in hosts.items()},
-        "sites": {site: _forecast(loss) for site, loss in sites.items()},
-    }
+    return VerdictFields(
+        verdict=VerdictStatus(
+            condition=found.condition.value,
+            summary=found.summary,
+            since=None if found.since is None else node.to_epoch(found.since),
+            reason=found.reason or "",
+            code=code_of(found.reason or ""),
+            needed=list(found.needed),
+            remedy=found.remedy,
+        ),
+        serving=has_primary,
+        why=_first_line(node, found),
+        tolerance=explain_tolerance(state) if has_primary else "",
+        tolerance_seconds=silence_timeout(state),
+        candidates=explain.failover_candidates(state, own),
+        succession=succession,
+        if_dies=if_dies,
+        hosts={name: _forecast(loss) for name, loss in hosts.items()},
+        sites={site: _forecast(loss) for site, loss in sites.items()},
+    )
 
 
 def _forecast(loss: Loss) -> LossForecast:
-    return {
-        "members": loss.members,
-        "loses_commits": loss.loses_commits,
-        "stops_writes": loss.stops_writes,
-        "text": loss.text,
-        "stops_dcs": loss.stops_dcs,
-        "may_stop_dcs": loss.may_stop_dcs,
-    }
+    return LossForecast(
+        members=loss.members,
+        loses_commits=loss.loses_commits,
+        stops_writes=loss.stops_writes,
+        text=loss.text,
+        stops_dcs=loss.stops_dcs,
+        may_stop_dcs=loss.may_stop_dcs,
+    )
 
 
 def _first_line(node: Node, found: Verdict) -> str:

@@ -18,7 +18,7 @@ from pgregent.member.health.finding_kinds import (
     WARNING,
 )
 from pgregent.member.health.findings import Finding
-from pgregent.member.health.live import Problems, leader_of, live_findings
+from pgregent.member.health.live import Problems, live_findings
 
 PLANNED = "planned"
 LEVELS = (CRITICAL, WARNING, UNKNOWN, PLANNED, OK)
@@ -124,8 +124,8 @@ def _fact(found: Finding, level: str, at: float | None) -> Fact:
 
 
 def _marked(found: Finding, status: Status) -> Iterable[str]:
-    if found.kind == "no_candidate" and not status.get("paused"):
-        return (m["name"] for m in status["members"] if m["name"] != leader_of(status))
+    if found.kind == "no_candidate" and not status.paused:
+        return (m.name for m in status.members if m.name != status.leader)
     return [found.member] if found.member else []
 
 
@@ -136,9 +136,9 @@ def _rank(fact: Fact) -> tuple[int, int]:
 
 def _headline(status: Status, level: str, facts: list[Fact], running: list[PlannedWork]) -> str:
     if level == OK:
-        if leader := status.get("standby_leader"):
+        if leader := status.standby_leader:
             return f"this standby cluster follows its upstream, with {leader} as its leader"
-        return f"{status['primary']} accepts writes"
+        return f"{status.primary} accepts writes"
     if level == PLANNED or (running and facts[0]["kind"] == _NO_CHECKS):
         return running[0]["text"]
     kind = facts[0]["kind"]
@@ -147,18 +147,18 @@ def _headline(status: Status, level: str, facts: list[Fact], running: list[Plann
         return _without_primary(status)
     if kind == READ_ONLY and level == CRITICAL:
         return f"{names} is read-only, so clients cannot write"
-    if kind == _NO_CHECKS and status["serving"]:
-        return f"{status['primary']} accepts writes, but {_SUMMARIES[kind]}"
+    if kind == _NO_CHECKS and status.serving:
+        return f"{status.primary} accepts writes, but {_SUMMARIES[kind]}"
     summary = KINDS[kind].summary if kind in KINDS else _SUMMARIES.get(kind, facts[0]["text"])
     return f"{names}: {summary}" if names and kind not in ("no_candidate", *_OUTAGES) else summary
 
 
 def _without_primary(status: Status) -> str:
-    register = status["register"]
-    if status["verdict"]["condition"] == "unknown":
-        return f"no primary is reachable from {status['name']}"
-    if leader := status.get("standby_leader"):
+    register = status.register
+    if status.verdict.condition == "unknown":
+        return f"no primary is reachable from {status.name}"
+    if leader := status.standby_leader:
         return f"the standby leader {leader} is not running"
-    if register is None or not status["term"]:
+    if register is None or not status.term:
         return "the cluster has no primary yet"
-    return "a failover is in progress" if register["electing"] else "there is no primary"
+    return "a failover is in progress" if register.electing else "there is no primary"

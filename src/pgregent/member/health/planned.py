@@ -8,7 +8,7 @@ from pgregent.common.messages.status import Status
 from pgregent.core.types import operation_kinds as kinds
 from pgregent.core.types.problem_kinds import SWITCH_UNFINISHED
 from pgregent.member.health.findings import Finding
-from pgregent.member.health.live import SILENT, leader_of
+from pgregent.member.health.live import SILENT
 
 PAUSE = "pause"
 
@@ -44,14 +44,14 @@ class Operation:
 
 
 def operations(status: Status) -> Iterator[Operation]:
-    for member in status["members"]:
-        if kind := member.get("operation"):
-            yield Operation(kind=kind, member=member["name"])
-        elif kind := member.get("ended_operation"):
-            yield Operation(kind=kind, member=member["name"], has_ended=True)
-    if (upgrade := status.get("upgrade")) and upgrade["pending"]:
-        yield Operation(kind=kinds.UPGRADE, member=leader_of(status))
-    if status.get("paused"):
+    for member in status.members:
+        if kind := member.operation:
+            yield Operation(kind=kind, member=member.name)
+        elif kind := member.ended_operation:
+            yield Operation(kind=kind, member=member.name, has_ended=True)
+    if (upgrade := status.upgrade) and upgrade.pending:
+        yield Operation(kind=kinds.UPGRADE, member=status.leader)
+    if status.paused:
         yield Operation(kind=PAUSE)
 
 
@@ -77,26 +77,26 @@ def explains(operation: Operation, found: Finding, status: Status) -> bool:
 def _briefly_weakens(operation: Operation, status: Status) -> bool:
     """Whether the operation has stopped a standby that a failover needs only for a moment: until
     it is back, or until commits no longer wait for it."""
-    leader = leader_of(status)
+    leader = status.leader
     if operation.member == leader:
         return False
     if operation.kind in (kinds.RESTART, kinds.SWITCHOVER):
         return True
-    others = (m for m in status["members"] if m["name"] not in (leader, operation.member))
-    has_spare = any(m["state"] == "streaming" and m.get("eligible", True) for m in others)
+    others = (m for m in status.members if m.name not in (leader, operation.member))
+    has_spare = any(m.state == "streaming" and m.eligible for m in others)
     return operation.kind in _OF_ONE_MEMBER and has_spare
 
 
 def _interrupts_leader(operation: Operation, status: Status) -> bool:
     """Whether the operation has stopped the leader. An election or a silent leader is a failure,
     whatever else is going on."""
-    leader = leader_of(status)
-    register = status["register"]
-    is_heard = any(m["name"] == leader and m["state"] != SILENT for m in status["members"])
-    if register is None or register["electing"] or not is_heard:
+    leader = status.leader
+    register = status.register
+    is_heard = any(m.name == leader and m.state != SILENT for m in status.members)
+    if register is None or register.electing or not is_heard:
         return False
-    is_down = status["verdict"]["condition"] == "no_primary"
-    if operation.kind == kinds.SHUTDOWN and register.get("why", "").startswith(
+    is_down = status.verdict.condition == "no_primary"
+    if operation.kind == kinds.SHUTDOWN and register.why.startswith(
         f"switchover from {operation.member} "
     ):
         return is_down
@@ -115,14 +115,14 @@ def running_work(shown: list[Operation]) -> Iterator[PlannedWork]:
 
 
 def scheduled_work(status: Status) -> Iterator[PlannedWork]:
-    if switchover := status.get("scheduled_switchover"):
+    if switchover := status.scheduled_switchover:
         ends = {word: name for word in ("from", "to") if (name := switchover.get(word))}
         way = "".join(f" {word} {name}" for word, name in ends.items())
         way += f" to site {site}" if (site := switchover.get("site")) else ""
         at = switchover["at"]
         text = f"a switchover{way} is scheduled for {at}"
         yield {"kind": kinds.SWITCHOVER, "text": text, "members": [*ends.values()], "at": at}
-    for member in status["members"]:
-        if at := member.get("restart_at"):
-            text = f"a restart of {member['name']} is scheduled for {at}"
-            yield {"kind": kinds.RESTART, "text": text, "members": [member["name"]], "at": at}
+    for member in status.members:
+        if at := member.restart_at:
+            text = f"a restart of {member.name} is scheduled for {at}"
+            yield {"kind": kinds.RESTART, "text": text, "members": [member.name], "at": at}

@@ -38,4 +38,4 @@ def _has_own_hba(name: str, status: Status | None) -> bool:
             f"{name}: its agent does not answer; start it, or set postgresql.pg_hba yourself with "
             f"`pgregent edit-config`; {_MANUAL}"
         )
-    return status["has_own_hba"]
+    return status.has_own_hba

@@ -9,9 +9,10 @@ from dataclasses import dataclass
 from typing import Any
 
 from pgregent.common.messages.configuration import EditConfig, FindUnapplied, ShowConfig
+from pgregent.common.messages.status import release_of
 from pgregent.core.errors import Refused, Unavailable
 from pgregent.core.types.unapplied import LOCAL, OVERRIDDEN, Unapplied
-from pgregent.member.api.client import Statuses, release_of
+from pgregent.member.api.client import Statuses
 from pgregent.operations.client.agent_requests import TIMEOUT_S, ask_agent
 from pgregent.operations.client.output import as_yaml
 from pgregent.operations.client.rest import call_rest
@@ -40,8 +41,8 @@ def read_stored(target: Target, statuses: Statuses | None = None) -> StoredConfi
     """Read the configuration via the newest agent that reaches the DCS. That agent will also check
     a change, and older ones refuse newer keys. Raises Refused, Unavailable."""
     statuses = statuses or poll_agents_or_fail(target)
-    reaching = {n: s for n, s in statuses.by_node.items() if s is not None and s["dcs"]["ok"]}
-    agent = max(reaching, key=lambda n: release_of(reaching[n]), default=str(statuses.best_name))
+    releases = {n: release_of(s.version) for n, s in statuses.by_node.items() if s and s.dcs.ok}
+    agent = max(releases, key=lambda name: releases[name], default=str(statuses.best_name))
     answer = ask_agent(target, agent, ShowConfig())
     answering = {name: status is not None for name, status in statuses.by_node.items()}
     return StoredConfig(answer.config, answer.version, agent, answering)

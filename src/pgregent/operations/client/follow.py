@@ -4,13 +4,13 @@ import math
 import time
 from collections.abc import Callable, Iterator
 
-from pgregent.common.messages.status import may_take_over
+from pgregent.common.messages.status import Status
 from pgregent.common.ports.time_limits import time_limit
 from pgregent.common.utilities.attempts import attempts
 from pgregent.core.errors import Unavailable
 from pgregent.core.reasons import Reason, code_of
-from pgregent.member.api.client import Status, Statuses
-from pgregent.operations.client.members import is_outage, state_message, verdict_lines
+from pgregent.member.api.client import Statuses
+from pgregent.operations.client.members import is_outage, verdict_lines
 from pgregent.operations.client.output import Steps, warn
 from pgregent.operations.client.target import Target, poll_agents
 
@@ -28,9 +28,9 @@ Matters = Callable[[Status], bool]
 
 def leads_or_may_lead(status: Status) -> bool:
     """True if a change of the primary or standby leader can depend on this member's work."""
-    if status["name"] in (status["primary"], status["standby_leader"]):
+    if status.name in (status.primary, status.standby_leader):
         return True
-    return may_take_over(status) and not status["work"]["rewinding"]
+    return status.may_take_over and not status.work.rewinding
 
 
 class IdleClock:
@@ -48,12 +48,12 @@ class IdleClock:
         now = time.monotonic()
         for name, status in statuses.by_node.items():
             if status and self._matters(status):
-                work = status["work"]
-                if 0 < self._replayed.get(name, 0) < work["replayed"]:
+                work = status.work
+                if 0 < self._replayed.get(name, 0) < work.replayed:
                     self._counted_until = now + _OBSERVED_WITHIN_S
-                elif work["under_way"]:
+                elif work.under_way:
                     self._counted_until = max(self._counted_until, now)
-                self._replayed[name] = work["replayed"]
+                self._replayed[name] = work.replayed
         if now > self._counted_until:
             self.seconds = self.seconds + now - self._counted_until
             self._counted_until = now
@@ -95,7 +95,7 @@ def require_commits(target: Target, done: str) -> None:
     def outage(statuses: Statuses) -> str:
         if not is_outage(statuses):
             return ""
-        code = statuses.judged["verdict"]["code"]
+        code = statuses.judged.verdict.code
         return Reason(code, "; ".join(verdict_lines(statuses)) or "there is no primary")
 
     if why := remaining_problem(target, _COMMITS_S, outage):
@@ -120,14 +120,14 @@ class Operation(Steps):
         """Like `answers`, and print each new state that the caller does not stop at."""
         for status in self.answers():
             yield status
-            self.show(str(status["register"] and state_message(status)))
+            self.show(status.own.why)
 
     def answers(self, patience: float = _NO_ANSWER_S, every: float = _POLL_S) -> Iterator[Status]:
         """Yield the member's status until the caller stops. Raises Unavailable at the timeout, or
         if the agent does not answer for `patience` seconds."""
         name = self.name
         answered_at = time.monotonic()
-        for statuses in polls(self._target, self._timeout, every, lambda s: s["name"] == name):
+        for statuses in polls(self._target, self._timeout, every, lambda s: s.name == name):
             if (status := statuses.by_node.get(name)) is not None:
                 answered_at = time.monotonic()
                 yield status

@@ -8,7 +8,7 @@ from pgregent.member.health.judge import judge_status
 
 
 def newest_checks(statuses: Statuses) -> Checks | None:
-    found = (checks for one in statuses.by_node.values() if one and (checks := one.get("checks")))
+    found = (checks for one in statuses.by_node.values() if one and (checks := one.checks))
     return min(found, key=lambda checks: checks["ago"], default=None)
 
 

@@ -11,12 +11,13 @@ from collections.abc import Collection
 from dataclasses import dataclass, replace
 
 from pgregent.common.messages.operations import PromoteWithLoss, RecreateLostRegister
+from pgregent.common.messages.status import Status
 from pgregent.core.errors import Refused, Unavailable
-from pgregent.member.api.client import Status, Statuses
+from pgregent.member.api.client import Statuses
 from pgregent.member.api.exchange import NoAnswer
 from pgregent.operations.client.agent_requests import ask_agent
 from pgregent.operations.client.follow import IdleClock, Operation, leads_or_may_lead
-from pgregent.operations.client.members import require_register, state_message
+from pgregent.operations.client.members import require_register
 from pgregent.operations.client.output import Steps
 from pgregent.operations.client.succession import Succession, longest_lease
 from pgregent.operations.client.target import Target, known_agents, poll_agents
@@ -43,13 +44,13 @@ def recreate_register(target: Target, name: str, seq: int, steps: Steps) -> None
         if status is None:
             why = "its agent does not answer; start it"
             continue
-        if not status["dcs"]["lost"]:
+        if not status.dcs.lost:
             steps.show("the DCS keys are restored")
             return
-        if require_register(status)["seq"] != seq:
+        if require_register(status).seq != seq:
             why = "its copy of the register has changed; check what could be lost"
             break
-        why = f"{status['dcs']['why'] or 'the DCS does not store them'}; check the DCS"
+        why = f"{status.dcs.why or 'the DCS does not store them'}; check the DCS"
         if steps.seconds - asked_at > _REPEAT_S:
             # An agent drops the request if it has another write under way, or if the write fails.
             asked_at = steps.seconds
@@ -94,7 +95,7 @@ class PrimarySearch:
         while True:
             statuses = self._poll()
             best = statuses.best
-            if best is None or not best.get("register"):
+            if best is None or not best.register:
                 wait = _Wait(cause="no agent answers", remedy="start the agents", is_stuck=True)
             else:
                 cluster = Succession.of(statuses, best)
@@ -129,9 +130,8 @@ class PrimarySearch:
         name = cluster.register.primary.name
         if cluster.is_served:
             return _Wait(
-                cause=f"{name} is the primary, but its commits are blocked: "
-                f"{best['verdict']['reason']}",
-                remedy=best["verdict"]["remedy"]
+                cause=f"{name} is the primary, but its commits are blocked: {best.verdict.reason}",
+                remedy=best.verdict.remedy
                 or "start a standby, or turn off synchronous_mode_strict",
                 is_stuck=len(cluster.members) == 1,
             )
@@ -141,7 +141,7 @@ class PrimarySearch:
             return self._promote(cluster)
         if cluster.has_old_primary and not cluster.register.electing:
             return _wait_for_primary(cluster, best)
-        if best.get("paused") and not cluster.register.electing:
+        if best.paused and not cluster.register.electing:
             cause = "the cluster is paused, so no election begins"
             return _Wait(cause=cause, remedy="run `pgregent resume`", is_stuck=True)
         return _wait_for_election(cluster, best)
@@ -154,14 +154,14 @@ class PrimarySearch:
         loss = cluster.losses.get(name)
         if status is None or loss is None:
             return _Wait(cause=f"the agent of {name} does not answer", remedy="start it")
-        if not self._promoting.has_ended(loss["under_way"]):
-            return _Wait(cause=f"promoting {name}: {state_message(status)}")
+        if not self._promoting.has_ended(loss.under_way):
+            return _Wait(cause=f"promoting {name}: {status.own.why}")
         self._promoting = None
-        if status["primary"] == name:
+        if status.primary == name:
             return None
         self._given_up = self._given_up.difference(cluster.members)
-        code = loss["given_up_code"]
-        why = loss["given_up"] or "its agent gives no reason"
+        code = loss.given_up_code
+        why = loss.given_up or "its agent gives no reason"
         canceled = f"the promotion of {name} was canceled: {why}"
         if code == "better_candidate":  # The votes can show what the statuses did not.
             self._outranked[name] = canceled
@@ -180,7 +180,7 @@ class PrimarySearch:
         name = cluster.candidates[0]
         status = cluster.answers[name]
         command = _PROMOTE.format(name)
-        missing = [member["name"] for member in cluster.losses[name]["missing"]]
+        missing = [member.name for member in cluster.losses[name].missing]
         if canceled := self._canceled or self._outranked.get(name):
             remedy = f"make sure that the old primary is stopped, then run {command}"
             return _Wait(cause=canceled, remedy=remedy, is_stuck=True)
@@ -194,7 +194,7 @@ class PrimarySearch:
         if cluster.refusals[name]:
             cause = f"{name} cannot be promoted yet ({describe_refusals(cluster)})"
             return _Wait(cause=cause, remedy=f"correct that, then run {command}")
-        request = PromoteWithLoss(seq=require_register(status)["seq"], missing=tuple(missing))
+        request = PromoteWithLoss(seq=require_register(status).seq, missing=tuple(missing))
         try:
             ask_agent(self._target, name, request)
         except NoAnswer:
@@ -208,9 +208,9 @@ class PrimarySearch:
 def describe_refusals(cluster: Succession) -> str:
     """Return what the members say against an accepted loss."""
     said = (
-        why if loss["refusal_code"] == "not_eligible" else f"{name}: {why}"
+        why if loss.refusal_code == "not_eligible" else f"{name}: {why}"
         for name, loss in cluster.losses.items()
-        if (why := loss["refusal"])
+        if (why := loss.refusal)
     )
     return "; ".join(said) or "no member reports the end of its WAL"
 
@@ -218,8 +218,8 @@ def describe_refusals(cluster: Succession) -> str:
 def _wait_for_primary(cluster: Succession, best: Status) -> _Wait:
     name = cluster.register.primary.name
     member = cluster.members[name]
-    cause = f"waiting for {name}: {member['why']}"
-    if best.get("paused") and member["state"] == "stopped":
+    cause = f"waiting for {name}: {member.why}"
+    if best.paused and member.state == "stopped":
         return _Wait(
             cause=cause, remedy="the cluster is paused: run `pgregent resume`", is_stuck=True
         )
@@ -235,11 +235,11 @@ def _wait_for_primary(cluster: Succession, best: Status) -> _Wait:
 
 def _wait_for_election(cluster: Succession, best: Status) -> _Wait:
     if not cluster.register.term:
-        return _Wait(cause=f"waiting for a leader: {state_message(best)}")
+        return _Wait(cause=f"waiting for a leader: {best.own.why}")
     if not cluster.candidates:
         cause = f"no member can be elected ({describe_refusals(cluster)})"
         return _Wait(cause=cause, remedy="correct that, and the agents elect a primary")
     name = cluster.candidates[0]
     if not cluster.register.electing:
         return _Wait(cause=f"waiting for an election to replace {cluster.register.primary.name}")
-    return _Wait(cause=f"{name}: {state_message(cluster.answers[name])}")
+    return _Wait(cause=f"{name}: {cluster.answers[name].own.why}")

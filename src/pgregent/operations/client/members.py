@@ -1,11 +1,10 @@
 """Reads the members' roles and states from the agents' statuses."""
 
 from collections.abc import Sequence
-from typing import cast
 
-from pgregent.common.messages.register import RegisterDocument
-from pgregent.common.messages.status import MemberStatus, Status
+from pgregent.common.messages.status import Status
 from pgregent.core.errors import Refused, Unavailable
+from pgregent.core.types.register import Register
 from pgregent.member.api.client import Statuses
 from pgregent.operations.client.target import Target
 
@@ -37,17 +36,6 @@ def with_roles(members: Sequence[str], statuses: Statuses) -> str:
     return ", ".join(name + marks.get(name, "") for name in members)
 
 
-def find_member(status: Status | None, name: str) -> MemberStatus:
-    """Return the entry for member `name` in an agent's status, or an empty one."""
-    found = (m for m in (status or {}).get("members") or () if m["name"] == name)
-    return next(found, cast(MemberStatus, {}))
-
-
-def state_message(status: Status) -> str:
-    """Return the sentence in which the member explains its own state."""
-    return str(find_member(status, status["name"]).get("why", ""))
-
-
 def require_member(option: str, name: str, statuses: Statuses) -> None:
     """Raise Refused unless the value of an option names a member."""
     if name not in statuses.by_node:
@@ -62,11 +50,11 @@ def require_status(name: str, status: Status | None) -> Status:
     return status
 
 
-def require_register(status: Status) -> RegisterDocument:
+def require_register(status: Status) -> Register:
     """Return the register in a status. Raises Unavailable if the agent has none."""
-    register = status["register"]
+    register = status.register
     if register is None:
-        raise Unavailable(f"agent {status['name']}", "has not joined a cluster; see `pgregent why`")
+        raise Unavailable(f"agent {status.name}", "has not joined a cluster; see `pgregent why`")
     return register
 
 
@@ -92,17 +80,18 @@ def is_outage(statuses: Statuses) -> bool:
 
 def verdict_lines(statuses: Statuses) -> list[str]:
     """Return the cluster's condition, and who would take over or, in an outage, what to do."""
-    if not (status := statuses.judged):
+    if (status := statuses.best) is None:
         return []
-    rest = [status.get("succession")]
+    rest = [status.succession]
     if is_outage(statuses):
-        rest = [f"{k}: {text}" for k in ("reason", "remedy") if (text := status["verdict"][k])]
-    return [line for line in (status.get("why"), *rest) if line]
+        texts = {"reason": status.verdict.reason, "remedy": status.verdict.remedy}
+        rest = [f"{title}: {text}" for title, text in texts.items() if text]
+    return [line for line in (status.why, *rest) if line]
 
 
 def age_note(statuses: Statuses, name: str) -> str:
     """Return what to append to the line about a member whose record is old; else nothing."""
-    member = find_member(statuses.best, name)
-    if member.get("state") != "not answering" or (ago := member.get("heard_ms_ago")) is None:
+    member = statuses.member(name)
+    if not member or member.state != "not answering" or (ago := member.heard_ms_ago) is None:
         return ""
     return f" (last heartbeat {ago // 1000} s ago)"

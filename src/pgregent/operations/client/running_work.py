@@ -25,7 +25,7 @@ def running_work_warnings(
     is unwell is a reason to stop it."""
     for name in members:
         status = statuses.by_node.get(name)
-        if status is None or status["state"] != "running" or not status.get("checks_losses"):
+        if status is None or status.state != "running" or not status.checks_losses:
             continue
         found = _ask(target, name)
         if found.failure:

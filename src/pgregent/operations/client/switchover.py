@@ -9,10 +9,7 @@ from pgregent.member.api.client import Statuses
 from pgregent.operations.client.agent_requests import ask_agent
 from pgregent.operations.client.follow import IdleClock, leads_or_may_lead, polls, require_commits
 from pgregent.operations.client.members import (
-    find_member,
-    require_register,
     require_status,
-    state_message,
 )
 from pgregent.operations.client.outcomes import require_no_failed_switchover
 from pgregent.operations.client.output import Steps, say
@@ -28,8 +25,8 @@ _POLL_S = 0.25
 
 
 def is_asynchronous_election(statuses: Statuses) -> bool:
-    status = statuses.judged
-    return longest_lease(status) > 0 and bool(require_register(status).get("electing"))
+    register = statuses.register
+    return register is not None and register.electing and register.longest_lease > 0
 
 
 def wait_for_election(target: Target, before: Statuses, steps: Steps) -> Statuses:
@@ -38,17 +35,17 @@ def wait_for_election(target: Target, before: Statuses, steps: Steps) -> Statuse
     timeout = _TIMEOUT_S + longest_lease(before.judged)
     statuses = before
     for statuses in polls(target, timeout, _POLL_S):
-        if (status := statuses.best) is not None and status.get("register"):
+        if (status := statuses.best) is not None and status.register:
             cluster = Succession.of(statuses, status)
             if cluster.is_served:
-                require_commits(target, f"{status['primary']} was elected")
-                steps.show(f"{status['primary']} accepts writes")
+                require_commits(target, f"{status.primary} was elected")
+                steps.show(f"{status.primary} accepts writes")
                 return statuses
-            said = [state_message(cluster.answers[name]) for name in cluster.candidates]
-            steps.show(said[0] if said else state_message(status))
+            said = [cluster.answers[name].own.why for name in cluster.candidates]
+            steps.show(said[0] if said else status.own.why)
             if cluster.needs_accepted_loss:
                 break
-    succession = (statuses.best or {}).get("succession") or "no agent answers"
+    succession = statuses.best.succession if statuses.best else "no agent answers"
     why = f"waiting for a primary to be elected: {steps.last}; {succession}"
     raise Unavailable(f"cluster {target.scope}", why)
 
@@ -67,8 +64,8 @@ def switch_over(
     """Request a switchover to `candidate` ("": the best standby, in `site` if given), and wait for
     it. `done` is the verb for the final message, such as "switched over". Raises Refused,
     Unavailable."""
-    primary = str(status["primary"] or status["standby_leader"])
-    term = int(status["term"])
+    primary = str(status.leader)
+    term = status.term
     steps = Steps()
     request = StartSwitchover(
         term=term,
@@ -85,11 +82,12 @@ def switch_over(
     timeout = _TIMEOUT_S + longest_lease(status)
     new = _wait_for_new_primary(target, primary, term, ended, steps, timeout=timeout)
     require_commits(target, f"{new} has taken over from {primary}")
-    if status["primary"]:
+    if status.primary:
         steps.show(f"{new} accepts writes")
     if candidate not in ("", new):
         raise Unavailable("candidate", f"{new} became the primary instead of {candidate}")
-    if site and site_key(find_member(status, new).get("site") or "") != site_key(site):
+    successor = status.member(new)
+    if site and site_key((successor and successor.site) or "") != site_key(site):
         raise Unavailable("candidate", f"{new} became the primary, but is not in site {site}")
     say(f"Successfully {done} to {new!r} after {steps.seconds:.1f} s")
 
@@ -99,7 +97,7 @@ def switch_over_if_harmless(target: Target, statuses: Statuses, *, terminate: bo
     unlogged tables, so that the primary has to restart in place. Raises Refused, Unavailable."""
     if endangered_tables(target, statuses):
         return False
-    leader = statuses.primary or statuses.standby_leader or ""
+    leader = statuses.leader or ""
     status = require_status(leader, statuses.by_node.get(leader))
     try:
         switch_over(target, status, "", "switched over", terminate=terminate)
@@ -118,29 +116,29 @@ def _wait_for_new_primary(
     clock = IdleClock(leads_or_may_lead)
     for statuses in polls(target, every=_POLL_S):
         idle = clock.advance(statuses)
-        status = statuses.judged
+        status = statuses.best
         of_primary = statuses.by_node.get(primary)
-        now = status.get("term", term)
-        serving = status.get("serving")
-        leader = str(status.get("primary") or primary)
+        leader = statuses.primary or primary
         own = statuses.by_node.get(leader)
-        if now <= term + 1 and own and own["state_code"] == "script":
-            steps.show(f"{leader}: {state_message(own)}")
+        if status is None:
+            steps.show("write downtime: no agent answers")
+        elif status.term <= term + 1 and own and own.state_code == "script":
+            steps.show(f"{leader}: {own.own.why}")
             timeout = max(timeout, idle + _TIMEOUT_S)  # The agent limits its scripts.
-        elif status.get("standby_leader") not in (None, primary):
-            return str(status["standby_leader"])
-        elif now > term:
-            new = str(status["primary"])
-            steps.show(f"new primary: {new} for term {now}")
-            if serving:
+        elif status.standby_leader not in (None, primary):
+            return str(status.standby_leader)
+        elif status.term > term:
+            new = str(status.primary)
+            steps.show(f"new primary: {new} for term {status.term}")
+            if status.serving:
                 return new
         elif is_asynchronous_election(statuses):
-            steps.show(f"write downtime: {state_message(status)}")
-        elif not serving and not status.get("standby_leader"):
+            steps.show(f"write downtime: {status.own.why}")
+        elif not status.serving and not status.standby_leader:
             steps.show(f"write downtime: {_primary_message(status, primary)}")
         else:
             require_no_failed_switchover(of_primary, ended, f" after {steps.seconds:.1f} s")
-            if of_primary and of_primary.get("switchover"):
+            if of_primary and of_primary.switchover:
                 steps.show(f"in progress: {_primary_message(status, primary)}")
         if idle >= timeout:
             break
@@ -148,4 +146,5 @@ def _wait_for_new_primary(
 
 
 def _primary_message(status: Status, primary: str) -> str:
-    return find_member(status, primary).get("why") or status.get("why") or "no agent answers"
+    member = status.member(primary)
+    return (member and member.why) or status.why

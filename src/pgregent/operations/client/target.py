@@ -166,11 +166,11 @@ def _urls_read_by(agent: Statuses, scope: str) -> dict[str, str]:
     """Return the members' REST URLs according to an agent that follows this cluster's keys in the
     DCS; else nothing. Loading a client for the DCS would take a quarter of a command's time."""
     status = agent.best
-    if status is None or status["scope"] != scope:
+    if status is None or status.scope != scope:
         return {}
-    if not status["dcs"]["ok"] or status["dcs"]["lost"]:
+    if not status.dcs.ok or status.dcs.lost:
         return {}
-    return {member["name"]: member["api_url"] for member in status["members"]}
+    return {member.name: member.api_url for member in status.members}
 
 
 def _uses_tls(config: AgentConfig, urls: Mapping[str, str]) -> bool:
@@ -235,8 +235,8 @@ async def read_urls_from_dcs(config: AgentConfig) -> dict[str, str]:
 
 def known_agents(statuses: Statuses) -> Agents:
     """Return the agents that those who answered know of."""
-    members = (m for s in statuses.by_node.values() if s for m in s.get("members") or ())
-    return {m["name"]: at for m in members if (at := api_address(str(m.get("api_url"))))}
+    members = (m for s in statuses.by_node.values() if s for m in s.members)
+    return {m.name: at for m in members if (at := api_address(m.api_url))}
 
 
 def poll_agents(target: Target, *, renew: bool = False) -> Statuses:

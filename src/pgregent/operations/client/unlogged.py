@@ -21,7 +21,8 @@ def require_no_loss(target: Target, statuses: Statuses) -> None:
 
 def primary_checks_losses(statuses: Statuses) -> bool:
     """An agent of release 0.7 does not, and refuses a request with the flag that allows them."""
-    return bool((statuses.by_node.get(statuses.primary or "") or {}).get("checks_losses"))
+    status = statuses.by_node.get(statuses.primary or "")
+    return status is not None and status.checks_losses
 
 
 def endangered_tables(target: Target, statuses: Statuses) -> str:

@@ -4,7 +4,6 @@ from collections.abc import Iterable, Iterator
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass
 
-from pgregent.common.messages.status import may_take_over
 from pgregent.core.errors import Refused, Unavailable
 from pgregent.member.api.client import Statuses
 from pgregent.member.api.exchange import parse_answer
@@ -30,25 +29,21 @@ class Compared:
     failures: dict[str, str]
 
 
-def leader_of(statuses: Statuses) -> str | None:
-    return statuses.judged.get("primary") or statuses.judged.get("standby_leader")
-
-
 def successors(statuses: Statuses, site: str = "") -> list[str]:
     """Return the standbys whose agents answer, and whose tags allow a promotion."""
-    sites = {one["name"]: one["site"] for one in statuses.judged.get("members") or ()}
+    sites = {one.name: one.site for one in statuses.members}
     return [
         name
         for name, status in sorted(statuses.by_node.items())
-        if status and name != leader_of(statuses) and site in ("", sites.get(name))
-        if may_take_over(status)
+        if status and name != statuses.leader and site in ("", sites.get(name))
+        if status.may_take_over
     ]
 
 
 def pending_restart(statuses: Statuses, *members: str) -> set[str]:
     """Return the parameters for which one of these members needs a restart."""
     known = filter(None, map(statuses.by_node.get, members))
-    return {str(name).lower() for one in known for name in one.get("pending_restart") or ()}
+    return {str(name).lower() for one in known for name in one.pending_restart or ()}
 
 
 def compare_members(
@@ -69,7 +64,7 @@ def compare_members(
         theirs, *answers = pool.map(ask, [leader, *names])
     if isinstance(theirs, str):
         return Compared([], dict.fromkeys(names, theirs))
-    hosts = {one["host"] for one in statuses.judged.get("members") or ()}
+    hosts = {one.host for one in statuses.members}
     by_name = list(zip(names, answers, strict=True))
     comparisons = [
         Comparison(primary=leader, theirs=theirs, member=name, own=own, hosts=hosts)
@@ -84,7 +79,7 @@ def compare_with_upstream(
 ) -> Compared:
     """Compare a standby cluster's leader and these members with the upstream. Raises Refused and
     Unavailable if the leader cannot read the upstream."""
-    if not statuses.judged.get("standby_leader"):
+    if not statuses.judged.standby_leader:
         raise Refused(f"cluster {target.scope} is no standby cluster, so it has no upstream")
     theirs = ask_agent(target, leader, ReadOriginals(of_upstream=True), UPSTREAM_S).setup
     within = compare_members(target, statuses, leader, [leader, *members])
@@ -114,7 +109,7 @@ def difference_warnings(
 ) -> Iterator[str]:
     """Yield what would change for clients with each possible successor, or that this is not known.
     Never fails: a primary that is unwell is a reason to switch over."""
-    if (leader := leader_of(statuses)) is None:
+    if (leader := statuses.leader) is None:
         return
     members = [candidate] if candidate else successors(statuses, site)
     compared = compare_members(target, statuses, leader, filter(statuses.by_node.get, members))

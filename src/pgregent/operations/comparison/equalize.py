@@ -37,7 +37,6 @@ from pgregent.operations.comparison.client import (
     UPSTREAM_S,
     compare_members,
     compare_with_upstream,
-    leader_of,
     pending_restart,
     successors,
 )
@@ -91,8 +90,8 @@ def _chosen(comparison: Comparison, names: Collection[str]) -> list[Difference]:
 
 
 def _leader(target: Target, statuses: Statuses) -> str:
-    if (leader := leader_of(statuses)) is None:
-        why = statuses.judged.get("why")
+    if (leader := statuses.leader) is None:
+        why = statuses.judged.why
         raise Unavailable(f"cluster {target.scope}", f"there is no primary: {why}")
     return leader
 

@@ -39,7 +39,7 @@ async def examine(
     probe: bool = True,
 ) -> tuple[list[Finding], Cluster | None]:
     """Return the findings about the cluster of these agents, and the facts behind them (None if no
-    agent answered). Raises Refused if the register is of an unknown format."""
+    agent answered)."""
     findings, cluster = await _gather(GatherFacts(), agents, key, tls)
     if cluster is None:
         return findings, None
@@ -92,7 +92,7 @@ async def _gather(
         return [finding("no_agent", None, f"nothing was checked: {why}")], None
     able = {n: agents[n] for n, one in sorted(statuses.by_node.items()) if one}
     facts, defects = await _ask_all(asked, able, key, tls)
-    register = statuses.decode_register()
+    register = statuses.register
     cluster = Cluster(statuses.judged, register, statuses.by_node, statuses.problems, facts)
     return defects, replace(cluster, unsupported=statuses.unsupported)
 

@@ -3,10 +3,10 @@
 `Facts` and its parts are JSON that other releases read (see `core.codec`).
 """
 
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 
-from pgregent.common.messages.status import MemberStatus, ProblemStatus, Status, may_take_over
+from pgregent.common.messages.status import MemberStatus, ProblemStatus, Status
 from pgregent.common.periodic.status import WorkStatus
 from pgregent.common.ports.health import DcsFacts, Disk
 from pgregent.common.ports.unchecked import Unchecked
@@ -156,7 +156,7 @@ class Cluster:
     register: Register | None
     statuses: Mapping[str, Status | None]
     """Each agent's own status; None if it did not answer."""
-    problems: Mapping[str, list[ProblemStatus]]
+    problems: Mapping[str, Sequence[ProblemStatus]]
     facts: Mapping[str, Facts] = frozendict()
     probes: Mapping[str, Probes] = frozendict()
     unsupported: Mapping[str, str] = frozendict()
@@ -164,13 +164,13 @@ class Cluster:
 
     @property
     def members(self) -> list[MemberStatus]:
-        return list(self.status.get("members") or ())
+        return list(self.status.members)
 
     @property
     def leader(self) -> str | None:
         """The name of the primary or, in a standby cluster, of the member that replicates from the
         upstream cluster; None if there is none."""
-        return self.status.get("primary") or self.status.get("standby_leader")
+        return self.status.leader
 
     def answers(self) -> Iterator[tuple[str, Status]]:
         """Yield the name and the own status of each agent that answered."""
@@ -179,7 +179,7 @@ class Cluster:
     def is_never_promoted(self, name: str) -> bool:
         """Whether this member is known to have tags that forbid its promotion."""
         own = self.statuses.get(name)
-        return own is not None and not may_take_over(own)
+        return own is not None and not own.may_take_over
 
     def is_delayed(self, name: str) -> bool:
         """Whether this standby lags on purpose, and is never promoted."""

@@ -23,10 +23,11 @@ def may_probe(state: State, cluster: Cluster) -> bool:
 
 
 def _has_operation(status: Status) -> bool:
-    return bool(
-        status.get("switchover")
-        or status.get("restarting")
-        or any(work and work["under_way"] for work in map(status.get, ("restore", "rollback")))
+    return (
+        status.switchover
+        or status.restarting
+        or status.restore.under_way
+        or status.rollback.under_way
     )
 
 

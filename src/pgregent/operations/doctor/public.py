@@ -34,12 +34,12 @@ def public_checks(findings: list[Finding], cluster: Cluster, at: float) -> Check
     """Return the findings that the heartbeats did not show. The others must not outlast them."""
     ignored = cluster.ignored_kinds()
     delayed = [name for name in cluster.facts if cluster.is_delayed(name)]
-    readers = [name for name, status in cluster.answers() if status.get("reads_archive")]
+    readers = [name for name, status in cluster.answers() if status.reads_archive]
     live = live_findings(cluster.status, cluster.problems, delayed=delayed, archive_readers=readers)
     known = {(one.kind, one.member) for one in live}
     # A status knows which of the DCS's servers are down only for seconds after a survey.
-    hosts = cluster.status["hosts"]
-    known -= {("host_critical", name) for name, loss in hosts.items() if loss["stops_dcs"]}
+    hosts = cluster.status.hosts
+    known -= {("host_critical", name) for name, loss in hosts.items() if loss.stops_dcs}
     # That a stopped server could not be checked is no news either.
     known |= {("not_checked", name) for kind, name in known if kind == "postgres_down"}
     known |= {("not_checked", one.member) for one in operations(cluster.status) if one.member}

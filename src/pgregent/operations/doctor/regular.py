@@ -143,7 +143,7 @@ class RegularChecks:
             turns = probe_schedule.turns_until_repeat(self._repeats)
             pause = min(pause, turns * settings.interval)
         # Some probes are the primary's job, so they are due after a failover.
-        term = cluster.status["term"]
+        term = cluster.status.term
         waited = self._node.clock() - self._probed_at + settings.interval / 2
         if waited >= pause or term != self._probed_term:
             self._repeats = self._repeats + 1 if has_findings else 0

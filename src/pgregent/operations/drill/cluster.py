@@ -28,7 +28,7 @@ def check(target: Target) -> None:
     answers = poll_agents(target)
     if answers.unreachable:
         raise Unavailable("agents", f"no answer from {', '.join(answers.unreachable)}")
-    if disabled := [name for name, s in answers.by_node.items() if not (s or {}).get("drill")]:
+    if disabled := [name for name, s in answers.by_node.items() if not (s and s.drill)]:
         raise Refused(
             f"drills are not enabled on {', '.join(disabled)}; a drill kills and freezes servers, "
             "so only on a staging cluster, set `pgregent.drill: true` in all members' files and "
@@ -41,13 +41,13 @@ def reset_damping(target: Target) -> None:
     """Tell the agents that the failovers so far are no sign of a flapping link."""
     for name, status in poll_agents(target).by_node.items():
         if status:
-            ask_agent(target, name, EndDamping(term=status["term"]))
+            ask_agent(target, name, EndDamping(term=status.term))
 
 
 def failover_timeout(target: Target) -> float:
     """Return the most seconds for which any agent expects a silent primary to be tolerated."""
     statuses = poll_agents(target).by_node.values()
-    return max((status["tolerance_seconds"] for status in statuses if status), default=0.0)
+    return max((status.tolerance_seconds for status in statuses if status), default=0.0)
 
 
 def inject(
@@ -58,15 +58,15 @@ def inject(
     statuses = poll_agents(target)
     hit = [member]
     if what == "site":
-        sites = (site["members"] for site in (statuses.best or {})["sites"].values())
+        sites = (site.members for site in statuses.judged.sites.values())
         what = "freeze"
         hit = next((names for names in sites if member in names), hit)
     if what == "switchover":
-        term = require_status(member, statuses.best)["term"]
+        term = require_status(member, statuses.best).term
         ask_agent(target, member, StartSwitchover(term=term, candidate=""))
     elif target.directory is None:
         for name in sorted(hit, key=lambda name: name == member):
-            started_at = require_status(name, statuses.by_node[name])["started_at"]
+            started_at = require_status(name, statuses.by_node[name]).started_at
             request = InjectFault(fault=what, started_at=started_at, seconds=seconds or FREEZE_S)
             ask_agent(target, name, request)
     elif what == "dcs":

@@ -3,8 +3,9 @@
 from collections.abc import Mapping
 from typing import Any
 
+from pgregent.common.messages.status import Status
 from pgregent.core.types.problem_kinds import SITE_UNPROTECTED
-from pgregent.member.api.client import Status, Statuses
+from pgregent.member.api.client import Statuses
 from pgregent.operations.client.members import require_register
 
 Tags = Mapping[str, Any]
@@ -15,41 +16,41 @@ def why_not_redundant(statuses: Statuses) -> str:
     best = statuses.best
     if best is None or statuses.unreachable:
         return f"no answer from the agents of {', '.join(statuses.unreachable)}"
-    if best["paused"]:
+    if best.paused:
         return "automatic failover is paused: run `pgregent resume`"
-    if not best["serving"]:
-        return f"no primary accepts writes: {best['why']}"
+    if not best.serving:
+        return f"no primary accepts writes: {best.why}"
     tags = {name: _tags(status) for name, status in statuses.by_node.items()}
     # No failover needs a standby that only replays the archive.
-    members = [m for m in best["members"] if not tags.get(m["name"], {}).get("nostream")]
+    members = [m for m in best.members if not tags.get(m.name, {}).get("nostream")]
     for member in members:
-        expected = "running" if member["name"] == best["primary"] else "streaming"
-        if member["state"] != expected:
-            return f"{member['name']} is {member['state']}, not {expected}: {member['why']}"
-    if len({member["timeline"] for member in members}) != 1:
+        expected = "running" if member.name == best.primary else "streaming"
+        if member.state != expected:
+            return f"{member.name} is {member.state}, not {expected}: {member.why}"
+    if len({member.timeline for member in members}) != 1:
         return "the members are on different timelines"
     register = require_register(best)
-    if len(register["rules"]) != 1 or register["electing"]:
+    if len(register.sync_sets) != 1 or register.electing:
         return "the primary or the synchronous standby set is changing"
-    standbys = {m["name"]: tags.get(m["name"], {}) for m in members if m["name"] != best["primary"]}
-    named = {member["name"] for member in register["rules"][0]["members"]}
+    standbys = {m.name: tags.get(m.name, {}) for m in members if m.name != best.primary}
+    named = {member.name for member in register.sync_sets[0].members}
     why = _why_too_few_synchronous(statuses, standbys, named)
-    return why or ("" if best["dcs"]["ok"] else f"the DCS: {best['dcs']['why']}")
+    return why or ("" if best.dcs.ok else f"the DCS: {best.dcs.why}")
 
 
 def _why_too_few_synchronous(
     statuses: Statuses, standbys: Mapping[str, Tags], named: set[str]
 ) -> str:
-    if (statuses.best or {}).get("synchronous_cross_site", "any") == "any":
+    if statuses.judged.synchronous_cross_site == "any":
         lacks = _lacks_a_standby(standbys, named)
         return "waiting until all standbys are synchronous again" if lacks else ""
     problems = (problem for found in statuses.problems.values() for problem in found)
     why = "" if named else "waiting for a synchronous standby"
-    return next((p["text"] for p in problems if p["kind"] == SITE_UNPROTECTED), why)
+    return next((p.text for p in problems if p.kind == SITE_UNPROTECTED), why)
 
 
 def _tags(status: Status | None) -> Tags:
-    return (status or {}).get("tags") or {}
+    return status.tags if status else {}
 
 
 def _lacks_a_standby(standbys: Mapping[str, Tags], named: set[str]) -> bool:

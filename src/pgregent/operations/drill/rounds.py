@@ -154,7 +154,8 @@ class RoundRunner:
 
 def _started_at(statuses: Statuses, name: str) -> object:
     """Return a value that changes with each start of the member's PostgreSQL or agent."""
-    return (statuses.by_node.get(name) or {}).get("started_at")
+    status = statuses.by_node.get(name)
+    return status.started_at if status else None
 
 
 def _why_not_restarted(statuses: Statuses, before: Mapping[str, object]) -> str:

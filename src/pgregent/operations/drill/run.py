@@ -57,7 +57,7 @@ def run(
     runner.wait_until_redundant(_INITIAL_TIMEOUT_S)
     table = Table(conninfo)
     register = require_register(poll_agents_or_fail(target).judged)
-    table.check(register["system_id"])
+    table.check(register.system_id)
     table.create()
     began = time.time()
     moment = time.monotonic()
@@ -91,5 +91,5 @@ def run(
         history=history,
         keys=keys,
         violations=lost_or_repeated(history, keys),
-        synchronous=register["rules"][0]["k"] > 0,
+        synchronous=register.sync_sets[0].k > 0,
     )

@@ -10,11 +10,12 @@ import time
 from collections.abc import Awaitable, Callable, Iterable, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from functools import partial
-from typing import Any, cast
+from typing import Any
 
+from pgregent.common.messages.json_format import write_answer
 from pgregent.common.messages.report import FindSecrets, MemberPart, ReadClock, ReadMember
 from pgregent.common.messages.request import Request
-from pgregent.common.messages.status import Status
+from pgregent.common.messages.status import Status, read_status
 from pgregent.common.ports.health import DcsFacts, DcsServer
 from pgregent.common.ports.time_limits import time_limit
 from pgregent.common.utilities.api_urls import api_address
@@ -23,7 +24,7 @@ from pgregent.common.utilities.threads import start_thread
 from pgregent.core.errors import Refused, Unavailable
 from pgregent.member.agent.open_dcs import keys
 from pgregent.member.agent.state_file import StateFile
-from pgregent.member.api.client import Statuses, why_unsupported, with_checked_dcs
+from pgregent.member.api.client import Statuses, with_checked_dcs
 from pgregent.member.api.event_client import EVENTS_PATH, fetch_stalls, parse_events
 from pgregent.member.api.exchange import Endpoint, Reply, parse_answer
 from pgregent.member.config.masking import map_texts
@@ -89,8 +90,8 @@ class Collected:
     @property
     def names(self) -> list[str]:
         """The names of all members that are known to exist."""
-        listed = (self.statuses.best or {}).get("members") or ()
-        return sorted({*self.statuses.by_node, *self.parts, *(one["name"] for one in listed)})
+        listed = self.statuses.members
+        return sorted({*self.statuses.by_node, *self.parts, *(one.name for one in listed)})
 
 
 Render = Callable[[Collected], Mapping[str, str]]
@@ -172,12 +173,10 @@ class _Collector:
             status = await self._get(name, _STATUS_PATH, STATUS_S)
             if status.get("name") != name:
                 raise Refused(f"the agent there is that of {status.get('name')}")
-            if why := why_unsupported(cast(Status, status)):
-                raise Refused(why)
+            return read_status(status)
         except Exception as error:
             self._silent[name] = _explain_error(error, STATUS_S)
             return None
-        return cast(Status, status)
 
     async def _look_on_this_host(self, member: Member) -> None:
         """Learn the secrets and the other agents' addresses from the member's state directory."""
@@ -337,7 +336,7 @@ def _shared_text(found: Collected) -> str:
         texts.append(text)
         return text
 
-    shared = (found.outputs, found.statuses.by_node, found.register, found.missing)
+    shared = (found.outputs, write_answer(found.statuses.by_node), found.register, found.missing)
     map_texts(keep, (*shared, documents, events))
     return "\n".join(dict.fromkeys(texts))
 

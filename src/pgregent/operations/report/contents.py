@@ -2,11 +2,13 @@
 
 import json
 import re
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Iterator
 from typing import Any
 
+from pgregent.common.messages.json_format import write_answer
 from pgregent.common.messages.report import Entry, MemberPart
 from pgregent.common.messages.status import Status
+from pgregent.core.codec import plain
 from pgregent.member.config.masking import KnownSecrets, map_texts
 from pgregent.member.config.redact import HIDDEN
 from pgregent.member.config.shown_values import is_harmless_parameter, redact_dynamic, redact_member
@@ -56,7 +58,7 @@ class Contents:
             name: part.documents.get(STATE, {}).get("register")
             for name, part in found.parts.items()
         }
-        copies |= {name: one.get("register") for name, one in found.statuses.by_node.items() if one}
+        copies |= {name: plain(one.register) for name, one in found.statuses.by_node.items() if one}
         versions = {name: register.get("seq", 0) for name, register in copies.items() if register}
         register = found.register
         if register is None and versions:
@@ -124,12 +126,11 @@ def _without_repeats(part: MemberPart) -> list[Entry]:
 
 def _without_settings(status: Status) -> dict[str, Any]:
     """Hide secrets in a status's tags, and in the parameters that await a restart."""
-    pending: Mapping[str, Sequence[str]] = status.get("pending_restart") or {}
     return {
-        **status,
-        "tags": redact_member({"tags": status.get("tags") or {}}).shown["tags"],
+        **write_answer(status),
+        "tags": redact_member({"tags": dict(status.tags)}).shown["tags"],
         "pending_restart": {
             name: [value if is_harmless_parameter(name, value) else HIDDEN for value in values]
-            for name, values in pending.items()
+            for name, values in status.pending_restart.items()
         },
     }

@@ -3,7 +3,7 @@
 import socket
 from collections.abc import Callable, Iterator, Sequence
 
-from pgregent.operations.client.members import find_member, verdict_lines
+from pgregent.operations.client.members import verdict_lines
 from pgregent.operations.report.collect import Collected
 from pgregent.operations.report.logs import format_time
 from pgregent.operations.report.member import host_versions
@@ -63,10 +63,9 @@ def _member(found: Collected, name: str) -> Iterator[str]:
     versions = dict(part.versions) if part else {}
     state = "its agent does not answer"
     if status:
-        own = find_member(status, name)
-        state = f"{own.get('role', 'unknown role')}, {own.get('state', 'unknown state')}"
-        versions["pgregent"] = status["version"]
-        if number := status.get("server_version"):
+        state = f"{status.own.role}, {status.own.state}"
+        versions["pgregent"] = status.version
+        if number := status.server_version:
             versions["PostgreSQL"] = f"{number // 10000}.{number % 10000}"
     yield f"{name}{f' on {part.host}' if part and part.host else ''}: {state}"
     shown = dict.fromkeys(("pgregent", "PostgreSQL", "Python", "OpenSSL"), "unknown") | versions

@@ -70,9 +70,9 @@ def _of_steady_servers(
     def is_steady(member: str) -> bool:
         first = before.by_node.get(member)
         last = after.by_node.get(member)
-        if first is None or last is None or first["restarting"] or last["restarting"]:
+        if first is None or last is None or first.restarting or last.restarting:
             return False
-        return last["state"] == "running" and first["started_at"] == last["started_at"]
+        return last.state == "running" and first.started_at == last.started_at
 
     def steady_failures(found: Probes) -> tuple[FailedLogin, ...]:
         return tuple(login for login in found.failed_logins if is_steady(login.member))

@@ -22,11 +22,9 @@ hides the text of an error that precedes TLS, which only a postmaster that canno
 def upstreams_of(statuses: Mapping[str, Status | None]) -> dict[str, str]:
     """Return the members that work, each with the one that it streams from, if any."""
     return {
-        name: member.get("upstream") or ""
+        name: status.own.upstream or ""
         for name, status in statuses.items()
         if status is not None and works(status)
-        for member in status["members"]
-        if member["name"] == name
     }
 
 

@@ -74,7 +74,7 @@ class _Procedure:
         self._duties = {
             name: readiness.duty_of(status, self._usual_size)
             for name, status in first.by_node.items()
-            if status is not None and status["state"] == "running"
+            if status is not None and status.state == "running"
         }
         """Nobody waits for a member that was down, unless it has had a turn."""
 
@@ -139,7 +139,7 @@ class _Procedure:
             names.remove(name)
             self._done += [] if name in self._done else [name]
         self.has_begun = True
-        end = readiness.wal_end(poll_agents(self._find_target()).judged)
+        end = readiness.wal_end(poll_agents(self._find_target()).members)
         has_streamed = duty.has_streamed or self._duties.get(name, duty).has_streamed
         self._duties[name] = replace(duty, has_streamed=has_streamed, catch_up_to=end)
 
@@ -171,7 +171,7 @@ class _Procedure:
         """Wait until the members are back, and return the statuses that show it."""
         steps = Steps()
         problems: dict[str, str] = {}
-        clock = IdleClock(lambda status: status["name"] in problems)
+        clock = IdleClock(lambda status: status.name in problems)
         for _ in attempts(every=_POLL_S):
             target = self._find_target()
             statuses = poll_agents(target)
@@ -197,4 +197,4 @@ class _Procedure:
 
 
 def _leader(statuses: Statuses) -> str:
-    return statuses.primary or statuses.standby_leader or ""
+    return statuses.leader or ""

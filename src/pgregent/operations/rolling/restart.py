@@ -5,13 +5,14 @@ from collections.abc import Iterator, Mapping, Sequence
 from pgregent.common.messages.configuration import ShowConfig
 from pgregent.common.messages.operations import RestartServer
 from pgregent.common.messages.situation import Situation
+from pgregent.common.messages.status import Status
 from pgregent.common.utilities.parameter_names import STANDBY_MINIMUMS
 from pgregent.common.utilities.wal_names import parse_lsn
 from pgregent.core.errors import Refused, Unavailable
-from pgregent.member.api.client import Status, Statuses
+from pgregent.member.api.client import Statuses
 from pgregent.operations.client.agent_requests import ask_agent
 from pgregent.operations.client.follow import Operation
-from pgregent.operations.client.members import find_member, require_status
+from pgregent.operations.client.members import require_status
 from pgregent.operations.client.outcomes import has_restarted
 from pgregent.operations.client.output import say, warn
 from pgregent.operations.client.target import Target, poll_agents
@@ -94,8 +95,8 @@ def fetch_pending_restart(
     change, so it is only the fallback if the agent cannot be asked, or only by Patroni's route.
     Raises Refused and Unavailable if the answer is `needed`."""
 
-    known: Pending = (status or {}).get("pending_restart") or {}
-    if status is None or status["state"] != "running" or not status["dcs"]["ok"]:
+    known: Pending = status.pending_restart if status else {}
+    if status is None or status.state != "running" or not status.dcs.ok:
         return known
     try:
         answer = ask_agent(target, name, ShowConfig(pending_restart=True), _APPLY_TIMEOUT_S)
@@ -114,7 +115,7 @@ def _lowered(pending: Pending) -> set[str]:
 
 def _streams(statuses: Statuses, name: str) -> bool:
     status = statuses.by_node.get(name)
-    return status is not None and find_member(status, name)["state"] == "streaming"
+    return status is not None and status.own.state == "streaming"
 
 
 def _after_replay(standby: Operation, primary: str, streams: bool) -> Iterator[Status]:
@@ -122,12 +123,12 @@ def _after_replay(standby: Operation, primary: str, streams: bool) -> Iterator[S
     limits."""
     end: int | None = None
     for status in standby.answers():
-        own = find_member(status, standby.name)
-        if status["primary"] != primary:
+        own = status.own
+        if status.primary != primary:
             yield status
-        elif status["serving"] and own["replay_lsn"] and own["replay_lag"] is not None:
-            replayed = parse_lsn(own["replay_lsn"])
-            end = end or replayed + int(own["replay_lag"])
+        elif status.serving and own.replay_lsn and own.replay_lag is not None:
+            replayed = parse_lsn(own.replay_lsn)
+            end = end or replayed + int(own.replay_lag)
             if replayed >= end:
                 yield status
         step = f"{standby.name}: waiting until it has replayed the restart of {primary}"
@@ -151,13 +152,13 @@ def restart_member(
     """Restart a member's PostgreSQL, and wait for it. `before` is the member's status."""
     before = require_status(name, before)
     request = RestartServer(
-        started_at=before["started_at"],
+        started_at=before.started_at,
         terminate=terminate,
         trial=trial,
         confirmed=confirmed,
     )
     ask_agent(target, name, request, ACCEPT_TIMEOUT_S)
-    old = before["processes"]["postmaster"]
+    old = before.processes.postmaster
     say(f"{name}: restart requested")
 
     restart = Operation(target, name, limit=limit)

@@ -10,13 +10,13 @@ from typing import Any, Literal
 from pgregent.common.messages.operations import PromotionKind, SetPromotionKind
 from pgregent.common.ports.time_limits import time_limit
 from pgregent.core.errors import Unavailable
-from pgregent.core.types.register import REPLACEMENT
+from pgregent.core.types.register import REPLACEMENT, Promotion
 from pgregent.member.api.client import Statuses
 from pgregent.member.server.standby.upstream_archive import NO_ARCHIVE
 from pgregent.operations.client.agent_requests import ask_agent
 from pgregent.operations.client.dynamic_config import read_stored, store_config
 from pgregent.operations.client.follow import polls, remaining_problem, require_commits
-from pgregent.operations.client.members import find_member
+from pgregent.operations.client.members import require_register
 from pgregent.operations.client.output import say, warn
 from pgregent.operations.client.target import Target
 
@@ -66,27 +66,28 @@ def record_kind(target: Target, kind: str) -> PromotionKind:
     asking the upstream. Raises Refused, Unavailable."""
     answer = None
     for statuses in polls(target, time_limit(_RECORD_S)):
-        register = statuses.judged.get("register")
+        register = statuses.register
         if register is None:
             continue
-        if answer and _is_recorded(register.get("promotion", {}), answer):
+        if answer and _is_recorded(register.promotion or Promotion(), answer):
             return answer
         # A repeated request must not turn the leader's guess into the operator's word.
-        request = SetPromotionKind(term=register["term"], kind=kind)
-        answer = ask_agent(target, register["primary"]["name"], request, _ASK_UPSTREAM_S)
+        request = SetPromotionKind(term=register.term, kind=kind)
+        answer = ask_agent(target, register.primary.name, request, _ASK_UPSTREAM_S)
     raise Unavailable("dcs", "the kind of the promotion was not stored; see `pgregent why`")
 
 
-def _is_recorded(promotion: Mapping[str, object], answer: PromotionKind) -> bool:
-    recorded = promotion.get("kind", ""), promotion.get("is_confirmed", False)
-    return recorded == (answer.kind, answer.is_confirmed)
+def _is_recorded(promotion: Promotion, answer: PromotionKind) -> bool:
+    return (promotion.kind, promotion.is_confirmed) == (answer.kind, answer.is_confirmed)
 
 
 def _why_not_streaming(statuses: Statuses) -> str:
     name = statuses.standby_leader or "the standby leader"
-    leader = find_member(statuses.best, name)
-    why = f"{name} does not stream from the upstream cluster yet: {leader.get('why', 'unknown')}"
-    return "" if leader.get("state") == "streaming" else why
+    leader = statuses.member(name)
+    if leader and leader.state == "streaming":
+        return ""
+    why = leader.why if leader else "unknown"
+    return f"{name} does not stream from the upstream cluster yet: {why}"
 
 
 def store_section(target: Target, section: Mapping[str, Any], *, may_return: bool = False) -> None:
@@ -105,13 +106,14 @@ def wait_for_role(target: Target, role: Literal["primary", "standby_leader"]) ->
     last_message = ""
     began = time.monotonic()
     for statuses in polls(target, time_limit(_WAIT_S)):
-        best = statuses.judged
-        name = best.get(role)
-        why = str(best.get("why") or "")
-        runs = find_member(best, name or "").get("state") in ("running", "streaming")
-        if name and runs and (best.get("serving") or role != "primary"):
-            register = best.get("register") or {}
-            say(register.get("why", ""))
+        if (best := statuses.best) is None:
+            continue
+        name = best.primary if role == "primary" else best.standby_leader
+        why = best.why
+        member = best.member(name)
+        runs = member is not None and member.state in ("running", "streaming")
+        if runs and (best.serving or role != "primary"):
+            say(require_register(best).why)
             say(f"{name} is the {role.replace('_', ' ')} of {target.scope}")
             return
         if why != last_message:

@@ -41,8 +41,8 @@ def check_readiness(target: Target) -> Readiness:
     """Compare the leader, and each member that may take over, with the upstream. Changes nothing.
     Raises Refused if this is no standby cluster with a leader, and Unavailable."""
     statuses = poll_agents_or_fail(target)
-    if not (leader := statuses.judged.get("standby_leader")):
-        why = statuses.judged.get("why")
+    if not (leader := statuses.judged.standby_leader):
+        why = statuses.judged.why
         raise Refused(f"cluster {target.scope} is no standby cluster with a leader: {why}")
 
     def ask(name: str) -> MemberReadiness | str:
@@ -60,7 +60,7 @@ def check_readiness(target: Target) -> Readiness:
     if leader not in known or (upstream := known[leader].upstream) is None:
         moved = [_not_checked(leader, "it is no longer the leader")] if leader in known else []
         return Readiness(shortfalls=(*failed, *moved), lag=Lag())
-    nostream = {n for n, one in statuses.by_node.items() if one and one["tags"].get("nostream")}
+    nostream = {n for n, one in statuses.by_node.items() if one and one.tags.get("nostream")}
     members = {
         name: Successor(
             setup=one.setup,
@@ -70,7 +70,7 @@ def check_readiness(target: Target) -> Readiness:
         )
         for name, one in known.items()
     }
-    hosts = {one["host"] for one in statuses.judged.get("members") or ()}
+    hosts = {one.host for one in statuses.judged.members}
     shortfalls = (*failed, *find_shortfalls(upstream, members, hosts))
     return Readiness(shortfalls=shortfalls, lag=upstream.lag, program=upstream.program)
 

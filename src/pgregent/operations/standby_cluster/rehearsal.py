@@ -11,7 +11,6 @@ from pgregent.member.api.client import Statuses
 from pgregent.operations.client.agent_requests import ask_agent
 from pgregent.operations.client.dynamic_config import StoredConfig, read_stored
 from pgregent.operations.client.follow import remaining_problem, require_commits
-from pgregent.operations.client.members import find_member
 from pgregent.operations.client.output import say
 from pgregent.operations.client.target import Target
 from pgregent.operations.standby_cluster import promotion
@@ -23,8 +22,8 @@ _RETURN_S = 60.0
 
 def is_announced(statuses: Statuses) -> bool:
     """Whether the register names a rehearsal, which may not have been promoted yet."""
-    register = statuses.judged.get("register")
-    return register is not None and register.get("promotion", {}).get("kind") == REHEARSAL
+    promoted = statuses.register and statuses.register.promotion
+    return promoted is not None and promoted.kind == REHEARSAL
 
 
 def await_isolation(target: Target) -> None:
@@ -97,10 +96,10 @@ def await_return(target: Target) -> None:
     def why_not(statuses: Statuses) -> str:
         for name, status in sorted(statuses.by_node.items()):
             if status is not None:
-                member = find_member(status, name)
-                follows = member.get("state") in ("streaming", "in archive recovery")
+                member = status.own
+                follows = member.state in ("streaming", "in archive recovery")
                 if not follows or _is_isolated(statuses, name):
-                    return f"{name}: {member.get('why', 'unknown')}"
+                    return f"{name}: {member.why}"
         return ""
 
     if why := remaining_problem(target, _RETURN_S, why_not):
@@ -113,7 +112,7 @@ def await_release(target: Target) -> None:
     Unavailable."""
 
     def why_not(statuses: Statuses) -> str:
-        name = statuses.judged.get("primary") or ""
+        name = statuses.judged.primary or ""
         is_isolated = _is_isolated(statuses, name)
         return f"{name} is still configured for the rehearsal" if is_isolated else ""
 
@@ -123,4 +122,4 @@ def await_release(target: Target) -> None:
 
 
 def _is_isolated(statuses: Statuses, name: str) -> bool:
-    return any(one["kind"] == REHEARSING for one in statuses.problems.get(name, ()))
+    return any(one.kind == REHEARSING for one in statuses.problems.get(name, ()))

@@ -9,9 +9,9 @@ from collections.abc import Mapping
 from contextlib import suppress
 from dataclasses import dataclass, replace
 from pathlib import Path
-from typing import Any, cast
+from typing import Any
 
-from pgregent.common.messages.status import Status
+from pgregent.common.messages.status import Status, read_status
 from pgregent.core.errors import Refused, Unavailable
 from pgregent.member.api.client import TIMEOUT_S, Statuses
 from pgregent.member.api.exchange import Endpoint
@@ -60,12 +60,12 @@ def find_upstream_agents(
     if not found:
         where = f"{', '.join(hosts)} at port {' or '.join(map(str, ports))}"
         return NoAgents(f"no agent of the upstream cluster answers on {where}")
-    listed = known_agents(Statuses({status["name"]: status for status in found.values()}))
+    listed = known_agents(Statuses({status.name: status for status in found.values()}))
     return replace(
         target,
-        scope=next(iter(found.values()))["scope"],
+        scope=next(iter(found.values())).scope,
         origin="standby_cluster.host",
-        agents={**listed, **{status["name"]: address for address, status in found.items()}},
+        agents={**listed, **{status.name: address for address, status in found.items()}},
         directory=None,
     )
 
@@ -94,13 +94,13 @@ def _why_not_upstream(theirs: Status, ours: Statuses, servers: Servers) -> str:
 
 
 def _system_id(status: Status) -> str:
-    register = status.get("register")
-    return register["system_id"] if register else ""
+    register = status.register
+    return register.system_id if register else ""
 
 
 def _servers_in(status: Status) -> set[tuple[str, str]]:
-    members = status.get("members") or ()
-    return {(one["host"], str(one["port"])) for one in members if one.get("host")}
+    members = status.members
+    return {(one.host, str(one.port)) for one in members if one.host}
 
 
 async def _ask_all(target: Target, addresses: list[tuple[str, int]]) -> list[Status | None]:
@@ -111,5 +111,5 @@ async def _ask(target: Target, address: tuple[str, int]) -> Status | None:
     with suppress(Refused, Unavailable):
         agent = Endpoint(address[0], address, target.tls)
         reply = await agent.send("GET", "/pgregent/status", TIMEOUT_S)
-        return cast(Status, reply.expect_success().document)
+        return read_status(reply.expect_success().document)
     return None

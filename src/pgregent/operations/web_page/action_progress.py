@@ -2,13 +2,12 @@
 
 from pgregent.core.errors import Unavailable
 from pgregent.member.api.client import Statuses
-from pgregent.operations.client.members import find_member, is_outage, state_message, verdict_lines
+from pgregent.operations.client.members import is_outage, verdict_lines
 from pgregent.operations.client.outcomes import (
     has_restarted,
     rebuild_outcome,
     require_no_failed_switchover,
 )
-from pgregent.operations.comparison.client import leader_of
 from pgregent.operations.rolling.readiness import Duty, why_not_back
 from pgregent.operations.web_page.action_requests import Begun
 
@@ -20,7 +19,7 @@ def next_step(begun: Begun, statuses: Statuses) -> str:
         return f"the agent of {name} does not answer"
     if begun.operation == "switchover":
         return _switchover_step(begun, statuses)
-    state = f"{name}: {state_message(status)}"
+    state = f"{name}: {status.own.why}"
     if begun.operation == "reinitialize":
         is_rebuilt = rebuild_outcome(status, begun.incarnation, wait=True, in_place=False)
         return "" if is_rebuilt else state
@@ -33,12 +32,13 @@ def next_step(begun: Begun, statuses: Statuses) -> str:
 
 def _switchover_step(begun: Begun, statuses: Statuses) -> str:
     status = statuses.judged
-    leader = leader_of(statuses)
-    if leader == begun.leader and status["term"] == begun.term:
-        if status["serving"] or status["standby_leader"]:
+    leader = statuses.leader
+    if leader == begun.leader and status.term == begun.term:
+        if status.serving or status.standby_leader:
             of_leader = statuses.by_node.get(begun.leader)
             require_no_failed_switchover(of_leader, begun.switchovers_ended, "")
-        return f"{leader}: {find_member(status, begun.leader).get('why') or status['why']}"
+        member = status.member(begun.leader)
+        return f"{leader}: {(member and member.why) or status.why}"
     if outage := _outage(statuses):
         return outage
     if leader != begun.member:

@@ -25,10 +25,10 @@ def history(
     found = entries(terms, events)
     lossy = {term.term for term in register.terms if term.lossy} if register else set[int]()
     starts = {
-        term["term"]: {
-            "lsn": format_lsn(term["ended_lsn"]),
-            "parent": term["ended_timeline"],
-            "lossy": term["term"] in lossy,
+        term.term: {
+            "lsn": format_lsn(term.ended_lsn),
+            "parent": term.ended_timeline,
+            "lossy": term.term in lossy,
         }
         for term in terms
     }

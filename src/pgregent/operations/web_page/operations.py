@@ -6,17 +6,17 @@ from typing import Any, cast
 
 from pgregent.common.messages.operations import ReinitializeMember, RestartServer, StartSwitchover
 from pgregent.common.messages.request import Request
+from pgregent.common.messages.status import Status
 from pgregent.common.messages.warmup import WarmUp, WarmupProgress
 from pgregent.core.errors import Refused, Unavailable
 from pgregent.member.agent.dynamic_config import merge_patch
-from pgregent.member.api.client import Status, Statuses
+from pgregent.member.api.client import Statuses
 from pgregent.member.api.forward import SignedClient
 from pgregent.member.api.node import Node
 from pgregent.member.config.shown_values import redact_dynamic
 from pgregent.operations.client import dynamic_config
 from pgregent.operations.client.agent_requests import ask_agent
 from pgregent.operations.client.members import require_member, require_status
-from pgregent.operations.client.outcomes import incarnation_of
 from pgregent.operations.client.running_work import running_work_warnings
 from pgregent.operations.client.target import Target, poll_agents, poll_agents_or_fail
 from pgregent.operations.client.unlogged import (
@@ -24,7 +24,7 @@ from pgregent.operations.client.unlogged import (
     primary_checks_losses,
     require_no_loss,
 )
-from pgregent.operations.comparison.client import difference_warnings, leader_of
+from pgregent.operations.comparison.client import difference_warnings
 from pgregent.operations.rolling.readiness import works
 from pgregent.operations.rolling.restart import ACCEPT_TIMEOUT_S
 from pgregent.operations.web_page import action_requests as page
@@ -50,8 +50,8 @@ def _look(target: Target, asked: page.OnMember) -> tuple[Statuses, Status]:
 
 
 def _require_leader(statuses: Statuses) -> str:
-    if (leader := leader_of(statuses)) is None:
-        raise Unavailable("cluster", f"there is no primary: {statuses.judged['why']}")
+    if (leader := statuses.leader) is None:
+        raise Unavailable("cluster", f"there is no primary: {statuses.judged.why}")
     return leader
 
 
@@ -65,7 +65,7 @@ def _preview(target: Target, asked: page.Preview) -> page.Warnings:
         found += difference_warnings(target, statuses, asked.member)
     elif asked.operation == "restart":
         found += running_work_warnings(target, statuses, [asked.member])
-    elif asked.operation == "reinitialize" and status["repairs_in_place"]:
+    elif asked.operation == "reinitialize" and status.repairs_in_place:
         found.append(
             f"Warning: a replica method has `keep_data`, so {asked.member} is stopped first, and "
             "its data is overwritten. It cannot serve or take over until the repair is complete."
@@ -77,19 +77,19 @@ def _restart(target: Target, asked: page.Restart) -> page.Begun:
     name = asked.member
     _, status = _look(target, asked)
     request = RestartServer(
-        started_at=status["started_at"],
+        started_at=status.started_at,
         terminate=asked.terminate,
         trial=not asked.no_trial,
         confirmed=asked.confirmed,
     )
     ask_agent(target, name, request, ACCEPT_TIMEOUT_S)
-    old = status["processes"]["postmaster"]
+    old = status.processes.postmaster
     return page.Begun(operation="restart", member=name, postmaster=old, has_streamed=works(status))
 
 
 def _reinitialize(target: Target, asked: page.Reinitialize) -> page.Begun:
     _, status = _look(target, asked)
-    old = incarnation_of(status)
+    old = status.own.incarnation
     request = ReinitializeMember(incarnation=old, confirmed=asked.confirmed)
     ask_agent(target, asked.member, request)
     return page.Begun(operation="reinitialize", member=asked.member, incarnation=old)

@@ -28,7 +28,7 @@ class Line(NamedTuple):
 def resources(cluster: Cluster) -> dict[str, Any]:
     """Return the lines about each member and about the DCS. An empty list means "unknown"."""
     return {
-        "term": cluster.status.get("term"),
+        "term": cluster.status.term,
         "members": [_member(cluster, name) for name in cluster.statuses],
         "dcs": list(_dcs({name: one.dcs for name, one in cluster.facts.items() if one.dcs})),
     }
@@ -39,7 +39,7 @@ def _member(cluster: Cluster, name: str) -> dict[str, Any]:
     status = cluster.statuses[name]
     server = facts.server
     # An agent remembers the version of a server that no longer answers.
-    version = status.get("server_version") if status and server else None
+    version = status.server_version if status and server else None
     return {
         "name": name,
         "version": [Line(text=f"{version // 10000}.{version % 10000}")] if version else [],

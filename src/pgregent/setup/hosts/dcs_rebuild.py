@@ -86,7 +86,7 @@ class Ensemble:
                     f"{agent} runs, but does not say whether it reaches the DCS: see its log and "
                     f"check the certificates in {ETC}, or stop that agent"
                 )
-            if status and status["dcs"]["ok"]:
+            if status and status.dcs.ok:
                 raise Refused(f"{agent} still reaches the DCS: repair this host's network instead")
         alone = self._found_etcd if self.own.service == ETCD else self._leave_out_zookeepers
         return [
@@ -130,9 +130,9 @@ class Ensemble:
         """Wait until the agents use the DCS again. Return why not, or "" if they do."""
         why = ""
         for _ in attempts(_RESTORE_S, every=0.5):
-            views = [status["dcs"] for status in ask(self.agents, _status).values() if status]
-            failing = (view for view in views if view["lost"] or not view["ok"])
-            waits = [view["lost"] or view["why"] or "no contact" for view in failing]
+            views = [status.dcs for status in ask(self.agents, _status).values() if status]
+            failing = (view for view in views if view.lost or not view.ok)
+            waits = [view.lost or view.why or "no contact" for view in failing]
             why = max(waits, default="" if views or not self.agents else "no agent answers")
             if not why:
                 break
@@ -206,7 +206,7 @@ def _role(server: Server) -> str:
     return other_hosts.dcs_role(server, ETC)
 
 
-def _status(agent: Server) -> Status:
+def _status(agent: Server) -> Status | None:
     return other_hosts.agent_status(agent, ETC)
 
 

@@ -11,12 +11,12 @@ from collections.abc import Callable, Collection, Generator
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass
 from pathlib import Path
-from typing import Any, cast
+from typing import Any
 
 import yaml
 
 from pgregent.common.adapters.tls_reload import new_context
-from pgregent.common.messages.status import Status
+from pgregent.common.messages.status import Status, read_status
 from pgregent.common.utilities.attempts import attempts
 from pgregent.common.utilities.tcp_ports import accepts
 from pgregent.core.errors import Refused, Unavailable
@@ -140,9 +140,11 @@ def _poll(server: Server, folder: Path, path: str) -> dict[str, Any]:
     return {}
 
 
-def agent_status(server: Server, folder: Path) -> Status:
-    """Return the agent's status, which is empty if the agent does not answer."""
-    return cast(Status, _poll(server, folder, "/pgregent/status"))
+def agent_status(server: Server, folder: Path) -> Status | None:
+    """Return the agent's status; None if the agent gives none that this release can read."""
+    with contextlib.suppress(Refused):
+        return read_status(_poll(server, folder, "/pgregent/status"))
+    return None
 
 
 def is_primary(server: Server, folder: Path) -> bool:

@@ -24,7 +24,8 @@ def check_trust(host: Manifest, folder: Path) -> None:
         why = _rejection(server, folder)
         if not why and server.service == AGENT:
             # An agent asks for no client certificate, but its own requests will need to trust ours.
-            trusted = other_hosts.agent_status(server, folder).get("trusted_cas")
+            status = other_hosts.agent_status(server, folder)
+            trusted = status.trusted_cas if status else ()
             if trusted and issuers and issuers.isdisjoint(trusted):
                 why = "does not trust the folder's CA"
         is_lost = why and (not is_installed or _accepts_installed_files(server))

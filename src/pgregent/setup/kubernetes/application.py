@@ -63,7 +63,7 @@ def statements(values: ChartValues, found: Existing, *, has_secret: bool) -> lis
 
 def create(release: Release, store: SecretStore, values: ChartValues, members: Members) -> None:
     """Create the application's role, database and Secret. Raises Refused, Unavailable."""
-    primary = members.leader_status()["name"]
+    primary = members.leader_status().name
     name = values.application
 
     def run(script: str) -> str:

@@ -85,15 +85,15 @@ def prepare_repository(release: Release, stanza: str, *, restore_follows: bool) 
 
 def _check_archiving(release: Release, stanza: str) -> None:
     """Run `pgbackrest check`. If the primary holds its WAL back, say so: pgBackRest does not."""
-    primary = release.wait_for(lambda members: members.leader_status()["name"])
+    primary = release.wait_for(lambda members: members.leader_status().name)
     try:
         release.api.execute(primary, pgbackrest.pod_argv(stanza, "check"))
     except Unavailable:
         status = release.wait_for(Members.leader_status)
-        own = (member for member in status["members"] if member["name"] == status["name"])
-        for problem in (problem for member in own for problem in member["problems"]):
-            if problem["kind"] == FOREIGN_ARCHIVE:
-                raise Refused(_whose_archive(release, problem["text"])) from None
+        own = (member for member in status.members if member.name == status.name)
+        for problem in (problem for member in own for problem in member.problems):
+            if problem.kind == FOREIGN_ARCHIVE:
+                raise Refused(_whose_archive(release, problem.text)) from None
         raise
 
 
@@ -108,21 +108,21 @@ def _whose_archive(release: Release, why: str) -> str:
 
 def _identify(release: Release, members: Members) -> tuple[str, bool]:
     """Return the cluster's system identifier, and whether it is empty."""
-    primary = members.leader_status()["name"]
+    primary = members.leader_status().name
     row = release.api.output(primary, ("psql", "-XAtqc", _FACTS, "postgres", "postgres"))
     system_id, is_empty = row.split()[-1].split(b"|")
     return system_id.decode(), is_empty == b"t"
 
 
 def _info(release: Release, stanza: str, members: Members) -> bytes:
-    return release.api.output(members.leader_status()["name"], pgbackrest.pod_info_argv(stanza))
+    return release.api.output(members.leader_status().name, pgbackrest.pod_info_argv(stanza))
 
 
 def _create_stanza(release: Release, stanza: str, members: Members) -> None:
     """Create the stanza. The primary's agent may be doing so too, or hold its lock for a backup."""
     argv = pgbackrest.pod_argv(stanza, "stanza-create")
     try:
-        release.api.execute(members.leader_status()["name"], argv)
+        release.api.execute(members.leader_status().name, argv)
     except Unavailable as failed:
         found = readable_stanza(parse_info(_info(release, stanza, members)))
         if all(repository.clusters for repository in found.repositories):

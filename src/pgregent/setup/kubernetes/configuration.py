@@ -20,7 +20,6 @@ from pgregent.operations.client.dynamic_config import (
     read_stored,
     store_config,
 )
-from pgregent.operations.client.members import state_message
 from pgregent.operations.client.output import say
 from pgregent.setup.kubernetes import cross_site, written_keys
 from pgregent.setup.kubernetes.release import Members, require_no_site_failure
@@ -119,15 +118,12 @@ class Configuration:
 
     def _store_fitting(self, wanted: Config, stored: StoredConfig, members: Members) -> None:
         """Store the configuration, without the settings for sites if only new pods have a site."""
-        if all(cross_site.knows_sites(status) for status in members.statuses.values() if status):
-            try:
-                self._store(wanted, stored, members)
-            except Refused as refused:
-                if refused.code not in cross_site.REFUSALS:
-                    raise
-            else:
-                return
-        self._store(wanted, stored, members, waiting=cross_site.KEYS)
+        try:
+            self._store(wanted, stored, members)
+        except Refused as refused:
+            if refused.code not in cross_site.REFUSALS:
+                raise
+            self._store(wanted, stored, members, waiting=cross_site.KEYS)
 
     def _store(
         self, wanted: Config, stored: StoredConfig, members: Members, waiting: Collection[str] = ()
@@ -149,9 +145,9 @@ class Configuration:
 
 
 def read_from_agents(members: Members) -> StoredConfig:
-    if not any(status and status["register"] for status in members.statuses.values()):
+    if not any(status and status.register for status in members.statuses.values()):
         require_no_site_failure(members.pods)
-        said = (f"{n}: {state_message(s)}" for n, s in members.statuses.items() if s)
+        said = (f"{n}: {s.own.why}" for n, s in members.statuses.items() if s)
         why = "; ".join(said) or "see `kubectl get pods`"
         raise Unavailable("cluster", f"no agent knows it yet; {why}")
     return read_stored(members.target)
@@ -162,5 +158,5 @@ def _judges(members: Members, outdated: Collection[str]) -> list[str]:
     return [
         name
         for name, status in members.statuses.items()
-        if name not in outdated and status and status["register"] and status["dcs"]["ok"]
+        if name not in outdated and status and status.register and status.dcs.ok
     ]

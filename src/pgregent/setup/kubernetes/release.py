@@ -9,9 +9,9 @@ from dataclasses import dataclass
 from functools import cached_property
 
 from pgregent.common.adapters.peers.keys import derive_keys
+from pgregent.common.messages.status import Status
 from pgregent.common.ports.keyring import Secrets
 from pgregent.core.errors import Refused, Unavailable
-from pgregent.member.api.client import Status
 from pgregent.operations.client.output import Steps
 from pgregent.operations.client.target import Target, poll_agents
 from pgregent.setup.kubernetes.api_server import ApiServer, Object
@@ -58,8 +58,8 @@ class Members:
         if status is None:
             why = f"{self.leader} does not answer" if self.leader else "no agent knows one"
             raise Unavailable("primary", why)
-        if not (status["serving"] or status["standby_leader"]):
-            raise Unavailable("primary", status["why"])
+        if not (status.serving or status.standby_leader):
+            raise Unavailable("primary", status.why)
         return status
 
 
@@ -109,7 +109,7 @@ class Release:
         pods = self.pods("member")
         target = self._target_of(pods)
         statuses = poll_agents(target)
-        leader = statuses.standby_leader or statuses.primary or ""
+        leader = statuses.leader or ""
         return Members(pods, target, statuses.by_node, leader)
 
     def wait_for[T](self, attempt: Callable[[Members], T]) -> T:

@@ -18,7 +18,7 @@ from pgregent.core.types.register import ANALYZING, UPGRADED
 from pgregent.member.api.client import Statuses
 from pgregent.operations.client.agent_requests import ask_agent
 from pgregent.operations.client.follow import require_commits
-from pgregent.operations.client.members import find_member, require_register, state_message
+from pgregent.operations.client.members import require_register
 from pgregent.operations.client.switchover import switch_over_if_harmless
 from pgregent.operations.client.target import Target
 from pgregent.operations.rolling.procedure import RollingChange, roll
@@ -169,12 +169,12 @@ def _replace_broken_pod(release: Release, goal: Goal, members: Members) -> bool:
 
 def _require_no_major_upgrade(members: Members) -> None:
     """Raise an error during a major upgrade: a new pod would cancel it, or never be ready."""
-    for upgrade in (status["upgrade"] for status in members.statuses.values() if status):
-        if upgrade and (upgrade["pending"] or upgrade["phase"] == ANALYZING):
+    for upgrade in (status.upgrade for status in members.statuses.values() if status):
+        if upgrade and (upgrade.pending or upgrade.phase == ANALYZING):
             raise Unavailable("cluster", "a major upgrade is in progress")
-        if upgrade and upgrade["kept"] and upgrade["phase"] == UPGRADED:
+        if upgrade and upgrade.kept and upgrade.phase == UPGRADED:
             raise Refused(
-                f"the major upgrade keeps {upgrade['kept']} on the old version; run `pgregent "
+                f"the major upgrade keeps {upgrade.kept} on the old version; run `pgregent "
                 "upgrade --finish` or `--rollback` in a pod, and repeat this update"
             )
 
@@ -214,13 +214,13 @@ def _remove_surplus(goal: Goal, members: Members) -> None:
     status = members.leader_status()
     # A member that someone runs outside of the StatefulSet has another kind of name.
     prefix = f"{members.target.scope}-"
-    for member in status["members"] if status["primary"] else ():
-        name: str = member["name"]
+    for member in status.members if status.primary else ():
+        name: str = member.name
         if name in goal.names or not name.removeprefix(prefix).isdecimal():
             continue
-        if name not in status["removing"]:
+        if name not in status.removing:
             try:
-                request = RemoveMember(name=name, beat=member["beat"])
+                request = RemoveMember(name=name, beat=member.beat)
                 ask_agent(members.target, members.leader, request)
             except Refused as refused:
                 raise Unavailable(f"member {name}", f"cannot be removed yet: {refused}") from None
@@ -270,7 +270,7 @@ def _replace_pod(release: Release, goal: Goal, name: str, members: Members) -> b
     if name not in _outdated(goal, members) or members.pods[name].deleted:
         return True
     status = members.leader_status()
-    if status["paused"]:
+    if status.paused:
         raise Unavailable("cluster", "is paused; run `pgregent resume` to let the update continue")
     if name != members.leader or len(goal.names) == 1:
         _evict(release, members, name)
@@ -290,14 +290,14 @@ def _replace_pod(release: Release, goal: Goal, name: str, members: Members) -> b
 def _evict_primary(release: Release, members: Members, name: str) -> None:
     """Evict the primary's pod so that it keeps its role, and with it its unlogged tables."""
     status = members.leader_status()
-    if not status.get("checks_losses"):
+    if not status.checks_losses:
         raise NoRetry(
             f"pod {name}",
             "a switchover may empty its unlogged tables, and its release cannot keep the role of a "
             "primary whose pod is replaced; run ALTER TABLE … SET LOGGED, or `pgregent switchover "
             "--empty-unlogged-tables` in an updated pod, and repeat this update",
         )
-    request = ExpectRestart(term=status["term"], started_at=status["started_at"])
+    request = ExpectRestart(term=status.term, started_at=status.started_at)
     try:
         ask_agent(members.target, name, request)
     except Refused as refused:
@@ -313,14 +313,14 @@ def _require_new_agent(goal: Goal, name: str, members: Members) -> None:
     require_no_site_failure({n: pod for n, pod in members.pods.items() if n == name})
     if (status := members.statuses.get(name)) is None:
         raise Unavailable(f"pod {name}", f"no agent answers; see `kubectl describe pod {name}`")
-    if status["state"] != "running":
-        raise Unavailable(f"pod {name}", f"not ready: {state_message(status)}")
+    if status.state != "running":
+        raise Unavailable(f"pod {name}", f"not ready: {status.own.why}")
 
 
 def _require_healthy(names: Sequence[str], members: Members) -> None:
     """Raise Unavailable unless these members are ready, and each standby could take over."""
     status = members.leader_status()
-    sync_sets = require_register(status)["rules"]
+    sync_sets = require_register(status).sync_sets
     standbys = [name for name in members.pods if name != members.leader]
     synchronous = cross_site.expected_synchronous(status, standbys)
     require_no_site_failure({name: pod for name, pod in members.pods.items() if name in names})
@@ -329,16 +329,18 @@ def _require_healthy(names: Sequence[str], members: Members) -> None:
         own = members.statuses.get(name)
         if pod is None or pod.deleted or own is None:
             raise Unavailable(f"pod {name}", f"no agent answers; see `kubectl describe pod {name}`")
-        if not pod.ready or own["term"] != status["term"]:
-            raise Unavailable(f"pod {name}", f"not ready: {state_message(own)}")
-        if name == members.leader or status["standby_leader"]:
+        if not pod.ready or own.term != status.term:
+            raise Unavailable(f"pod {name}", f"not ready: {own.own.why}")
+        if name == members.leader or status.standby_leader:
             continue
-        listed = find_member(status, name)
-        ids = [{member["id"] for member in sync_set["members"]} for sync_set in sync_sets]
-        if listed.get("state") != "streaming" or (
-            name in synchronous and any(listed["incarnation"] not in s for s in ids)
+        listed = status.member(name)
+        ids = [{member.id for member in sync_set.members} for sync_set in sync_sets]
+        if (
+            listed is None
+            or listed.state != "streaming"
+            or (name in synchronous and any(listed.incarnation not in s for s in ids))
         ):
-            raise Unavailable(f"member {name}", f"could not take over yet: {state_message(own)}")
+            raise Unavailable(f"member {name}", f"could not take over yet: {own.own.why}")
 
 
 def _restart_pending(release: Release, goal: Goal) -> None:

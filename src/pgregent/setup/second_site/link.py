@@ -56,7 +56,7 @@ def plan_link(host: InstallPlan, folder: Path, accepted: Collection[str]) -> Lin
         parameters=before_installation(agent, ETC).postgresql.parameters,
         member=host.member,
         accepted=accepted,
-        is_new=not (has_data or poll_agents(own).judged.get("register")),
+        is_new=not (has_data or poll_agents(own).register),
         is_installed=(ETC / "agent.yml").exists(),
     )
     source = PlainServer(site) if upstream.is_plain_server else FirstSite(site)

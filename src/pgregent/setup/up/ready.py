@@ -5,9 +5,10 @@ import asyncio
 
 import psycopg
 
+from pgregent.common.messages.status import Status
 from pgregent.common.ports.time_limits import time_limit
 from pgregent.core.errors import Refused, Unavailable
-from pgregent.member.api.client import Status, Statuses
+from pgregent.member.api.client import Statuses
 from pgregent.operations.client.cluster_dir import APP, HOST, SUPERUSER, ClusterDir
 from pgregent.postgres.connections import sql
 from pgregent.postgres.queries import roles as role_queries
@@ -27,12 +28,12 @@ def failover_obstacle(statuses: Statuses) -> str | None:
     own = statuses.by_node.get(statuses.primary or "")
     if own is None:
         return "the agent of the primary does not answer"
-    if not own["serving"]:
-        return own["why"]
-    if not own["candidates"]:
-        return own["succession"]
+    if not own.serving:
+        return own.why
+    if not own.candidates:
+        return own.succession
     others = [s for s in statuses.by_node.values() if s is not None and s is not own]
-    if any(s["term"] == own["term"] and s["candidates"] for s in others):
+    if any(s.term == own.term and s.candidates for s in others):
         return None
     return "no standby has confirmed that it could take over"
 
@@ -43,8 +44,8 @@ async def make_writable(cluster: ClusterDir, statuses: Statuses) -> str | None:
     best = statuses.best
     if best is None:
         return "waiting for the agents to answer"
-    if statuses.primary is None or not best.get("serving"):
-        return str(best.get("why") or "waiting for a primary")
+    if statuses.primary is None or not best.serving:
+        return str(best.why or "waiting for a primary")
     try:
         try:
             await _write_as_app(cluster)
@@ -65,7 +66,7 @@ async def _try_pooler(cluster: ClusterDir, status: Status) -> str | None:
         await conn.close()
     except psycopg.Error as error:
         return "waiting for the pooler: " + str(error).strip().partition("\n")[0]
-    return None if status.get("poolers") else "waiting for the pooler's watcher"
+    return None if status.poolers else "waiting for the pooler's watcher"
 
 
 async def _make_app(cluster: ClusterDir, primary: str) -> None:

@@ -8,8 +8,9 @@ import time
 from pathlib import Path
 from typing import Any
 
+from pgregent.common.messages.status import Status
 from pgregent.common.ports.time_limits import time_limit
-from pgregent.member.api.client import Status, Statuses, fetch_statuses
+from pgregent.member.api.client import Statuses, fetch_statuses
 from pgregent.operations.client import cluster_processes as processes
 from pgregent.operations.client.cluster_dir import ClusterDir
 from pgregent.setup.up.event_log import Event, EventFile, Printer, own_event
@@ -237,11 +238,11 @@ def _describe_members(statuses: Statuses) -> str:
 def _describe(name: str, own: Status | None) -> str:
     if own is None:
         return "does not answer"
-    if own.get("clone_failure"):
-        return f"could not be cloned yet: {own['clone_failure']}"
-    if own.get("reinitializing"):
+    if own.clone_failure:
+        return f"could not be cloned yet: {own.clone_failure}"
+    if own.reinitializing:
         return "is being cloned"
-    return next((m["state"] for m in own["members"] if m["name"] == name), "unknown")
+    return next((m.state for m in own.members if m.name == name), "unknown")
 
 
 def _connection_event(kind: str, why: str, cluster: ClusterDir, statuses: Statuses) -> Event:

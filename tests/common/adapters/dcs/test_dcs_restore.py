@@ -15,7 +15,7 @@ from pgregent.operations.client import lost_register
 from pgregent.operations.client.lost_register import PrimarySearch
 from pgregent.operations.client.output import Steps
 from pgregent.operations.client.target import Target
-from tests.rigs.api.members import status_with
+from tests.rigs.api.statuses import status_with
 
 N1, N2, N3 = (Incarnation(name=name, id=f"id-{name}") for name in ("n1", "n2", "n3"))
 ALONE = SyncSet(primary=N1, k=0, members=())
@@ -48,7 +48,6 @@ def status(me: Incarnation, sync_set: SyncSet, **changed: Any) -> dict[str, Any]
         "primary": "n1",
         "standby_leader": None,
         "tags": {},
-        "work": status_with()["work"],
         "term": 1,
         "serving": True,  # As n1 last reported.
         "paused": changed.get("paused", False),
@@ -74,7 +73,7 @@ class Agents:
         self.now += seconds
 
     def poll(self, _target: Target) -> Statuses:
-        return Statuses(self.statuses)
+        return Statuses({name: status_with(**one) for name, one in self.statuses.items()})
 
     def call(self, _target: Target, name: str, *_request: object) -> None:
         self.asked.append(name)

@@ -16,7 +16,8 @@ import pytest
 from aiohttp import web
 
 from pgregent.cli import restore
-from pgregent.common.messages.status import Status
+from pgregent.common.messages.json_format import write_answer
+from pgregent.common.messages.status import ProcessIds, Status
 from pgregent.core.events import CutOver, Event
 from pgregent.core.state import State
 from pgregent.core.types.register import Restore
@@ -38,13 +39,13 @@ from pgregent.operations.backups.restore.messages import (
 from pgregent.operations.backups.restore.request import RestoreRequest
 from pgregent.operations.backups.restore.service import RestoreService
 from pgregent.operations.client import follow
-from pgregent.operations.client.members import find_member
 from pgregent.operations.client.target import Target
 from pgregent.operations.jobs import table
 from pgregent.operations.jobs.messages import Done
 from tests.operations.backups.restore.files import member_in, prepared_in, restore_of
 from tests.rigs.api import members
 from tests.rigs.api.members import LOOPBACK, N1, N3, SYSTEM_ID
+from tests.rigs.api.statuses import changed_status
 
 PLAN = RestorePlan(
     request=RestoreRequest(),
@@ -98,12 +99,12 @@ class Agent(RestoreService):
         """An action that is in here does not end until its event is set."""
 
     def status(self) -> Status:
-        made = status.status(self.node, dict)
-        cast(dict[str, Any], find_member(made, self.name)).update(self.own)
-        return cast(Status, {**made, **self.reported})
+        made = status.status(self.node, ProcessIds)
+        listed = [replace(one, **self.own) if one is made.own else one for one in made.members]
+        return changed_status(made, members=listed, **self.reported)
 
     async def serve_status(self, request: web.Request) -> web.Response:
-        return web.json_response(self.status()) if self.answers else web.Response(status=503)
+        return web.json_response(write_answer(self.status()), status=200 if self.answers else 503)
 
     async def _do(self, request: RestoreStep[Any]) -> Any:
         self._cluster.work.append((self.name, request))

@@ -6,6 +6,8 @@ n1 is the primary, n2 its synchronous standby, and n3 another standby. No server
 from dataclasses import replace
 from typing import Any, cast
 
+from pgregent.common.messages.json_format import write_answer
+from pgregent.common.messages.status import ProcessIds
 from pgregent.core.state import State
 from pgregent.core.types.register import UPGRADED, SyncSet, Upgrade
 from pgregent.member.api.client import Statuses
@@ -16,6 +18,7 @@ from pgregent.operations.doctor.probe_results import Catalog, Probes
 from pgregent.operations.doctor.report import run_checks
 from pgregent.operations.standby_cluster.decisions.readiness import Lag, UpstreamFacts
 from tests.rigs.api.members import N1, N2, N3, node, primary, standby, with_register
+from tests.rigs.api.statuses import changed_status
 
 NAMES = ("n1", "n2", "n3")
 MINUTE = 60.0
@@ -65,7 +68,7 @@ def healthy(leader: State | None = None, **of_leaders_node: Any) -> Cluster:
         "n2": node(standby(), server_version=lambda: VERSION),
         "n3": node(standby(N3), server_version=lambda: VERSION),
     }
-    statuses = {name: status(one, dict) for name, one in nodes.items()}
+    statuses = {name: status(one, ProcessIds) for name, one in nodes.items()}
     return Cluster(
         status=statuses["n1"],
         register=leader.register,
@@ -135,14 +138,14 @@ def with_catalog(cluster: Cluster, names: str, **changes: Any) -> Cluster:
 
 def with_status(cluster: Cluster, name: str, **changes: Any) -> Cluster:
     """Change a member's own status."""
-    own = cast(Any, cluster.statuses[name]) | changes
+    own = changed_status(cluster.statuses[name], **changes)
     cluster = replace(cluster, statuses={**cluster.statuses, name: own})
     return replace(cluster, status=own) if name == "n1" else cluster
 
 
 def with_member(cluster: Cluster, name: str, **changes: Any) -> Cluster:
     """Change what n1 says about a member."""
-    members = [one | changes if one["name"] == name else one for one in cluster.members]
+    members = [write_answer(one) | changes if one.name == name else one for one in cluster.members]
     return with_status(cluster, "n1", members=members)
 
 

@@ -4,6 +4,7 @@ from dataclasses import replace
 
 import pytest
 
+from pgregent.common.messages.status import ProblemStatus
 from pgregent.common.ports.unchecked import Unchecked
 from pgregent.member.api.metrics import PROBLEMS
 from pgregent.member.health.finding_kinds import KINDS
@@ -19,7 +20,7 @@ from tests.operations.doctor.checks.clusters import (
 
 
 def with_problem(name: str, kind: str) -> Cluster:
-    return replace(healthy(), problems={name: [{"kind": kind, "text": "the cause"}]})
+    return replace(healthy(), problems={name: [ProblemStatus(kind=kind, text="the cause")]})
 
 
 @pytest.mark.parametrize("kind", PROBLEMS)

@@ -114,7 +114,7 @@ def test_a_primary_that_shares_its_host_with_its_synchronous_standby() -> None:
 
 
 def losing_n2(cluster: Cluster, **forecast: bool) -> Cluster:
-    hosts = cluster.status["hosts"]
+    hosts = cluster.status.hosts
     return with_status(cluster, "n1", hosts={**hosts, "n2": {**hosts["n2"], **forecast}})
 
 
@@ -124,7 +124,7 @@ def test_each_harm_alone_makes_a_host_critical(harm: str) -> None:
 
 
 def test_asynchronous_replication_may_lose_commits_but_must_not_stop_writes() -> None:
-    assert asynchronous().status["hosts"]["n1"]["loses_commits"]
+    assert asynchronous().status.hosts["n1"].loses_commits
     assert found(asynchronous()) == ["note asynchronous"]
     cluster = losing_n2(asynchronous(), stops_writes=True)
     assert found(cluster) == ["note asynchronous", "warning host_critical n2"]

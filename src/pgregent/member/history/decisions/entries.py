@@ -70,15 +70,15 @@ def entries(terms: Sequence[HistoryEntry], events: Iterable[Event]) -> list[Entr
     event, as when that member does not answer."""
     found: list[Entry] = []
     begun = {
-        (term["term"], term["member"]): Entry(
-            at=term["at"],
+        (term.term, term.member): Entry(
+            at=term.at,
             kind=DOWNTIME,
-            member=term["member"],
-            term=term["term"],
-            why=term["why"],
-            previous=before["member"],
+            member=term.member,
+            term=term.term,
+            why=term.why,
+            previous=before.member,
         )
-        for before, term in pairwise(term for term in terms if term["member"])
+        for before, term in pairwise(term for term in terms if term.member)
     }
     for event in reversed(without_copies(events)):
         if event["event"] in CHANGES:

@@ -5,10 +5,11 @@ from collections.abc import Iterable
 from contextlib import suppress
 from typing import TypedDict
 
-from pgregent.common.messages.register import RegisterDocument, RestoreDocument
+from pgregent.common.messages.status import Status
 from pgregent.core.errors import Refused, Unavailable
 from pgregent.core.reasons import Reason, code_of
-from pgregent.member.api.client import Status, Statuses
+from pgregent.core.types.register import Restore as StoredRestore
+from pgregent.member.api.client import Statuses
 from pgregent.operations.backups.decisions.target import EndOfArchive
 from pgregent.operations.backups.restore.messages import (
     ArchiveWal,
@@ -27,10 +28,8 @@ from pgregent.operations.backups.restore.messages import (
 from pgregent.operations.backups.restore.request import RestoreRequest
 from pgregent.operations.client.follow import Operation, leads_or_may_lead, polls
 from pgregent.operations.client.members import (
-    find_member,
     require_member,
     require_status,
-    state_message,
 )
 from pgregent.operations.client.output import Steps, say, warn
 from pgregent.operations.client.target import Target, poll_agents
@@ -41,13 +40,8 @@ _NO_ANSWER_S = 60.0
 _POLL_S = 0.2
 
 
-def _register(status: Status | None) -> RegisterDocument | None:
-    return status.get("register") if status else None
-
-
-def _last_restore(status: Status | None) -> RestoreDocument | None:
-    register = _register(status)
-    return register.get("restore") if register else None
+def _last_restore(status: Status | None) -> StoredRestore | None:
+    return status.register.restore if status and status.register else None
 
 
 def choose_member(
@@ -58,14 +52,14 @@ def choose_member(
     known = statuses.by_node
     if member is not None:
         require_member("--member", member, statuses)
-    is_under_way = last and last.get("unfenced") and known.get(last["member"]["name"])
+    is_under_way = last and last.unfenced and known.get(last.member.name)
     if is_under_way and not (undo or stopped):
         raise Refused("another restore is in progress: see `pgregent why`", "restore_in_progress")
     if undo and not last:
         raise Refused("there is no restore to undo", "nothing_to_undo")
-    if undo and last and last.get("is_undo"):
+    if undo and last and last.is_undo:
         raise Refused("the last restore has been undone already", "nothing_to_undo")
-    usual = last["old_primary"]["name"] if undo and last else statuses.primary
+    usual = last.old_primary.name if undo and last else statuses.primary
     if undo and member is None and not known.get(usual or ""):
         raise Refused(
             f"the agent of {usual}, which was the primary, does not answer: start it, or use "
@@ -78,9 +72,12 @@ def choose_member(
 
 def standbys_to_prefer(statuses: Statuses) -> list[str]:
     """Return the standbys in the primary's site that may take its place."""
-    site = find_member(statuses.best, statuses.primary or "").get("site")
-    own = (find_member(s, n) for n, s in statuses.by_node.items() if s and leads_or_may_lead(s))
-    return sorted(m["name"] for m in own if (m.get("state"), m.get("site")) == ("streaming", site))
+    primary = statuses.member(statuses.primary)
+    site = primary.site if primary else None
+    own = (
+        status.own for status in statuses.by_node.values() if status and leads_or_may_lead(status)
+    )
+    return sorted(m.name for m in own if (m.state, m.site) == ("streaming", site))
 
 
 def _has_same_source(plan: RestorePlan | UndoPlan, earlier: RestorePlan | UndoPlan) -> bool:
@@ -107,7 +104,7 @@ class _CommonFields(TypedDict):
 
 def _require_a_clone_that_can_end(statuses: Statuses, names: Iterable[str]) -> None:
     shown = (require_status(name, statuses.by_node[name]) for name in names)
-    failures = {status["name"]: status.get("lasting_clone_failure") for status in shown}
+    failures = {status.name: status.lasting_clone_failure for status in shown}
     if all(failures.values()):
         causes = "; ".join(f"{name}: {why}" for name, why in failures.items())
         raise Unavailable(
@@ -136,14 +133,14 @@ class Restore:
         self._target = target
         self._steps = Steps()
         self._members = sorted(name for name, status in statuses.by_node.items() if status)
-        register = _register(statuses.best)
+        register = statuses.register
         last = _last_restore(statuses.best)
-        self.old_system_id = register["system_id"] if register else None
+        self.old_system_id = register.system_id if register else None
         self._has_target = undo or request.target != EndOfArchive()
         self._jobs = Follower(target=target, show=self._show_step)
         self._common = _CommonFields(
             run=secrets.token_hex(8),
-            after=last["id"] if last else 0,
+            after=last.id if last else 0,
             stopped=stopped,
             undo=undo,
             original_is_gone=original_is_gone,
@@ -207,9 +204,9 @@ class Restore:
     def archive_old_wal(self, *, checkpoint: bool = False) -> None:
         statuses = poll_agents(self._target)
         primary = statuses.by_node.get(statuses.primary or "")
-        if primary is None or not primary["serving"]:
+        if primary is None or not primary.serving:
             return
-        name = primary["name"]
+        name = primary.name
         why = self.archive(name, checkpoint=checkpoint, before=True)
         if why and code_of(why) != "archiving_off":
             whose = ", which is not the lost cluster's WAL" if self._original_is_gone else ""
@@ -247,13 +244,13 @@ class Restore:
         )
         change = Operation(self._target, name)
         for status in change.answers(_NO_ANSWER_S, _POLL_S):
-            if (last := _last_restore(status)) and last["term"] == timeline:
-                self._common["after"] = last["id"]
-                if find_member(status, name)["serving"]:
+            if (last := _last_restore(status)) and last.term == timeline:
+                self._common["after"] = last.id
+                if status.own.serving:
                     return
-                self._steps.show(f"{name}: {state_message(status)}")
-            elif change.has_ended(status["restore"]["under_way"]):
-                why = status["restore"]["failure"] or "its agent was restarted"
+                self._steps.show(f"{name}: {status.own.why}")
+            elif change.has_ended(status.restore.under_way):
+                why = status.restore.failure or "its agent was restarted"
                 raise Unavailable(
                     f"member {name}", f"no restore is known: {why}; see `pgregent why`"
                 )
@@ -287,13 +284,9 @@ class Restore:
         last = _last_restore(statuses.best)
 
         def replicates(status: Status) -> bool:
-            own = find_member(status, status["name"])
-            is_new = last is None or (own["timeline"] or 0) >= last["term"]
-            return (
-                status["reads_archive"]
-                or (own["state"] == "streaming" and is_new)
-                or own["serving"]
-            )
+            own = status.own
+            is_new = last is None or (own.timeline or 0) >= last.term
+            return status.reads_archive or (own.state == "streaming" and is_new) or own.serving
 
         answers = (status for status in statuses.by_node.values() if status is not None)
-        return {s["name"]: state_message(s) for s in answers if not replicates(s)}
+        return {s.name: s.own.why for s in answers if not replicates(s)}

@@ -27,7 +27,7 @@ def check_access(cluster: Cluster) -> Iterator[Finding]:
                 )
                 yield finding("remote_trust", name, text)
     for name, status in cluster.answers():
-        if status.get("drill"):
+        if status.drill:
             yield finding("drill_enabled", name, "`pgregent drill` may kill and freeze this member")
 
 
@@ -36,7 +36,7 @@ def _check_proxies(cluster: Cluster) -> Iterator[Finding]:
     facts = cluster.facts.get(cluster.leader or "")
     if facts is None or facts.setup is None:
         return
-    hosts = {member["host"] for member in cluster.members}
+    hosts = {member.host for member in cluster.members}
     if gap := find_gap(facts.setup.hba, hosts, hosts):
         yield finding("proxy_access_missing", None, gap.text, remedy=gap.remedy)
 

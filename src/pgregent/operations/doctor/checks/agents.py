@@ -20,7 +20,7 @@ def check_problems(cluster: Cluster) -> Iterator[Finding]:
         # `check_read_only` says in which file the parameter is set.
         if catalog and any(one.is_in_file for one in catalog.read_only):
             skipped.append(READ_ONLY)
-        yield from (problem_finding(name, p) for p in problems if p["kind"] not in skipped)
+        yield from (problem_finding(name, p) for p in problems if p.kind not in skipped)
 
 
 def check_completeness(cluster: Cluster) -> Iterator[Finding]:

@@ -15,10 +15,10 @@ _KIND = "dcs_majority_unknown"
 
 
 def check_majority(cluster: Cluster) -> Iterator[Finding]:
-    host_of = {member["name"]: member["host"].lower() for member in cluster.members}
+    host_of = {member.name: member.host.lower() for member in cluster.members}
     hosts = frozenset(host_of.values())
-    forecasts = cluster.status["hosts"]
-    reported = {host_of.get(name) for name, loss in forecasts.items() if loss["stops_dcs"]}
+    forecasts = cluster.status.hosts
+    reported = {host_of.get(name) for name, loss in forecasts.items() if loss.stops_dcs}
     for name, facts in cluster.facts.items():
         if name not in host_of or facts.dcs is None or not _seems_sound(facts.dcs):
             continue

@@ -36,12 +36,12 @@ def _compare_commands(cluster: Cluster, name: str, leader: str) -> Iterator[Find
 
 def _compare_servers(cluster: Cluster, name: str, leader: str) -> Iterator[Finding]:
     statuses = (status for member, status in cluster.answers() if member in (name, leader))
-    pending = {str(key).lower() for one in statuses for key in one.get("pending_restart") or ()}
+    pending = {str(key).lower() for one in statuses for key in one.pending_restart or ()}
     own = cluster.facts[name].setup
     theirs = cluster.facts[leader].setup
     if own is None or theirs is None:
         return
-    hosts = {member["host"] for member in cluster.members}
+    hosts = {member.host for member in cluster.members}
     comparison = Comparison(primary=leader, theirs=theirs, member=name, own=own, hosts=hosts)
     differences = [one for one in comparison.differences() if one.name not in pending]
     for one in differences:

@@ -52,14 +52,14 @@ def _check_expiry(name: str, file: CertificateFile) -> Iterator[Finding]:
 
 def check_versions(cluster: Cluster) -> Iterator[Finding]:
     answers = dict(cluster.answers())
-    agents = {name: status["version"] for name, status in answers.items()}
+    agents = {name: status.version for name, status in answers.items()}
     if len(set(agents.values())) > 1:
         yield finding("agent_version_skew", None, f"the agents' versions differ: {_list(agents)}")
     for name, why in cluster.unsupported.items():
         yield finding("old_release", name, why)
     if cluster.register is not None:
         answers.pop(cluster.register.kept_member, None)
-    running = {name: v for name, status in answers.items() if (v := status.get("server_version"))}
+    running = {name: v for name, status in answers.items() if (v := status.server_version)}
     if len(set(running.values())) > 1:
         versions = _list({name: _version(number) for name, number in running.items()})
         yield finding("postgres_version_skew", None, f"PostgreSQL's versions differ: {versions}")
@@ -84,7 +84,7 @@ def _list(versions: Mapping[str, str]) -> str:
 def check_restarts(cluster: Cluster) -> Iterator[Finding]:
     """Find what the next restart would change, or what would make it fail."""
     for name, status in cluster.answers():
-        if pending := status.get("pending_restart"):
+        if pending := status.pending_restart:
             text = f"changes of {', '.join(sorted(pending))} need a restart of PostgreSQL"
             yield finding("pending_restart", name, text)
     for name, facts in cluster.facts.items():

@@ -95,7 +95,7 @@ def check_databases(cluster: Cluster) -> Iterator[Finding]:
                 f"the sort order may have changed, so indexes may be wrong: {format_list(changed)}"
             )
             yield finding("collation_mismatch", name, text)
-        if found.misordered and name == cluster.status.get("primary"):
+        if found.misordered and name == cluster.status.primary:
             text = (
                 "the primary may miss rows and accept duplicate keys, because another collation "
                 f"version has built {format_list(found.misordered)}"
@@ -116,7 +116,7 @@ def check_databases(cluster: Cluster) -> Iterator[Finding]:
 
 
 def check_indexes(cluster: Cluster) -> Iterator[Finding]:
-    primary = cluster.status.get("primary") or ""
+    primary = cluster.status.primary or ""
     probes = cluster.probes.get(primary)
     if probes and probes.databases and (invalid := probes.databases.invalid_indexes):
         text = f"queries cannot use these invalid indexes: {format_list(invalid)}"
@@ -125,7 +125,7 @@ def check_indexes(cluster: Cluster) -> Iterator[Finding]:
 
 def check_read_only(cluster: Cluster) -> Iterator[Finding]:
     for name, catalog in _catalogs(cluster).items():
-        is_primary = name == cluster.status.get("primary")
+        is_primary = name == cluster.status.primary
         everyone = [one for one in catalog.read_only if not one.database and not one.role]
         for one in everyone:
             text = f"default_transaction_read_only is on ({one.source}), so clients "

@@ -20,7 +20,7 @@ def check_hosts(cluster: Cluster) -> Iterator[Finding]:
 def check_shared_host(cluster: Cluster) -> Iterator[Finding]:
     """Report members that all have one address. The forecasts take them for hosts of their own,
     which suits only a playground that no other host can reach."""
-    hosts = {member["host"].lower() for member in cluster.members}
+    hosts = {member.host.lower() for member in cluster.members}
     if len(cluster.members) > 1 and len(hosts) == 1 and not is_local(host := hosts.pop()):
         text = f"all members run on {host}, so the cluster does not survive the loss of that host"
         yield finding("host_critical", None, text)
@@ -42,7 +42,7 @@ def check_commits(cluster: Cluster) -> Iterator[Finding]:
     yield finding("asynchronous", None, "replication is asynchronous: a failover can lose commits")
     facts = cluster.facts.get(primary)
     seconds = facts.failover_without_short_lease if facts and not facts.short_lease_standbys else 0
-    if seconds and not cluster.status.get("paused"):
+    if seconds and not cluster.status.paused:
         text = f"the short lease is not in force, so a failover would take {seconds:g} s"
         if off := [name for name, one in cluster.facts.items() if not one.short_lease_allowed]:
             text += f": the configuration of {', '.join(off)} turns it off"
@@ -50,7 +50,7 @@ def check_commits(cluster: Cluster) -> Iterator[Finding]:
 
 
 def check_members(cluster: Cluster) -> Iterator[Finding]:
-    members = {m["name"]: m for m in cluster.members}
+    members = {m.name: m for m in cluster.members}
     for name in sorted({*members, *cluster.statuses}.difference(cluster.unsupported)):
         member = members.get(name)
         own = cluster.statuses.get(name)
@@ -58,8 +58,8 @@ def check_members(cluster: Cluster) -> Iterator[Finding]:
             yield finding(
                 "agent_unreachable", name, "its agent does not answer, so its host was not checked"
             )
-        elif member is None or member["state"] == "not answering":
-            text = f"its agent answers, but {cluster.status['name']} gets no heartbeats from it"
+        elif member is None or member.state == "not answering":
+            text = f"its agent answers, but {cluster.status.name} gets no heartbeats from it"
             yield finding(
                 "agent_unreachable",
                 name,
@@ -71,7 +71,7 @@ def check_members(cluster: Cluster) -> Iterator[Finding]:
                 cluster.status,
                 member,
                 is_delayed=cluster.is_delayed(name),
-                reads_archive=bool(own.get("reads_archive")),
+                reads_archive=bool(own.reads_archive),
             )
 
 

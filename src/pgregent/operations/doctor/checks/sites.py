@@ -14,13 +14,13 @@ _SPREAD = (
 
 
 def check_sites(cluster: Cluster) -> Iterator[Finding]:
-    sites = cluster.status["sites"]
+    sites = cluster.status.sites
     if len(sites) < 2:
         return
     for site, loss in sites.items():
-        remedy = _SPREAD if loss["stops_dcs"] else ""
-        if loss["loses_commits"] or loss["stops_writes"] or remedy:
-            text = f"if site {site} failed now: {loss['text']}"
+        remedy = _SPREAD if loss.stops_dcs else ""
+        if loss.loses_commits or loss.stops_writes or remedy:
+            text = f"if site {site} failed now: {loss.text}"
             yield finding("site_critical", None, text, remedy=remedy)
     seen = [facts.dcs for facts in cluster.facts.values() if facts.dcs is not None]
     if seen and (dcs := max(seen, key=lambda one: len(one.servers))).product != "local":
@@ -28,7 +28,7 @@ def check_sites(cluster: Cluster) -> Iterator[Finding]:
 
 
 def _check_placement(cluster: Cluster, dcs: DcsFacts) -> Iterator[Finding]:
-    hosts = {member["host"].lower() for member in cluster.members}
+    hosts = {member.host.lower() for member in cluster.members}
     if unplaced := [server.name for server in dcs.servers if server.host.lower() not in hosts]:
         text = f"the site of {format_list(unplaced)} is unknown: no member runs on the same host"
         remedy = "check that the DCS keeps its majority without any one site"

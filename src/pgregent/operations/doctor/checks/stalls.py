@@ -119,7 +119,7 @@ def report_stalls(cluster: Cluster | None) -> StallReport | None:
 
 
 def _basis(cluster: Cluster) -> _Basis | None:
-    names = [member["name"] for member in cluster.members]
+    names = [member.name for member in cluster.members]
     left_out = [n for n in names if cluster.is_never_promoted(n) and n != cluster.leader]
     summaries = cluster.stalls()
     if (evidence := combine(summaries, left_out)) is None:

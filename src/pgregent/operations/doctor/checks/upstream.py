@@ -65,14 +65,14 @@ def check_upstream(cluster: Cluster) -> Iterator[Finding]:
         name: Successor(
             setup=facts.setup,
             logical_slots=facts.logical_slots,
-            needs_slots=name == cluster.leader or not status["tags"].get("nostream"),
-            pending_restart={str(key).lower() for key in status.get("pending_restart") or ()},
+            needs_slots=name == cluster.leader or not status.tags.get("nostream"),
+            pending_restart={str(key).lower() for key in status.pending_restart or ()},
         )
         for name, status in cluster.answers()
         if (facts := cluster.facts.get(name)) and facts.setup
         if name == cluster.leader or not cluster.is_never_promoted(name)
     }
-    hosts = {member["host"] for member in cluster.members}
+    hosts = {member.host for member in cluster.members}
     severity = "" if upstream.has_host else NOTE
     for one in find_shortfalls(upstream, successors, hosts):
         yield finding(one.kind, one.member, one.text, severity, one.remedy)

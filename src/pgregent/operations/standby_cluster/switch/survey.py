@@ -84,8 +84,8 @@ class Sites:
 
 def _read(target: Target) -> Reading:
     statuses = poll_agents_or_fail(target)
-    if (register := statuses.decode_register()) is None:
-        raise Unavailable(f"cluster {target.scope}", str(statuses.judged["why"]))
+    if (register := statuses.register) is None:
+        raise Unavailable(f"cluster {target.scope}", str(statuses.judged.why))
     stored = read_stored(target, statuses)
     site = Site(
         config=stored.config, register=register, status=statuses.judged, by_node=statuses.by_node

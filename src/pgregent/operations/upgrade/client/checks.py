@@ -43,7 +43,7 @@ def check_members(target: Target, bin_dir: str, *, accepts_collations: bool = Fa
         raise _blocked(unfit)
     run = secrets.token_hex(8)
     requests = {
-        name: CheckUpgrade(run=run, bin_dir=bin_dir, started_at=status["started_at"])
+        name: CheckUpgrade(run=run, bin_dir=bin_dir, started_at=status.started_at)
         for name, status in statuses.by_node.items()
         if status is not None
     }
@@ -54,15 +54,15 @@ def check_members(target: Target, bin_dir: str, *, accepts_collations: bool = Fa
         reports = jobs.run_all(requests)
     _refuse_downgrade(statuses, reports, bin_dir)
     plan = judge(reports, bin_dir, accepts_collations=accepts_collations)
-    best = statuses.best or {}
-    if not plan.is_major and statuses.primary in plan.members and not best["candidates"]:
-        say(f"The primary will restart instead of switching over: {best['succession']}")
+    best = statuses.judged
+    if not plan.is_major and statuses.primary in plan.members and not best.candidates:
+        say(f"The primary will restart instead of switching over: {best.succession}")
     return plan
 
 
 def _refuse_downgrade(statuses: Statuses, reports: Mapping[str, Report], bin_dir: str) -> None:
     """Raise Refused if the programs store data differently from a primary's newer ones."""
-    register = statuses.decode_register()
+    register = statuses.register
     offered = [version_number(report.version) for report in reports.values() if report.version]
     newest = register.newest_server_version if register else 0
     if why := old_release_refusal({bin_dir: min(offered, default=0)}, newest):
@@ -75,10 +75,10 @@ def _why_unfit(name: str, status: Status | None) -> str:
             f"{name}: its agent does not answer: start it, or if it will never return, run "
             f"`pgregent remove {name}`"
         )
-    if status["upgrade"] and status["upgrade"]["pending"]:
+    if status.upgrade and status.upgrade.pending:
         return f"{name}: an upgrade is in progress: `pgregent upgrade` shows it"
-    if status["state"] != "running":
-        return f"{name}: PostgreSQL is not running ({status['state']}): see `pgregent why`"
+    if status.state != "running":
+        return f"{name}: PostgreSQL is not running ({status.state}): see `pgregent why`"
     return ""
 
 

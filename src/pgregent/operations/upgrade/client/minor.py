@@ -26,7 +26,7 @@ def announce(target: Target, plan: UpgradePlan) -> None:
     """Say which work the update will abort, and what it will do with the primary."""
     statuses = poll_agents_or_fail(target)
     warn_of_running_work(target, statuses, plan.members)
-    if statuses.primary in plan.members and statuses.judged["candidates"]:
+    if statuses.primary in plan.members and statuses.judged.candidates:
         if tables := endangered_tables(target, statuses):
             warn(f"Note: {tables}\nSo it will be restarted in place, and writes wait meanwhile.")
         else:
@@ -38,9 +38,9 @@ def run(target: Target, bin_dir: str, plan: UpgradePlan, terminate: bool) -> Non
 
     def update(target: Target, name: str, statuses: Statuses) -> bool:
         status = require_status(name, statuses.by_node.get(name))
-        ask_agent(target, name, UseBinDir(bin_dir=bin_dir, started_at=status["started_at"]))
+        ask_agent(target, name, UseBinDir(bin_dir=bin_dir, started_at=status.started_at))
         try:
-            may_switch = name == statuses.primary and status["candidates"]
+            may_switch = name == statuses.primary and status.candidates
             # After a switchover, its PostgreSQL comes back as a standby, from the new directory.
             if not (may_switch and switch_over_if_harmless(target, statuses, terminate=terminate)):
                 restart_member(target, name, status, _TIMEOUT_S, terminate=terminate)
@@ -63,10 +63,10 @@ def run(target: Target, bin_dir: str, plan: UpgradePlan, terminate: bool) -> Non
 def _require_version(target: Target, name: str, before: Status, version: str) -> None:
     """Wait until the member has a new server. Raises Unavailable unless that has the version."""
     major, minor = map(int, version.split("."))
-    old = (None, before["processes"]["postmaster"])
+    old = (None, before.processes.postmaster)
     for status in Operation(target, name, _START_S):
-        if status["state"] == "running" and status["processes"]["postmaster"] not in old:
+        if status.state == "running" and status.processes.postmaster not in old:
             break
-    found = require_status(name, poll_agents_or_fail(target).by_node.get(name))["server_version"]
+    found = require_status(name, poll_agents_or_fail(target).by_node.get(name)).server_version
     if found != major * 10000 + minor:
         raise Unavailable(f"member {name}", f"runs version {found} instead of {version}")

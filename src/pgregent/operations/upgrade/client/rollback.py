@@ -28,7 +28,7 @@ def check_kept(target: Target, name: str) -> list[str]:
     notes = [f"{name} stays stopped until --finish; then it needs room for a clone"]
     if len(statuses.by_node) == 2:
         notes.append("until then there is no standby: new commits are on one disk only")
-    sites = [site["members"] for site in (statuses.best or {}).get("sites", {}).values()]
+    sites = [list(site.members) for site in statuses.judged.sites.values()]
     if len(sites) == 2 and [name] in sites:
         notes.append("until then all running members are in one site, and so are new commits")
     return notes
@@ -37,21 +37,21 @@ def check_kept(target: Target, name: str) -> list[str]:
 def run(target: Target, confirm: Callable[[str], None]) -> None:
     """Say which commits are given up, ask, and make the kept member the primary."""
     statuses = poll_agents_or_fail(target)
-    upgrade = statuses.judged.get("upgrade")
-    if upgrade and upgrade["pending"]:
+    upgrade = statuses.judged.upgrade
+    if upgrade and upgrade.pending:
         raise Refused(
             "the upgrade is not committed yet: `pgregent upgrade --abort` loses nothing",
             "upgrade_in_progress",
         )
-    if not upgrade or not upgrade["kept"] or upgrade["phase"] not in (ANALYZING, UPGRADED):
+    if not upgrade or not upgrade.kept or upgrade.phase not in (ANALYZING, UPGRADED):
         raise Refused(
             "nothing to roll back: no member keeps the old version, as it does between "
             "`upgrade --keep MEMBER` and `--finish`",
             "no_kept_member",
         )
-    name = upgrade["kept"]
-    members = require_status(name, statuses.by_node.get(name))["members"]
-    heard = {member["name"] for member in members if member["state"] != "not answering"}
+    name = upgrade.kept
+    members = require_status(name, statuses.by_node.get(name)).members
+    heard = {member.name for member in members if member.state != "not answering"}
     if unheard := sorted(n for n, s in statuses.by_node.items() if s and n not in heard):
         raise Refused(
             f"{name} gets no heartbeats from {', '.join(unheard)}, so both versions could accept "
@@ -59,23 +59,23 @@ def run(target: Target, confirm: Callable[[str], None]) -> None:
         )
     _print_loss(name, upgrade, statuses.unreachable)
     confirm(f"{target.scope}: give up these commits, and go back to the old version?")
-    ask_agent(target, name, RollBackMajorUpgrade(id=upgrade["id"]))
+    ask_agent(target, name, RollBackMajorUpgrade(id=upgrade.id))
     rollback = Operation(target, name, _TIMEOUT_S)
     for status in rollback:
-        if status["upgrade"] and status["upgrade"]["is_rollback"]:
+        if status.upgrade and status.upgrade.is_rollback:
             break
-        if rollback.has_ended(status["rollback"]["under_way"]):
-            why = status["rollback"]["failure"] or "the upgrade was finished meanwhile"
-            code = status["rollback"]["failure_code"]
+        if rollback.has_ended(status.rollback.under_way):
+            why = status.rollback.failure or "the upgrade was finished meanwhile"
+            code = status.rollback.failure_code
             raise Unavailable("upgrade", f"no rollback is known: {why}; see `pgregent why`", code)
     major.show(target)
 
 
 def _print_loss(name: str, upgrade: UpgradeStatus, unreachable: Sequence[str]) -> None:
-    since = datetime.fromtimestamp(upgrade["committed_at"], UTC)
+    since = datetime.fromtimestamp(upgrade.committed_at, UTC)
     lines = [
         f"A rollback gives up EVERY COMMIT SINCE {since:%Y-%m-%d %H:%M:%S} UTC, when PostgreSQL "
-        f"{upgrade['major']} took over, and the rows of unlogged tables.",
+        f"{upgrade.major} took over, and the rows of unlogged tables.",
         f"  - {name} becomes the primary, with all earlier commits",
         "  - the other members set their data aside, and are cloned",
         "  - logical consumers have received commits that are given up, and may skip new ones: "

@@ -163,7 +163,7 @@ def test_all_members_are_restored_from_backups() -> None:
     assert not any(map(story.serves, names))
     agent = story["n1"].agent
     assert agent is not None and agent.state.why.code == "all_lost_wal"
-    assert estimate_loss(agent.state)["is_needed"]
+    assert estimate_loss(agent.state).is_needed
     assert ask(story, "n1") == ""
     story.primary_is("n1", within=8.0)
     story.acknowledges("n1")
@@ -180,7 +180,7 @@ def test_the_reason_for_canceling_is_kept_for_the_operator() -> None:
     assert agent is not None
     story.until("n2 gives up", lambda: agent.state.operations.accepted_loss is None, 5.0)
     shown = estimate_loss(agent.state)
-    assert shown is not None and "n1" in shown["given_up"]
+    assert shown is not None and "n1" in shown.given_up
 
 
 def test_either_of_two_members_with_the_same_wal_can_be_chosen() -> None:

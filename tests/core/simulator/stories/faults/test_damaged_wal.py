@@ -133,7 +133,7 @@ def test_without_an_intact_copy_only_the_operator_accepts_the_loss(third: str) -
         story["n3"].kill()
         reach_damage(story)
     story.run(25.0)
-    assert estimate_loss(state_of(story, "n2"))["is_needed"]
+    assert estimate_loss(state_of(story, "n2")).is_needed
     assert not any(story.serves(name) for name in story.cluster.nodes)
     assert ask(story, "n2") == ""
     story.primary_is("n2", within=10.0)

@@ -20,9 +20,9 @@ _SLOTS_KEYS = ("slots", "permanent_slots", "permanent_replication_slots")
 
 def addresses(site: Site) -> tuple[str, str]:
     """Return the members' hosts and ports, as lists for libpq."""
-    members = [one for _, one in sorted(site.members.items()) if one["host"]]
-    ports = [str(one["port"]) for one in members]
-    hosts = ",".join(one["host"] for one in members)
+    members = [one for _, one in sorted(site.members.items()) if one.host]
+    ports = [str(one.port) for one in members]
+    hosts = ",".join(one.host for one in members)
     return hosts, ",".join(ports[:1] if len(set(ports)) == 1 else ports)
 
 

@@ -62,8 +62,8 @@ def of_new_site(new: Site) -> Iterator[Obstacle]:
         yield Obstacle(kind=NEVER, text=text)
         return
     for name, member in sorted(new.members.items()):
-        if name in new.successors and member["state"] != "streaming":
-            yield Obstacle(kind=NEVER, text=f"{name} does not stream: {member['why']}")
+        if name in new.successors and member.state != "streaming":
+            yield Obstacle(kind=NEVER, text=f"{name} does not stream: {member.why}")
     if not (leader := new.progress.get(new.leader)) or not leader.replayed:
         yield Obstacle(
             kind=NEVER, text=f"the standby leader {new.leader} does not run: see `pgregent why`"
@@ -77,7 +77,7 @@ def of_new_site(new: Site) -> Iterator[Obstacle]:
 def of_old_site(old: Site, new: Site) -> Iterator[Obstacle]:
     yield from _of_any_site(old, "the first site")
     if old.has_upstream or not old.is_writable:
-        text = f"the first site does not accept writes: {old.status['why']}"
+        text = f"the first site does not accept writes: {old.status.why}"
         yield Obstacle(
             kind=NEVER, text=f"{text}; to take over without it, run `pgregent promote-cluster`"
         )
@@ -101,7 +101,7 @@ def of_versions(old: Site, new: Site) -> Iterator[Obstacle]:
 
     def version(site: Site, name: str) -> int:
         status = site.by_node.get(name)
-        return (status["server_version"] or 0) if status else 0
+        return (status.server_version or 0) if status else 0
 
     newest = max(old.register.newest_server_version, version(old, old.leader))
     if why := old_release_refusal({name: version(new, name) for name in new.successors}, newest):
@@ -113,7 +113,7 @@ def _is_kept_in_standby_cluster(slot: Mapping[str, Any]) -> bool:
 
 
 def _of_any_site(site: Site, called: str) -> Iterator[Obstacle]:
-    if site.config.get("pause") or site.status["paused"]:
+    if site.config.get("pause") or site.status.paused:
         yield Obstacle(kind=NEVER, text=f"{called} is paused: run `pgregent resume` there")
     upgrade = site.register.pending_upgrade or site.register.committed_upgrade
     if upgrade is not None and upgrade.phase != FINISHED:
@@ -121,16 +121,16 @@ def _of_any_site(site: Site, called: str) -> Iterator[Obstacle]:
     for name, status in sorted(site.by_node.items()):
         if status is None:
             yield Obstacle(kind=UNWELL, text=f"the agent of {name} does not answer: start it")
-        elif status["switchover"] or status["restarting"] or status["restore"]["under_way"]:
+        elif status.switchover or status.restarting or status.restore.under_way:
             yield Obstacle(
                 kind=NEVER, text=f"{name} is in a switchover, restart or restore: wait for it"
             )
     for name, member in sorted(site.members.items()):
-        for problem in member["problems"]:
-            if problem["kind"] in (*_FAULTS, kinds.REHEARSING):
-                kind = UNWELL if problem["kind"] in _FAULTS else NEVER
+        for problem in member.problems:
+            if problem.kind in (*_FAULTS, kinds.REHEARSING):
+                kind = UNWELL if problem.kind in _FAULTS else NEVER
                 yield Obstacle(
-                    kind=kind, text=f"{name}: {problem['text']}; see `pgregent doctor` there"
+                    kind=kind, text=f"{name}: {problem.text}; see `pgregent doctor` there"
                 )
 
 

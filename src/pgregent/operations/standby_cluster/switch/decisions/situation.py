@@ -4,7 +4,7 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from typing import Any, Self
 
-from pgregent.common.messages.status import MemberStatus, Status, may_take_over
+from pgregent.common.messages.status import MemberStatus, Status
 from pgregent.core.types.cluster_switch import Phase
 from pgregent.core.types.register import Register
 from pgregent.operations.standby_cluster.switch.decisions.answers import Progress, ServerState
@@ -71,11 +71,11 @@ class Site:
 
     @property
     def is_writable(self) -> bool:
-        return self.status["verdict"]["condition"] == "writable"
+        return self.status.verdict.condition == "writable"
 
     @property
     def members(self) -> dict[str, MemberStatus]:
-        return {one["name"]: one for one in self.status["members"]}
+        return {one.name: one for one in self.status.members}
 
     @property
     def successors(self) -> list[str]:
@@ -83,7 +83,7 @@ class Site:
         able = (
             name
             for name, status in sorted(self.by_node.items())
-            if status and may_take_over(status) and not status["tags"].get("nostream")
+            if status and status.may_take_over and not status.tags.get("nostream")
         )
         return list(dict.fromkeys((self.leader, *able)))
 
@@ -91,7 +91,7 @@ class Site:
     def leader_state(self) -> str:
         """The leader's own explanation of what it does."""
         member = self.members.get(self.leader)
-        return f"{self.leader}: {member['why'] if member else 'no heartbeat'}"
+        return f"{self.leader}: {member.why if member else 'no heartbeat'}"
 
     @property
     def last_primary(self) -> str:

@@ -125,8 +125,8 @@ def _before_promotion(
         if has_restarted(new, situation.servers, record):
             return Step.NOTE_RESTART
         why = why_not_stopped(new, situation.servers, record)
-        problems = new.members[new.leader]["problems"] if new.leader in new.members else []
-        missing = [one["text"] for one in problems if one["kind"] == SLOT_MISSING]
+        problems = new.members[new.leader].problems if new.leader in new.members else ()
+        missing = [one.text for one in problems if one.kind == SLOT_MISSING]
     elif old is None:
         return Wait(situation.why_no_old)
     elif (step := _stop_writes(old, record)) is not None:
@@ -194,7 +194,7 @@ def _finish(new: Site, old: Site, record: SwitchRecord) -> Step | Wait:
     if _phase_of(old, record) is None:
         return Step.CLEAR_NEW
     leader = old.members.get(old.leader)
-    follows = leader and leader["state"] == "streaming" and leader["timeline"] == new.register.term
+    follows = leader and leader.state == "streaming" and leader.timeline == new.register.term
     if not follows:
         return Wait(f"waiting for the first site to follow this one; {old.leader_state}")
     return Step.HAND_OVER_ARCHIVE
