@@ -14,8 +14,8 @@ from pgregent.daemon import container_output
 from pgregent.member.config.masking import KnownSecrets
 from pgregent.member.server.control.start_failure import is_data_suspect
 from pgregent.member.server.local_server import LocalServer
-from pgregent.member.server.monitor import server_log
 from pgregent.operations.report import logs
+from pgregent.postgres.datadir import server_log
 from tests.member.server.control.start_failure_helpers import exit_of
 from tests.rigs.postgresql import pg
 from tests.rigs.postgresql.members import SMALL, Members, run

@@ -17,10 +17,10 @@ from pgregent.member.server.actions import primary as adapter
 from pgregent.member.server.conf import conf_files
 from pgregent.member.server.conf.conf_files import RoleSettings
 from pgregent.member.server.local_server import LocalServer
-from pgregent.member.server.queries import promotion as promotion_queries
 from pgregent.postgres.connections import sql
 from pgregent.postgres.formats.conf_format import BASE_CONF, ROLE_CONF
 from pgregent.postgres.programs import liveness
+from pgregent.postgres.queries import promotion as promotion_queries
 from pgregent.postgres.system.postmaster import children_titled
 from tests.rigs.postgresql import pg
 from tests.rigs.postgresql.trio import Trio, any_of, label, real_trio

@@ -15,9 +15,9 @@ from pgregent.common.utilities.postgresql_versions import MAJORS, Major, Since
 from pgregent.common.utilities.wal_names import format_lsn, parse_lsn, segment_name
 from pgregent.core.errors import Refused
 from pgregent.member.server.archive import directory
-from pgregent.member.server.saved import slot_files
 from pgregent.member.server.storage.first_sight import _values_of_roles
 from pgregent.operations.backups.repositories.stanza_backups import _with_system_id
+from pgregent.postgres.datadir import slot_state
 from pgregent.postgres.programs.installation import postgres_version
 from pgregent.postgres.wal import control_file, layout
 from pgregent.postgres.wal.intact_records import intact_record
@@ -106,18 +106,18 @@ def test_a_slots_file(server: PlainServer) -> None:
     restart, confirmed = map(parse_lsn, run(server, query))
     state = (server.data_dir / "pg_replslot/s/state").read_bytes()
     assert struct.unpack_from("=8xI", state) == (major_of(server).slot,)
-    assert slot_files._with_checksum(state) == state
-    assert slot_files.restart_lsn(state) == restart
-    assert slot_files.usable_logical_slots(server.data_dir) == {"s": confirmed}
+    assert slot_state._with_checksum(state) == state
+    assert slot_state.restart_lsn(state) == restart
+    assert slot_state.usable_logical_slots(server.data_dir) == {"s": confirmed}
     if has_failover:
-        assert (state[slot_files._SYNCED], state[slot_files._FAILOVER]) == (0, 1)
+        assert (state[slot_state._SYNCED], state[slot_state._FAILOVER]) == (0, 1)
     with pytest.raises(Refused):
-        slot_files.restart_lsn(slot_files._with_checksum(state[:8] + b"next" + state[12:]))
+        slot_state.restart_lsn(slot_state._with_checksum(state[:8] + b"next" + state[12:]))
 
     run(server, "SELECT pg_logical_emit_message(true, '', repeat('x', 30000000))", "CHECKPOINT")
     status = "SELECT wal_status FROM pg_replication_slots WHERE slot_name = 's'"
     assert run(server, status) == ("lost",)
-    assert slot_files.usable_logical_slots(server.data_dir) == {}
+    assert slot_state.usable_logical_slots(server.data_dir) == {}
 
 
 def test_a_setting_in_the_catalogs_file(server: PlainServer) -> None:

@@ -25,10 +25,10 @@ from pgregent.member.server.datadir.preflight import (
     check_files,
     check_members_login,
     check_parameters,
-    unknown_parameters,
     without_parameters,
 )
 from pgregent.member.server.server_config import ServerConfig
+from pgregent.postgres.conf.validation import unknown_parameters
 from pgregent.setup.adoption.patroni_state import read_patroni_state
 
 log = logging.getLogger("pgregent")

@@ -98,6 +98,8 @@ class Directories:
 class Instance(Directories):
     """A server that can be run and queried. A new address applies at its next start."""
 
+    name: str
+    """What messages call it."""
     bin_dir: Path
     user: str | None
     """The name of `owner`."""

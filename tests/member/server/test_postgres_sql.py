@@ -13,14 +13,14 @@ from pgregent.common.utilities.atomic_files import remove_file
 from pgregent.common.utilities.timeline_history import fork_point, parse_history
 from pgregent.core.errors import Refused, Unavailable
 from pgregent.member.server.promotion import promotion
-from pgregent.member.server.queries import promotion as promotion_queries
-from pgregent.member.server.queries import slots as slot_queries
 from pgregent.postgres.connections import sql
 from pgregent.postgres.formats import conf_format
 from pgregent.postgres.programs import installation
 from pgregent.postgres.queries import barrier as barrier_queries
 from pgregent.postgres.queries import config as config_queries
+from pgregent.postgres.queries import promotion as promotion_queries
 from pgregent.postgres.queries import roles as role_queries
+from pgregent.postgres.queries import slots as slot_queries
 from pgregent.postgres.queries import status as status_queries
 from pgregent.postgres.wal.timelines import (
     history_files,

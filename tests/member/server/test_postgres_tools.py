@@ -12,10 +12,10 @@ import pytest
 from pgregent.common.utilities.atomic_files import write_file
 from pgregent.common.utilities.postgresql_versions import MAJORS
 from pgregent.core.errors import Refused, Unavailable
-from pgregent.member.server.datadir.pg_rewind import run_pg_rewind
-from pgregent.member.server.queries import promotion as promotion_queries
+from pgregent.postgres.datadir.pg_rewind import run_pg_rewind
 from pgregent.postgres.formats import conf_format
 from pgregent.postgres.programs import installation, tools
+from pgregent.postgres.queries import promotion as promotion_queries
 from pgregent.postgres.queries import status as status_queries
 from pgregent.postgres.wal.control_file import controldata
 from tests.rigs.cluster.servers import bin_dir_of

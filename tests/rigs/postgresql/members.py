@@ -14,8 +14,8 @@ from pgregent.member.config.load import check_config
 from pgregent.member.config.schema import AgentConfig
 from pgregent.member.server.datadir import roles
 from pgregent.member.server.local_server import LocalServer
-from pgregent.member.server.monitor import server_log
 from pgregent.postgres.connections import sql
+from pgregent.postgres.datadir import server_log
 from tests.rigs.ports import free_port
 from tests.rigs.postgresql import pg
 from tests.rigs.postgresql.alone import server_alone

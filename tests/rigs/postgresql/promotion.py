@@ -4,8 +4,8 @@ import os
 import signal
 
 from pgregent.common.utilities.postgresql_versions import Since
-from pgregent.member.server.queries.promotion import promote
 from pgregent.postgres.connections import sql
+from pgregent.postgres.queries.promotion import promote
 from tests.rigs.waiting import LIMIT_S
 
 _CHECKPOINTER = "SELECT pid FROM pg_stat_activity WHERE backend_type = 'checkpointer'"

@@ -11,6 +11,7 @@ from pgregent.common.ports.postgres import Upstream
 from pgregent.common.ports.replica_methods import ReplicaMethod
 from pgregent.common.utilities.background_workers import NO_SUBSCRIPTION_WORKERS
 from pgregent.common.utilities.postgresql_versions import Since
+from pgregent.core.errors import Refused
 from pgregent.member.server.settings import (
     AccessSettings,
     BootstrapSettings,
@@ -20,9 +21,11 @@ from pgregent.member.server.settings import (
     TimeLimits,
 )
 from pgregent.member.server.settings import LogicalSlotConfig as LogicalSlotConfig  # noqa: PLC0414
+from pgregent.postgres.conf import wal_sizes
 from pgregent.postgres.connections.sql import Connection, Credentials, Server, session
 from pgregent.postgres.formats.conf_format import Value
 from pgregent.postgres.instance import Instance
+from pgregent.postgres.wal import segments
 from pgregent.postgres.wal.control_file import ControlData
 
 FIXED_PARAMETERS: Mapping[str, Value] = {
@@ -146,7 +149,6 @@ class ServerConfig(Instance, Reloadable):
     """An instance as a member of a cluster. A function takes this only if neither `Directories`,
     nor `Instance`, nor one group of the settings is enough."""
 
-    name: str
     scope: str = ""
     """The cluster's name, for the commands of `replica_methods`."""
     replication: Credentials
@@ -212,6 +214,13 @@ class ServerConfig(Instance, Reloadable):
     @property
     def is_synchronous(self) -> bool:
         return self.subscriptions.is_synchronous
+
+    def segment_size(self) -> int:
+        """Return the size of the data's WAL segments or, if that is unknown, a new cluster's."""
+        try:
+            return segments.segment_size(self.data_dir)
+        except Refused:
+            return wal_sizes.initdb_size(self.bootstrap.initdb)
 
     def slot_of(self, member: str) -> str:
         """Return the name of the physical slot through which a member streams."""

@@ -22,7 +22,6 @@ from pgregent.member.server.datadir.recovery import Progress
 from pgregent.member.server.local_server import LocalServer
 from pgregent.member.server.pgbackrest.mounts import add_directories, seen_directories
 from pgregent.member.server.pgbackrest.stanza import require_call
-from pgregent.member.server.server_config import ServerConfig
 from pgregent.operations.backups.messages import (
     ArchivedWal,
     ArchiveForTest,
@@ -40,6 +39,7 @@ from pgregent.operations.backups.results import add_tests
 from pgregent.operations.backups.running_test import RunningTest
 from pgregent.operations.backups.runs import BackupRuns
 from pgregent.operations.jobs.messages import JobState
+from pgregent.postgres.instance import Instance
 from pgregent.postgres.queries.status import observe
 from pgregent.postgres.system.own_thread import in_own_loop
 
@@ -174,10 +174,10 @@ class BackupService:
             await in_own_loop(config.data_dir, partial(_remove_any_copy, config))
 
 
-async def _remove_any_copy(config: ServerConfig) -> None:
+async def _remove_any_copy(instance: Instance) -> None:
     """Blocks."""
-    if os.path.exists(directory_of_test(config)):
+    if os.path.exists(directory_of_test(instance)):
         await asyncio.to_thread(importlib.import_module, "pgregent.operations.backups.verify")
         from pgregent.operations.backups.verify import remove_copy
 
-        await remove_copy(config)
+        await remove_copy(instance)

@@ -27,32 +27,33 @@ from pgregent.member.server.pgbackrest.survey import Surveyor, own_history
 from pgregent.member.server.queries import archive as archive_queries
 from pgregent.member.server.server_config import ServerConfig
 from pgregent.operations.backups.decisions import backup_plan
+from pgregent.postgres.instance import Instance
 
 _MAX_RETENTION = 9999999
 """pgBackRest accepts no higher count, and recommends this one to keep all backups."""
 
 
-async def prepare_stanza(config: ServerConfig, system_id: str, progress: Progress) -> Stanza:
+async def prepare_stanza(instance: Instance, system_id: str, progress: Progress) -> Stanza:
     """Return the cluster's stanza, which is created if all repositories are new. If only some lack
     it, they may be empty mount points."""
-    async with config.local_session() as conn:
+    async with instance.local_session() as conn:
         # A copy that does not archive may have its original's system identifier and stanza.
         if (await archive_queries.status(conn)).mode == "off":
             raise Refused(
-                f"archive_mode is off on {config.name}, but a backup needs this cluster's own "
+                f"archive_mode is off on {instance.name}, but a backup needs this cluster's own "
                 "WAL archive: set it up as docs/backup.md describes"
             )
-    if not (stanza := await read_own_stanza(config, system_id)).system_id:
-        await require_new(config, stanza)
+    if not (stanza := await read_own_stanza(instance, system_id)).system_id:
+        await require_new(instance, stanza)
         progress(f"creating the stanza {stanza.name}")
-        await require_call(config).create_stanza()
-        stanza = await read_stanza(config)
-    await remember_directory(config, stanza)
+        await require_call(instance).create_stanza()
+        stanza = await read_stanza(instance)
+    await remember_directory(instance, stanza)
     return stanza
 
 
 async def take_backup(
-    config: ServerConfig,
+    instance: Instance,
     system_id: str,
     found: Assessment,
     kind: str,
@@ -62,10 +63,10 @@ async def take_backup(
 ) -> tuple[StoredBackup, Mapping[str, str]]:
     """Back up into the repository that `found` describes, and expire nothing. Return the backup,
     and the retention for `expire`. A full backup gets the `owner`'s record, if one is given."""
-    async with config.local_session() as conn:
+    async with instance.local_session() as conn:
         # No other member has been the primary for as long as the timeline is the same.
         reign = f"{system_id}/{(await archive_queries.status(conn)).timeline}"
-    marker = config.state_dir / f"backup-begun-repo{found.key}.json"
+    marker = instance.state_dir / f"backup-begun-repo{found.key}.json"
     is_marked = may_resume = state_files.load(marker, str) == reign
 
     def on_copied(percent: int) -> None:
@@ -77,13 +78,13 @@ async def take_backup(
                 state_files.save(marker, reign)
         progress(f"copied {percent}% of the data to repo{found.key}")
 
-    before = (await read_stanza(config)).backups
+    before = (await read_stanza(instance)).backups
     progress("waiting for the checkpoint with which the backup starts")
     kind = backup_plan.effective_type(found, kind)
-    retention = await require_call(config).backup(
+    retention = await require_call(instance).backup(
         found.key, kind, on_copied, may_resume=may_resume, owner=owner if kind == "full" else ""
     )
-    after = (await read_stanza(config)).listed_in(found.key)
+    after = (await read_stanza(instance)).listed_in(found.key)
     if not (new := [backup.stored for backup in after if backup.stored not in before]):
         raise Unavailable("pgBackRest", "the repository does not list the new backup")
     return new[-1], retention
@@ -101,10 +102,10 @@ async def assess_for_expiry(
     return found[0] if found else Assessment(key=key, error="it is no longer configured")
 
 
-async def expire(config: ServerConfig, found: Assessment, retention: Mapping[str, str]) -> None:
+async def expire(instance: Instance, found: Assessment, retention: Mapping[str, str]) -> None:
     """Apply the repository's retention, unless the operator has turned expire-auto off. `found` is
     a result of `assess_for_expiry`."""
-    call = require_call(config)
+    call = require_call(instance)
     if not await call.expires_automatically():
         return
     if configured := backup_plan.retention_count(retention):

@@ -20,6 +20,7 @@ from pgregent.operations.backups.restore import local_copy
 from pgregent.operations.backups.restore.request import RestoreRequest
 from pgregent.operations.backups.restore.workspace import directory_of_test
 from pgregent.postgres.connections import sql
+from pgregent.postgres.instance import Instance
 from pgregent.postgres.programs import tools
 from pgregent.postgres.programs.environment import server_environment
 from pgregent.postgres.programs.progress import family_counters
@@ -33,8 +34,8 @@ _SESSION = f"{sql.libpq_options()} -c session_replication_role=replica"
 _ANSWER_S = 60.0
 
 
-async def remove_copy(config: ServerConfig) -> None:
-    await local_copy.remove(config, directory_of_test(config))
+async def remove_copy(instance: Instance) -> None:
+    await local_copy.remove(instance, directory_of_test(instance))
 
 
 async def verify_backup(
@@ -93,10 +94,10 @@ async def _verify(
     )
 
 
-async def check_copy(config: ServerConfig, copy: local_copy.LocalCopy, progress: Progress) -> None:
+async def check_copy(instance: Instance, copy: local_copy.LocalCopy, progress: Progress) -> None:
     """Check the tables and indexes of a running copy, which must be disposable."""
     await _drop_amcheck(copy, progress)
-    await _run_amcheck(config, copy, progress)
+    await _run_amcheck(instance, copy, progress)
 
 
 async def _drop_amcheck(copy: local_copy.LocalCopy, progress: Progress) -> None:
@@ -125,9 +126,7 @@ async def _drop_amcheck(copy: local_copy.LocalCopy, progress: Progress) -> None:
         count += 1
 
 
-async def _run_amcheck(
-    config: ServerConfig, copy: local_copy.LocalCopy, progress: Progress
-) -> None:
+async def _run_amcheck(instance: Instance, copy: local_copy.LocalCopy, progress: Progress) -> None:
     messages: list[str] = []
 
     def on_line(line: str) -> None:
@@ -138,7 +137,7 @@ async def _run_amcheck(
 
     progress("checking the tables and indexes with pg_amcheck")
     argv = [
-        str(config.bin_dir / "pg_amcheck"),
+        str(instance.bin_dir / "pg_amcheck"),
         "--all",
         "--install-missing",
         "--progress",
@@ -147,11 +146,11 @@ async def _run_amcheck(
         f"--username={copy.user}",
         "-w",
     ]
-    env = {**server_environment(config.owner), "LC_ALL": "C", "PGOPTIONS": _SESSION}
+    env = {**server_environment(instance.owner), "LC_ALL": "C", "PGOPTIONS": _SESSION}
     postmaster = postmaster_of(copy.data_dir)
     ended = await tools.run(
         argv,
-        owner=config.owner,
+        owner=instance.owner,
         timeout=tools.LONG_TIMEOUT_S,
         idle=tools.IDLE_TIMEOUT_S,
         activity=lambda own: family_counters(postmaster or own),  # The server does the work.

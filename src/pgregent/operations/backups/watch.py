@@ -28,6 +28,7 @@ from pgregent.member.server.pgbackrest.survey import TIMEOUT_S, Surveyor, own_hi
 from pgregent.member.server.queries.archive import last_archived_time
 from pgregent.member.server.server_config import ServerConfig
 from pgregent.operations.backups.results import load_tests
+from pgregent.postgres.instance import Instance
 from pgregent.postgres.system.own_thread import in_own_loop
 
 FIRST_AFTER_S = 10.0
@@ -186,12 +187,12 @@ class BackupWatch:
         return found, assessments
 
 
-async def _is_yet_to_be_created(config: ServerConfig, stanza: Stanza) -> bool:
+async def _is_yet_to_be_created(instance: Instance, stanza: Stanza) -> bool:
     """Whether the stanza is missing only because the first backup has not created it yet."""
     if stanza.system_id:
         return False
     try:
-        await require_new(config, stanza)
+        await require_new(instance, stanza)
     except Refused:
         return False
     return True

@@ -24,7 +24,6 @@ from pgregent.member.config.parameters import parameter_warnings
 from pgregent.member.config.schema import AgentConfig
 from pgregent.member.server.datadir import debian_clusters
 from pgregent.member.server.datadir.matching_programs import major_of
-from pgregent.member.server.monitor.disk_space import disk_space
 from pgregent.member.server.server_config import ServerConfig
 from pgregent.operations.comparison.decisions.setup import Setup
 from pgregent.operations.doctor.checks.maintenance import UNSAFE
@@ -32,6 +31,7 @@ from pgregent.operations.doctor.dcs_health import DcsHealth
 from pgregent.operations.doctor.facts import AccessFacts, CertificateFile, Facts, ServerFacts
 from pgregent.operations.doctor.queries import server_facts
 from pgregent.operations.standby_cluster.decisions.readiness import UpstreamFacts
+from pgregent.postgres.datadir.disk_space import disk_space
 from pgregent.postgres.instance import Instance
 from pgregent.postgres.programs.installation import installed_version
 

@@ -17,7 +17,7 @@ from pgregent.member.agent import event_log, log_copy
 from pgregent.member.agent.log import unwritten_lines
 from pgregent.member.config.masking import KnownSecrets
 from pgregent.member.history.event_files import ROTATED_SUFFIX
-from pgregent.member.server.monitor import server_log
+from pgregent.postgres.datadir import server_log
 
 EVENT = "event"
 GUARD = "guard"

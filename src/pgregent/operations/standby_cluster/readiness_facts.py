@@ -10,7 +10,6 @@ from typing import LiteralString
 from pgregent.common.ports.time_limits import time_limit
 from pgregent.core.errors import Refused, Unavailable
 from pgregent.member.server.conf import remote_files
-from pgregent.member.server.queries import slots as slot_queries
 from pgregent.member.server.server_config import ServerConfig
 from pgregent.member.server.slots.logical_rules import slots_to_preserve
 from pgregent.member.server.standby import upstream_host
@@ -25,6 +24,7 @@ from pgregent.operations.standby_cluster.decisions.readiness import (
 )
 from pgregent.postgres.connections import sql
 from pgregent.postgres.formats.conf_format import HEADER
+from pgregent.postgres.queries import slots as slot_queries
 from pgregent.postgres.queries import status as status_queries
 
 _QUERY_S = 2.0

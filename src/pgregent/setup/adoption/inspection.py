@@ -8,11 +8,11 @@ from psycopg.conninfo import conninfo_to_dict
 
 from pgregent.common.utilities.timeline_history import parse_history
 from pgregent.member.server.control.unmanaged import foreign_postmaster, session
-from pgregent.member.server.queries import slots as slot_queries
 from pgregent.member.server.server_config import ServerConfig
 from pgregent.postgres.connections import sql
 from pgregent.postgres.instance import Directories, Instance
 from pgregent.postgres.programs import tools
+from pgregent.postgres.queries import slots as slot_queries
 from pgregent.postgres.queries import status as status_queries
 from pgregent.postgres.wal.timelines import read_history
 from pgregent.setup.adoption.decisions.adoption import DataDir, EndedTimeline

@@ -9,8 +9,8 @@ from pgregent.common.utilities.atomic_files import file_errors, file_mode, remov
 from pgregent.common.utilities.root_safety import acting_as
 from pgregent.member.server.conf import access_files
 from pgregent.member.server.datadir import dynamic_copy
-from pgregent.member.server.saved import slot_files
 from pgregent.member.server.server_config import ARCHIVE_SLOT, COPY_PREFIX, ServerConfig
+from pgregent.postgres.datadir import slot_state
 from pgregent.postgres.formats import conf_format
 from pgregent.postgres.formats.conf_format import HBA_CONF, IDENT_CONF, Value
 from pgregent.postgres.instance import Directories, Instance
@@ -66,10 +66,10 @@ def write_plain_files(server: ServerConfig, members: Collection[str], *, is_prim
 
 def _drop_slots(server: ServerConfig, members: Collection[str]) -> None:
     ours = {ARCHIVE_SLOT, *map(server.slot_of, members)} - server.slots.physical_slots
-    _, physical = slot_files.slots_at_start(server.data_dir)
+    _, physical = slot_state.slots_at_start(server.data_dir)
     for name in physical:
         if name in ours or name.startswith(COPY_PREFIX):
-            slot_files.remove(server, name)
+            slot_state.remove(server, name)
 
 
 def _write_files(server: Instance) -> None:

@@ -9,7 +9,7 @@ from pgregent.member.config.files import read_document
 from pgregent.member.config.load import check_config, read, refusal
 from pgregent.member.config.warnings import INVALID_HBA, hba_warnings, number_warnings
 from pgregent.member.config.yaml_document import Document, dotted, parse_yaml
-from pgregent.member.server.conf import wal_sizes
+from pgregent.postgres.conf import wal_sizes
 from pgregent.setup.hosts import cluster_file, pgbackrest
 from pgregent.setup.hosts.cluster_file import Cluster
 from pgregent.setup.hosts.merge import BASES, read_text

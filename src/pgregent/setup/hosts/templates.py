@@ -19,7 +19,7 @@ from pgregent.member.config.schema import AgentConfig
 from pgregent.member.config.types import HostPort
 from pgregent.member.config.yaml_document import Finding
 from pgregent.member.config.yaml_edit import overlay
-from pgregent.member.server.conf import wal_sizes
+from pgregent.postgres.conf import wal_sizes
 from pgregent.setup.hosts import cluster_file, hba_lines, keepalived, pgbackrest, proxy_files, sites
 from pgregent.setup.hosts.cluster_file import Cluster, Upstream
 from pgregent.setup.hosts.layouts import LAYOUTS

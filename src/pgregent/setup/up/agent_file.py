@@ -8,8 +8,8 @@ import yaml
 from pgregent.common.ports.time_limits import timeout_factor
 from pgregent.member.config.dynamic import DYNAMIC_HBA
 from pgregent.member.config.schema import Pgregent
-from pgregent.member.server.conf import wal_sizes
 from pgregent.operations.client.cluster_dir import HOST, REPLICATION_USER, SUPERUSER, ClusterDir
+from pgregent.postgres.conf import wal_sizes
 
 REST_USER = "admin"
 # With a larger factor, `suspect_after` and `lease` would exceed their maximums.

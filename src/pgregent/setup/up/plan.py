@@ -9,7 +9,6 @@ from pathlib import Path
 
 from pgregent.core.errors import Refused
 from pgregent.core.types.settings import site_key
-from pgregent.member.server.conf.wal_sizes import INITDB_DEFAULT
 from pgregent.member.server.process import upgraded_bin_dir
 from pgregent.operations.client import cluster_processes as processes
 from pgregent.operations.client.cluster_dir import (
@@ -19,6 +18,7 @@ from pgregent.operations.client.cluster_dir import (
     cluster_file,
     open_cluster,
 )
+from pgregent.postgres.conf.wal_sizes import INITDB_DEFAULT
 from pgregent.postgres.programs.installation import WHEEL, find_bin_dir, postgres_version
 from pgregent.postgres.wal.segments import segment_size
 from pgregent.setup.up import free_ports

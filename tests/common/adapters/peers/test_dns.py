@@ -26,8 +26,8 @@ from pgregent.member.api.access import _is_among
 from pgregent.member.api.client import fetch_statuses
 from pgregent.member.api.forward import SignedClient
 from pgregent.member.api.signed.wal import fetch_wal
-from pgregent.member.server.monitor.probe import probe
 from pgregent.postgres.connections import sql
+from pgregent.postgres.connections.probe import probe
 from tests.rigs.api.members import node, primary, served
 from tests.rigs.waiting import LIMIT_S, eventually
 

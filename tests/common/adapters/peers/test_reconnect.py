@@ -23,8 +23,8 @@ from pgregent.common.ports.dcs import CasDone
 from pgregent.common.ports.peers import Evidence
 from pgregent.common.ports.postgres import Answer
 from pgregent.common.ports.time_limits import FACTOR_VARIABLE
-from pgregent.member.server.monitor.probe import probe
 from pgregent.postgres.connections import sql
+from pgregent.postgres.connections.probe import probe
 from tests.common.adapters.dcs.dcs_faults import read_when_back
 from tests.common.adapters.dcs.dcs_helpers import next_of
 from tests.common.adapters.dcs.etcd import dcs_etcd_helpers as etcd

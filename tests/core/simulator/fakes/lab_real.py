@@ -14,11 +14,11 @@ from pgregent.common.utilities.atomic_files import write_file
 from pgregent.common.utilities.timeline_history import STUB, history_name
 from pgregent.common.utilities.wal_names import parse_lsn
 from pgregent.core.errors import Refused, Unavailable
-from pgregent.member.server.datadir.pg_rewind import run_pg_rewind
-from pgregent.member.server.queries import promotion as promotion_queries
 from pgregent.postgres.connections import sql
+from pgregent.postgres.datadir.pg_rewind import run_pg_rewind
 from pgregent.postgres.formats import conf_format
 from pgregent.postgres.programs import installation
+from pgregent.postgres.queries import promotion as promotion_queries
 from pgregent.postgres.queries import status as status_queries
 from pgregent.postgres.wal.control_file import ControlData, controldata
 from pgregent.postgres.wal.timelines import remove_trailing_stubs, wal_timeline_at

@@ -15,9 +15,9 @@ import pytest
 
 from pgregent.common.utilities.atomic_files import write_file
 from pgregent.common.utilities.timeline_history import STUB, history_name
-from pgregent.member.server.queries import promotion as promotion_queries
 from pgregent.postgres.formats import conf_format
 from pgregent.postgres.programs import tools
+from pgregent.postgres.queries import promotion as promotion_queries
 from pgregent.postgres.wal.control_file import controldata
 from pgregent.postgres.wal.timelines import write_stubs
 from tests.member.server.archive.wal_archive_helpers import write_program

@@ -5,8 +5,8 @@ from pathlib import Path
 
 import pytest
 
-from pgregent.member.server.conf import socket_dirs
 from pgregent.member.server.server_config import ServerConfig
+from pgregent.postgres.conf import socket_dirs
 from tests.rigs.postgresql import pg
 
 

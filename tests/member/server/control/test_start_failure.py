@@ -19,7 +19,7 @@ from pgregent.core.types.durable import Durable
 from pgregent.core.types.register import Incarnation
 from pgregent.core.types.settings import Settings
 from pgregent.member.server.control import start_failure
-from pgregent.member.server.monitor.server_log import LogTail
+from pgregent.postgres.datadir.server_log import LogTail
 from tests.member.server.control.start_failure_helpers import exit_of
 from tests.rigs.postgresql import pg
 from tests.rigs.postgresql.members import SMALL, Members

@@ -11,10 +11,11 @@ import pytest
 from pgregent.common.ports.postgres import Upstream
 from pgregent.common.utilities.wal_names import segment_name
 from pgregent.core.errors import Refused
-from pgregent.member.server.datadir import pg_rewind, swap
+from pgregent.member.server.datadir import swap
 from pgregent.member.server.datadir.repair import directory, own_wal
 from pgregent.member.server.server_config import ServerConfig, UpstreamCluster
 from pgregent.member.server.storage import tablespaces
+from pgregent.postgres.datadir import pg_rewind
 from pgregent.postgres.formats import conf_format
 from tests.member.server.datadir.diverging import fork
 from tests.member.server.datadir.repair_helpers import pair

@@ -12,12 +12,13 @@ from pgregent.common.ports.replica_methods import ReplicaMethod
 from pgregent.common.utilities.wal_names import segment_name
 from pgregent.core.errors import Refused
 from pgregent.core.reasons import REWIND_NOT_BEGUN
-from pgregent.member.server.datadir import pg_rewind, recovery, replica_method, rewind_wal, swap
+from pgregent.member.server.datadir import recovery, replica_method, rewind_wal, swap
 from pgregent.member.server.datadir.repair import directory
 from pgregent.member.server.datadir.source_version import other_bin_dir
 from pgregent.member.server.server_config import ServerConfig
 from pgregent.member.server.standby import upstream_host
 from pgregent.member.server.storage import tablespaces
+from pgregent.postgres.datadir import pg_rewind
 from pgregent.postgres.system import postmaster
 from tests.member.server.archive.restore_command_helpers import recycle_wal
 from tests.member.server.datadir.diverging import follows

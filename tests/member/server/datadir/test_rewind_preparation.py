@@ -13,8 +13,9 @@ from pgregent.common.utilities.atomic_files import make_dir, write_file
 from pgregent.core.errors import Unavailable
 from pgregent.core.reasons import UNCLEAN_SHUTDOWN
 from pgregent.member.server.conf.passfile import prepare_tools_login
-from pgregent.member.server.datadir import pg_rewind, rewind_archive
+from pgregent.member.server.datadir import rewind_archive
 from pgregent.member.server.datadir.rewind import Rewinder
+from pgregent.postgres.datadir import pg_rewind
 from pgregent.postgres.formats import conf_format
 from pgregent.postgres.programs import tools
 from tests.member.server.archive.restore_command_helpers import add, recycle_wal

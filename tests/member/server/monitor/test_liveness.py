@@ -17,10 +17,10 @@ from pgregent.core.types.observation import PgState
 from pgregent.member.server.conf import first_hba
 from pgregent.member.server.local_server import LocalServer
 from pgregent.member.server.monitor import observer
-from pgregent.member.server.monitor.probe import probe
 from pgregent.member.server.process.guard_client import Guard, Started
 from pgregent.member.server.promotion import promotion
 from pgregent.postgres.connections import sql
+from pgregent.postgres.connections.probe import probe
 from pgregent.postgres.programs import liveness
 from pgregent.postgres.queries import status as status_queries
 from pgregent.postgres.system.postmaster import children_titled

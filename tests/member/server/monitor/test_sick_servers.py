@@ -25,9 +25,9 @@ from pgregent.member.server.monitor import (
     upstream_login,
     wraparound,
 )
-from pgregent.member.server.monitor.probe import fault_in
 from pgregent.member.server.slots import logical
 from pgregent.postgres.connections import sql
+from pgregent.postgres.connections.probe import fault_in
 from tests.member.server.monitor.health_helpers import has_fault, reports
 from tests.member.server.monitor.liveness_helpers import error, primary, soon, wait_for_login
 from tests.member.server.monitor.sick_servers_helpers import lock

@@ -18,8 +18,8 @@ from pgregent.core.types.observation import PgState
 from pgregent.core.types.problem_kinds import ARCHIVE_GAP
 from pgregent.member.server.local_server import LocalServer
 from pgregent.member.server.process import archiver
-from pgregent.member.server.queries import slots as slot_queries
 from pgregent.postgres.connections import sql
+from pgregent.postgres.queries import slots as slot_queries
 from pgregent.postgres.wal.control_file import controldata, is_shut_down
 from tests.member.server.archive.archiving_helpers import observe_until
 from tests.member.server.storage.clone_helpers import (

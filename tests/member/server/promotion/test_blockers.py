@@ -8,7 +8,7 @@ from pgregent.member.server.promotion.promotion_blockers import (
     due,
     suspicion,
 )
-from pgregent.member.server.queries.promotion import Activity
+from pgregent.postgres.queries.promotion import Activity
 
 NONE, WAITING, WORKING, STALLED = Suspicion
 

@@ -10,8 +10,8 @@ from pgregent.common.utilities.timeline_history import HistoryEntry, parse_histo
 from pgregent.core.errors import Unavailable
 from pgregent.core.synchronous.sync_sets import placeholder_names
 from pgregent.core.types.observation import PgState
-from pgregent.member.server.queries import promotion as promotion_queries
 from pgregent.postgres.connections import sql
+from pgregent.postgres.queries import promotion as promotion_queries
 from pgregent.postgres.wal.timelines import history_files
 from tests.rigs.postgresql.trio import label, real_standbys, real_trio
 

@@ -10,9 +10,9 @@ import pytest
 from pgregent.core.synchronous.sync_sets import placeholder_names
 from pgregent.member.server.local_server import LocalServer
 from pgregent.member.server.promotion import promotion
-from pgregent.member.server.queries import promotion as promotion_queries
 from pgregent.postgres.connections import sql
 from pgregent.postgres.queries import config as config_queries
+from pgregent.postgres.queries import promotion as promotion_queries
 from pgregent.postgres.queries import status as status_queries
 from pgregent.postgres.wal import control_file
 from tests.rigs.postgresql.trio import any_of, label, real_standbys, real_trio

@@ -5,11 +5,11 @@ from typing import Any
 
 from pgregent.common.ports.postgres import Upstream
 from pgregent.member.server.local_server import LocalServer
-from pgregent.member.server.queries import slots as slot_queries
-from pgregent.member.server.queries.slots import LogicalSlot
 from pgregent.member.server.saved import incidents
 from pgregent.member.server.settings import LogicalSlotConfig
 from pgregent.member.server.slots.logical import LogicalSlots
+from pgregent.postgres.queries import slots as slot_queries
+from pgregent.postgres.queries.slots import LogicalSlot
 from tests.member.server.storage.clone_helpers import NOBODY, configure, member
 from tests.rigs.postgresql import pg
 from tests.rigs.postgresql.alone import replace_hooks

@@ -3,9 +3,9 @@
 from functools import partial
 
 from pgregent.member.server.local_server import LocalServer
-from pgregent.member.server.queries import slots as slot_queries
-from pgregent.member.server.queries.slots import Slot
 from pgregent.member.server.server_config import copy_name
+from pgregent.postgres.queries import slots as slot_queries
+from pgregent.postgres.queries.slots import Slot
 from tests.member.server.slots.standby_slots_helpers import query
 from tests.member.server.storage.clone_helpers import NOBODY, configure, follow, member
 from tests.rigs.postgresql import pg

@@ -10,10 +10,10 @@ import pytest
 from pgregent.core.errors import Refused, Unavailable
 from pgregent.core.types.problem_kinds import CONSUMER_GONE, SLOT_LOST, SLOT_UNPROTECTED
 from pgregent.member.server.local_server import LocalServer
-from pgregent.member.server.queries import slots as slot_queries
 from pgregent.member.server.saved import slot_files
 from pgregent.member.server.slots import logical_consumers, logical_rules
 from pgregent.postgres.connections import sql
+from pgregent.postgres.queries import slots as slot_queries
 from tests.member.server.slots import logical_rig as rig
 from tests.member.server.slots.logical_rig import problems, run
 from tests.member.server.storage.clone_helpers import configure, member

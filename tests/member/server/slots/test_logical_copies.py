@@ -10,10 +10,11 @@ from pgregent.core.backoff import Backoff
 from pgregent.core.errors import Unavailable
 from pgregent.core.types.problem_kinds import SLOT_MISSING
 from pgregent.member.server.local_server import LocalServer
-from pgregent.member.server.queries import slots as slot_queries
 from pgregent.member.server.saved import slot_files
 from pgregent.member.server.slots import logical, logical_copies, logical_install
 from pgregent.postgres.connections import sql
+from pgregent.postgres.datadir import slot_state
+from pgregent.postgres.queries import slots as slot_queries
 from pgregent.postgres.queries import status as status_queries
 from tests.member.server.slots import logical_rig as rig
 from tests.member.server.slots.logical_rig import problems, run, slots
@@ -87,7 +88,7 @@ async def test_a_clone_and_a_rewind_bring_all_slots(trio: RealTrio, free: int) -
     await n2.promote(2, "", ("n1",))
     await n2.apply_names("", True)
     await n1.rewind(trio.upstream("n2"))
-    assert slot_files.logical_slot_names(n1.config.data_dir) == set()
+    assert slot_state.logical_slot_names(n1.config.data_dir) == set()
     await rig.start_standby(trio, "n1", "n2")
     assert (await slots(n1)).keys() == {"a", "b", "c"}
 
@@ -326,7 +327,7 @@ async def test_a_copy_counts_only_once_the_standby_has_its_wal(trio: RealTrio) -
     n1, n2 = await pair(trio)
     await rig.create(n1, "cdc")
     await rig.start_standby(trio, "n2")
-    saved = slot_files.usable_logical_slots(n2.config.data_dir)["cdc"]
+    saved = slot_state.usable_logical_slots(n2.config.data_dir)["cdc"]
     status = n2.slots.logical_copies.status
     assert status(n2.config, saved) == status(n2.config, 0) == (("cdc",), False, ())
     assert status(n2.config, saved - 1)[:2] == ((), True)

@@ -8,7 +8,6 @@ import pytest
 
 from pgregent.core.errors import Refused
 from pgregent.core.types.problem_kinds import CONSUMER_GONE, SLOT_LOST, SLOT_UNPROTECTED
-from pgregent.member.server.queries.slots import LogicalSlot
 from pgregent.member.server.saved import slot_files
 from pgregent.member.server.saved.slot_files import Disconnection, Promotion, Tracked
 from pgregent.member.server.server_config import ServerConfig, copy_name
@@ -17,6 +16,7 @@ from pgregent.member.server.slots import logical_rules as rules
 from pgregent.member.server.slots.logical import are_in_use
 from pgregent.member.server.slots.logical_install import Room, in_order
 from pgregent.postgres.connections import sql
+from pgregent.postgres.queries.slots import LogicalSlot
 from tests.rigs.postgresql.configs import config_with
 
 ROLE = sql.Credentials(user="postgres", password="")

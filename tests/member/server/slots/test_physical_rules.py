@@ -8,7 +8,6 @@ import pytest
 
 from pgregent.common.ports.postgres import FOLLOWED, Upstream
 from pgregent.core.types.problem_kinds import SLOT_MISSING, WORK_FAILING
-from pgregent.member.server.queries.slots import Slot
 from pgregent.member.server.server_config import (
     ARCHIVE_SLOT,
     ServerConfig,
@@ -22,6 +21,7 @@ from pgregent.member.server.slots.physical_rules import Changes, Owners
 from pgregent.member.server.slots.slot_owners import record_managed
 from pgregent.postgres.connections import sql
 from pgregent.postgres.queries.retained_wal import Retention
+from pgregent.postgres.queries.slots import Slot
 from tests.rigs.postgresql.configs import config_with
 
 MB = 1 << 20

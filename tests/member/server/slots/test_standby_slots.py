@@ -11,12 +11,13 @@ from pgregent.common.ports.postgres import Upstream
 from pgregent.common.utilities.postgresql_versions import Since
 from pgregent.core.types.problem_kinds import SLOT_LOST, SLOT_MISSING, SLOT_UNPROTECTED
 from pgregent.member.server.local_server import LocalServer
-from pgregent.member.server.queries import promotion as promotion_queries
-from pgregent.member.server.queries import slots as slot_queries
 from pgregent.member.server.saved import slot_files
 from pgregent.member.server.settings import LogicalSlotConfig
 from pgregent.member.server.slots import logical_install, manager
 from pgregent.postgres.connections import sql
+from pgregent.postgres.datadir import slot_state
+from pgregent.postgres.queries import promotion as promotion_queries
+from pgregent.postgres.queries import slots as slot_queries
 from pgregent.postgres.queries import status as status_queries
 from tests.member.server.monitor.sick_servers_helpers import lock
 from tests.member.server.slots.standby_slots_helpers import problems, query
@@ -94,9 +95,9 @@ async def test_parsing_a_slot_state_file(trio: RealTrio) -> None:
     n1 = member(trio, "n1")
     sync_slots(n1, CDC)
     await trio.make_primary("n1")
-    assert slot_files.logical_slot_names(n1.config.data_dir) == set()
+    assert slot_state.logical_slot_names(n1.config.data_dir) == set()
     await n1.keep_slots(("n2",))
-    assert slot_files.logical_slot_names(n1.config.data_dir) == {"cdc"}
+    assert slot_state.logical_slot_names(n1.config.data_dir) == {"cdc"}
     conn = await session(trio, "n1")
     try:
         for _ in range(3):  # Decoding stores a snapshot at what a checkpoint writes into WAL.
@@ -104,7 +105,7 @@ async def test_parsing_a_slot_state_file(trio: RealTrio) -> None:
             await trio.write("n1")
             await consume(trio, "n1")
         since = (await slot_queries.logical_slots(conn))["cdc"].restart_lsn
-        start = slot_files.restart_lsn(await slot_queries.read_state(conn, "cdc"))
+        start = slot_state.restart_lsn(await slot_queries.read_state(conn, "cdc"))
         assert start == since
         assert await slot_queries.read_snapshot(conn, start)
         assert await slot_queries.read_snapshot(conn, start + 1) is None

@@ -14,7 +14,6 @@ from pgregent.core.types.problem_kinds import ARCHIVE_GAP, STANDBY_STUCK
 from pgregent.core.types.register import Position
 from pgregent.core.wal import skipped_timelines
 from pgregent.member.server.archive.restore_command import NotArchived
-from pgregent.member.server.queries import promotion
 from pgregent.member.server.saved import incidents
 from pgregent.member.server.standby import (
     abandoned_timelines,
@@ -23,6 +22,7 @@ from pgregent.member.server.standby import (
     upstream_archive,
 )
 from pgregent.member.server.standby.catch_up_from_archive import ArchiveRestorer
+from pgregent.postgres.queries import promotion
 from pgregent.postgres.wal.timelines import write_stubs
 from tests.member.server.standby.scripted import FILES, SOURCE, Site, extend, names, streaming
 from tests.operations.backups.restore.written_wal import SIZE

@@ -15,11 +15,11 @@ from typing import Any
 import pytest
 
 from pgregent.common.ports.postgres import Upstream
-from pgregent.member.server.datadir.pg_rewind import run_pg_rewind
-from pgregent.member.server.queries import promotion as promotion_queries
 from pgregent.member.server.server_config import ServerConfig
+from pgregent.postgres.datadir.pg_rewind import run_pg_rewind
 from pgregent.postgres.formats import conf_format
 from pgregent.postgres.programs.installation import postgres_version
+from pgregent.postgres.queries import promotion as promotion_queries
 from pgregent.postgres.queries import status as status_queries
 from pgregent.postgres.wal.control_file import ControlData, controldata
 from pgregent.postgres.wal.segment_files import NewSegment

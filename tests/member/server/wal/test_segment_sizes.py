@@ -16,10 +16,10 @@ from pgregent.member.server.archive import passes, restore_command
 from pgregent.member.server.conf import dry_run
 from pgregent.member.server.datadir import preflight
 from pgregent.member.server.local_server import LocalServer
-from pgregent.member.server.queries import slots as slot_queries
 from pgregent.member.server.server_config import ARCHIVE_SLOT
 from pgregent.member.server.standby import catch_up_from_peer
 from pgregent.postgres.connections import sql
+from pgregent.postgres.queries import slots as slot_queries
 from pgregent.postgres.queries import status as status_queries
 from pgregent.postgres.queries import wal as wal_queries
 from pgregent.postgres.wal import torn_record

@@ -24,14 +24,9 @@ from pgregent.member.server.control.hooks import ServerHooks
 from pgregent.member.server.control.live_config import LiveConfig
 from pgregent.member.server.control.supervisor import Supervisor
 from pgregent.member.server.control.walreceiver_tuning import WalreceiverTuning
-from pgregent.member.server.datadir.preflight import (
-    current_custom_conf,
-    unknown_parameters,
-    without_parameters,
-)
+from pgregent.member.server.datadir.preflight import current_custom_conf, without_parameters
 from pgregent.member.server.datadir.replacement import Replacement
 from pgregent.member.server.datadir.rewind import Rewinder
-from pgregent.member.server.monitor import server_log
 from pgregent.member.server.monitor.observer import Observer
 from pgregent.member.server.monitor.stalled_replay import ReplayMonitor
 from pgregent.member.server.process import upgraded_bin_dir
@@ -44,6 +39,8 @@ from pgregent.member.server.standby.sealed_wal import SealedWal
 from pgregent.member.server.storage.monitor import StorageMonitor
 from pgregent.member.server.subscriptions.gaps import SubscriptionGaps
 from pgregent.member.server.waiting_commits.stalls import StallReports
+from pgregent.postgres.conf.validation import unknown_parameters
+from pgregent.postgres.datadir import server_log
 from pgregent.postgres.programs import scripts
 
 log = logging.getLogger("pgregent")

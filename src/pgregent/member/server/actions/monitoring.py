@@ -19,7 +19,6 @@ from pgregent.member.server.control.passwords import PasswordChange
 from pgregent.member.server.monitor.collations import CollationMonitor
 from pgregent.member.server.monitor.health import HealthChecks
 from pgregent.member.server.monitor.installed_version import InstalledVersion
-from pgregent.member.server.monitor.probe import probe
 from pgregent.member.server.monitor.server_certificates import ServerCertificates
 from pgregent.member.server.monitor.stuck_standby import StuckStandbyMonitor
 from pgregent.member.server.monitor.upstream_login import UpstreamLogin
@@ -32,6 +31,7 @@ from pgregent.member.server.subscriptions.durability import SubscriptionDurabili
 from pgregent.member.server.subscriptions.lag import SubscriptionLag
 from pgregent.member.server.subscriptions.origins import OtherSubscriptions
 from pgregent.postgres.connections import sql
+from pgregent.postgres.connections.probe import probe
 
 RECOVERING = (PgState.STARTING, PgState.STANDBY)
 OTHER_PASSWORD_AFTER = 2.0

@@ -11,11 +11,12 @@ from pgregent.member.server.actions.lifecycle import ServerLifecycle
 from pgregent.member.server.conf.conf_files import RoleSettings
 from pgregent.member.server.control.live_config import RELOAD_TIMEOUT
 from pgregent.member.server.promotion import promotion, unlogged_sequences
-from pgregent.member.server.queries import promotion as promotion_queries
 from pgregent.member.server.saved import slot_files
 from pgregent.member.server.slots import logical, physical
+from pgregent.postgres.datadir import slot_state
 from pgregent.postgres.queries import barrier as barrier_queries
 from pgregent.postgres.queries import config as config_queries
+from pgregent.postgres.queries import promotion as promotion_queries
 from pgregent.postgres.wal.timelines import correct_fork, newest_history
 
 BARRIER_TIMEOUT = 10.0
@@ -52,7 +53,7 @@ class PrimaryActions(ServerLifecycle):
             unusable = ()
             if locked_at is not None:
                 unusable = await self._files(
-                    slot_files.logical_slots_after, config.data_dir, locked_at.lsn
+                    slot_state.logical_slots_after, config.data_dir, locked_at.lsn
                 )
             noted = slot_files.Promotion(
                 timeline=term, sent=sent, accepts_loss=accepts_loss, unusable=unusable

@@ -21,15 +21,12 @@ from pgregent.common.utilities.postgresql_versions import Since
 from pgregent.core.errors import Refused
 from pgregent.member.server.conf import (
     access_files,
-    base_settings,
     hosts_file,
     logging_collector,
     manual_edits,
     operator_pgpass,
     post_bootstrap,
-    socket_dirs,
     tls_files,
-    wal_sizes,
 )
 from pgregent.member.server.conf.passfile import pass_entries
 from pgregent.member.server.saved import slot_files
@@ -40,8 +37,9 @@ from pgregent.member.server.server_config import (
     ServerConfig,
     raise_to_primary_values,
 )
-from pgregent.postgres.conf import auto_conf
+from pgregent.postgres.conf import auto_conf, base_settings, socket_dirs, wal_sizes
 from pgregent.postgres.connections import sql
+from pgregent.postgres.datadir import slot_state
 from pgregent.postgres.formats import conf_format, layout
 from pgregent.postgres.instance import Directories, Instance
 from pgregent.postgres.system.postmaster import remove_stale_pid_file
@@ -108,9 +106,9 @@ def prepare_start(config: ServerConfig, role: RoleSettings, standby: bool) -> bo
     slot_files.set_flags(config)
     remove_trailing_stubs(data)
     if control is not None:
-        slot_files.remove_conflict_slot(config)
+        slot_state.remove_conflict_slot(config)
         if not (data / "standby.signal").exists():
-            slot_files.clear_feedback(config)
+            slot_state.clear_feedback(config)
         complete_first_segments(data)
         torn_record.erase(data, control.redo_lsn)
     for signal_file in layout.PROMOTE_SIGNALS:
@@ -140,7 +138,7 @@ def write_static(
         parameters["promote_trigger_file"] = ""
     if logging_collector.collector_problem(config):
         parameters["logging_collector"] = "off"
-    logical_slots = slot_files.logical_slot_names(config.data_dir)
+    logical_slots = slot_state.logical_slot_names(config.data_dir)
     managed = slot_files.read_created(config) | slot_files.read_tracked(config).names
     if config.slots.logical_slots or logical_slots & managed:
         parameters |= LOGICAL_PARAMETERS
@@ -158,7 +156,7 @@ def write_static(
     if config.rehearsal is not None and config.rehearsal.omits_libraries:
         parameters[PRELOADED] = without_workers(_configured_libraries(config, config.rehearsal))
     parameters |= hosts_file.parameters(config)
-    sizes = wal_sizes.defaults(segment_size or wal_sizes.segment_size(config))
+    sizes = wal_sizes.defaults(segment_size or config.segment_size())
     defaults = {**DEFAULT_PARAMETERS, **sizes, **hosts_file.defaults(config)}
     text = conf_format.postgresql_conf(parameters, defaults=defaults, include=include)
     manual_edits.save_and_log(config.conf_file, config.state_dir)
@@ -296,7 +294,7 @@ def _host_selection_options(upstream: Upstream) -> Mapping[str, str]:
 def _synchronized_slots(config: ServerConfig, standbys: tuple[str, ...]) -> tuple[str, ...]:
     """Return the value for synchronized_standby_slots; empty if the operator sets it."""
     # An existing slot keeps wal_level = logical, whatever the configuration says.
-    can_decode = config.allows_logical_slots or slot_files.logical_slot_names(config.data_dir)
+    can_decode = config.allows_logical_slots or slot_state.logical_slot_names(config.data_dir)
     needed = standbys and can_decode and config.slots.use_slots
     if not needed or config.major < Since.FAILOVER_SLOTS:
         return ()

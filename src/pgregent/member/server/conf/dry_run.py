@@ -29,15 +29,9 @@ from pgregent.common.utilities.booleans import is_off, is_on
 from pgregent.common.utilities.postgresql_versions import Since
 from pgregent.common.utilities.threads import start_thread
 from pgregent.core.errors import Refused, Unavailable
-from pgregent.member.server.conf import (
-    conf_files,
-    first_hba,
-    hosts_file,
-    trial_files,
-    trial_paths,
-    wal_sizes,
-)
+from pgregent.member.server.conf import conf_files, first_hba, hosts_file, trial_files, trial_paths
 from pgregent.member.server.server_config import ServerConfig
+from pgregent.postgres.conf import wal_sizes
 from pgregent.postgres.conf.auto_conf import strip_auto_conf
 from pgregent.postgres.formats import conf_format, layout
 from pgregent.postgres.instance import Instance
@@ -106,7 +100,7 @@ async def run_trial(
     `also_preload`: libraries to load after the configured ones."""
     async with _temporary_data_dir(config) as folder:
         major = await asyncio.to_thread(installation.installed_major, config.bin_dir, config.owner)
-        size = await asyncio.to_thread(wal_sizes.segment_size, config)
+        size = await asyncio.to_thread(config.segment_size)
         # Each trial writes a segment, so keep it small: the real size can be 1 GB.
         await _write_control_file(folder, config, major, min(size, wal_sizes.INITDB_DEFAULT))
         incomplete = await _with_time_limit(partial(trial_files.copy_files, config, folder))
@@ -195,7 +189,7 @@ def _configure(folder: Path, config: ServerConfig) -> ServerConfig:
         if not given and (config.conf_dir / name).exists():
             trial_files.copy_file(config, config.conf_dir / name, folder)
     trial = _with_hosts_file(trial, config)
-    conf_files.write_static(trial, segment_size=wal_sizes.segment_size(config))
+    conf_files.write_static(trial, segment_size=config.segment_size())
     if not (folder / conf_format.HBA_CONF).exists():
         lines = conf_format.records_conf(first_hba.lines(config))
         write_file(folder / conf_format.HBA_CONF, lines, config.owner, durably=False)

@@ -18,8 +18,8 @@ from pgregent.common.utilities.postgresql_versions import Since
 from pgregent.core.errors import Refused, Unavailable
 from pgregent.member.server.conf import dry_run
 from pgregent.member.server.monitor import disks
-from pgregent.member.server.monitor.server_log import LogTail
 from pgregent.member.server.server_config import ServerConfig
+from pgregent.postgres.datadir.server_log import LogTail
 from pgregent.postgres.instance import Directories, Instance
 
 _REQUIRED_ENTRIES = re.compile(r"PG_VERSION|postgresql\.auto\.conf|base|global|pg_[a-z_]+")

@@ -15,7 +15,6 @@ from pgregent.core.types.observation import Problem
 from pgregent.core.types.problem_kinds import OLD_RELEASE
 from pgregent.member.server.archive.exit_wait import ExitWait
 from pgregent.member.server.control import guard_kills, start_failure, unmanaged
-from pgregent.member.server.monitor import server_log
 from pgregent.member.server.monitor.observer import Observer
 from pgregent.member.server.process.guard_client import (
     DeadlinePassed,
@@ -35,10 +34,10 @@ from pgregent.member.server.process.shutdown import (
     may_hand_over,
 )
 from pgregent.member.server.process.watchdog import Watchdog
-from pgregent.member.server.queries import slots as slot_queries
-from pgregent.member.server.saved import slot_files
 from pgregent.member.server.server_config import ServerConfig
+from pgregent.postgres.datadir import server_log, slot_state
 from pgregent.postgres.programs.environment import server_environment
+from pgregent.postgres.queries import slots as slot_queries
 from pgregent.postgres.system.postmaster import save_pid_file
 from pgregent.postgres.wal.control_file import is_shut_down
 
@@ -371,7 +370,7 @@ class Supervisor:
 
     async def _logical_walsender_pids(self) -> frozenset[int]:
         """Return the pids of the logical walsenders, if the server responds quickly."""
-        if slot_files.logical_slot_names(self._config().data_dir):
+        if slot_state.logical_slot_names(self._config().data_dir):
             with contextlib.suppress(Refused, Unavailable, TimeoutError):
                 async with asyncio.timeout(WALSENDER_TIMEOUT), self._observer.connection() as conn:
                     return await slot_queries.consumer_pids(conn)

@@ -20,8 +20,8 @@ from pgregent.core.types.observation import PgState, Postgres
 from pgregent.member.server.conf.conf_files import RoleSettings
 from pgregent.member.server.control.live_config import LiveConfig
 from pgregent.member.server.monitor.observer import Observer
-from pgregent.member.server.monitor.probe import probe
 from pgregent.postgres.connections import sql
+from pgregent.postgres.connections.probe import probe
 
 FAILOVER_S = 5.0
 """Seconds for which segments are sparse after a change of upstream, and for which a standby retries

@@ -24,13 +24,13 @@ from pgregent.core.errors import Refused, Unavailable
 from pgregent.member.server.conf.passfile import prepare_tools_login
 from pgregent.member.server.datadir import matching_programs, replica_method, room
 from pgregent.member.server.pgbackrest.replica_backup import NoUsableBackup
-from pgregent.member.server.queries import slots as slot_queries
 from pgregent.member.server.server_config import ServerConfig
 from pgregent.member.server.standby import upstream_host
 from pgregent.member.server.storage import tablespaces
 from pgregent.postgres.connections import sql
 from pgregent.postgres.instance import Directories, Instance
 from pgregent.postgres.programs import tools
+from pgregent.postgres.queries import slots as slot_queries
 from pgregent.postgres.queries import status as status_queries
 from pgregent.postgres.queries import wal as wal_queries
 from pgregent.postgres.wal.layout import written_until

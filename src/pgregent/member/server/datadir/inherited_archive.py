@@ -13,34 +13,34 @@ from pgregent.core.types.observation import Problem
 from pgregent.core.types.problem_kinds import ARCHIVE_GAP
 from pgregent.member.server.conf import own_archive
 from pgregent.member.server.datadir.dynamic_copy import COPY_FILE
-from pgregent.member.server.datadir.preflight import unknown_parameters
 from pgregent.member.server.saved import incidents
-from pgregent.member.server.server_config import ServerConfig
 from pgregent.postgres.conf import auto_conf
+from pgregent.postgres.conf.validation import unknown_parameters
 from pgregent.postgres.formats.conf_format import AUTO_CONF, BASE_CONF
+from pgregent.postgres.instance import Instance
 
 
-async def overriding_lines(config: ServerConfig, own: Mapping[str, str]) -> dict[str, str]:
-    """Return `own_archive.own_lines` for the programs of `config`. PostgreSQL 14 does not start
+async def overriding_lines(instance: Instance, own: Mapping[str, str]) -> dict[str, str]:
+    """Return `own_archive.own_lines` for the programs of `instance`. PostgreSQL 14 does not start
     with archive_library, and in a later version's backup that has to be overridden."""
-    unknown = await unknown_parameters(replace(config, parameters=own_archive.UNSET))
+    unknown = await unknown_parameters(replace(instance, parameters=own_archive.UNSET))
     known = {n: own.get(n, unset) for n, unset in own_archive.UNSET.items() if n not in unknown}
-    return own_archive.own_lines(config, known)
+    return own_archive.own_lines(instance, known)
 
 
-async def leave(config: ServerConfig, restored: Path) -> None:
+async def leave(instance: Instance, restored: Path) -> None:
     """Turn off the archive settings in the data of a new cluster. Report it if that ends archiving,
     because the cluster's configuration has no archive_mode. Raises Refused."""
     has_archived = await asyncio.to_thread(_has_archived, restored)
-    lines = await overriding_lines(config, {})
-    await asyncio.to_thread(own_archive.write_own_lines, config, restored, lines)
-    if has_archived and "archive_mode" not in config.parameters:
+    lines = await overriding_lines(instance, {})
+    await asyncio.to_thread(own_archive.write_own_lines, instance, restored, lines)
+    if has_archived and "archive_mode" not in instance.parameters:
         text = (
             "this cluster does not archive WAL, although the source of its backup did: set "
             "archive_mode and archive_command, or, if that source is lost, use `pgregent restore "
             "--original-is-gone`, which brings the dynamic configuration back"
         )
-        incidents.add(config.state_dir, Problem(kind=ARCHIVE_GAP, text=text))
+        incidents.add(instance.state_dir, Problem(kind=ARCHIVE_GAP, text=text))
 
 
 def _has_archived(restored: Path) -> bool:

@@ -10,9 +10,10 @@ from pathlib import Path
 
 from pgregent.common.utilities.postgresql_versions import MAJORS, SUPPORTED
 from pgregent.core.errors import Refused
-from pgregent.member.server.datadir.preflight import unknown_parameters, without_parameters
+from pgregent.member.server.datadir.preflight import without_parameters
 from pgregent.member.server.process import upgraded_bin_dir
 from pgregent.member.server.server_config import ServerConfig
+from pgregent.postgres.conf.validation import unknown_parameters
 from pgregent.postgres.instance import Directories
 from pgregent.postgres.programs import installation
 

@@ -5,20 +5,17 @@ import contextlib
 import logging
 import os
 import re
-import tempfile
 from collections.abc import Collection, Generator, Mapping
-from dataclasses import dataclass, replace
+from dataclasses import replace
 from pathlib import Path
 
 from pgregent.common.adapters.dns import is_address
 from pgregent.common.utilities.booleans import as_shown
-from pgregent.common.utilities.capture import capture
-from pgregent.common.utilities.root_safety import run_as
-from pgregent.core.errors import Refused, Unavailable
+from pgregent.core.errors import Refused
 from pgregent.member.server.conf import awaited_files, first_hba
-from pgregent.member.server.conf.unreadable_values import unreadable_values
 from pgregent.member.server.server_config import CLUSTER_PARAMETERS, ServerConfig
 from pgregent.postgres.conf import hba
+from pgregent.postgres.conf.validation import parse, unknown_parameters
 from pgregent.postgres.formats import conf_format
 from pgregent.postgres.instance import Instance
 from pgregent.postgres.programs import installation
@@ -26,8 +23,6 @@ from pgregent.postgres.wal.control_file import controldata
 
 log = logging.getLogger("pgregent")
 
-CHECK_S = 5.0
-_UNKNOWN = re.compile('unrecognized configuration parameter "([^"]+)"')
 
 DURABILITY_PARAMETERS = {
     "fsync": ("on",),
@@ -169,21 +164,6 @@ def _collect_refusal(found: list[str]) -> Generator[None]:
         found += str(refused).splitlines()
 
 
-async def unknown_parameters(config: ServerConfig) -> Mapping[str, str]:
-    """Return the parameters whose name or value the installed PostgreSQL does not recognize, each
-    with a warning. Patroni ignores them, too."""
-    errors = (await _parse(config, conf_format.settings(config.parameters).encode())).errors
-    names = _UNKNOWN.findall(errors)
-    if names:  # The parser reads the values only if it knows all names.
-        known = without_parameters(config, names).parameters
-        errors = (await _parse(config, conf_format.settings(known).encode())).errors
-    values = await unreadable_values(config.bin_dir, errors)
-    why = "the installed PostgreSQL does not recognize this"
-    return dict.fromkeys(names, f"{why} parameter") | dict.fromkeys(
-        values, f"{why} value; correct it"
-    )
-
-
 def without_parameters(config: ServerConfig, unknown: Collection[str]) -> ServerConfig:
     kept = {name: value for name, value in config.parameters.items() if name not in unknown}
     dropped = {name: value for name, value in config.parameters.items() if name in unknown}
@@ -195,7 +175,7 @@ def without_parameters(config: ServerConfig, unknown: Collection[str]) -> Server
 async def check_values(instance: Instance) -> None:
     """Raise Refused for parameters that PostgreSQL's parser does not accept."""
     parameters = conf_format.settings({**CLUSTER_PARAMETERS, **instance.parameters})
-    result = await _parse(instance, parameters.encode())
+    result = await parse(instance.bin_dir, parameters.encode())
     if result.code:
         # The line numbers are those of a temporary file.
         shown = re.sub(r" line \d+(, near [^;]*)?", "", result.text)
@@ -250,7 +230,7 @@ async def check_files(config: ServerConfig) -> None:
         )
     if config.custom_conf is None:
         return
-    result = await _parse(config, config.custom_conf)
+    result = await parse(config.bin_dir, config.custom_conf)
     error = result.text if result.code else ""
     if not awaited_files.has_data(config):
         error = awaited_files.separate(error, config.data_dir).error
@@ -353,51 +333,3 @@ def check_members_login(config: ServerConfig) -> None:
                 "before any reject line",
                 "hba_rejects",
             )
-
-
-@dataclass(frozen=True, slots=True, kw_only=True)
-class _ParseResult:
-    """The result of PostgreSQL's parser. `code` is 0 if it found no error or did not respond."""
-
-    code: int = 0
-    text: str = ""
-    data_directory: str = ""
-    """The data directory that the configuration names; empty if it names none."""
-    errors: str = ""
-    """All of the parser's messages."""
-
-
-async def _parse(instance: Instance, content: bytes) -> _ParseResult:
-    try:
-        return await asyncio.to_thread(_run_parser, instance.bin_dir / "postgres", content)
-    except OSError, Refused, Unavailable:
-        return _ParseResult()
-
-
-def _run_parser(program: Path, content: bytes) -> _ParseResult:
-    with tempfile.TemporaryDirectory(prefix="pgregent-check-") as folder:
-        file = Path(folder) / "postgresql.conf"
-        # Use a file: every user of the machine can read command-line arguments.
-        file.write_bytes(content)
-        who = run_as(program)
-        if "user" in who:
-            for path in (file, folder):
-                os.chown(path, who["user"], -1)
-        arguments = ("-C", "data_directory", "-D", folder, f"--config-file={file}")
-        done = capture(program, *arguments, timeout=CHECK_S)
-        shown = done.stderr.replace(f' in file "{file}"', "")
-        place = os.path.realpath(done.stdout.strip())
-        return _ParseResult(
-            code=done.returncode,
-            text=_one_line(shown),
-            data_directory="" if place == os.path.realpath(folder) else place,
-            errors=shown,
-        )
-
-
-def _one_line(output: str) -> str:
-    """Join the parser's messages into one line, omitting follow-up errors."""
-    lines = [line.partition(": ")[2].strip() for line in output.splitlines()]
-    noise = re.compile(r"contains errors|skipping missing")
-    kept = [line for line in lines if line and not noise.search(line)]
-    return "; ".join(kept[:5]) or "the configuration parser rejected the values"

@@ -15,13 +15,14 @@ from pgregent.core.errors import Refused, Unavailable
 from pgregent.core.reasons import CANNOT_REWIND, REWIND_NOT_BEGUN
 from pgregent.member.server.conf import tls_files
 from pgregent.member.server.conf.passfile import prepare_tools_login
-from pgregent.member.server.datadir import clone, pg_rewind, rewind_archive, rewind_wal
+from pgregent.member.server.datadir import clone, rewind_archive, rewind_wal
 from pgregent.member.server.process.shutdown import NO_LIMIT
-from pgregent.member.server.queries import promotion as promotion_queries
 from pgregent.member.server.server_config import ServerConfig
 from pgregent.postgres.connections import sql
+from pgregent.postgres.datadir import pg_rewind
 from pgregent.postgres.formats import conf_format
 from pgregent.postgres.instance import Directories
+from pgregent.postgres.queries import promotion as promotion_queries
 from pgregent.postgres.queries import status as status_queries
 from pgregent.postgres.system.postmaster import remove_stale_pid_file
 from pgregent.postgres.wal.control_file import ControlData

@@ -18,8 +18,8 @@ from pgregent.core.errors import Refused
 from pgregent.core.reasons import CANNOT_REWIND
 from pgregent.member.server.archive import restore_command
 from pgregent.member.server.archive.restore_command import Lineage, NotArchived
-from pgregent.member.server.datadir import pg_rewind
 from pgregent.member.server.server_config import ServerConfig
+from pgregent.postgres.datadir import pg_rewind
 from pgregent.postgres.formats import conf_format
 from pgregent.postgres.queries import status as status_queries
 from pgregent.postgres.queries import wal as wal_queries

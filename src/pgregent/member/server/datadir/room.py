@@ -24,7 +24,7 @@ from pgregent.core.reasons import no_room
 from pgregent.member.server.server_config import ServerConfig
 from pgregent.member.server.standby import upstream_host
 from pgregent.member.server.storage import tablespaces
-from pgregent.postgres.instance import Directories
+from pgregent.postgres.instance import Directories, Instance
 from pgregent.postgres.queries import sizes as size_queries
 from pgregent.postgres.system.postmaster import postmaster_of
 
@@ -194,11 +194,11 @@ def _files_of(data_dir: Path) -> Iterator[str]:
         yield from map(str, data_dir.glob("pg_wal/*"))
 
 
-async def watched[T](config: ServerConfig, work: Awaitable[T], data_dir: Path) -> T:
+async def watched[T](instance: Instance, work: Awaitable[T], data_dir: Path) -> T:
     """Return the result of `work`, which fills `data_dir`. Cancel it and raise NoRoom if one of
     that directory's disks is about to fill. The caller removes what was written."""
     working = asyncio.ensure_future(work)
-    watching = asyncio.create_task(_watch(config, data_dir))
+    watching = asyncio.create_task(_watch(instance, data_dir))
     try:
         await asyncio.wait({working, watching}, return_when=asyncio.FIRST_COMPLETED)
     finally:
@@ -210,34 +210,34 @@ async def watched[T](config: ServerConfig, work: Awaitable[T], data_dir: Path) -
     error = working.exception()
     if isinstance(error, Refused | Unavailable | OSError) and not isinstance(error, NoRoom):
         # The disk filled between two looks. pg_basebackup has then removed its files again.
-        if full := await asyncio.to_thread(_full_disk, config, data_dir):
+        if full := await asyncio.to_thread(_full_disk, instance, data_dir):
             raise full from error
         if os.strerror(errno.ENOSPC) in str(error):
-            advice = await asyncio.to_thread(_advice, config, None, in_place=True)
+            advice = await asyncio.to_thread(_advice, instance, None, in_place=True)
             raise NoRoom(f"the clone filled a disk{advice}; the error was: {error}") from error
     return working.result()
 
 
-async def _watch(config: ServerConfig, data_dir: Path) -> NoRoom:
+async def _watch(instance: Instance, data_dir: Path) -> NoRoom:
     while True:
-        if full := await asyncio.to_thread(_full_disk, config, data_dir):
+        if full := await asyncio.to_thread(_full_disk, instance, data_dir):
             return full
         await asyncio.sleep(_WATCH_EVERY_S)
 
 
-def _full_disk(config: ServerConfig, data_dir: Path) -> NoRoom | None:
+def _full_disk(instance: Instance, data_dir: Path) -> NoRoom | None:
     # pg_basebackup creates the links to its tablespaces only after it has filled them.
-    places = [data_dir.parent, *clone_dirs(config), data_dir / "pg_wal"]
+    places = [data_dir.parent, *clone_dirs(instance), data_dir / "pg_wal"]
     with suppress(OSError):
         places += (data_dir / "pg_tblspc").iterdir()
-    runs = _server_runs(config)
+    runs = _server_runs(instance)
     for space in measure((place, 0) for place in places):
         if not fits(space, server_runs=runs):
             return NoRoom(
                 f"the clone was stopped because the disk of {space.directory} had only "
                 f"{format_size(space.free)} free, and needs to keep "
                 f"{format_size(reserve(space.size, server_runs=runs))}"
-                + _advice(config, space.device, in_place=True)
+                + _advice(instance, space.device, in_place=True)
             )
     return None
 
@@ -258,12 +258,12 @@ def _server_runs(dirs: Directories) -> bool:
         return True
 
 
-def _advice(config: ServerConfig, device: int | None, *, in_place: bool) -> str:
+def _advice(instance: Instance, device: int | None, *, in_place: bool) -> str:
     """Return what the operator can do about this disk, or about any disk if it is None."""
     text = ": make room"
-    if in_place and os.path.exists(config.data_dir / "PG_VERSION"):
-        text += f", or overwrite the data with `pgregent reinit --in-place {config.name}`"
-    if old := old_data(config, device):
+    if in_place and os.path.exists(instance.data_dir / "PG_VERSION"):
+        text += f", or overwrite the data with `pgregent reinit --in-place {instance.name}`"
+    if old := old_data(instance, device):
         text += f"; old data that you may no longer need is in {', '.join(old)}"
     return text
 

@@ -11,10 +11,10 @@ from pgregent.common.ports.time_limits import time_limit
 from pgregent.common.utilities.asyncio_tasks import now
 from pgregent.core.types.observation import Collations, Mismatch, PgState, Postgres
 from pgregent.member.server.monitor.observer import Observer
-from pgregent.member.server.queries.guest import Guest
 from pgregent.postgres.collations import in_use
 from pgregent.postgres.collations.model import Collation
 from pgregent.postgres.queries import databases
+from pgregent.postgres.queries.guest import Guest
 
 VERSIONS_WITHIN = 0.1
 """Seconds for which a standby's first observation waits for the versions, so that it gets no
@@ -96,7 +96,7 @@ class CollationMonitor:
         async with config.local_session() as watcher:
             defaults = await in_use.changed_defaults(watcher, TIMEOUT)
             guest = Guest(
-                config=config,
+                instance=config,
                 watcher=watcher,
                 settings={"lock_timeout": "1s"},
                 timeout=TIMEOUT,

@@ -23,9 +23,9 @@ from psycopg.conninfo import make_conninfo
 from psycopg.pq.abc import PGconn
 from psycopg.rows import dict_row
 
-from pgregent.member.server.monitor.probe import OF_DATABASE, is_fault
 from pgregent.member.server.monitor.scram_keys import ScramKeys
 from pgregent.postgres.connections import sql
+from pgregent.postgres.connections.probe import OF_DATABASE, is_fault
 
 # libpq's PGVerbosity
 _DEFAULT = 1

@@ -26,13 +26,13 @@ from pgregent.core.types.register import Position
 from pgregent.member.server.monitor import catalog_locks
 from pgregent.member.server.monitor.cpu_limit import CpuLimit, make_server_nicer
 from pgregent.member.server.monitor.login import Login
-from pgregent.member.server.monitor.probe import cannot_connect_now, fault_in, read_first_message
 from pgregent.member.server.monitor.scram_keys import ScramKeys
 from pgregent.member.server.monitor.stopped_server import observe_stopped
 from pgregent.member.server.monitor.wal_writes import WalWrites
 from pgregent.member.server.monitor.walreceiver import Walreceiver, received_wal_end
 from pgregent.member.server.server_config import ServerConfig
 from pgregent.postgres.connections import sql
+from pgregent.postgres.connections.probe import cannot_connect_now, fault_in, read_first_message
 from pgregent.postgres.programs import liveness
 from pgregent.postgres.programs.progress import Progress
 from pgregent.postgres.queries import config as config_queries

@@ -17,9 +17,8 @@ from pgregent.common.utilities.failure_log import warn_once
 from pgregent.core.errors import Refused, Unavailable
 from pgregent.member.server.pgbackrest.decisions.stanzas import Stanza
 from pgregent.member.server.pgbackrest.stanza import require_call
-from pgregent.member.server.server_config import ServerConfig
 from pgregent.member.server.storage import mounts
-from pgregent.postgres.instance import Directories
+from pgregent.postgres.instance import Directories, Instance
 
 _FILE = "stanza-directories.json"
 _SAVING = threading.Lock()
@@ -38,10 +37,10 @@ def add_directories(dirs: Directories, directories: Iterable[str]) -> None:
             state_files.save(dirs.state_dir / _FILE, seen | new)
 
 
-async def remember_directory(config: ServerConfig, stanza: Stanza) -> None:
+async def remember_directory(instance: Instance, stanza: Stanza) -> None:
     """Save where this existing stanza is, unless it is in an object store. Blocks."""
     with _logging_failure():
-        add_directories(config, [await _directory(config, stanza)])
+        add_directories(instance, [await _directory(instance, stanza)])
 
 
 def missing_mount(directory: Path) -> str:
@@ -55,23 +54,25 @@ def missing_mount(directory: Path) -> str:
     )
 
 
-async def require_new(config: ServerConfig, stanza: Stanza) -> None:
+async def require_new(instance: Instance, stanza: Stanza) -> None:
     """Refuse a missing stanza that a member may have seen, or whose file system is not mounted.
     Blocks. Raises Refused, Unavailable, OSError."""
-    if (directory := await _directory(config, stanza)) and (why := missing_mount(Path(directory))):
-        raise Refused(f"on {config.name}, {why}")
-    if not exists(path := config.state_dir / _FILE):
+    if (directory := await _directory(instance, stanza)) and (
+        why := missing_mount(Path(directory))
+    ):
+        raise Refused(f"on {instance.name}, {why}")
+    if not exists(path := instance.state_dir / _FILE):
         return
-    if not (seen := seen_directories(config)):
+    if not (seen := seen_directories(instance)):
         problem = f"finds no stanza, and cannot read in {path} whether there was one"
     elif directory in seen:
         problem = f"does not find the stanza that was in {directory}"
     else:
         return
     raise Refused(
-        f"{config.name} {problem}: mount the backup repository again; if you have emptied or "
-        f"replaced it, run `pgbackrest stanza-create` on {config.name} as PostgreSQL's user, with "
-        "the options of archive_command"
+        f"{instance.name} {problem}: mount the backup repository again; if you have emptied or "
+        f"replaced it, run `pgbackrest stanza-create` on {instance.name} as PostgreSQL's user, "
+        "with the options of archive_command"
     )
 
 
@@ -84,9 +85,9 @@ def _logging_failure() -> Generator[None]:
         warn_once(f"could not save the directory of pgBackRest's stanza: {error}")
 
 
-async def _directory(config: ServerConfig, stanza: Stanza) -> str:
+async def _directory(instance: Instance, stanza: Stanza) -> str:
     """Return the stanza's directory in the first repository; empty for an object store."""
-    call = require_call(config)
+    call = require_call(instance)
     if await call.option("repo-type") not in ("posix", "cifs"):
         return ""
     return str(Path(await call.option("repo-path"), "backup", stanza.name))

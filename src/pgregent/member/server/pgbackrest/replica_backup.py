@@ -11,7 +11,6 @@ from pgregent.common.ports.time_limits import time_limit
 from pgregent.common.utilities.timeline_history import history_name
 from pgregent.core.errors import Refused, Unavailable
 from pgregent.member.server.archive.restore_command import primary_session
-from pgregent.member.server.conf import wal_sizes
 from pgregent.member.server.pgbackrest.calls import Call
 from pgregent.member.server.pgbackrest.command_line import (
     SHARED_OPTIONS,
@@ -26,6 +25,7 @@ from pgregent.member.server.pgbackrest.decisions.stanzas import ListedBackup, St
 from pgregent.member.server.pgbackrest.stanza import only_stanza, segment_size_of
 from pgregent.member.server.pgbackrest.survey import TIMEOUT_S, Surveyor
 from pgregent.member.server.server_config import ServerConfig
+from pgregent.postgres.conf import wal_sizes
 from pgregent.postgres.instance import Directories
 from pgregent.postgres.programs.tools import CommandFailed
 from pgregent.postgres.queries import wal as wal_queries

@@ -3,7 +3,6 @@
 from collections.abc import Sequence
 
 from pgregent.core.errors import Refused, Unavailable
-from pgregent.member.server.conf import wal_sizes
 from pgregent.member.server.pgbackrest.calls import Call
 from pgregent.member.server.pgbackrest.command_line import call_in
 from pgregent.member.server.pgbackrest.decisions.stanzas import (
@@ -13,8 +12,7 @@ from pgregent.member.server.pgbackrest.decisions.stanzas import (
 )
 from pgregent.member.server.pgbackrest.output import UnparsableInfo
 from pgregent.member.server.pgbackrest.programs import READ_TIMEOUT_S
-from pgregent.member.server.server_config import ServerConfig
-from pgregent.postgres.conf import auto_conf
+from pgregent.postgres.conf import auto_conf, wal_sizes
 from pgregent.postgres.instance import Instance
 from pgregent.postgres.wal.layout import SEGMENT_SIZES
 
@@ -23,21 +21,21 @@ def uses_pgbackrest(instance: Instance) -> bool:
     return call_in(instance.parameters.get("archive_command", "")) is not None
 
 
-def require_call(config: ServerConfig) -> Call:
+def require_call(instance: Instance) -> Call:
     """Return pgBackRest with the options of archive_command. The member's other commands do not
     count, because they may read the stanza of another cluster."""
-    if (call := call_in(config.parameters.get("archive_command", ""))) is None:
+    if (call := call_in(instance.parameters.get("archive_command", ""))) is None:
         raise Refused(
-            f"the archive_command of {config.name} is not a plain call of pgBackRest: set up "
+            f"the archive_command of {instance.name} is not a plain call of pgBackRest: set up "
             "pgBackRest as docs/backup.md describes"
         )
-    return Call(config, call)
+    return Call(instance, call)
 
 
-async def read_stanza(config: ServerConfig, timeout: float = READ_TIMEOUT_S) -> Stanza:
+async def read_stanza(instance: Instance, timeout: float = READ_TIMEOUT_S) -> Stanza:
     """Run `pgbackrest info`, and check its result with `readable_stanza`."""
-    call = require_call(config)
-    _require_no_override(config)
+    call = require_call(instance)
+    _require_no_override(instance)
     return readable_stanza(await call.info(timeout=timeout))
 
 
@@ -57,22 +55,22 @@ def readable_stanza(stanzas: Sequence[Stanza]) -> Stanza:
     return stanza
 
 
-def _require_no_override(config: ServerConfig) -> None:
+def _require_no_override(instance: Instance) -> None:
     """Refuse if ALTER SYSTEM has set another call of pgBackRest as archive_command. In a copy, it
     may name the original's stanza, which has the same system identifier."""
-    for name, raw in auto_conf.read_owned_settings(config.data_dir, ["archive_command"])[-1:]:
+    for name, raw in auto_conf.read_owned_settings(instance.data_dir, ["archive_command"])[-1:]:
         altered = auto_conf.parse_settings(f"{name} = {raw}").get(name, "")
-        if call_in(altered) != call_in(config.parameters[name]):
+        if call_in(altered) != call_in(instance.parameters[name]):
             raise Refused(
-                f"ALTER SYSTEM overrides archive_command on {config.name}, so the configured "
+                f"ALTER SYSTEM overrides archive_command on {instance.name}, so the configured "
                 "stanza may be another cluster's: set the same command with `pgregent edit-config`",
                 "foreign_archive",
             )
 
 
-async def read_own_stanza(config: ServerConfig, system_id: str) -> Stanza:
+async def read_own_stanza(instance: Instance, system_id: str) -> Stanza:
     """Like `read_stanza`, but refuse the stanza of another cluster."""
-    stanza = await read_stanza(config)
+    stanza = await read_stanza(instance)
     if not stanza.accepts(system_id):
         raise Refused(
             f"the stanza {stanza.name} belongs to another cluster: use another repository, or if "

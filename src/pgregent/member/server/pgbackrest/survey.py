@@ -8,7 +8,6 @@ from pgregent.common.utilities.timeline_history import HISTORY_NAME, is_stub
 from pgregent.common.utilities.wal_names import timeline_of
 from pgregent.core.errors import Refused, Unavailable
 from pgregent.member.server.archive import saved_state
-from pgregent.member.server.conf import wal_sizes
 from pgregent.member.server.pgbackrest.calls import Call
 from pgregent.member.server.pgbackrest.completeness import Files, RepeatedChecks, check_files
 from pgregent.member.server.pgbackrest.decisions import usable
@@ -24,6 +23,7 @@ from pgregent.member.server.pgbackrest.listing import LISTING_TIMEOUT_S
 from pgregent.member.server.pgbackrest.stanza import require_call
 from pgregent.member.server.queries import archive as archive_queries
 from pgregent.member.server.server_config import ServerConfig
+from pgregent.postgres.instance import Instance
 from pgregent.postgres.wal import timelines
 
 TIMEOUT_S = 60.0
@@ -48,7 +48,7 @@ async def own_history(config: ServerConfig, system_id: str, *, is_primary: bool)
         timeline = status.timeline
         history = timelines.read_history(config.data_dir, timeline)
     else:
-        size = wal_sizes.segment_size(config)
+        size = config.segment_size()
         timeline, history = timelines.newest_timeline(config.data_dir)
     lineage = Lineage(timeline=timeline, history=history, size=size)
     return OwnHistory(
@@ -60,7 +60,7 @@ async def own_history(config: ServerConfig, system_id: str, *, is_primary: bool)
 
 
 async def whole_contents(
-    config: ServerConfig,
+    instance: Instance,
     stanza: Stanza,
     repository: StanzaRepository,
     own: OwnHistory,
@@ -68,7 +68,7 @@ async def whole_contents(
 ) -> Contents:
     """List all WAL of the stanza's present cluster, so that each of its backups can be judged.
     Raises Refused, Unavailable."""
-    call = require_call(config)
+    call = require_call(instance)
     backups = stanza.listed_in(repository.key)
     reached: set[str] = set()
 
@@ -131,14 +131,14 @@ class Surveyor:
         """When a call last returned, on the monotonic clock; later during one that may be slow."""
 
     async def survey(
-        self, config: ServerConfig, stanza: Stanza, own: OwnHistory, *, max_age: float = 0.0
+        self, instance: Instance, stanza: Stanza, own: OwnHistory, *, max_age: float = 0.0
     ) -> list[Assessment]:
         """Assess each repository. The last result serves for `max_age` seconds, unless there is a
         new backup or new WAL. Raises Refused unless the member archives with pgBackRest."""
         facts = (stanza, own.system_id, own.lineage.timeline, own.archived_below, self.only_newest)
         now = time.monotonic()
         if self._last is None or self._last.facts != facts or now - self._last.at >= max_age:
-            found = await self._assess(require_call(config), stanza, own)
+            found = await self._assess(require_call(instance), stanza, own)
             self._last = _Survey(facts=facts, at=now, found=found)
         return self._last.found
 

@@ -15,7 +15,6 @@ from pgregent.member.server.monitor.observer import Observer
 from pgregent.member.server.monitor.stalled_replay import ReplayMonitor
 from pgregent.member.server.process.shutdown import NO_LIMIT
 from pgregent.member.server.promotion.promotion_blockers import Blockers
-from pgregent.member.server.queries import promotion as promotion_queries
 from pgregent.postgres.connections import sql
 from pgregent.postgres.instance import Directories
 from pgregent.postgres.programs.progress import (
@@ -25,6 +24,7 @@ from pgregent.postgres.programs.progress import (
     Progress,
     wait_while_progressing,
 )
+from pgregent.postgres.queries import promotion as promotion_queries
 from pgregent.postgres.queries import status as status_queries
 from pgregent.postgres.wal import timelines
 

@@ -13,10 +13,10 @@ from enum import IntEnum
 
 from pgregent.member.server.process import archiver, sessions
 from pgregent.member.server.process.shutdown import NO_LIMIT
-from pgregent.member.server.queries import promotion as promotion_queries
-from pgregent.member.server.queries.promotion import Activity
 from pgregent.member.server.server_config import ServerConfig
 from pgregent.postgres.connections import sql
+from pgregent.postgres.queries import promotion as promotion_queries
+from pgregent.postgres.queries.promotion import Activity
 
 STALLED_GRACE_S = 0.5
 """How long a session may sleep in a wait that ignores the signal."""

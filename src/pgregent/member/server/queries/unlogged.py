@@ -7,9 +7,9 @@ from pgregent.common.ports.postgres import UnloggedTables
 from pgregent.common.ports.time_limits import time_limit
 from pgregent.common.utilities.asyncio_tasks import FileRunner
 from pgregent.core.errors import Refused, Unavailable
-from pgregent.member.server.server_config import ServerConfig
 from pgregent.postgres.connections import sql
 from pgregent.postgres.formats.unlogged_files import unlogged_relations
+from pgregent.postgres.instance import Instance
 from pgregent.postgres.queries.databases import OpenSession, Session, all_databases
 
 TIMEOUT_S = 2.0
@@ -26,12 +26,14 @@ _files = FileRunner("unlogged")
 
 
 async def find_unlogged_tables(
-    config: ServerConfig, server: sql.Server | None = None
+    instance: Instance, server: sql.Server | None = None
 ) -> UnloggedTables:
     """Return what is found in time, on this member's server or another one. The search ends when it
     has more names than it would return. On this member, it logs in only to the databases whose
     files show unlogged pages, so that most clusters need no session for it."""
-    connect = config.local_session if server is None else partial(_remote_session, config, server)
+    connect = (
+        instance.local_session if server is None else partial(_remote_session, instance, server)
+    )
     names: list[str] = []
     unchecked: dict[str, str] = {}
     late = "no result in time"
@@ -54,7 +56,7 @@ async def find_unlogged_tables(
 
     try:
         async with timeout:
-            oids = await (_databases(connect) if server else _databases_with_pages(config))
+            oids = await (_databases(connect) if server else _databases_with_pages(instance))
             timeout.reschedule(min(until, loop.time() + next_result_s))
             unchecked = dict.fromkeys(oids, late)
             await asyncio.gather(*map(search, oids, oids.values(), strict=True))
@@ -81,16 +83,18 @@ async def _databases(connect: OpenSession) -> dict[str, int]:
     }
 
 
-async def _databases_with_pages(config: ServerConfig) -> dict[str, int]:
-    relations = await _files(unlogged_relations, config.data_dir, config.major)
+async def _databases_with_pages(instance: Instance) -> dict[str, int]:
+    relations = await _files(unlogged_relations, instance.data_dir, instance.major)
     if not (oids := {relation.database for relation in relations if relation.has_grown}):
         return {}
-    databases = await _databases(config.local_session)
+    databases = await _databases(instance.local_session)
     return {name: oid for name, oid in databases.items() if oid in oids}
 
 
-def _remote_session(config: ServerConfig, server: sql.Server, database: str) -> Session:
-    return sql.session(server, config.superuser, timeout=TIMEOUT_S, dbname=database, superuser=True)
+def _remote_session(instance: Instance, server: sql.Server, database: str) -> Session:
+    return sql.session(
+        server, instance.superuser, timeout=TIMEOUT_S, dbname=database, superuser=True
+    )
 
 
 async def _search_by_oid(connect: OpenSession, database: str, oid: int, names: list[str]) -> None:

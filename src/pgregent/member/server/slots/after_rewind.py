@@ -10,10 +10,10 @@ import logging
 from pgregent.common.ports.postgres import FOLLOWED, Upstream
 from pgregent.common.utilities.asyncio_tasks import FileRunner
 from pgregent.core.errors import Refused, Unavailable
-from pgregent.member.server.queries import slots as slot_queries
-from pgregent.member.server.saved import slot_files
 from pgregent.member.server.server_config import CLUSTER_PARAMETERS, ServerConfig
 from pgregent.member.server.slots.physical_rules import copies_after_rewind
+from pgregent.postgres.datadir import slot_state
+from pgregent.postgres.queries import slots as slot_queries
 from pgregent.postgres.wal.segments import segment_size
 from pgregent.postgres.wal.timelines import oldest_segment
 
@@ -43,4 +43,4 @@ async def _install(config: ServerConfig, source: Upstream, files: FileRunner) ->
         for name, original in copies_after_rewind(config, slots, oldest).items():
             if not await files((config.data_dir / "pg_replslot" / name).exists):
                 state = await slot_queries.read_state(conn, original)
-                await files(slot_files.install_physical, config, name, state)
+                await files(slot_state.install_physical, config, name, state)

@@ -21,12 +21,12 @@ from pgregent.common.utilities.sizes import format_size
 from pgregent.core.errors import Refused, Unavailable
 from pgregent.core.types.observation import Problem
 from pgregent.core.types.problem_kinds import SLOT_COPY_DROPPED
-from pgregent.member.server.queries import promotion as promotion_queries
-from pgregent.member.server.queries import slots as slot_queries
 from pgregent.member.server.server_config import ServerConfig
 from pgregent.member.server.slots import physical_rules
 from pgregent.postgres.connections import sql
 from pgregent.postgres.instance import Directories
+from pgregent.postgres.queries import promotion as promotion_queries
+from pgregent.postgres.queries import slots as slot_queries
 from pgregent.postgres.queries.retained_wal import retention
 
 FILE = "dropped-slot-copies.json"

@@ -11,14 +11,15 @@ from pgregent.common.utilities.atomic_files import remove_file
 from pgregent.core.errors import Refused, Unavailable
 from pgregent.core.types.observation import Problem
 from pgregent.core.types.problem_kinds import SLOT_LOST, WORK_FAILING
-from pgregent.member.server.queries import slots as slot_queries
 from pgregent.member.server.saved import incidents, slot_files
 from pgregent.member.server.server_config import ServerConfig
 from pgregent.member.server.slots import logical_consumers, logical_record
 from pgregent.member.server.slots import logical_rules as rules
 from pgregent.member.server.slots.logical_rules import TABLE_SYNC_SLOT, slots_to_preserve
 from pgregent.postgres.connections import sql
+from pgregent.postgres.datadir import slot_state
 from pgregent.postgres.instance import Directories
+from pgregent.postgres.queries import slots as slot_queries
 from pgregent.postgres.queries import status as status_queries
 from pgregent.postgres.wal import timelines
 
@@ -41,7 +42,7 @@ class LogicalSlots:
 
     def names(self, dirs: Directories) -> tuple[str, ...]:
         """Return the slots that the next primary needs, including brand-new ones. Blocks."""
-        there = slot_files.usable_logical_slots(dirs.data_dir)
+        there = slot_state.usable_logical_slots(dirs.data_dir)
         found = there.keys() - self._not_preserved
         lasting = {name for name in found if not TABLE_SYNC_SLOT.fullmatch(name)}
         return tuple(sorted(lasting | self._catching_up.intersection(there)))
@@ -53,7 +54,7 @@ class LogicalSlots:
             return
         async with self._lock:
             before = await self._files(slot_files.read_tracked, config)
-            there = await self._files(slot_files.logical_slot_names, config.data_dir)
+            there = await self._files(slot_state.logical_slot_names, config.data_dir)
             if not (there or before.names or before.lost or config.slots.logical_slots):
                 self._not_preserved = frozenset[str]()
                 self.problems = ()

@@ -14,13 +14,13 @@ from dataclasses import replace
 from pgregent.common.utilities.asyncio_tasks import FileRunner
 from pgregent.core.errors import Refused, Unavailable
 from pgregent.core.types.observation import Problem
-from pgregent.member.server.queries import slots as slot_queries
-from pgregent.member.server.queries.slots import LogicalSlot
 from pgregent.member.server.saved import slot_files
 from pgregent.member.server.server_config import ServerConfig
 from pgregent.member.server.slots import logical_rules as rules
 from pgregent.postgres.connections import sql
 from pgregent.postgres.instance import Directories, Instance
+from pgregent.postgres.queries import slots as slot_queries
+from pgregent.postgres.queries.slots import LogicalSlot
 
 WAIT_POLL = 0.01
 _KEEPS_CLEARING = (

@@ -23,9 +23,6 @@ from pgregent.core.errors import Bug, Refused, Unavailable
 from pgregent.core.types.observation import Problem
 from pgregent.core.types.problem_kinds import SLOT_LOST, SLOT_MISSING, SLOT_UNPROTECTED
 from pgregent.member.server.archive import restore_command
-from pgregent.member.server.queries import promotion as promotion_queries
-from pgregent.member.server.queries import slots as slot_queries
-from pgregent.member.server.queries.slots import LogicalSlot
 from pgregent.member.server.saved import incidents, slot_files
 from pgregent.member.server.server_config import ServerConfig
 from pgregent.member.server.slots import logical_install
@@ -33,8 +30,12 @@ from pgregent.member.server.slots.logical import are_in_use
 from pgregent.member.server.slots.logical_rules import format_names, slots_to_preserve
 from pgregent.member.server.standby import upstream_archive
 from pgregent.postgres.connections import sql
+from pgregent.postgres.datadir import slot_state
 from pgregent.postgres.instance import Directories, Instance
+from pgregent.postgres.queries import promotion as promotion_queries
+from pgregent.postgres.queries import slots as slot_queries
 from pgregent.postgres.queries import status as status_queries
+from pgregent.postgres.queries.slots import LogicalSlot
 from pgregent.postgres.wal.segments import segment_size
 from pgregent.postgres.wal.timelines import newest_history, oldest_segment
 
@@ -75,7 +76,7 @@ class LogicalCopies:
         and the problems. Missing copies are not reported for a nostream standby. Blocks."""
         tracked = slot_files.read_tracked(config)
         unlisted = self._unlisted
-        there = slot_files.usable_logical_slots(config.data_dir) if tracked.names else {}
+        there = slot_state.usable_logical_slots(config.data_dir) if tracked.names else {}
         copies = (tracked.names & there.keys()) - tracked.foreign - self._outdated
         have = tuple(sorted(name for name in copies if there[name] <= end or not end))
         problems: list[Problem] = []
@@ -280,7 +281,7 @@ class LogicalCopies:
         names = before | wanted.keys()
         await self._files(slot_files.write_tracked, config, names, _without_flag(wanted))
         foreign = (await self._files(slot_files.read_tracked, config)).foreign
-        here = await self._files(slot_files.two_phase_flags, config.data_dir)
+        here = await self._files(slot_state.two_phase_flags, config.data_dir)
         absent = (n for n in sorted(wanted.keys() - foreign) if here.get(n) != wanted[n].two_phase)
         self._outdated = frozenset[str]()
         return logical_install.in_order(config, (wanted[name] for name in absent))

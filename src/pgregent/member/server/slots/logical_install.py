@@ -19,12 +19,12 @@ from pgregent.common.utilities.atomic_files import write_file
 from pgregent.core.errors import Refused, Unavailable
 from pgregent.member.server.archive import restore_command
 from pgregent.member.server.archive.restore_command import Primary
-from pgregent.member.server.queries import slots as slot_queries
-from pgregent.member.server.queries.slots import LogicalSlot
-from pgregent.member.server.saved import slot_files
 from pgregent.member.server.server_config import COPY_PREFIX, ServerConfig
 from pgregent.postgres.connections import sql
+from pgregent.postgres.datadir import slot_state
 from pgregent.postgres.instance import Directories, Instance
+from pgregent.postgres.queries import slots as slot_queries
+from pgregent.postgres.queries.slots import LogicalSlot
 from pgregent.postgres.wal.timelines import oldest_segment
 
 MAX_FETCHED_BYTES = 1 << 30
@@ -97,7 +97,7 @@ async def plan_copy(config: ServerConfig, primary: Primary, name: str, files: Fi
     room = await _room(config, primary, files)
     displaced = room.displaced_by(name)
     state, snapshot = await _read_slot(primary.conn, name)
-    first = slot_files.restart_lsn(state) // primary.segment_size
+    first = slot_state.restart_lsn(state) // primary.segment_size
     segments = range(first, await files(oldest_segment, config.data_dir) or first)
     most = MAX_FETCHED_BYTES // primary.segment_size
     if len(segments) > most:
@@ -109,7 +109,7 @@ async def plan_copy(config: ServerConfig, primary: Primary, name: str, files: Fi
 
 
 async def _room(config: ServerConfig, primary: Primary, files: FileRunner) -> Room:
-    logical, physical = await files(slot_files.slots_at_start, config.data_dir)
+    logical, physical = await files(slot_state.slots_at_start, config.data_dir)
     # The physical slots of an upstream cluster say nothing about this one's.
     there = () if config.upstream_cluster else await slot_queries.physical_slots(primary.conn)
     return Room(
@@ -125,11 +125,11 @@ async def _read_slot(conn: sql.Connection, name: str) -> tuple[bytes, bytes | No
     advanced meanwhile, because a checkpoint may then have removed it."""
     state = await slot_queries.read_state(conn, name)
     while True:
-        start = slot_files.restart_lsn(state)
+        start = slot_state.restart_lsn(state)
         if (snapshot := await slot_queries.read_snapshot(conn, start)) is not None:
             return state, snapshot
         state = await slot_queries.read_state(conn, name)
-        if slot_files.restart_lsn(state) == start:
+        if slot_state.restart_lsn(state) == start:
             return state, None
 
 
@@ -157,12 +157,12 @@ async def _fetch_wal(dirs: Directories, primary: Primary, segments: range) -> No
 
 def _write(dirs: Directories, copy: Copy) -> None:
     for name in copy.displaced:
-        slot_files.remove(dirs, name)
+        slot_state.remove(dirs, name)
         log.warning("dropped replication slot %s: max_replication_slots is too low", name)
     if copy.snapshot is not None:
-        file = slot_queries.snapshot_name(slot_files.restart_lsn(copy.state))
+        file = slot_queries.snapshot_name(slot_state.restart_lsn(copy.state))
         write_file(dirs.data_dir / "pg_logical" / "snapshots" / file, copy.snapshot, dirs.owner)
-    slot_files.install(dirs, copy.name, copy.state)
+    slot_state.install(dirs, copy.name, copy.state)
 
 
 async def wait_for_feedback(config: ServerConfig, primary: sql.Connection) -> None:

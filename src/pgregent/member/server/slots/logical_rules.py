@@ -9,9 +9,9 @@ from pgregent.common.utilities.postgresql_versions import Since
 from pgregent.common.utilities.wal_names import format_lsn
 from pgregent.core.types.observation import Problem
 from pgregent.core.types.problem_kinds import CONSUMER_GONE, SLOT_LOST, SLOT_UNPROTECTED
-from pgregent.member.server.queries.slots import LogicalSlot
 from pgregent.member.server.saved.slot_files import Disconnection, Promotion, Tracked
 from pgregent.member.server.server_config import ServerConfig
+from pgregent.postgres.queries.slots import LogicalSlot
 
 TABLE_SYNC_SLOT = re.compile(r"pg_\d+_sync_\d+_\d+")
 """The short-lived slots that a subscription uses for the initial copy of its tables."""

@@ -13,13 +13,13 @@ from pgregent.core.errors import Refused, Unavailable
 from pgregent.core.types.observation import PgState, Postgres, Problem
 from pgregent.core.types.problem_kinds import SLOT_MISSING, WORK_FAILING
 from pgregent.member.server.monitor.observer import Observer
-from pgregent.member.server.queries import slots as slot_queries
 from pgregent.member.server.server_config import ServerConfig
 from pgregent.member.server.slots import physical, physical_copies, physical_rules
 from pgregent.member.server.slots.disk_room import DiskRoom
 from pgregent.member.server.slots.logical import LogicalSlots, are_in_use
 from pgregent.member.server.slots.logical_copies import LogicalCopies
 from pgregent.postgres.connections import sql
+from pgregent.postgres.queries import slots as slot_queries
 from pgregent.postgres.queries import status as status_queries
 
 REPORTED_AFTER = 30.0

@@ -8,11 +8,11 @@ from dataclasses import dataclass
 from pgregent.common.ports.postgres import KeptSlots
 from pgregent.common.utilities.asyncio_tasks import FileRunner
 from pgregent.core.errors import Refused, Unavailable
-from pgregent.member.server.queries import slots as slot_queries
 from pgregent.member.server.saved import slot_files
 from pgregent.member.server.server_config import ServerConfig
 from pgregent.member.server.slots import member_copies, physical_rules, slot_owners
 from pgregent.postgres.connections import sql
+from pgregent.postgres.queries import slots as slot_queries
 from pgregent.postgres.queries.retained_wal import retention
 
 log = logging.getLogger("pgregent")

@@ -10,13 +10,13 @@ from pgregent.common.utilities.asyncio_tasks import FileRunner
 from pgregent.common.utilities.atomic_files import write_file
 from pgregent.core.types.observation import Problem
 from pgregent.core.types.problem_kinds import WORK_FAILING
-from pgregent.member.server.queries import slots as slot_queries
 from pgregent.member.server.saved import slot_files
 from pgregent.member.server.server_config import ServerConfig, copy_name
 from pgregent.member.server.slots import member_copies, physical_rules
 from pgregent.member.server.slots.disk_room import DiskRoom
 from pgregent.member.server.standby import upstream_host
 from pgregent.postgres.connections import sql
+from pgregent.postgres.queries import slots as slot_queries
 from pgregent.postgres.queries import status as status_queries
 
 CONSUMERS = "slots-read-here"

@@ -4,10 +4,10 @@ from collections.abc import Iterable, Mapping, Set
 from dataclasses import dataclass
 
 from pgregent.member.server.monitor.disks import MIN_FREE_BYTES
-from pgregent.member.server.queries.slots import HOW_TO_KEEP, LOST_WAL, Slot
 from pgregent.member.server.server_config import ARCHIVE_SLOT, ServerConfig, copy_name
 from pgregent.member.server.slots.member_copies import is_copy
 from pgregent.postgres.queries.retained_wal import Retention
+from pgregent.postgres.queries.slots import HOW_TO_KEEP, LOST_WAL, Slot
 
 RESERVED_BYTES = 2 * MIN_FREE_BYTES
 """The free space that does not count as room for the WAL of a copy."""

@@ -27,12 +27,12 @@ from pgregent.core.wal import skipped_timelines
 from pgregent.member.server.archive import restore_command
 from pgregent.member.server.monitor import end_of_wal
 from pgregent.member.server.monitor.observer import RECOVERY_POLLS_WITHIN, Observer
-from pgregent.member.server.queries import promotion as promotion_queries
 from pgregent.member.server.saved import incidents
 from pgregent.member.server.server_config import ServerConfig
 from pgregent.member.server.standby import divergence, upstream_archive, upstream_host
 from pgregent.postgres.connections import sql
 from pgregent.postgres.instance import Directories
+from pgregent.postgres.queries import promotion as promotion_queries
 from pgregent.postgres.queries import status as status_queries
 from pgregent.postgres.queries import wal as wal_queries
 from pgregent.postgres.wal.timelines import read_history, wal_timeline_at

@@ -12,8 +12,8 @@ import signal
 from typing import LiteralString
 
 from pgregent.core.errors import Unavailable
-from pgregent.member.server.monitor.probe import read_first_message
 from pgregent.postgres.connections import sql
+from pgregent.postgres.connections.probe import read_first_message
 from pgregent.postgres.instance import Instance
 from pgregent.postgres.queries import status as status_queries
 

@@ -22,7 +22,6 @@ from pgregent.core.storage.parts import (
     why_missing,
 )
 from pgregent.core.types.observation import Storage, StorageCondition
-from pgregent.member.server.server_config import ServerConfig
 from pgregent.member.server.storage import (
     contents,
     first_sight,
@@ -146,12 +145,12 @@ class Inspection:
             markers.write_list(instance, known)
         self._seen_away.clear()
 
-    def trust(self, config: ServerConfig, *, running: bool) -> None:
+    def trust(self, instance: Instance, *, running: bool) -> None:
         """Take the operator's word that the disks in place are the right ones. Raises Refused,
         OSError."""
-        known = markers.read_list(config)
-        trust.mark_again(config, known, self._find_parts(config, known, running=running))
-        suspects.clear(config)
+        known = markers.read_list(instance)
+        trust.mark_again(instance, known, self._find_parts(instance, known, running=running))
+        suspects.clear(instance)
         self._missed_earlier = frozenset()
 
     def _keep_open(self, dirs: Directories, parts: Mapping[str, Part]) -> None:

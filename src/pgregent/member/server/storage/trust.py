@@ -8,27 +8,26 @@ from pgregent.common.utilities.atomic_files import file_errors
 from pgregent.core.errors import Refused
 from pgregent.core.storage.parts import Content, Part, why_missing
 from pgregent.core.storage.trust import Evidence, disk_refusal
-from pgregent.member.server.server_config import ServerConfig
 from pgregent.member.server.storage import contents, markers, mounts
 from pgregent.member.server.storage.markers import KnownPart
-from pgregent.postgres.instance import Directories
+from pgregent.postgres.instance import Directories, Instance
 
 
 def mark_again(
-    config: ServerConfig, known: Mapping[str, KnownPart], parts: Mapping[str, Part]
+    instance: Instance, known: Mapping[str, KnownPart], parts: Mapping[str, Part]
 ) -> None:
     """Replace the lost markers. Raises Refused, and changes nothing, if a part has another fault.
     Raises OSError."""
     faulty = {key: part for key, part in parts.items() if part.doubt or why_missing(part)}
     for key, part in faulty.items():
-        evidence = _gather_evidence(config, key, part, known.get(key))
-        if refusal := disk_refusal(config.name, part, evidence):
+        evidence = _gather_evidence(instance, key, part, known.get(key))
+        if refusal := disk_refusal(instance.name, part, evidence):
             raise Refused(refusal)
     marked = dict(known)
     with file_errors("could not write", name_file=True):
         for key, part in faulty.items():
-            marked[key] = markers.create(config, replace(known[key], location=part.location))
-        markers.write_list(config, marked)
+            marked[key] = markers.create(instance, replace(known[key], location=part.location))
+        markers.write_list(instance, marked)
 
 
 def _gather_evidence(dirs: Directories, key: str, part: Part, known: KnownPart | None) -> Evidence:

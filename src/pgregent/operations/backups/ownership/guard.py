@@ -132,31 +132,31 @@ class ArchiveGuard:
             return self._writes.problems("recording the owner of the archive", after=60.0)
         return (Problem(kind=FOREIGN_ARCHIVE, text=text),)
 
-    async def must_hold(self, config: ServerConfig) -> bool:
-        """True if PostgreSQL must not get the archive_command of `config`."""
+    async def must_hold(self, instance: Instance) -> bool:
+        """True if PostgreSQL must not get the archive_command of `instance`."""
         self._is_applied = True
-        if self._first_check is None and await self._may_have_been_away(config):
-            await self._check_briefly(config)
-        if self.holds_as_replaced(config):
+        if self._first_check is None and await self._may_have_been_away(instance):
+            await self._check_briefly(instance)
+        if self.holds_as_replaced(instance):
             return True
-        if not has_records(config):
+        if not has_records(instance):
             return False
         # A restore's cut-over may have recorded the operator's statement.
-        saved = await asyncio.to_thread(load_admission, config.state_dir)
+        saved = await asyncio.to_thread(load_admission, instance.state_dir)
         if saved is not None and saved.original_is_gone:
             self._admission = saved
-        if self._is_admitted(config):
+        if self._is_admitted(instance):
             return False
-        member = await self._claimant(config)
-        found = self._last_check(config)
+        member = await self._claimant(instance)
+        found = self._last_check(instance)
         if found is None or found.member.system_id != member.system_id:
-            found = await self._check_briefly(config)
+            found = await self._check_briefly(instance)
         if found is None:
             return must_hold_wal(Ownership.UNKNOWN, member)
         if found.ownership is Ownership.UNCLAIMED:
             # Otherwise the member could take its own first WAL for that of another cluster.
             with suppress(Refused):
-                await self._remember(config, found)
+                await self._remember(instance, found)
         member = replace(member, has_claim=found.member.has_claim)
         return must_hold_wal(found.ownership, member)
 
@@ -168,12 +168,12 @@ class ArchiveGuard:
             return False
         return self._last is None and not await asyncio.to_thread(postmaster_of, instance.data_dir)
 
-    async def _check_briefly(self, config: ServerConfig) -> _Check | None:
+    async def _check_briefly(self, instance: Instance) -> _Check | None:
         """Return a check's result if it is quick. One that hangs in a lost mount cannot be
         cancelled, and no second one is started."""
         if self._first_check is not None and not self._first_check.done():
             return None
-        self._first_check = asyncio.create_task(self._check(config))
+        self._first_check = asyncio.create_task(self._check(instance))
         await asyncio.wait({self._first_check}, timeout=time_limit(START_WAIT_S))
         return self._first_check.result() if self._first_check.done() else None
 
@@ -320,12 +320,12 @@ class ArchiveGuard:
         elif found.ownership is not Ownership.UNKNOWN:
             await self._save(replace(self._admission, foreign_key=""))
 
-    async def _check(self, config: ServerConfig) -> _Check:
-        member = await self._claimant(config)
+    async def _check(self, instance: Instance) -> _Check:
+        member = await self._claimant(instance)
         identity, claim = await self._keys.fetch()
         try:
-            read = partial(read_archives, config, member.system_id)
-            archives = await in_own_loop(config.data_dir, read)
+            read = partial(read_archives, instance, member.system_id)
+            archives = await in_own_loop(instance.data_dir, read)
         except Refused, Unavailable, OSError:
             archives = []  # The finding repository_unreadable or archive_failing has the cause.
         member = replace(
@@ -333,18 +333,18 @@ class ArchiveGuard:
             identity=identity,
             former_identities=await self._former_identities(archives),
             displaced=frozenset(claim.displaced),
-            has_claim=claim.archive == fingerprint(identity, selector(config)),
+            has_claim=claim.archive == fingerprint(identity, selector(instance)),
         )
         ownership = overall(archives, member)
         why = describe(archives, member)
-        before = self._last_check(config)
+        before = self._last_check(instance)
         is_news = before is None or before.why != why
         found = _Check(member=member, claim=claim, ownership=ownership, why=why, archives=archives)
         self._read_notices(found)
         is_expected = self._is_standby_cluster or self._is_replaced or self._is_successor(found)
         if is_news and ownership is Ownership.FOREIGN and not is_expected:
             log.warning("%s; %s", why, _ADVICE)
-        self._last = self._key(config), found
+        self._last = self._key(instance), found
         return found
 
     def _read_notices(self, found: _Check) -> None:
@@ -388,7 +388,7 @@ class ArchiveGuard:
         await self._keys.store(claim)
         return True
 
-    async def _record(self, config: ServerConfig, found: _Check) -> bool:
+    async def _record(self, instance: Instance, found: _Check) -> bool:
         """Write the records that are missing or outdated. Return False if any has to wait."""
         node = self._node
         # A member that has not been heard since this agent's start still belongs to the cluster.
@@ -408,8 +408,8 @@ class ArchiveGuard:
         self._unwritten = {archive.key: record for archive, record in due.items()}
         is_complete = True
         for archive, record in due.items():
-            write = partial(write_owner, config, archive, record)
-            is_complete &= await in_own_loop(config.data_dir, write)
+            write = partial(write_owner, instance, archive, record)
+            is_complete &= await in_own_loop(instance.data_dir, write)
             del self._unwritten[archive.key]
         return is_complete
 

@@ -19,11 +19,11 @@ from pgregent.member.server.pgbackrest.decisions.archived_names import ArchivedN
 from pgregent.member.server.pgbackrest.decisions.stanzas import Tablespace
 from pgregent.member.server.pgbackrest.listing import read_names
 from pgregent.member.server.pgbackrest.programs import READ_TIMEOUT_S, run
-from pgregent.member.server.server_config import ServerConfig
 from pgregent.member.server.storage.tablespaces import all_links
 from pgregent.member.server.storage.users import links_of
 from pgregent.operations.backups.decisions.route import Backup
 from pgregent.operations.backups.repositories.repository import DamagedBackup, unreadable
+from pgregent.postgres.instance import Instance
 from pgregent.postgres.wal import layout
 from pgregent.postgres.wal.control_file import read_system_id
 from pgregent.postgres.wal.segments import file_names
@@ -41,9 +41,9 @@ class BaseBackups:
     """A backup's label is its directory. See repository.Repository."""
 
     def __init__(
-        self, config: ServerConfig, scratch: Path, folders: Sequence[str], archive: str
+        self, instance: Instance, scratch: Path, folders: Sequence[str], archive: str
     ) -> None:
-        self._config = config
+        self._instance = instance
         self._scratch = scratch
         self._archive = Path(archive)
         self._folders = [Path(folder) for folder in folders]
@@ -53,10 +53,10 @@ class BaseBackups:
         self._verifier: Path | None = None
 
     async def backups(self) -> Sequence[Backup]:
-        program = self._config.bin_dir / "pg_verifybackup"
+        program = self._instance.bin_dir / "pg_verifybackup"
         try:
             # That of the embedded PostgreSQL 18.4 crashes at its start.
-            await run(self._config, [program, "--version"], f"{program} does not work")
+            await run(self._instance, [program, "--version"], f"{program} does not work")
             self._verifier = program
         except Refused as error:
             self.warnings.append(f"ONLY THE SIZES of the backup's files are verified: {error}")
@@ -135,12 +135,12 @@ class BaseBackups:
             return
         if not (place / "backup_label").exists():
             raise Refused(f"{place} has no backup_label, so a server has run in it: use a backup")
-        links = (at for at in all_links(self._config) if not at.is_relative_to(place))
+        links = (at for at in all_links(self._instance) if not at.is_relative_to(place))
         used = [link.resolve() for link in links]
         for link in (place / "pg_wal", *links_of(place)):
             if any(path.is_relative_to(link.resolve()) for path in used):
                 raise Refused(
-                    f"{link} leads to {link.resolve()}, which {self._config.name} uses for its "
+                    f"{link} leads to {link.resolve()}, which {self._instance.name} uses for its "
                     "own data: point that link at the backup's copy"
                 )
 
@@ -175,7 +175,7 @@ class BaseBackups:
             return []
         output = self._scratch / "output"
         argv = [*_extract(base), "--to-stdout", "--occurrence=1", "tablespace_map"]
-        await run(self._config, argv, f"could not read {base}", output=output)
+        await run(self._instance, argv, f"could not read {base}", output=output)
         entries = (line.split(" ", 1) for line in output.read_text().splitlines())
         return [
             Tablespace(oid=oid, location=re.sub(r"\\(.)", r"\1", at), size=sizes[oid])
@@ -193,7 +193,7 @@ class BaseBackups:
 
     async def fetch(self, backup: Backup, name: str, path: Path) -> None:
         argv = ["cp", self._archive / str(backup.system_id) / name, path]
-        await run(self._config, argv, f"could not fetch {name}", timeout=READ_TIMEOUT_S)
+        await run(self._instance, argv, f"could not fetch {name}", timeout=READ_TIMEOUT_S)
         path.chmod(0o600)
 
     def restore_command(self, backup: Backup) -> str:
@@ -206,7 +206,7 @@ class BaseBackups:
         source = Path(backup.label)
 
         async def call(*argv: str | Path) -> None:
-            await run(self._config, argv, f"could not copy the backup {source}")
+            await run(self._instance, argv, f"could not copy the backup {source}")
 
         if _tar(source, "base") is not None:
             for name, into in {"base": place, "pg_wal": place / "pg_wal", **spaces}.items():
@@ -238,7 +238,7 @@ class BaseBackups:
         added = set(file_names(place)) - listed  # Such as the operator's notes.
         options = ("--no-parse-wal", "--exit-on-error", f"--manifest-path={manifest}")
         argv = [self._verifier, *options, *(f"--ignore={name}" for name in added), place]
-        await run(self._config, argv, "it differs from its manifest")
+        await run(self._instance, argv, "it differs from its manifest")
 
 
 def _check_sizes(place: Path, manifest: Path) -> set[str]:

@@ -15,7 +15,6 @@ from pgregent.member.server.pgbackrest.calls import Call
 from pgregent.member.server.pgbackrest.command_line import call_in
 from pgregent.member.server.pgbackrest.decisions.stanzas import Stanza, StanzaRepository
 from pgregent.member.server.pgbackrest.stanza import require_call, uses_pgbackrest
-from pgregent.member.server.server_config import ServerConfig
 from pgregent.operations.backups.decisions.ownership import Archive, OwnerRecord, archive_in
 from pgregent.postgres.instance import Instance
 
@@ -34,10 +33,10 @@ def selector(instance: Instance) -> str:
     return _directory(instance) or " ".join(word for word in words if not word.startswith("--log-"))
 
 
-async def read_archives(config: ServerConfig, system_id: str) -> list[Archive]:
-    if directory := _directory(config):
+async def read_archives(instance: Instance, system_id: str) -> list[Archive]:
+    if directory := _directory(instance):
         return [read_directory(Path(directory), system_id)]
-    call = require_call(config)
+    call = require_call(instance)
     stanzas = await call.info(timeout=TIMEOUT_S)
     if len(stanzas) != 1:
         raise Refused(f"`pgbackrest info` lists {len(stanzas)} stanzas, expected one")
@@ -48,13 +47,13 @@ def record_text(record: OwnerRecord) -> str:
     return json.dumps(asdict(record))
 
 
-async def write_owner(config: ServerConfig, archive: Archive, record: OwnerRecord) -> bool:
+async def write_owner(instance: Instance, archive: Archive, record: OwnerRecord) -> bool:
     """Return False if that has to be repeated after a running backup."""
     text = record_text(record)
-    if not _directory(config):
-        call = require_call(config)
+    if not _directory(instance):
+        call = require_call(instance)
         return await call.annotate_owner(archive.key, archive.place, text, timeout=TIMEOUT_S)
-    write_file(Path(archive.place), text, config.owner, mode=0o640)
+    write_file(Path(archive.place), text, instance.owner, mode=0o640)
     return True
 
 

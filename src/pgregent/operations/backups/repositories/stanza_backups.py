@@ -8,7 +8,6 @@ from pathlib import Path
 
 from pgregent.common.utilities.atomic_files import set_owner, write_file
 from pgregent.core.errors import Refused
-from pgregent.member.server.conf import wal_sizes
 from pgregent.member.server.pgbackrest.calls import Call
 from pgregent.member.server.pgbackrest.completeness import Files, check_files
 from pgregent.member.server.pgbackrest.decisions.archived_names import ArchivedNames
@@ -60,7 +59,7 @@ class StanzaBackups:
         if not stanza.listed:
             why = "; ".join(self.warnings) or stanza.status
             raise Refused(f"{self.description} cannot be used: {why}; see `pgbackrest info`")
-        own_size = await asyncio.to_thread(wal_sizes.segment_size, self._config)
+        own_size = await asyncio.to_thread(self._config.segment_size)
         sizes = {cluster: segment_size_of(stanza, cluster, own_size) for cluster in stanza.clusters}
         return [
             Backup(

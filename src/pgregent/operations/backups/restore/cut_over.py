@@ -19,7 +19,7 @@ from pgregent.member.server.server_config import ServerConfig
 from pgregent.member.server.storage import tablespaces
 from pgregent.operations.backups.restore import ownership
 from pgregent.operations.backups.restore.workspace import Prepared, prepared
-from pgregent.postgres.instance import Directories
+from pgregent.postgres.instance import Directories, Instance
 from pgregent.postgres.wal import takeovers
 
 
@@ -74,12 +74,12 @@ def set_aside(config: ServerConfig, restore: Restore, install: bool) -> Path | N
     return aside
 
 
-def record_cut_over(config: ServerConfig, epoch: float) -> None:
+def record_cut_over(instance: Instance, epoch: float) -> None:
     """Note in the prepared directory's history file when it replaces the cluster's data. Call this
     before the directory is moved; a later call replaces the note."""
-    if (found := prepared(config)) is None:
-        raise Refused(f"{config.name} has no prepared data directory: repeat the restore")
-    takeovers.note_takeover(found.path, found.timeline, epoch, config.owner)
+    if (found := prepared(instance)) is None:
+        raise Refused(f"{instance.name} has no prepared data directory: repeat the restore")
+    takeovers.note_takeover(found.path, found.timeline, epoch, instance.owner)
 
 
 def _remember_programs(config: ServerConfig) -> None:

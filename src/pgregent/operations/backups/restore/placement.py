@@ -15,20 +15,19 @@ from pgregent.core.errors import Refused
 from pgregent.member.server.datadir.recovery import KEPT_SEGMENTS
 from pgregent.member.server.datadir.room import may_compress, reserve, spare_bytes
 from pgregent.member.server.pgbackrest.decisions.stanzas import Tablespace
-from pgregent.member.server.server_config import ServerConfig
 from pgregent.member.server.storage import tablespaces
 from pgregent.operations.backups.decisions.route import Backup
 from pgregent.operations.backups.restore.workspace import directory_of_test, leftovers
-from pgregent.postgres.instance import Directories
+from pgregent.postgres.instance import Directories, Instance
 
 _CLOCK_TICK_S = 0.02
 """How far the time of a file can be behind the clock."""
 _WATCH_EVERY_S = 0.1
 
 
-def location(config: ServerConfig, space: Tablespace) -> Path:
+def location(instance: Instance, space: Tablespace) -> Path:
     """Return the directory below which a tablespace is restored. Raises Refused."""
-    data = tablespaces.real_data_dir(config).absolute()
+    data = tablespaces.real_data_dir(instance).absolute()
     link = data / "pg_tblspc" / space.oid
     given = os.readlink(link) if link.is_symlink() else space.location
     place = tablespaces.without_marker(Path(given))
@@ -36,15 +35,15 @@ def location(config: ServerConfig, space: Tablespace) -> Path:
         return data.parent
     if not place.is_dir():
         raise Refused(
-            f"the backup has a tablespace in {place}, and {config.name} has no such directory: "
+            f"the backup has a tablespace in {place}, and {instance.name} has no such directory: "
             "create it or mount its disk, and make PostgreSQL's user its owner"
         )
     return place
 
 
-def new_tablespace_dirs(config: ServerConfig, spaces: Sequence[Tablespace]) -> dict[str, Path]:
+def new_tablespace_dirs(instance: Instance, spaces: Sequence[Tablespace]) -> dict[str, Path]:
     names = (f"{tablespaces.CLONE_MARKER}{uuid.uuid4().hex[:8]}" for _ in spaces)
-    return {s.oid: location(config, s) / name for s, name in zip(spaces, names, strict=True)}
+    return {s.oid: location(instance, s) / name for s, name in zip(spaces, names, strict=True)}
 
 
 def new_wal_dir(dirs: Directories) -> Path | None:
@@ -53,7 +52,7 @@ def new_wal_dir(dirs: Directories) -> Path | None:
 
 
 def check_space(
-    config: ServerConfig,
+    instance: Instance,
     backup: Backup,
     spaces: Sequence[Tablespace],
     segments: int,
@@ -61,7 +60,7 @@ def check_space(
 ) -> None:
     """Raise Refused unless the backup, and the WAL of a replay of `segments`, fit: beside the
     member's data, or else all below `into`. A full disk would also stop the running server."""
-    if str(config.parameters.get("max_prepared_transactions", "0")) == "0":
+    if str(instance.parameters.get("max_prepared_transactions", "0")) == "0":
         segments = min(segments, 4 * KEPT_SEGMENTS)
     wal_size = (segments + 3) * backup.segment_size
     if into is not None:
@@ -69,17 +68,17 @@ def check_space(
         if not may_compress(place.resolve()):
             _require_room([place], backup.size + wal_size + _margin_of_copy(place), ())
         return
-    data = tablespaces.real_data_dir(config).absolute().parent
-    wal = new_wal_dir(config)
+    data = tablespaces.real_data_dir(instance).absolute().parent
+    wal = new_wal_dir(instance)
     parts = [
         (data, backup.size - sum(space.size for space in spaces)),
         (wal.parent if wal else data, wal_size),
-        *((location(config, space), space.size) for space in spaces),
+        *((location(instance, space), space.size) for space in spaces),
     ]
     for disk, place in {place.stat().st_dev: place for place, _ in parts}.items():
         needed = sum(size for other, size in parts if other.stat().st_dev == disk)
         if not may_compress(place.resolve()):
-            _require_room([place], needed, _removable(config))
+            _require_room([place], needed, _removable(instance))
 
 
 def check_space_for_clone(dirs: Directories, size: int) -> None:

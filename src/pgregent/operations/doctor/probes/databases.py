@@ -9,8 +9,6 @@ from collections.abc import Iterable, Iterator
 from pgregent.common.ports.time_limits import time_limit
 from pgregent.common.ports.unchecked import Unchecked
 from pgregent.member.health.findings import format_list
-from pgregent.member.server.queries.guest import GaveWay, Guest, Obstacle
-from pgregent.member.server.server_config import ServerConfig
 from pgregent.operations.doctor.probe_results import Databases
 from pgregent.operations.doctor.probes import TIMEOUT_S
 from pgregent.operations.doctor.probes.collations import Collations, has_other_libraries
@@ -18,11 +16,13 @@ from pgregent.operations.doctor.probes.invalid_indexes import invalid_indexes
 from pgregent.operations.doctor.probes.rotation import Rotation
 from pgregent.postgres.collations import stale
 from pgregent.postgres.connections import sql
+from pgregent.postgres.instance import Instance
 from pgregent.postgres.needs import read
 from pgregent.postgres.needs.lacks import LiveServer, find_lacks
 from pgregent.postgres.needs.model import Kind, Need, Source
 from pgregent.postgres.needs.settings import PRELOAD
 from pgregent.postgres.queries.databases import Database, Failure, Session, open_databases, visit
+from pgregent.postgres.queries.guest import GaveWay, Guest, Obstacle
 
 BUDGET_S = 10.0
 """Seconds after which no further database is visited."""
@@ -31,15 +31,15 @@ _PAUSE_S = 0.1
 
 
 async def visit_databases(
-    config: ServerConfig, unchecked: list[Unchecked], rotation: Rotation, *, is_regular: bool
+    instance: Instance, unchecked: list[Unchecked], rotation: Rotation, *, is_regular: bool
 ) -> Databases:
     """Visit one database at a time in the rotation's order, for at most BUDGET_S, so that repeated
     runs reach all of them. The regular probes visit only those that the rotation chooses. Raises
     Refused, Unavailable."""
     budget = time_limit(BUDGET_S)
     until = time.monotonic() + budget
-    async with config.local_session() as conn:
-        visits = _Visits(config, conn, await LiveServer.of(conn))
+    async with instance.local_session() as conn:
+        visits = _Visits(instance, conn, await LiveServer.of(conn))
         await visits.check_shared(conn)
         chosen, suspects = await _choose(conn, rotation, is_regular=is_regular)
         waiting = deque(chosen)
@@ -131,9 +131,9 @@ async def later_libraries(conn: sql.Connection) -> list[Need]:
 
 
 class _Visits:
-    def __init__(self, config: ServerConfig, conn: sql.Connection, server: LiveServer) -> None:
+    def __init__(self, instance: Instance, conn: sql.Connection, server: LiveServer) -> None:
         self._guest = Guest(
-            config=config,
+            instance=instance,
             watcher=conn,
             settings={"lock_timeout": "1s", "statement_timeout": f"{time_limit(TIMEOUT_S):g}s"},
             timeout=2 * TIMEOUT_S,

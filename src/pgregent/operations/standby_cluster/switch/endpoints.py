@@ -19,9 +19,7 @@ from pgregent.member.api.node import Node
 from pgregent.member.api.signed.route import Served, signed_route
 from pgregent.member.server.archive import archive_status
 from pgregent.member.server.local_server import LocalServer
-from pgregent.member.server.queries import slots as slot_queries
 from pgregent.member.server.queries.unlogged import find_unlogged_tables
-from pgregent.member.server.saved import slot_files
 from pgregent.member.server.server_config import ServerConfig
 from pgregent.member.server.slots.logical_copies import advance_to
 from pgregent.member.server.standby import upstream_host
@@ -38,7 +36,9 @@ from pgregent.operations.standby_cluster.switch.messages import (
     ReportProgress,
 )
 from pgregent.postgres.connections import sql
+from pgregent.postgres.datadir import slot_state
 from pgregent.postgres.instance import Directories, Instance
+from pgregent.postgres.queries import slots as slot_queries
 from pgregent.postgres.queries import status as status_queries
 from pgregent.postgres.wal.records import shutdown_checkpoint_before
 from pgregent.postgres.wal.timelines import wal_timeline_at
@@ -74,7 +74,7 @@ class SignedSwitch:
 
     async def _progress(self, request: ReportProgress) -> Progress:
         config = self.server.config
-        saved = await asyncio.to_thread(slot_files.usable_logical_slots, config.data_dir)
+        saved = await asyncio.to_thread(slot_state.usable_logical_slots, config.data_dir)
         found = Progress(incarnation=self.node.state.me.id, slots=saved)
         if request.originals is not None:
             copies = self.node.state.postgres.logical_slots

@@ -7,9 +7,9 @@ from psycopg.sql import Identifier
 from pgregent.common.utilities.postgresql_versions import Since
 from pgregent.core.errors import Bug, Refused, Unavailable
 from pgregent.member.server.pgbackrest.calls import upgrade_stanza
-from pgregent.member.server.server_config import ServerConfig
 from pgregent.operations.upgrade.steps import facts
 from pgregent.postgres.connections import sql
+from pgregent.postgres.instance import Instance
 from pgregent.postgres.programs.tools import LONG_TIMEOUT_S
 
 _NAMED_FAILURES = 5
@@ -33,25 +33,27 @@ class Conclusion:
         """For each database, the tables that this pass has tried; empty after a success."""
 
     async def run(
-        self, config: ServerConfig, on_step: Callable[[str], None], *, analyze: bool
+        self, instance: Instance, on_step: Callable[[str], None], *, analyze: bool
     ) -> None:
         """Do all that can be done. Raises Refused with what has failed, and Unavailable."""
         failures = dict[str, str]()
-        async with config.local_session() as conn:
+        async with instance.local_session() as conn:
             command = (await facts.cluster(conn)).settings["archive_command"]
             names = await facts.database_names(conn) if analyze else []
         try:
-            await upgrade_stanza(config, command)
+            await upgrade_stanza(instance, command)
         except (Refused, Unavailable) as error:
             failures["run `pgbackrest stanza-upgrade`, which has failed"] = str(error)
         # As `vacuumdb --analyze-in-stages` does, which would skip partitioned tables.
-        targets = ("1", "10", "") if config.major < Since.UPGRADE_KEEPS_STATISTICS else ("",)
+        targets = ("1", "10", "") if instance.major < Since.UPGRADE_KEEPS_STATISTICS else ("",)
         for target in targets[self._stage :]:
             found = dict[str, str]()
             for name in names:
                 on_step(f"analyzing database {name} (pass {self._stage + 1} of {len(targets)})")
                 try:
-                    found |= await _analyze(config, name, target, self._errors.setdefault(name, {}))
+                    found |= await _analyze(
+                        instance, name, target, self._errors.setdefault(name, {})
+                    )
                 except (Refused, Unavailable) as error:
                     found[f"could not analyze database {name}"] = str(error)
             if target:
@@ -67,16 +69,16 @@ class Conclusion:
 
 
 async def _analyze(
-    config: ServerConfig, database: str, target: str, errors: dict[int, str]
+    instance: Instance, database: str, target: str, errors: dict[int, str]
 ) -> dict[str, str]:
     """Analyze what `errors` lacks or has as failed, and update it. Return the failures."""
     settings = {"synchronous_commit": "local"}
     failures = dict[str, str]()
     if target:
         settings |= {"default_statistics_target": target, "vacuum_cost_delay": "0"}
-    has_only = config.major >= Since.ANALYZE_ONLY
+    has_only = instance.major >= Since.ANALYZE_ONLY
     analyze = t"ANALYZE ONLY" if has_only else t"ANALYZE"
-    login = (config.local, config.superuser)
+    login = (instance.local, instance.superuser)
     async with sql.session(
         *login, timeout=10.0, dbname=database, settings=settings, superuser=True
     ) as conn:

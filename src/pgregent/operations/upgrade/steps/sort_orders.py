@@ -4,12 +4,12 @@ import asyncio
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 
-from pgregent.member.server.server_config import ServerConfig
 from pgregent.operations.upgrade.steps import facts
 from pgregent.operations.upgrade.steps.programs import Installed, Programs
 from pgregent.postgres.collations import changes, computed, stale, trial
 from pgregent.postgres.collations.changes import CollationChange
 from pgregent.postgres.connections import sql
+from pgregent.postgres.instance import Instance
 from pgregent.postgres.needs.read import read_needs
 from pgregent.postgres.programs.installation import Version, postgres_version
 
@@ -29,11 +29,11 @@ class Outdated:
 
 
 async def find(
-    config: ServerConfig, databases: Sequence[facts.Database], programs: Programs, new: Installed
+    instance: Instance, databases: Sequence[facts.Database], programs: Programs, new: Installed
 ) -> Outdated:
     """Compare the running server with the empty cluster `new`. Raises Refused, Unavailable."""
     version = await asyncio.to_thread(postgres_version, new.bin_dir)
-    needs = await read_needs(config.local_session, version)
+    needs = await read_needs(instance.local_session, version)
     needs.require_all_databases()
     earlier = {d.name: d.stale_indexes for d in databases if d.stale_indexes}
     # The databases are chosen here, so that writes need not wait for a visit to each of them.

@@ -40,7 +40,9 @@ from pgregent.operations.upgrade.steps import (
     sort_orders,
 )
 from pgregent.operations.upgrade.steps.programs import Installed
+from pgregent.postgres.datadir import slot_state
 from pgregent.postgres.formats import layout
+from pgregent.postgres.instance import Directories, Instance
 from pgregent.postgres.programs import installation
 from pgregent.postgres.programs.progress import CHECKPOINTER, POLL_EVERY, Progress
 from pgregent.postgres.system.own_thread import in_own_loop
@@ -141,28 +143,26 @@ class Upgrader:
             self.step = ""
             return Upgraded(str(after.system_identifier), after.checkpoint_lsn)
 
-    async def _pg_upgrade(
-        self, config: ServerConfig, upgrade: Upgrade, before: ControlData
-    ) -> None:
-        old = Installed(bin_dir=config.bin_dir, data_dir=real_data_dir(config).absolute())
-        new = Installed(bin_dir=Path(upgrade.bin_dir), data_dir=directories.new_dir(config))
+    async def _pg_upgrade(self, instance: Instance, upgrade: Upgrade, before: ControlData) -> None:
+        old = Installed(bin_dir=instance.bin_dir, data_dir=real_data_dir(instance).absolute())
+        new = Installed(bin_dir=Path(upgrade.bin_dir), data_dir=directories.new_dir(instance))
         async with self._workspace() as run:
-            conf_file = config.conf_file
+            conf_file = instance.conf_file
             databases = self._databases
             for warning in await run.pg_upgrade(old, new, conf_file, databases, self._report):
                 log.warning("upgrade: %s", warning)
-            await self._files(_check_old_cluster, config, before, run.work_dir)
-            if self._drained.slots and config.major < Since.UPGRADE_KEEPS_SLOTS:
+            await self._files(_check_old_cluster, instance, before, run.work_dir)
+            if self._drained.slots and instance.major < Since.UPGRADE_KEEPS_SLOTS:
                 await consumers.create_again(run, new, self._drained)
             await sort_orders.record(run, new, self._outdated)
             await role_settings.restore(run, new)
 
-    def _check_stopped_cluster(self, config: ServerConfig, upgrade: Upgrade) -> ControlData:
-        control = config.control_data()
+    def _check_stopped_cluster(self, instance: Instance, upgrade: Upgrade) -> ControlData:
+        control = instance.control_data()
         drained = self._drained
         if (control.state, control.checkpoint_lsn) != ("shut down", upgrade.checkpoint_lsn):
             raise Refused("PostgreSQL has been started since the agent shut it down")
-        slots = slot_files.logical_slot_names(config.data_dir)
+        slots = slot_state.logical_slot_names(instance.data_dir)
         if slots != frozenset(s.name for s in drained.slots) or (
             slots and control.next_xid != drained.next_xid
         ):
@@ -170,8 +170,8 @@ class Upgrader:
                 "a transaction or a new logical slot came just before the shutdown, so a consumer "
                 "could miss changes; try again"
             )
-        plan = directories.read_plan(config)
-        links = directories.tablespace_links(config.data_dir)
+        plan = directories.read_plan(instance)
+        links = directories.tablespace_links(instance.data_dir)
         if plan is None or plan.tablespaces != [str(link.resolve()) for link in links]:
             raise Refused("a tablespace was created or dropped during the upgrade; try again")
         return control
@@ -255,12 +255,12 @@ class Upgrader:
             await _stop_programs(config)
             await self._remove_leftovers(config)
 
-    async def _remove_leftovers(self, config: ServerConfig) -> None:
+    async def _remove_leftovers(self, dirs: Directories) -> None:
         self._bundle_of = 0
         self.step = ""
         self._bundle_written.clear()
-        await self._files((config.state_dir / BUNDLE).unlink, missing_ok=True)
-        await self._files(directories.revert, config)
+        await self._files((dirs.state_dir / BUNDLE).unlink, missing_ok=True)
+        await self._files(directories.revert, dirs)
 
     async def conclude(self, upgrade: Upgrade) -> None:
         async with self._lock:
@@ -279,33 +279,31 @@ class Upgrader:
             await self._files(directories.remove_old, self._server.config, upgrade.major)
 
 
-def _work_dir(config: ServerConfig) -> Path:
-    return config.state_dir.absolute() / WORK_DIR
+def _work_dir(dirs: Directories) -> Path:
+    return dirs.state_dir.absolute() / WORK_DIR
 
 
-def _data_dirs(config: ServerConfig) -> tuple[Path, Path]:
-    return config.data_dir, directories.new_dir(config)
+def _data_dirs(dirs: Directories) -> tuple[Path, Path]:
+    return dirs.data_dir, directories.new_dir(dirs)
 
 
-async def _stop_programs(config: ServerConfig) -> None:
-    await in_own_loop(
-        config.data_dir, lambda: programs.clean_up(_work_dir(config), _data_dirs(config))
-    )
+async def _stop_programs(dirs: Directories) -> None:
+    await in_own_loop(dirs.data_dir, lambda: programs.clean_up(_work_dir(dirs), _data_dirs(dirs)))
 
 
 async def _drop_buffercache_if_missing(
-    config: ServerConfig, run: programs.Programs, new: Installed
+    instance: Instance, run: programs.Programs, new: Installed
 ) -> None:
     async with run.server(new, *sort_orders.BINARY_UPGRADE), run.session() as conn:
         if await buffercache.is_installed(conn):
             return
     log.info("upgrade: dropping pg_buffercache, which %s lacks", new.bin_dir)
-    async with config.local_session(buffercache.DATABASE) as conn:
+    async with instance.local_session(buffercache.DATABASE) as conn:
         await buffercache.drop(conn)
 
 
-def _check_version(config: ServerConfig, upgrade: Upgrade) -> None:
-    version = installation.check_new_bin_dir(Path(upgrade.bin_dir), config.owner)
+def _check_version(dirs: Directories, upgrade: Upgrade) -> None:
+    version = installation.check_new_bin_dir(Path(upgrade.bin_dir), dirs.owner)
     if version.major != upgrade.major:
         raise Refused(f"{upgrade.bin_dir} contains PostgreSQL {version}, expected {upgrade.major}")
 
@@ -327,14 +325,14 @@ def _new_bin_dir(config: ServerConfig, upgrade: Upgrade, is_optional: bool) -> P
     return Path(upgrade.bin_dir)
 
 
-def _check_old_cluster(config: ServerConfig, before: ControlData, work_dir: Path) -> None:
+def _check_old_cluster(instance: Instance, before: ControlData, work_dir: Path) -> None:
     """Check that the old server, which pg_upgrade has run, has archived the last commits. It must
     not have committed anything either, since the standbys were not connected."""
     with file_errors("could not read", name_file=True):
         (work_dir / "global").mkdir()
-        shutil.copyfile(config.data_dir / "global/pg_control.old", work_dir / "global/pg_control")
-        ready = filter(archive_status.is_segment, archive_status.ready_files(config))
-    if config.control_data(work_dir).next_xid != before.next_xid:
+        shutil.copyfile(instance.data_dir / "global/pg_control.old", work_dir / "global/pg_control")
+        ready = filter(archive_status.is_segment, archive_status.ready_files(instance))
+    if instance.control_data(work_dir).next_xid != before.next_xid:
         raise Refused("the old server ran a transaction during pg_upgrade; try again")
     size = before.wal_segment_size
     if missing := [n for n in ready if segment_number(n, size) * size + size <= before.redo_lsn]:
@@ -344,8 +342,8 @@ def _check_old_cluster(config: ServerConfig, before: ControlData, work_dir: Path
         )
 
 
-def _finish_new_cluster(config: ServerConfig, upgrade: Upgrade, old: ControlData) -> ControlData:
-    new = directories.new_dir(config)
+def _finish_new_cluster(dirs: Directories, upgrade: Upgrade, old: ControlData) -> ControlData:
+    new = directories.new_dir(dirs)
     control = controldata(Path(upgrade.bin_dir), new)
     found = (control.state, control.timeline, control.checkpoint_lsn > old.checkpoint_lsn)
     if found != ("shut down", upgrade.term, True):
@@ -354,7 +352,7 @@ def _finish_new_cluster(config: ServerConfig, upgrade: Upgrade, old: ControlData
     # an old backup stops looking there.
     entry = f"{upgrade.term - 1}\t{format_lsn(old.wal_segment_size)}\tpg_upgrade\n"
     path = new / "pg_wal" / history_name(upgrade.term)
-    write_file(path, entry, config.owner, durably=False, mode=file_mode(new))
+    write_file(path, entry, dirs.owner, durably=False, mode=file_mode(new))
     with file_errors("could not remove", name_file=True):
         (new / "postmaster.opts").unlink(missing_ok=True)  # It has this host's paths.
         for file in list(new.iterdir()):

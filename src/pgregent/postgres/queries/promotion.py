@@ -7,8 +7,8 @@ from dataclasses import dataclass
 from typing import LiteralString
 
 from pgregent.core.errors import Refused
-from pgregent.member.server.queries.slots import create_slot
 from pgregent.postgres.connections.sql import APPLICATION_NAME, Connection, fetch, value
+from pgregent.postgres.queries.slots import create_slot
 
 
 async def terminate_sessions_blocking_replay(conn: Connection) -> int:

@@ -6,7 +6,7 @@ import os
 from pathlib import Path
 
 from pgregent.common.utilities.atomic_files import set_owner
-from pgregent.member.server.conf import base_settings
+from pgregent.postgres.conf import base_settings
 from pgregent.postgres.instance import Directories, Instance
 from pgregent.postgres.programs.environment import may_write
 

@@ -7,8 +7,8 @@ from typing import LiteralString
 
 from pgregent.common.utilities.postgresql_versions import Since
 from pgregent.common.utilities.wal_names import format_lsn
-from pgregent.member.server.saved.slot_files import CONFLICT_SLOT
 from pgregent.postgres.connections import sql
+from pgregent.postgres.datadir.slot_state import CONFLICT_SLOT
 from pgregent.postgres.queries.status import lsn_of, observe
 from pgregent.postgres.wal.segment_files import extra_time
 

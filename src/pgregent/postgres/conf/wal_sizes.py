@@ -3,23 +3,11 @@
 import re
 from collections.abc import Mapping, Sequence
 
-from pgregent.core.errors import Refused
-from pgregent.member.server.server_config import ServerConfig
-from pgregent.postgres.wal import segments
-
 INITDB_DEFAULT = 16 << 20
 BUILT_IN_MB = {"min_wal_size": 80, "max_wal_size": 1024}
 """PostgreSQL's defaults, whatever the size of a segment."""
 _OPTION = re.compile(r"--wal-[a-z]*=(\d+)")
 """initdb's --wal-segsize, which may be abbreviated."""
-
-
-def segment_size(config: ServerConfig) -> int:
-    """Return the data directory's segment size or, if that is unknown, a new cluster's."""
-    try:
-        return segments.segment_size(config.data_dir)
-    except Refused:
-        return initdb_size(config.bootstrap.initdb)
 
 
 def initdb_size(options: Sequence[str]) -> int:

@@ -11,12 +11,12 @@ import pytest
 
 from pgregent.common.ports.unchecked import Unchecked
 from pgregent.core.errors import Unavailable
-from pgregent.member.server.queries.guest import GaveWay, Guest, Obstacle
 from pgregent.member.server.queries.unlogged import find_unlogged_tables
 from pgregent.member.server.server_config import ServerConfig
 from pgregent.operations.doctor.probes.databases import visit_databases
 from pgregent.operations.doctor.probes.rotation import Rotation
 from pgregent.postgres.connections import sql
+from pgregent.postgres.queries.guest import GaveWay, Guest, Obstacle
 from tests.operations.upgrade.check.examples import config_of
 from tests.rigs.cluster.plain import PlainCluster
 from tests.rigs.waiting import LIMIT_S, eventually
@@ -73,7 +73,7 @@ class Server:
     async def visit(self) -> AsyncGenerator[psycopg.AsyncConnection[Any]]:
         [oid] = self.run("postgres", "SELECT oid FROM pg_database WHERE datname = 'shop'")
         async with self.config.local_session() as watcher:
-            guest = Guest(config=self.config, watcher=watcher, settings={}, timeout=LIMIT_S)
+            guest = Guest(instance=self.config, watcher=watcher, settings={}, timeout=LIMIT_S)
             async with guest.visit(oid) as conn:
                 yield conn
 

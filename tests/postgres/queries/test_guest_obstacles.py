@@ -5,7 +5,7 @@ from typing import Any
 
 import pytest
 
-from pgregent.member.server.queries.guest import Obstacle, Situation
+from pgregent.postgres.queries.guest import Obstacle, Situation
 
 _CALM = Situation(
     name="shop",

@@ -18,9 +18,9 @@ from typing import LiteralString
 
 from pgregent.common.utilities.asyncio_tasks import wait_at_most
 from pgregent.core.errors import Refused, Unavailable
-from pgregent.member.server.server_config import ServerConfig
 from pgregent.postgres.connections import sql
 from pgregent.postgres.connections.text_loaders import REPLACEMENT
+from pgregent.postgres.instance import Instance
 from pgregent.postgres.queries.databases import IS_OPEN, NAME_BYTES
 
 _WATCH_EVERY_S = 0.5
@@ -127,7 +127,7 @@ def _is_crowded(sessions: int, limit: int) -> bool:
 class Guest:
     """Visits one database at a time. `timeout` is for a login."""
 
-    config: ServerConfig
+    instance: Instance
     watcher: sql.Connection
     settings: Mapping[str, str]
     timeout: float
@@ -138,8 +138,8 @@ class Guest:
         before = await self._look(oid, logins=1)
         try:
             async with sql.session(
-                self.config.local,
-                self.config.superuser,
+                self.instance.local,
+                self.instance.superuser,
                 timeout=self.timeout,
                 dbname=before.name,
                 settings=self.settings,
