@@ -40,6 +40,12 @@ REPAIR = "repair in place"
 _STOP_A_PRIMARY = ("switchover", "restart")
 _GAUGE = re.compile(r"^pgregent_(\w+)(?:\{.*\})? (\S+)$", re.MULTILINE)
 _ALERTS = (Path(__file__).parents[2] / "deploy" / "monitoring" / "alerts.yml").read_text()
+_ALERTING = {
+    kind
+    for kinds in re.findall(r'pgregent_\(?([a-z_|]+)(?:\)"\})? == 1', _ALERTS)
+    for kind in kinds.split("|")
+} - {"checks_stale"}  # This is no problem that `why` would show.
+"""The kinds whose gauge raises an alert."""
 _BEGAN = time.monotonic()
 
 
@@ -201,8 +207,7 @@ class Cluster(ConfiguredCluster):
         url = f"http://{HOST}:{self.rest[name]}/metrics"
         with suppress(OSError), urllib.request.urlopen(url, timeout=5) as answer:
             raised = (kind for kind, n in _GAUGE.findall(answer.read().decode()) if float(n) == 1)
-            alerting = {kind for kind in raised if f" pgregent_{kind} == 1\n" in _ALERTS}
-            return alerting - {"checks_stale"}  # This is no problem that `why` would show.
+            return _ALERTING.intersection(raised)
         return set()
 
 

@@ -65,8 +65,8 @@ def test_the_manual_is_readable(cluster: Cluster, page: Page) -> None:
         page.goto(f"{url}/manual/{name}")
         assert page.evaluate("document.documentElement.scrollWidth <= innerWidth"), name
         assert page.evaluate("[...document.images].every((image) => image.naturalWidth)"), name
-    page.get_by_role("link", name="PgregentStorageMissing").click()
-    expect(page.get_by_role("heading", name="A disk is missing")).to_be_in_viewport()
+    page.get_by_role("link", name="PgregentDiskFillsUp").click()
+    expect(page.get_by_role("heading", name="A disk is full")).to_be_in_viewport()
     assert not errors
 
 

@@ -6,13 +6,12 @@ from collections.abc import Iterator
 from functools import cache
 from pathlib import Path
 
-import yaml
-
 from pgregent.common.manual.references import REFERENCE
+from pgregent.member.api.alert_texts import alert_texts
 from pgregent.member.health.finding_kinds import KINDS
 from pgregent.member.health.findings import finding
 from tests.common.manual.served import has_section
-from tests.monitoring.alerts_helpers import ALERTS, ROOT
+from tests.monitoring.alerts_helpers import ROOT, alert_rules
 from tests.tools.docs.finding_tables import reference_in
 
 SOURCE = ROOT / "src/pgregent"
@@ -60,10 +59,9 @@ def test_no_remedy_sends_the_reader_back_to_the_command_that_prints_it() -> None
 
 
 def test_an_alert_names_the_command_that_shows_the_finding() -> None:
-    (group,) = yaml.safe_load(ALERTS.read_text())["groups"]
-    for rule in group["rules"]:
-        if "the finding names" in (remedy := rule["annotations"]["remedy"]):
-            assert re.search("`pgregent (why|doctor)`", remedy), rule["alert"]
+    for texts in alert_texts("http://db1/manual"):
+        if "the finding names" in texts["remedy"]:
+            assert re.search("`pgregent (why|doctor)`", texts["remedy"]), texts["kind"]
 
 
 def test_the_remedy_of_one_finding_keeps_the_section_of_its_kind() -> None:
@@ -73,11 +71,14 @@ def test_the_remedy_of_one_finding_keeps_the_section_of_its_kind() -> None:
 
 
 def test_each_alert_has_a_first_step_and_a_section() -> None:
-    (group,) = yaml.safe_load(ALERTS.read_text())["groups"]
-    for rule in group["rules"]:
+    for name, rule in alert_rules().items():
         notes = rule["annotations"]
-        assert begins_with_a_step(notes["remedy"]), rule["alert"]
-        assert leads_to_a_section(reference_in(notes["runbook"])), rule["alert"]
+        assert begins_with_a_step(notes["remedy"]), name
+        assert leads_to_a_section(reference_in(notes["runbook"])), name
+    for texts in alert_texts("http://db1/manual"):
+        assert begins_with_a_step(texts["remedy"]), texts["kind"]
+        section = _SERVED.fullmatch(texts["runbook"].removeprefix("http://db1"))
+        assert section and has_section(section["page"], section["anchor"]), texts["kind"]
 
 
 def test_each_reference_in_the_source_leads_to_a_section() -> None:

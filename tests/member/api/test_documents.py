@@ -191,8 +191,8 @@ def parse_metrics(text: str) -> dict[str, float]:
             assert sample.labels["scope"] == "demo"
             # This parser, unlike Prometheus, lets every counter's name end so.
             name = sample.name.removesuffix("_total")
-            if member := sample.labels.get("member"):
-                name = f"{name} of {member}"
+            if subject := sample.labels.get("member") or sample.labels.get("kind"):
+                name = f"{name} of {subject}"
             assert name not in found
             found[name] = sample.value
     return found

@@ -63,7 +63,8 @@ class Change:
     course: Course
     turn: Turn
     alert: str
-    """The alert of a lasting fault. Another one could be left over from an earlier test."""
+    """The kind of a lasting fault's alert, or its name if it has no kind. Another alert could be
+    left over from an earlier test."""
 
 
 CATALOGUE: dict[str, Change] = {}
@@ -238,20 +239,20 @@ def files_name_one_etcd_server(cluster: Production) -> Steps:
 # --- faults that prevent a failover --------------------------------------------------------------
 
 
-@lasts("PgregentPaused")
+@lasts("paused")
 def pause_forgotten(cluster: Production) -> Steps:
     cluster.command("pause")
     yield
     cluster.command("resume")
 
 
-@lasts("PgregentNoCandidate")
+@lasts("no_candidate")
 def standbys_tagged_nofailover(cluster: Production) -> Steps:
     with _edited(cluster, cluster.standbys(), lambda file: file["tags"].update(nofailover=True)):
         yield
 
 
-@lasts("PgregentReplayPaused")
+@lasts("replay_paused")
 def replay_paused(cluster: Production) -> Steps:
     for name in (standbys := cluster.standbys()):
         cluster.sql(name, "SELECT pg_wal_replay_pause()")
@@ -260,7 +261,7 @@ def replay_paused(cluster: Production) -> Steps:
         cluster.sql(name, "SELECT pg_wal_replay_resume()")
 
 
-@lasts("PgregentLoginFailed")
+@lasts("login_failed")
 def standbys_reject_replication(cluster: Production) -> Steps:
     """Patroni's issue 894."""
 
@@ -271,13 +272,13 @@ def standbys_reject_replication(cluster: Production) -> Steps:
         yield
 
 
-@lasts("PgregentReadOnly")
+@lasts("read_only")
 def standbys_are_read_only(cluster: Production) -> Steps:
     with _edited(cluster, cluster.standbys(), _parameters(default_transaction_read_only="on")):
         yield
 
 
-@lasts("PgregentStartWouldFail")
+@lasts("start_would_fail")
 def standbys_would_not_start(cluster: Production) -> Steps:
     for name in (standbys := cluster.standbys()):
         cluster.sql(name, "ALTER SYSTEM SET shared_preload_libraries = absent")
@@ -287,28 +288,28 @@ def standbys_would_not_start(cluster: Production) -> Steps:
         cluster.sql(name, "SELECT pg_reload_conf()")
 
 
-@lasts("PgregentLoginFailed")
+@lasts("login_failed")
 def replication_password_changed(cluster: Production) -> Steps:
     cluster.sql(cluster.primary(), "ALTER ROLE standby PASSWORD 'only in the database'")
     yield
     cluster.sql(cluster.primary(), f"ALTER ROLE standby PASSWORD '{cluster.password}'")
 
 
-@lasts("PgregentRoleExpiry")
+@lasts("role_expiry")
 def replication_password_expired(cluster: Production) -> Steps:
     cluster.sql(cluster.primary(), "ALTER ROLE standby VALID UNTIL '2020-01-01'")
     yield
     cluster.sql(cluster.primary(), "ALTER ROLE standby VALID UNTIL 'infinity'")
 
 
-@lasts("PgregentDurabilityReduced")
+@lasts("durability_reduced")
 def commits_wait_for_no_standby(cluster: Production) -> Steps:
     cluster.sql(cluster.primary(), "ALTER DATABASE postgres SET synchronous_commit = off")
     yield
     cluster.sql(cluster.primary(), "ALTER DATABASE postgres RESET synchronous_commit")
 
 
-@lasts("PgregentAgentDown", Turn.LAST)
+@lasts("agent_unreachable", Turn.LAST)
 def standby_wiped(cluster: Production) -> Steps:
     """GitLab's outage. The repair does not wait for the clone, which fails for as long as another
     fault lasts, such as a damaged page or an expired password."""
@@ -320,7 +321,7 @@ def standby_wiped(cluster: Production) -> Steps:
     until("the agent answers", lambda: cluster.get(name, "/patroni")[0])
 
 
-@lasts("PgregentDcsServerDown", Turn.LAST)
+@lasts("dcs_server_down", Turn.LAST)
 def etcd_server_down(cluster: Production) -> Steps:
     """The primary's host would take a second server with it."""
     server = cluster.etcd[cluster.standbys()[0]]
@@ -330,7 +331,7 @@ def etcd_server_down(cluster: Production) -> Steps:
     server.wait_ready()
 
 
-@lasts("PgregentDcsAlarm", Turn.LAST)
+@lasts("dcs_alarm", Turn.LAST)
 def etcd_out_of_space(cluster: Production) -> Steps:
     server = cluster.etcd[cluster.primary()]
     alarm = {"memberID": str(server.member_id()), "alarm": "NOSPACE"}
@@ -342,7 +343,7 @@ def etcd_out_of_space(cluster: Production) -> Steps:
 # --- faults that prevent a restore ---------------------------------------------------------------
 
 
-@lasts("PgregentArchiveDiscarded", Turn.FIRST)
+@lasts("archive_discarded", Turn.FIRST)
 def wal_discarded(cluster: Production) -> Steps:
     with _discarding_wal(cluster):
         yield
@@ -357,20 +358,20 @@ def wal_discarded_for_a_while(cluster: Production) -> Steps:
     yield
 
 
-@lasts("PgregentArchiveDiscarded")
+@lasts("archive_discarded")
 def standbys_would_not_archive(cluster: Production) -> Steps:
     with _edited(cluster, cluster.standbys(), _parameters(archive_command="")):
         yield
 
 
-@lasts("PgregentArchiveWouldFail")
+@lasts("archive_would_fail")
 def standbys_have_a_wrong_pg1_path(cluster: Production) -> Steps:
     files = _pgbackrest_files(cluster, cluster.standbys())
     with _rewritten(files, lambda text: re.sub("(?m)^pg1-path=.*", r"\g<0>-old", text)):
         yield
 
 
-@lasts("PgregentArchiveWouldFail")
+@lasts("archive_would_fail")
 def standbys_mount_a_repository_read_only(cluster: Production) -> Steps:
     near, mount_point = cluster.repositories[0], directory(cluster.base / "read-only")
     subprocess.run(["mount", "--bind", "-o", "ro", near, mount_point], check=True)
@@ -381,7 +382,7 @@ def standbys_mount_a_repository_read_only(cluster: Production) -> Steps:
     mount_point.rmdir()
 
 
-@lasts("PgregentBackupUnknown", Turn.LAST)
+@lasts("backup_unknown", Turn.LAST)
 def archive_command_wraps_pgbackrest(cluster: Production) -> Steps:
     """The agents can then neither take backups, nor see that they are missing."""
     command = "pgbackrest --stanza=main archive-push %p >>../archive.log 2>&1"
@@ -389,7 +390,7 @@ def archive_command_wraps_pgbackrest(cluster: Production) -> Steps:
         yield
 
 
-@lasts("PgregentBackupUntested", Turn.FIRST)
+@lasts("backup_untested", Turn.FIRST)
 def backups_were_never_tested(cluster: Production) -> Steps:
     """The repair is the schedule, which makes up for the test at once."""
 
@@ -403,7 +404,7 @@ def backups_were_never_tested(cluster: Production) -> Steps:
     until("the scheduled test has a result", cluster.test_results, timeout=LONG_S)
 
 
-@lasts("PgregentBackupIncomplete", Turn.FIRST)
+@lasts("backup_incomplete", Turn.FIRST)
 def cleanup_job_deletes_data_files(cluster: Production) -> Steps:
     """A job like `find -name '*.zst' -mtime +3 -delete` leaves the manifests."""
     backups = sorted(cluster.repositories[0].glob("backup/main/*F"))
@@ -418,7 +419,7 @@ def cleanup_job_deletes_data_files(cluster: Production) -> Steps:
         assert done.returncode == 0, done.stdout
 
 
-@lasts("PgregentBackupsNeverExpire", Turn.FIRST)
+@lasts("backups_never_expire", Turn.FIRST)
 def no_retention(cluster: Production) -> Steps:
     """As when the retention is set only on a repository host. The repository would fill up."""
     with _rewritten(_pgbackrest_files(cluster, cluster.names), _without("repo2-retention")):
@@ -427,7 +428,7 @@ def no_retention(cluster: Production) -> Steps:
     _back_up(cluster)
 
 
-@lasts("PgregentPgbackrestWarning")
+@lasts("pgbackrest_warning")
 def option_misspelt(cluster: Production) -> Steps:
     files = _pgbackrest_files(cluster, cluster.names)
     with _rewritten(files, lambda text: text.replace("[global]\n", "[global]\nprocess_max=2\n")):
@@ -474,14 +475,14 @@ def backup_files_deleted(cluster: Production) -> Steps:
     yield
 
 
-@lasts("PgregentArchiveFailing")
+@lasts("archive_failing")
 def archive_info_deleted(cluster: Production) -> Steps:
     """pgBackRest's issue 1829."""
     with _removed(cluster, cluster.repositories[1].glob("archive/main/archive.info*")):
         yield
 
 
-@lasts("PgregentRepositoryUnreadable", Turn.LAST)
+@lasts("repository_unreadable", Turn.LAST)
 def repository_not_mounted(cluster: Production) -> Steps:
     mount_point = cluster.repositories[1]
     with _removed(cluster, [mount_point]):
@@ -489,7 +490,7 @@ def repository_not_mounted(cluster: Production) -> Steps:
         yield
 
 
-@lasts("PgregentArchiveFailing")
+@lasts("archive_failing")
 def archive_is_read_only(cluster: Production) -> Steps:
     folders = [path for path in cluster.repositories[0].glob("archive/main/**/") if path.is_dir()]
     for folder in folders:
@@ -499,7 +500,7 @@ def archive_is_read_only(cluster: Production) -> Steps:
         folder.chmod(0o750)
 
 
-@lasts("PgregentRepositoryUnreadable")
+@lasts("repository_unreadable")
 def wrong_passphrase_on_standbys(cluster: Production) -> Steps:
     cipher = "[global]\nrepo1-cipher-type=aes-256-cbc\nrepo1-cipher-pass=another\n"
     files = _pgbackrest_files(cluster, cluster.standbys())
@@ -507,7 +508,7 @@ def wrong_passphrase_on_standbys(cluster: Production) -> Steps:
         yield
 
 
-@lasts("PgregentRepositoryUnreadable", Turn.FIRST)
+@lasts("repository_unreadable", Turn.FIRST)
 def primary_lacks_a_repository(cluster: Production) -> Steps:
     """An old copy of pgbackrest.conf was installed on one host."""
     with _rewritten(_pgbackrest_files(cluster, [cluster.primary()]), _without("repo2-")):
@@ -515,7 +516,7 @@ def primary_lacks_a_repository(cluster: Production) -> Steps:
     _back_up(cluster)
 
 
-@lasts("PgregentRepositoryNotShared", Turn.FIRST)
+@lasts("repository_not_shared", Turn.FIRST)
 def standbys_have_another_repository(cluster: Production) -> Steps:
     """They have a local copy of the repository, in place of the mount."""
     near, local = cluster.repositories[0], directory(cluster.base / "local")
@@ -528,14 +529,14 @@ def standbys_have_another_repository(cluster: Production) -> Steps:
     shutil.rmtree(local)
 
 
-@lasts("PgregentArchiveDiscarded")
+@lasts("archive_discarded")
 def archiving_ignores_failures(cluster: Production) -> Steps:
     command = "pgbackrest --stanza=main archive-push %p || true"
     with _edited(cluster, cluster.standbys(), _parameters(archive_command=command)):
         yield
 
 
-@lasts("PgregentFileUnreadable")
+@lasts("file_unreadable")
 def file_of_root_in_data_directory(cluster: Production) -> Steps:
     """Every backup and every clone would fail."""
     file = cluster.members[cluster.primary()].data_dir / "postgresql.conf.saved"
@@ -544,7 +545,7 @@ def file_of_root_in_data_directory(cluster: Production) -> Steps:
     file.unlink()
 
 
-@lasts("PgregentChecksumFailure", Turn.FIRST)
+@lasts("checksum_failure", Turn.FIRST)
 def checksum_failed(cluster: Production) -> Steps:
     _damage_an_index(cluster)
     with pytest.raises(psycopg.errors.DataCorrupted):
@@ -553,7 +554,7 @@ def checksum_failed(cluster: Production) -> Steps:
     cluster.sql(cluster.primary(), "DROP TABLE parts; SELECT pg_stat_reset()")
 
 
-@lasts("PgregentBackupDamaged", Turn.FIRST)
+@lasts("backup_damaged", Turn.FIRST)
 def damaged_page_backed_up(cluster: Production) -> Steps:
     def is_backed_up() -> bool:
         cluster.cli("backup", "run", "--type=diff", timeout=LONG_S)
@@ -567,7 +568,7 @@ def damaged_page_backed_up(cluster: Production) -> Steps:
     _back_up(cluster)
 
 
-@lasts("PgregentBackupTestFailed", Turn.FIRST)
+@lasts("backup_test_failed", Turn.FIRST)
 def backup_file_damaged(cluster: Production) -> Steps:
     """No listing shows this. The promise leaves it to `backup test`, so that runs here."""
     for repository in cluster.repositories:
@@ -579,7 +580,7 @@ def backup_file_damaged(cluster: Production) -> Steps:
     cluster.command("backup", "test")
 
 
-@lasts("PgregentForeignTimeline", Turn.FIRST)
+@lasts("foreign_timeline", Turn.FIRST)
 def copy_writes_to_the_archive(cluster: Production) -> Steps:
     """A copy without pgregent has kept archive_command. A restore would follow its timeline."""
     cluster.commit_and_archive()
@@ -607,7 +608,7 @@ def _scraping(cluster: Production, names: list[str]) -> Steps:
     cluster.prometheus.wait_ready()
 
 
-@lasts("PgregentNoPrimary", Turn.LAST)
+@lasts("no_primary", Turn.LAST)
 def no_member_is_scraped(cluster: Production) -> Steps:
     with _scraping(cluster, []):
         yield

@@ -1,14 +1,16 @@
 """Runs a Prometheus with the shipped alerts, and tells which of them would reach an operator.
 
-`alerts.yml` is loaded unchanged, although its `for:` durations are minutes or hours. A test does
-not wait that long. It relies on what Prometheus does with a pending alert:
+`alerts.yml` is loaded unchanged, although its alerts wait for minutes or hours. A test does not
+wait that long. It relies on what happens to a pending alert. That of a finding is pending while it
+has a series `pgregent:fault:since`.
 
 - An alert fires if its condition stays. So one that has been pending for `STEADY_S` without a
   break, while its cause stays in place, counts as raised.
 - An alert whose condition ends first never fires. So a cluster is silent only if nothing is even
-  pending, and a false alarm is an alert that really fires, after its real `for:`.
+  pending, and a false alarm is an alert that really fires, after its real wait.
 
-Alerts of the severity `info` wake nobody, and do not count.
+Alerts of the severity `info` wake nobody, and do not count. An alert is named by its kind, if it
+has one.
 """
 
 import json
@@ -32,6 +34,7 @@ ALERTS = ROOT / "deploy/monitoring/alerts.yml"
 STEADY_S = 6
 """Several of the agents' intervals in these tests, so that later checks have confirmed it."""
 _WARNINGS = 'severity!="info"'
+_FAULTS = "pgregent:fault:since"
 _POLL_S = 0.5
 
 
@@ -40,7 +43,7 @@ class Prometheus(ServerProcess):
         folder.mkdir()
         self.port = free_port()
         self.targets = [*targets]
-        self._alerts = ALERTS
+        self._ignored = set[str]()
         options = ["--config.file=prometheus.yml", f"--web.listen-address=127.0.0.1:{self.port}"]
         super().__init__(folder, ["prometheus", "--storage.tsdb.path=data", *options])
         self._write_config()
@@ -49,7 +52,7 @@ class Prometheus(ServerProcess):
         scrape = {"job_name": "pgregent", "static_configs": [{"targets": self.targets}]}
         config = {
             "global": {"scrape_interval": "2s", "evaluation_interval": "2s"},
-            "rule_files": [str(self._alerts)],
+            "rule_files": [str(ALERTS)],
             "scrape_configs": [scrape],
         }
         (self.folder / "prometheus.yml").write_text(yaml.safe_dump(config))
@@ -60,15 +63,9 @@ class Prometheus(ServerProcess):
         self._write_config()
         self.send(signal.SIGHUP)
 
-    def remove_alerts(self, names: Collection[str]) -> None:
-        """Go on with a copy of `alerts.yml` that lacks these alerts."""
-        document = yaml.safe_load(self._alerts.read_text())
-        for group in document["groups"]:
-            group["rules"] = [one for one in group["rules"] if one.get("alert") not in names]
-        self._alerts = self.folder / "alerts.yml"
-        self._alerts.write_text(yaml.safe_dump(document))
-        self._write_config()
-        self.send(signal.SIGHUP)
+    def ignore(self, kinds: Collection[str]) -> None:
+        """Go on as if the alerts of these kinds did not exist."""
+        self._ignored = {*kinds}
 
     def is_ready(self) -> bool:
         with suppress(OSError):
@@ -83,13 +80,15 @@ class Prometheus(ServerProcess):
             return [series["metric"] for series in json.load(response)["data"]["result"]]
 
     def _names(self, query: str) -> set[str]:
-        return {labels["alertname"] for labels in self.ask(query)}
+        names = {labels.get("kind") or labels["alertname"] for labels in self.ask(query)}
+        return names - self._ignored
 
     def active(self, since: float) -> set[str]:
         """Return the alerts that were pending or firing at any moment since this Unix time. If
         Prometheus is late, the span has no samples, and its last evaluation counts."""
-        alerts = f"ALERTS{{{_WARNINGS}}}"
-        return self._names(f"last_over_time({alerts}{_span(since)}) or {alerts}")
+        selectors = (f"{name}{{{_WARNINGS}}}" for name in ("ALERTS", _FAULTS))
+        queries = (f"last_over_time({one}{_span(since)}) or {one}" for one in selectors)
+        return self._names(" or ".join(queries))
 
     def fired(self, since: float) -> set[str]:
         """Return the alerts that were firing at any moment since this Unix time."""
@@ -98,7 +97,8 @@ class Prometheus(ServerProcess):
 
     def raised(self) -> set[str]:
         """Return the alerts that have been pending or firing for `STEADY_S`, and still are."""
-        return self._names(f"time() - ALERTS_FOR_STATE{{{_WARNINGS}}} >= {STEADY_S}")
+        began = f"ALERTS_FOR_STATE{{{_WARNINGS}}} or {_FAULTS}{{{_WARNINGS}}}"
+        return self._names(f"time() - ({began}) >= {STEADY_S}")
 
     def wait_silent(self, seconds: float) -> None:
         """Wait until no alert has been pending or firing for so long, counted from now on."""

@@ -50,7 +50,7 @@ UNRELATED = (
 SEED, PAIRS, WIDER_PAIRS = 1, 1, 42
 NOTICED_S = 2 * LIMIT_S
 """A fault gets ample time to be noticed."""
-UNTIL_HEALED = frozenset({"PgregentArchiveGap", "PgregentNoBackup"})
+UNTIL_HEALED = frozenset({"archive_gap", "no_backup"})
 """Each fault that heals leaves a repository without a usable backup, until the schedule takes one.
 Another alert does not show that the fault has been noticed: a switchover makes some pending too."""
 
@@ -221,7 +221,7 @@ def test_a_fault_that_heals(clusters: Clusters, name: str) -> None:
 @pytest.mark.exhaustive
 def test_without_its_alerts_a_fault_breaks_the_promise(clusters: Clusters) -> None:
     """This shows that the other tests can fail. It does not wait long for a removed alert."""
-    about_a_pause = {"PgregentPaused", "PgregentNoCandidate", "PgregentHostCritical"}
-    clusters.suitable_for([]).prometheus.remove_alerts(about_a_pause)
+    about_a_pause = {"paused", "no_candidate", "host_critical"}
+    clusters.suitable_for([]).prometheus.ignore(about_a_pause)
     with pytest.raises(BrokenPromise):
         check_promise(clusters, catalogue.pause_forgotten, noticed_s=CHECKED_S + STEADY_S)

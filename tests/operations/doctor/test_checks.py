@@ -21,7 +21,6 @@ from pgregent.common.messages.status import ProcessIds
 from pgregent.common.ports.health import Disk
 from pgregent.common.ports.keyring import Keyring
 from pgregent.member.agent.authentication import build_access
-from pgregent.member.api.metrics import PROBLEMS
 from pgregent.member.api.server import application
 from pgregent.member.api.shared import Shared
 from pgregent.member.api.status import routes as status_routes
@@ -37,6 +36,7 @@ from pgregent.operations.doctor.facts import Cluster, Facts
 from pgregent.operations.doctor.gather import access_facts
 from pgregent.operations.doctor.report import SUBJECTS, build_report, run_checks
 from tests.member.config.load_helpers import MINIMAL
+from tests.monitoring.alerts_helpers import ALERTS
 from tests.operations.doctor.checks.clusters import found, healthy, with_facts
 from tests.operations.doctor.host_and_dcs_helpers import ROLE
 from tests.rigs.api.members import (
@@ -44,7 +44,6 @@ from tests.rigs.api.members import (
     primary,
 )
 from tests.rigs.ports import free_port
-from tests.tools.docs.finding_tables import written_rules
 
 ROOT = Path(__file__).parents[3]
 
@@ -127,18 +126,15 @@ def test_exit_codes_without_agents(tmp_path: Path, bad: tuple[str, ...]) -> None
     assert (done.exit_code, "[no_agent]" in done.output) == ((3, False) if bad else (2, True))
 
 
-def test_the_alerts_have_the_same_thresholds_and_severities() -> None:
-    rules = yaml.safe_load(written_rules())["groups"][0]["rules"]
-    for rule in rules:
-        rule["expr"] = rule["expr"].partition(" unless on (scope) pgregent_finding_ignored")[0]
-    alerts = {rule["alert"].removeprefix("Pgregent"): rule for rule in rules}
-    assert float(alerts["StandbyBehind"]["expr"].split()[-1]) == MAX_LAG
-    assert float(alerts["DiskFillsUp"]["expr"].split()[-1]) == storage.MIN_FREE
-    assert float(alerts["BackupOld"]["expr"].split()[-1]) == backups.MAX_BACKUP_AGE
-    assert alerts["ArchiveFailing"]["for"] == f"{storage.MAX_UNARCHIVED_FOR / 60:g}m"
-    severities = {rule["expr"]: rule["labels"]["severity"] for rule in rules}
-    for kind in PROBLEMS:
-        assert severities[f"pgregent_{kind} == 1"].replace("info", "note") == KINDS[kind].severity
+def test_the_alerts_have_the_same_thresholds() -> None:
+    def number(pattern: str) -> float:
+        (found,) = re.findall(pattern, ALERTS.read_text())
+        return float(found)
+
+    assert number(r'> (\S+),\s+"kind", "replay_lag"') == MAX_LAG
+    assert number(r"node_filesystem_size_bytes < (\S+)") == storage.MIN_FREE
+    assert number(r'> (\S+),\s+"kind", "backup_old"') == backups.MAX_BACKUP_AGE
+    assert number(r"pgregent_\(archive_failing.* \* (\d+)") == storage.MAX_UNARCHIVED_FOR
 
 
 def test_an_agent_starts_without_the_checks() -> None:

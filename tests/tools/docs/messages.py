@@ -7,7 +7,7 @@ from collections.abc import Iterator
 from pathlib import Path
 
 ROOT = Path(__file__).parents[3]
-CORE = ROOT / "src" / "pgregent" / "core"
+FOLDERS = (ROOT / "src/pgregent/core", ROOT / "src/pgregent/member/health")
 
 
 def codes_in(file: Path) -> Iterator[str]:
@@ -22,7 +22,8 @@ def mistakes() -> Iterator[str]:
     lines = (ROOT / "docs" / "messages.md").read_text().splitlines()
     cells = (line.split("|")[1] for line in lines if line.startswith("| `"))
     explained = Counter(code for cell in cells for code in re.findall(r"`([a-z_]+)`", cell))
-    codes = Counter({code for file in CORE.rglob("*.py") for code in codes_in(file)})
+    files = (file for folder in FOLDERS for file in folder.rglob("*.py"))
+    codes = Counter({code for file in files for code in codes_in(file)})
     yield from (f"docs/messages.md: `{code}` is missing" for code in codes - explained)
     for code in explained - codes:
-        yield f"docs/messages.md: `{code}` is listed twice, or the core has no such code"
+        yield f"docs/messages.md: `{code}` is listed twice, or the source has no such code"

@@ -14,6 +14,7 @@ from pgregent.core.heartbeats.heartbeat import record_of
 from pgregent.core.reasons import code_of
 from pgregent.core.reports.tolerance import silence_timeout
 from pgregent.core.types.observation import PgState
+from pgregent.member.api.alert_texts import alert_texts
 from pgregent.member.api.node import Node, is_silent
 from pgregent.member.api.patroni_documents import COMPATIBLE_VERSION
 from pgregent.member.health.finding_kinds import KINDS
@@ -90,6 +91,7 @@ def _recorded_stalls(summary: Summary) -> Iterator[Family]:
 
 
 def _families(node: Node) -> Iterator[Family]:
+    manual = manual_url(node.state.settings.api_url)
     yield (
         "pgregent_certificate_expiry_timestamp_seconds",
         "When the next certificate in the setting's file expires.",
@@ -99,6 +101,18 @@ def _families(node: Node) -> Iterator[Family]:
         "pgregent_finding",
         "1 for each finding of the last checks; pgregent doctor has its text.",
         ((asdict(one), 1) for one in node.checks.findings),
+    )
+    found = sorted({one.kind for one in node.checks.findings} & KINDS.keys())
+    yield (
+        "pgregent_finding_wait_seconds",
+        "How long a finding of this kind must last before it raises an alert.",
+        (({"kind": kind}, KINDS[kind].minutes * 60) for kind in found),
+    )
+    # A gauge can raise an alert before the checks have the finding, so all kinds are listed.
+    yield (
+        "pgregent_finding_info",
+        "The texts of the alert about each kind of finding.",
+        ((texts, 1) for texts in alert_texts(manual)),
     )
     yield (
         "pgregent_finding_ignored",
@@ -116,13 +130,17 @@ def _families(node: Node) -> Iterator[Family]:
     yield (
         "pgregent_manual_info",
         "Where this agent serves the manual, for the alerts' addresses.",
-        [({"url": manual_url(node.state.settings.api_url)}, 1)],
+        [({"url": manual}, 1)],
     )
 
 
 def _labels(labels: Mapping[str, str]) -> str:
     """Format further labels. Prometheus takes an empty one for a missing one."""
-    return "".join(f',{key}="{value}"' for key, value in labels.items())
+    return "".join(f',{key}="{_escaped(value)}"' for key, value in labels.items())
+
+
+def _escaped(value: str) -> str:
+    return value.replace("\\", "\\\\").replace('"', '\\"').replace("\n", "\\n")
 
 
 def _number(value: float) -> str:

@@ -1,7 +1,8 @@
 """The one definition of each kind of finding. Users' programs and alerts read the kinds.
 
-`pgregent doctor`, the web page, the metrics and `pgregent.doctor.ignore` use this table.
-`python -m tests.tools.docs.finding_tables` generates the alerts and the manual's table from it.
+`pgregent doctor`, the web page, the metrics and `pgregent.doctor.ignore` use this table. The
+alerts take its texts and times from the metrics, so a new kind needs no rule.
+`python -m tests.tools.docs.finding_tables` generates the manual's table from it.
 """
 
 from dataclasses import dataclass
@@ -28,7 +29,7 @@ class Kind:
 
     severity: str
     summary: str
-    """What is wrong, for the alert."""
+    """What is wrong, for the alert. The metrics show it and the remedy to anyone."""
     remedy: str
     """The first step in words, and then "; see" with a reference to the manual. `why` and `doctor`
     print it below the finding, so it must not send their reader back to them."""
@@ -44,14 +45,9 @@ class Kind:
     summary instead. That goes for all findings of the probes anyway."""
     has_gauge: bool = False
     """Whether a `Problem` of this kind also has the gauge pgregent_KIND, as in earlier releases."""
-    alert: str = ""
-    """The alert's name after "Pgregent", if that is not the kind in CamelCase."""
-    explained_by: tuple[str, ...] = ()
-    """Other alerts that report the usual cause. This one is silent while they fire."""
     minutes: int = 5
     """How long the finding must last before its alert fires. That must exceed what a switchover or
-    a restart causes, plus two intervals of the checks. A hand-written rule of the same name may
-    raise it."""
+    a restart causes, plus two intervals of the checks."""
 
 
 BY_SUBJECT = {
@@ -61,7 +57,6 @@ BY_SUBJECT = {
             summary="no agent answers",
             remedy="start the agents, or check the way to their REST ports; "
             "see docs/troubleshooting.md#a-host-or-its-agent-is-down",
-            explained_by=("NoPrimary",),
         ),
         "no_primary": Kind(
             severity=CRITICAL,
@@ -73,7 +68,6 @@ BY_SUBJECT = {
             severity=CRITICAL,
             summary="commits are blocked",
             remedy="bring a standby back; see docs/troubleshooting.md#commits-hang",
-            alert="CommitsWait",
         ),
         kinds.REPLACED: Kind(
             severity=CRITICAL,
@@ -88,12 +82,12 @@ BY_SUBJECT = {
             summary="no standby could take over",
             remedy="resolve the other findings, or add a standby that may be promoted; "
             "see docs/safety.md#failures-that-block-a-failover",
-            explained_by=("NoSecondCopy", "Paused", "FailoverLag", "CommitsWait"),
         ),
         "paused": Kind(
             severity=WARNING,
             summary="automatic failover is paused",
             remedy="run `pgregent resume`; see docs/operations.md#pause-automatic-failover",
+            minutes=60,
         ),
         kinds.REHEARSING: Kind(
             severity=WARNING,
@@ -107,7 +101,6 @@ BY_SUBJECT = {
             summary="an agent does not answer the other agents",
             remedy="check its host, start the agent, and check its REST port; if the host is "
             "lost, replace it; see docs/troubleshooting.md#a-host-or-its-agent-is-down",
-            alert="AgentDown",
         ),
         "postgres_down": Kind(
             severity=WARNING,
@@ -122,8 +115,6 @@ BY_SUBJECT = {
             details_from="why",
             remedy="read the end of the standby's PostgreSQL log; "
             "see docs/troubleshooting.md#a-standby-does-not-come-back",
-            alert="StandbyDoesNotStream",
-            explained_by=("StandbyStuck",),
         ),
         kinds.MEMBER_UNFIT: Kind(
             severity=WARNING,
@@ -167,13 +158,11 @@ BY_SUBJECT = {
             summary="the loss of one host would lose commits, or stop writes or the DCS",
             remedy="run the members and at least three servers of the DCS on separate hosts, and "
             "start those that are down; see docs/monitoring.md#forecasts",
-            explained_by=("DcsServerDown", "DcsNotRedundant", "PostgresDown"),
         ),
         "site_critical": Kind(
             severity=WARNING,
             summary="the loss of one site would lose commits, or stop writes or the DCS",
             remedy="spread the members and the DCS's servers over three sites; see docs/sites.md",
-            explained_by=("SiteUnprotected", "DcsServerDown"),
         ),
         kinds.SITE_UNKNOWN: Kind(
             severity=WARNING,
@@ -208,14 +197,13 @@ BY_SUBJECT = {
             remedy="end long queries on it, and check its disk and network; "
             "see docs/troubleshooting.md#replication-lags",
             detail="over 100 MB",
-            alert="StandbyBehind",
-            explained_by=("ReplayPaused",),
         ),
         "replay_paused": Kind(
             severity=WARNING,
             summary="replay is paused",
             remedy="run `SELECT pg_wal_replay_resume()` on this standby; "
             "see docs/troubleshooting.md#replication-lags",
+            minutes=10,
         ),
         "warmup_failing": Kind(
             severity=WARNING,
@@ -313,7 +301,6 @@ BY_SUBJECT = {
             remedy="repair archive_command, or make it faster; "
             "see docs/troubleshooting.md#archiving-fails",
             detail="over 5 min",
-            explained_by=("ArchiveFailing",),
         ),
         "archive_discarded": Kind(
             severity=WARNING,
@@ -372,6 +359,7 @@ BY_SUBJECT = {
             severity=WARNING,
             summary="a usable backup is missing",
             remedy="run `pgregent backup run`; see docs/backup.md#list-take-and-test-backups",
+            minutes=60,
         ),
         "backup_old": Kind(
             severity=WARNING,
@@ -379,6 +367,7 @@ BY_SUBJECT = {
             remedy="run `pgregent backup run`, and check the schedule; "
             "see docs/backup.md#schedule-and-options",
             detail="over 8 days",
+            minutes=10,
         ),
         "backup_test_failed": Kind(
             severity=WARNING,
@@ -391,6 +380,7 @@ BY_SUBJECT = {
             summary="a backup repository cannot be read",
             quotes_errors=True,
             remedy="run `pgbackrest info` on this member's host; see docs/backup.md#pgbackrest",
+            minutes=15,
         ),
         "repository_not_shared": Kind(
             severity=WARNING,
@@ -405,7 +395,6 @@ BY_SUBJECT = {
             remedy="schedule a weekly backup test; "
             "see docs/troubleshooting.md#the-backups-are-not-tested",
             detail="never, or over 35 days ago",
-            explained_by=("BackupTestOverdue",),
             minutes=60,
         ),
         "backup_unknown": Kind(
@@ -479,6 +468,7 @@ BY_SUBJECT = {
             remedy="make sure that the standby streams, and let the consumer catch up; "
             "see docs/troubleshooting.md#a-standby-lacks-a-logical-slot",
             has_gauge=True,
+            minutes=10,
         ),
         kinds.CONSUMER_GONE: Kind(
             severity=WARNING,
@@ -492,6 +482,7 @@ BY_SUBJECT = {
             remedy="compare the consumer's data after a failover; "
             "see docs/troubleshooting.md#a-logical-consumer-can-get-ahead",
             has_gauge=True,
+            minutes=10,
         ),
     },
     "storage": {
@@ -523,7 +514,6 @@ BY_SUBJECT = {
             summary="a disk is nearly full",
             remedy="free some space, or grow the disk; see docs/troubleshooting.md#a-disk-is-full",
             detail="under 20% free; critical under 5%",
-            alert="DiskFillsUp",
         ),
         "no_room_for_clone": Kind(
             severity=NOTE,
@@ -574,7 +564,6 @@ BY_SUBJECT = {
             summary="a certificate or CA expires soon, or has expired",
             remedy="renew it; see docs/security.md#renew-certificates",
             detail="within 30 days; critical within one",
-            alert="CertificateExpires",
         ),
         "certificate_not_loaded": Kind(
             severity=WARNING,
@@ -594,7 +583,6 @@ BY_SUBJECT = {
             summary="the DCS has lost the register",
             remedy="start all agents, so that they write it back; do not restore a backup of the "
             "DCS; see docs/troubleshooting.md#the-dcs-was-wiped",
-            explained_by=("DcsUnreachable",),
         ),
         "dcs_alarm": Kind(
             severity=CRITICAL,
@@ -613,7 +601,6 @@ BY_SUBJECT = {
             summary="a server of the DCS does not serve",
             remedy="start it, or check the way to it; "
             "see docs/troubleshooting.md#the-dcs-is-unreachable",
-            explained_by=("DcsUnreachable",),
         ),
         "dcs_not_redundant": Kind(
             severity=WARNING,
@@ -657,7 +644,6 @@ BY_SUBJECT = {
             severity=WARNING,
             summary="another version of PostgreSQL is installed than is running",
             remedy="run `pgregent upgrade --to BIN_DIR`; see docs/operations.md#patch-postgresql",
-            explained_by=("PostgresVersionSkew",),
             minutes=60,
         ),
         "member_kept": Kind(
@@ -665,7 +651,6 @@ BY_SUBJECT = {
             summary="a member is kept stopped for a rollback",
             remedy="once you no longer need a rollback, run `pgregent upgrade --finish`; "
             "see docs/upgrade.md#the-way-back",
-            explained_by=("PostgresDown",),
         ),
         "upgrade_unfinished": Kind(
             severity=NOTE,
@@ -718,7 +703,7 @@ BY_SUBJECT = {
             severity=WARNING,
             summary="changed parameters need a restart",
             remedy="run `pgregent restart --pending`; see docs/operations.md#restart-postgresql",
-            alert="RestartPending",
+            minutes=24 * 60,
         ),
         "config_invalid": Kind(
             severity=WARNING,
@@ -731,7 +716,6 @@ BY_SUBJECT = {
             summary="pg_hba.conf is invalid",
             remedy="correct the line, then run `pgregent reload`; "
             "see docs/configuration.md#who-may-log-in",
-            explained_by=("StartWouldFail",),
         ),
         "unsafe_setting": Kind(
             severity=WARNING,
@@ -774,7 +758,6 @@ BY_SUBJECT = {
             remedy="run the command that `pgregent doctor` prints for it; "
             "see docs/second-site.md#keep-it-ready",
             quotes_errors=True,
-            explained_by=("SlotMissing",),
         ),
         "upstream_slot_unsafe": Kind(
             severity=WARNING,
@@ -844,19 +827,16 @@ BY_SUBJECT = {
             summary="the files of a tablespace are missing",
             remedy="check that its disk is mounted; only if its data is lost, `pgregent reinit` "
             "the member; see docs/troubleshooting.md#a-disk-is-missing",
-            explained_by=("StorageMissing",),
         ),
         "reload_would_fail": Kind(
             severity=WARNING,
             summary="a reload of PostgreSQL's configuration would fail",
             remedy="correct the line, then run `pgregent reload`; see docs/monitoring.md#probes",
-            explained_by=("StartWouldFail",),
         ),
         "file_not_loaded": Kind(
             severity=WARNING,
             summary="a changed file takes effect at the next reload or failover",
             remedy="run `pgregent reload`; see docs/monitoring.md#probes",
-            explained_by=("StartWouldFail", "HbaInvalid", "ReloadWouldFail"),
         ),
     },
     "new connections †": {
@@ -870,7 +850,6 @@ BY_SUBJECT = {
             severity=CRITICAL,
             summary="new sessions fail in a database",
             remedy="install what is missing, or correct the setting; see docs/monitoring.md#probes",
-            explained_by=("LocaleMissing",),
         ),
         "gate_blocked": Kind(
             severity=WARNING,
@@ -934,7 +913,6 @@ BY_SUBJECT = {
             details_from="doctor",
             remedy="correct the path or the access that the finding names; "
             "see docs/troubleshooting.md#a-member-could-not-archive",
-            explained_by=("ArchiveFailing", "RepositoryUnreadable"),
         ),
         "slot_plugin_refused": Kind(
             severity=WARNING,
@@ -1037,7 +1015,6 @@ BY_SUBJECT = {
             severity=UNKNOWN,
             summary="a check could not run",
             remedy="remove the cause, or check this manually; see docs/monitoring.md#doctor",
-            explained_by=("PostgresDown", "AgentDown", "AgentVersionSkew", "RepositoryUnreadable"),
             minutes=15,
         ),
         INTERNAL_ERROR: Kind(
@@ -1051,6 +1028,13 @@ BY_SUBJECT = {
     },
 }
 """The kinds, by the rows of the manual's table. The mark † means that they need the probes."""
+
+PRIVATE_KIND = Kind(
+    severity=WARNING,
+    summary="there is a finding that only `pgregent doctor` shows",
+    remedy="run `pgregent doctor`; see docs/monitoring.md#doctor",
+)
+"""What callers without the key learn of any private kind."""
 
 KINDS = {name: kind for group in BY_SUBJECT.values() for name, kind in group.items()}
 
