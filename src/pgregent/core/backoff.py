@@ -6,6 +6,7 @@ ERROR_HEAD = 150
 ERROR_TAIL = 650
 """How many characters are kept from the start and the end of a long error message. The message is
 shortened because every heartbeat repeats it."""
+_NEXT_ATTEMPT = "; next attempt at "
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -57,9 +58,9 @@ def shortened(error: str) -> str:
 def next_attempt_at(epoch: float) -> str:
     """The end of a message about failed work that is tried again at this Unix time."""
     minutes, seconds = divmod(round(epoch) % 86400, 60)
-    return f"; next attempt at {minutes // 60:02}:{minutes % 60:02}:{seconds:02} UTC"
+    return f"{_NEXT_ATTEMPT}{minutes // 60:02}:{minutes % 60:02}:{seconds:02} UTC"
 
 
 def without_next_attempt(text: str) -> str:
     """The part of a message that stays the same from one attempt to the next."""
-    return text.partition("; next attempt at ")[0]
+    return text.partition(_NEXT_ATTEMPT)[0]

@@ -104,8 +104,7 @@ def missing_wal(state: State, register: Register) -> MissingWal:
         return MissingWal.NONE if is_planned_switch else MissingWal.ANY
     # Another member that was elected meanwhile may have served on a timeline of its own.
     heirs = {term.primary for term in register.terms if term.term > timeline}
-    is_switchover = not own.by_vote and own.why.startswith("switchover from ")
-    if (own.has_all_wal or is_switchover) and heirs <= {state.me, NOBODY}:
+    if (own.has_all_wal or own.switchover_from) and heirs <= {state.me, NOBODY}:
         return MissingWal.NONE
     was_asynchronous = any(sync_set.asynchronous for sync_set in register.sync_sets)
     offered = (peer.offered_term or 0 for peer in state.peers.values())

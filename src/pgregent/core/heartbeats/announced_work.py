@@ -65,10 +65,11 @@ def _running(state: State) -> str:
 
 
 def _takes_over_in_switchover(state: State) -> bool:
+    """Whether a switchover has made this member the primary, and it is not promoted yet."""
     register = state.register
     if register is None or state.durable.promoted == register.term or not state.is_primary:
         return False
-    return bool(register.terms) and register.terms[-1].why.startswith("switchover")
+    return bool(register.switchover_from)
 
 
 def _cause_of_clone(state: State) -> str:

@@ -31,7 +31,14 @@ from pgregent.core.synchronous.sync_sets import (
 from pgregent.core.timing import SETTLE_TIME, STEP_TIMEOUT
 from pgregent.core.types.observation import PgState
 from pgregent.core.types.record import Record
-from pgregent.core.types.register import Incarnation, Position, Register, SyncSet, Term
+from pgregent.core.types.register import (
+    SWITCHOVER_FROM,
+    Incarnation,
+    Position,
+    Register,
+    SyncSet,
+    Term,
+)
 from pgregent.core.types.settings import site_key
 from pgregent.core.wal.timelines import MAX_TERMS
 
@@ -200,7 +207,7 @@ def with_switchover(state: State, register: Register, target: Incarnation, end: 
     """The register after a switchover to `target`; `end` is the LSN of the shutdown checkpoint. The
     old synchronous standby sets stay listed until a test commit has confirmed the new one."""
     term = 1 + max(register.newest_term, state.postgres.newest_history)
-    why = f"switchover from {state.me.name} to {target.name}"
+    why = f"{SWITCHOVER_FROM}{state.me.name} to {target.name}"
     asked = state.operations.switchover.request if state.operations.switchover else None
     is_failback = asked is not None and asked.is_failback
     is_chosen = asked is not None and not is_failback and bool(asked.candidate or asked.site)
@@ -218,6 +225,7 @@ def with_switchover(state: State, register: Register, target: Incarnation, end: 
         start=end + SHUTDOWN_RECORD_SIZE,
         why=why,
         at=state.epoch,
+        stored_switchover_from=state.me.name,
     )
     retired, proved = retire_sync_sets(register, {state.me: Position(register.term, end)})
     entry = replace(entry, by_choice=is_chosen, by_failback=is_failback, acknowledged_end=proved)

@@ -11,6 +11,12 @@ PLACEHOLDER = "pgregent_placeholder"
 LABEL_MAX = 63
 """The number of characters that PostgreSQL keeps of an application_name."""
 
+SWITCHOVER_FROM = "switchover from "
+RELEASED_AS_PLAIN = "the cluster was released as a plain server"
+RELEASED_ON = " on "
+"""Release 0.7 and earlier ones record a switchover and a release only in these words of `why`, and
+0.7 reads them there. They are a stored format, so they cannot be reworded while it is supported."""
+
 
 def stored_as(key: str) -> Mapping[str, str]:
     """The metadata of a dataclass field whose JSON key, which other releases read, differs from the
@@ -166,6 +172,16 @@ class Term(Stored):
     """A WAL position that includes every acknowledged commit of all earlier terms, as proved by the
     election or switchover that began this term. Commits that a failover gave up are excepted. None
     if the term began in another way, or if an older release recorded it."""
+    stored_switchover_from: str = field(default="", metadata=stored_as("switchover_from"))
+    """Read `switchover_from` instead, which also understands the terms of earlier releases."""
+
+    @property
+    def switchover_from(self) -> str:
+        """The name of the primary that has handed this term over with all its WAL; empty if the
+        term began in another way."""
+        if self.stored_switchover_from or self.by_vote or not self.why.startswith(SWITCHOVER_FROM):
+            return self.stored_switchover_from
+        return self.why.removeprefix(SWITCHOVER_FROM).partition(" ")[0]
 
 
 PREPARING = "preparing"
@@ -277,6 +293,16 @@ class Demotion(Stored):
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
+class Handback(Stored):
+    """How `pgregent release` has given the cluster back."""
+
+    member: str
+    """The last primary. Any other member may lack commits."""
+    as_plain: bool = False
+    """Whether that member became a plain server, instead of a member of Patroni's cluster."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
 class Register(Stored):
     """The value in the DCS that names the primary. It changes only by compare-and-swap (CAS), and
     each change raises its version number, `seq`."""
@@ -312,6 +338,23 @@ class Register(Stored):
     newest_server_version: int = 0
     """The highest server_version_num of the current major version that has been the primary; 0 if
     unknown. See core/minor_releases.py."""
+    stored_handback: Handback | None = field(default=None, metadata=stored_as("handback"))
+    """Read `handback` instead, which also understands the registers of earlier releases."""
+
+    @property
+    def handback(self) -> Handback | None:
+        """How the cluster was given back; None if pgregent manages it."""
+        if not self.is_released_to_patroni:
+            return None
+        return self.stored_handback or Handback(
+            member=self.why.partition(RELEASED_ON)[2],
+            as_plain=self.why.startswith(RELEASED_AS_PLAIN),
+        )
+
+    @property
+    def switchover_from(self) -> str:
+        """The name of the primary that has handed the current term over; empty if none has."""
+        return next((t.switchover_from for t in self.terms if t.term == self.term), "")
 
     @property
     def pending_upgrade(self) -> Upgrade | None:

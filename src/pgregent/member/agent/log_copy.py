@@ -1,7 +1,8 @@
 """The copy of the agent's log in the state directory, from which `pgregent report` reads.
 
 The log itself may go to a journal, a container's output or a file, in any format. The copy has the
-same place and format everywhere: one JSON object per line, with `ts`, `level` and `text`.
+same place and format everywhere: one JSON object per line, with `ts`, `level` and `text`. An
+error also has its agent's `pid`.
 """
 
 import json
@@ -65,4 +66,7 @@ def _line(at: float, level: str, text: str) -> bytes:
     if len(text) > TEXT_MAX:
         # A part of a password would not be recognized and removed, so no word is cut.
         text = f"{text[:TEXT_MAX].rpartition(' ')[0]} (truncated)"
-    return json.dumps({"ts": round(at, 3), "level": level, "text": text}).encode() + b"\n"
+    entry: dict[str, object] = {"ts": round(at, 3), "level": level, "text": text}
+    if level == "ERROR":
+        entry["pid"] = os.getpid()
+    return json.dumps(entry).encode() + b"\n"

@@ -59,14 +59,12 @@ def _last_error(state_dir: Path, pid: str) -> str:
     """Return the error with which this process has exited; empty if the log's copy has none."""
     # The user postgres could make the path lead to a file of root's.
     lines = ownership.as_postgres("tail", "-n", "1000", state_dir / log_copy.FILE).stdout
-    is_own = False
     error = ""
     for line in lines.splitlines():
         with suppress(ValueError, LookupError, TypeError):
             entry = json.loads(line)
-            text = str(entry["text"])
-            if text.startswith("agent starting"):
-                is_own = text.endswith(f" {pid}")
-            elif is_own and entry["level"] == "ERROR":
+            if entry["level"] == "ERROR" and str(entry["pid"]) == pid:
+                text = str(entry["text"])
+                # The caller's message says already that the agent exits.
                 error = text.partition(": ")[2] if text.startswith("agent exiting") else text
     return "".join(one for one in error if one.isprintable() or one == "\n")

@@ -6,9 +6,8 @@ import pytest
 
 from pgregent.core.errors import Refused
 from pgregent.core.types.durable import Durable
-from pgregent.core.types.register import Register, SyncSet
+from pgregent.core.types.register import Handback, Register, SyncSet
 from pgregent.setup.adoption.decisions.adoption import (
-    RELEASED_AS_PLAIN,
     DataDir,
     NothingToDo,
     PatroniState,
@@ -50,8 +49,15 @@ def test_no_other_register_is_resumed() -> None:
     assert resumed(NEW_A, "8", ADOPTED) is None
 
 
-def test_a_server_that_was_released_as_a_plain_one_can_be_adopted_again() -> None:
-    released = replace(RELEASED, why=f"{RELEASED_AS_PLAIN} on a")
+@pytest.mark.parametrize(
+    "released",
+    [
+        replace(RELEASED, stored_handback=Handback(member="a", as_plain=True)),
+        replace(RELEASED, why="the cluster was released as a plain server on a"),
+    ],
+    ids=["by this release", "by 0.7"],
+)
+def test_a_server_that_was_released_as_a_plain_one_can_be_adopted_again(released: Register) -> None:
     plan = first_member(NEW_A, PRIMARY, KEYS, released, now=NOW)
     assert plan.expected == released.seq < plan.register.seq
     for data, keys in (

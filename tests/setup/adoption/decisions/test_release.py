@@ -9,7 +9,7 @@ from pgregent.core.errors import Refused
 from pgregent.core.types.durable import Durable
 from pgregent.core.types.register import NOBODY, Register
 from pgregent.setup.adoption.decisions.adoption import PatroniState
-from pgregent.setup.adoption.decisions.release import Release, Stopped, release
+from pgregent.setup.adoption.decisions.release import Release, Stopped, is_released_on, release
 from tests.setup.adoption.decisions.facts import (
     ADOPTED,
     B_PROMOTED,
@@ -46,6 +46,16 @@ def test_the_primary_leaves_a_newer_register_under_which_nobody_is_elected() -> 
     register = plan.register
     assert register.is_released_to_patroni and not register.electing
     assert (register.seq, register.primary, register.system_id) == (IN_USE.seq + 1, NOBODY, "7")
+
+
+def test_either_release_can_tell_which_member_was_the_last_primary() -> None:
+    plan = decide()
+    assert plan is not None
+    reworded = replace(plan.register, why="given back")
+    as_by_0_7 = replace(plan.register, stored_handback=None)
+    for register in (reworded, as_by_0_7):
+        assert is_released_on(register, "a") and not is_released_on(register, "b")
+    assert plan.register.why.endswith(" on a"), "0.7 reads this"
 
 
 def test_the_other_hosts_then_write_nothing() -> None:

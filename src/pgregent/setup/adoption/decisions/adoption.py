@@ -15,8 +15,6 @@ from pgregent.core.types.durable import Durable, Stage
 from pgregent.core.types.register import Incarnation, Register, SyncSet, Term
 from pgregent.core.wal.timelines import MAX_TERMS, is_takeover_complete
 
-RELEASED_AS_PLAIN = "the cluster was released as a plain server"
-"""Begins the `why` of such a register."""
 _SHOW_PRIMARY = (
     "start Patroni on all hosts, resume it, and turn on synchronous_mode (`patronictl "
     "edit-config`); when `patronictl list` shows the Leader and its Sync Standby, if it has a "
@@ -271,7 +269,7 @@ def first_member(
 def _was_released_as_plain(register: Register | None, data: DataDir) -> bool:
     if register is None or register.system_id != data.system_id:
         return False
-    return register.why.startswith(RELEASED_AS_PLAIN)
+    return register.handback is not None and register.handback.as_plain
 
 
 def _has_foreign_timeline(data: DataDir, register: Register) -> bool:

@@ -12,12 +12,8 @@ from dataclasses import dataclass
 from pgregent.core.cluster.adopted import is_untouched
 from pgregent.core.errors import Refused
 from pgregent.core.types.durable import Durable
-from pgregent.core.types.register import NOBODY, Register
-from pgregent.setup.adoption.decisions.adoption import (
-    RELEASED_AS_PLAIN,
-    PatroniState,
-    why_superseded,
-)
+from pgregent.core.types.register import NOBODY, RELEASED_AS_PLAIN, RELEASED_ON, Handback, Register
+from pgregent.setup.adoption.decisions.adoption import PatroniState, why_superseded
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -109,7 +105,8 @@ def _check_last_primary(
 
 def is_released_on(register: Register | None, name: str) -> bool:
     """Whether this member has released the register. Any other one may lack commits."""
-    return register is not None and register.released and register.why.endswith(f" on {name}")
+    handback = register.handback if register else None
+    return handback is not None and handback.member == name
 
 
 def _released(name: str, register: Register, as_plain: bool) -> Register:
@@ -123,6 +120,7 @@ def _released(name: str, register: Register, as_plain: bool) -> Register:
         electing=False,
         system_id=register.system_id,
         terms=(),
-        why=f"{what} on {name}",
+        why=f"{what}{RELEASED_ON}{name}",
         released=True,
+        stored_handback=Handback(member=name, as_plain=as_plain),
     )

@@ -9,9 +9,11 @@ import pytest
 from pgregent.core.effects import Promote
 from pgregent.core.errors import Unavailable
 from pgregent.core.failover.subscriptions import missing_wal
+from pgregent.core.heartbeats.announced_work import running_operation
 from pgregent.core.timing import CATCH_UP_LIMIT, EARLY_VOTES_LAST, STEP_TIMEOUT
 from pgregent.core.types.missing_wal import MissingWal
 from pgregent.core.types.observation import PgState
+from pgregent.core.types.operation_kinds import SWITCHOVER
 from pgregent.core.types.register import Term
 from tests.core.simulator.stories.operations.switchover_helpers import ask
 from tests.rigs.sim.fake_wal import extends
@@ -110,6 +112,25 @@ def test_a_switchover_is_not_reported() -> None:
     story = subscriber()
     assert not ask(story, "n1", "n2")
     assert promotion(story, 20.0)[1].missing_wal is MissingWal.NONE
+
+
+def test_a_switchover_is_known_by_its_field_and_by_the_words_of_release_0_7() -> None:
+    story = subscriber()
+    assert not ask(story, "n1", "n2")
+    heir, _ = promotion(story, 20.0)
+    agent: Any = story[heir].agent
+    *earlier, own = agent.state.register.terms
+    assert own.why.startswith("switchover from n1 "), "0.7 reads this"
+    for term, is_switchover in (
+        (replace(own, why="reworded"), True),
+        (replace(own, stored_switchover_from=""), True),
+        (replace(own, stored_switchover_from="", by_vote=True), False),
+    ):
+        register = replace(agent.state.register, terms=(*earlier, term))
+        agent.state.durable = replace(agent.state.durable, register=register)
+        assert register.switchover_from == ("n1" if is_switchover else "")
+        assert (missing_wal(agent.state, register) is MissingWal.NONE) == is_switchover
+        assert (running_operation(agent.state) == SWITCHOVER) == is_switchover
 
 
 def test_a_host_that_is_lost_after_the_crash_is_reported() -> None:
