@@ -20,6 +20,7 @@ from pgregent.core.state import State
 from pgregent.core.state.operations import Restarting
 from pgregent.core.types.check_results import CheckResults
 from pgregent.core.types.observation import PgState, Problem
+from pgregent.core.types.register import SyncSet
 from pgregent.member.api.client import Statuses
 from pgregent.member.api.schedule import ScheduledRestart, ScheduledSwitchover
 from pgregent.member.api.status import status
@@ -31,8 +32,11 @@ from pgregent.operations.doctor.report import run_checks
 from tests.operations.doctor.checks.clusters import ASYNCHRONOUS, healthy, with_facts
 from tests.rigs.api.members import (
     EPOCH,
+    N1,
+    N2,
     N3,
     NOW,
+    REGISTER,
     STANDBY,
     node,
     primary,
@@ -71,8 +75,19 @@ def register(**changes: Any) -> Change:
     return lambda state: with_register(state, **changes)
 
 
+def handed_over(*, is_complete: bool = False, **term: Any) -> Change:
+    """Let n1's term begin with a switchover from n2, which these fields of the term record."""
+    earlier = () if is_complete else (SyncSet(primary=N2, k=1, members=(N1,)),)
+    terms = (REGISTER.terms[0], replace(REGISTER.terms[1], **term))
+    return register(terms=terms, sync_sets=(*earlier, *REGISTER.sync_sets))
+
+
 def silent(name: str) -> Change:
     return lambda state: setattr(state.peers[name], "heard_at", NOW - 35)
+
+
+N2_SHUTS_DOWN = (stopped("n2", operation="shutdown"), heartbeat("n1", serving=False))
+"""n2 shuts down while n1 does not accept writes."""
 
 
 def pause(state: State) -> None:
@@ -144,6 +159,18 @@ LIVE: dict[str, tuple[tuple[Change, ...], str]] = {
     ),
     "the end of a restart": ((stopped("n1", ended_operation="restart"),), "planned [restart]"),
     "a restart that has ended": ((heartbeat("n1", ended_operation="restart"),), "ok"),
+    "a primary that shuts down hands over": (
+        (*N2_SHUTS_DOWN, handed_over(stored_switchover_from="n2")),
+        "planned [shutdown]",
+    ),
+    "one of release 0.7 does": (
+        (*N2_SHUTS_DOWN, handed_over(why="switchover from n2 to n1")),
+        "planned [shutdown]",
+    ),
+    "an earlier switchover excuses no outage": (
+        (*N2_SHUTS_DOWN, handed_over(is_complete=True, stored_switchover_from="n2")),
+        "critical no_primary n1 [shutdown]",
+    ),
     "an election in a switchover": (
         (stopped("n1", operation="switchover"), register(electing=True)),
         "critical no_primary n1 [switchover]",

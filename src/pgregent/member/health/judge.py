@@ -14,6 +14,7 @@ from pgregent.member.health.finding_kinds import (
     OF_PRODUCTION,
     OK,
     PRIVATE,
+    PRIVATE_KIND,
     UNKNOWN,
     WARNING,
 )
@@ -30,7 +31,7 @@ _FIRST = (*_OUTAGES, READ_ONLY, REPLACED, *_NOT_SURVIVING)
 """These kinds come before all others of their level."""
 _NO_CHECKS = "no_checks"
 _SUMMARIES = {
-    PRIVATE: "there is a finding that only `pgregent doctor` shows",
+    PRIVATE: PRIVATE_KIND.summary,
     _NO_CHECKS: "the regular checks have no current result",
 }
 

@@ -7,6 +7,7 @@ from pgregent.common.messages.health import PlannedWork
 from pgregent.common.messages.status import Status
 from pgregent.core.types import operation_kinds as kinds
 from pgregent.core.types.problem_kinds import SWITCH_UNFINISHED
+from pgregent.core.types.register import Register
 from pgregent.member.health.findings import Finding
 from pgregent.member.health.live import SILENT
 
@@ -96,13 +97,19 @@ def _interrupts_leader(operation: Operation, status: Status) -> bool:
     if register is None or register.electing or not is_heard:
         return False
     is_down = status.verdict.condition == "no_primary"
-    if operation.kind == kinds.SHUTDOWN and register.why.startswith(
-        f"switchover from {operation.member} "
-    ):
+    if operation.kind == kinds.SHUTDOWN and _is_handing_over(operation.member, register):
         return is_down
     if operation.kind in _OF_ONE_MEMBER and operation.member != leader:
         return False
     return is_down or operation.has_ended
+
+
+def _is_handing_over(member: str | None, register: Register) -> bool:
+    """Whether a switchover from this member is not complete yet."""
+    # Its synchronous standby set stays listed until the successor has committed. After that, a stop
+    # of the successor is a failure, even if the member happens to shut down at the same time.
+    is_listed = any(sync_set.primary.name == member for sync_set in register.sync_sets)
+    return is_listed and register.switchover_from == member
 
 
 def running_work(shown: list[Operation]) -> Iterator[PlannedWork]:

@@ -6,7 +6,7 @@ from typing import cast
 
 from pgregent.common.messages.health import CheckedFinding, Checks
 from pgregent.core.types.check_results import FindingLabels
-from pgregent.member.health.finding_kinds import KINDS, NOTE, PRIVATE
+from pgregent.member.health.finding_kinds import KINDS, NOTE, PRIVATE, PRIVATE_KIND
 from pgregent.member.health.findings import Finding, abridged, finding, worst_first
 from pgregent.member.health.judge import judge
 from pgregent.member.health.live import live_findings
@@ -80,7 +80,7 @@ def _without_private(one: Finding) -> Finding:
     if not _is_private(one.kind):
         return one
     text = "there is a finding whose details are not public"
-    remedy = "run `pgregent doctor`; see docs/monitoring.md#doctor"
+    remedy = PRIVATE_KIND.remedy
     return Finding(kind=PRIVATE, severity=one.severity, member=None, text=text, remedy=remedy)
 
 

@@ -36,6 +36,14 @@ class _NotFound(Unavailable):
     pass
 
 
+class ProgramFailed(Unavailable):
+    """A program in a pod has ended with an `exit_code` other than 0."""
+
+    def __init__(self, port: str, command: str, exit_code: str) -> None:
+        super().__init__(port, f"`{command}` failed: exit code {exit_code}")
+        self.exit_code = exit_code
+
+
 class Program:
     """A program that runs in a pod."""
 
@@ -192,10 +200,10 @@ class ApiServer:
 
         status = parse_object(asyncio.run(follow())) or {}
         if status.get("status") != "Success":
-            why = status.get("message") or "the connection was lost, so the result is unknown"
             for cause in status.get("details", {}).get("causes", ()):
                 if cause.get("reason") == "ExitCode":  # An internal error's cause has no reason.
-                    why = f"exit code {cause.get('message')}"
+                    raise ProgramFailed(f"pod {pod}", " ".join(argv), str(cause.get("message")))
+            why = status.get("message") or "the connection was lost, so the result is unknown"
             raise Unavailable(f"pod {pod}", f"`{' '.join(argv)}` failed: {why}")
 
     def _find(self, group: str, path: str) -> Object | None:

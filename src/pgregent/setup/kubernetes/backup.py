@@ -12,6 +12,7 @@ from pgregent.member.server.pgbackrest import calls as pgbackrest
 from pgregent.member.server.pgbackrest.output import parse_info
 from pgregent.member.server.pgbackrest.stanza import readable_stanza
 from pgregent.operations.client.agent_requests import ask_agent
+from pgregent.setup.kubernetes.api_server import ProgramFailed
 from pgregent.setup.kubernetes.chart_values import ChartValues
 from pgregent.setup.kubernetes.configuration import (
     AGENT_S,
@@ -127,6 +128,6 @@ def _create_stanza(release: Release, stanza: str, members: Members) -> None:
         found = readable_stanza(parse_info(_info(release, stanza, members)))
         if all(repository.clusters for repository in found.repositories):
             return
-        if failed.reason.endswith(f"exit code {pgbackrest.IS_LOCKED}"):
+        if isinstance(failed, ProgramFailed) and failed.exit_code == str(pgbackrest.IS_LOCKED):
             raise
         raise NoRetry(failed.port, failed.reason) from None
