@@ -1081,9 +1081,9 @@ state.dcs.read_at = state.now
     ),
     Mutant(
         name="restore_command left on",
-        file="postgres/formats/conf_format.py",
+        file="postgres/conf/agent_files.py",
         old="""\
-            _setting("restore_command", role.restore_command),
+            format_setting("restore_command", role.restore_command),
 """,
         new="",
         why="A sealed member receives WAL from the archive.",

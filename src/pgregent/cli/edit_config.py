@@ -29,6 +29,7 @@ from pgregent.operations.client.output import as_yaml
 from pgregent.operations.client.target import Target
 lazy from pgregent.member.agent.dynamic_config import merge_patch
 lazy from pgregent.member.config.yaml_document import parse_value, parse_yaml
+lazy from pgregent.postgres.conf import hba
 
 
 @click.command(
@@ -161,20 +162,30 @@ def _with_hba(config: dict[str, Any], add: Sequence[str], remove: Sequence[str])
     try:
         section: dict[str, Any] = config.get("postgresql") or {}
         lines: list[str] = section.get("pg_hba") or []
-        present = [line.split() for line in lines]
+        present = [*map(_meaning, lines)]
     except AttributeError, TypeError:
         raise Refused("postgresql.pg_hba: expected a list of lines") from None
     if not all(map(str.strip, add)):
         raise Refused("--add-hba: found an empty line, expected a line of pg_hba.conf")
+    if any(hba.is_continued(line.strip()) for line in add):
+        raise Refused(
+            "--add-hba: the line ends in a backslash, so PostgreSQL would join it with the next "
+            "one: put its last value in double quotes"
+        )
     for line in remove:
-        if line.split() not in present:
+        if _meaning(line) not in present:
             raise Refused(
                 "--remove-hba: the dynamic configuration has no such line; see `pgregent "
                 "show-config`, and the members' files"
             )
-    named = [line.split() for line in (*add, *remove)]
-    kept = [line for line in lines if line.split() not in named]
+    named = [*map(_meaning, (*add, *remove))]
+    kept = [line for line in lines if _meaning(line) not in named]
     return _with_value(config, ("postgresql", "pg_hba"), [*map(str.strip, add), *kept] or None)
+
+
+def _meaning(line: str) -> hba.Record | str:
+    """Return what is equal for two spellings of a line: its record, or else its comment."""
+    return hba.parse_record(line) or line.strip()
 
 
 def _open_editor(config: Mapping[str, Any]) -> dict[str, Any]:

@@ -14,7 +14,7 @@ from pgregent.member.config.dynamic import document
 from pgregent.member.config.load import check_config
 from pgregent.member.server.conf import first_hba
 from pgregent.member.server.server_config import ServerConfig
-from pgregent.postgres.conf import hba
+from pgregent.postgres.conf import hba_logins
 from tests.member.config.load_helpers import MINIMAL
 
 OURS = "host all all 10.0.0.0/8 md5"
@@ -32,8 +32,8 @@ def server(bootstrap: str = "{}", text: str = MINIMAL) -> ServerConfig:
 
 def method(config: ServerConfig, user: str, address: str, database: str = "postgres") -> str:
     """Return the method that decides about this login; empty if no line matches."""
-    login = hba.Login(user=user, database=database, address=address)
-    return " ".join(sorted(hba.possible_methods(first_hba.lines(config), login)))
+    login = hba_logins.Login(user=user, database=database, address=address)
+    return " ".join(sorted(hba_logins.possible_methods(first_hba.lines(config), login)))
 
 
 @pytest.mark.parametrize(("bootstrap", "remote"), [("{}", SCRAM), (f"{{pg_hba: [{OURS}]}}", "md5")])

@@ -13,8 +13,8 @@ from pgregent.common.utilities.atomic_files import remove_file
 from pgregent.common.utilities.timeline_history import fork_point, parse_history
 from pgregent.core.errors import Refused, Unavailable
 from pgregent.member.server.promotion import promotion
+from pgregent.postgres.conf import agent_files
 from pgregent.postgres.connections import sql
-from pgregent.postgres.formats import conf_format
 from pgregent.postgres.programs import installation
 from pgregent.postgres.queries import barrier as barrier_queries
 from pgregent.postgres.queries import config as config_queries
@@ -59,7 +59,7 @@ def servers(installed: Servers) -> Iterator[Servers]:
 
 async def set_names(pg: Pg, names: str) -> None:
     """Set synchronous_standby_names, with the checkpoint needed if it was empty before."""
-    pg.set_role(conf_format.Role(synchronous_standby_names=names))
+    pg.set_role(agent_files.Role(synchronous_standby_names=names))
     async with pg.session() as conn:
         await conn.execute("SELECT pg_reload_conf()")
         await promotion_queries.checkpoint(conn, timeout=LIMIT_S)
@@ -81,7 +81,7 @@ async def test_observe_both_sides(servers: Servers) -> None:
         ] == [("b", False, True)]
     b = await servers.standby("b", a, cluster_name="x")
     b.configure(max_connections=101)
-    b.set_role(conf_format.Role(upstream=b.upstream(a), slot="b"))
+    b.set_role(agent_files.Role(upstream=b.upstream(a), slot="b"))
     await b.execute("SELECT pg_reload_conf()")
 
     async def slot_in_use() -> bool:
@@ -257,7 +257,7 @@ async def test_a_walsender_that_has_not_seen_the_reload_is_ended(
     stale = senders["c@1"]
     os.kill(stale, signal.SIGSTOP)
     try:
-        a.set_role(conf_format.Role(synchronous_standby_names='ANY 2 ("b@1", "c@1")'))
+        a.set_role(agent_files.Role(synchronous_standby_names='ANY 2 ("b@1", "c@1")'))
         async with a.session() as conn:
             await conn.execute("SELECT pg_reload_conf()")
 
@@ -284,7 +284,7 @@ async def test_seal(servers: Servers) -> None:
     a = await servers.primary("a")
     b = await servers.standby("b", a)
     async with b.session() as conn:
-        b.set_role(conf_format.Role())
+        b.set_role(agent_files.Role())
         await conn.execute("SELECT pg_reload_conf()")
         await eventually("sealed", lambda: status_queries.is_walreceiver_gone(conn), every=0.001)
         await a.execute("CREATE TABLE t ()")
@@ -345,7 +345,7 @@ async def test_sessions_that_block_replay(servers: Servers) -> None:
 
 
 async def seal(pg: Pg) -> None:
-    pg.set_role(conf_format.Role())
+    pg.set_role(agent_files.Role())
     async with pg.session() as conn:
         await conn.execute("SELECT pg_reload_conf()")
         await eventually("sealed", lambda: status_queries.is_walreceiver_gone(conn))
@@ -367,13 +367,13 @@ async def test_failover_to_term_4_over_stubs(servers: Servers) -> None:
     for pg in (b, c):
         write_stubs(pg.data_dir, 4, servers.owner)
     sync_names = f'ANY 1 ("{follower.name}")'
-    winner.set_role(conf_format.Role(synchronous_standby_names=sync_names))
+    winner.set_role(agent_files.Role(synchronous_standby_names=sync_names))
     async with winner.session() as conn:
         await conn.execute("SELECT pg_reload_conf()")
         assert await promotion_queries.promote(conn, timeout=LIMIT_S) == 4
         with pytest.raises(Refused, match="recovery is not in progress"):
             await promotion_queries.promote(conn, timeout=LIMIT_S)
-    follower.set_role(conf_format.Role(upstream=follower.upstream(winner)))
+    follower.set_role(agent_files.Role(upstream=follower.upstream(winner)))
     async with follower.session() as conn:
         await conn.execute("SELECT pg_reload_conf()")
     await barrier_done(winner, sync_names)

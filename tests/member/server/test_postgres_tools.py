@@ -12,6 +12,7 @@ import pytest
 from pgregent.common.utilities.atomic_files import write_file
 from pgregent.common.utilities.postgresql_versions import MAJORS
 from pgregent.core.errors import Refused, Unavailable
+from pgregent.postgres.conf import agent_files
 from pgregent.postgres.datadir.pg_rewind import run_pg_rewind
 from pgregent.postgres.formats import conf_format
 from pgregent.postgres.programs import installation, tools
@@ -248,7 +249,7 @@ async def diverged(servers: Servers) -> tuple[Pg, Pg]:
     old = await servers.primary("a")
     await old.execute("CREATE TABLE t (who text)")
     new = await servers.standby("b", old)
-    new.set_role(conf_format.Role())
+    new.set_role(agent_files.Role())
     async with new.session() as conn:
         await conn.execute("SELECT pg_reload_conf()")
         await eventually("sealed", lambda: status_queries.is_walreceiver_gone(conn))

@@ -11,7 +11,7 @@ from pgregent.operations.comparison.decisions import hiding
 from pgregent.operations.comparison.decisions.setup import HBA, Rule, Rules, Setup
 from pgregent.operations.comparison.decisions.with_upstream import UpstreamComparison
 from pgregent.operations.comparison.edited_records import with_records
-from pgregent.postgres.conf import hba
+from pgregent.postgres.conf import hba_closing
 from pgregent.setup.conversion import access
 from tests.rigs.counted_work import assert_linear
 
@@ -41,7 +41,7 @@ def rules(lines: list[str]) -> tuple[Rule, ...]:
 def test_closing_a_server_to_clients(tenants: Tenants, tmp_path: Path) -> None:
     def close(count: int) -> None:
         lines = [*tenants(count), "host all postgres all md5"]
-        found = hba.closing_records(lines, ["postgres"], major=15, folder=tmp_path)
+        found = hba_closing.closing_records(lines, ["postgres"], major=15, folder=tmp_path)
         assert found[-3] == 'host all "postgres" all md5'
 
     assert_linear(close)
@@ -110,7 +110,8 @@ def test_the_indexes_find_what_a_comparison_of_all_pairs_finds(seed: int) -> Non
         own[at]
         for at in range(0, len(own), 2)
         if any(
-            later.outcome != own[at].outcome and hiding._may_overlap(own[at], later)
+            later.outcome != own[at].outcome
+            and hiding._Scope.of(own[at]).may_overlap(hiding._Scope.of(later))
             for later in own[at + 1 :: 2]
         )
     ]

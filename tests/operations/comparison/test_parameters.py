@@ -5,7 +5,7 @@ import pytest
 from psycopg.rows import dict_row
 
 from pgregent.operations.comparison.parameters import read_parameters
-from pgregent.postgres.formats import conf_format
+from pgregent.postgres.conf import agent_files
 from tests.rigs.postgresql.pg import ADMIN, Servers
 
 pytestmark = pytest.mark.postgresql(14, 15, 18)
@@ -56,7 +56,7 @@ async def test_every_session_reads_the_same_values(servers: Servers) -> None:
         "cpu_tuple_cost",
     ):
         await server.execute(f"ALTER DATABASE postgres SET {name} = 100")
-    server.set_role(conf_format.Role(read_only=True))
+    server.set_role(agent_files.Role(read_only=True))
     server.stop()
     await server.start()
     async with server.session() as conn:

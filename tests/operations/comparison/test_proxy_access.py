@@ -4,10 +4,10 @@ from pathlib import Path
 
 import pytest
 
-from pgregent.common.utilities import same_cluster
 from pgregent.operations.comparison.decisions.proxy_access import find_gap
 from pgregent.operations.comparison.decisions.setup import Rule, Rules, Setup
 from pgregent.operations.standby_cluster.decisions import readiness
+from pgregent.postgres.conf import same_cluster
 from pgregent.postgres.conf.plain_files import expand_lines
 
 FIRST = ("192.0.2.1", "192.0.2.2")

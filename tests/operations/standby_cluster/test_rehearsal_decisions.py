@@ -11,7 +11,8 @@ from pgregent.operations.standby_cluster.decisions.rehearsal import (
     is_over,
     participation_in,
 )
-from pgregent.postgres.conf.auto_conf import keep_aside, parse_settings
+from pgregent.postgres.conf.auto_conf import keep_aside
+from pgregent.postgres.conf.setting_lines import parse_settings
 from tests.entry.gate.sites import promoted, standby
 
 STANDBY = standby("b1").register

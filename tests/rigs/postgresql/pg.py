@@ -18,6 +18,8 @@ from typing import LiteralString
 from pgregent.common.utilities.atomic_files import Owner, write_file
 from pgregent.common.utilities.capture import tool_environment
 from pgregent.core.errors import Unavailable
+from pgregent.postgres.conf import agent_files
+from pgregent.postgres.conf.setting_lines import Value
 from pgregent.postgres.connections import sql
 from pgregent.postgres.formats import conf_format
 from pgregent.postgres.programs import installation, tools
@@ -31,7 +33,7 @@ _libc = ctypes.CDLL(None)
 SUPERUSER = "admin"
 PASSWORD = "p'a\\s:s w%rd"
 ADMIN = sql.Credentials(user=SUPERUSER, password=PASSWORD)
-SMALL: Mapping[str, conf_format.Value] = {
+SMALL: Mapping[str, Value] = {
     "shared_buffers": "16MB",
     "max_wal_size": "256MB",
     "wal_keep_size": "128MB",
@@ -132,17 +134,17 @@ class Pg:
             application_name=self.name,
         )
 
-    def configure(self, **parameters: conf_format.Value) -> None:
+    def configure(self, **parameters: Value) -> None:
         conf_format.ensure_base_conf(self.data_dir, self.data_dir, self.owner)
-        text = conf_format.postgresql_conf({**SMALL, "port": self.port, **parameters})
+        text = agent_files.postgresql_conf({**SMALL, "port": self.port, **parameters})
         write_file(self.data_dir / conf_format.POSTGRESQL_CONF, text, self.owner)
         hba = ["host all all 127.0.0.1/32 scram-sha-256"]
         hba.append("host replication all 127.0.0.1/32 scram-sha-256")
-        write_file(self.data_dir / "pg_hba.conf", conf_format.records_conf(hba), self.owner)
+        write_file(self.data_dir / "pg_hba.conf", agent_files.records_conf(hba), self.owner)
 
-    def set_role(self, role: conf_format.Role) -> None:
+    def set_role(self, role: agent_files.Role) -> None:
         path = self.data_dir / conf_format.ROLE_CONF
-        write_file(path, conf_format.role_conf(role), self.owner)
+        write_file(path, agent_files.role_conf(role), self.owner)
 
     def spawn(self) -> None:
         with open(self.log, "ab") as log:
@@ -239,16 +241,16 @@ class Servers:
         self.made.append(pg)
         return pg
 
-    async def primary(self, name: str, **parameters: conf_format.Value) -> Pg:
+    async def primary(self, name: str, **parameters: Value) -> Pg:
         """Start a primary from a copy of the template."""
         pg = self._new(name)
         copy_tree(self.template, pg.data_dir)
         pg.configure(**parameters)
-        pg.set_role(conf_format.Role())
+        pg.set_role(agent_files.Role())
         await pg.start()
         return pg
 
-    async def standby(self, name: str, of: Pg, **parameters: conf_format.Value) -> Pg:
+    async def standby(self, name: str, of: Pg, **parameters: Value) -> Pg:
         """Start a standby from a copy of the template. Its upstream `of` must still have all its
         WAL."""
         pg = self._new(name)
@@ -256,10 +258,10 @@ class Servers:
         await self.start_standby(pg, of, **parameters)
         return pg
 
-    async def start_standby(self, pg: Pg, of: Pg, **parameters: conf_format.Value) -> None:
+    async def start_standby(self, pg: Pg, of: Pg, **parameters: Value) -> None:
         """Configure `pg`, start it and wait until it streams from `of`."""
         pg.configure(**parameters)
-        pg.set_role(conf_format.Role(upstream=pg.upstream(of)))
+        pg.set_role(agent_files.Role(upstream=pg.upstream(of)))
         conf_format.set_standby_signal(pg.data_dir, True, self.owner)
         await pg.start()
         await eventually(f"{pg.name} streams", lambda: streams(pg, of))

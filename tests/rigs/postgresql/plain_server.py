@@ -13,7 +13,7 @@ from psycopg.conninfo import make_conninfo
 from pgregent.common.utilities.atomic_files import write_file
 from pgregent.common.utilities.root_safety import run_as
 from pgregent.member.agent.dynamic_config import merge_patch
-from pgregent.postgres.formats import conf_format
+from pgregent.postgres.conf.setting_lines import format_settings
 from tests.rigs.cluster.command import COMMAND, clean_environment
 from tests.rigs.cluster.processes import kill_all_of
 from tests.rigs.ports import free_port
@@ -46,7 +46,7 @@ class PlainServer:
                 (self.data_dir / file).unlink()
         settings = {**pg.SMALL, "port": self.port, "data_directory": str(self.data_dir)}
         settings |= {"hba_file": str(self.conf_dir / "pg_hba.conf")}
-        self.write("postgresql.conf", conf_format.settings(settings))
+        self.write("postgresql.conf", format_settings(settings))
         self.write("pg_hba.conf", RULES)
         self.write_member_file()
 

@@ -4,7 +4,7 @@ import signal
 
 import pytest
 
-from pgregent.postgres.formats import conf_format
+from pgregent.postgres.conf import agent_files
 from tests.rigs.dcs.etcd_servers import EtcdServer
 from tests.rigs.ports import free_port
 from tests.rigs.postgresql import pg
@@ -29,7 +29,7 @@ REPLICATION_HBA = "host replication all 127.0.0.1/32 scram-sha-256"
 async def stream_through_slot(servers: pg.Servers, primary: pg.Pg, name: str, slot: str) -> None:
     standby = await servers.standby(name, primary)
     await primary.execute("SELECT pg_create_physical_replication_slot(%s, true)", slot)
-    standby.set_role(conf_format.Role(upstream=standby.upstream(primary), slot=slot))
+    standby.set_role(agent_files.Role(upstream=standby.upstream(primary), slot=slot))
     await standby.execute("SELECT pg_reload_conf()")
     using = (
         "SELECT 1 FROM pg_replication_slots JOIN pg_stat_replication ON pid = active_pid "

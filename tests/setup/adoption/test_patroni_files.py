@@ -12,6 +12,7 @@ from pgregent.member.server.conf import access_files
 from pgregent.member.server.datadir import dynamic_copy
 from pgregent.member.server.server_config import ServerConfig
 from pgregent.member.server.settings import AccessSettings
+from pgregent.postgres.conf import agent_files
 from pgregent.postgres.connections import sql
 from pgregent.postgres.formats import conf_format
 from pgregent.setup.adoption import patroni_files
@@ -54,11 +55,11 @@ def config(tmp_path: Path) -> ServerConfig:
 
 def write_agents_files(config: ServerConfig) -> None:
     """Leave the files as an agent does whose server is closed to clients."""
-    config.conf_file.write_text(conf_format.postgresql_conf({}))
+    config.conf_file.write_text(agent_files.postgresql_conf({}))
     access_files.write_hba(config, open_to_clients=False)
     if config.access.pg_ident:
         (config.data_dir / "pg_ident.conf").write_text(
-            conf_format.records_conf(config.access.pg_ident)
+            agent_files.records_conf(config.access.pg_ident)
         )
     for name in (conf_format.ROLE_CONF, conf_format.CUSTOM_CONF, dynamic_copy.COPY_FILE):
         (config.data_dir / name).touch()
@@ -75,7 +76,7 @@ def test_the_first_backup_of_each_file_is_kept(config: ServerConfig) -> None:
 
 
 def test_missing_files_and_an_agents_files_are_not_backed_up(config: ServerConfig) -> None:
-    config.conf_file.write_text(conf_format.postgresql_conf({}))
+    config.conf_file.write_text(agent_files.postgresql_conf({}))
     (config.data_dir / "pg_hba.conf").unlink()
     assert texts_in(patroni_files.back_up(config)).keys() == {
         "pg_ident.conf",

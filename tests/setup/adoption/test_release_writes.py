@@ -11,6 +11,7 @@ from pgregent.core.codec import encode
 from pgregent.core.types.durable import Durable, Stage
 from pgregent.core.types.register import Register
 from pgregent.member.agent.state_file import StateFile
+from pgregent.postgres.conf import agent_files
 from pgregent.postgres.formats import conf_format
 from pgregent.postgres.wal.control_file import controldata
 from tests.rigs.dcs.etcd_servers import EtcdServer
@@ -44,7 +45,7 @@ def put_register(host: Host, register: Register) -> None:
 
 def leave_agents_files(host: Host, state: Durable) -> Host:
     host.server.configure()
-    host.server.set_role(conf_format.Role())
+    host.server.set_role(agent_files.Role())
     host.state_dir.mkdir()
     StateFile(host.state_dir).save(state)
     return host

@@ -6,10 +6,10 @@ from dataclasses import replace
 
 import pytest
 
-from pgregent.common.utilities.same_cluster import guard
 from pgregent.member.config.hba_syntax import hba_errors
 from pgregent.member.config.types import HostPort
 from pgregent.member.health.findings import Finding
+from pgregent.postgres.conf.same_cluster import guard
 from pgregent.postgres.connections.sql import Credentials
 from pgregent.setup.conversion import access
 from pgregent.setup.conversion.changes import CONVERSION, name_of

@@ -16,7 +16,7 @@ from pgregent.member.config.dynamic import DYNAMIC_HBA
 from pgregent.member.config.load import check_config
 from pgregent.member.config.schema import AgentConfig
 from pgregent.member.config.yaml_edit import overlay
-from pgregent.postgres.conf.auto_conf import parse_settings
+from pgregent.postgres.conf.setting_lines import parse_settings
 from pgregent.postgres.system.plain_server import RunningServer
 from pgregent.setup.hosts import existing_server, ownership, systemd
 from pgregent.setup.hosts.existing_server import Pending

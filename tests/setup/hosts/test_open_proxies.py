@@ -9,7 +9,7 @@ import pytest
 from pgregent.member.agent.settings import build_server_config
 from pgregent.member.config.dynamic import Dcs
 from pgregent.member.config.load import load_config
-from pgregent.postgres.conf import hba
+from pgregent.postgres.conf import hba_logins
 from pgregent.setup.hosts.proxy_choice import what_is_open
 from pgregent.setup.hosts.proxy_clients import Server, Session
 from tests.setup.hosts.init_helpers import FOURTH, edit
@@ -175,6 +175,6 @@ def test_no_added_line_admits_a_reserved_role_from_a_member(
     lines = build_server_config(config, dynamic, host.out, None).access.pg_hba
     for user in ("pgregent", "pgregent_replicator", "postgres", "app"):
         for database, address in product(("postgres", "replication"), (DB1, DB2, DB3)):
-            login = hba.Login(user=user, database=database, address=address)
-            assert ("trust" in hba.possible_methods(lines, login)) == (user == "app"), login
+            login = hba_logins.Login(user=user, database=database, address=address)
+            assert ("trust" in hba_logins.possible_methods(lines, login)) == (user == "app"), login
     assert ",postgres 0.0.0.0/0 reject" in (host.out / "db1/pgbouncer-hba.conf").read_text()

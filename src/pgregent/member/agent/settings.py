@@ -6,7 +6,6 @@ import shlex
 from dataclasses import replace
 from pathlib import Path
 
-from pgregent.common.utilities import same_cluster
 from pgregent.core.errors import Refused
 from pgregent.core.types.register import Register
 from pgregent.core.types.settings import CrossSite, Settings
@@ -28,8 +27,9 @@ from pgregent.member.server.settings import (
     SubscriptionSettings,
     TimeLimits,
 )
+from pgregent.postgres.conf import same_cluster
+from pgregent.postgres.conf.agent_files import read_custom_conf
 from pgregent.postgres.connections.sql import Credentials
-from pgregent.postgres.formats.conf_format import read_custom_conf
 from pgregent.postgres.programs import installation
 
 _UNLIMITED = {"max_slot_wal_keep_size": "-1"}

@@ -6,6 +6,7 @@ from collections.abc import Iterable, Iterator
 from socket import inet_aton
 
 from pgregent.member.config.closest_name import did_you_mean
+from pgregent.postgres.conf import hba
 
 _TYPES = ("local", "host", "hostssl", "hostnossl", "hostgssenc", "hostnogssenc")
 _METHODS = (
@@ -25,20 +26,15 @@ _METHODS = (
     "bsd",
     "oauth",
 )
-_FIELD = re.compile(r'#.*|((?:"[^"]*"?|,\s*|[^\s"#])+)')
 
 
 def hba_errors(lines: Iterable[str]) -> Iterator[tuple[int, str]]:
     """Yield the index and the error of each malformed line. Options can hold passwords, so a
     message repeats nothing of the line."""
-    record = ""
-    for index, line in enumerate(lines):
-        record += line.removesuffix("\\")
-        if not line.endswith("\\"):
-            fields = [one.replace('"', "") for one in _FIELD.findall(record) if one]
-            if fields and (expected := _expected(fields)):
-                yield index, f"PostgreSQL rejects this line: expected {expected}"
-            record = ""
+    for index, record in hba.numbered_records(lines):
+        fields = [",".join(token.text for token in field) for field in record]
+        if expected := _expected(fields):
+            yield index, f"PostgreSQL rejects this line: expected {expected}"
 
 
 def _expected(fields: list[str]) -> str:

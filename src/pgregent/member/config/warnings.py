@@ -23,6 +23,7 @@ from pgregent.member.config.yaml_document import (
     Keys,
     is_secret,
 )
+from pgregent.postgres.conf import hba
 
 _MD5_WARNINGS_MAX = 10
 INVALID_HBA = "invalid_hba"
@@ -191,7 +192,7 @@ def hba_warnings(document: Document, section: Keys) -> Iterator[Finding]:
     lines = [*map(str, cast(list[object], document.at((*section, "pg_hba")) or []))]
     for i, text in hba_errors(lines):
         yield document.finding((*section, "pg_hba", i), text, INVALID_HBA)
-    weak = [i for i, line in enumerate(lines) if "md5" in line.split("#")[0].split()[3:]]
+    weak = [i for i, fields in hba.numbered_records(lines) if hba.method(fields) == "md5"]
     for i in weak[:_MD5_WARNINGS_MAX]:
         text = "md5 also accepts SCRAM passwords, but allows weak md5 hashes; write scram-sha-256"
         if len(weak) > _MD5_WARNINGS_MAX and i == weak[_MD5_WARNINGS_MAX - 1]:

@@ -22,8 +22,8 @@ from pgregent.member.server.settings import (
 )
 from pgregent.member.server.settings import LogicalSlotConfig as LogicalSlotConfig  # noqa: PLC0414
 from pgregent.postgres.conf import wal_sizes
+from pgregent.postgres.conf.setting_lines import Value
 from pgregent.postgres.connections.sql import Connection, Credentials, Server, session
-from pgregent.postgres.formats.conf_format import Value
 from pgregent.postgres.instance import Instance
 from pgregent.postgres.wal import segments
 from pgregent.postgres.wal.control_file import ControlData

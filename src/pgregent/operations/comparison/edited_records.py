@@ -29,21 +29,15 @@ def with_records(lines: Sequence[str], wanted: Sequence[str], file: Path) -> lis
             comments = []
             written = found[-1] + 1
         else:
-            result += [*comments, *(REMOVED + line.removesuffix("\\") for line in entry)]
+            result += [*comments, *(REMOVED + line.rstrip("\\") for line in entry)]
             comments = []
     return [*result, *wanted[written:], *comments]
 
 
 def _entries(lines: Iterable[str]) -> Iterator[list[str]]:
-    """Yield each line together with those that continue it."""
-    entry: list[str] = []
-    for line in lines:
-        entry.append(line)
-        if not line.endswith("\\"):
-            yield entry
-            entry = []
-    if entry:
-        yield [*entry, ""]
+    """Yield each line with those that continue it, so that any other line may follow."""
+    for entry in hba.entries(lines):
+        yield [*entry, ""] if hba.is_continued(entry[-1]) else entry
 
 
 def _places(present: Sequence[str], wanted: Sequence[str]) -> list[int]:

@@ -5,7 +5,7 @@ from collections.abc import Collection, Mapping, Sequence
 
 from pgregent.common.adapters import dns
 from pgregent.core.errors import Refused
-from pgregent.postgres.conf import hba
+from pgregent.postgres.conf import hba_logins
 
 
 def require_members_admitted(
@@ -16,8 +16,8 @@ def require_members_admitted(
     for host in sorted(filter(None, hosts)):
         for address in _addresses(host):
             for database, user in roles.items():
-                login = hba.Login(user=user, database=database, address=address)
-                if hba.may_log_in(before, login) and not hba.may_log_in(after, login):
+                login = hba_logins.Login(user=user, database=database, address=address)
+                if hba_logins.may_log_in(before, login) and not hba_logins.may_log_in(after, login):
                     raise Refused(
                         f"the pg_hba to be copied rejects the role {user} from {host} for "
                         f"{database!r}, which that member needs after a failover: add a line for "

@@ -151,7 +151,7 @@ class DescribedMember:
         is_open = fields[1:3] == ((hba.Token("all"),),) * 2
         return Rule(
             text=text,
-            digest="" if text == whole else self._digest(whole),
+            digest="" if text == whole else self._digest(hba.comparable(fields)),
             outcome=self._digest(hba.outcome(fields)),
             agent_host=hba.single_host(fields) if is_for_agents else "",
             is_for_agents=is_for_agents,
@@ -159,9 +159,10 @@ class DescribedMember:
         )
 
     def _ident_rule(self, line: str) -> Rule:
-        whole = hba.format_record(hba.parse_record(line))
+        fields = hba.parse_record(line)
+        whole = hba.format_record(fields)
         text = without_options(whole, is_hba=False)
-        return Rule(text=text, digest="" if text == whole else self._digest(whole))
+        return Rule(text=text, digest="" if text == whole else self._digest(hba.comparable(fields)))
 
     def _member_file(self) -> str:
         if self._file is None:

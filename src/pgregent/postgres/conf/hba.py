@@ -1,24 +1,30 @@
-"""Parses pg_hba.conf as PostgreSQL does, checks logins against it, and closes it to clients."""
+"""Parses and writes the records of pg_hba.conf, as PostgreSQL's hba.c reads them.
+
+pg_ident.conf, pg_hosts.conf and the files of names after `@` have the same syntax.
+"""
 
 import ipaddress
 import re
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Iterable, Iterator
 from dataclasses import dataclass
-from enum import Enum
-from pathlib import Path
 
-from pgregent.common.adapters.dns import is_address
-from pgregent.common.utilities import same_cluster
-from pgregent.common.utilities.postgresql_versions import Since
+Network = ipaddress.IPv4Network | ipaddress.IPv6Network
 
-INCLUDE_DEPTH_MAX = 10
-PASSWORD_METHODS = ("scram-sha-256", "md5", "password")
+SAME_CLUSTER = "samecluster"
+"""The address that stands for a cluster's members. `same_cluster` replaces it for PostgreSQL."""
 
-_ALL_BUT = "/^(?!("
-"""The beginning of a pattern that matches all names except those that follow."""
-_TOKEN = re.compile(r'(?:"(?:[^"]|"")*(?:"|$)|[^\s,"#])+,?')
+_TOKEN_OR_COMMENT = re.compile(
+    r'(?P<token>(?:"(?:[^"]|"")*+"?|[^ \t\r\n,"#])++)(?P<comma>,?)|#.*', re.DOTALL
+)
+"""A carriage return within a line separates tokens up to PostgreSQL 18, and no agent writes one."""
+_IN_QUOTES = re.compile(r'"((?:[^"]|"")*+)"?')
 _PLAIN = re.compile(r"[^\s,\"#]+")
+"""A token that is written without quotes."""
 _PLAIN_START = re.compile(r"\w+=|[+@]")
+"""The beginning of an option, a group or a file, which stays outside the quotes."""
+_MASK = re.compile(r"[0-9.]+|[0-9a-fA-F]*:[0-9a-fA-F:.]*")
+_ADDRESS_AT = 3
+"""The place of the address in a record: after the type, the databases and the roles."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -35,20 +41,95 @@ class Token:
         """Return the group (`sign` "+") or file ("@") that the token names, or ""."""
         return self.text[1:] if self.text.startswith(sign) and not self.quoted else ""
 
-    def __str__(self) -> str:
-        if self.quoted:
-            return quote(self.text)
-        if _PLAIN.fullmatch(self.text):
-            return self.text
-        # A quote at the beginning would turn a group into a name.
-        start = found[0] if (found := _PLAIN_START.match(self.text)) else ""
-        return start + quote(self.text.removeprefix(start))
+    @property
+    def is_indirect(self) -> bool:
+        """Whether the token stands for other names: it is a group, a file or a pattern."""
+        return bool(self.name_after("+") or self.name_after("@")) or self.text.startswith("/")
 
 
 Field = tuple[Token, ...]
 Record = tuple[Field, ...]
-_Accepted = set[tuple[str, bool]]
-"""The roles that a record accepts for certain, each with whether that is on the Unix socket."""
+
+
+# --- parsing -----------------------------------------------------------------------------------
+
+
+def split_lines(text: str) -> list[str]:
+    """Return the lines of a file. Unlike in `str.splitlines`, only a line feed ends a line."""
+    return [line.rstrip("\r") for line in text.removesuffix("\n").split("\n")] if text else []
+
+
+def is_continued(line: str) -> bool:
+    """Whether PostgreSQL joins this line with the next one. It does even in quotes or a comment."""
+    return line.endswith("\\")
+
+
+def entries(lines: Iterable[str]) -> Iterator[list[str]]:
+    """Yield each line together with those that continue it."""
+    entry: list[str] = []
+    for line in lines:
+        entry.append(line)
+        if not is_continued(line):
+            yield entry
+            entry = []
+    if entry:
+        yield entry
+
+
+def join_continuations(lines: Iterable[str]) -> Iterator[str]:
+    """Yield each of the `entries` as one line."""
+    return map(_joined, entries(lines))
+
+
+def _joined(entry: Iterable[str]) -> str:
+    return "".join(line.removesuffix("\\") for line in entry)
+
+
+def numbered_records(lines: Iterable[str]) -> Iterator[tuple[int, Record]]:
+    """Yield each record of the lines, with the index of its last line."""
+    index = -1
+    for entry in entries(lines):
+        index += len(entry)
+        if fields := parse_record(_joined(entry)):
+            yield index, fields
+
+
+def parse_records(lines: Iterable[str]) -> Iterator[Record]:
+    """Yield each record of the lines."""
+    return (fields for _, fields in numbered_records(lines))
+
+
+def has_records(text: str) -> bool:
+    """Whether a file has more than comments."""
+    return any(parse_records(split_lines(text)))
+
+
+def parse_record(line: str) -> Record:
+    """Split a line into fields. Comma-separated names, with or without blanks, are one field."""
+    return tuple(tuple(_token(found["token"]) for found in field) for field in _find_fields(line))
+
+
+def _find_fields(line: str) -> list[list[re.Match[str]]]:
+    """Return where the tokens of each field are."""
+    fields: list[list[re.Match[str]]] = []
+    for found in _TOKEN_OR_COMMENT.finditer(line):
+        if found["token"] is None:
+            break
+        if fields and fields[-1][-1]["comma"]:
+            fields[-1].append(found)
+        else:
+            fields.append([found])
+    return fields
+
+
+def _token(written: str) -> Token:
+    if '"' not in written:
+        return Token(written)
+    text = _IN_QUOTES.sub(lambda found: found[1].replace('""', '"'), written)
+    return Token(text, written.startswith('"'))
+
+
+# --- writing -----------------------------------------------------------------------------------
 
 
 def quote(text: str) -> str:
@@ -56,280 +137,94 @@ def quote(text: str) -> str:
     return '"' + text.replace('"', '""') + '"'
 
 
-def parse_record(line: str) -> Record:
-    """Split a line into fields. Comma-separated names, with or without blanks, are one field."""
-    fields: list[Field] = []
-    continues = False
-    for found in _tokens(line):
-        token = Token(_unquoted(found.removesuffix(",")), found.startswith('"'))
-        if continues:
-            fields[-1] = (*fields[-1], token)
-        else:
-            fields.append((token,))
-        continues = found.endswith(",")
-    return tuple(fields)
-
-
-def _tokens(line: str) -> Iterator[str]:
-    at = 0
-    while at < len(line) and line[at] != "#":
-        found = _TOKEN.match(line, at)
-        if found is None:
-            at += 1  # A blank, or a comma without a name before it.
-            continue
-        yield found[0]
-        at = found.end()
-
-
-def _unquoted(text: str) -> str:
-    if '"' not in text:
-        return text
-    return re.sub(r'"((?:[^"]|"")*)("|$)', lambda found: found[1].replace('""', '"'), text)
-
-
 def format_record(fields: Record) -> str:
-    return " ".join(",".join(map(str, field)) for field in fields)
+    """Return the line that PostgreSQL reads as this record."""
+    line = comparable(fields)
+    if not is_continued(line):
+        return line
+    # Without quotes, a last token such as ldapprefix=SHOP\ would join the line with the next one.
+    last = fields[-1][-1]
+    return line.removesuffix(last.text) + _in_quotes(last)
 
 
-def join_continuations(lines: Iterable[str]) -> Iterator[str]:
-    """Yield each record as one line: a trailing backslash continues it on the next line."""
-    before = ""
-    for line in lines:
-        if line.endswith("\\"):
-            before += line[:-1]
-            continue
-        yield before + line
-        before = ""
-    if before:
-        yield before
+def comparable(fields: Record) -> str:
+    """Return a text that is equal for equal records, and that is not meant for a file. Members
+    compare its digests, also with those of other releases, so its spelling must not change."""
+    return " ".join(",".join(map(_format_token, field)) for field in fields)
 
 
-def outcome(fields: Record) -> str:
-    """Return a record's authentication method with its options."""
-    return format_record(fields[method_index(fields) :])
+def _format_token(token: Token) -> str:
+    if token.quoted:
+        return quote(token.text)
+    return token.text if _PLAIN.fullmatch(token.text) else _in_quotes(token)
 
 
-def single_host(fields: Record) -> str:
-    """Return the name or the address of the one host that a record applies to; otherwise ""."""
-    if len(fields) < 5 or fields[0][0].text == "local":
-        return ""
-    address = "/".join(field[0].text for field in fields[3 : method_index(fields)])
-    try:
-        network = ipaddress.ip_network(address, strict=False)
-    except ValueError:
-        is_many = fields[3][0].is_keyword("all", "samehost", "samenet", same_cluster.KEYWORD)
-        return "" if is_many else address
-    return str(network.network_address) if network.num_addresses == 1 else ""
+def _in_quotes(token: Token) -> str:
+    # A quote at the beginning would turn a group into a name.
+    start = found[0] if (found := _PLAIN_START.match(token.text)) else ""
+    return start + quote(token.text.removeprefix(start))
 
 
-# --- login checks ------------------------------------------------------------------------------
+def trim(line: str) -> str:
+    """Return a whole record's line without the blanks around it. The line keeps its spelling and
+    its comment, unless PostgreSQL would then read it differently."""
+    trimmed = line.strip()
+    is_same = trimmed == line or parse_record(trimmed) == parse_record(line)
+    return trimmed if is_same and not is_continued(trimmed) else format_record(parse_record(line))
 
 
-class Match(Enum):
-    """Whether a record applies to a login. MAYBE: only the server can tell."""
-
-    NO = 0
-    MAYBE = 1
-    YES = 2
-
-
-@dataclass(frozen=True, slots=True, kw_only=True)
-class Login:
-    """A connection attempt. `database` is "replication" for standbys and pg_basebackup, and "all"
-    for any database. `address` is the client's; "" means a Unix socket, None another host whose
-    address is not known."""
-
-    user: str
-    database: str
-    address: str | None
-    has_password: bool = True
+def with_address(line: str, new: str) -> str:
+    """Return the line with another address in place of its address and mask, and with the rest as
+    it is. A line without an address is returned unchanged."""
+    old = _find_fields(line)[_ADDRESS_AT : method_index(parse_record(line))]
+    return line[: old[0][0].start()] + new + line[old[-1][-1].end() :] if old else line
 
 
-def may_log_in(lines: Iterable[str], login: Login) -> bool:
-    """False if PostgreSQL is certain to reject this login, even with the right password."""
-    refusing = {"reject"} if login.has_password else {"reject", *PASSWORD_METHODS}
-    for line in join_continuations(lines):
-        fields = parse_record(line)
-        if fields and fields[0][0].text.startswith("include"):
-            return True
-        if fields and len(fields) < (4 if fields[0][0].text == "local" else 5):
-            return True  # PostgreSQL rejects the entire file, and reports the line.
-        found = _match(fields, login) if fields else Match.NO
-        rejects = _method(fields) in refusing
-        if found is not Match.NO and not rejects:
-            return True
-        if found is Match.YES:
-            return False
-    return False
+# --- the fields of pg_hba.conf -----------------------------------------------------------------
 
 
-def possible_methods(lines: Iterable[str], login: Login) -> set[str]:
-    """Return the methods of the records that may decide about this login. An empty text stands for
-    an included file or an invalid record."""
-    methods: set[str] = set()
-    for fields in filter(None, map(parse_record, join_continuations(lines))):
-        method = _method(fields)
-        found = _match(fields, login) if method else Match.MAYBE
-        if found is not Match.NO:
-            methods.add(method)
-        if found is Match.YES:
-            break
-    return methods
-
-
-def _method(fields: Record) -> str:
-    at = method_index(fields)
-    return fields[at][0].text if len(fields) > at else ""
+def is_local(fields: Record) -> bool:
+    """Whether a record is for the Unix socket."""
+    return bool(fields) and fields[0][0].text == "local"
 
 
 def method_index(fields: Record) -> int:
     """Return the place of the authentication method: after the address and the optional mask."""
-    if fields and fields[0][0].text == "local":
+    if is_local(fields):
         return 3
-    return 5 if len(fields) > 5 and is_address(fields[4][0].text) else 4
+    return 5 if len(fields) > 5 and _MASK.fullmatch(fields[4][0].text) else 4
 
 
-def _match(fields: Record, login: Login) -> Match:
-    kind, databases, users, address = fields[:4]
-    by_socket = login.address == ""
-    if (kind[0].text == "local") != by_socket:
-        return Match.NO
-    found = [_match_user(users, login.user), _match_database(databases, login)]
-    if not by_socket:
-        # Records like hostssl apply only to some connections, and whether a connection is encrypted
-        # depends on both sides.
-        found.append(Match.YES if kind[0].text == "host" else Match.MAYBE)
-        found.append(_match_address(address[0], fields[4][0].text, login.address))
-    return min(found, key=lambda match: match.value)
+def method(fields: Record) -> str:
+    """Return a record's authentication method; "" if the record ends before it."""
+    at = method_index(fields)
+    return fields[at][0].text if len(fields) > at else ""
 
 
-def _match_user(tokens: Field, user: str) -> Match:
-    if any(token.is_keyword("all") or token.text == user for token in tokens):
-        return Match.YES
-    return Match.MAYBE if any(_is_indirect(token) for token in tokens) else Match.NO
+def outcome(fields: Record) -> str:
+    """Return a record's authentication method with its options, as a `comparable` text."""
+    return comparable(fields[method_index(fields) :])
 
 
-def _match_database(tokens: Field, login: Login) -> Match:
-    if login.database == "replication":
-        certain = any(token.is_keyword("replication") for token in tokens)
-        return Match.YES if certain else _maybe(any(token.name_after("@") for token in tokens))
-    if login.database == "all" and not any(token.is_keyword("all") for token in tokens):
-        return _maybe(not all(token.is_keyword("replication") for token in tokens))
-    for token in tokens:
-        same_user = token.is_keyword("sameuser") and login.user == login.database
-        is_name = token.text == login.database and not token.is_keyword("replication")
-        if token.is_keyword("all") or same_user or is_name:
-            return Match.YES
-    return _maybe(any(t.is_keyword("samerole", "samegroup") or _is_indirect(t) for t in tokens))
+def address(fields: Record) -> str:
+    """Return a record's keyword, host name or network; "" if it has none. A separate mask follows
+    the address after a slash."""
+    return "/".join(field[0].text for field in fields[_ADDRESS_AT : method_index(fields)])
 
 
-def _maybe(possible: bool) -> Match:
-    return Match.MAYBE if possible else Match.NO
-
-
-def _is_indirect(token: Token) -> bool:
-    """True if the token is a group, a file of names or a pattern."""
-    return bool(token.name_after("+") or token.name_after("@")) or token.text.startswith("/")
-
-
-def _match_address(token: Token, mask: str, address: str | None) -> Match:
-    if token.is_keyword("all"):
-        return Match.YES
-    if token.is_keyword("samehost"):
-        return Match.YES if address else Match.MAYBE
-    text = token.text if "/" in token.text else f"{token.text}/{mask}"
+def network(fields: Record) -> Network | None:
+    """Return a record's network; None if it has a keyword, a host name or no address."""
     try:
-        network = ipaddress.ip_network(text, strict=False)
+        return ipaddress.ip_network(address(fields), strict=False)
     except ValueError:
-        return Match.MAYBE  # A host name, samenet, or an error, which PostgreSQL will report.
-    if address is None:
-        return Match.YES if network.prefixlen == 0 else Match.MAYBE
-    return Match.YES if ipaddress.ip_address(address) in network else Match.NO
+        return None
 
 
-# --- closed to clients -------------------------------------------------------------------------
-
-
-def closing_records(
-    lines: Sequence[str], roles: Sequence[str], *, major: int, folder: Path
-) -> list[str]:
-    """Return records that, placed before `lines`, accept only replication and `roles`: PostgreSQL
-    uses the first matching record, and the database `all` does not match replication. `folder`
-    contains pg_hba.conf and the files that it names."""
-    roles = list(dict.fromkeys(roles))
-    if major >= Since.HBA_PATTERNS:
-        ours = "|".join(re.sub(r"(\W)", r"\\\1", role, flags=re.ASCII) for role in roles)
-        others = quote(f"{_ALL_BUT}{ours})$)")
-        return [f"local all {others} reject", f"host all {others} all reject"]
-    records = [_expand_files(parse_record(line), folder) for line in join_continuations(lines)]
-    accepted = _accepted_by_name(records, roles)
-    narrowed = (_restrict_to_roles(given, roles, accepted) for given in records)
-    admitting = (format_record(fields) for fields in narrowed if fields)
-    return [*admitting, "local all all reject", "host all all all reject"]
-
-
-def is_legacy_closed_file(lines: Sequence[str], roles: Sequence[str]) -> bool:
-    """True if these lines are how 0.1.0 closed a server: by replacing the entire file."""
-    has_users = False
-    records = (fields for fields in map(parse_record, lines) if len(fields) >= 4)
-    for at, fields in enumerate(records):
-        if at == 0 and fields[2][0].text.startswith(_ALL_BUT):
-            return True
-        if fields[1] != (Token("replication"),):
-            if not all(token.quoted and token.text in roles for token in fields[2]):
-                return False
-            has_users = True
-    return has_users
-
-
-def _restrict_to_roles(fields: Record, roles: Sequence[str], accepted: _Accepted) -> Record:
-    """Restrict the record to the `roles` that it applies to, without replication; () if nothing is
-    left."""
-    if len(fields) < 4:
-        return ()
-    kind, databases, _, *rest = fields
-    others = tuple(token for token in databases if not token.is_keyword("replication"))
-    admitted = tuple(Token(role, True) for role in roles if _applies_to(fields, role, accepted))
-    return (kind, others, admitted, *rest) if others and admitted else ()
-
-
-def _applies_to(fields: Record, role: str, accepted: _Accepted) -> bool:
-    """True if the record applies to the role. Group membership is unknown here, so the role counts
-    as a member only if no other record would accept it."""
-    found = _match_user(fields[2], role)
-    if found is not Match.MAYBE:
-        return found is Match.YES
-    return (role, fields[0][0].text == "local") not in accepted
-
-
-def _accepted_by_name(records: Iterable[Record], roles: Sequence[str]) -> _Accepted:
-    return {
-        (role, fields[0][0].text == "local")
-        for fields in records
-        if len(fields) >= 4 and fields[1]
-        for role in roles
-        if _match_user(fields[2], role) is Match.YES and _method(fields) != "reject"
-    }
-
-
-def _expand_files(fields: Record, folder: Path) -> Record:
-    """Return the record with each `@file` replaced by the names in that file."""
-    if len(fields) < 4:
-        return fields
-    databases, users = (tuple(_names(field, folder, INCLUDE_DEPTH_MAX)) for field in fields[1:3])
-    return (fields[0], databases, users, *fields[3:])
-
-
-def _names(tokens: Iterable[Token], folder: Path, depth: int) -> Iterator[Token]:
-    for token in tokens:
-        if not (file := token.name_after("@")):
-            yield token
-            continue
-        path = folder / file
-        try:
-            lines = path.read_text("utf-8", "surrogateescape").splitlines() if depth else []
-        except OSError:
-            continue  # PostgreSQL, too, treats a file that it cannot read as empty.
-        for line in lines:
-            for field in parse_record(line):
-                yield from _names(field, path.parent, depth - 1)
+def single_host(fields: Record) -> str:
+    """Return the name or the address of the one host that a record applies to; otherwise ""."""
+    if len(fields) < 5 or is_local(fields):
+        return ""
+    if (found := network(fields)) is not None:
+        return str(found.network_address) if found.num_addresses == 1 else ""
+    is_many = fields[_ADDRESS_AT][0].is_keyword("all", "samehost", "samenet", SAME_CLUSTER)
+    return "" if is_many else address(fields)

@@ -8,25 +8,18 @@ import asyncio
 import os
 import posixpath
 import re
-from collections.abc import Iterable, Iterator, Mapping, Sequence
+from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Protocol
 
-from pgregent.common.utilities import same_cluster
 from pgregent.common.utilities.atomic_files import file_errors
 from pgregent.core.errors import Refused
-from pgregent.postgres.conf import hba
+from pgregent.postgres.conf import hba, same_cluster
+from pgregent.postgres.conf.setting_lines import INCLUDE_DEPTH_MAX, INCLUDES, parse_lines
 from pgregent.postgres.formats.conf_format import AUTO_CONF, HBA_CONF, IDENT_CONF, POSTGRESQL_CONF
 
 _LINES_AT_ONCE = 500
-_INCLUDES = ("include", "include_if_exists", "include_dir")
-_SETTING = re.compile(
-    r"\s*(?P<name>[A-Za-z_][\w$.]*)\s*=?\s*"
-    r"(?:'(?P<quoted>(?:[^'\\]|\\.|'')*)'|(?P<plain>[^\s'#=]+))\s*(?:#.*)?"
-)
-_ESCAPE = re.compile(r"''|\\([0-7]{1,3}|.)")
-_CONTROL = {"b": "\b", "f": "\f", "n": "\n", "r": "\r", "t": "\t"}
 _SHORT_OPTIONS = {
     "-B": "shared_buffers",
     "-N": "max_connections",
@@ -69,7 +62,7 @@ class LocalFiles:
 def _read_file(path: Path) -> str | None:
     with file_errors(f"could not read {path}"):
         try:
-            return path.read_text("utf-8", "surrogateescape")
+            return path.read_text("utf-8", "surrogateescape", newline="")
         except FileNotFoundError:
             return None
 
@@ -103,7 +96,7 @@ class Start:
 
 
 async def read_setup(files: Files, start: Start) -> Setup:
-    """Raises Refused."""
+    """Return what the files and the command line of a server say. Raises Refused."""
     reader = _Reader(files)
     settings = await reader.settings(start.config_file)
     settings |= await reader.settings(posixpath.join(start.data_dir, AUTO_CONF), is_optional=True)
@@ -161,19 +154,25 @@ class _Reader:
         self, path: str, depth: int = 0, *, is_optional: bool = False
     ) -> dict[str, str]:
         found: dict[str, str] = {}
-        for name, value in _parse_settings(await self._lines(path, depth, is_optional), path):
-            if name not in _INCLUDES:
-                found[name] = value
+        for number, line in enumerate(parse_lines(await self._read(path, depth, is_optional)), 1):
+            if line.is_malformed:
+                raise Refused(f"{path}, line {number}: expected NAME = VALUE: correct the line")
+            if line.value is None:
                 continue
-            for file in await self._included(name, value, path):
-                found |= await self.settings(file, depth + 1, is_optional=name != "include")
+            if line.name not in INCLUDES:
+                found[line.name] = line.value
+                continue
+            for file in await self._included(line.name, line.value, path):
+                found |= await self.settings(file, depth + 1, is_optional=line.name != "include")
         return found
 
     async def records(self, path: str, depth: int = 0, *, is_optional: bool = False) -> list[str]:
-        return await self.records_in(await self._lines(path, depth, is_optional), path, depth)
+        text = await self._read(path, depth, is_optional)
+        return await self.records_in(hba.split_lines(text), path, depth)
 
     async def records_in(self, lines: Iterable[str], path: str, depth: int) -> list[str]:
-        """A line that names no file keeps its spelling and its comment."""
+        """Return the records in these lines of the file `path`, with those that they include. A
+        line that names no file keeps its spelling and its comment."""
         found: list[str] = []
         for number, line in enumerate(same_cluster.collapse(hba.join_continuations(lines)), 1):
             if number % _LINES_AT_ONCE == 0:
@@ -181,15 +180,16 @@ class _Reader:
             if not (fields := hba.parse_record(line)):
                 continue
             word = fields[0][0].text
-            if len(fields) == 2 and word in _INCLUDES:
+            if len(fields) == 2 and word in INCLUDES:
                 for file in await self._included(word, fields[1][0].text, path):
                     found += await self.records(file, depth + 1, is_optional=word != "include")
                 continue
             expanded = tuple([await self._expand(one, path, depth) for one in fields])
             if expanded == fields:
-                found.append(line.strip())
-            elif all(expanded):  # A record with an empty list of names applies to nobody.
-                found.append(hba.format_record(expanded))
+                found.append(hba.trim(line))
+            elif all(expanded[: hba.method_index(fields) + 1]):
+                # An empty file of options adds none, but an empty list of names applies to nobody.
+                found.append(hba.format_record(tuple(filter(None, expanded))))
         return found
 
     async def _expand(self, tokens: hba.Field, path: str, depth: int) -> hba.Field:
@@ -200,9 +200,9 @@ class _Reader:
                 found.append(token)
                 continue
             file = _beside(path, name)
-            lines = await self._lines(file, depth + 1, is_optional=False)
-            for line in hba.join_continuations(lines):
-                for one in hba.parse_record(line):
+            text = await self._read(file, depth + 1, is_optional=False)
+            for fields in hba.parse_records(hba.split_lines(text)):
+                for one in fields:
                     found += await self._expand(one, file, depth + 1)
         return tuple(found)
 
@@ -213,8 +213,8 @@ class _Reader:
         names = sorted(await self._files.names(place))
         return [f"{place}/{one}" for one in names if one.endswith(".conf") and one[0] != "."]
 
-    async def _lines(self, path: str, depth: int, is_optional: bool) -> list[str]:
-        if depth > hba.INCLUDE_DEPTH_MAX:
+    async def _read(self, path: str, depth: int, is_optional: bool) -> str:
+        if depth > INCLUDE_DEPTH_MAX:
             raise Refused(f"{path} includes itself, or is nested too deeply: correct the file")
         text = await self._files.read(path)
         if text is None and not is_optional:
@@ -225,7 +225,7 @@ class _Reader:
             )
         if text is not None:
             self.paths.append(path)
-        return re.split(r"\r?\n", text or "")
+        return text or ""
 
 
 def _beside(path: str, name: str) -> str:
@@ -240,20 +240,3 @@ def _plain_records(lines: Iterable[str], path: str) -> tuple[str, ...]:
             "as UTF-8"
         )
     return records
-
-
-def _parse_settings(lines: Sequence[str], path: str) -> Iterator[tuple[str, str]]:
-    for number, line in enumerate(lines, 1):
-        if not line.partition("#")[0].strip():
-            continue
-        found = _SETTING.fullmatch(line)
-        if found is None:
-            raise Refused(f"{path}, line {number}: expected NAME = VALUE: correct the line")
-        value = found["plain"] or _ESCAPE.sub(_unescape, found["quoted"])
-        yield found["name"].lower(), value
-
-
-def _unescape(found: re.Match[str]) -> str:
-    if (text := found[1]) is None:
-        return "'"
-    return chr(int(text, 8)) if text[0] in "01234567" else _CONTROL.get(text, text)

@@ -11,7 +11,7 @@ from pathlib import Path
 from pgregent.common.utilities.capture import capture
 from pgregent.common.utilities.root_safety import run_as
 from pgregent.core.errors import Refused, Unavailable
-from pgregent.postgres.formats import conf_format
+from pgregent.postgres.conf.setting_lines import format_settings
 from pgregent.postgres.instance import Instance
 
 CHECK_S = 5.0
@@ -73,11 +73,11 @@ async def unknown_parameters(instance: Instance) -> Mapping[str, str]:
     """Return the parameters whose name or value the installed PostgreSQL does not recognize, each
     with a warning. Patroni ignores them, too."""
     bin_dir = instance.bin_dir
-    errors = (await parse(bin_dir, conf_format.settings(instance.parameters).encode())).errors
+    errors = (await parse(bin_dir, format_settings(instance.parameters).encode())).errors
     names = _UNKNOWN.findall(errors)
     if names:  # The parser reads the values only if it knows all names.
         known = {name: value for name, value in instance.parameters.items() if name not in names}
-        errors = (await parse(bin_dir, conf_format.settings(known).encode())).errors
+        errors = (await parse(bin_dir, format_settings(known).encode())).errors
     values = await _unreadable_values(bin_dir, errors)
     why = "the installed PostgreSQL does not recognize this"
     return dict.fromkeys(names, f"{why} parameter") | dict.fromkeys(

@@ -1,17 +1,10 @@
-"""Renders PostgreSQL's configuration files.
-
-pgregent writes `postgresql.conf`. In order, it holds pgregent's defaults, an include of
-`postgresql.base.conf` (the original, renamed once) or of a checked copy of `custom_conf`, the
-static parameters, and an include of `pgregent.role.conf`, which holds everything that changes while
-the server runs.
-"""
+"""Names PostgreSQL's configuration files, and renders connection strings and password files."""
 
 import re
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass
 from pathlib import Path
 
-from pgregent.common.utilities import parameter_names
 from pgregent.common.utilities.atomic_files import (
     Owner,
     file_errors,
@@ -20,7 +13,7 @@ from pgregent.common.utilities.atomic_files import (
     remove_file,
     write_file,
 )
-from pgregent.core.errors import Bug, Refused
+from pgregent.core.errors import Refused
 
 POSTGRESQL_CONF = "postgresql.conf"
 BASE_CONF = "postgresql.base.conf"
@@ -36,14 +29,6 @@ REMOVED_HEADER = (
     "# Taken out of postgresql.auto.conf (ALTER SYSTEM) by pgregent, the newest last.\n"
 )
 NAME_BYTES_MAX = 63
-SLOW_RETRY_INTERVAL = "1s"
-
-_PARAMETER = re.compile(r"[A-Za-z_][A-Za-z0-9_$]*(\.[A-Za-z_][A-Za-z0-9_$]*)?")
-_INCLUDE = re.compile(
-    r"(\s*include(?:_if_exists|_dir)?(?:\s*=\s*|\s+))('(?:[^']|'')*'|[^\s'#]+)", re.IGNORECASE
-)
-
-Value = str | int | float | bool
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -67,42 +52,6 @@ class PassEntry:
     port: str
     user: str
     password: str
-
-
-@dataclass(frozen=True, slots=True, kw_only=True)
-class Role:
-    """The contents of pgregent.role.conf. A primary or a sealed standby has no `upstream`."""
-
-    upstream: Upstream | None = None
-    slot: str = ""
-    restore_command: str = ""
-    synchronous_standby_names: str = ""
-    from_archive: bool = False
-    """The standby waits for complete WAL files; PostgreSQL logs every attempt to fetch one."""
-    no_apply_delay: bool = False
-    """Replay without `recovery_min_apply_delay`, because the server is about to be promoted."""
-    read_only: bool = False
-    """Keep clients from writing while logical slots are not ready for that."""
-    synchronized_slots: tuple[str, ...] = ()
-    """The standbys' slots for which logical consumers wait."""
-    retries_slowly: bool = False
-    """Start a walreceiver only every SLOW_RETRY_INTERVAL."""
-    sparse_segments: bool = False
-    """Do not fill new WAL segments with zeros."""
-
-
-def conf_value(value: Value) -> str:
-    """Render a parameter's value for postgresql.conf; strings are quoted and escaped."""
-    match value:
-        case bool():
-            return "on" if value else "off"
-        case int() | float():
-            return repr(value)
-        case str():
-            if "\0" in value:
-                raise Refused(f"a parameter's value contains a NUL byte: {value!r}; remove it")
-            escaped = value.replace("\\", "\\\\").replace("'", "''")
-            return "'" + escaped.replace("\n", "\\n").replace("\r", "\\r") + "'"
 
 
 def conninfo(options: Mapping[str, str | int]) -> str:
@@ -157,92 +106,6 @@ def _check_member_name(name: str) -> str:
             "because it becomes an application_name; rename the member"
         )
     return name
-
-
-def postgresql_conf(
-    parameters: Mapping[str, Value],
-    *,
-    defaults: Mapping[str, Value] | None = None,
-    include: str = BASE_CONF,
-) -> str:
-    """Render postgresql.conf: `defaults`, the file `include`, then the static `parameters`."""
-    changing = parameter_names.ROLE & {name.lower() for name in parameters}
-    if changing:
-        raise Bug(f"{sorted(changing)} belong to {ROLE_CONF}")
-    return (
-        HEADER
-        + settings(defaults or {})
-        + f"include {conf_value(include)}\n"
-        + settings(parameters)
-        + f"include {conf_value(ROLE_CONF)}\n"
-    )
-
-
-def settings(parameters: Mapping[str, Value]) -> str:
-    """Render parameters as lines of a configuration file."""
-    return "".join(_setting(name, parameters[name]) for name in sorted(parameters))
-
-
-def read_custom_conf(path: Path) -> bytes:
-    """Read the operator's file, and make its include paths absolute so that a copy works elsewhere.
-    Raises Refused if it cannot be read."""
-    with file_errors(f"postgresql.custom_conf: could not read {path}"):
-        text = path.read_text(encoding="utf-8", errors="surrogateescape")
-
-    def absolute(line: re.Match[str]) -> str:
-        named = line[2].removeprefix("'").removesuffix("'").replace("''", "'")
-        return line[1] + conf_value(str(path.parent / named))
-
-    lines = [
-        _INCLUDE.sub(absolute, line, count=1) if _INCLUDE.match(line) else line
-        for line in text.splitlines(keepends=True)
-    ]
-    return "".join(lines).encode("utf-8", "surrogateescape")
-
-
-def role_conf(role: Role) -> str:
-    """Render pgregent.role.conf. It sets every role parameter, to override all other files."""
-    upstream = "" if role.upstream is None else upstream_conninfo(role.upstream)
-    awaited = ",".join(role.synchronized_slots)
-    return HEADER + "".join(
-        (
-            _setting("primary_conninfo", upstream),
-            _setting("primary_slot_name", role.slot),
-            _setting("restore_command", role.restore_command),
-            _setting("recovery_target_timeline", "latest"),
-            _setting("synchronous_standby_names", role.synchronous_standby_names),
-            _setting("recovery_min_apply_delay", 0) if role.no_apply_delay else "",
-            _setting("wal_retrieve_retry_interval", "5s") if role.from_archive else "",
-            _setting("wal_retrieve_retry_interval", SLOW_RETRY_INTERVAL)
-            if role.retries_slowly
-            else "",
-            _setting("wal_init_zero", False) if role.sparse_segments else "",
-            _setting("default_transaction_read_only", True) if role.read_only else "",
-            _setting("synchronized_standby_slots", awaited) if awaited else "",
-        )
-    )
-
-
-def _setting(name: str, value: Value) -> str:
-    if not _PARAMETER.fullmatch(name):
-        raise Refused(f"{name!r} is not a parameter name; expected letters, digits and '_'")
-    return f"{name} = {conf_value(value)}\n"
-
-
-def records_conf(lines: Iterable[str]) -> str:
-    """Render pg_hba.conf, pg_ident.conf or pg_hosts.conf with the given records."""
-    records = tuple(lines)
-    for record in records:
-        if "\n" in record or "\r" in record or "\0" in record:
-            raise Refused(
-                f"pg_hba, pg_ident or pg_hosts entry {record!r} contains a line break or NUL byte"
-            )
-    return HEADER + "".join(f"{record}\n" for record in records)
-
-
-def has_records(text: str) -> bool:
-    """Whether such a file has more than comments."""
-    return any(line.partition("#")[0].strip() for line in text.splitlines())
 
 
 def pass_file(entries: Iterable[PassEntry]) -> str:

@@ -62,7 +62,7 @@ def _back_up_files(scope: Scope, server: Directories) -> None:
     lock_state_dir(scope, server)
     kept = patroni_files.back_up(server)
     say(f"PostgreSQL's configuration files are backed up in {kept}")
-    for name, value in read_owned_settings(server.data_dir, CLUSTER_WIDE):
+    for name, value in read_owned_settings(server.data_dir, CLUSTER_WIDE).items():
         say(
             f"ALTER SYSTEM has set {name} = {value}, which has no effect: the dynamic "
             f"configuration sets {name} for all members"

@@ -6,6 +6,7 @@ from pathlib import Path
 
 from pgregent.member.config.load import read
 from pgregent.operations.client.output import say
+from pgregent.postgres.conf import hba
 from pgregent.postgres.formats import conf_format
 from pgregent.setup.adoption import (
     parameter_changes,
@@ -59,9 +60,9 @@ def _dropped_hba_lines(plan: AdoptionPlan) -> Iterator[str]:
     server = plan.server
     if not server.access.pg_hba:
         return  # The file stays as it is.
-    kept = {" ".join(line.split()) for line in server.access.pg_hba}
+    kept = set(hba.parse_records(server.access.pg_hba))
     for line in patroni_files.read_records(server.conf_dir / conf_format.HBA_CONF):
-        if " ".join(line.split()) not in kept:
+        if hba.parse_record(line) not in kept:
             yield line
 
 

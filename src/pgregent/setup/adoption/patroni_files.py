@@ -6,6 +6,8 @@ from pgregent.common.utilities.atomic_files import file_errors, remove_file, wri
 from pgregent.member.server.conf import access_files
 from pgregent.member.server.datadir import dynamic_copy
 from pgregent.member.server.server_config import ServerConfig
+from pgregent.postgres.conf import agent_files, hba
+from pgregent.postgres.conf.setting_lines import format_include
 from pgregent.postgres.formats import conf_format
 from pgregent.postgres.instance import Directories
 from pgregent.postgres.wal.timelines import remove_trailing_stubs
@@ -35,11 +37,11 @@ def back_up(dirs: Directories) -> Path:
 
 
 def read_records(file: Path) -> list[str]:
-    """Return the lines of a pg_hba.conf or pg_ident.conf, without comments. Raises Refused."""
+    """Return a line for each record of a pg_hba.conf or pg_ident.conf. Raises Refused."""
     with file_errors(f"could not read {file}"):
-        text = file.read_text("utf-8", "replace") if file.exists() else ""
-    lines = (line.strip() for line in text.splitlines())
-    return [line for line in lines if line and not line.startswith("#")]
+        text = file.read_text("utf-8", "replace", newline="") if file.exists() else ""
+    lines = hba.join_continuations(hba.split_lines(text))
+    return [hba.trim(line) for line in lines if hba.parse_record(line)]
 
 
 def restore(config: ServerConfig, custom_conf: Path | None) -> None:
@@ -66,13 +68,13 @@ def restore(config: ServerConfig, custom_conf: Path | None) -> None:
         if not lines[name] or not _is_written_by_agent(folder / name):
             continue
         copy = backups / name
-        records = conf_format.records_conf(lines[name]).removeprefix(conf_format.HEADER)
+        records = agent_files.records_conf(lines[name]).removeprefix(conf_format.HEADER)
         content = copy.read_bytes() if copy.exists() else RELEASE_HEADER + records
         write_file(folder / name, content, owner)
     # A standby does not start with a stub history file above its newest real timeline.
     remove_trailing_stubs(config.data_dir)
     include = custom_conf if custom_conf is not None else conf_format.BASE_CONF
-    text = f"{RELEASE_HEADER}include {conf_format.conf_value(str(include))}\n"
+    text = RELEASE_HEADER + format_include(str(include))
     write_file(config.conf_file, text, owner)
     for name in (conf_format.ROLE_CONF, conf_format.CUSTOM_CONF):
         remove_file(folder / name)

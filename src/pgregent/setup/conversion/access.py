@@ -11,16 +11,16 @@ from typing import Self
 
 from pgregent.common.adapters.dns import is_address
 from pgregent.common.utilities.candidates import Candidates, prefix, prefixes
-from pgregent.common.utilities.same_cluster import is_guard
 from pgregent.member.config.redact import apparent_secrets, is_secret_name
 from pgregent.member.config.types import HostPort
 from pgregent.member.health.findings import Finding
-from pgregent.postgres.conf import hba
+from pgregent.postgres.conf import hba, hba_logins
+from pgregent.postgres.conf.hba import Network
+from pgregent.postgres.conf.same_cluster import is_guard
 from pgregent.postgres.connections.sql import Credentials
 from pgregent.postgres.queries.roles import is_stored_as
 from pgregent.setup.conversion.changes import change
 
-Network = ipaddress.IPv4Network | ipaddress.IPv6Network
 _REPLICATION = hba.Token("replication")
 _ALL = hba.Token("all")
 _WILDCARDS = {4: ("*", "0.0.0.0"), 6: ("*", "::")}
@@ -54,11 +54,8 @@ class Rule:
     @cached_property
     def clients(self) -> Network | str:
         """The network, or else the keyword or host name; empty for a Unix socket."""
-        address = "/".join(field[0].text for field in self.head[3:-1])
-        try:
-            return ipaddress.ip_network(address, strict=False)
-        except ValueError:
-            return address
+        record = self.head + self.options
+        return hba.network(record) or hba.address(record)
 
     def covers(self, other: Rule) -> bool:
         """Whether this line applies to every login that `other` applies to."""
@@ -206,9 +203,11 @@ def closed_by_guard(
     before: Sequence[str], after: Sequence[str], members: Collection[str]
 ) -> Iterator[Finding]:
     """Yield the loss of the logins of postgres from the addresses of the `members`' proxies."""
-    login = partial(hba.Login, user="postgres", database="all")
+    login = partial(hba_logins.Login, user="postgres", database="all")
     lost = [
-        one for one in members if is_address(one) and hba.may_log_in(before, login(address=one))
+        one
+        for one in members
+        if is_address(one) and hba_logins.may_log_in(before, login(address=one))
     ]
     if lost and any(map(is_guard, after)):
         text = (

@@ -29,8 +29,8 @@ from pgregent.member.server.server_config import (
 )
 from pgregent.operations.client.output import listed
 from pgregent.postgres.conf import plain_files
-from pgregent.postgres.conf.auto_conf import parse_settings
 from pgregent.postgres.conf.plain_files import Setup, Start
+from pgregent.postgres.conf.setting_lines import format_settings, parse_settings
 from pgregent.postgres.formats import conf_format
 from pgregent.postgres.needs.model import Needs
 from pgregent.postgres.needs.settings import for_copy
@@ -230,7 +230,7 @@ def _handover(
     return Handover(
         config_file=str(config_file),
         stays_in_use=any(file and file.resolve() == config_file.resolve() for file in used),
-        base=own_files.BASE_HEADER + conf_format.settings(carried.in_file),
+        base=own_files.BASE_HEADER + format_settings(carried.in_file),
         moved=tuple(sorted(settings.keys() - carried.in_file.keys())),
     )
 

@@ -10,9 +10,16 @@ from pgregent.common.utilities.root_safety import acting_as
 from pgregent.member.server.conf import access_files
 from pgregent.member.server.datadir import dynamic_copy
 from pgregent.member.server.server_config import ARCHIVE_SLOT, COPY_PREFIX, ServerConfig
+from pgregent.postgres.conf.setting_lines import (
+    Line,
+    Value,
+    format_include,
+    format_settings,
+    parse_lines,
+)
 from pgregent.postgres.datadir import slot_state
 from pgregent.postgres.formats import conf_format
-from pgregent.postgres.formats.conf_format import HBA_CONF, IDENT_CONF, Value
+from pgregent.postgres.formats.conf_format import HBA_CONF, IDENT_CONF
 from pgregent.postgres.instance import Directories, Instance
 from pgregent.postgres.system.postmaster import PID_FILE_COPY
 from pgregent.postgres.wal.timelines import remove_trailing_stubs
@@ -79,18 +86,20 @@ def _write_files(server: Instance) -> None:
         access_files.leave_to_operator(server.conf_dir / name)
     remove_trailing_stubs(server.data_dir)
     remove_file(server.data_dir / dynamic_copy.COPY_FILE)
-    lines = server.conf_file.read_text("utf-8", "surrogateescape").splitlines(keepends=True)
-    text = "".join(line for line in lines if _is_kept(line))
+    lines = parse_lines(server.conf_file.read_text("utf-8", "surrogateescape"))
+    text = "".join(line.text for line in lines if _is_kept(line))
     restored: dict[str, Value] = {"restart_after_crash": "on"}
     if archiver := server.parameters.get("archive_command"):
         restored["archive_command"] = archiver  # The agent may have suspended it.
-    write_file(server.conf_file, _HEADER + text + conf_format.settings(restored), mode=mode)
+    write_file(server.conf_file, _HEADER + text + format_settings(restored), mode=mode)
     remove_file(server.conf_dir / conf_format.ROLE_CONF)
 
 
-def _is_kept(line: str) -> bool:
-    dropped = ("#", "restart_after_crash ", "wal_retrieve_retry_interval ")
-    return not line.startswith(dropped) and conf_format.ROLE_CONF not in line
+def _is_kept(line: Line) -> bool:
+    """Whether a line of the agent's postgresql.conf also suits a server without an agent."""
+    if line.name == "include":
+        return line.value != conf_format.ROLE_CONF
+    return line.name not in ("", "restart_after_crash", "wal_retrieve_retry_interval")
 
 
 def _locations(server: Directories) -> Mapping[str, Value]:
@@ -111,8 +120,8 @@ def _can_return_to_debian(handover: Handover, server: Directories) -> bool:
 
 def _return_to_debian(handover: Handover, server: Directories) -> None:
     if not handover.stays_in_use:
-        include = f"include {conf_format.conf_value(str(server.conf_file.resolve()))}\n"
-        text = _HEADER + include + conf_format.settings(_locations(server))
+        include = format_include(str(server.conf_file.resolve()))
+        text = _HEADER + include + format_settings(_locations(server))
         with acting_as(server.owner):
             write_file(Path(handover.config_file), text, mode=0o644)
     own_files.allow_start(handover, server)

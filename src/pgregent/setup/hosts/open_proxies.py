@@ -10,11 +10,10 @@ from dataclasses import dataclass
 from functools import partial
 from pathlib import Path
 
-from pgregent.common.utilities import same_cluster
 from pgregent.common.utilities.atomic_files import write_file
 from pgregent.core.errors import Refused
 from pgregent.member.config.schema import AgentConfig
-from pgregent.postgres.conf import hba
+from pgregent.postgres.conf import hba, hba_logins
 from pgregent.setup.hosts import hba_lines, proxy_choice, proxy_clients, proxy_files
 from pgregent.setup.hosts.merge import Update, read_text
 from pgregent.setup.hosts.proxy_choice import Choice, Wish
@@ -136,7 +135,7 @@ def _require_tls(config: AgentConfig) -> None:
 def _require_upgraded(servers: Mapping[str, Server]) -> None:
     if old := [name for name, server in servers.items() if server.has_unexpanded_rule]:
         raise Refused(
-            f"on {', '.join(old)}, an agent of release 0.7 takes `{same_cluster.KEYWORD}` in "
+            f"on {', '.join(old)}, an agent of release 0.7 takes `{hba.SAME_CLUSTER}` in "
             "pg_hba for a host name, so closing would lock out the roles that you have admitted: "
             "first upgrade all agents, as docs/operations.md#upgrade-pgregent says",
             "old_release",
@@ -242,7 +241,7 @@ def _notes(
 
 def _unadmitted(closing: Closing, config: AgentConfig, servers: Collection[Server]) -> list[str]:
     """Name the sessions from the members' addresses that this member's closed pg_hba rejects."""
-    lines = (read_text(config.postgresql.data_dir / "pg_hba.conf") or "").splitlines()
+    lines = hba.split_lines(read_text(config.postgresql.data_dir / "pg_hba.conf") or "")
     if proxy_files.CLIENTS in (read_text(ETC / "agent.yml") or ""):
         for line in hba_lines.admit(closing.members, "all all"):
             if line in lines:
@@ -253,16 +252,16 @@ def _unadmitted(closing: Closing, config: AgentConfig, servers: Collection[Serve
             continue
         place = f"in the database {one.database}" if one.database else "with physical replication"
         who = f"the role {one.role} {place}"
-        login = hba.Login(
+        login = hba_logins.Login(
             user=one.role, database=one.database or "replication", address=one.address
         )
         if one.role == closing.superuser:
             found[f"{who}, except from {ETC}/env: give the application a role of its own"] = None
         elif one.role in closing.reserved_roles:
             found[f"{who}: give the application a role of its own"] = None
-        elif not hba.may_log_in(lines, login):
+        elif not hba_logins.may_log_in(lines, login):
             database = hba.quote(one.database) if one.database else "replication"
             names = f"{database} {hba.quote(one.role)}"
-            line = shlex.quote(f"hostssl {names} {same_cluster.KEYWORD} scram-sha-256")
+            line = shlex.quote(f"hostssl {names} {hba.SAME_CLUSTER} scram-sha-256")
             found[f"{who}; to admit it, run: pgregent edit-config --add-hba {line}"] = None
     return [*found]

@@ -9,9 +9,9 @@ from typing import Any
 
 import psycopg
 
-from pgregent.common.utilities import same_cluster
 from pgregent.common.utilities.atomic_files import file_errors
 from pgregent.member.config.schema import AgentConfig
+from pgregent.postgres.conf import hba
 from pgregent.setup.hosts import other_hosts
 from pgregent.setup.hosts.services import HOST_PEM, POSTGRESQL_PORT
 
@@ -96,7 +96,7 @@ def _read(conn: psycopg.Connection, replicator: str, members: list[str]) -> Serv
         sessions=tuple(sessions),
         certified=frozenset(certified),
         ca_file=ca_file,
-        has_unexpanded_rule=any(address == same_cluster.KEYWORD for address, *_ in rules),
+        has_unexpanded_rule=any(address == hba.SAME_CLUSTER for address, *_ in rules),
     )
 
 

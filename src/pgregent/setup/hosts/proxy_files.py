@@ -11,10 +11,10 @@ from collections.abc import Collection
 from dataclasses import dataclass
 from typing import Any
 
-from pgregent.common.utilities import same_cluster
 from pgregent.core.errors import Refused
 from pgregent.entry import haproxy, pgbouncer
 from pgregent.member.config.yaml_edit import overlay
+from pgregent.postgres.conf import same_cluster
 from pgregent.setup.hosts import hba_lines
 from pgregent.setup.hosts.services import (
     CA,

@@ -17,7 +17,7 @@ from pgregent.member.health.findings import Finding
 from pgregent.member.server.conf.remote_files import RemoteFiles
 from pgregent.member.server.server_config import cluster_defaults
 from pgregent.operations.client.output import listed, say
-from pgregent.postgres.conf.auto_conf import parse_settings
+from pgregent.postgres.conf.setting_lines import parse_settings
 from pgregent.postgres.connections import sql
 from pgregent.postgres.formats.conf_format import AUTO_CONF
 from pgregent.setup.conversion import access

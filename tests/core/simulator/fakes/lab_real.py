@@ -14,6 +14,8 @@ from pgregent.common.utilities.atomic_files import write_file
 from pgregent.common.utilities.timeline_history import STUB, history_name
 from pgregent.common.utilities.wal_names import parse_lsn
 from pgregent.core.errors import Refused, Unavailable
+from pgregent.postgres.conf import agent_files
+from pgregent.postgres.conf.setting_lines import Value
 from pgregent.postgres.connections import sql
 from pgregent.postgres.datadir.pg_rewind import run_pg_rewind
 from pgregent.postgres.formats import conf_format
@@ -28,7 +30,7 @@ from tests.rigs.postgresql import pg
 from tests.rigs.postgresql.pg import Pg, Servers
 from tests.rigs.waiting import LIMIT_S
 
-SETTINGS: Mapping[str, conf_format.Value] = {
+SETTINGS: Mapping[str, Value] = {
     "fsync": False,
     # What is killed leaves nothing outside its folder then.
     "dynamic_shared_memory_type": "mmap",
@@ -96,7 +98,7 @@ class RealLab(Lab):
         self._servers = servers
         self.major = installation.postgres_version(servers.bin_dir).major
         self._pgs: dict[str, Pg] = {}
-        self._settings: dict[str, Mapping[str, conf_format.Value]] = {}
+        self._settings: dict[str, Mapping[str, Value]] = {}
         self._archives: Path | None = None
         self.numbers = count(1)
         self.clients: dict[int, tuple[Pg, int, asyncio.Task[None]]] = {}
@@ -134,7 +136,7 @@ class RealLab(Lab):
     # Making and ending servers
 
     async def primary(self, name: str, names: str = "", *, archives: bool = False) -> None:
-        settings: dict[str, conf_format.Value] = {**SETTINGS}
+        settings: dict[str, Value] = {**SETTINGS}
         if archives:
             self._archives = self._servers.root / "archive"
             self._archives.mkdir()
@@ -162,13 +164,13 @@ class RealLab(Lab):
         # A rewind leaves its source's, and one that failed empty files.
         server.configure(**self._settings[name])
         upstream = None if of is None else server.upstream(self._pgs[of])
-        server.set_role(conf_format.Role(upstream=upstream, synchronous_standby_names=names))
+        server.set_role(agent_files.Role(upstream=upstream, synchronous_standby_names=names))
         conf_format.set_standby_signal(server.data_dir, True, self._servers.owner)
 
     async def start_primary(self, name: str, names: str = "") -> None:
         server = self._pgs[name]
         server.configure(**self._settings[name])
-        server.set_role(conf_format.Role(synchronous_standby_names=names))
+        server.set_role(agent_files.Role(synchronous_standby_names=names))
         conf_format.set_standby_signal(server.data_dir, False, self._servers.owner)
         await server.start()
 
@@ -273,7 +275,7 @@ class RealLab(Lab):
 
     async def set_names(self, name: str, names: str) -> None:
         server = self._pgs[name]
-        server.set_role(conf_format.Role(synchronous_standby_names=names))
+        server.set_role(agent_files.Role(synchronous_standby_names=names))
         async with server.session() as conn:
             await conn.execute("SELECT pg_reload_conf()")
 
@@ -286,18 +288,18 @@ class RealLab(Lab):
         async with self._pgs[name].session() as conn:
             await promotion_queries.checkpoint(conn, timeout=LIMIT_S)
 
-    async def _set_role(self, name: str, role: conf_format.Role) -> None:
+    async def _set_role(self, name: str, role: agent_files.Role) -> None:
         self._pgs[name].set_role(role)
         async with self._pgs[name].session() as conn:
             await conn.execute("SELECT pg_reload_conf()")
 
     async def follow(self, name: str, of: str) -> None:
         upstream = self._pgs[name].upstream(self._pgs[of])
-        await self._set_role(name, conf_format.Role(upstream=upstream))
+        await self._set_role(name, agent_files.Role(upstream=upstream))
 
     async def unfollow(self, name: str, *, restore: bool = False) -> None:
         command = f"cp {self._archives}/%f %p" if restore else ""
-        await self._set_role(name, conf_format.Role(restore_command=command))
+        await self._set_role(name, agent_files.Role(restore_command=command))
 
     async def switch_wal(self, name: str) -> int:
         rows = await self._pgs[name].execute(

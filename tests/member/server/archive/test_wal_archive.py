@@ -15,6 +15,8 @@ import pytest
 
 from pgregent.common.utilities.atomic_files import write_file
 from pgregent.common.utilities.timeline_history import STUB, history_name
+from pgregent.postgres.conf import agent_files
+from pgregent.postgres.conf.setting_lines import Value
 from pgregent.postgres.formats import conf_format
 from pgregent.postgres.programs import tools
 from pgregent.postgres.queries import promotion as promotion_queries
@@ -416,7 +418,7 @@ def restored(archive: Archive, name: str, backup: Path, signal_file: str, comman
     archive.servers.made.append(pg)
     copy_tree(backup, pg.data_dir)
     pg.configure(archive_mode="off", wal_retrieve_retry_interval="50ms")
-    pg.set_role(conf_format.Role(restore_command=command))
+    pg.set_role(agent_files.Role(restore_command=command))
     conf_format.set_standby_signal(pg.data_dir, signal_file == "standby.signal", pg.owner)
     write_file(pg.data_dir / signal_file, b"", pg.owner)
     return pg
@@ -524,7 +526,7 @@ async def reload_archive_command(pg: Pg, command: str) -> None:
 async def test_fault_1_a_second_promoter_is_not_blocked_by_the_same_history(
     archive: Archive,
 ) -> None:
-    options: dict[str, conf_format.Value] = {
+    options: dict[str, Value] = {
         "archive_mode": "always",
         "archive_command": plain(archive.folder),
     }
@@ -581,7 +583,7 @@ async def test_fault_2_an_interrupted_copy_is_set_aside(archive: Archive) -> Non
 
 async def test_all_members_archive_to_one_place_across_a_failover(archive: Archive) -> None:
     """archive_mode = always: the same files from everybody, stubs, and an old timeline's end."""
-    options: dict[str, conf_format.Value] = {
+    options: dict[str, Value] = {
         "archive_mode": "always",
         "archive_command": archive.push_command,
     }
@@ -599,7 +601,7 @@ async def test_all_members_archive_to_one_place_across_a_failover(archive: Archi
         write_stubs(pg.data_dir, 4, pg.owner)
     await promote_manually(b, 4)
     for pg in (c, d):
-        pg.set_role(conf_format.Role(upstream=pg.upstream(b)))
+        pg.set_role(agent_files.Role(upstream=pg.upstream(b)))
         async with pg.session() as conn:
             await conn.execute("SELECT pg_reload_conf()")
     names = [await switch(b) for _ in range(3)]

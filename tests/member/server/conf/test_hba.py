@@ -8,8 +8,8 @@ from pgregent.common.utilities.atomic_files import write_file
 from pgregent.common.utilities.postgresql_versions import Since
 from pgregent.core.errors import Unavailable
 from pgregent.member.config.hba_syntax import hba_errors
-from pgregent.postgres.conf import hba
-from pgregent.postgres.conf.hba import Login
+from pgregent.postgres.conf import agent_files, hba, hba_closing, hba_logins
+from pgregent.postgres.conf.hba_logins import Login
 from pgregent.postgres.connections import sql
 from pgregent.postgres.formats import conf_format
 from tests.rigs.postgresql import pg
@@ -33,7 +33,7 @@ def test_a_record_is_read_as_postgresql_does() -> None:
 
 
 def closed(*lines: str, major: int = 15, folder: Path = Path()) -> list[str]:
-    return hba.closing_records(lines, ["boss", "rewinder"], major=major, folder=folder)
+    return hba_closing.closing_records(lines, ["boss", "rewinder"], major=major, folder=folder)
 
 
 def test_a_closed_server_admits_replication_and_its_roles() -> None:
@@ -87,16 +87,16 @@ def test_before_16_a_group_applies_to_roles_without_another_record(tmp_path: Pat
 )
 def test_login_is_rejected_only_if_no_record_can_match(lines: list[str], gets_in: bool) -> None:
     assert (
-        hba.may_log_in(lines, Login(user="boss", database="postgres", address="127.0.0.1"))
+        hba_logins.may_log_in(lines, Login(user="boss", database="postgres", address="127.0.0.1"))
         is gets_in
     )
 
 
 def test_another_member_may_come_from_any_network_that_is_named() -> None:
     standby = Login(user="repl", database="replication", address=None)
-    assert hba.may_log_in(["host replication repl 10.0.0.0/8 md5"], standby)
-    assert not hba.may_log_in(["host all all 0.0.0.0/0 md5"], standby)
-    assert not hba.may_log_in(["local replication repl md5"], standby)
+    assert hba_logins.may_log_in(["host replication repl 10.0.0.0/8 md5"], standby)
+    assert not hba_logins.may_log_in(["host all all 0.0.0.0/0 md5"], standby)
+    assert not hba_logins.may_log_in(["local replication repl md5"], standby)
 
 
 async def test_a_closed_server_rejects_all_other_roles(servers: pg.Servers) -> None:
@@ -124,9 +124,10 @@ async def test_a_closed_server_rejects_all_other_roles(servers: pg.Servers) -> N
             given = lines
             if closes:
                 given = (
-                    hba.closing_records(lines, roles, major=major, folder=server.data_dir) + lines
+                    hba_closing.closing_records(lines, roles, major=major, folder=server.data_dir)
+                    + lines
                 )
-            text = conf_format.records_conf(given)
+            text = agent_files.records_conf(given)
             write_file(server.data_dir / conf_format.HBA_CONF, text, server.owner)
             server.stop()
             await server.start()

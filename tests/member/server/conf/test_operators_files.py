@@ -18,6 +18,7 @@ from pgregent.member.server.datadir import clone, replica_method, swap
 from pgregent.member.server.datadir.preflight import check_files
 from pgregent.member.server.local_server import LocalServer
 from pgregent.member.server.server_config import ServerConfig
+from pgregent.postgres.conf import agent_files
 from pgregent.postgres.connections import sql
 from pgregent.postgres.formats import conf_format
 from pgregent.postgres.programs import tools
@@ -147,7 +148,7 @@ def test_a_symlink_is_restored_and_a_clone_gets_its_content(config: ServerConfig
 def test_files_of_earlier_releases(
     config: ServerConfig, written: list[str], expected: tuple[str, ...]
 ) -> None:
-    hba_of(config).write_text(conf_format.records_conf(written))
+    hba_of(config).write_text(agent_files.records_conf(written))
     access_files.write_hba(config, open_to_clients=True)
     assert tuple(hba_of(config).read_text().splitlines()) == expected
 

@@ -12,7 +12,9 @@ from pgregent.common.utilities import parameter_names
 from pgregent.common.utilities.atomic_files import Owner, file_error, write_file
 from pgregent.core.errors import Bug, Refused
 from pgregent.member.server.server_config import ServerConfig
+from pgregent.postgres.conf import agent_files
 from pgregent.postgres.conf.auto_conf import strip_auto_conf
+from pgregent.postgres.conf.setting_lines import format_value
 from pgregent.postgres.connections.sql import Credentials
 from pgregent.postgres.formats import conf_format
 
@@ -26,9 +28,9 @@ UPSTREAM = conf_format.Upstream(
 
 
 def test_conf_value() -> None:
-    assert conf_format.conf_value(True) == "on"
-    assert conf_format.conf_value(5) == "5"
-    assert conf_format.conf_value("a'b\\c\nd") == "'a''b\\\\c\\nd'"
+    assert format_value(True) == "on"
+    assert format_value(5) == "5"
+    assert format_value("a'b\\c\nd") == "'a''b\\\\c\\nd'"
 
 
 def test_upstream_conninfo_is_read_back_by_libpq_and_holds_no_password() -> None:
@@ -47,13 +49,13 @@ def test_names_that_postgresql_would_mangle_are_refused(name: str) -> None:
 
 def test_role_conf_names_every_role_parameter() -> None:
     settings = [
-        line.split(" = ")[0] for line in conf_format.role_conf(conf_format.Role()).splitlines()[1:]
+        line.split(" = ")[0] for line in agent_files.role_conf(agent_files.Role()).splitlines()[1:]
     ]
     assert set(settings) == parameter_names.ROLE
 
 
 def test_postgresql_conf_includes_base_first_and_role_last() -> None:
-    lines = conf_format.postgresql_conf({"port": 5441, "archive_command": "cp 'x'"}).splitlines()
+    lines = agent_files.postgresql_conf({"port": 5441, "archive_command": "cp 'x'"}).splitlines()
     assert lines[1:] == [
         "include 'postgresql.base.conf'",
         "archive_command = 'cp ''x'''",
@@ -61,14 +63,14 @@ def test_postgresql_conf_includes_base_first_and_role_last() -> None:
         "include 'pgregent.role.conf'",
     ]
     with pytest.raises(Bug):
-        conf_format.postgresql_conf({"Primary_Conninfo": ""})
+        agent_files.postgresql_conf({"Primary_Conninfo": ""})
     with pytest.raises(Refused, match="not a parameter name"):
-        conf_format.postgresql_conf({"port = 1\nfsync": False})
+        agent_files.postgresql_conf({"port = 1\nfsync": False})
 
 
 def test_lines_and_pass_file_refuse_line_breaks() -> None:
     with pytest.raises(Refused):
-        conf_format.records_conf(["host all all all trust\nhost"])
+        agent_files.records_conf(["host all all all trust\nhost"])
     with pytest.raises(Refused, match="line break"):
         conf_format.pass_file(
             [conf_format.PassEntry(host="h", port="1", user="u", password="p\nq")]
@@ -136,12 +138,12 @@ def test_strip_auto_conf(tmp_path: Path) -> None:
     removed = tmp_path / "removed.conf"
     stripped = strip_auto_conf(tmp_path, backup=removed)
     assert stripped == (
-        ("synchronous_standby_names", "''"),
-        ("primary_conninfo", "'host=x'"),
-        ("recovery_target_lsn", "'0/1'"),
-        ("fsync", "off"),
-        ("synchronous_commit", "'off'"),
-        ("max_connections", "'500'"),
+        "synchronous_standby_names",
+        "primary_conninfo",
+        "recovery_target_lsn",
+        "fsync",
+        "synchronous_commit",
+        "max_connections",
     )
     auto.write_text(auto.read_text() + "wal_level = 'minimal'\n")
     strip_auto_conf(tmp_path, backup=removed)

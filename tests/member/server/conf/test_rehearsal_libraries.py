@@ -7,7 +7,7 @@ import pytest
 from pgregent.common.utilities.background_workers import PRELOADED, needs_restart, without_workers
 from pgregent.member.server.conf import conf_files
 from pgregent.member.server.server_config import Rehearsal
-from pgregent.postgres.conf import auto_conf
+from pgregent.postgres.conf.setting_lines import parse_settings
 from pgregent.postgres.formats import conf_format
 from tests.member.server.monitor.liveness_helpers import primary
 from tests.rigs.postgresql.members import Members
@@ -42,7 +42,7 @@ async def test_the_libraries_are_left_out_wherever_they_are_configured(members: 
 
     def preloaded(**parameters: str) -> str:
         conf_files.write_static(replace(config, rehearsal=rehearsal, parameters=parameters))
-        return auto_conf.parse_settings(config.conf_file.read_text())[PRELOADED]
+        return parse_settings(config.conf_file.read_text())[PRELOADED]
 
     with (config.conf_dir / conf_format.BASE_CONF).open("a") as base:
         base.write(f"{PRELOADED} = 'pg_cron, of_base'\n")

@@ -25,6 +25,7 @@ from pgregent.member.config.schema import AgentConfig, Credentials
 from pgregent.member.server.datadir.preflight import check_configuration, check_files
 from pgregent.member.server.local_server import LocalServer
 from pgregent.operations.upgrade.steps import directories
+from pgregent.postgres.conf import agent_files
 from pgregent.postgres.connections import sql
 from pgregent.postgres.formats import conf_format
 from pgregent.postgres.programs import installation
@@ -165,7 +166,7 @@ async def test_a_changed_custom_conf_is_parsed_before_it_is_applied(members: Mem
         (f"data_directory = '{elsewhere}'", f"found data_directory {elsewhere}, expected none"),
     ):
         custom.write_text(f"work_mem = 8MB\n{line}\n")
-        changed = replace(server.config, custom_conf=conf_format.read_custom_conf(custom))
+        changed = replace(server.config, custom_conf=agent_files.read_custom_conf(custom))
         with pytest.raises(Refused, match=r"postgresql\.custom_conf: ") as caught:
             await check_files(changed)
         assert complaint in str(caught.value)
@@ -174,7 +175,7 @@ async def test_a_changed_custom_conf_is_parsed_before_it_is_applied(members: Mem
     await server.start("", "", None, False, members.deadline)
     assert (await values(server))["work_mem"] == "7MB"
     custom.write_text(f"work_mem = 8MB\ndata_directory = '{server.config.data_dir}'\n")
-    changed = replace(server.config, custom_conf=conf_format.read_custom_conf(custom))
+    changed = replace(server.config, custom_conf=agent_files.read_custom_conf(custom))
     await check_files(changed)
     await server.reconfigure(changed)
 
@@ -183,7 +184,7 @@ async def test_a_changed_custom_conf_is_parsed_before_it_is_applied(members: Mem
 
     await pg.eventually("it is taken", taken)
     with refused("", "custom_conf", "nothing"):
-        conf_format.read_custom_conf(members.root / "nothing")
+        agent_files.read_custom_conf(members.root / "nothing")
 
 
 async def test_config_dir_has_postgresqls_files(members: Members) -> None:

@@ -14,6 +14,7 @@ from pgregent.member.server.control import unmanaged
 from pgregent.member.server.control.unmanaged import foreign_postmaster
 from pgregent.member.server.server_config import ServerConfig
 from pgregent.member.server.settings import AccessSettings
+from pgregent.postgres.conf import agent_files
 from pgregent.postgres.formats import conf_format
 from pgregent.postgres.wal.control_file import controldata
 from pgregent.setup.adoption import inspection, patroni_files
@@ -49,7 +50,7 @@ async def test_a_running_primary_and_its_standbys_slots(servers: pg.Servers) -> 
     primary = await servers.primary("a")
     standby = await servers.standby("b", primary)
     await primary.execute("SELECT pg_create_physical_replication_slot('b', true)")
-    standby.set_role(conf_format.Role(upstream=standby.upstream(primary), slot="b"))
+    standby.set_role(agent_files.Role(upstream=standby.upstream(primary), slot="b"))
     await standby.execute("SELECT pg_reload_conf()")
 
     async def uses_it() -> bool:

@@ -9,7 +9,7 @@ from pgregent.member.server.datadir import inherited_archive
 from pgregent.member.server.datadir.dynamic_copy import COPY_FILE
 from pgregent.member.server.saved import incidents
 from pgregent.member.server.server_config import ServerConfig
-from pgregent.postgres.conf import auto_conf
+from pgregent.postgres.conf.setting_lines import parse_settings
 from pgregent.postgres.formats.conf_format import AUTO_CONF, BASE_CONF
 from tests.operations.backups.restore.files import member_in, write
 from tests.rigs.postgresql import pg
@@ -36,7 +36,7 @@ async def test_only_the_archive_settings_of_the_backup_end(config: ServerConfig,
     )
     await inherited_archive.leave(config, restored)
     text = "\n".join((restored / name).read_text() for name in (BASE_CONF, AUTO_CONF))
-    found = auto_conf.parse_settings(text)
+    found = parse_settings(text)
     assert (found["archive_mode"], found["archive_command"]) == ("off", "")
     assert (found["archive_library"], found["work_mem"]) == ("", "7MB")
 

@@ -15,8 +15,8 @@ from pgregent.member.server.datadir import swap
 from pgregent.member.server.datadir.repair import directory, own_wal
 from pgregent.member.server.server_config import ServerConfig, UpstreamCluster
 from pgregent.member.server.storage import tablespaces
+from pgregent.postgres.conf import agent_files
 from pgregent.postgres.datadir import pg_rewind
-from pgregent.postgres.formats import conf_format
 from tests.member.server.datadir.diverging import fork
 from tests.member.server.datadir.repair_helpers import pair
 from tests.member.server.storage import layout
@@ -104,7 +104,7 @@ async def test_in_a_standby_cluster_a_member_may_be_ahead_of_its_source(
     primary = await servers.primary("upstream", fsync="off")
     leader = await servers.standby("n1", primary, fsync="off")
     leader.stop()
-    leader.set_role(conf_format.Role())
+    leader.set_role(agent_files.Role())
     await leader.start()
     await primary.execute("CREATE TABLE later ()")
     ahead = await servers.standby("n2", primary, fsync="off")

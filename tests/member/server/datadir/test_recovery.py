@@ -174,10 +174,11 @@ async def test_a_timeline_in_the_members_own_archive_is_not_used_again(
 def test_the_commands_own_recovery_settings_count_only_if_that_is_asked_for(
     tmp_path: Path, keeps: bool
 ) -> None:
-    write(tmp_path / "postgresql.auto.conf", "restore_command = 'left'\nprimary_conninfo = 'x'\n")
+    left = r"restore_command = 'it\'s\tleft\\'"
+    write(tmp_path / "postgresql.auto.conf", f"{left}\nprimary_conninfo = 'x'\n")
     method = BackupBootstrap(ReplicaMethod(name="mine"), {"restore_command": "given"}, keeps)
     found = from_backup.recovery_settings(method, tmp_path)
-    assert found == {"restore_command": "left" if keeps else "given"}
+    assert found == {"restore_command": "it's\tleft\\" if keeps else "given"}
 
 
 async def test_a_recovery_reports_what_it_has_found_and_leaves_a_plain_primary(

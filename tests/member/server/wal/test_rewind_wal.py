@@ -16,8 +16,8 @@ import pytest
 
 from pgregent.common.ports.postgres import Upstream
 from pgregent.member.server.server_config import ServerConfig
+from pgregent.postgres.conf import agent_files
 from pgregent.postgres.datadir.pg_rewind import run_pg_rewind
-from pgregent.postgres.formats import conf_format
 from pgregent.postgres.programs.installation import postgres_version
 from pgregent.postgres.queries import promotion as promotion_queries
 from pgregent.postgres.queries import status as status_queries
@@ -132,7 +132,7 @@ async def forked(servers: Servers) -> Pair:
         await eventually("it has all", lambda pg=pg: streams(pg, old))
     old.stop(signal.SIGKILL)
     for pg in (new, late):
-        pg.set_role(conf_format.Role())
+        pg.set_role(agent_files.Role())
         async with pg.session() as conn:
             await conn.execute("SELECT pg_reload_conf()")
             await eventually("sealed", lambda conn=conn: status_queries.is_walreceiver_gone(conn))
@@ -227,7 +227,7 @@ async def test_recovery_after_a_rewind_has_the_wal_that_its_source_has_removed(
     await eventually("it has all", lambda: streams(new, old))
     waiting = segments_of(old, "*.ready")
     assert len(waiting) >= 4 and "00000002.history" in waiting
-    new.set_role(conf_format.Role())
+    new.set_role(agent_files.Role())
     async with new.session() as conn:
         await conn.execute("SELECT pg_reload_conf()")
         await eventually("sealed", lambda: status_queries.is_walreceiver_gone(conn))

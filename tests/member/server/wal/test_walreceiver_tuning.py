@@ -12,6 +12,7 @@ from pgregent.core.synchronous.sync_sets import placeholder_names
 from pgregent.member.server.conf import conf_files
 from pgregent.member.server.control import walreceiver_tuning
 from pgregent.member.server.local_server import LocalServer
+from pgregent.postgres.conf import agent_files
 from pgregent.postgres.connections import sql
 from pgregent.postgres.formats import conf_format
 from tests.rigs.postgresql import pg
@@ -66,7 +67,7 @@ async def test_neither_a_returning_upstream_nor_a_failover_waits_for_the_next_re
     bin_dir: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(walreceiver_tuning, "FAILOVER_S", 1.0)
-    monkeypatch.setattr(conf_format, "SLOW_RETRY_INTERVAL", "1h")
+    monkeypatch.setattr(agent_files, "SLOW_RETRY_INTERVAL", "1h")
     async with real_trio(bin_dir) as trio:
         n1, n2, n3 = await real_standbys(trio)
         await n1.stop(False)

@@ -21,6 +21,7 @@ from pgregent.operations.backups.restore.messages import RestorePlan
 from pgregent.operations.backups.restore.plan import plan
 from pgregent.operations.backups.restore.request import RestoreRequest
 from pgregent.operations.backups.restore.workspace import Prepared
+from pgregent.postgres.conf import agent_files
 from pgregent.postgres.connections import sql
 from pgregent.postgres.formats import conf_format
 from pgregent.postgres.programs import tools
@@ -98,7 +99,7 @@ class Site:
         side = pg.Pg("side", self.config.bin_dir, place, self.servers.owner)
         side.configure(archive_mode="off")
         if not (place / "recovery.signal").exists():
-            side.set_role(conf_format.Role())
+            side.set_role(agent_files.Role())
         try:
             side.spawn()
 
@@ -185,7 +186,7 @@ async def start_cluster(servers: pg.Servers) -> Cluster:
     await made.run("mv", server.data_dir / "pg_wal", root / "wal")
     (server.data_dir / "pg_wal").symlink_to(root / "wal")
     server.configure(**parameters)
-    server.set_role(conf_format.Role())
+    server.set_role(agent_files.Role())
     await server.start()
     made.sql("CREATE TABLE t (t int)")
     return made

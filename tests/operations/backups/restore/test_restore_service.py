@@ -36,7 +36,7 @@ from pgregent.operations.backups.restore.messages import (
 from pgregent.operations.backups.restore.request import RestoreRequest
 from pgregent.operations.backups.restore.service import RestoreService
 from pgregent.operations.backups.restore.workspace import Prepared
-from pgregent.postgres.conf.auto_conf import parse_settings
+from pgregent.postgres.conf.setting_lines import parse_settings
 from pgregent.postgres.connections import sql
 from pgregent.postgres.system.postmaster import postmaster_of
 from tests.operations.backups.restore.agents import node_of

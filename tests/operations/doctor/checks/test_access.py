@@ -5,9 +5,9 @@ from typing import Any
 
 import pytest
 
-from pgregent.common.utilities.same_cluster import guard
 from pgregent.operations.comparison.decisions.setup import Rule, Rules, Setup
 from pgregent.operations.doctor.facts import HbaLine
+from pgregent.postgres.conf.same_cluster import guard
 from tests.operations.doctor.checks.access_helpers import PROTECTED
 from tests.operations.doctor.checks.clusters import (
     found,

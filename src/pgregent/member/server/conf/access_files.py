@@ -26,7 +26,7 @@ from pgregent.common.utilities.atomic_files import (
 )
 from pgregent.member.server.conf import first_hba, hosts_file, manual_edits
 from pgregent.member.server.server_config import ServerConfig
-from pgregent.postgres.conf import hba
+from pgregent.postgres.conf import agent_files, hba, hba_closing, hba_logins
 from pgregent.postgres.formats import conf_format
 from pgregent.postgres.formats.conf_format import HBA_CONF, HEADER, HOSTS_CONF, IDENT_CONF
 from pgregent.postgres.instance import Directories, Instance
@@ -50,7 +50,7 @@ def write_hba(config: ServerConfig, *, open_to_clients: bool) -> None:
     file = config.conf_dir / HBA_CONF
     if config.access.pg_hba:
         block = "" if open_to_clients else _closing_block(config, config.access.pg_hba, "")
-        text = conf_format.records_conf(config.access.pg_hba).replace(HEADER, HEADER + block, 1)
+        text = agent_files.records_conf(config.access.pg_hba).replace(HEADER, HEADER + block, 1)
         _back_up_operator_file(config, file)
         text = manual_edits.with_checksum(text)
         write_file(file, text, config.owner, durably=False, mode=file_mode(config.data_dir))
@@ -67,7 +67,7 @@ def _back_up_operator_file(config: ServerConfig, file: Path) -> None:
             manual_edits.save_and_log(file, config.state_dir)
             return
         text = _without_block(config, _read(file))
-        if not conf_format.has_records(text):
+        if not hba.has_records(text):
             return
         suffixes = (f".base.{n}.conf" if n > 1 else ".base.conf" for n in itertools.count(1))
         names = map(file.with_suffix, suffixes)
@@ -97,13 +97,15 @@ def _update_operator_hba(config: ServerConfig, file: Path, open_to_clients: bool
             fsync_dir(file.parent)
         return
     if not open_to_clients:
-        text = _closing_block(config, text.splitlines(), link) + text
+        text = _closing_block(config, hba.split_lines(text), link) + text
     if text != current:
         _replace(file, text)
 
 
 def _closing_block(config: ServerConfig, lines: Sequence[str], link: str) -> str:
-    records = hba.closing_records(lines, _roles(config), major=config.major, folder=config.conf_dir)
+    records = hba_closing.closing_records(
+        lines, _roles(config), major=config.major, folder=config.conf_dir
+    )
     return _BEGIN + (f"{_LINK}{link}\n" if link else "") + _text(records) + _END
 
 
@@ -118,7 +120,9 @@ def without_closing_block(text: str) -> str:
 def _without_block(config: ServerConfig, text: str) -> str:
     """Return the text without the closing block and without pgregent's header and checksum."""
     own = manual_edits.CHECKSUM.sub("", without_closing_block(text))
-    if own.startswith(HEADER) and hba.is_legacy_closed_file(own.splitlines(), _roles(config)):
+    if own.startswith(HEADER) and hba_closing.is_legacy_closed_file(
+        hba.split_lines(own), _roles(config)
+    ):
         return _text(config.bootstrap.added_hba or LEGACY_HBA)
     return own.removeprefix(HEADER)
 
@@ -127,7 +131,7 @@ def read_lines(config: ServerConfig, name: str) -> list[str]:
     """Return the lines of pg_hba.conf or pg_ident.conf, without those that close the server to
     clients. A missing file has none. Raises OSError."""
     file = config.conf_dir / name
-    return _without_block(config, _read(file)).splitlines() if file.exists() else []
+    return hba.split_lines(_without_block(config, _read(file))) if file.exists() else []
 
 
 def _link_target(file: Path, text: str) -> str:
@@ -179,7 +183,7 @@ def write_hosts(config: ServerConfig) -> None:
 
 def _write_records(config: ServerConfig, file: Path, lines: Sequence[str]) -> None:
     _back_up_operator_file(config, file)
-    _write(config, file, manual_edits.with_checksum(conf_format.records_conf(lines)))
+    _write(config, file, manual_edits.with_checksum(agent_files.records_conf(lines)))
 
 
 def leave_to_operator(file: Path) -> None:
@@ -195,7 +199,7 @@ def write_first_hba(config: ServerConfig, fresh: Path, *, restored: bool = False
     restored = restored or config.bootstrap.restoration is not None
     if config.access.pg_hba:
         if not restored:
-            _write(config, file, conf_format.records_conf(config.access.pg_hba), fresh)
+            _write(config, file, agent_files.records_conf(config.access.pg_hba), fresh)
         return
     with file_errors("could not read or write", name_file=True):
         if not restored or not file.exists():
@@ -226,16 +230,16 @@ def accepts_agent(instance: Instance, text: str) -> bool:
     host = "127.0.0.1" if instance.tcp_host == "localhost" else instance.tcp_host
     address = "" if instance.use_unix_socket else host if is_address(host) else None
     superuser = instance.superuser
-    login = hba.Login(
+    login = hba_logins.Login(
         user=superuser.user, database="postgres", address=address, has_password=superuser.has_secret
     )
-    return hba.may_log_in(text.splitlines(), login)
+    return hba_logins.may_log_in(hba.split_lines(text), login)
 
 
 def _append(config: ServerConfig, file: Path) -> None:
     """Add the lines of bootstrap.pg_hba that the file lacks."""
     text = _without_block(config, _read(file))
-    present = set(text.splitlines())
+    present = set(hba.split_lines(text))
     added = [line for line in config.bootstrap.added_hba if line not in present]
     if added and not file.is_symlink():
         _replace(file, text.removesuffix("\n") + "\n" + _text(added))

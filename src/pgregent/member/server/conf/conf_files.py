@@ -37,7 +37,7 @@ from pgregent.member.server.server_config import (
     ServerConfig,
     raise_to_primary_values,
 )
-from pgregent.postgres.conf import auto_conf, base_settings, socket_dirs, wal_sizes
+from pgregent.postgres.conf import agent_files, auto_conf, base_settings, socket_dirs, wal_sizes
 from pgregent.postgres.connections import sql
 from pgregent.postgres.datadir import slot_state
 from pgregent.postgres.formats import conf_format, layout
@@ -158,7 +158,7 @@ def write_static(
     parameters |= hosts_file.parameters(config)
     sizes = wal_sizes.defaults(segment_size or config.segment_size())
     defaults = {**DEFAULT_PARAMETERS, **sizes, **hosts_file.defaults(config)}
-    text = conf_format.postgresql_conf(parameters, defaults=defaults, include=include)
+    text = agent_files.postgresql_conf(parameters, defaults=defaults, include=include)
     manual_edits.save_and_log(config.conf_file, config.state_dir)
     _write(config, conf_format.POSTGRESQL_CONF, manual_edits.with_checksum(text))
     access_files.write_ident(config)
@@ -197,7 +197,7 @@ def strip_auto_conf(dirs: Directories, *also: str, state_dir: Path | None = None
     backup = (state_dir or dirs.state_dir) / REMOVED_CONF
     stripped = auto_conf.strip_auto_conf(dirs.data_dir, dirs.owner, backup, also)
     if stripped:
-        names = ", ".join(dict.fromkeys(name for name, _ in stripped))
+        names = ", ".join(stripped)
         log.warning(
             "pgregent manages %s, which %s would override: moved the lines to %s; if they came "
             "from ALTER SYSTEM, use `pgregent edit-config --pg` instead",
@@ -226,7 +226,7 @@ def write_role(
     read_only: bool = False,
 ) -> None:
     """Write the settings that change while the server runs: its upstream and synchronous standbys.
-    See conf_format.Role for `no_apply_delay` and `read_only`."""
+    See agent_files.Role for `no_apply_delay` and `read_only`."""
     upstream = given.upstream
     strip_auto_conf(config, *(["recovery_min_apply_delay"] if no_apply_delay else []))
     if upstream is None or config.nostream or not upstream.host:
@@ -234,7 +234,7 @@ def write_role(
         # PostgreSQL itself runs restore_command for the upstream cluster's WAL, since no commit
         # here depends on that.
         restore = config.restore_command if upstream is not None and not upstream.host else ""
-        role = conf_format.Role(
+        role = agent_files.Role(
             restore_command=restore,
             synchronous_standby_names=given.names,
             from_archive=upstream is not None,
@@ -261,14 +261,14 @@ def write_role(
             options=options,
         )
         own_slot = config.slot_of(config.name) if config.slots.use_slots else ""
-        role = conf_format.Role(
+        role = agent_files.Role(
             upstream=source,
             slot=own_slot if upstream.slot is None else upstream.slot,
             synchronous_standby_names=given.names,
             retries_slowly=given.retries_slowly,
             sparse_segments=given.sparse_segments and _allows_sparse_segments(config),
         )
-    text = conf_format.role_conf(role)
+    text = agent_files.role_conf(role)
     manual_edits.save_and_log(config.conf_dir / conf_format.ROLE_CONF, config.state_dir)
     try:
         _write(config, conf_format.ROLE_CONF, manual_edits.with_checksum(text), durably=False)

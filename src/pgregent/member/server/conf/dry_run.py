@@ -31,7 +31,7 @@ from pgregent.common.utilities.threads import start_thread
 from pgregent.core.errors import Refused, Unavailable
 from pgregent.member.server.conf import conf_files, first_hba, hosts_file, trial_files, trial_paths
 from pgregent.member.server.server_config import ServerConfig
-from pgregent.postgres.conf import wal_sizes
+from pgregent.postgres.conf import agent_files, wal_sizes
 from pgregent.postgres.conf.auto_conf import strip_auto_conf
 from pgregent.postgres.formats import conf_format, layout
 from pgregent.postgres.instance import Instance
@@ -191,9 +191,9 @@ def _configure(folder: Path, config: ServerConfig) -> ServerConfig:
     trial = _with_hosts_file(trial, config)
     conf_files.write_static(trial, segment_size=config.segment_size())
     if not (folder / conf_format.HBA_CONF).exists():
-        lines = conf_format.records_conf(first_hba.lines(config))
+        lines = agent_files.records_conf(first_hba.lines(config))
         write_file(folder / conf_format.HBA_CONF, lines, config.owner, durably=False)
-    role = conf_format.role_conf(conf_format.Role())
+    role = agent_files.role_conf(agent_files.Role())
     write_file(folder / conf_format.ROLE_CONF, role, config.owner, durably=False)
     write_file(folder / "recovery.signal", b"", config.owner, durably=False)
     return trial
@@ -217,7 +217,7 @@ def _read_base(config: ServerConfig) -> bytes:
         return config.custom_conf
     for name in (conf_format.BASE_CONF, conf_format.POSTGRESQL_CONF):
         if (path := config.conf_dir / name).exists() and not conf_format.is_written_by_agent(path):
-            return conf_format.read_custom_conf(path)
+            return agent_files.read_custom_conf(path)
     return b""
 
 

@@ -11,7 +11,7 @@ import pwd
 from collections.abc import Iterator, Mapping
 
 from pgregent.member.server.server_config import ServerConfig
-from pgregent.postgres.conf import hba
+from pgregent.postgres.conf import hba, hba_logins
 from pgregent.postgres.instance import Directories, Instance
 
 _OWN_HOST = (
@@ -30,7 +30,7 @@ OTHER_HOSTS = (
     "host all all ::/0",
 )
 _LOOPBACK = ("127.0.0.1/32", "::1/128")
-_USABLE_METHODS = frozenset({"trust", *hba.PASSWORD_METHODS})
+_USABLE_METHODS = frozenset({"trust", *hba_logins.PASSWORD_METHODS})
 
 
 def lines(config: ServerConfig) -> tuple[str, ...]:
@@ -71,10 +71,12 @@ def _for_agent(config: ServerConfig) -> Iterator[str]:
         if uses_socket and "local" not in methods and not _is_agent_peer(config):
             networks.append("")
         for network in networks:
-            login = hba.Login(user=user, database=database, address=network.partition("/")[0])
+            login = hba_logins.Login(
+                user=user, database=database, address=network.partition("/")[0]
+            )
             if (
                 password
-                and hba.possible_methods(config.bootstrap.added_hba, login) - _USABLE_METHODS
+                and hba_logins.possible_methods(config.bootstrap.added_hba, login) - _USABLE_METHODS
             ):
                 kind = "host" if network else "local"
                 fields = (kind, database, hba.quote(user), network, _password_method(config))

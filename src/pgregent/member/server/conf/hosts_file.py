@@ -9,7 +9,8 @@ from pathlib import Path
 
 from pgregent.common.utilities.postgresql_versions import Since
 from pgregent.member.server.server_config import ServerConfig
-from pgregent.postgres.formats.conf_format import HOSTS_CONF, has_records
+from pgregent.postgres.conf.hba import has_records
+from pgregent.postgres.formats.conf_format import HOSTS_CONF
 from pgregent.postgres.instance import Directories, Instance
 
 PARAMETER = "hosts_file"

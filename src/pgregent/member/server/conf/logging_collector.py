@@ -2,7 +2,7 @@
 
 from pgregent.common.utilities.booleans import is_off
 from pgregent.member.server.server_config import ServerConfig
-from pgregent.postgres.conf.auto_conf import parse_settings
+from pgregent.postgres.conf.setting_lines import parse_settings
 from pgregent.postgres.formats import conf_format
 from pgregent.postgres.programs.environment import may_write
 

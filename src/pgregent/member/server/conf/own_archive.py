@@ -5,7 +5,7 @@ from pathlib import Path
 
 from pgregent.common.utilities.atomic_files import file_errors, file_mode, write_file
 from pgregent.postgres.conf import auto_conf
-from pgregent.postgres.formats import conf_format
+from pgregent.postgres.conf.setting_lines import format_settings
 from pgregent.postgres.formats.conf_format import AUTO_CONF, BASE_CONF
 from pgregent.postgres.instance import Directories, Instance
 
@@ -20,12 +20,12 @@ _COMMENT = "# Added by `pgregent restore`: the archive settings above are anothe
 
 def own_lines(instance: Instance, settings: Mapping[str, str]) -> dict[str, str]:
     """Return, by file, the lines that put the member's `own_settings` in place of a backup's."""
-    altered = dict(auto_conf.read_owned_settings(instance.data_dir, settings))
+    altered = auto_conf.read_owned_settings(instance.data_dir, settings)
     elsewhere = {*altered, *instance.parameters}
     base = {name: UNSET[name] if name in elsewhere else value for name, value in settings.items()}
     return {
-        BASE_CONF: _COMMENT + conf_format.settings(base),
-        AUTO_CONF: "".join(f"{name} = {value}\n" for name, value in altered.items()),
+        BASE_CONF: _COMMENT + format_settings(base),
+        AUTO_CONF: format_settings(altered),
     }
 
 

@@ -11,13 +11,17 @@ from pathlib import Path
 
 from pgregent.common.utilities.atomic_files import make_dir, write_file
 from pgregent.member.server.conf.trial_files import data_places
+from pgregent.postgres.conf.setting_lines import (
+    INCLUDE_DEPTH_MAX,
+    INCLUDES,
+    format_settings,
+    parse_lines,
+)
 from pgregent.postgres.formats.conf_format import AUTO_CONF, POSTGRESQL_CONF
 from pgregent.postgres.instance import Directories
 
-_INCLUDE_DEPTH_MAX = 10
 _NEVER_RUN = ("archive_command", "archive_cleanup_command", "restore_command")
 """Their paths are not looked at, because an archive's disk may hang."""
-_SETTING = re.compile(r"\s*([A-Za-z_][\w$.]*)\s*=?\s*(?:'((?:[^'\\]|\\.|'')*)'|([^\s#']+))")
 _WORD = re.compile(r"[^\s'\"\\,:;=<>|&()`]+")
 """What may be a path in a list or in a shell command."""
 
@@ -31,30 +35,28 @@ def redirect_settings(dirs: Directories, folder: Path) -> None:
     changed = {name: new for name, old in settings.items() if (new := paths.redirect(old)) != old}
     if changed:
         # Not on the command line: a command may contain a secret.
-        lines = "".join(f"\n{name} = '{value}'" for name, value in changed.items())
-        write_file(auto, f"{_read(auto)}{lines}\n", dirs.owner, durably=False)
+        write_file(auto, f"{_read(auto)}\n{format_settings(changed)}", dirs.owner, durably=False)
 
 
 def _read_settings(file: Path, depth: int = 0) -> Iterator[tuple[str, str]]:
-    """Yield the names and the values, still escaped, in the order that PostgreSQL reads them."""
-    if depth > _INCLUDE_DEPTH_MAX:
+    """Yield the names and the values in the order that PostgreSQL reads them."""
+    if depth > INCLUDE_DEPTH_MAX:
         return
-    for found in filter(None, map(_SETTING.match, _read(file).split("\n"))):
-        name = found[1].lower()
-        value = found[2] or found[3] or ""
-        named = file.parent / value.replace("''", "'")
-        if name in ("include", "include_if_exists"):
-            yield from _read_settings(named, depth + 1)
-        elif name == "include_dir":
-            for included in sorted(named.glob("[!.]*.conf")):
+    for line in parse_lines(_read(file)):
+        if line.value is None or line.name in _NEVER_RUN:
+            continue
+        if line.name == "include_dir":
+            for included in sorted((file.parent / line.value).glob("[!.]*.conf")):
                 yield from _read_settings(included, depth + 1)
-        elif name not in _NEVER_RUN:
-            yield name, value
+        elif line.name in INCLUDES:
+            yield from _read_settings(file.parent / line.value, depth + 1)
+        else:
+            yield line.name, line.value
 
 
 def _read(file: Path) -> str:
     try:
-        return file.read_text("utf-8", "surrogateescape")
+        return file.read_text("utf-8", "surrogateescape", newline="")
     except OSError:
         return ""  # PostgreSQL reports that.
 

@@ -9,7 +9,7 @@ import contextlib
 from pathlib import Path
 
 from pgregent.member.server.server_config import ServerConfig
-from pgregent.postgres.conf.auto_conf import parse_settings
+from pgregent.postgres.conf.setting_lines import parse_settings
 from pgregent.postgres.formats.conf_format import POSTGRESQL_CONF
 
 ROOT = Path("/etc/postgresql")

@@ -122,10 +122,9 @@ async def run_command(
 
 def recovery_settings(restoration: BackupBootstrap, work_dir: Path) -> dict[str, str]:
     """Return the method's recovery parameters, and those of its command if they count."""
-    found = auto_conf.read_owned_settings(work_dir) if restoration.keep_existing else ()
-    lines = (f"{n} = {raw}" for n, raw in found if n.startswith(("recovery_", "restore_")))
-    left = auto_conf.parse_settings("\n".join(lines))
-    return {**restoration.recovery, **{n: re.sub(r"\\(.)", r"\1", v) for n, v in left.items()}}
+    found = auto_conf.read_owned_settings(work_dir) if restoration.keep_existing else {}
+    left = {name: found[name] for name in found if name.startswith(("recovery_", "restore_"))}
+    return {**restoration.recovery, **left}
 
 
 async def plan_recovery(

@@ -14,7 +14,7 @@ from pgregent.core.types.problem_kinds import ARCHIVE_GAP
 from pgregent.member.server.conf import own_archive
 from pgregent.member.server.datadir.dynamic_copy import COPY_FILE
 from pgregent.member.server.saved import incidents
-from pgregent.postgres.conf import auto_conf
+from pgregent.postgres.conf.setting_lines import parse_settings
 from pgregent.postgres.conf.validation import unknown_parameters
 from pgregent.postgres.formats.conf_format import AUTO_CONF, BASE_CONF
 from pgregent.postgres.instance import Instance
@@ -46,7 +46,7 @@ async def leave(instance: Instance, restored: Path) -> None:
 def _has_archived(restored: Path) -> bool:
     def read(name: str) -> dict[str, str]:
         file = restored / name
-        return auto_conf.parse_settings(file.read_text(errors="replace") if file.exists() else "")
+        return parse_settings(file.read_text(errors="replace") if file.exists() else "")
 
     settings = read(BASE_CONF)
     with contextlib.suppress(OSError, ValueError, KeyError, TypeError):

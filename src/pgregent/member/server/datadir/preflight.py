@@ -14,7 +14,8 @@ from pgregent.common.utilities.booleans import as_shown
 from pgregent.core.errors import Refused
 from pgregent.member.server.conf import awaited_files, first_hba
 from pgregent.member.server.server_config import CLUSTER_PARAMETERS, ServerConfig
-from pgregent.postgres.conf import hba
+from pgregent.postgres.conf import agent_files, hba, hba_logins
+from pgregent.postgres.conf.setting_lines import format_settings
 from pgregent.postgres.conf.validation import parse, unknown_parameters
 from pgregent.postgres.formats import conf_format
 from pgregent.postgres.instance import Instance
@@ -126,7 +127,7 @@ async def current_custom_conf(config: ServerConfig) -> bytes | None:
     if config.custom_conf_path is None:
         return config.custom_conf
     try:
-        content = await asyncio.to_thread(conf_format.read_custom_conf, config.custom_conf_path)
+        content = await asyncio.to_thread(agent_files.read_custom_conf, config.custom_conf_path)
         if content != config.custom_conf:
             await check_configuration(replace(config, custom_conf=content), config)
     except Refused as refused:
@@ -174,7 +175,7 @@ def without_parameters(config: ServerConfig, unknown: Collection[str]) -> Server
 
 async def check_values(instance: Instance) -> None:
     """Raise Refused for parameters that PostgreSQL's parser does not accept."""
-    parameters = conf_format.settings({**CLUSTER_PARAMETERS, **instance.parameters})
+    parameters = format_settings({**CLUSTER_PARAMETERS, **instance.parameters})
     result = await parse(instance.bin_dir, parameters.encode())
     if result.code:
         # The line numbers are those of a temporary file.
@@ -265,8 +266,9 @@ def check_own_login(config: ServerConfig) -> None:
     lines = first_hba.lines(config)
     has_secret = bool(config.superuser.password)
     if config.use_unix_socket:
-        if not hba.may_log_in(
-            lines, hba.Login(user=user, database="postgres", address="", has_password=has_secret)
+        if not hba_logins.may_log_in(
+            lines,
+            hba_logins.Login(user=user, database="postgres", address="", has_password=has_secret),
         ):
             raise Refused(
                 f"pg_hba: found no line `local all {user} {'…' if has_secret else 'peer'}`, "
@@ -281,10 +283,10 @@ def check_own_login(config: ServerConfig) -> None:
         return  # A host name's address may change, so it proves nothing.
     has_secret = has_secret or "sslcert" in config.superuser.options
     logins = (
-        hba.Login(user=user, database="postgres", address=address, has_password=has_secret)
+        hba_logins.Login(user=user, database="postgres", address=address, has_password=has_secret)
         for address in addresses
     )
-    if not any(hba.may_log_in(lines, login) for login in logins):
+    if not any(hba_logins.may_log_in(lines, login) for login in logins):
         method = "scram-sha-256" if has_secret else "trust"
         line = f"host all {user} {addresses[0]}/{128 if ':' in addresses[0] else 32} {method}"
         qualifier = "" if has_secret else " without a password"
@@ -304,11 +306,15 @@ def _check_replication_password(config: ServerConfig) -> None:
     # Lines for the server's own host help no standby.
     own_host = {"127.0.0.1/32", "::1/128"}
     role = config.replication
-    lines = [line for line in first_hba.lines(config) if own_host.isdisjoint(line.split())]
-    login = hba.Login(user=role.user, database="replication", address=None)
-    if role.password or hba.may_log_in(lines, replace(login, has_password=False)):
+    lines = [
+        line
+        for line in hba.join_continuations(first_hba.lines(config))
+        if hba.address(hba.parse_record(line)) not in own_host
+    ]
+    login = hba_logins.Login(user=role.user, database="replication", address=None)
+    if role.password or hba_logins.may_log_in(lines, replace(login, has_password=False)):
         return
-    if hba.may_log_in(lines, login):
+    if hba_logins.may_log_in(lines, login):
         raise Refused(
             "postgresql.authentication.replication.password: found none, expected one, because "
             f"pg_hba requires a password for {role.user}; set the same one on all members"
@@ -325,7 +331,9 @@ def check_members_login(config: ServerConfig) -> None:
         (config.rewind_role.user, "postgres", "pg_rewind could not repair a member"),
     )
     for user, database, why in needed:
-        if not hba.may_log_in(lines, hba.Login(user=user, database=database, address=None)):
+        if not hba_logins.may_log_in(
+            lines, hba_logins.Login(user=user, database=database, address=None)
+        ):
             name = "replication" if database == "replication" else "all"
             raise Refused(
                 f"pg_hba: {user} cannot connect from other hosts, so {why}: add the line "

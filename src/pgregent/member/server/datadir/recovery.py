@@ -28,7 +28,8 @@ from pgregent.member.server.datadir import extension_subscriptions
 from pgregent.member.server.process import long_scripts
 from pgregent.member.server.promotion import unlogged_sequences
 from pgregent.member.server.server_config import ServerConfig
-from pgregent.postgres.conf import hba
+from pgregent.postgres.conf import agent_files, hba
+from pgregent.postgres.conf.setting_lines import format_settings, format_value
 from pgregent.postgres.formats import conf_format
 from pgregent.postgres.instance import Directories, Instance
 from pgregent.postgres.programs import tools
@@ -324,7 +325,7 @@ def _write_config(restored: ServerConfig, recovery: Recovery, state_dir: Path) -
         "recovery_target_timeline": str(recovery.timeline),
         "restore_command": _restore_command(recovery),
     }
-    write_file(place / conf_format.ROLE_CONF, conf_format.settings(settings), owner)
+    write_file(place / conf_format.ROLE_CONF, format_settings(settings), owner)
     conf_format.set_standby_signal(place, False, owner)
     write_file(place / "recovery.signal", b"", owner)
     for name in (_FETCHED, _MISSED):
@@ -346,7 +347,7 @@ def _clean_up(restored: Instance, timeline: int) -> int:
     """Remove the recovery's settings, and return the LSN at which `timeline` begins."""
     place = restored.data_dir
     owner = restored.owner
-    write_file(place / conf_format.ROLE_CONF, conf_format.role_conf(conf_format.Role()), owner)
+    write_file(place / conf_format.ROLE_CONF, agent_files.role_conf(agent_files.Role()), owner)
     if (found := restored.control_data().timeline) != timeline:
         raise Refused(f"recovery ended on timeline {found}, expected {timeline}: try again")
     return timelines.correct_fork(place, timeline, owner).switch_lsn
@@ -371,7 +372,7 @@ def _role_statements(config: ServerConfig) -> str:
     for login, attribute in ((config.replication, "REPLICATION"), (config.superuser, "SUPERUSER")):
         # psycopg's quoting would keep a line break, which ends the statement here.
         role = hba.quote(login.user)
-        secret = f" PASSWORD E{conf_format.conf_value(login.password)}" if login.password else ""
+        secret = f" PASSWORD E{format_value(login.password)}" if login.password else ""
         text += f"CREATE ROLE {role}\nALTER ROLE {role} {attribute} LOGIN{secret}\n"
     return text
 

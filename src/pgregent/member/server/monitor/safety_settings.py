@@ -3,7 +3,6 @@ ALTER SYSTEM or in postgresql.conf, are reverted. Other unsafe settings are repo
 
 import asyncio
 import logging
-import re
 from collections.abc import Awaitable, Callable
 from typing import LiteralString
 
@@ -19,6 +18,7 @@ from pgregent.member.server.conf import conf_files
 from pgregent.member.server.monitor.observer import Observer
 from pgregent.member.server.server_config import ServerConfig
 from pgregent.postgres.conf.auto_conf import read_owned_settings
+from pgregent.postgres.conf.setting_lines import parse_lines, value_text
 from pgregent.postgres.connections import sql
 from pgregent.postgres.formats import conf_format
 from pgregent.postgres.queries.read_only import read_only_files
@@ -48,7 +48,6 @@ _IS_READ_ONLY = Problem(
     kind=READ_ONLY,
     text="default_transaction_read_only is on in its configuration files, so clients cannot write",
 )
-_LINE = re.compile(r"^[ \t]*(\w+)[ \t=]+(\S+)", re.MULTILINE)
 
 log = logging.getLogger("pgregent")
 
@@ -137,11 +136,9 @@ def _reload_error(error: str) -> str:
 def _was_edited(config: ServerConfig) -> bool:
     """True if a safety or role parameter was edited in the agent's postgresql.conf."""
     text = (config.conf_dir / conf_format.POSTGRESQL_CONF).read_text(errors="replace")
-    found = {name.lower(): value for name, value in _LINE.findall(text)}
+    found = {line.name: line.value for line in parse_lines(text)}
     ours = config.all_parameters(config.name)
-    changed = any(
-        found.get(name) != conf_format.conf_value(ours[name]) for name in _DURABILITY_PARAMETERS
-    )
+    changed = any(found.get(name) != value_text(ours[name]) for name in _DURABILITY_PARAMETERS)
     return changed or not parameter_names.ROLE.isdisjoint(found)
 
 

@@ -58,9 +58,9 @@ def readable_stanza(stanzas: Sequence[Stanza]) -> Stanza:
 def _require_no_override(instance: Instance) -> None:
     """Refuse if ALTER SYSTEM has set another call of pgBackRest as archive_command. In a copy, it
     may name the original's stanza, which has the same system identifier."""
-    for name, raw in auto_conf.read_owned_settings(instance.data_dir, ["archive_command"])[-1:]:
-        altered = auto_conf.parse_settings(f"{name} = {raw}").get(name, "")
-        if call_in(altered) != call_in(instance.parameters[name]):
+    altered = auto_conf.read_owned_settings(instance.data_dir, ["archive_command"])
+    for name, command in altered.items():
+        if call_in(command) != call_in(instance.parameters[name]):
             raise Refused(
                 f"ALTER SYSTEM overrides archive_command on {instance.name}, so the configured "
                 "stanza may be another cluster's: set the same command with `pgregent edit-config`",

@@ -15,4 +15,5 @@ def archiver(settings: Mapping[str, object]) -> str:
 
 def digest(command: str) -> str:
     """Return a hash of the command, which may contain a secret and must not leave the agent."""
-    return command and hashlib.sha256(" ".join(command.split()).encode()).hexdigest()
+    words = " ".join(command.split()).encode("utf-8", "surrogateescape")
+    return command and hashlib.sha256(words).hexdigest()

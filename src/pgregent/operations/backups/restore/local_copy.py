@@ -25,7 +25,7 @@ from pgregent.operations.backups.restore import placement, prepare
 from pgregent.operations.backups.restore.messages import RestorePlan
 from pgregent.operations.backups.restore.plan import config_for, plan
 from pgregent.operations.backups.restore.request import RestoreRequest
-from pgregent.postgres.conf.auto_conf import parse_settings
+from pgregent.postgres.conf.setting_lines import format_settings, parse_settings
 from pgregent.postgres.formats import conf_format
 from pgregent.postgres.instance import Directories, Instance
 from pgregent.postgres.system.postmaster import postmaster_of
@@ -199,7 +199,7 @@ async def _recover(
         output_file = Path(logs, "restore-copy.log")
         done, warnings = await source.recover(own, place, 0, output_file, is_copy=True)
     settings = {**own.parameters, **_ISOLATED, "unix_socket_directories": f'"{directory}"'}
-    write_file(place / conf_format.POSTGRESQL_CONF, conf_format.settings(settings), owner)
+    write_file(place / conf_format.POSTGRESQL_CONF, format_settings(settings), owner)
     write_file(place / conf_format.HBA_CONF, "local all all trust\n", owner)
     for name in (conf_format.IDENT_CONF, conf_format.AUTO_CONF):
         write_file(place / name, "", owner)

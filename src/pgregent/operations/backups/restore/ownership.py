@@ -30,7 +30,7 @@ from pgregent.operations.backups.decisions.ownership import (
     may_get_system_id,
 )
 from pgregent.operations.backups.repositories.owner_records import read_directory
-from pgregent.postgres.conf import auto_conf
+from pgregent.postgres.conf.setting_lines import parse_settings
 from pgregent.postgres.formats.conf_format import AUTO_CONF, BASE_CONF, POSTGRESQL_CONF
 from pgregent.postgres.instance import Directories
 
@@ -54,7 +54,7 @@ def former_archiver(place: Path, dynamic_config: str | None, *, is_set_aside: bo
 
     def read(name: str) -> dict[str, str]:
         file = place / name
-        return auto_conf.parse_settings(file.read_text(errors="replace") if file.exists() else "")
+        return parse_settings(file.read_text(errors="replace") if file.exists() else "")
 
     given = read(POSTGRESQL_CONF) if is_set_aside else {}
     with suppress(ValueError, LookupError, TypeError):

@@ -6,6 +6,7 @@ from itertools import groupby, pairwise
 
 from pgregent.common.utilities.parameter_names import is_tuning
 from pgregent.operations.comparison.decisions.setup import HBA, IDENT, Rule, Rules, Setup
+from pgregent.postgres.conf import hba
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -89,7 +90,7 @@ def _first_swap(theirs: Sequence[Rule], own: Sequence[Rule]) -> tuple[Rule, ...]
         return ()
     position = {rule: at for at, rule in enumerate(own)}
     for is_local in (True, False):
-        same_way_in = (rule for rule in theirs if rule.text.startswith("local") == is_local)
+        same_way_in = (rule for rule in theirs if hba.is_local(rule.fields) == is_local)
         # Only among neighbors with one outcome may the order differ.
         runs = (list(run) for _, run in groupby(same_way_in, lambda rule: rule.outcome))
         for earlier, later in pairwise(runs):

@@ -9,13 +9,14 @@ from contextlib import suppress
 from dataclasses import dataclass
 from itertools import product
 
-from pgregent.common.utilities import same_cluster
-from pgregent.operations.comparison.decisions.setup import Rule, Rules
+from pgregent.operations.comparison.decisions.setup import Rules
+from pgregent.postgres.conf import hba, same_cluster
 
 Address = ipaddress.IPv4Address | ipaddress.IPv6Address
 _SERVED_MIN = 2
 """A record for just one member's address may be meant for a client on that host."""
 _SHOWN_MAX = 5
+_ALL = (hba.Token("all"),)
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -38,24 +39,25 @@ class Gap:
         return f"run `{shlex.join(('pgregent', 'edit-config', *options))}`"
 
 
-def find_gap(hba: Rules, serving: Collection[str], members: Collection[str]) -> Gap | None:
+def find_gap(rules: Rules, serving: Collection[str], members: Collection[str]) -> Gap | None:
     """Return what the proxies on `members` lack of what those on `serving` admit. Only a member
     with closed proxies has a guard; others have no proxies, or admit every role through them."""
-    if not any(same_cluster.is_guard(rule.text) for rule in hba.records):
+    if not any(same_cluster.is_guard(rule.text) for rule in rules.records):
         return None
     served, own = _addresses(serving), _addresses(members)
-    admitted = defaultdict[tuple[str, str], set[Address]](set)
-    lines: dict[tuple[str, str], str] = {}
-    for rule in hba.records:
-        if (fields := same_cluster.split(rule.text)) and _admits_clients(rule):
-            databases, roles, address = fields
-            text, network = _with_prefix(rule.text, address)
-            if covered := _covered(network, served | own):
-                admitted[databases, roles] |= covered
-                lines.setdefault((databases, roles), same_cluster.with_address(text))
+    admitted = defaultdict[tuple[hba.Field, hba.Field], set[Address]](set)
+    lines: dict[tuple[hba.Field, hba.Field], str] = {}
+    for rule in rules.records:
+        fields = rule.fields
+        if rule.is_for_agents or hba.method(fields) in ("", "reject"):
+            continue
+        if covered := _covered(fields, served | own):
+            names = fields[1], fields[2]
+            admitted[names] |= covered
+            lines.setdefault(names, hba.with_address(rule.text, hba.SAME_CLUSTER))
     refused: dict[str, set[Address]] = {}
     for (databases, roles), line in lines.items():
-        wider = product((databases, "all"), (roles, "all"))
+        wider = product((databases, _ALL), (roles, _ALL))
         lacking = own.difference(*(admitted.get(names, ()) for names in wider))
         if lacking and len(admitted[databases, roles] & served) >= _SERVED_MIN:
             refused[line] = lacking
@@ -63,26 +65,12 @@ def find_gap(hba: Rules, serving: Collection[str], members: Collection[str]) -> 
     return Gap(hosts=tuple(hosts), lines=tuple(refused)) if refused else None
 
 
-def _admits_clients(rule: Rule) -> bool:
-    return not rule.is_for_agents and not rule.text.endswith(" reject")
-
-
-def _with_prefix(text: str, address: str) -> tuple[str, str]:
-    """Return the record without a separate netmask, and its address with that mask."""
-    mask = text.partition(f" {address} ")[2].partition(" ")[0]
-    if _addresses([mask]):
-        return text.replace(f" {address} {mask}", f" {address}", 1), f"{address}/{mask}"
-    return text, address
-
-
-def _covered(network: str, addresses: set[Address]) -> set[Address]:
-    if network in ("all", same_cluster.KEYWORD):
+def _covered(fields: hba.Record, addresses: set[Address]) -> set[Address]:
+    """Return those of the addresses that a record applies to."""
+    if hba.address(fields) in ("all", hba.SAME_CLUSTER):
         return addresses
-    try:
-        parsed = ipaddress.ip_network(network, strict=False)
-    except ValueError:
-        return set()
-    return {one for one in addresses if one in parsed}
+    network = hba.network(fields)
+    return {one for one in addresses if network and one in network}
 
 
 def _addresses(hosts: Iterable[str]) -> set[Address]:

@@ -3,6 +3,8 @@
 from collections.abc import Collection, Iterable, Mapping
 from dataclasses import dataclass
 
+from pgregent.postgres.conf.hba import Record, parse_record
+
 HBA = "pg_hba"
 IDENT = "pg_ident"
 
@@ -30,6 +32,11 @@ class Rule:
     """Whether only physical replication or the agents' roles match."""
     open_host: str = ""
     """The record's address, if that is a single host and all databases and roles match."""
+
+    @property
+    def fields(self) -> Record:
+        """The fields of `text`. The last one may stand for a hidden rest."""
+        return parse_record(self.text)
 
     def is_for_agent_on(self, hosts: Collection[str]) -> bool:
         return bool(self.agent_host) and self.agent_host in hosts

@@ -9,11 +9,11 @@ from dataclasses import dataclass, replace
 from functools import cached_property
 
 from pgregent.common.utilities.parameter_names import LIMITS, OF_SITE, is_address_or_tls
-from pgregent.common.utilities.same_cluster import is_guard
 from pgregent.operations.comparison.decisions.differences import Difference, compare, compare_rules
 from pgregent.operations.comparison.decisions.hiding import find_hiding
 from pgregent.operations.comparison.decisions.setup import HBA, Rule
 from pgregent.operations.comparison.decisions.wording import Comparison
+from pgregent.postgres.conf.same_cluster import is_guard
 
 UPSTREAM = "the upstream"
 _LOOPBACK = frozenset({"127.0.0.1", "::1", "localhost"})

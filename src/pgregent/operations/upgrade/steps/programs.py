@@ -27,6 +27,7 @@ from pgregent.common.utilities.postgresql_versions import Since
 from pgregent.core.errors import Refused
 from pgregent.member.server.server_config import ServerConfig
 from pgregent.operations.upgrade.steps.facts import PLUGINS, Cluster, Database
+from pgregent.postgres.conf.setting_lines import format_include, format_settings
 from pgregent.postgres.connections import sql
 from pgregent.postgres.formats import conf_format
 from pgregent.postgres.programs import tools
@@ -120,7 +121,7 @@ class Programs:
         settings = {n: v for n, v in self.cluster.settings.items() if n in carried or "." in n}
         if major >= Since.ORIGINS_LIMIT:
             settings[ORIGINS] = str(max(ORIGINS_DEFAULT, int(settings["max_replication_slots"])))
-        text = conf_format.settings({**settings, **_without_triggers(major), "wal_log_hints": "on"})
+        text = format_settings({**settings, **_without_triggers(major), "wal_log_hints": "on"})
         write_file(new.data_dir / conf_format.POSTGRESQL_CONF, text, self.owner, durably=False)
 
     async def allow_plugins(self, new: Installed, config: ServerConfig) -> None:
@@ -129,7 +130,7 @@ class Programs:
         asked = ("-D", new.data_dir, "-C", PLUGINS)
         if value is not None and not (await self.run(new.bin_dir / "postgres", *asked)).code:
             path = new.data_dir / conf_format.POSTGRESQL_CONF
-            text = path.read_text() + conf_format.settings({PLUGINS: value})
+            text = path.read_text() + format_settings({PLUGINS: value})
             write_file(path, text, self.owner, durably=False)
 
     async def pg_upgrade(
@@ -143,10 +144,10 @@ class Programs:
         """Run `pg_upgrade --link`, without syncing, and return its warnings. `conf_file` is the old
         server's."""
         # pg_upgrade passes options through two shells, so they can only name files in `sockets`.
-        include = f"include {conf_format.conf_value(str(conf_file.absolute()))}\n"
-        include += conf_format.settings({"data_directory": str(old.data_dir)})
+        include = format_include(str(conf_file.absolute()))
+        include += format_settings({"data_directory": str(old.data_dir)})
         major = int((old.data_dir / "PG_VERSION").read_text())
-        include += conf_format.settings(_without_triggers(major))
+        include += format_settings(_without_triggers(major))
         write_file(self.sockets / "old.conf", include, self.owner, durably=False)
         lines: list[str] = []
         warned: list[str] = []

@@ -13,6 +13,7 @@ from pgregent.operations.upgrade.steps import facts
 from pgregent.operations.upgrade.steps.programs import Installed, Programs, workspace
 from pgregent.postgres.collations.changes import Comparison, compare
 from pgregent.postgres.collations.trial import try_definitions
+from pgregent.postgres.conf.setting_lines import format_settings
 from pgregent.postgres.formats import conf_format
 from pgregent.postgres.formats.parameter_values import split_list
 from pgregent.postgres.needs.lacks import NOT_LOADED, find_lacks, trial_server
@@ -95,7 +96,7 @@ async def _try_slots(
         LIBRARY_PATH: survey.use.after(change).library_path,
     }
     file = empty.data_dir / conf_format.POSTGRESQL_CONF
-    write_file(file, conf_format.settings(settings), programs.owner, durably=False)
+    write_file(file, format_settings(settings), programs.owner, durably=False)
     updated = replace(survey.cluster, settings={**survey.cluster.settings, **parameters})
     async with programs.server(empty, _LIGHT), programs.session() as conn:
         return await logins.refused_slots(conn, updated, None, slots)

@@ -22,7 +22,7 @@ class Account:
         self.groups = os.getgrouplist(name, entry.pw_gid)
 
     def switch_user(self) -> None:
-        """Give this process the user and its groups, for good."""
+        """Give this process the user and its groups permanently."""
         if os.geteuid() != self.uid:
             os.setgroups(self.groups)
             os.setgid(self.gid)
