@@ -10,7 +10,7 @@ from pgregent.cli.list import NO_ANSWER, columns_of, member_rows
 from pgregent.cli.main import main
 from pgregent.cli.options import print_table
 from pgregent.cli.target import ROLES
-from pgregent.member.api.client import Statuses
+from pgregent.common.client.statuses import Statuses
 from pgregent.operations.client.members import has_role
 from pgregent.operations.client.target import Target
 from tests.cli.list_helpers import TARGET

@@ -3,7 +3,7 @@
 import pytest
 
 from pgregent.cli.restore_report import print_plan
-from pgregent.member.api.client import Statuses
+from pgregent.common.client.statuses import Statuses
 from pgregent.operations.backups.restore.messages import (
     RestorePlan,
 )

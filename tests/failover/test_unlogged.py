@@ -10,7 +10,6 @@ import yaml
 
 from pgregent.common.messages.operations import ExpectRestart
 from pgregent.member.server.queries.unlogged import NAMES_MAX
-from pgregent.operations.client.agent_requests import ask_agent
 from pgregent.operations.client.target import find_target
 from tests.rigs.cluster import servers
 from tests.rigs.cluster.command import Finished, run_cli
@@ -166,7 +165,7 @@ def test_a_primary_that_expects_its_restart_keeps_its_role(cluster: ConfiguredCl
     primary = cluster.wait_passing("/primary")
     status = cluster.status(primary)
     request = ExpectRestart(term=status["term"], started_at=status["started_at"])
-    ask_agent(find_target(None, str(cluster.file(primary))), primary, request)
+    find_target(None, str(cluster.file(primary))).ask(primary, request)
     cluster.stop(primary)
     cluster.start()
     assert (wait_for_candidate(cluster), rows(cluster)) == (primary, 1000)

@@ -21,8 +21,8 @@ from click.testing import CliRunner, Result
 from pgregent.cli.main import main as pgregent
 from pgregent.cli.patroni_names import patroni, patronictl
 from pgregent.cli.patroni_names.remove_cluster import check_recreatable
+from pgregent.common.client.statuses import Statuses
 from pgregent.core.errors import Refused
-from pgregent.member.api.client import Statuses
 from pgregent.member.config.client import load_client
 from tests.rigs import timeouts
 from tests.rigs.api.statuses import changed_status, status_with

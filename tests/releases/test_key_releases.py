@@ -7,8 +7,8 @@ import sys
 import pytest
 
 from pgregent.common.adapters.peers.keys import derive_keys
+from pgregent.common.client.client import Client
 from pgregent.common.ports.keyring import Secrets
-from pgregent.member.api.forward import SignedClient
 from pgregent.member.api.signed import wal
 from tests.rigs.api.members import LOOPBACK, node, primary, served
 from tests.rigs.ports import free_ports
@@ -21,8 +21,8 @@ KEY = derive_keys(Secrets(scope="demo", replication="two", superuser="one")).mem
 OLD_AGENT = """
 import asyncio, sys
 from aiohttp import web
-from pgregent.member.api.forward import SignedClient
-from pgregent.member.api.signed import wal
+from pgregent.api.forward import SignedClient
+from pgregent.api.signed import wal
 
 async def read(*_):
     return 2, b"of the old release"
@@ -61,7 +61,7 @@ async def test_wal_passes_in_both_directions() -> None:
             async with asyncio.timeout(LIMIT_S):
                 assert await old.stdout.readline() == b"(3, b'of this release')\n"
             url = f"http://{LOOPBACK}:{old_port}/patroni"
-            found = await wal.fetch_wal(SignedClient(KEY, None), url, 1, 0, 8192)
+            found = await wal.fetch_wal(Client(KEY, None), url, 1, 0, 8192)
             assert found == (2, b"of the old release")
         finally:
             await old.communicate(b"")

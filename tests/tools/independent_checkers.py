@@ -26,7 +26,7 @@ ALLOWED = {
     "pgregent.common.adapters.faults",
     "pgregent.postgres.programs.installation",
     "pgregent.postgres.connections.sql.hang_up",
-    "pgregent.member.api.client.fetch_statuses",
+    "pgregent.common.client.statuses.fetch_statuses",
     "pgregent.member.config.timers.timing_settings",
     "pgregent.operations.drill.writers.create_table",
     "pgregent.operations.client.cluster_dir",

@@ -8,7 +8,6 @@ from pgregent.cli.options import confirm
 from pgregent.common.messages.operations import PromoteWithLoss
 from pgregent.common.messages.status import LossStatus, MissingMember, WalEnd
 from pgregent.core.errors import Refused, Unavailable
-from pgregent.operations.client.agent_requests import ask_agent
 from pgregent.operations.client.follow import Operation, require_commits
 from pgregent.operations.client.members import require_member, require_register
 from pgregent.operations.client.succession import longest_lease
@@ -40,7 +39,7 @@ def accept_loss(target: Target, candidate: str | None, force: bool) -> None:
     )
     confirm(question, force)
     request = PromoteWithLoss(seq=require_register(status).seq, missing=tuple(missing))
-    ask_agent(target, candidate, request)
+    target.ask(candidate, request)
     click.echo(f"{candidate}: promotion requested")
     promotion = Operation(target, candidate, _TIMEOUT_S + longest_lease(status))
     for status in promotion:

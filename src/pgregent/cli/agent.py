@@ -14,9 +14,9 @@ from pgregent.cli.options import dir_option
 from pgregent.common.ports.time_limits import time_limit
 from pgregent.common.utilities.attempts import attempts
 from pgregent.core.errors import Refused, Unavailable
+lazy from pgregent.common.client.statuses import fetch_statuses
 lazy from pgregent.daemon.container_init import fork_agents
 lazy from pgregent.member.agent import memory
-lazy from pgregent.member.api.client import fetch_statuses
 lazy from pgregent.member.config.environment import forget_secrets
 lazy from pgregent.member.config.load import load
 lazy from pgregent.member.config.lockfile import lock_holder

@@ -7,7 +7,6 @@ from pgregent.cli.options import confirm, force_option
 from pgregent.cli.target import target_options
 from pgregent.core.errors import Unavailable
 from pgregent.operations.backups.ownership.messages import ClaimArchive
-from pgregent.operations.client.agent_requests import ask_agent
 from pgregent.operations.client.members import require_status
 from pgregent.operations.client.target import Target, poll_agents_or_fail
 
@@ -38,5 +37,5 @@ def command(target: Target, force: bool) -> None:
     status = require_status(primary, statuses.by_node.get(primary))
     question = f"Is {target.scope} the only cluster that still uses this archive and its backups?"
     confirm(question, force)
-    ask_agent(target, primary, ClaimArchive(started_at=status.started_at), _CLAIM_S)
+    target.ask(primary, ClaimArchive(started_at=status.started_at), _CLAIM_S)
     click.echo(f"The archive now belongs to {target.scope}. Take a backup now.")

@@ -8,10 +8,9 @@ import click
 from pgregent.cli.help_text import Command
 from pgregent.cli.options import confirm, force_option
 from pgregent.cli.target import target_options
-from pgregent.core.errors import Refused, Unavailable
+from pgregent.core.errors import Refused
 from pgregent.member.loss_reports.messages import ShareIncidents
 from pgregent.member.server.saved.incidents import Incident
-from pgregent.operations.client.agent_requests import ask_agent
 from pgregent.operations.client.output import warn
 from pgregent.operations.client.target import Target, poll_agents_or_fail
 
@@ -58,15 +57,10 @@ def command(target: Target, kinds: tuple[str, ...], force: bool) -> None:
 def _share(target: Target, names: list[str], incidents: tuple[Incident, ...]) -> list[Incident]:
     """Send the incidents to these members, and return all that they know. One member suffices,
     because it tells the others. Raises Refused, Unavailable."""
-    known: list[Incident] = []
-    errors: list[Refused | Unavailable] = []
-    for name in names:
-        try:
-            known += ask_agent(target, name, ShareIncidents(incidents=incidents)).incidents
-        except (Refused, Unavailable) as error:
-            errors.append(error)
-    if len(errors) == len(names):
+    results = target.ask_all(names, ShareIncidents(incidents=incidents))
+    errors = list(results.failures.values())
+    if not results.answers:
         raise errors[0]
     for error in errors:
         warn(f"warning: {error}")
-    return known
+    return [one for answer in results.answers.values() for one in answer.incidents]

@@ -5,10 +5,10 @@ import click
 from pgregent.cli.help_text import Group
 from pgregent.cli.options import confirm, force_option
 from pgregent.cli.target import target_options
+from pgregent.common.client.statuses import Statuses
 from pgregent.common.messages.status import Status
 from pgregent.core.errors import Refused, Unavailable
 from pgregent.core.quorum import satisfies_all
-from pgregent.member.api.client import Statuses
 from pgregent.operations.client.lost_register import (
     PrimarySearch,
     describe_refusals,

@@ -5,6 +5,7 @@ import click
 from pgregent.cli.help_text import Command
 from pgregent.cli.options import confirm, force_option
 from pgregent.cli.target import target_options
+from pgregent.common.client.statuses import Statuses
 from pgregent.common.messages.operations import AcceptStorage, ReinitializeMember, TrustDisks
 from pgregent.core.errors import Refused, Unavailable
 from pgregent.core.storage.trust import DISPUTABLE
@@ -14,8 +15,6 @@ from pgregent.core.types.problem_kinds import (
     STORAGE_MISSING,
     TABLESPACE_STALLED,
 )
-from pgregent.member.api.client import Statuses
-from pgregent.operations.client.agent_requests import ask_agent
 from pgregent.operations.client.follow import remaining_problem
 from pgregent.operations.client.members import (
     require_member,
@@ -116,7 +115,7 @@ def _trust(target: Target, statuses: Statuses, name: str, *, force: bool) -> Non
     for text in texts:
         click.echo(f"{name}: {text}")
     confirm(f"Does {name} have the right disks, with all files? If not, rows can be lost", force)
-    ask_agent(target, name, TrustDisks(started_at=status.started_at, texts=texts), _ACCEPT_S)
+    target.ask(name, TrustDisks(started_at=status.started_at, texts=texts), _ACCEPT_S)
     click.echo(f"{name}: its disks are trusted; `pgregent list` shows when it runs")
 
 
@@ -166,10 +165,10 @@ def _adopt_data_of(target: Target, leader: str) -> None:
         kinds = {problem.kind for problem in statuses.problems[name]}
         if STORAGE_MISSING in kinds and not status.reinitializing:
             incarnation = status.own.incarnation
-            ask_agent(target, name, ReinitializeMember(incarnation=incarnation))
+            target.ask(name, ReinitializeMember(incarnation=incarnation))
         click.echo(f"{name}: is recloned from {leader}; `pgregent list` shows when it streams")
 
 
 def _accept(target: Target, statuses: Statuses, name: str) -> None:
     status = require_status(name, statuses.by_node.get(name))
-    ask_agent(target, name, AcceptStorage(started_at=status.started_at), _ACCEPT_S)
+    target.ask(name, AcceptStorage(started_at=status.started_at), _ACCEPT_S)

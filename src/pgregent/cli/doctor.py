@@ -12,9 +12,9 @@ import click
 from pgregent.cli.help_text import Command
 from pgregent.cli.options import format_option, print_json
 from pgregent.cli.target import target_options
+from pgregent.common.client.statuses import fetch_statuses
 from pgregent.common.periodic.status import WorkStatus
 from pgregent.core.errors import Refused, Unavailable
-from pgregent.member.api.client import fetch_statuses
 from pgregent.member.config.closest_name import did_you_mean
 from pgregent.member.health.finding_kinds import (
     CRITICAL,

@@ -8,8 +8,8 @@ import click
 
 from pgregent.cli.help_text import Command
 from pgregent.cli.target import cluster_argument, role_option, target_options
+from pgregent.common.client.statuses import Statuses
 from pgregent.core.errors import Refused
-from pgregent.member.api.client import Statuses
 from pgregent.member.config.connection_strings import (
     DRIVERS,
     TAKE_PASSFILE,

@@ -5,10 +5,9 @@ import click
 from pgregent.cli.help_text import Command
 from pgregent.cli.options import confirm, force_option
 from pgregent.cli.target import role_option, target_options
+from pgregent.common.client.statuses import Statuses
 from pgregent.core.errors import Refused, Unavailable
-from pgregent.member.api.client import Statuses
 from pgregent.operations.client.members import select_members
-from pgregent.operations.client.rest import send
 from pgregent.operations.client.target import Target, poll_agents_or_fail
 
 
@@ -54,20 +53,25 @@ def command(target: Target, names: tuple[str, ...], action: str, role: str, forc
 
 
 def _flush_switchover(target: Target, statuses: Statuses) -> None:
-    reply = send(target, str(statuses.best_name), "DELETE", "/switchover")
-    if reply.status == 404:
-        click.echo("No pending scheduled switchover")
-    else:
-        click.echo(f"Success: {reply.expect_success().text}")
+    said = _cancel(target, str(statuses.best_name), "/switchover")
+    click.echo("No pending scheduled switchover" if said is None else f"Success: {said}")
+
+
+def _cancel(target: Target, name: str, path: str) -> str | None:
+    """Cancel what is scheduled, and return the agent's words; None if nothing was scheduled."""
+    try:
+        return target.call(name, "DELETE", path).text
+    except Refused as refused:
+        if refused.code != "not_scheduled":
+            raise
+    return None
 
 
 def _flush_restart(target: Target, name: str) -> bool:
     try:
-        reply = send(target, name, "DELETE", "/restart")
-        if reply.status == 404:
+        if _cancel(target, name, "/restart") is None:
             click.echo(f"No scheduled restart for member {name}")
             return True
-        reply.expect_success()
     except (Refused, Unavailable) as error:
         click.echo(f"Failed: flush scheduled restart for member {name}: {error}", err=True)
         return False

@@ -11,13 +11,13 @@ import click
 from pgregent.cli.help_text import Command
 from pgregent.cli.options import FORMATS, format_option, print_rows, print_table
 from pgregent.cli.target import cluster_argument, target_options
+from pgregent.common.client.statuses import Statuses
 from pgregent.common.messages.events import Event
 from pgregent.common.messages.status import HistoryEntry
-from pgregent.member.api.client import Statuses
-from pgregent.member.api.event_client import fetch_events, fetch_stalls
 from pgregent.member.history.decisions.entries import Entry, entries
 from pgregent.member.stalls.decisions.absences import REBOOTED, RESTARTED, RESUMED, returns
 from pgregent.member.stalls.decisions.record import Summary
+from pgregent.operations.client.events import fetch_events, fetch_stalls
 from pgregent.operations.client.output import warn
 from pgregent.operations.client.target import Target, poll_agents_or_fail
 

@@ -9,9 +9,10 @@ import click
 from pgregent.cli.help_text import Command
 from pgregent.cli.options import FORMATS, format_option, print_rows, print_table, watch_options
 from pgregent.cli.target import cluster_argument, target_options
+from pgregent.common.client.client import TIMEOUT_S
+from pgregent.common.client.statuses import Statuses
 from pgregent.common.messages.patroni import ScheduledRestartDocument, ScheduledSwitchoverDocument
 from pgregent.common.messages.status import MemberStatus
-from pgregent.member.api.client import TIMEOUT_S, Statuses
 from pgregent.operations.client.cluster_dir import HOST
 from pgregent.operations.client.health import fact_lines, headline, health_of, newest_checks
 from pgregent.operations.client.members import age_note, verdict_lines

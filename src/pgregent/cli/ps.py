@@ -8,8 +8,8 @@ import click
 from pgregent.cli.help_text import Command
 from pgregent.cli.options import dir_option, format_option, print_json, print_table
 from pgregent.common.adapters.processes import descendants
+from pgregent.common.client.statuses import fetch_statuses
 from pgregent.core.errors import Unavailable
-from pgregent.member.api.client import fetch_statuses
 from pgregent.operations.client import cluster_processes as processes
 from pgregent.operations.client.cluster_dir import ClusterDir, open_cluster, resolve_dir
 from pgregent.postgres.system.postmaster import postmaster_of

@@ -8,7 +8,6 @@ from pgregent.cli.target import target_options
 from pgregent.common.messages.operations import ReinitializeMember
 from pgregent.common.messages.situation import Situation
 from pgregent.core.errors import Refused
-from pgregent.operations.client.agent_requests import ask_agent
 from pgregent.operations.client.follow import Operation
 from pgregent.operations.client.members import require_status, select_members
 from pgregent.operations.client.outcomes import rebuild_outcome
@@ -79,7 +78,7 @@ def command(
         request = ReinitializeMember(
             incarnation=old, from_leader=from_leader, in_place=in_place, confirmed=confirmed
         )
-        ask_agent(target, name, request)
+        target.ask(name, request)
         # Only one member at a time may be without its copy.
         waits = wait or ((in_place or keeps_data) and name != members[-1])
         click.echo(f"{name}: rebuild requested")

@@ -7,7 +7,6 @@ from pgregent.cli.options import confirm, force_option
 from pgregent.cli.target import role_option, target_options
 from pgregent.common.messages.configuration import ReloadFile
 from pgregent.core.errors import Refused, Unavailable
-from pgregent.operations.client.agent_requests import ask_agent
 from pgregent.operations.client.dynamic_config import find_unapplied, format_unapplied
 from pgregent.operations.client.members import select_members
 from pgregent.operations.client.target import Target, poll_agents_or_fail
@@ -56,7 +55,7 @@ def command(target: Target, names: tuple[str, ...], role: str, force: bool) -> N
 
 def _reload(target: Target, name: str) -> bool:
     try:
-        warnings = ask_agent(target, name, ReloadFile(), _TIMEOUT_S).remarks
+        warnings = target.ask(name, ReloadFile(), _TIMEOUT_S).remarks
     except Unavailable as unavailable:
         click.echo(f"{name}: failed: {unavailable}", err=True)
         return False

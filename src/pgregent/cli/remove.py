@@ -12,7 +12,6 @@ from pgregent.common.messages.status import Status
 from pgregent.core.errors import Refused, Unavailable
 from pgregent.member.config import strict_mode
 from pgregent.member.health.verdict import RELEASE_COMMAND
-from pgregent.operations.client.agent_requests import ask_agent
 from pgregent.operations.client.dynamic_config import read_stored, store_config
 from pgregent.operations.client.follow import Operation
 from pgregent.operations.client.output import warn
@@ -70,7 +69,7 @@ def command(target: Target, name: str, *, strict: bool | None, force: bool) -> N
         raise Refused(f"no member {name!r}; {target.scope} has {known}", "unknown_member")
     ends_strict_mode = _ends_strict_mode(target, status, name, answer=strict, force=force)
     confirm(f"{target.scope}: remove {name} permanently?", force)
-    ask_agent(target, primary, RemoveMember(name=name, beat=member.beat))
+    target.ask(primary, RemoveMember(name=name, beat=member.beat))
     click.echo(f"{name}: removal requested from the primary, {primary}")
     if ends_strict_mode:
         _end_strict_mode(target)

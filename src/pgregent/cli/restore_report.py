@@ -4,8 +4,8 @@ from collections.abc import Mapping
 
 import click
 
+from pgregent.common.client.statuses import Statuses
 from pgregent.core.types.register import Register
-from pgregent.member.api.client import Statuses
 from pgregent.operations.backups.restore.messages import PreparedData, RestorePlan, UndoPlan
 from pgregent.operations.backups.restore.request import RestoreRequest
 from pgregent.operations.client.output import listed

@@ -7,6 +7,7 @@ from typing import Any
 import click
 
 from pgregent.cli.options import confirm
+from pgregent.common.client.statuses import Statuses
 from pgregent.common.messages.operations import (
     PlannedSwitchover,
     ScheduleRestart,
@@ -15,8 +16,6 @@ from pgregent.common.messages.operations import (
 from pgregent.common.messages.situation import Situation
 from pgregent.common.utilities.typed_times import parse_time
 from pgregent.core.errors import Refused
-from pgregent.member.api.client import Statuses
-from pgregent.operations.client.agent_requests import ask_agent
 from pgregent.operations.client.members import require_status, with_roles
 from pgregent.operations.client.target import Target
 
@@ -75,7 +74,7 @@ def schedule_restarts(
             asked={**conditions, "schedule": when},
             confirmed=Situation.of(statuses.judged, name),
         )
-        ask_agent(target, name, request)
+        target.ask(name, request)
         click.echo(f"{name}: restart scheduled for {when}")
 
 
@@ -103,5 +102,5 @@ def schedule_switchover(
             empty_unlogged_tables=empties_unlogged,
         ),
     )
-    ask_agent(target, primary, request)
+    target.ask(primary, request)
     click.echo(f"{target.scope}: switchover scheduled for {when}")

@@ -5,11 +5,11 @@ import click
 from pgregent.cli.help_text import Command
 from pgregent.cli.options import confirm, force_option
 from pgregent.cli.target import cluster_argument, target_options
+from pgregent.common.client.statuses import Statuses
 from pgregent.common.messages.operations import PromotionKind
 from pgregent.core.errors import Refused, Unavailable
 from pgregent.core.types.problem_kinds import REPLACED
 from pgregent.core.types.register import REHEARSAL, REPLACEMENT
-from pgregent.member.api.client import Statuses
 from pgregent.operations.client.dynamic_config import read_stored
 from pgregent.operations.client.health import fact_lines, health_of, newest_checks
 from pgregent.operations.client.output import warn

@@ -11,9 +11,9 @@ from pgregent.cli.schedule import (
     terminate_option,
 )
 from pgregent.cli.target import cluster_argument, target_options
+from pgregent.common.client.statuses import Statuses
 from pgregent.core.errors import Refused, Unavailable
 from pgregent.core.reasons import UNLOGGED_REMEDY
-from pgregent.member.api.client import Statuses
 from pgregent.operations.client.members import require_member
 from pgregent.operations.client.output import Steps, warn
 from pgregent.operations.client.running_work import warn_of_running_work

@@ -16,12 +16,12 @@ from pgregent.cli.help_text import Command
 from pgregent.cli.list import member_rows
 from pgregent.cli.target import target_options
 from pgregent.cli.terminal import as_printed
+from pgregent.common.client.statuses import Statuses
 from pgregent.common.messages.events import Event
-from pgregent.member.api.client import Statuses
-from pgregent.member.api.event_client import fetch_events
 from pgregent.member.health.live import SILENT
 from pgregent.member.history.decisions.entries import length_of
 from pgregent.member.history.decisions.stop import DESCRIPTIONS, Cause
+from pgregent.operations.client.events import fetch_events
 from pgregent.operations.client.health import fact_lines, headline, health_of, newest_checks
 from pgregent.operations.client.members import verdict_lines
 from pgregent.operations.client.target import Target, poll_agents

@@ -7,9 +7,9 @@ import click
 from pgregent.cli.help_text import Command
 from pgregent.cli.options import format_option, print_json
 from pgregent.cli.target import target_options
+from pgregent.common.client.statuses import Statuses
 from pgregent.common.messages.json_format import write_answer
 from pgregent.common.ports.time_limits import time_limit
-from pgregent.member.api.client import Statuses
 from pgregent.member.api.last_checks import RENEW_AFTER_S
 from pgregent.operations.client.health import fact_lines, headline, health_of, newest_checks
 from pgregent.operations.client.members import age_note, is_outage, verdict_lines

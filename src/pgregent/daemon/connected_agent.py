@@ -10,6 +10,7 @@ from pgregent.common.adapters import dns
 from pgregent.common.adapters.clock import BoottimeClock
 from pgregent.common.adapters.peers.channel import PeerChannel
 from pgregent.common.adapters.peers.introductions import Introducer
+from pgregent.common.client.client import Client
 from pgregent.common.periodic.runner import Runner
 from pgregent.common.periodic.work import WorkPlan
 from pgregent.common.ports import dcs as port
@@ -35,7 +36,6 @@ from pgregent.member.agent.reload import Reload
 from pgregent.member.agent.saved_key import open_keyring
 from pgregent.member.agent.settings import build_settings
 from pgregent.member.agent.state_file import StateFile
-from pgregent.member.api.forward import SignedClient
 from pgregent.member.api.node import Node
 from pgregent.member.api.route_stream import RouteStream
 from pgregent.member.api.signed import passwords
@@ -98,7 +98,7 @@ class ConnectedAgent:
         self.key = open_keyring(config, state_dir, start.load_config)
         self.tls = client_context(config.restapi, config.ctl)
         self.key_agreement = KeyAgreement(self.key, state_dir, start.state, self.tls)
-        self.forward = SignedClient(self.key, self.tls)
+        self.client = Client(self.key, self.tls)
         self.backup_test = RunningTest()
         self._build_server()
         self._build_loop(clock)
@@ -127,14 +127,14 @@ class ConnectedAgent:
                 *self.incidents.problems,
                 *switch_problems(start.state, self.dynamic_config.current),
             ),
-            fetch_wal=partial(fetch_wal, self.forward),
+            fetch_wal=partial(fetch_wal, self.client),
             cut_over=cut_over.set_aside,
             restored_bin_dir=cut_over.restored_bin_dir,
             without_backup_test=self.backup_test.excluded,
             request_restart=lambda why: _restart_standby(self.agent, why),
             restart_agent=lambda: self.agent.post(RestartAgent()),
             find_password_obstacle=lambda user, new: passwords.find_obstacle(
-                self.node, self.forward, user, new
+                self.node, self.client, user, new
             ),
             awaits_promotion=partial(_awaits_promotion, start.state),
             awaits_former_archiver=partial(awaits_former_archiver, start.state),
@@ -142,7 +142,7 @@ class ConnectedAgent:
         )
         lease = start.config.pgregent.lease
         self.server = LocalServer(start.server_config, hooks, self.runner, lease)
-        self.upgrader = Upgrader(self.server, partial(fetch_bundle, self.forward))
+        self.upgrader = Upgrader(self.server, partial(fetch_bundle, self.client))
 
     async def _before_start(self, standby: bool) -> None:
         await self.backup_config.before_start(standby)

@@ -23,7 +23,7 @@ from pgregent.member.api.signed.config import SignedConfig
 from pgregent.member.api.signed.on_demand import routes_on_demand
 from pgregent.member.api.signed.operations import SignedOperations
 from pgregent.member.api.signed.promotion import SignedPromotion
-from pgregent.member.api.switchover import SwitchoverService
+from pgregent.member.api.switchover import SwitchoverService, forward_switchover
 from pgregent.member.loss_reports import sharing
 from pgregent.member.server.local_server import LocalServer
 from pgregent.member.server.queries.running_work import find_running_work
@@ -81,13 +81,13 @@ class Features:
             node,
             lambda: server.config,
             lambda: parts.dynamic_config.current.warmup,
-            parts.forward,
+            parts.client,
             parts.runner,
         )
         self._watch = BackupWatch(server, node, is_playground=config.local is not None)
-        backups = BackupService(node, server, parts.forward, parts.archive_guard, parts.backup_test)
+        backups = BackupService(node, server, parts.client, parts.archive_guard, parts.backup_test)
         self._backup_jobs = SignedBackup(backups, parts.key)
-        self._site = Site(node, Events(node, parts.events, parts.tls), parts.forward)
+        self._site = Site(node, Events(node, parts.events, parts.tls), parts.client)
         self._promotion = SignedPromotion(node, parts.key, server, post)
         self._described = DescribedMember(
             server=server, reload=parts.reload, key=parts.key, load_config=parts.start.load_config
@@ -129,11 +129,11 @@ class Features:
         server = parts.server
         reload = parts.reload
         post = parts.agent.post
-        cache = CacheEndpoints(node.state, self._warmer, parts.forward)
+        cache = CacheEndpoints(node.state, self._warmer, parts.client)
         switchovers = SwitchoverService(
             node.state,
             post,
-            parts.forward.switchover,
+            partial(forward_switchover, parts.client),
             self._failover,
             cache.wait_for_candidates,
             cache.warm_standby,

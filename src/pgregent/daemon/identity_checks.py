@@ -3,17 +3,15 @@
 import ssl
 from typing import Any
 
-from pgregent.common.adapters import dns, http
-from pgregent.common.utilities.api_urls import api_address
+from pgregent.common.client.client import Client
 from pgregent.core.cluster.view import is_foreign_register
 from pgregent.core.codec import Keys, decode
-from pgregent.core.errors import Refused
+from pgregent.core.errors import Refused, Unavailable
 from pgregent.core.types.durable import Durable
 from pgregent.core.types.record import Record
 from pgregent.core.types.register import Register
 from pgregent.member.agent.open_dcs import keys
 from pgregent.member.agent.patroni_keys.reader import Entries
-from pgregent.member.api.query_peers import get_json
 from pgregent.member.config.schema import AgentConfig
 from pgregent.member.server.server_config import member_slot_name
 from pgregent.setup.adoption.decisions.adoption import PatroniState, why_superseded
@@ -44,10 +42,11 @@ async def check_name_unused(
         url = saved_url
     if not url:
         return
-    if not skip_dns and (address := api_address(url)) is not None:
-        await dns.resolve_first([address[0]])
-    async with http.session(tls, TIMEOUT_S) as session:
-        other: Any = (await get_json(session, url)).get("patroni")
+    client = Client(tls=tls, waits_for_names=not skip_dns)
+    try:
+        other: Any = (await client.get(name, url, "/patroni", TIMEOUT_S)).get("patroni")
+    except Refused, Unavailable:
+        return
     if isinstance(other, dict) and {"scope": scope, "name": name}.items() <= other.items():
         raise Refused(
             f"there is already a node named {name!r} running, at {url}; give this member another "

@@ -16,13 +16,13 @@ from pgregent.common.adapters.listener import connection
 from pgregent.common.adapters.listener.budget import CONNECTION_BYTES, Budget, Claim
 from pgregent.common.adapters.listener.turns import Turns
 from pgregent.common.adapters.peers.channel import PATH, PeerChannel
+from pgregent.common.client.client import Client
 from pgregent.common.messages.operations import StartSwitchover
 from pgregent.common.messages.signing import HEADER, SWITCHOVER, sign, sign_request
 from pgregent.common.ports.peers import PeerClosed, PeerEvent, PeerMessage
 from pgregent.common.utilities.threads import wait_for_thread
 from pgregent.member.api import body, server
 from pgregent.member.api.access import Access
-from pgregent.member.api.exchange import Endpoint
 from pgregent.member.api.signed.route import Served, signed_route
 from pgregent.member.api.tls import server_context
 from pgregent.member.config.sections.rest import RestSecurity
@@ -91,7 +91,7 @@ async def burst(
 
 
 async def status_of(port: int, path: str = "/primary") -> int:
-    return (await Endpoint("n1", (LOOPBACK, port), None).send("GET", path, LIMIT_S)).status
+    return (await Client().send("n1", (LOOPBACK, port), "GET", path, LIMIT_S)).status
 
 
 @pytest.mark.parametrize(
@@ -121,8 +121,8 @@ async def test_a_large_signed_request_passes_a_burst(monkeypatch: pytest.MonkeyP
         served(node(primary()), [SIGNED]) as port,
         burst(port, POST + b" " * 400_000, 30, kept=7),
     ):
-        agent = Endpoint("n1", (LOOPBACK, port), None)
-        reply = await agent.send("POST", SWITCHOVER, LIMIT_S, body=data, headers=headers)
+        agent = ("n1", (LOOPBACK, port))
+        reply = await Client().send(*agent, "POST", SWITCHOVER, LIMIT_S, body=data, headers=headers)
     assert reply.status == 202
 
 
@@ -189,12 +189,12 @@ async def test_who_outlasts_a_burst_from_the_same_address(kind: str) -> None:
 
     routes = [signed_route(KEY, Served(StartSwitchover, work)), web.route("*", "/work", work)]
     async with served(node(primary()), routes, Access(RestSecurity(), list)) as port:
-        agent = Endpoint("n1", (LOOPBACK, port), None)
+        agent = ("n1", (LOOPBACK, port))
         method = "POST" if kind == "authorized" else "GET"
         asking = asyncio.create_task(
-            agent.post(KEY, ASKED, LIMIT_S)
+            Client(KEY).post(*agent, ASKED, LIMIT_S)
             if kind == "signed"
-            else agent.send(method, "/work", LIMIT_S)
+            else Client().send(*agent, method, "/work", LIMIT_S)
         )
         await eventually("the work begins", has_begun.is_set)
         async with burst(port, b"", 2 * PLACES, kept=PLACES, source=LOOPBACK):
@@ -224,9 +224,11 @@ async def test_a_compressed_body_is_not_unpacked() -> None:
     data = sign_request(KEY, ASKED)[0]
     headers = {HEADER: sign(KEY, SWITCHOVER, data), "Content-Encoding": "gzip"}
     async with served(node(primary()), [SIGNED]) as port:
-        agent = Endpoint("n1", (LOOPBACK, port), None)
+        agent = ("n1", (LOOPBACK, port))
         for packed in (gzip.compress(data), b"invalid"):
-            reply = await agent.send("POST", SWITCHOVER, LIMIT_S, body=packed, headers=headers)
+            reply = await Client().send(
+                *agent, "POST", SWITCHOVER, LIMIT_S, body=packed, headers=headers
+            )
             assert reply.status == 415
 
 

@@ -17,8 +17,6 @@ import pytest
 import yaml
 
 from pgregent.common.messages.operations import ReinitializeMember, RestartServer
-from pgregent.operations.client.agent_requests import ask_agent
-from pgregent.operations.client.rest import send
 from pgregent.operations.client.target import poll_agents
 from pgregent.operations.rolling.restart import restart_members
 from tests.rigs.cluster.cluster import Cluster
@@ -33,6 +31,7 @@ from tests.rigs.cluster.ways_to_ask import (
     expired_password,
     missing_library,
     post_to_page,
+    send,
     situation,
     soon,
     target_of,
@@ -77,7 +76,7 @@ def restart_as_chart(cluster: Cluster, member: str) -> str:
 
 def restart_by_request(cluster: Cluster, member: str, **options: Any) -> str:
     request = RestartServer(started_at=cluster.status(member)["started_at"], **options)
-    return by_call(lambda: ask_agent(target_of(cluster), member, request, LIMIT_S))
+    return by_call(lambda: target_of(cluster).ask(member, request, LIMIT_S))
 
 
 def refusal_when_due(cluster: Cluster, member: str, path: str, **body: object) -> str:
@@ -193,7 +192,7 @@ def test_the_trial_can_be_overridden(cluster: Cluster, way: str) -> None:
 def test_a_restart_that_repairs_a_server_is_not_refused(cluster: Cluster) -> None:
     member = cluster.standbys()[0]
     with unable_to_fork(cluster.postmaster(member)):
-        reply = send(target_of(cluster), member, "POST", "/restart", {}, limit=LIMIT_S)
+        reply = send(target_of(cluster), member, "POST", "/restart", {})
     assert reply.status == 200, reply
 
 
@@ -269,7 +268,7 @@ def test_a_confirmation_counts_only_for_its_situation(cluster: Cluster) -> None:
         by_page(cluster, third, "reinitialize", third, seen[third]),
         by_page(cluster, third, "switchover", third, seen[third]),
         restart_by_request(cluster, member, confirmed=seen[member]),
-        by_call(lambda: ask_agent(target_of(cluster), third, reinitialize)),
+        by_call(lambda: target_of(cluster).ask(third, reinitialize)),
     } == {"state_changed"}
     assert postmasters(cluster) == before
 

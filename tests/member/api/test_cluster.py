@@ -93,7 +93,7 @@ async def test_unresponsive_members_are_not_waited_for(monkeypatch: pytest.Monke
         for name in ("n2", "n3"):
             set_api_url(made, name, port)
         made.peers["n3"].closed = True
-        monkeypatch.setattr("pgregent.member.api.query_peers.TIMEOUT_S", 0.1)
+        monkeypatch.setattr("pgregent.member.api.cluster.TIMEOUT_S", 0.1)
         assert await reported_fields(node(made)) == [{}, {}, {}]
         takes_and_says_nothing.setblocking(False)
         takes_and_says_nothing.accept()[0].close()

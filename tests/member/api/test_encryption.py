@@ -3,15 +3,16 @@
 import asyncio
 import contextlib
 from collections.abc import AsyncIterator, Callable
+from functools import partial
 
 import pytest
 
+from pgregent.common.client.client import Client
+from pgregent.common.client.replies import NoAnswer, Reply
 from pgregent.common.messages.configuration import ShowConfig
 from pgregent.common.messages.report import ReadMember
 from pgregent.common.messages.signing import ASKS_FOR_ENCRYPTION, ASKS_FOR_STATUS, HEADER, WAL, sign
 from pgregent.core.errors import Refused, Unavailable
-from pgregent.member.api.exchange import Endpoint, NoAnswer, Reply
-from pgregent.member.api.forward import SignedClient
 from pgregent.member.api.signed import wal
 from pgregent.operations.comparison.messages import ReadOriginals
 from pgregent.operations.upgrade.messages import FetchCatalogs
@@ -52,7 +53,7 @@ async def tapped(
 
 
 async def fetch(url: str) -> tuple[int, bytes]:
-    return await wal.fetch_wal(SignedClient(KEY, None), url, 1, 0, 8192)
+    return await wal.fetch_wal(Client(KEY, None), url, 1, 0, 8192)
 
 
 async def test_a_row_arrives_but_is_not_readable_on_the_way() -> None:
@@ -81,7 +82,7 @@ async def test_a_changed_answer_is_not_used() -> None:
 
 
 async def ask(url: str, number: int = 1) -> Reply:
-    return await SignedClient(KEY, None).send(url, wal.FetchWal(number=number, start=0, end=8192))
+    return await Client(KEY, None).post("n1", url, wal.FetchWal(number=number, start=0, end=8192))
 
 
 async def test_an_earlier_answer_does_not_fit_a_repeated_request() -> None:
@@ -116,8 +117,8 @@ async def test_a_refusal_cannot_be_turned_into_a_success() -> None:
 async def test_a_signed_request_for_clear_text_is_refused() -> None:
     body = b'{"number": 1, "start": 0, "end": 8192}'
     async with served(node(primary()), wal.routes(KEY, read)) as port:
-        agent = Endpoint("n1", (LOOPBACK, port), None)
-        reply = await agent.send("POST", WAL, 30, body=body, headers={HEADER: sign(KEY, WAL, body)})
+        send = partial(Client().send, "n1", (LOOPBACK, port))
+        reply = await send("POST", WAL, 30, body=body, headers={HEADER: sign(KEY, WAL, body)})
     assert reply.status == 400 and ROW not in reply.body
 
 

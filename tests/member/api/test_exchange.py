@@ -2,19 +2,20 @@
 holds for all."""
 
 import asyncio
-from collections.abc import AsyncIterator
+from collections.abc import AsyncIterator, Awaitable, Callable
 from contextlib import asynccontextmanager
+from functools import partial
 
 import pytest
 from aiohttp import web
 
+from pgregent.common.client.client import Client
+from pgregent.common.client.replies import NoAnswer, Reply
+from pgregent.common.client.statuses import Statuses, fetch_statuses
 from pgregent.common.ports.keyring import AgentKeys, Keyring
 from pgregent.core.codec import encode
 from pgregent.core.errors import Refused
 from pgregent.member.api import server
-from pgregent.member.api.client import Statuses, fetch_statuses
-from pgregent.member.api.exchange import Endpoint, NoAnswer
-from pgregent.member.api.forward import SignedClient
 from pgregent.member.api.signed import wal
 from pgregent.member.api.signed.route import Served, signed_route
 from pgregent.operations.client.target import known_agents
@@ -53,7 +54,7 @@ async def test_the_largest_part_of_a_wal_segment_arrives() -> None:
 
     async with served(node(primary()), wal.routes(KEY, read)) as port:
         url = f"http://{LOOPBACK}:{port}/patroni"
-        timeline, found = await wal.fetch_wal(SignedClient(KEY, None), url, 1, 0, MAX_PART)
+        timeline, found = await wal.fetch_wal(Client(KEY, None), url, 1, 0, MAX_PART)
     assert timeline == 3 and found == data
 
 
@@ -67,7 +68,7 @@ async def test_an_agent_with_an_ipv6_address_is_reached() -> None:
     try:
         await server.listen(ready, "::1", 0, None)
         url = f"http://[::1]:{ready.addresses[0][1]}/patroni"
-        assert (await SignedClient(KEY, None).send(url, RunProbes())).status == 200
+        assert (await Client(KEY, None).post("n1", url, RunProbes())).status == 200
         told = Statuses({"n2": status_with(members=[{"name": "n1", "api_url": url}])})
         assert (await fetch_statuses(known_agents(told))).primary == "n1"
     finally:
@@ -75,14 +76,14 @@ async def test_an_agent_with_an_ipv6_address_is_reached() -> None:
 
 
 @asynccontextmanager
-async def responding(response: bytes) -> AsyncIterator[Endpoint]:
+async def responding(response: bytes) -> AsyncIterator[Callable[..., Awaitable[Reply]]]:
     async def respond(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
         await reader.readuntil(b"\r\n\r\n")
         writer.write(response)
         writer.close()
 
     async with await asyncio.start_server(respond, LOOPBACK, 0) as listener:
-        yield Endpoint("n1", listener.sockets[0].getsockname(), None)
+        yield partial(Client().send, "n1", listener.sockets[0].getsockname())
 
 
 @pytest.mark.parametrize(
@@ -99,16 +100,16 @@ async def responding(response: bytes) -> AsyncIterator[Endpoint]:
 async def test_an_unusable_response_is_no_answer(
     response: bytes, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr("pgregent.member.api.exchange._BYTES_MAX", 1000)
-    async with responding(response) as agent:
+    monkeypatch.setattr("pgregent.common.client.client._BYTES_MAX", 1000)
+    async with responding(response) as send:
         with pytest.raises(NoAnswer):
-            await agent.send("GET", "/", 30)
+            await send("GET", "/", 30)
 
 
 async def test_a_refusal_with_the_status_500_is_not_taken_for_a_bug() -> None:
     """Patroni's route refuses a scheduled restart like this during a pause."""
-    async with responding(b"HTTP/1.0 500 No\r\npgregent-code: paused\r\n\r\nnot now") as agent:
-        reply = await agent.send("POST", "/restart", 30)
+    async with responding(b"HTTP/1.0 500 No\r\npgregent-code: paused\r\n\r\nnot now") as send:
+        reply = await send("POST", "/restart", 30)
     with pytest.raises(Refused, match="not now") as refused:
         reply.expect_success()
     assert refused.value.code == "paused"

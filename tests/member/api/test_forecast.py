@@ -8,12 +8,12 @@ from typing import Any
 import pytest
 import yaml
 
+from pgregent.common.client.statuses import fetch_statuses, with_checked_dcs
 from pgregent.common.messages.status import LossForecast, ProcessIds
 from pgregent.core.reports.dcs_majority import Ensemble
 from pgregent.core.types.register import SyncSet
 from pgregent.member.agent.dcs_servers import dcs_survey
 from pgregent.member.api import status as status_api
-from pgregent.member.api.client import fetch_statuses, with_checked_dcs
 from pgregent.member.api.dcs_survey import DcsSurvey
 from pgregent.member.api.node import Node
 from pgregent.member.config.load import load

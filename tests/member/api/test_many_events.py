@@ -9,7 +9,7 @@ from typing import Any
 from aiohttp import web
 from aiohttp.test_utils import TestClient, TestServer
 
-from pgregent.member.api.event_client import EVENTS_PATH
+from pgregent.common.messages.events import EVENTS_PATH
 from pgregent.member.api.events import MAX_LIMIT, Events
 from pgregent.member.api.server import application
 from pgregent.member.config.public_texts import PublicTexts

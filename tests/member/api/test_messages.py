@@ -8,6 +8,7 @@ from dataclasses import dataclass
 
 import pytest
 
+from pgregent.common.client.replies import NoAnswer
 from pgregent.common.messages.operations import (
     RestartServer,
 )
@@ -15,10 +16,7 @@ from pgregent.common.messages.request import Request, Started
 from pgregent.common.messages.status import ProcessIds
 from pgregent.core.errors import Refused, Unavailable
 from pgregent.member.api import status
-from pgregent.member.api.exchange import NoAnswer
 from pgregent.member.api.signed.route import Served, signed_route
-from pgregent.operations.client.agent_requests import ask_agent
-from pgregent.operations.client.rest import call_rest
 from pgregent.operations.client.target import Target
 from tests.rigs.api.members import LOOPBACK, node, primary, served
 
@@ -35,7 +33,7 @@ def target(port: int = 0) -> Target:
 
 
 async def ask(port: int, request: Request[object]) -> object:
-    return await asyncio.to_thread(ask_agent, target(port), "n1", request)
+    return await asyncio.to_thread(target(port).ask, "n1", request)
 
 
 async def test_an_agent_refuses_an_unknown_option_only_if_it_is_used() -> None:
@@ -88,4 +86,4 @@ async def test_an_incomplete_json_answer_is_an_error() -> None:
 async def test_a_response_that_is_shorter_than_announced_is_an_error() -> None:
     async with responding(b"Content-Length: 22\r\n\r\nrestarted") as port:
         with pytest.raises(NoAnswer):
-            await asyncio.to_thread(call_rest, target(port), "n1", "POST", "/restart", {})
+            await asyncio.to_thread(target(port).call, "n1", "POST", "/restart", {})

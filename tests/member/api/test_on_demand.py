@@ -8,7 +8,7 @@ from pathlib import Path
 import pytest
 from aiohttp import web
 
-from pgregent.member.api.exchange import Endpoint
+from pgregent.common.client.client import Client
 from pgregent.member.api.signed.on_demand import routes_on_demand
 from tests.rigs.api.members import LOOPBACK, node, primary, served
 
@@ -38,7 +38,7 @@ class Feature:
 
 
 async def post(port: int, path: str) -> str:
-    reply = await Endpoint("n1", (LOOPBACK, port), None).send("POST", path, 30.0)
+    reply = await Client().send("n1", (LOOPBACK, port), "POST", path, 30.0)
     return reply.code or reply.text
 
 

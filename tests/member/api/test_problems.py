@@ -7,13 +7,13 @@ import pytest
 
 from pgregent.cli import list as list_command
 from pgregent.cli import why
+from pgregent.common.client.statuses import Statuses
 from pgregent.common.messages.status import ProblemStatus, ProcessIds
 from pgregent.core.state import State
 from pgregent.core.state.peer import Peer
 from pgregent.core.types.observation import Problem
 from pgregent.core.types.problem_kinds import ARCHIVE_GAP, SLOT_MISSING
 from pgregent.member.api import metrics
-from pgregent.member.api.client import Statuses
 from pgregent.member.api.status import status
 from pgregent.operations.web_page.view import view
 from tests.cli.list_helpers import TARGET

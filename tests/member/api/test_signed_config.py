@@ -11,12 +11,12 @@ from typing import Any
 import aiohttp
 import pytest
 
+from pgregent.common.client.client import Client
 from pgregent.common.messages.configuration import ShowConfig
 from pgregent.common.messages.signing import EDIT_CONFIG, HEADER, RELOAD, SHOW_CONFIG, sign
 from pgregent.common.ports.keyring import AgentKeys, Keyring
 from pgregent.core.errors import Refused, Unavailable
 from pgregent.member.agent.dynamic_config import DynamicConfig
-from pgregent.member.api.exchange import Endpoint
 from pgregent.member.api.signed.config import SignedConfig
 from pgregent.member.config.load import parse_dynamic
 from tests.rigs.api.members import LOOPBACK, node, primary, served
@@ -47,8 +47,7 @@ class Agent:
     async def ask(self, path: str, asked: Any, key: bytes = KEY) -> tuple[int, Any]:
         body = asked if isinstance(asked, bytes) else json.dumps(asked).encode()
         if path == SHOW_CONFIG:
-            endpoint = Endpoint("n1", (LOOPBACK, self.port), None)
-            reply = await endpoint.post(key, ShowConfig(), LIMIT_S)
+            reply = await Client(key).post("n1", (LOOPBACK, self.port), ShowConfig(), LIMIT_S)
             return reply.status, reply.document
         limit = aiohttp.ClientTimeout(total=LIMIT_S)
         async with (

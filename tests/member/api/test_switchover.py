@@ -12,7 +12,7 @@ from typing import Any
 import aiohttp
 import pytest
 
-from pgregent.common.messages.operations import EndDamping
+from pgregent.common.client.client import Client
 from pgregent.core.errors import Refused, Unavailable
 from pgregent.core.events import Event, Switchover
 from pgregent.core.state import State
@@ -20,9 +20,8 @@ from pgregent.core.state.operations import SwitchingOver
 from pgregent.core.types.observation import PgState
 from pgregent.core.types.register import SyncSet
 from pgregent.member.api import configuration, switchover
-from pgregent.member.api.forward import SignedClient
 from pgregent.member.api.schedule import ScheduledSwitchover
-from pgregent.member.api.switchover import SwitchoverService
+from pgregent.member.api.switchover import SwitchoverService, forward_switchover
 from tests.member.api.switchover_helpers import (
     KEY,
     LATER,
@@ -299,10 +298,10 @@ async def test_a_standby_forwards_the_request_to_the_primary() -> None:
         peer = state.peers["n1"]
         assert peer.record
         peer.record = replace(peer.record, api_url=f"http://{LOOPBACK}:{port}/patroni")
-        forward = SignedClient(KEY, None)
+        forward = Client(KEY, None)
 
         async def begin(api_url: str, asked: Switchover) -> None:
-            await forward.switchover(api_url, asked)
+            await forward_switchover(forward, api_url, asked)
             with_register(
                 state, term=4, primary=N2, sync_sets=(SyncSet(primary=N2, k=1, members=(N1,)),)
             )
@@ -339,7 +338,7 @@ async def test_a_forwarded_refusal_keeps_its_code() -> None:
 
         async def forward(api_url: str, asked: Switchover) -> None:
             url = f"http://{LOOPBACK}:{port}/patroni"
-            await SignedClient(KEY, None).start(url, EndDamping(term=2))
+            await forward_switchover(Client(KEY), url, Switchover(term=2))
 
         async with agent(standby(), ask=forward) as asked:
             status, _ = await asked.ask("/switchover", {"leader": "n1"})
@@ -352,12 +351,13 @@ async def test_forwarding_fails_if_the_agent_is_down_or_has_another_key() -> Non
         silent.bind((LOOPBACK, 0))
         url = f"http://{LOOPBACK}:{silent.getsockname()[1]}/patroni"
         with pytest.raises(Unavailable, match="no answer"):
-            await SignedClient(KEY, None).switchover(url, Switchover(term=3))
+            await forward_switchover(Client(KEY), url, Switchover(term=3))
     leader = ready_for_switchover()
     async with served(node(leader), operations(node(leader), lambda _: None).routes()) as port:
         url = f"http://{LOOPBACK}:{port}/patroni"
-        with pytest.raises(Unavailable, match="401"):
-            await SignedClient(b"another", None).switchover(url, Switchover(term=3))
+        with pytest.raises(Unavailable) as failed:
+            await forward_switchover(Client(b"another"), url, Switchover(term=3))
+        assert failed.value.code == "unauthorized"
 
 
 async def test_a_reload() -> None:

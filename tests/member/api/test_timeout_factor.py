@@ -10,8 +10,8 @@ from aiohttp import web
 from click.testing import CliRunner
 
 from pgregent.cli.main import main
+from pgregent.common.client import statuses
 from pgregent.common.ports.time_limits import FACTOR_VARIABLE, time_limit
-from pgregent.member.api import client
 from pgregent.member.config.load import check_config
 from tests.member.config.load_helpers import MINIMAL
 from tests.rigs.api.members import LOOPBACK, node, primary, served
@@ -28,14 +28,14 @@ async def test_a_slow_agent_is_waited_for_only_with_the_factor(
         await may_answer.wait()
         return web.json_response({"name": "n1"})
 
-    monkeypatch.setattr(client, "TIMEOUT_S", 0.3)
+    monkeypatch.setattr(statuses, "TIMEOUT_S", 0.3)
     async with served(node(primary()), [web.get("/pgregent/status", status)]) as port:
         agents = {"n1": (LOOPBACK, port)}
         monkeypatch.setenv(FACTOR_VARIABLE, "100")
-        patient = asyncio.create_task(client.fetch_statuses(agents))
+        patient = asyncio.create_task(statuses.fetch_statuses(agents))
         await asked.wait()
         monkeypatch.delenv(FACTOR_VARIABLE)
-        assert (await client.fetch_statuses(agents)).unreachable == ["n1"]
+        assert (await statuses.fetch_statuses(agents)).unreachable == ["n1"]
         may_answer.set()
         assert (await patient).unreachable == []
 

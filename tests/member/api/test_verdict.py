@@ -4,11 +4,11 @@ the cluster's condition."""
 import pytest
 
 from pgregent.cli.why import explanation_lines
+from pgregent.common.client.statuses import Statuses
 from pgregent.common.messages.status import ProcessIds
 from pgregent.core.state import State
 from pgregent.core.types.record import Suspicion
 from pgregent.core.types.register import SyncSet
-from pgregent.member.api.client import Statuses
 from pgregent.member.api.metrics import render
 from pgregent.member.api.status import status
 from pgregent.operations.doctor.checks.redundancy import check_leader

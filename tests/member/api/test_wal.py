@@ -5,9 +5,9 @@ from collections.abc import AsyncIterator
 
 import pytest
 
+from pgregent.common.client.client import Client
 from pgregent.common.ports.keyring import Key
 from pgregent.core.errors import Refused, Unavailable
-from pgregent.member.api.forward import SignedClient
 from pgregent.member.api.signed import wal
 from tests.rigs.api.members import LOOPBACK, node, primary, served
 
@@ -22,9 +22,9 @@ async def read(number: int, start: int, end: int) -> tuple[int, bytes]:
 
 
 @contextlib.asynccontextmanager
-async def wal_server(key: Key) -> AsyncIterator[tuple[SignedClient, str]]:
+async def wal_server(key: Key) -> AsyncIterator[tuple[Client, str]]:
     async with served(node(primary()), wal.routes(KEY, read)) as port:
-        yield SignedClient(key, None), f"http://{LOOPBACK}:{port}/patroni"
+        yield Client(key, None), f"http://{LOOPBACK}:{port}/patroni"
 
 
 async def test_a_part_of_a_segment_comes_with_its_timeline() -> None:

@@ -7,6 +7,7 @@ from typing import Any
 
 import pytest
 
+from pgregent.common.client.statuses import Statuses
 from pgregent.common.messages.health import Checks, Health
 from pgregent.common.messages.status import ProcessIds, Status
 from pgregent.common.ports.unchecked import Unchecked
@@ -21,7 +22,6 @@ from pgregent.core.state.operations import Restarting
 from pgregent.core.types.check_results import CheckResults
 from pgregent.core.types.observation import PgState, Problem
 from pgregent.core.types.register import SyncSet
-from pgregent.member.api.client import Statuses
 from pgregent.member.api.schedule import ScheduledRestart, ScheduledSwitchover
 from pgregent.member.api.status import status
 from pgregent.member.health.findings import finding

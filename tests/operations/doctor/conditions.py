@@ -13,7 +13,6 @@ from pgregent.common.messages.configuration import (
     ReloadFile,
 )
 from pgregent.member.health.findings import Finding
-from pgregent.operations.client.agent_requests import ask_agent
 from pgregent.operations.client.target import Target, find_target
 from pgregent.operations.doctor.examine import examine
 from tests.rigs.cluster.cluster import Cluster
@@ -68,10 +67,10 @@ def edited(cluster: Cluster, name: str, change: Callable[[Any], object]) -> Iter
     before = file.read_text()
     change(document := yaml.safe_load(before))
     file.write_text(yaml.safe_dump(document))
-    ask_agent(target, name, ReloadFile(), LIMIT_S)
+    target.ask(name, ReloadFile(), LIMIT_S)
     yield
     file.write_text(before)
-    ask_agent(target, name, ReloadFile(), LIMIT_S)
+    target.ask(name, ReloadFile(), LIMIT_S)
 
 
 def configure(cluster: Cluster, *changes: str) -> None:

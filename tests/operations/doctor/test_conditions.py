@@ -9,6 +9,7 @@ from typing import Any
 import pytest
 
 from pgregent.cli.why import explanation_lines
+from pgregent.common.client.statuses import Statuses
 from pgregent.common.messages.status import ProcessIds
 from pgregent.core.backoff import Retry
 from pgregent.core.state import State
@@ -16,7 +17,6 @@ from pgregent.core.types import problem_kinds as kinds
 from pgregent.core.types.observation import Fault, PgState, Problem
 from pgregent.core.wal.damaged_wal import damage_problem
 from pgregent.member.api import metrics
-from pgregent.member.api.client import Statuses
 from pgregent.member.api.status import status
 from pgregent.member.health.finding_kinds import KINDS
 from pgregent.operations.doctor.facts import Cluster

@@ -12,7 +12,6 @@ from typing import Any
 import pytest
 
 from pgregent.common.messages.configuration import ReloadFile
-from pgregent.operations.client.agent_requests import ask_agent
 from pgregent.operations.client.target import find_target
 from pgregent.operations.doctor.probes.rotation import PER_PROBE
 from tests.operations.doctor.conditions import run
@@ -38,7 +37,7 @@ class Checked(ConfiguredCluster):
         self.doctor = {"interval": 2, **doctor}
         for name in names or NAMES:
             self.write_file(name)
-            ask_agent(find_target(None, str(self.file(name))), name, ReloadFile(), LIMIT_S)
+            find_target(None, str(self.file(name))).ask(name, ReloadFile(), LIMIT_S)
 
     def metrics(self, name: str) -> str:
         url = f"{self.members[name].api_url}/metrics"

@@ -5,10 +5,10 @@ from typing import Any
 
 import pytest
 
+from pgregent.common.client.statuses import Statuses
 from pgregent.common.messages.json_format import write_answer
 from pgregent.common.messages.status import ProcessIds
 from pgregent.core.types.register import SyncSet
-from pgregent.member.api.client import Statuses
 from pgregent.member.api.status import status
 from pgregent.operations.drill.redundancy import why_not_redundant
 from tests.rigs.api.members import N1, N2, N3, node, primary, with_register

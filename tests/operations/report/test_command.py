@@ -26,13 +26,13 @@ from pgregent import __version__
 from pgregent.cli.main import main
 from pgregent.cli.report import parse_since
 from pgregent.common.adapters.peers.auth import derive_key
+from pgregent.common.client import statuses
 from pgregent.common.messages.report import ClockReading, MemberPart, ReadClock, ReadMember
 from pgregent.common.messages.signing import REPORT
 from pgregent.core.codec import encode
 from pgregent.core.errors import Refused
 from pgregent.member.agent.log import copying_log
 from pgregent.member.agent.state_file import StateFile
-from pgregent.member.api import client
 from pgregent.member.api.signed.route import Served, signed_route
 from pgregent.operations.client.cluster_dir import ClusterDir, Node, Server, save_cluster
 from pgregent.operations.report import archive as archives
@@ -442,7 +442,7 @@ def test_the_largest_logs_fit_into_one_answer(agents: Agents) -> None:
 
 def test_a_slow_agent_is_awaited(agents: Agents, monkeypatch: pytest.MonkeyPatch) -> None:
     """Here every agent is too slow for other commands."""
-    monkeypatch.setattr(client, "TIMEOUT_S", 0.0)
+    monkeypatch.setattr(statuses, "TIMEOUT_S", 0.0)
     agents.serve("n2")
     archive = agents.report().archive
     assert archive.texts_of("n2") and "members/n2/status.json" in archive.files

@@ -11,10 +11,10 @@ from typing import Any
 
 import pytest
 
+from pgregent.common.client.statuses import Statuses
 from pgregent.common.messages.operations import RestartServer
 from pgregent.common.utilities import attempts
 from pgregent.core.errors import Unavailable
-from pgregent.member.api.client import Statuses
 from pgregent.operations.client import follow, output, target
 from pgregent.operations.doctor.probe_results import Probes
 from pgregent.operations.rolling import procedure, restart
@@ -58,7 +58,7 @@ class ScriptedCluster:
             monkeypatch.setattr(module, "time", clock)
         monkeypatch.setattr(target, "fetch_statuses", self._fetch_statuses)
         monkeypatch.setattr(procedure, "ask_for_probes", self._probes)
-        monkeypatch.setattr(restart, "ask_agent", self._answer)
+        monkeypatch.setattr(target.Target, "ask", staticmethod(self._answer))
 
     @property
     def order(self) -> str:
@@ -83,7 +83,7 @@ class ScriptedCluster:
     async def _probes(self, agents: Mapping[str, object], *_: object) -> dict[str, Probes]:
         return {name: self.members[name].probes for name in agents}
 
-    def _answer(self, _: object, name: str, request: object, timeout: float) -> object:
+    def _answer(self, name: str, request: object, timeout: float) -> object:
         member = self.members[name]
         if isinstance(request, RestartServer):
             self.requests.append((name, request))

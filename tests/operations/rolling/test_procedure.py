@@ -9,7 +9,7 @@ import pytest
 from click.testing import CliRunner, Result
 
 from pgregent.cli.main import main
-from pgregent.member.api.client import Statuses
+from pgregent.common.client.statuses import Statuses
 from pgregent.operations.client.target import Target, find_target
 from pgregent.operations.rolling import procedure
 from pgregent.operations.rolling.restart import restart_member

@@ -327,7 +327,7 @@ def test_the_agents_answer_about_pending_parameters_beats_its_status(
     cluster: ScriptedCluster,
 ) -> None:
     def pending(*, needed: bool = True, **changes: Any) -> restart.Pending:
-        status = changed_status(cluster.status("b"), pending_restart=RAISED, **changes)
+        status = replace(changed_status(cluster.status("b"), **changes), pending_restart=RAISED)
         return restart.fetch_pending_restart(cluster.target, "b", status, needed)
 
     cluster.members["b"].pending = LOWERED

@@ -11,13 +11,13 @@ import aiohttp
 import pytest
 
 from pgregent import __version__
+from pgregent.common.client.client import Client
 from pgregent.common.periodic.runner import Runner
 from pgregent.core.reports.dcs_majority import Ensemble
 from pgregent.core.state import State
 from pgregent.member.api import server
 from pgregent.member.api.dcs_survey import DcsSurvey
 from pgregent.member.api.events import Events
-from pgregent.member.api.forward import SignedClient
 from pgregent.operations.web_page import streams
 from pgregent.operations.web_page.site import Site
 from tests.member.api.cluster_helpers import reports, set_api_url
@@ -34,7 +34,7 @@ MAX_BYTES = 150_000
 async def served(made: State, **more: Any) -> AsyncGenerator[str]:
     """The address of an agent with the page."""
     subject = node(made, **more)
-    site = Site(subject, Events(subject, GivenEvents(), None), SignedClient(b"key", None))
+    site = Site(subject, Events(subject, GivenEvents(), None), Client(b"key", None))
     ready = server.runner(server.application(site.routes()))
     await ready.setup()
     site.start(runner := Runner())

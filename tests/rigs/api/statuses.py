@@ -18,12 +18,18 @@ _types_of = cache(get_type_hints)
 
 def status_with(**changes: Any) -> Status:
     """Return the status of a healthy primary, with these fields replaced."""
-    return changed_status(_HEALTHY, **changes)
+    return _healthy_with(json.dumps(write_answer(changes)))
+
+
+@cache
+def _healthy_with(changes: str) -> Status:
+    """Tests in simulated time ask for the same status thousands of times."""
+    return changed_status(_HEALTHY, **json.loads(changes))
 
 
 def status_json(**changes: Any) -> dict[str, Any]:
     """Return the same as an agent sends it."""
-    return write_answer(status_with(**changes))
+    return json.loads(json.dumps(write_answer(status_with(**changes))))
 
 
 def changed_status(before: Status, **changes: Any) -> Status:

@@ -15,7 +15,7 @@ from typing import Any
 
 from psycopg.conninfo import make_conninfo
 
-from pgregent.member.api.client import Statuses, fetch_statuses
+from pgregent.common.client.statuses import Statuses, fetch_statuses
 from pgregent.operations.client.cluster_dir import (
     ClusterDir,
     Node,

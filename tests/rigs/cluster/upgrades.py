@@ -9,7 +9,6 @@ from typing import Any
 
 import psycopg
 
-from pgregent.operations.client.agent_requests import ask_agent
 from pgregent.operations.client.target import find_target
 from pgregent.operations.upgrade.messages import (
     StartMajorUpgrade,
@@ -80,7 +79,7 @@ class UpgradeCluster(ConfiguredCluster):
         version = subprocess.run([to / "postgres", "-V"], capture_output=True, check=True).stdout
         upgrade_id = self.status(primary)["register"]["seq"] + 1
         major = int(version.split()[2][:2])
-        ask_agent(target, primary, StartMajorUpgrade(id=upgrade_id, bin_dir=str(to), major=major))
+        target.ask(primary, StartMajorUpgrade(id=upgrade_id, bin_dir=str(to), major=major))
         until("the upgrade is stored", lambda: self.upgrade(primary).get("id") == upgrade_id)
         return primary
 

@@ -14,11 +14,11 @@ from datetime import UTC, datetime, timedelta
 from pathlib import Path
 from typing import Any
 
+from pgregent.common.client.client import Client
+from pgregent.common.client.replies import Reply
 from pgregent.common.messages.situation import Situation
 from pgregent.core.errors import Refused
-from pgregent.member.api.exchange import Reply
 from pgregent.operations.client.cluster_dir import REPLICATION_USER
-from pgregent.operations.client.rest import endpoint_of, send
 from pgregent.operations.client.target import Target, find_target
 from tests.rigs.cluster.cluster import Cluster
 from tests.rigs.cluster.command import COMMAND, clean_environment, run_command
@@ -78,7 +78,7 @@ def _code_of(reply: Reply) -> str:
 
 
 def by_rest(cluster: Cluster, agent: str, verb: str, path: str, **body: object) -> str:
-    return _code_of(send(target_of(cluster), agent, verb, path, body, limit=LIMIT_S))
+    return _code_of(send(target_of(cluster), agent, verb, path, body))
 
 
 def by_page(
@@ -96,10 +96,15 @@ def by_page(
 
 
 def post_to_page(cluster: Cluster, agent: str, body: dict[str, object]) -> Reply:
-    target = target_of(cluster)
+    return send(target_of(cluster), agent, "POST", "/ui/action", body)
+
+
+def send(target: Target, agent: str, verb: str, path: str, body: object) -> Reply:
+    """Send a request with the login for Patroni's routes, and return any response."""
     headers = {**target.login(), "Content-Type": "application/json"}
-    sending = endpoint_of(target, agent).send(
-        "POST", "/ui/action", LIMIT_S, body=json.dumps(body).encode(), headers=headers
+    data = b"" if body is None else json.dumps(body).encode()
+    sending = Client(tls=target.tls).send(
+        agent, target.agents[agent], verb, path, LIMIT_S, body=data, headers=headers
     )
     return asyncio.run(sending)
 

@@ -4,7 +4,7 @@ import asyncio
 import time
 from collections.abc import Callable
 
-from pgregent.member.api.client import fetch_statuses
+from pgregent.common.client.statuses import fetch_statuses
 from tests.rigs.cluster.writers import Writers
 from tests.rigs.waiting import until
 from tests.setup.kubernetes.release import Release, wait_for_commits

@@ -18,8 +18,8 @@ import psycopg
 from psycopg.conninfo import make_conninfo
 
 from pgregent.common.adapters import x509
+from pgregent.common.client.statuses import Statuses, fetch_statuses
 from pgregent.common.messages.json_format import write_answer
-from pgregent.member.api.client import Statuses, fetch_statuses
 from pgregent.operations.drill.verdict import lost_or_repeated
 from pgregent.operations.drill.writers import Pace
 from pgregent.setup.kubernetes import authority

@@ -7,10 +7,10 @@ from typing import Any
 
 import pytest
 
-from pgregent.common.messages.operations import ExpectRestart
+from pgregent.common.messages.operations import ExpectRestart, FindUnloggedTables
 from pgregent.common.ports.postgres import UnloggedTables
 from pgregent.core.errors import Refused
-from pgregent.operations.client import switchover, unlogged
+from pgregent.operations.client import switchover
 from pgregent.operations.client.target import Target
 from pgregent.setup.kubernetes import update
 from pgregent.setup.kubernetes.release import Members, NoRetry, Pod
@@ -27,9 +27,13 @@ def replace_primary(
     def refuse(*_: object, **__: object) -> None:
         raise Refused("rows have just arrived", "unlogged_tables")
 
-    monkeypatch.setattr(unlogged, "ask_agent", lambda *_: UnloggedTables(names))
+    def answer(_: Target, name: str, request: object, *limit: float) -> object:
+        if isinstance(request, FindUnloggedTables):
+            return UnloggedTables(names)
+        return done.append(type(request))
+
+    monkeypatch.setattr(Target, "ask", answer)
     monkeypatch.setattr(switchover, "switch_over", refuse)
-    monkeypatch.setattr(update, "ask_agent", lambda _, __, request: done.append(type(request)))
     release: Any = SimpleNamespace(
         api=SimpleNamespace(evict=lambda name, _: done.append(name)),
         steps=SimpleNamespace(show=lambda _: None),

@@ -12,9 +12,9 @@ import psycopg
 import pytest
 import yaml
 
+from pgregent.common.client.statuses import Statuses
 from pgregent.common.messages.status import Status
 from pgregent.member.agent.state_file import SLOTS
-from pgregent.member.api.client import Statuses
 from pgregent.setup.up.plan import UpOptions
 from pgregent.setup.up.prepare import prepare
 from pgregent.setup.up.ready import failover_obstacle

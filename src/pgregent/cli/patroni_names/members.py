@@ -12,12 +12,11 @@ from pgregent.cli.help_text import Command
 from pgregent.cli.list import format_scheduled_restart, format_scheduled_switchover, patroni_columns
 from pgregent.cli.options import FORMATS, format_option, watch_options
 from pgregent.cli.patroni_names.output import print_documents, print_separated, print_table
+from pgregent.common.client.statuses import Statuses
 from pgregent.common.messages.patroni import ClusterDocument, ClusterMember
 from pgregent.core.errors import Unavailable
-from pgregent.member.api.client import Statuses
 from pgregent.member.config.client import load_client
 from pgregent.member.config.schema import AgentConfig
-from pgregent.operations.client.rest import call_rest
 from pgregent.operations.client.target import Source, Target, opened_dcs, poll_agents, target_from
 
 _RIGHT = ("TL", "Receive LSN", "Replay LSN", "Lag")
@@ -87,7 +86,7 @@ def print_members(target: Target, statuses: Statuses, form: str, extended: bool 
     agent = statuses.best_name
     cluster = ClusterDocument(members=[], scope=target.scope)
     if agent:
-        cluster = cast(ClusterDocument, call_rest(target, agent, "GET", "/cluster").document)
+        cluster = cast(ClusterDocument, target.call(agent, "GET", "/cluster").document)
     members = cluster.get("members", ())
     hosts = {member["host"] for member in members}
     with_port = len(hosts) < len(members) or any(member["port"] != _PORT for member in members)

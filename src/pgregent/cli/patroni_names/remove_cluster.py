@@ -13,9 +13,9 @@ import click
 from pgregent.cli.help_text import Command
 from pgregent.cli.options import FORMATS, format_option
 from pgregent.cli.patroni_names.members import print_members
+from pgregent.common.client.statuses import Statuses
 from pgregent.core.errors import Refused
 from pgregent.member.agent.open_dcs import keys
-from pgregent.member.api.client import Statuses
 from pgregent.member.config.client import load_client
 from pgregent.member.config.schema import AgentConfig
 from pgregent.operations.client.target import Source, opened_dcs, poll_agents, target_from

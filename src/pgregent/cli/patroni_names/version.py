@@ -9,7 +9,6 @@ from pgregent.cli.help_text import Command
 from pgregent.common.messages.patroni import MemberDocument
 from pgregent.core.errors import Refused, Unavailable
 from pgregent.member.api.patroni_documents import COMPATIBLE_VERSION
-from pgregent.operations.client.rest import call_rest
 from pgregent.operations.client.target import Source, target_from
 
 
@@ -41,7 +40,7 @@ def command(source: Source, cluster: str | None, members: tuple[str, ...]) -> No
     target = target_from(source, cluster)
     for name in sorted(n for n in target.agents if not members or n in members):
         try:
-            reply = call_rest(target, name, "GET", "/patroni", limit=5.0)
+            reply = target.call(name, "GET", "/patroni", limit=5.0)
             member = cast(MemberDocument, reply.document)
         except (Refused, Unavailable) as error:
             click.echo(f"{name}: failed to get version: {error}")

@@ -65,6 +65,7 @@ class FindUnapplied(Request[UnappliedSettings]):
     """Wait until the member has applied a change, and list the settings that are not in effect."""
 
     path = signing.UNAPPLIED
+    unsigned_path = "/unapplied-settings"
 
     dynamic: bool = False
     """Whether the dynamic configuration has changed, rather than the member's file."""

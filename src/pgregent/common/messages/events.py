@@ -1,6 +1,10 @@
 """The document of GET /pgregent/events, and the lines of an agent's event log."""
 
-from typing import NotRequired, TypedDict
+from collections.abc import Mapping
+from typing import NotRequired, TypedDict, cast
+
+EVENTS_PATH = "/pgregent/events"
+STALLS_PATH = "/pgregent/stalls"
 
 
 class LoggedEvent(TypedDict):
@@ -50,3 +54,34 @@ class EventsDocument(TypedDict):
     events: list[Event]
     history: list[Event]
     """The events about downtimes, pauses and the configuration. They reach further back."""
+
+
+def parse_events(member: str, answer: Mapping[str, object]) -> list[Event]:
+    """Return the valid events in an agent's response, which may come from another release. Those of
+    its history that are older than the others come first."""
+    recent = _valid_events(member, answer.get("events"))
+    history = _valid_events(member, answer.get("history"))
+    return [*(event for event in history if event not in recent), *recent]
+
+
+def _valid_events(member: str, events: object) -> list[Event]:
+    found = cast(list[object], events) if isinstance(events, list) else []
+    return [{**event, "member": member} for one in found if (event := _valid_event(one))]
+
+
+def _valid_event(value: object) -> Event | None:
+    if not isinstance(value, dict):
+        return None
+    event = cast(Event, value)
+    expected = (
+        (event.get("ts"), int | float),
+        (event.get("event"), str),
+        (event.get("why"), str),
+        (event.get("term"), int),
+        (event.get("outage_ms", 0), int),
+        (event.get("outage_min_ms", 0), int),
+        (event.get("cause", ""), str),
+        (event.get("keys", []), list),
+        (event.get("config_version", 0), int),
+    )
+    return event if all(isinstance(found, kind) for found, kind in expected) else None

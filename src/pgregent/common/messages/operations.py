@@ -39,6 +39,7 @@ class FindUnloggedTables(Request[UnloggedTables]):
     """Ask the primary for the tables for which it would refuse a switchover."""
 
     path = signing.UNLOGGED_TABLES
+    unsigned_path = "/unlogged-tables"
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -46,6 +47,7 @@ class FindRunningWork(Request[RunningWork]):
     """Ask a member for the DDL and the old transactions that a stop would abort."""
 
     path = signing.RUNNING_WORK
+    unsigned_path = "/running-work"
 
 
 @dataclass(frozen=True, kw_only=True)

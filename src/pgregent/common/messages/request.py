@@ -1,7 +1,7 @@
 """The base class of the signed requests that commands and agents send to an agent.
 
 A request is a frozen dataclass that names its path and the type of its answer. The command passes
-it to `client.agent_requests.ask_agent`, and the agent serves it with `api.signed.route`.
+it to `Target.ask` or `Client.ask`, and the agent serves it with `api.signed.route`.
 
 To add an option, add a field with a default. It is sent only if it has another value, and an agent
 that does not know it refuses the request. A new field of an answer needs a default too, because the
@@ -19,6 +19,9 @@ class Request[A]:
 
     path: ClassVar[str]
     action: ClassVar[str] = ""
+    unsigned_path: ClassVar[str] = ""
+    """The route that answers the same request without a signature, to those who may use Patroni's
+    routes; empty if there is none."""
     is_private: ClassVar[bool] = False
     """Whether the answer may have users' data or secrets, or must not be forged. It is then
     encrypted, and fits only this request."""

@@ -21,6 +21,7 @@ class WarmUp(Request[WarmupProgress]):
     only asks for the progress."""
 
     path = signing.WARMUP
+    unsigned_path = "/warmup"
     action = "warm"
 
     ticket: str

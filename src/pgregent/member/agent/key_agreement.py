@@ -5,6 +5,7 @@ import time
 from pathlib import Path
 from ssl import SSLContext
 
+from pgregent.common.client.client import Client
 from pgregent.common.periodic.runner import Runner
 from pgregent.common.periodic.work import WorkPlan
 from pgregent.common.ports.keyring import AgentKeys, Keyring
@@ -13,7 +14,6 @@ from pgregent.core.state import State
 from pgregent.core.types.record import Record
 from pgregent.member.agent.key_decisions import Standing, agreed_keys, needs_weak_key, why_unsettled
 from pgregent.member.agent.saved_key import load_keys, save_keys
-from pgregent.member.api.forward import SignedClient
 from pgregent.member.api.signed.key_proof import proves_key
 
 CHECK_EVERY = 1.0
@@ -59,7 +59,7 @@ class KeyAgreement:
 
     async def _ask_members(self, own: AgentKeys) -> None:
         members = self._members()
-        client = SignedClient(own.member, self._tls)
+        client = Client(own.member, self._tls)
         answers = await asyncio.gather(*(_standing(client, own, one) for one in members.values()))
         if own != self._keyring.own or members.keys() != self._members().keys():
             return
@@ -90,7 +90,7 @@ class KeyAgreement:
         return {name: records.get(name) for name in names - {state.me.name}}
 
 
-async def _standing(client: SignedClient, own: AgentKeys, record: Record | None) -> Standing:
+async def _standing(client: Client, own: AgentKeys, record: Record | None) -> Standing:
     if record is None:
         return Standing.SILENT
     try:

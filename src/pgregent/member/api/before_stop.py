@@ -31,7 +31,7 @@ def routes(
 
     return [
         signed_route(key, Served(FindUnloggedTables, tables)),
-        web.post("/unlogged-tables", tables),
+        web.post(FindUnloggedTables.unsigned_path, tables),
         signed_route(key, Served(FindRunningWork, work)),
-        web.post("/running-work", work),
+        web.post(FindRunningWork.unsigned_path, work),
     ]

@@ -6,21 +6,22 @@ from typing import cast
 
 from aiohttp import web
 
+from pgregent.common.client.client import TIMEOUT_S, Client
 from pgregent.common.messages.patroni import MemberDocument, ReportedFields
 from pgregent.member.api import patroni_documents
 from pgregent.member.api.node import Node
-from pgregent.member.api.query_peers import query_peers
 from pgregent.member.api.server import read_routes
 
 
 def routes(node: Node, tls: ssl.SSLContext | None) -> list[web.RouteDef]:
     """Return the route. `tls` is the client context for agents that use TLS."""
+    client = Client(tls=tls, waits_for_names=False)
 
     async def get(request: web.Request) -> web.Response:
-        documents = await query_peers(node, tls)
+        documents = await client.get_all(node.heard_urls, "/patroni", TIMEOUT_S)
         reported = {
             name: _reported_fields(cast(MemberDocument, document))
-            for name, document in documents.items()
+            for name, document in documents.answers.items()
         }
         return web.json_response(patroni_documents.cluster(node, reported))
 
@@ -28,8 +29,6 @@ def routes(node: Node, tls: ssl.SSLContext | None) -> list[web.RouteDef]:
 
 
 def _reported_fields(document: MemberDocument) -> ReportedFields:
-    if not document:
-        return {}
     fields: ReportedFields = {"tags": document.get("tags", {})}
     if "pending_restart" in document:
         fields["pending_restart"] = document["pending_restart"]

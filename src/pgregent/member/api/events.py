@@ -4,16 +4,21 @@ page."""
 import asyncio
 import ssl
 from collections.abc import Callable, Iterable, Sequence
-from typing import Protocol, cast
+from typing import Any, Protocol, cast
 
 from aiohttp import web
 
-from pgregent.common.messages.events import Event, EventsDocument, LoggedEvent
+from pgregent.common.client.client import TIMEOUT_S, Client
+from pgregent.common.messages.events import (
+    EVENTS_PATH,
+    Event,
+    EventsDocument,
+    LoggedEvent,
+    parse_events,
+)
 from pgregent.common.utilities.threads import wait_for_thread
 from pgregent.member.api.body import invalid_value
-from pgregent.member.api.event_client import EVENTS_PATH, parse_events
 from pgregent.member.api.node import Node
-from pgregent.member.api.query_peers import query_peers
 from pgregent.member.api.server import read_routes
 from pgregent.member.history.decisions.entries import without_copies
 
@@ -39,7 +44,7 @@ class Events:
     def __init__(self, node: Node, own: OwnEvents, tls: ssl.SSLContext | None) -> None:
         self._node = node
         self._own = own
-        self._tls = tls
+        self._client = Client(tls=tls, waits_for_names=False)
         self._others: dict[str, list[Event]] = {}
         self._working = asyncio.Lock()
         self._collecting = asyncio.Lock()
@@ -50,7 +55,7 @@ class Events:
     async def refresh(self) -> None:
         """Fetch the other members' events, within one second. A member that does not respond keeps
         its earlier events."""
-        for name, answer in (await query_peers(self._node, self._tls, EVENTS_PATH)).items():
+        for name, answer in (await self._ask_others(EVENTS_PATH)).items():
             if "events" in answer:
                 self._others[name] = parse_events(name, answer)
 
@@ -62,7 +67,7 @@ class Events:
         """Like `all`, but with the last `limit` events of each member that responds. Callers take
         turns, because the answers are large, and are decoded on the loop."""
         async with self._collecting:
-            answers = await query_peers(self._node, self._tls, f"{EVENTS_PATH}?limit={limit}")
+            answers = await self._ask_others(f"{EVENTS_PATH}?limit={limit}")
             cached = dict(self._others)
 
             def merge() -> list[Event]:
@@ -70,6 +75,9 @@ class Events:
                 return self._merged(self._read(limit), cached | others)
 
             return await self._in_thread(merge)
+
+    async def _ask_others(self, path: str) -> dict[str, dict[str, Any]]:
+        return (await self._client.get_all(self._node.heard_urls, path, TIMEOUT_S)).answers
 
     def _merged(self, own: EventsDocument, others: dict[str, list[Event]]) -> list[Event]:
         by_member = (parse_events(self._node.state.me.name, own), *others.values())

@@ -127,6 +127,12 @@ class Node:
         return {n: at for n, record in self.records.items() if (at := api_address(record.api_url))}
 
     @property
+    def heard_urls(self) -> dict[str, str]:
+        """The REST URLs of the other members that still send heartbeats, by name."""
+        heard = (record for record in self.peer_records if not is_silent(self.state, record))
+        return {record.incarnation.name: record.api_url for record in heard}
+
+    @property
     def peer_records(self) -> list[Record]:
         """The latest records of the other members."""
         return [peer.record for peer in self.state.peers.values() if peer.record is not None]

@@ -4,10 +4,10 @@ from collections.abc import Awaitable, Callable
 
 from aiohttp import web
 
+from pgregent.common.client.replies import CODE_HEADER
 from pgregent.common.messages.json_format import write_answer
 from pgregent.common.messages.request import Accepted
 from pgregent.core.errors import Refused, Unavailable
-from pgregent.member.api.exchange import CODE_HEADER
 
 Handler = Callable[[web.Request], Awaitable[web.StreamResponse]]
 

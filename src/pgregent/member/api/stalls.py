@@ -2,8 +2,8 @@
 
 from aiohttp import web
 
+from pgregent.common.messages.events import STALLS_PATH
 from pgregent.core import codec
-from pgregent.member.api.event_client import STALLS_PATH
 from pgregent.member.api.node import Node
 from pgregent.member.api.server import read_routes
 

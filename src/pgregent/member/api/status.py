@@ -11,6 +11,7 @@ from dataclasses import replace
 from aiohttp import web
 
 from pgregent import __version__
+from pgregent.common.client.statuses import FORECAST_PATH, RENEW, Statuses
 from pgregent.common.messages.json_format import write_answer
 from pgregent.common.messages.status import (
     DcsStatus,
@@ -60,7 +61,6 @@ from pgregent.core.types.operation_kinds import RESTART
 from pgregent.core.types.record import Record
 from pgregent.core.types.register import CANCELLED, Position, Register
 from pgregent.core.wal.damaged_wal import is_beyond_repair, replayable_end
-from pgregent.member.api.client import FORECAST_PATH, RENEW, Statuses
 from pgregent.member.api.node import Node, format_lsn, is_silent
 from pgregent.member.api.server import read_routes
 from pgregent.member.health.judge import judge_status

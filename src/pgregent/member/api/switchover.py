@@ -7,6 +7,9 @@ from typing import Any
 
 from aiohttp import web
 
+from pgregent.common.client.client import PEER, Client
+from pgregent.common.client.replies import Declined, NotAdmitted
+from pgregent.common.messages.operations import StartSwitchover
 from pgregent.common.ports.time_limits import time_limit
 from pgregent.core.errors import Refused, Unavailable
 from pgregent.core.events import Event, Switchover
@@ -235,6 +238,23 @@ class SwitchoverService:
             return register if serving(state) else None
         record = primary_record(state)
         return register if record is not None and record.serving else None
+
+
+async def forward_switchover(client: Client, api_url: str, event: Switchover) -> None:
+    """Start a switchover on the agent at `api_url`; see `ForwardToPrimary`."""
+    request = StartSwitchover(
+        term=event.term,
+        candidate=event.candidate,
+        site=event.site,
+        empty_unlogged_tables=event.empties_unlogged,
+    )
+    try:
+        await client.ask(PEER, api_url, request)
+    except NotAdmitted as refused:  # The caller's own request is not at fault.
+        why = f"the primary's agent at {api_url} rejects this agent's request: {refused.reason}"
+        raise Unavailable("peer", why, refused.code) from None
+    except Declined as refused:
+        raise Refused(refused.reason, refused.code) from None
 
 
 def _leader_mismatch(primary: str) -> Rejected:

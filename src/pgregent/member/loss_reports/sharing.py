@@ -10,14 +10,14 @@ from ssl import SSLContext
 
 from aiohttp import web
 
+from pgregent.common.client.client import Client
 from pgregent.common.periodic.runner import Runner
 from pgregent.common.periodic.work import WorkPlan
 from pgregent.common.ports.keyring import Key
 from pgregent.common.utilities.api_urls import api_address
-from pgregent.core.errors import Unavailable
+from pgregent.core.errors import Refused, Unavailable
 from pgregent.core.types.observation import Problem
 from pgregent.core.types.record import Record
-from pgregent.member.api.exchange import Endpoint
 from pgregent.member.api.node import Node
 from pgregent.member.api.signed.route import Served, signed_route
 from pgregent.member.loss_reports.messages import KnownIncidents, ShareIncidents
@@ -96,8 +96,11 @@ class SharedIncidents:
             return
         request = ShareIncidents(incidents=self._for_others())
         with suppress(Unavailable):
-            reply = await Endpoint(run[0], address, self._tls).post(self._key, request, _ANSWER_S)
-            due_at[run] = math.inf if reply.status == 200 else time.monotonic() + REFUSED_PAUSE_S
+            try:
+                await Client(self._key, self._tls).ask(run[0], address, request, _ANSWER_S)
+                due_at[run] = math.inf
+            except Refused:
+                due_at[run] = time.monotonic() + REFUSED_PAUSE_S
 
 
 def routes(key: Key, shared: SharedIncidents) -> list[web.RouteDef]:

@@ -11,11 +11,10 @@ import time
 from contextlib import suppress
 from functools import partial
 
+from pgregent.common.client.client import Client
 from pgregent.common.messages.request import Request
 from pgregent.common.ports.time_limits import time_limit
 from pgregent.core.errors import Refused, Unavailable
-from pgregent.member.api.exchange import parse_answer
-from pgregent.member.api.forward import SignedClient
 from pgregent.member.api.node import Node, is_silent, primary_record
 from pgregent.member.server.archive.flush import archive_all
 from pgregent.member.server.datadir.recovery import Progress
@@ -53,7 +52,7 @@ class BackupService:
         self,
         node: Node,
         server: LocalServer,
-        client: SignedClient,
+        client: Client,
         guard: ArchiveGuard,
         running_test: RunningTest,
     ) -> None:
@@ -79,9 +78,10 @@ class BackupService:
                 return state.result
 
     async def _ask[T](self, api_url: str, request: Request[T]) -> T:
-        if (reply := await self._client.send(api_url, request)).status == 200:
-            return parse_answer(reply.name, request, reply.document)
-        raise Unavailable("peer", f"the agent at {api_url} returned {reply}")
+        try:
+            return await self._client.ask(f"at {api_url}", api_url, request)
+        except Refused as refused:
+            raise Unavailable("peer", f"the agent {refused}") from None
 
     async def exchange_results(self) -> BackupTests:
         """Exchange the results of tests with all agents that answer, and return the newest."""

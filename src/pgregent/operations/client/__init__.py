@@ -1,5 +1,4 @@
 """Requests operations from agents, and follows them to their end.
 
-`target.Target` is the cluster that a command acts on, and `agent_requests.ask_agent` sends a
-request.
+`target.Target` is the cluster that a command acts on, and its `ask` sends a request.
 """

@@ -3,19 +3,17 @@
 import difflib
 import json
 from collections.abc import Collection, Mapping
-from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
 from dataclasses import dataclass
 from typing import Any
 
+from pgregent.common.client.client import ANSWER_S
+from pgregent.common.client.statuses import Statuses
 from pgregent.common.messages.configuration import EditConfig, FindUnapplied, ShowConfig
 from pgregent.common.messages.status import release_of
 from pgregent.core.errors import Refused, Unavailable
 from pgregent.core.types.unapplied import LOCAL, OVERRIDDEN, Unapplied
-from pgregent.member.api.client import Statuses
-from pgregent.operations.client.agent_requests import TIMEOUT_S, ask_agent
 from pgregent.operations.client.output import as_yaml
-from pgregent.operations.client.rest import call_rest
 from pgregent.operations.client.target import Target, poll_agents_or_fail
 lazy from pgregent.member.config.downtime import timing_warnings
 lazy from pgregent.member.config.load import parse_stored
@@ -43,21 +41,21 @@ def read_stored(target: Target, statuses: Statuses | None = None) -> StoredConfi
     statuses = statuses or poll_agents_or_fail(target)
     releases = {n: release_of(s.version) for n, s in statuses.by_node.items() if s and s.dcs.ok}
     agent = max(releases, key=lambda name: releases[name], default=str(statuses.best_name))
-    answer = ask_agent(target, agent, ShowConfig())
+    answer = target.ask(agent, ShowConfig())
     answering = {name: status is not None for name, status in statuses.by_node.items()}
     return StoredConfig(answer.config, answer.version, agent, answering)
 
 
 def store_config(
-    target: Target, stored: StoredConfig, config: Mapping[str, Any], limit: float = TIMEOUT_S
+    target: Target, stored: StoredConfig, config: Mapping[str, Any], limit: float = ANSWER_S
 ) -> None:
     """Replace the configuration, unless it has changed since `stored` was read. Patroni's route has
     no such condition, so it gets only the keys that differ."""
     if not target.has_secret:
-        call_rest(target, stored.agent, "PATCH", "/config", as_patch(stored.config, config))
+        target.call(stored.agent, "PATCH", "/config", as_patch(stored.config, config))
         return
     request = EditConfig(config=dict(config), version=stored.version)
-    ask_agent(target, stored.agent, request, limit)
+    target.ask(stored.agent, request, limit)
 
 
 def find_unapplied(
@@ -65,35 +63,25 @@ def find_unapplied(
 ) -> dict[Unapplied, list[str]]:
     """Wait until these members have applied a change of the dynamic configuration or of their
     files. Return what is not in effect, or could not be checked, and on which members."""
-
-    def ask(name: str) -> list[Unapplied]:
-        why = "the agent does not answer"
-        remedy = "run `pgregent doctor` later"
-        try:
-            if answering[name]:
-                found = ask_agent(target, name, FindUnapplied(dynamic=dynamic), _CHECK_S)
-                return list(found.unapplied)
-        except Unavailable as error:
-            why = error.reason
-        except Refused as refused:
-            why = str(refused)
-            remedy = "look at pg_settings and pg_hba_file_rules there"
-        return [
-            Unapplied(
-                kind="not_checked",
-                setting="",
-                text=f"could not check the result: {why}",
-                remedy=remedy,
-            )
-        ]
-
+    asked = (name for name, answers in answering.items() if answers)
+    results = target.ask_all(asked, FindUnapplied(dynamic=dynamic), _CHECK_S)
     members: dict[Unapplied, list[str]] = {}
-    names = sorted(answering)
-    with ThreadPoolExecutor(max(1, len(names))) as pool:
-        for name, found in zip(names, pool.map(ask, names), strict=True):
-            for one in found:
-                members.setdefault(one, []).append(name)
+    for name in sorted(answering):
+        answer = results.answers.get(name)
+        for one in answer.unapplied if answer else [_not_checked(results.failures.get(name))]:
+            members.setdefault(one, []).append(name)
     return members
+
+
+def _not_checked(error: Refused | Unavailable | None) -> Unapplied:
+    remedy = "run `pgregent doctor` later"
+    if isinstance(error, Refused):
+        why = str(error)
+        remedy = "look at pg_settings and pg_hba_file_rules there"
+    else:
+        why = error.reason if error else "the agent does not answer"
+    text = f"could not check the result: {why}"
+    return Unapplied(kind="not_checked", setting="", text=text, remedy=remedy)
 
 
 def stored_warnings(before: Mapping[str, Any], after: Mapping[str, Any]) -> list[str]:

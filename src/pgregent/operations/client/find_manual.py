@@ -4,9 +4,9 @@ import asyncio
 from concurrent.futures import ThreadPoolExecutor
 from http import HTTPStatus
 
+from pgregent.common.client.client import TIMEOUT_S, Client
+from pgregent.common.client.replies import NoAnswer
 from pgregent.common.manual.references import ROUTE
-from pgregent.member.api.client import TIMEOUT_S
-from pgregent.member.api.exchange import Endpoint, NoAnswer
 from pgregent.operations.client.target import Target
 
 
@@ -18,19 +18,18 @@ def find_manual(target: Target) -> str | None:
 
 
 async def _first_answer(target: Target) -> str | None:
-    agents = (Endpoint(name, at, target.tls) for name, at in sorted(target.agents.items()))
-    for asked in [asyncio.create_task(_ask(agent)) for agent in agents]:
+    for asked in [asyncio.create_task(_ask(target, name)) for name in sorted(target.agents)]:
         if url := await asked:
             return url
     return None
 
 
-async def _ask(agent: Endpoint) -> str | None:
+async def _ask(target: Target, name: str) -> str | None:
+    host, port = target.agents[name]
     try:
-        reply = await agent.send("GET", ROUTE, TIMEOUT_S)
+        reply = await Client(tls=target.tls).send(name, (host, port), "GET", ROUTE, TIMEOUT_S)
     except NoAnswer:
         return None
-    host, port = agent.address
     where = f"[{host}]:{port}" if ":" in host else f"{host}:{port}"
-    scheme = "http" if agent.tls is None else "https"
+    scheme = "http" if target.tls is None else "https"
     return f"{scheme}://{where}{ROUTE}" if reply.status == HTTPStatus.FOUND else None

@@ -4,12 +4,12 @@ import math
 import time
 from collections.abc import Callable, Iterator
 
+from pgregent.common.client.statuses import Statuses
 from pgregent.common.messages.status import Status
 from pgregent.common.ports.time_limits import time_limit
 from pgregent.common.utilities.attempts import attempts
 from pgregent.core.errors import Unavailable
 from pgregent.core.reasons import Reason, code_of
-from pgregent.member.api.client import Statuses
 from pgregent.operations.client.members import is_outage, verdict_lines
 from pgregent.operations.client.output import Steps, warn
 from pgregent.operations.client.target import Target, poll_agents

@@ -2,8 +2,8 @@
 
 from collections.abc import Iterator
 
+from pgregent.common.client.statuses import Statuses
 from pgregent.common.messages.health import Checks, Health
-from pgregent.member.api.client import Statuses
 from pgregent.member.health.judge import judge_status
 
 

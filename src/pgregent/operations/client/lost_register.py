@@ -10,12 +10,11 @@ import time
 from collections.abc import Collection
 from dataclasses import dataclass, replace
 
+from pgregent.common.client.replies import NoAnswer
+from pgregent.common.client.statuses import Statuses
 from pgregent.common.messages.operations import PromoteWithLoss, RecreateLostRegister
 from pgregent.common.messages.status import Status
 from pgregent.core.errors import Refused, Unavailable
-from pgregent.member.api.client import Statuses
-from pgregent.member.api.exchange import NoAnswer
-from pgregent.operations.client.agent_requests import ask_agent
 from pgregent.operations.client.follow import IdleClock, Operation, leads_or_may_lead
 from pgregent.operations.client.members import require_register
 from pgregent.operations.client.output import Steps
@@ -34,7 +33,7 @@ _PROMOTE = "`pgregent failover --candidate {} --accept-loss`"
 
 def recreate_register(target: Target, name: str, seq: int, steps: Steps) -> None:
     """Have member `name` write its copy `seq` to the DCS. Raises Refused, Unavailable."""
-    ask_agent(target, name, RecreateLostRegister(seq=seq))
+    target.ask(name, RecreateLostRegister(seq=seq))
     steps.show(f"{name} is restoring the DCS keys")
     asked_at = steps.seconds
     why = ""
@@ -55,7 +54,7 @@ def recreate_register(target: Target, name: str, seq: int, steps: Steps) -> None
             # An agent drops the request if it has another write under way, or if the write fails.
             asked_at = steps.seconds
             with contextlib.suppress(Refused, Unavailable):
-                ask_agent(target, name, RecreateLostRegister(seq=seq))
+                target.ask(name, RecreateLostRegister(seq=seq))
     raise Unavailable(
         f"member {name}", f"could not restore the DCS keys: {why}, and run the command again"
     )
@@ -196,7 +195,7 @@ class PrimarySearch:
             return _Wait(cause=cause, remedy=f"correct that, then run {command}")
         request = PromoteWithLoss(seq=require_register(status).seq, missing=tuple(missing))
         try:
-            ask_agent(self._target, name, request)
+            self._target.ask(name, request)
         except NoAnswer:
             pass  # The agent may have begun, so this counts as an attempt.
         except (Refused, Unavailable) as error:

@@ -2,10 +2,10 @@
 
 from collections.abc import Sequence
 
+from pgregent.common.client.statuses import Statuses
 from pgregent.common.messages.status import Status
 from pgregent.core.errors import Refused, Unavailable
 from pgregent.core.types.register import Register
-from pgregent.member.api.client import Statuses
 from pgregent.operations.client.target import Target
 
 

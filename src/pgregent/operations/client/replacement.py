@@ -6,8 +6,8 @@ The new agent cannot refuse instead: without an agent, the guard stops a primary
 import asyncio
 from pathlib import Path
 
+from pgregent.common.client.statuses import fetch_statuses
 from pgregent.core.errors import Refused
-from pgregent.member.api.client import fetch_statuses
 from pgregent.member.server.process.guard_client import Guard, is_guard_running
 from pgregent.operations.client.target import Target
 

@@ -2,11 +2,10 @@
 
 from collections.abc import Iterable, Iterator
 
+from pgregent.common.client.statuses import Statuses
 from pgregent.common.messages.operations import FindRunningWork
 from pgregent.common.ports.postgres import RunningSession, RunningWork
 from pgregent.core.errors import Refused, Unavailable
-from pgregent.member.api.client import Statuses
-from pgregent.operations.client.agent_requests import ask_agent
 from pgregent.operations.client.output import listed, printable, warn
 from pgregent.operations.client.target import Target
 
@@ -39,7 +38,7 @@ def running_work_warnings(
 
 def _ask(target: Target, name: str) -> RunningWork:
     try:
-        return ask_agent(target, name, FindRunningWork())
+        return target.ask(name, FindRunningWork())
     except (Refused, Unavailable) as error:
         return RunningWork(failure=str(error))
 

@@ -3,13 +3,13 @@
 from collections.abc import Mapping
 from dataclasses import dataclass
 
+from pgregent.common.client.statuses import Statuses
 from pgregent.common.messages.status import LossStatus, MemberStatus, Status
 from pgregent.common.utilities.wal_names import parse_lsn
 from pgregent.core.quorum import WalEnds, can_elect
 from pgregent.core.timing import DRIFT
 from pgregent.core.types.observation import PgState
 from pgregent.core.types.register import Incarnation, Position, Register
-from pgregent.member.api.client import Statuses
 from pgregent.operations.client.members import require_register
 
 

@@ -1,12 +1,11 @@
 """Requests a switchover, and follows it or an election until there is a new primary."""
 
+from pgregent.common.client.statuses import Statuses
 from pgregent.common.messages.operations import StartSwitchover
 from pgregent.common.messages.status import Status
 from pgregent.core.errors import Refused, Unavailable
 from pgregent.core.reasons import UNLOGGED_TABLES
 from pgregent.core.types.settings import site_key
-from pgregent.member.api.client import Statuses
-from pgregent.operations.client.agent_requests import ask_agent
 from pgregent.operations.client.follow import IdleClock, leads_or_may_lead, polls, require_commits
 from pgregent.operations.client.members import (
     require_status,
@@ -76,7 +75,7 @@ def switch_over(
     )
     if not skip_warmup:
         wait_for_warm_cache(target, primary, request, steps)
-    answer = ask_agent(target, primary, request)
+    answer = target.ask(primary, request)
     steps.show(f"switchover requested from {primary}")
     ended = answer.switchovers_ended
     timeout = _TIMEOUT_S + longest_lease(status)

@@ -2,26 +2,31 @@
 
 import asyncio
 import base64
+import json
 import os
 import ssl
-from collections.abc import AsyncGenerator, Callable, Mapping
+from collections.abc import AsyncGenerator, Callable, Iterable, Mapping
 from contextlib import asynccontextmanager, suppress
 from dataclasses import dataclass
+from functools import partial
 from pathlib import Path
 
 from pgregent.common.adapters.peers.keys import derive_keys
-from pgregent.common.ports.keyring import Key
-from pgregent.common.ports.time_limits import time_limit
-from pgregent.common.utilities.api_urls import api_address
-from pgregent.core.errors import Refused, Unavailable
-from pgregent.member.api.client import (
+from pgregent.common.client.client import ANSWER_S, TIMEOUT_S, Client, Results, collect
+from pgregent.common.client.replies import UNAUTHORIZED, Reply
+from pgregent.common.client.statuses import (
     FORECAST_S,
-    TIMEOUT_S,
     Statuses,
     fetch_statuses,
     with_checked_dcs,
 )
+from pgregent.common.messages.request import Request
+from pgregent.common.ports.keyring import Key
+from pgregent.common.ports.time_limits import time_limit
+from pgregent.common.utilities.api_urls import api_address
+from pgregent.core.errors import Refused, Unavailable
 from pgregent.operations.client.cluster_dir import ClusterDir, open_cluster, resolve_dir
+from pgregent.operations.client.patroni_routes import ROUTE_S, call_patroni_route
 from pgregent.operations.client.variables import CONFIG_VARIABLE, PATRONICTL_VARIABLE
 lazy from pgregent.common.ports.dcs import Dcs
 lazy from pgregent.core.codec import decode
@@ -81,6 +86,56 @@ class Target:
                 "converted: when all hosts are installed, run `pgregent install` on any of them"
             )
         return "is `pgregent up` running?" if self.directory else "are the agents running?"
+
+    def ask[A](self, name: str, request: Request[A], limit: float = ANSWER_S) -> A:
+        """Send a request to the agent of a member, and return its answer within `limit` seconds.
+        Without the cluster's secret, use Patroni's route if there is one. Raises like `Client`."""
+        return asyncio.run(self._ask(name, request, limit))
+
+    def ask_all[A](
+        self, names: Iterable[str], request: Request[A], limit: float = ANSWER_S
+    ) -> Results[A]:
+        """Like `ask`, for all these members at the same time."""
+        return asyncio.run(collect({n: self._ask(n, request, limit) for n in dict.fromkeys(names)}))
+
+    def call(
+        self, name: str, verb: str, path: str, payload: object = None, *, limit: float = ROUTE_S
+    ) -> Reply:
+        """Call one of Patroni's routes, and return its successful reply. Raises like `Client`."""
+        return asyncio.run(self._send(name, verb, path, payload, limit=limit)).expect_success()
+
+    async def _ask[A](self, name: str, request: Request[A], limit: float) -> A:
+        if not self.has_secret:
+            reply = await call_patroni_route(partial(self._send, name), name, request, limit)
+            if reply is not None:
+                return reply.answer_to(request)
+        at = self._address(name)
+        try:
+            return await Client(self.key(), self.tls).ask(name, at, request, limit)
+        except Refused as refused:
+            if self.has_secret or refused.code != UNAUTHORIZED:
+                raise
+        raise Refused(
+            f"{self.origin}: this request must be signed; add the members' `pgregent.key`, or if "
+            "they have none, the superuser's and replication passwords in "
+            "`postgresql.authentication`",
+            "no_key",
+        )
+
+    async def _send(
+        self, name: str, verb: str, path: str, payload: object = None, *, limit: float = ROUTE_S
+    ) -> Reply:
+        body = b"" if payload is None else json.dumps(payload).encode()
+        return await Client(tls=self.tls).send(
+            name, self._address(name), verb, path, limit, body=body, headers=self.login()
+        )
+
+    def _address(self, name: str) -> tuple[str, int]:
+        if name not in self.agents:
+            raise Unavailable(
+                f"agent {name}", "neither the DCS nor another agent knows its address; start it"
+            )
+        return self.agents[name]
 
 
 def find_target(directory: str | None, config_file: str | None, named: str | None = None) -> Target:

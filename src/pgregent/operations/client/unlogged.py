@@ -1,11 +1,10 @@
 """Asks the primary for the unlogged tables that would make it refuse a switchover, so that a
 command can name them before it asks or waits for anything."""
 
+from pgregent.common.client.statuses import Statuses
 from pgregent.common.messages.operations import FindUnloggedTables
 from pgregent.core.errors import Refused, Unavailable
 from pgregent.core.reasons import UNLOGGED_REMEDY, UNLOGGED_TABLES
-from pgregent.member.api.client import Statuses
-from pgregent.operations.client.agent_requests import ask_agent
 from pgregent.operations.client.output import listed, printable
 from pgregent.operations.client.target import Target
 
@@ -32,7 +31,7 @@ def endangered_tables(target: Target, statuses: Statuses) -> str:
     if (primary := statuses.primary) is None or statuses.by_node.get(primary) is None:
         return ""
     try:
-        found = ask_agent(target, primary, FindUnloggedTables(), LOOK_UP_S)
+        found = target.ask(primary, FindUnloggedTables(), LOOK_UP_S)
     except Refused, Unavailable:
         return ""
     if found.names:

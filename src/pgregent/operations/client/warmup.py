@@ -6,7 +6,6 @@ import time
 from pgregent.common.messages.operations import StartSwitchover
 from pgregent.common.messages.warmup import WarmUp
 from pgregent.core.errors import Refused, Unavailable
-from pgregent.operations.client.agent_requests import ask_agent
 from pgregent.operations.client.output import Steps
 from pgregent.operations.client.target import Target
 
@@ -19,7 +18,7 @@ def wait_for_warm_cache(target: Target, primary: str, asked: StartSwitchover, st
     request = WarmUp(ticket=ticket, term=asked.term, candidate=asked.candidate, site=asked.site)
     show_at = _SHOW_EVERY_S / 2
     try:
-        while not (progress := ask_agent(target, primary, request)).is_done:
+        while not (progress := target.ask(primary, request)).is_done:
             if steps.seconds >= progress.wait:
                 steps.show(f"warmup.wait is over, so queries may be slow at first; {progress.text}")
                 return

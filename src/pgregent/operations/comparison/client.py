@@ -1,20 +1,15 @@
 """Compares members for a command, and warns before a switchover."""
 
 from collections.abc import Iterable, Iterator
-from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass
 
-from pgregent.core.errors import Refused, Unavailable
-from pgregent.member.api.client import Statuses
-from pgregent.member.api.exchange import parse_answer
-from pgregent.operations.client.agent_requests import ask_agent
+from pgregent.common.client.statuses import Statuses
+from pgregent.core.errors import Refused
 from pgregent.operations.client.output import listed, warn
-from pgregent.operations.client.rest import call_rest
 from pgregent.operations.client.target import Target
-from pgregent.operations.comparison.decisions.setup import Setup
 from pgregent.operations.comparison.decisions.with_upstream import UpstreamComparison
 from pgregent.operations.comparison.decisions.wording import Comparison
-from pgregent.operations.comparison.messages import UNSIGNED_SETUP, ReadOriginals, ShowSetup
+from pgregent.operations.comparison.messages import ReadOriginals, ShowSetup
 
 _LOOK_UP_S = 3.0
 UPSTREAM_S = 20.0
@@ -50,28 +45,23 @@ def compare_members(
     target: Target, statuses: Statuses, leader: str, members: Iterable[str]
 ) -> Compared:
     """Ask these members and the leader for their setups, all at once."""
-
-    def ask(name: str) -> Setup | str:
-        if statuses.by_node.get(name) is None:
-            return f"the agent of {name} does not answer"
-        try:
-            return _ask_for_setup(target, name)
-        except (Refused, Unavailable) as error:
-            return str(error)
-
     names = list(members)
-    with ThreadPoolExecutor(len(names) + 1) as pool:
-        theirs, *answers = pool.map(ask, [leader, *names])
-    if isinstance(theirs, str):
-        return Compared([], dict.fromkeys(names, theirs))
+    answering = filter(statuses.by_node.get, [leader, *names])
+    results = target.ask_all(answering, ShowSetup(), _LOOK_UP_S)
+    setups = results.answers
+
+    def why_missing(name: str) -> str:
+        return str(results.failures.get(name) or f"the agent of {name} does not answer")
+
+    if (theirs := setups.get(leader)) is None:
+        return Compared([], dict.fromkeys(names, why_missing(leader)))
     hosts = {one.host for one in statuses.members}
-    by_name = list(zip(names, answers, strict=True))
     comparisons = [
-        Comparison(primary=leader, theirs=theirs, member=name, own=own, hosts=hosts)
-        for name, own in by_name
-        if isinstance(own, Setup)
+        Comparison(primary=leader, theirs=theirs, member=name, own=setups[name], hosts=hosts)
+        for name in names
+        if name in setups
     ]
-    return Compared(comparisons, {name: why for name, why in by_name if isinstance(why, str)})
+    return Compared(comparisons, {name: why_missing(name) for name in names if name not in setups})
 
 
 def compare_with_upstream(
@@ -81,20 +71,13 @@ def compare_with_upstream(
     Unavailable if the leader cannot read the upstream."""
     if not statuses.judged.standby_leader:
         raise Refused(f"cluster {target.scope} is no standby cluster, so it has no upstream")
-    theirs = ask_agent(target, leader, ReadOriginals(of_upstream=True), UPSTREAM_S).setup
+    theirs = target.ask(leader, ReadOriginals(of_upstream=True), UPSTREAM_S).setup
     within = compare_members(target, statuses, leader, [leader, *members])
     comparisons: list[Comparison] = [
         UpstreamComparison(theirs=theirs, member=one.member, own=one.own, hosts=one.hosts)
         for one in within.comparisons
     ]
     return Compared(comparisons, within.failures)
-
-
-def _ask_for_setup(target: Target, name: str) -> Setup:
-    if target.has_secret:
-        return ask_agent(target, name, ShowSetup(), _LOOK_UP_S)
-    reply = call_rest(target, name, "POST", UNSIGNED_SETUP, limit=_LOOK_UP_S)
-    return parse_answer(name, ShowSetup(), reply.document)
 
 
 def warn_of_differences(

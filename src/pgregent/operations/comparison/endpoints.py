@@ -7,7 +7,6 @@ from pgregent.member.api.responses import answer_response, json_errors
 from pgregent.member.api.signed.route import Served, signed_route
 from pgregent.operations.comparison.member import DescribedMember
 from pgregent.operations.comparison.messages import (
-    UNSIGNED_SETUP,
     Originals,
     ReadOriginals,
     ShowSetup,
@@ -26,5 +25,5 @@ def routes(key: Key, member: DescribedMember) -> list[web.RouteDef]:
     return [
         signed_route(key, Served(ShowSetup, show)),
         signed_route(key, Served(ReadOriginals, read)),
-        web.post(UNSIGNED_SETUP, json_errors(show)),
+        web.post(ShowSetup.unsigned_path, json_errors(show)),
     ]

@@ -10,11 +10,11 @@ from dataclasses import dataclass, field, replace
 from pathlib import Path
 from typing import Any
 
+from pgregent.common.client.statuses import Statuses
 from pgregent.common.messages.configuration import ReloadFile
 from pgregent.core.errors import Refused, Unavailable
 from pgregent.core.types.unapplied import NOT_APPLIED
 from pgregent.member.agent.dynamic_config import merge_patch
-from pgregent.member.api.client import Statuses
 from pgregent.member.config.closest_name import did_you_mean
 from pgregent.member.config.dynamic import DYNAMIC_HBA
 from pgregent.member.config.shown_values import is_harmless_parameter
@@ -22,7 +22,6 @@ from pgregent.member.config.types import parameter_text
 from pgregent.member.server.conf.in_effect import is_same
 from pgregent.member.server.conf.manual_edits import how_to_keep
 from pgregent.operations.client.added_hba import require_hba_addable
-from pgregent.operations.client.agent_requests import ask_agent
 from pgregent.operations.client.dynamic_config import (
     StoredConfig,
     find_unapplied,
@@ -115,7 +114,7 @@ def make_plan(target: Target, names: Collection[str], *, of_upstream: bool = Fal
         return plan
     differing = sorted({found.name for _, found in differences})
     asked = ReadOriginals(names=differing, of_upstream=of_upstream)
-    theirs = ask_agent(target, leader, asked, UPSTREAM_S)
+    theirs = target.ask(leader, asked, UPSTREAM_S)
     local = _find_local(target, comparisons)
     for comparison, found in differences:
         files = local if local and local.server.name == comparison.member else None
@@ -126,7 +125,7 @@ def make_plan(target: Target, names: Collection[str], *, of_upstream: bool = Fal
                 target, plan, comparison, found, theirs=theirs, files=files
             )
         elif files:
-            own = ask_agent(target, comparison.member, ReadOriginals(names=[found.name]))
+            own = target.ask(comparison.member, ReadOriginals(names=[found.name]))
             step = _plan_access(comparison, found.name, theirs, own, files)
             plan.steps.append(f"{step}; its {comparison.describe(found)}")
     if HBA in plan.lists:
@@ -199,7 +198,7 @@ def _plan_upstream_access(
         if plan.lists.setdefault(name, lines) is lines:
             yield f"put the upstream's records into the dynamic postgresql.{name}; {why}"
     elif files:
-        own = ask_agent(target, comparison.member, ReadOriginals(names=[name]))
+        own = target.ask(comparison.member, ReadOriginals(names=[name]))
         current = replace(comparison, theirs=theirs.setup, own=own.setup)
         file = upstream_access.change_own_files(current, name, theirs, own, files)
         yield f"put the upstream's records into {file}; {why}"
@@ -265,7 +264,7 @@ def _change_member(target: Target, files: OwnFiles) -> None:
     for copy in files.write():
         say(f"Saved the earlier file as {copy}")
     try:
-        ask_agent(target, name, ReloadFile(), _AGENT_S)
+        target.ask(name, ReloadFile(), _AGENT_S)
     except Refused as refused:
         files.undo()
         raise Refused(f"{refused}; its files are as before") from None
@@ -273,7 +272,7 @@ def _change_member(target: Target, files: OwnFiles) -> None:
         raise _unfinished(files, error) from None
     try:
         if files.run_resets():
-            ask_agent(target, name, ReloadFile(), _AGENT_S)
+            target.ask(name, ReloadFile(), _AGENT_S)
     except (Refused, Unavailable) as error:
         raise _unfinished(files, error) from None
 

@@ -7,15 +7,13 @@ from pgregent.common.messages import signing
 from pgregent.common.messages.request import Request
 from pgregent.operations.comparison.decisions.setup import Setup
 
-UNSIGNED_SETUP = "/setup"
-"""The route of ShowSetup for those who may `POST /switchover`."""
-
 
 @dataclass(frozen=True, kw_only=True)
 class ShowSetup(Request[Setup]):
     """Describe the server's parameters and access rules, without secrets."""
 
     path = signing.SETUP
+    unsigned_path = "/setup"
 
 
 @dataclass(frozen=True, kw_only=True)

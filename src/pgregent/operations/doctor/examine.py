@@ -1,17 +1,17 @@
 """Collects the status and the facts of all agents, and runs the checks of `pgregent doctor`."""
 
-import asyncio
 import ssl
 from collections.abc import Mapping
 from dataclasses import replace
 
+from pgregent.common.client.client import Client, collect
+from pgregent.common.client.replies import Declined
+from pgregent.common.client.statuses import fetch_statuses, with_checked_dcs
 from pgregent.common.messages.request import Request
 from pgregent.common.ports.keyring import Key
 from pgregent.common.ports.unchecked import Unchecked
 from pgregent.core import codec
-from pgregent.core.errors import Refused
-from pgregent.member.api.client import fetch_statuses, with_checked_dcs
-from pgregent.member.api.exchange import Endpoint, NoAnswer
+from pgregent.core.errors import Unavailable
 from pgregent.member.config.parse_thread import run_in_parse_thread
 from pgregent.member.health.finding_kinds import INTERNAL_ERROR
 from pgregent.member.health.findings import Finding, finding, worst_first
@@ -25,10 +25,6 @@ _ANSWERS = {
     Probes: (35.0, "starts and logins"),
 }
 """The seconds to wait for each answer, which exceed the agent's own limit, and its subject."""
-
-
-class _AgentDefect(Exception):
-    """An agent has failed to answer because of a programming error."""
 
 
 async def examine(
@@ -100,34 +96,25 @@ async def _gather(
 async def _ask_all[T: (Facts, Probes)](
     asked: Request[T], agents: Mapping[str, tuple[str, int]], key: Key, tls: ssl.SSLContext | None
 ) -> tuple[dict[str, T], list[Finding]]:
-    """Return each agent's answer, and a finding for each one that failed because of a bug."""
-    defects: list[Finding] = []
-
-    async def ask(name: str) -> T:
-        try:
-            return await _fetch(asked, Endpoint(name, agents[name], tls), key)
-        except _AgentDefect as error:
-            defects.append(finding(INTERNAL_ERROR, name, str(error)))
-            return asked.answer_type()()
-
-    return dict(zip(agents, await asyncio.gather(*map(ask, agents)), strict=True)), defects
-
-
-async def _fetch[T: (Facts, Probes)](asked: Request[T], agent: Endpoint, key: Key) -> T:
-    """Return an agent's answer, or one that says why there is none. Raises _AgentDefect."""
+    """Return each agent's answer, or one that says why there is none. Also return a finding for
+    each agent that failed because of a bug."""
     cls = asked.answer_type()
     limit, what = _ANSWERS[cls]
-    try:
-        reply = await agent.post(key, asked, limit)
-        if reply.status == 200:
-            return await run_in_parse_thread(codec.decode, cls, reply.body, "its agent's answer")
-        if reply.status == 500:
-            raise _AgentDefect(
-                f"could not check {what} because of a bug in pgregent; see its agent's log"
-            )
-        why = reply.reason
-    except NoAnswer as error:
-        why = error.reason
-    except Refused as error:
-        why = str(error)
-    return cls(unchecked=(Unchecked(what=what, why=why),))
+
+    async def ask(name: str) -> T:
+        reply = await Client(key, tls).post(name, agents[name], asked, limit)
+        body = reply.expect_success().body
+        return await run_in_parse_thread(codec.decode, cls, body, "its agent's answer")
+
+    results = await collect({name: ask(name) for name in agents})
+    answers = dict(results.answers)
+    defects: list[Finding] = []
+    for name, error in results.failures.items():
+        if error.code == INTERNAL_ERROR:
+            text = f"could not check {what} because of a bug in pgregent; see its agent's log"
+            defects.append(finding(INTERNAL_ERROR, name, text))
+            answers[name] = cls()
+        else:
+            why = error.reason if isinstance(error, Declined | Unavailable) else str(error)
+            answers[name] = cls(unchecked=(Unchecked(what=what, why=why),))
+    return {name: answers[name] for name in agents}, defects

@@ -8,7 +8,6 @@ from pgregent.common.messages.operations import FREEZE_S, EndDamping, InjectFaul
 from pgregent.common.messages.status import ProcessIds
 from pgregent.core.errors import Refused, Unavailable
 from pgregent.operations.client import cluster_processes as processes
-from pgregent.operations.client.agent_requests import ask_agent
 from pgregent.operations.client.members import require_status
 from pgregent.operations.client.target import Target, poll_agents
 from pgregent.operations.drill.dcs_lock import locked
@@ -41,7 +40,7 @@ def reset_damping(target: Target) -> None:
     """Tell the agents that the failovers so far are no sign of a flapping link."""
     for name, status in poll_agents(target).by_node.items():
         if status:
-            ask_agent(target, name, EndDamping(term=status.term))
+            target.ask(name, EndDamping(term=status.term))
 
 
 def failover_timeout(target: Target) -> float:
@@ -63,12 +62,12 @@ def inject(
         hit = next((names for names in sites if member in names), hit)
     if what == "switchover":
         term = require_status(member, statuses.best).term
-        ask_agent(target, member, StartSwitchover(term=term, candidate=""))
+        target.ask(member, StartSwitchover(term=term, candidate=""))
     elif target.directory is None:
         for name in sorted(hit, key=lambda name: name == member):
             started_at = require_status(name, statuses.by_node[name]).started_at
             request = InjectFault(fault=what, started_at=started_at, seconds=seconds or FREEZE_S)
-            ask_agent(target, name, request)
+            target.ask(name, request)
     elif what == "dcs":
         return locked(target.directory.dcs_file)
     else:

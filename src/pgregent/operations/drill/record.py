@@ -5,8 +5,8 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 
 from pgregent.common.messages.events import Event
-from pgregent.member.api.event_client import fetch_events
 from pgregent.member.history.decisions.entries import PRECISION_MS, Length, length_of
+from pgregent.operations.client.events import fetch_events
 from pgregent.operations.client.target import Target
 
 

@@ -3,9 +3,9 @@
 from collections.abc import Mapping
 from typing import Any
 
+from pgregent.common.client.statuses import Statuses
 from pgregent.common.messages.status import Status
 from pgregent.core.types.problem_kinds import SITE_UNPROTECTED
-from pgregent.member.api.client import Statuses
 from pgregent.operations.client.members import require_register
 
 Tags = Mapping[str, Any]

@@ -4,8 +4,8 @@ import time
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field
 
+from pgregent.common.client.statuses import Statuses
 from pgregent.core.errors import Unavailable
-from pgregent.member.api.client import Statuses
 from pgregent.operations.client.follow import IdleClock
 from pgregent.operations.client.target import Target, poll_agents
 from pgregent.operations.drill.cluster import failover_timeout, inject, reset_damping

@@ -5,11 +5,10 @@ from collections.abc import Callable, Generator, Iterable, Mapping
 from contextlib import contextmanager
 from dataclasses import dataclass
 
+from pgregent.common.client.replies import NoAnswer
 from pgregent.common.messages.request import Request
 from pgregent.common.ports.time_limits import time_limit
 from pgregent.core.errors import Refused, Unavailable
-from pgregent.member.api.exchange import NoAnswer
-from pgregent.operations.client.agent_requests import ask_agent
 from pgregent.operations.client.output import warn
 from pgregent.operations.client.target import Target
 from pgregent.operations.jobs.messages import JobAnswer
@@ -34,7 +33,7 @@ class Follower:
         deadline = time.monotonic() + time_limit(self.repeat_s)
         while True:
             try:
-                return ask_agent(self.target, name, request, self.answer_s)
+                return self.target.ask(name, request, self.answer_s)
             except NoAnswer as error:
                 if time.monotonic() >= deadline:
                     raise
@@ -68,7 +67,7 @@ class Follower:
         except KeyboardInterrupt:
             for name in names:
                 try:
-                    ask_agent(self.target, name, cancel, self.answer_s)
+                    self.target.ask(name, cancel, self.answer_s)
                 except Refused:
                     pass  # The job has ended.
                 except Unavailable as error:

@@ -12,6 +12,10 @@ from dataclasses import dataclass, field, replace
 from functools import partial
 from typing import Any
 
+from pgregent.common.client.client import Client
+from pgregent.common.client.replies import Declined
+from pgregent.common.client.statuses import STATUS_PATH, Statuses, with_checked_dcs
+from pgregent.common.messages.events import EVENTS_PATH, parse_events
 from pgregent.common.messages.json_format import write_answer
 from pgregent.common.messages.report import FindSecrets, MemberPart, ReadClock, ReadMember
 from pgregent.common.messages.request import Request
@@ -24,13 +28,11 @@ from pgregent.common.utilities.threads import start_thread
 from pgregent.core.errors import Refused, Unavailable
 from pgregent.member.agent.open_dcs import keys
 from pgregent.member.agent.state_file import StateFile
-from pgregent.member.api.client import Statuses, with_checked_dcs
-from pgregent.member.api.event_client import EVENTS_PATH, fetch_stalls, parse_events
-from pgregent.member.api.exchange import Endpoint, Reply, parse_answer
 from pgregent.member.config.masking import map_texts
 from pgregent.member.config.schema import AgentConfig
 from pgregent.member.health.findings import Finding
 from pgregent.member.stalls.decisions.record import Summary
+from pgregent.operations.client.events import fetch_stalls
 from pgregent.operations.client.target import known_agents, opened_dcs
 from pgregent.operations.doctor.dcs_health import DcsHealth
 from pgregent.operations.doctor.examine import examine
@@ -47,7 +49,6 @@ MEMBER_S = READ_S + 12.0
 DCS_S = 10.0
 DOCTOR_S = 55.0
 """More seconds than `doctor` waits for the statuses, the facts and the probes together."""
-_STATUS_PATH = "/pgregent/status"
 _CLOCK_READINGS = 3
 _PIECE = 600
 _BATCH = 100 * _PIECE
@@ -170,7 +171,7 @@ class _Collector:
     async def _read_status(self, name: str) -> Status | None:
         """Unlike other commands, wait for an agent on a busy host, and keep a failure's reason."""
         try:
-            status = await self._get(name, _STATUS_PATH, STATUS_S)
+            status = await self._get(name, STATUS_PATH, STATUS_S)
             if status.get("name") != name:
                 raise Refused(f"the agent there is that of {status.get('name')}")
             return read_status(status)
@@ -284,15 +285,13 @@ class _Collector:
     async def _ask[T](self, name: str, asked: Request[T]) -> T:
         if not self._target.has_secret:
             raise Refused(_NO_KEY)
-        document = _document_of(await self._agent(name).post(self._target.key(), asked, MEMBER_S))
+        client = Client(self._target.key(), self._target.tls)
+        answer = await client.ask(name, self._agents[name], asked, MEMBER_S)
         self._serving.add(name)
-        return parse_answer(name, asked, document)
+        return answer
 
     async def _get(self, name: str, path: str, limit: float = ANSWER_S) -> dict[str, Any]:
-        return _document_of(await self._agent(name).send("GET", path, limit))
-
-    def _agent(self, name: str) -> Endpoint:
-        return Endpoint(name, self._agents[name], self._target.tls)
+        return await Client(tls=self._target.tls).get(name, self._agents[name], path, limit)
 
     async def _read_dcs(self) -> None:
         if (config := self._place.dcs) is None:
@@ -345,19 +344,12 @@ def _explain_error(error: Exception, limit: float) -> str:
     match error:
         case TimeoutError():
             return f"no answer within {time_limit(limit):g} s"
-        case Unavailable():
+        case Declined() | Unavailable():
             return error.reason
         case Refused() | OSError():
             return str(error) or type(error).__name__
         case _:
             return f"unexpected error: {error!r}"
-
-
-def _document_of(reply: Reply) -> dict[str, Any]:
-    """Return the JSON of a success. Raises Refused, without the member's name, and NoAnswer."""
-    if reply.status != 200:
-        raise Refused(reply.reason)
-    return reply.document
 
 
 def _read_state_dir(member: Member) -> tuple[frozenset[str], Mapping[str, str]] | None:

@@ -6,9 +6,9 @@ import ssl
 from collections.abc import Awaitable, Callable, Mapping
 from dataclasses import replace
 
+from pgregent.common.client.statuses import Statuses, fetch_statuses
 from pgregent.common.ports.keyring import Key
 from pgregent.common.ports.unchecked import Unchecked
-from pgregent.member.api.client import Statuses, fetch_statuses
 from pgregent.operations.doctor.examine import ask_for_probes
 from pgregent.operations.doctor.gather import attempt
 from pgregent.operations.doctor.probe_results import FailedLogin, Probes

@@ -4,11 +4,11 @@ import asyncio
 from collections.abc import Callable, Collection, Sequence
 from dataclasses import dataclass, replace
 
+from pgregent.common.client.statuses import Statuses
 from pgregent.common.ports.time_limits import time_limit
 from pgregent.common.utilities.attempts import attempts
 from pgregent.core.errors import Refused, Unavailable
 from pgregent.core.reasons import code_of
-from pgregent.member.api.client import Statuses
 from pgregent.operations.client.follow import IdleClock, require_commits
 from pgregent.operations.client.output import Steps, warn
 from pgregent.operations.client.target import Target, poll_agents, poll_agents_or_fail

@@ -2,6 +2,7 @@
 
 from collections.abc import Iterator, Mapping, Sequence
 
+from pgregent.common.client.statuses import Statuses
 from pgregent.common.messages.configuration import ShowConfig
 from pgregent.common.messages.operations import RestartServer
 from pgregent.common.messages.situation import Situation
@@ -9,8 +10,6 @@ from pgregent.common.messages.status import Status
 from pgregent.common.utilities.parameter_names import STANDBY_MINIMUMS
 from pgregent.common.utilities.wal_names import parse_lsn
 from pgregent.core.errors import Refused, Unavailable
-from pgregent.member.api.client import Statuses
-from pgregent.operations.client.agent_requests import ask_agent
 from pgregent.operations.client.follow import Operation
 from pgregent.operations.client.members import require_status
 from pgregent.operations.client.outcomes import has_restarted
@@ -99,7 +98,7 @@ def fetch_pending_restart(
     if status is None or status.state != "running" or not status.dcs.ok:
         return known
     try:
-        answer = ask_agent(target, name, ShowConfig(pending_restart=True), _APPLY_TIMEOUT_S)
+        answer = target.ask(name, ShowConfig(pending_restart=True), _APPLY_TIMEOUT_S)
     except Refused, Unavailable:
         if needed:
             raise
@@ -157,7 +156,7 @@ def restart_member(
         trial=trial,
         confirmed=confirmed,
     )
-    ask_agent(target, name, request, ACCEPT_TIMEOUT_S)
+    target.ask(name, request, ACCEPT_TIMEOUT_S)
     old = before.processes.postmaster
     say(f"{name}: restart requested")
 

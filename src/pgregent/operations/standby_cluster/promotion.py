@@ -7,13 +7,12 @@ import time
 from collections.abc import Mapping
 from typing import Any, Literal
 
+from pgregent.common.client.statuses import Statuses
 from pgregent.common.messages.operations import PromotionKind, SetPromotionKind
 from pgregent.common.ports.time_limits import time_limit
 from pgregent.core.errors import Unavailable
 from pgregent.core.types.register import REPLACEMENT, Promotion
-from pgregent.member.api.client import Statuses
 from pgregent.member.server.standby.upstream_archive import NO_ARCHIVE
-from pgregent.operations.client.agent_requests import ask_agent
 from pgregent.operations.client.dynamic_config import read_stored, store_config
 from pgregent.operations.client.follow import polls, remaining_problem, require_commits
 from pgregent.operations.client.members import require_register
@@ -73,7 +72,7 @@ def record_kind(target: Target, kind: str) -> PromotionKind:
             return answer
         # A repeated request must not turn the leader's guess into the operator's word.
         request = SetPromotionKind(term=register.term, kind=kind)
-        answer = ask_agent(target, register.primary.name, request, _ASK_UPSTREAM_S)
+        answer = target.ask(register.primary.name, request, _ASK_UPSTREAM_S)
     raise Unavailable("dcs", "the kind of the promotion was not stored; see `pgregent why`")
 
 

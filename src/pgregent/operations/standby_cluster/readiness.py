@@ -1,10 +1,8 @@
 """Asks a standby cluster whether it could take its upstream's place, for a command."""
 
-from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass
 
-from pgregent.core.errors import Refused, Unavailable
-from pgregent.operations.client.agent_requests import ask_agent
+from pgregent.core.errors import Refused
 from pgregent.operations.client.target import Target, poll_agents_or_fail
 from pgregent.operations.comparison.client import pending_restart, successors
 from pgregent.operations.standby_cluster.decisions.readiness import (
@@ -17,7 +15,6 @@ from pgregent.operations.standby_cluster.decisions.readiness import (
 )
 from pgregent.operations.standby_cluster.readiness_request import (
     UPSTREAM_S,
-    MemberReadiness,
     ShowReadiness,
 )
 
@@ -44,19 +41,11 @@ def check_readiness(target: Target) -> Readiness:
     if not (leader := statuses.judged.standby_leader):
         why = statuses.judged.why
         raise Refused(f"cluster {target.scope} is no standby cluster with a leader: {why}")
-
-    def ask(name: str) -> MemberReadiness | str:
-        try:
-            return ask_agent(target, name, ShowReadiness(), _ANSWER_S)
-        except (Refused, Unavailable) as error:
-            return str(error)
-
     silent = [name for name, status in statuses.by_node.items() if status is None]
     names = sorted({leader, *successors(statuses), *silent})
-    with ThreadPoolExecutor(len(names)) as pool:
-        answers = dict(zip(names, pool.map(ask, names), strict=True))
-    failed = [_not_checked(name, why) for name, why in answers.items() if isinstance(why, str)]
-    known = {name: one for name, one in answers.items() if not isinstance(one, str)}
+    results = target.ask_all(names, ShowReadiness(), _ANSWER_S)
+    failed = [_not_checked(name, str(error)) for name, error in results.failures.items()]
+    known = results.answers
     if leader not in known or (upstream := known[leader].upstream) is None:
         moved = [_not_checked(leader, "it is no longer the leader")] if leader in known else []
         return Readiness(shortfalls=(*failed, *moved), lag=Lag())

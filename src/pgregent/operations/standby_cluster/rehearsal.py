@@ -3,12 +3,11 @@
 from contextlib import suppress
 from typing import Any
 
+from pgregent.common.client.statuses import Statuses
 from pgregent.common.messages.operations import NO_PROMOTION, CheckIsolation
 from pgregent.core.errors import Refused, Unavailable
 from pgregent.core.types.problem_kinds import REHEARSING
 from pgregent.core.types.register import REHEARSAL
-from pgregent.member.api.client import Statuses
-from pgregent.operations.client.agent_requests import ask_agent
 from pgregent.operations.client.dynamic_config import StoredConfig, read_stored
 from pgregent.operations.client.follow import remaining_problem, require_commits
 from pgregent.operations.client.output import say
@@ -34,7 +33,7 @@ def await_isolation(target: Target) -> None:
         silent = [name for name, status in statuses.by_node.items() if status is None]
         for name in sorted(statuses.by_node.keys() - silent):
             try:
-                found = ask_agent(target, name, CheckIsolation())
+                found = target.ask(name, CheckIsolation())
             except Refused as error:
                 why = f"{name} cannot confirm that it leaves production alone ({error})"
                 raise Refused(why) from error

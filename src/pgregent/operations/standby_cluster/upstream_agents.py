@@ -11,10 +11,10 @@ from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import Any
 
+from pgregent.common.client.client import Client
+from pgregent.common.client.statuses import STATUS_PATH, TIMEOUT_S, Statuses
 from pgregent.common.messages.status import Status, read_status
-from pgregent.core.errors import Refused, Unavailable
-from pgregent.member.api.client import TIMEOUT_S, Statuses
-from pgregent.member.api.exchange import Endpoint
+from pgregent.core.errors import Refused
 from pgregent.member.server.standby.upstream_host import each_host
 from pgregent.operations.client.target import Target, find_target, known_agents, poll_agents_or_fail
 
@@ -50,13 +50,13 @@ def find_upstream_agents(
     ports = sorted({port for _, port in target.agents.values()})
     hosts = dict.fromkeys(host for host, _ in servers)
     own = set(target.agents.values())
-    addresses = [(host, port) for host in hosts for port in ports if (host, port) not in own]
-    answers = asyncio.run(_ask_all(target, addresses))
-    found = {
-        address: status
-        for address, status in zip(addresses, answers, strict=True)
-        if status and not _why_not_upstream(status, statuses, servers)
-    }
+    agents = {f"{h}:{port}": (h, port) for h in hosts for port in ports if (h, port) not in own}
+    documents = asyncio.run(Client(tls=target.tls).get_all(agents, STATUS_PATH, TIMEOUT_S))
+    found: dict[tuple[str, int], Status] = {}
+    for name, document in documents.answers.items():
+        with suppress(Refused):
+            if not _why_not_upstream(status := read_status(document), statuses, servers):
+                found[agents[name]] = status
     if not found:
         where = f"{', '.join(hosts)} at port {' or '.join(map(str, ports))}"
         return NoAgents(f"no agent of the upstream cluster answers on {where}")
@@ -101,15 +101,3 @@ def _system_id(status: Status) -> str:
 def _servers_in(status: Status) -> set[tuple[str, str]]:
     members = status.members
     return {(one.host, str(one.port)) for one in members if one.host}
-
-
-async def _ask_all(target: Target, addresses: list[tuple[str, int]]) -> list[Status | None]:
-    return await asyncio.gather(*(_ask(target, address) for address in addresses))
-
-
-async def _ask(target: Target, address: tuple[str, int]) -> Status | None:
-    with suppress(Refused, Unavailable):
-        agent = Endpoint(address[0], address, target.tls)
-        reply = await agent.send("GET", "/pgregent/status", TIMEOUT_S)
-        return read_status(reply.expect_success().document)
-    return None

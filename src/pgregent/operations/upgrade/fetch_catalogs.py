@@ -1,16 +1,14 @@
 """A standby's request for the new catalogs, during a major upgrade."""
 
+from pgregent.common.client.client import PEER, Client
 from pgregent.core.errors import Unavailable
-from pgregent.member.api.forward import SignedClient
 from pgregent.operations.upgrade.messages import FetchCatalogs
 
 
-async def fetch_bundle(
-    client: SignedClient, api_url: str, upgrade_id: int, offset: int
-) -> bytes | None:
+async def fetch_bundle(client: Client, api_url: str, upgrade_id: int, offset: int) -> bytes | None:
     """See upgrade.steps.upgrader.FetchBundle. Raises Unavailable."""
     request = FetchCatalogs(id=upgrade_id, offset=offset)
-    reply = await client.send(api_url, request)
+    reply = await client.post(PEER, api_url, request)
     if reply.status == 202:
         return None
     if reply.has_signed_data(request.signed_context):

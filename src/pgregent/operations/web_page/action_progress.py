@@ -1,7 +1,7 @@
 """Reads from the agents' statuses what an operation of the web page waits for."""
 
+from pgregent.common.client.statuses import Statuses
 from pgregent.core.errors import Unavailable
-from pgregent.member.api.client import Statuses
 from pgregent.operations.client.members import is_outage, verdict_lines
 from pgregent.operations.client.outcomes import (
     has_restarted,

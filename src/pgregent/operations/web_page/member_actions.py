@@ -7,9 +7,9 @@ from typing import Any
 
 from aiohttp import web
 
+from pgregent.common.client.client import Client
 from pgregent.common.utilities.threads import start_thread
 from pgregent.member.api.body import invalid_value, read_object
-from pgregent.member.api.forward import SignedClient
 from pgregent.member.api.node import Node
 from pgregent.member.api.responses import json_errors
 from pgregent.member.api.signed.route import Served, respond
@@ -17,7 +17,7 @@ from pgregent.member.api.signed.route import Served, respond
 PATH = "/ui/action"
 
 
-def routes(node: Node, client: SignedClient) -> list[web.RouteDef]:
+def routes(node: Node, client: Client) -> list[web.RouteDef]:
     """Return the route for the requests in `action_requests.py`. It responds 409 with the reason if
     an agent refuses, and 503 if one is unreachable or the operation has failed."""
 

@@ -4,18 +4,17 @@ both get the same checks. These functions block, and raise Refused and Unavailab
 from collections.abc import Callable, Iterator, Mapping
 from typing import Any, cast
 
+from pgregent.common.client.client import Client
+from pgregent.common.client.statuses import Statuses
 from pgregent.common.messages.operations import ReinitializeMember, RestartServer, StartSwitchover
 from pgregent.common.messages.request import Request
 from pgregent.common.messages.status import Status
 from pgregent.common.messages.warmup import WarmUp, WarmupProgress
 from pgregent.core.errors import Refused, Unavailable
 from pgregent.member.agent.dynamic_config import merge_patch
-from pgregent.member.api.client import Statuses
-from pgregent.member.api.forward import SignedClient
 from pgregent.member.api.node import Node
 from pgregent.member.config.shown_values import redact_dynamic
 from pgregent.operations.client import dynamic_config
-from pgregent.operations.client.agent_requests import ask_agent
 from pgregent.operations.client.members import require_member, require_status
 from pgregent.operations.client.running_work import running_work_warnings
 from pgregent.operations.client.target import Target, poll_agents, poll_agents_or_fail
@@ -31,7 +30,7 @@ from pgregent.operations.web_page import action_requests as page
 from pgregent.operations.web_page.action_progress import next_step
 
 
-def target_of(node: Node, client: SignedClient) -> Target:
+def target_of(node: Node, client: Client) -> Target:
     """Return this agent's cluster. The agent itself comes first, and so stores a configuration."""
     own = node.state.me.name
     agents = dict(sorted(node.agents.items(), key=lambda item: item[0] != own))
@@ -82,7 +81,7 @@ def _restart(target: Target, asked: page.Restart) -> page.Begun:
         trial=not asked.no_trial,
         confirmed=asked.confirmed,
     )
-    ask_agent(target, name, request, ACCEPT_TIMEOUT_S)
+    target.ask(name, request, ACCEPT_TIMEOUT_S)
     old = status.processes.postmaster
     return page.Begun(operation="restart", member=name, postmaster=old, has_streamed=works(status))
 
@@ -91,7 +90,7 @@ def _reinitialize(target: Target, asked: page.Reinitialize) -> page.Begun:
     _, status = _look(target, asked)
     old = status.own.incarnation
     request = ReinitializeMember(incarnation=old, confirmed=asked.confirmed)
-    ask_agent(target, asked.member, request)
+    target.ask(asked.member, request)
     return page.Begun(operation="reinitialize", member=asked.member, incarnation=old)
 
 
@@ -101,7 +100,7 @@ def _warm(target: Target, asked: page.WarmCandidate) -> WarmupProgress:
         ticket=asked.ticket, term=asked.confirmed.term, candidate=asked.member, site=""
     )
     try:
-        return ask_agent(target, _require_leader(statuses), request)
+        return target.ask(_require_leader(statuses), request)
     except (Refused, Unavailable) as error:  # A primary that is unwell is a reason to switch over.
         return WarmupProgress(is_done=True, text=str(error))
 
@@ -124,7 +123,7 @@ def _switch_over(target: Target, asked: page.SwitchOver) -> page.Begun:
         member=asked.member,
         leader=leader,
         term=term,
-        switchovers_ended=ask_agent(target, leader, request).switchovers_ended,
+        switchovers_ended=target.ask(leader, request).switchovers_ended,
     )
 
 

@@ -10,13 +10,12 @@ from aiohttp import web
 from yarl import URL
 
 from pgregent import __version__
+from pgregent.common.client.client import TIMEOUT_S, Client
 from pgregent.common.periodic.runner import Runner
 from pgregent.common.periodic.work import WorkPlan
 from pgregent.member.api.events import Events, requested_limit
-from pgregent.member.api.forward import SignedClient
 from pgregent.member.api.node import Node
 from pgregent.member.api.patroni_documents import version_of
-from pgregent.member.api.query_peers import query_peers
 from pgregent.member.api.server import read_routes
 from pgregent.operations.web_page import member_actions
 from pgregent.operations.web_page.history import newest
@@ -90,12 +89,12 @@ class Site:
     """Sends three events to each page: `hour` with the last hour's readings when it connects, `now`
     with the newest reading every second, and `cluster` after each change."""
 
-    def __init__(self, node: Node, events: Events, forward: SignedClient) -> None:
+    def __init__(self, node: Node, events: Events, client: Client) -> None:
         self._node = node
         self._events = events
-        self._tls = forward.tls
+        self._client = Client(tls=client.tls, waits_for_names=False)
         self._versions = {node.state.me.name: __version__}
-        self._actions = member_actions.routes(node, forward)
+        self._actions = member_actions.routes(node, client)
         self._files = _StaticFiles()
         self._hour = LastHour(node)
         self._streams = Streams(self._initial_events)
@@ -156,7 +155,8 @@ class Site:
 
     async def _fetch_versions(self) -> None:
         """Fetch the other agents' versions. An agent that is down keeps its last known version."""
-        for name, document in (await query_peers(self._node, self._tls)).items():
+        documents = await self._client.get_all(self._node.heard_urls, "/patroni", TIMEOUT_S)
+        for name, document in documents.answers.items():
             if version := version_of(document):
                 self._versions[name] = version
 

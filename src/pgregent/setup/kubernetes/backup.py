@@ -11,7 +11,6 @@ from pgregent.core.types.problem_kinds import FOREIGN_ARCHIVE
 from pgregent.member.server.pgbackrest import calls as pgbackrest
 from pgregent.member.server.pgbackrest.output import parse_info
 from pgregent.member.server.pgbackrest.stanza import readable_stanza
-from pgregent.operations.client.agent_requests import ask_agent
 from pgregent.setup.kubernetes.api_server import ProgramFailed
 from pgregent.setup.kubernetes.chart_values import ChartValues
 from pgregent.setup.kubernetes.configuration import (
@@ -61,7 +60,7 @@ def reload_schedule(release: Release, content: str, members: Members) -> None:
         if release.api.read_files(name, [_SCHEDULE]).decode() != content:
             raise Unavailable(f"pod {name}", "kubelet has not updated its schedule of backups yet")
     for name in members.pods:
-        ask_agent(members.target, name, ReloadFile(), AGENT_S)
+        members.target.ask(name, ReloadFile(), AGENT_S)
 
 
 def prepare_repository(release: Release, stanza: str, *, restore_follows: bool) -> None:

@@ -11,7 +11,6 @@ from pgregent.common.adapters.tls_reload import new_context
 from pgregent.common.messages.configuration import ReloadFile
 from pgregent.common.ports.time_limits import time_limit
 from pgregent.core.errors import Refused, Unavailable
-from pgregent.operations.client.agent_requests import ask_agent
 from pgregent.setup.kubernetes import authority
 from pgregent.setup.kubernetes.authority import Files
 from pgregent.setup.kubernetes.credentials import AGENT_PORT
@@ -151,7 +150,7 @@ def _reload_agents(release: Release, wanted: Files, members: Members) -> None:
     for name in members.pods:
         _require_files(release, name, wanted)
     for name in members.pods:
-        ask_agent(members.target, name, ReloadFile(), _RELOAD_S)
+        members.target.ask(name, ReloadFile(), _RELOAD_S)
 
 
 def _require_logins(release: Release, members: Members) -> None:

@@ -11,12 +11,11 @@ from dataclasses import dataclass, field
 from functools import partial
 from typing import Any
 
+from pgregent.common.client.statuses import Statuses
 from pgregent.common.messages.configuration import ShowConfig
 from pgregent.common.messages.operations import ExpectRestart, RemoveMember
 from pgregent.core.errors import Refused, Unavailable
 from pgregent.core.types.register import ANALYZING, UPGRADED
-from pgregent.member.api.client import Statuses
-from pgregent.operations.client.agent_requests import ask_agent
 from pgregent.operations.client.follow import require_commits
 from pgregent.operations.client.members import require_register
 from pgregent.operations.client.switchover import switch_over_if_harmless
@@ -221,7 +220,7 @@ def _remove_surplus(goal: Goal, members: Members) -> None:
         if name not in status.removing:
             try:
                 request = RemoveMember(name=name, beat=member.beat)
-                ask_agent(members.target, members.leader, request)
+                members.target.ask(members.leader, request)
             except Refused as refused:
                 raise Unavailable(f"member {name}", f"cannot be removed yet: {refused}") from None
         raise Unavailable(f"member {name}", "is being removed")
@@ -299,7 +298,7 @@ def _evict_primary(release: Release, members: Members, name: str) -> None:
         )
     request = ExpectRestart(term=status.term, started_at=status.started_at)
     try:
-        ask_agent(members.target, name, request)
+        members.target.ask(name, request)
     except Refused as refused:
         raise Unavailable(f"member {name}", str(refused)) from None
     release.steps.show(f"{name} stays the primary, because a switchover may empty unlogged tables")
@@ -349,7 +348,7 @@ def _restart_pending(release: Release, goal: Goal) -> None:
     def find_pending(members: Members) -> tuple[Members, dict[str, Pending]]:
         _require_healthy(goal.names, members)
         request = ShowConfig(pending_restart=True)
-        answers = {name: ask_agent(members.target, name, request, AGENT_S) for name in goal.names}
+        answers = {name: members.target.ask(name, request, AGENT_S) for name in goal.names}
         found = {name: answer.pending_restart for name, answer in answers.items()}
         return members, {name: parameters for name, parameters in found.items() if parameters}
 

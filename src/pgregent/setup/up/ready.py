@@ -5,10 +5,10 @@ import asyncio
 
 import psycopg
 
+from pgregent.common.client.statuses import Statuses
 from pgregent.common.messages.status import Status
 from pgregent.common.ports.time_limits import time_limit
 from pgregent.core.errors import Refused, Unavailable
-from pgregent.member.api.client import Statuses
 from pgregent.operations.client.cluster_dir import APP, HOST, SUPERUSER, ClusterDir
 from pgregent.postgres.connections import sql
 from pgregent.postgres.queries import roles as role_queries

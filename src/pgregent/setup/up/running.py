@@ -8,9 +8,9 @@ import time
 from pathlib import Path
 from typing import Any
 
+from pgregent.common.client.statuses import Statuses, fetch_statuses
 from pgregent.common.messages.status import Status
 from pgregent.common.ports.time_limits import time_limit
-from pgregent.member.api.client import Statuses, fetch_statuses
 from pgregent.operations.client import cluster_processes as processes
 from pgregent.operations.client.cluster_dir import ClusterDir
 from pgregent.setup.up.event_log import Event, EventFile, Printer, own_event

@@ -6,11 +6,11 @@ from typing import Any
 
 import pytest
 
+from pgregent.common.client.replies import NoAnswer
+from pgregent.common.client.statuses import Statuses
 from pgregent.core.codec import plain
 from pgregent.core.errors import Unavailable
 from pgregent.core.types.register import Incarnation, Register, SyncSet
-from pgregent.member.api.client import Statuses
-from pgregent.member.api.exchange import NoAnswer
 from pgregent.operations.client import lost_register
 from pgregent.operations.client.lost_register import PrimarySearch
 from pgregent.operations.client.output import Steps
@@ -75,7 +75,7 @@ class Agents:
     def poll(self, _target: Target) -> Statuses:
         return Statuses({name: status_with(**one) for name, one in self.statuses.items()})
 
-    def call(self, _target: Target, name: str, *_request: object) -> None:
+    def call(self, name: str, *_request: object) -> None:
         self.asked.append(name)
 
     def failure(self, *statuses: Mapping[str, Any], given_up: tuple[str, ...] = ("n1",)) -> str:
@@ -94,7 +94,7 @@ def agents(monkeypatch: pytest.MonkeyPatch) -> Agents:
     monkeypatch.setattr("pgregent.operations.client.follow.time", found)
     monkeypatch.setattr(lost_register, "time", found)
     monkeypatch.setattr(lost_register, "poll_agents", found.poll)
-    monkeypatch.setattr(lost_register, "ask_agent", found.call)
+    monkeypatch.setattr(Target, "ask", staticmethod(found.call))
     return found
 
 
@@ -180,7 +180,7 @@ def test_a_better_candidate_is_promoted_instead(agents: Agents, monkeypatch: pyt
         agents.statuses["n2"] = status(N2, ALONE, given_up="n3", given_up_code="better_candidate")
         agents.statuses["n3"] = status(N3, ALONE, lsn="1/0")
 
-    monkeypatch.setattr(lost_register, "ask_agent", vote)
+    monkeypatch.setattr(Target, "ask", vote)
     agents.failure(status(N2, ALONE), status(N3, ALONE))
     assert agents.asked == ["n2", "n3"]
 
@@ -190,7 +190,7 @@ def test_a_request_without_answer_is_not_repeated(agents: Agents, monkeypatch: p
         agents.asked.append(name)
         raise NoAnswer(name, "timed out")
 
-    monkeypatch.setattr(lost_register, "ask_agent", lose)
+    monkeypatch.setattr(Target, "ask", lose)
     agents.failure(status(N2, ALONE))
     assert agents.asked == ["n2"]
 

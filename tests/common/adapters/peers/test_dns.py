@@ -17,14 +17,14 @@ from pgregent.common.adapters.dcs.etcd.connection import OutcomeUnknown
 from pgregent.common.adapters.dcs.etcd.options import EtcdOptions
 from pgregent.common.adapters.dcs.zookeeper.connection import Link as ZookeeperLink
 from pgregent.common.adapters.peers.channel import PeerChannel
+from pgregent.common.client import statuses
+from pgregent.common.client.client import Client
+from pgregent.common.client.statuses import fetch_statuses
 from pgregent.common.messages.operations import EndDamping
 from pgregent.common.ports.time_limits import time_limit
 from pgregent.core.errors import Unavailable
 from pgregent.entry.connections import dial
-from pgregent.member.api import client
 from pgregent.member.api.access import _is_among
-from pgregent.member.api.client import fetch_statuses
-from pgregent.member.api.forward import SignedClient
 from pgregent.member.api.signed.wal import fetch_wal
 from pgregent.postgres.connections import sql
 from pgregent.postgres.connections.probe import probe
@@ -113,9 +113,9 @@ async def connect(kind: str, host: str, to: Listener) -> None:
             finally:
                 await channel.close()
         case "forward":
-            await SignedClient(KEY, None).start(url, EndDamping(term=1))
+            await Client(KEY, None).ask("b", url, EndDamping(term=1))
         case "wal":
-            await fetch_wal(SignedClient(KEY, None), url, 1, 0, 1)
+            await fetch_wal(Client(KEY, None), url, 1, 0, 1)
         case "commands":
             await fetch_statuses({"b": (host, to.port)})
         case "probe":
@@ -145,8 +145,8 @@ async def test_a_known_host_is_reached_while_look_ups_hang(
 async def test_the_first_look_up_is_outside_the_time_limit(
     dns: NameService, listener: Listener, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(client, "TIMEOUT_S", 0.4)
-    dns.delay_s = time_limit(client.TIMEOUT_S) + 0.2
+    monkeypatch.setattr(statuses, "TIMEOUT_S", 0.4)
+    dns.delay_s = time_limit(statuses.TIMEOUT_S) + 0.2
     await fetch_statuses({"b": (dns.host, listener.port)})
     async with asyncio.timeout(LIMIT_S):
         await listener.reached.wait()

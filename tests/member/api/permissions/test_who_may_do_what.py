@@ -22,9 +22,9 @@ import yaml
 from pgregent.common.adapters.peers import auth
 from pgregent.common.adapters.peers.channel import PATH as CHANNEL
 from pgregent.common.adapters.peers.keys import derive_keys
+from pgregent.common.client.encryption import AnswerCipher
 from pgregent.common.messages.signing import ASKS_FOR_STATUS, ENCRYPTED_HEADER, HEADER, sign
 from pgregent.common.ports.keyring import Secrets
-from pgregent.member.api.encryption import AnswerCipher
 from pgregent.member.config.load import load_config
 from pgregent.member.config.schema import AgentConfig
 from tests.member.api.permissions.defaults import ROOT, SOURCES, relocated

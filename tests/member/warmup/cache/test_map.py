@@ -11,9 +11,9 @@ from typing import Any
 
 import pytest
 
+from pgregent.common.client.replies import Reply
 from pgregent.common.messages.warmup import FetchBlockMap
 from pgregent.core.errors import Unavailable
-from pgregent.member.api.exchange import Reply
 from pgregent.member.warmup.cache import block_map, page_cache, shared_buffers, transfer
 from pgregent.member.warmup.cache.block_map import Damaged, pack, unpack
 from pgregent.member.warmup.cache.decisions import Heat

@@ -12,6 +12,7 @@ from typing import Any
 
 import pytest
 
+from pgregent.common.client.replies import Reply
 from pgregent.common.messages.json_format import write_answer
 from pgregent.common.messages.warmup import FetchBlockMap, WarmUp, WarmupProgress
 from pgregent.common.periodic.runner import Runner
@@ -20,7 +21,6 @@ from pgregent.core.events import Switchover
 from pgregent.core.operations.handover import candidate
 from pgregent.core.state import State
 from pgregent.core.types.register import SyncSet
-from pgregent.member.api.exchange import Reply
 from pgregent.member.api.schedule import ScheduledSwitchover
 from pgregent.member.api.switchover import SwitchoverService
 from pgregent.member.config.sections.warmup import Warmup

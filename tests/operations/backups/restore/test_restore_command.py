@@ -9,10 +9,10 @@ from typing import Any
 
 import pytest
 
+from pgregent.common.client.statuses import Statuses
 from pgregent.core.errors import Refused, Unavailable
 from pgregent.core.events import CutOver
 from pgregent.core.operations.restore import begin_cut_over
-from pgregent.member.api.client import Statuses
 from pgregent.operations.backups.restore import workspace
 from pgregent.operations.backups.restore.client import Restore, choose_member, standbys_to_prefer
 from pgregent.operations.backups.restore.cut_over import old_data_dir
@@ -30,7 +30,6 @@ from pgregent.operations.backups.restore.messages import (
     UndoPlan,
 )
 from pgregent.operations.backups.restore.request import RestoreRequest
-from pgregent.operations.client.agent_requests import ask_agent
 from pgregent.operations.client.output import Steps
 from pgregent.operations.jobs.table import WATCHED_FOR_S
 from tests.operations.backups.restore.agents import PLAN, PREPARED, Agents, running_agents
@@ -65,14 +64,14 @@ async def ask(agents: Agents, kind: type[Any], run: str = "other", **fields: Any
     if issubclass(kind, RecoveryStep):
         fields.setdefault("wanted", RestoreRequest())
     request = kind(run=run, after=0, stopped=(), **fields)
-    return await asyncio.to_thread(ask_agent, agents.target, "n1", request)
+    return await asyncio.to_thread(agents.target.ask, "n1", request)
 
 
 # --- the member that restores ------------------------------------------------------------------
 
 
 async def test_the_primary_restores_unless_another_is_named_or_it_is_away(agents: Agents) -> None:
-    agents["n3"].reported["register"] = {**agents["n3"].status()["register"], "seq": 9}
+    agents["n3"].reported["register"] = replace(agents["n3"].status().register, seq=9)
     assert choose_member(statuses(agents), None, (), undo=False) == "n1"
     assert choose_member(statuses(agents), "n2", (), undo=False) == "n2"
     assert choose_member(statuses(agents, "n1"), None, (), undo=False) == "n3"

@@ -6,11 +6,11 @@ n1 is the primary, n2 its synchronous standby, and n3 another standby. No server
 from dataclasses import replace
 from typing import Any, cast
 
+from pgregent.common.client.statuses import Statuses
 from pgregent.common.messages.json_format import write_answer
 from pgregent.common.messages.status import ProcessIds
 from pgregent.core.state import State
 from pgregent.core.types.register import UPGRADED, SyncSet, Upgrade
-from pgregent.member.api.client import Statuses
 from pgregent.member.api.status import status
 from pgregent.operations.comparison.decisions.setup import Setup
 from pgregent.operations.doctor.facts import Cluster, Facts, ServerFacts

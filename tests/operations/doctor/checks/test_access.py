@@ -13,6 +13,7 @@ from tests.operations.doctor.checks.clusters import (
     found,
     healthy,
     with_facts,
+    with_member,
     with_server,
     with_status,
 )
@@ -83,7 +84,7 @@ def test_a_member_that_the_drill_may_kill() -> None:
 def test_a_member_whose_proxies_refuse_an_admitted_role() -> None:
     cluster = healthy()
     for number, member in enumerate(cluster.members, 2):
-        member["host"] = f"192.0.2.{number}"
+        cluster = with_member(cluster, member.name, host=f"192.0.2.{number}")
     lines = (guard(["postgres"]), "hostssl app app 192.0.2.0/30 scram-sha-256")
     setup = Setup(hba=Rules(records=tuple(Rule(text=line) for line in lines)))
     (one,) = found(with_facts(cluster, "n1 n2 n3", setup=setup))

@@ -117,5 +117,5 @@ def test_a_record_for_another_members_agent_may_differ() -> None:
         rule = Rule(text=f"host replication all {host} md5", agent_host=host)
         return with_setups(Setup(hba=Rules(records=(rule,))))
 
-    assert found(admitting(healthy().members[0]["host"])) == []
+    assert found(admitting(healthy().members[0].host)) == []
     assert found(admitting("backup.example")) == ["warning access_differs n2"]

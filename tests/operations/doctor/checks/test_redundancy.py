@@ -115,7 +115,7 @@ def test_a_primary_that_shares_its_host_with_its_synchronous_standby() -> None:
 
 def losing_n2(cluster: Cluster, **forecast: bool) -> Cluster:
     hosts = cluster.status.hosts
-    return with_status(cluster, "n1", hosts={**hosts, "n2": {**hosts["n2"], **forecast}})
+    return with_status(cluster, "n1", hosts={**hosts, "n2": replace(hosts["n2"], **forecast)})
 
 
 @pytest.mark.parametrize("harm", ["stops_writes", "loses_commits", "stops_dcs"])

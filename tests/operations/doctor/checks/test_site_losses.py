@@ -1,5 +1,7 @@
 """`pgregent doctor` reports each harm of a site's loss, and DCS servers in unknown sites."""
 
+from dataclasses import replace
+
 import pytest
 
 from pgregent.common.ports.health import DcsFacts, DcsServer
@@ -19,7 +21,9 @@ def dcs_on(hosts: str, product: str = "etcd3") -> DcsFacts:
 @pytest.mark.parametrize("harm", ["stops_writes", "loses_commits", "stops_dcs"])
 def test_each_harm_alone_makes_a_site_critical(harm: str) -> None:
     sites = in_sites().status.sites
-    cluster = with_status(in_sites(), "n1", sites={**sites, "b": {**sites["b"], harm: True}})
+    cluster = with_status(
+        in_sites(), "n1", sites={**sites, "b": replace(sites["b"], **{harm: True})}
+    )
     assert found(cluster) == ["warning site_critical"]
 
 

@@ -2,8 +2,8 @@
 
 from typing import Any
 
+from pgregent.common.client.statuses import Statuses
 from pgregent.core.types.problem_kinds import SITE_UNPROTECTED
-from pgregent.member.api.client import Statuses
 
 
 def why_not_redundant(statuses: Statuses, *, by_site: bool) -> str:

@@ -50,7 +50,7 @@ class SignedConfig:
             route(Served(EditConfig, self._edit), refused=422),
             route(Served(ReloadFile, self._reload), refused=422),
             route(Served(FindUnapplied, self._unapplied)),
-            web.post("/unapplied-settings", json_errors(self._unapplied_unsigned)),
+            web.post(FindUnapplied.unsigned_path, json_errors(self._unapplied_unsigned)),
         ]
 
     async def _show(self, request: ShowConfig) -> ShownConfig:

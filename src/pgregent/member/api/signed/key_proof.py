@@ -5,12 +5,12 @@ from dataclasses import dataclass
 
 from aiohttp import web
 
+from pgregent.common.client.client import Client
+from pgregent.common.client.replies import UNAUTHORIZED
 from pgregent.common.messages.request import Request
 from pgregent.common.messages.signing import PROVE_KEY, is_signed, sign
 from pgregent.common.ports.keyring import Keyring
-from pgregent.core.errors import Unavailable
-from pgregent.member.api.exchange import parse_answer
-from pgregent.member.api.forward import SignedClient
+from pgregent.core.errors import Refused, Unavailable
 from pgregent.member.api.signed.route import Served, signed_route
 
 
@@ -37,15 +37,15 @@ def routes(keyring: Keyring, name: str) -> list[web.RouteDef]:
     return [signed_route(keyring, Served(ProveKey, prove))]
 
 
-async def proves_key(client: SignedClient, api_url: str, name: str, key: bytes) -> bool:
+async def proves_key(client: Client, api_url: str, name: str, key: bytes) -> bool:
     """Return whether `key` is that of the member `name`. Raises Unavailable."""
     request = ProveKey(nonce=secrets.token_hex(16))
-    reply = await client.send(api_url, request)
-    if reply.status == 401:
-        return False
-    if reply.status != 200:
-        raise Unavailable("peer", f"{request.path} of {api_url} returned {reply}")
-    proof = parse_answer(name, request, reply.document)
+    try:
+        proof = await client.ask(name, api_url, request)
+    except Refused as refused:
+        if refused.code == UNAUTHORIZED:
+            return False
+        raise Unavailable("peer", str(refused)) from None
     return is_signed(key, _context(name), request.nonce.encode(), proof.signature)
 
 

@@ -8,6 +8,7 @@ from aiohttp import web
 
 from pgregent import __version__
 from pgregent.common.adapters.listener.connection import mark_verified
+from pgregent.common.client.encryption import AnswerCipher
 from pgregent.common.messages.json_format import Malformed, UnknownField, read_request
 from pgregent.common.messages.request import Request
 from pgregent.common.messages.signing import (
@@ -20,7 +21,6 @@ from pgregent.common.messages.signing import (
 from pgregent.common.ports.keyring import Key, reload_key
 from pgregent.core.errors import Bug
 from pgregent.member.api.body import Body, invalid_value, parse, read
-from pgregent.member.api.encryption import AnswerCipher
 from pgregent.member.api.responses import answer_response, error_response, json_errors
 
 

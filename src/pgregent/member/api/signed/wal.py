@@ -6,11 +6,11 @@ from dataclasses import dataclass
 from aiohttp import web
 from yarl import URL
 
+from pgregent.common.client.client import PEER, Client
 from pgregent.common.messages.request import Request
 from pgregent.common.messages.signing import WAL
 from pgregent.common.ports.keyring import Key
 from pgregent.core.errors import Unavailable
-from pgregent.member.api.forward import SignedClient
 from pgregent.member.api.signed.route import Data, Served, signed_route
 
 TIMELINE = "Pgregent-Timeline"
@@ -43,11 +43,11 @@ def routes(key: Key, read: ReadWal) -> list[web.RouteDef]:
 
 
 async def fetch_wal(
-    client: SignedClient, api_url: str, number: int, start: int, end: int
+    client: Client, api_url: str, number: int, start: int, end: int
 ) -> tuple[int, bytes]:
     """Return the timeline and a byte range of another member's segment. Raises Unavailable."""
     request = FetchWal(number=number, start=start, end=end)
-    reply = await client.send(api_url, request)
+    reply = await client.post(PEER, api_url, request)
     timeline = reply.header(TIMELINE)
     if reply.has_signed_data(_signed_context(request, timeline)):
         return int(timeline), reply.body

@@ -7,17 +7,16 @@ from dataclasses import dataclass, field, replace
 
 from aiohttp import web
 
+from pgregent.common.client.client import Client
 from pgregent.common.messages.warmup import FetchBlockMap, WarmUp, WarmupProgress
 from pgregent.common.utilities.threads import start_thread
-from pgregent.core.errors import Unavailable
+from pgregent.core.errors import Refused, Unavailable
 from pgregent.core.events import Switchover
 from pgregent.core.operations.handover import candidate, possible_candidates
 from pgregent.core.operations.switchover import switchover_refusal
 from pgregent.core.state import State
 from pgregent.core.types.record import Record
 from pgregent.member.api.body import read_object
-from pgregent.member.api.exchange import parse_answer
-from pgregent.member.api.forward import SignedClient
 from pgregent.member.api.node import primary_record
 from pgregent.member.api.responses import json_errors
 from pgregent.member.api.signed.route import Data, Served, respond, signed_route
@@ -33,7 +32,7 @@ _POLL_S = 0.1
 class CacheEndpoints:
     state: State
     warmer: CacheWarmer
-    client: SignedClient
+    client: Client
     _warmed: str = ""
     _reading: asyncio.Lock = field(default_factory=asyncio.Lock)
 
@@ -46,7 +45,7 @@ class CacheEndpoints:
 
         return [
             signed_route(self.client.key, served, Served(FetchBlockMap, self._send_map)),
-            web.post("/warmup", json_errors(unsigned)),
+            web.post(WarmUp.unsigned_path, json_errors(unsigned)),
         ]
 
     def warm_standby(self) -> str:
@@ -108,9 +107,8 @@ class CacheEndpoints:
         return found
 
     async def _ask(self, member: Record, request: WarmUp) -> WarmupProgress:
-        with suppress(Unavailable):
-            if (reply := await self.client.send(member.api_url, request)).status == 200:
-                return parse_answer(reply.name, request, reply.document)
+        with suppress(Refused, Unavailable):
+            return await self.client.ask(member.incarnation.name, member.api_url, request)
         return WarmupProgress(is_done=True, text="its agent does not say whether the cache is warm")
 
 

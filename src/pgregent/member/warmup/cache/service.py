@@ -9,6 +9,8 @@ from dataclasses import dataclass, field, replace
 from pathlib import Path
 from typing import LiteralString
 
+from pgregent.common.client.client import Client
+from pgregent.common.client.replies import Reply
 from pgregent.common.messages.warmup import FetchBlockMap, WarmupProgress
 from pgregent.common.periodic.runner import Runner
 from pgregent.common.periodic.work import WorkPlan
@@ -19,8 +21,6 @@ from pgregent.core.backoff import Backoff
 from pgregent.core.errors import Refused, Unavailable
 from pgregent.core.types.settings import site_key
 from pgregent.core.types.warmup_status import WarmupStatus
-from pgregent.member.api.exchange import Reply
-from pgregent.member.api.forward import SignedClient
 from pgregent.member.api.node import Node, primary_record
 from pgregent.member.config.sections.warmup import Warmup
 from pgregent.member.server.server_config import ServerConfig
@@ -100,7 +100,7 @@ class CacheWarmer:
         node: Node,
         config: Callable[[], ServerConfig],
         settings: Callable[[], Warmup],
-        client: SignedClient,
+        client: Client,
         runner: Runner,
     ) -> None:
         self._node = node
@@ -331,7 +331,7 @@ class CacheWarmer:
         assert primary is not None
 
         def send(request: FetchBlockMap) -> Reply:
-            sending = self._client.send(primary.api_url, request)
+            sending = self._client.post(primary.incarnation.name, primary.api_url, request)
             return asyncio.run_coroutine_threadsafe(sending, loop).result()
 
         version = await self._in_thread(role, pace, lambda: fetch_map(self.map_path, send, pace))

@@ -5,10 +5,10 @@ from collections.abc import Callable
 from dataclasses import replace
 from pathlib import Path
 
+from pgregent.common.client.replies import Reply
 from pgregent.common.messages.warmup import FetchBlockMap
 from pgregent.common.utilities.atomic_files import file_errors
 from pgregent.core.errors import Unavailable
-from pgregent.member.api.exchange import Reply
 from pgregent.member.api.signed.route import Data
 from pgregent.member.warmup.cache import block_map
 from pgregent.member.warmup.pace import Pace

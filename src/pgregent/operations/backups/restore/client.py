@@ -5,11 +5,11 @@ from collections.abc import Iterable
 from contextlib import suppress
 from typing import TypedDict
 
+from pgregent.common.client.statuses import Statuses
 from pgregent.common.messages.status import Status
 from pgregent.core.errors import Refused, Unavailable
 from pgregent.core.reasons import Reason, code_of
 from pgregent.core.types.register import Restore as StoredRestore
-from pgregent.member.api.client import Statuses
 from pgregent.operations.backups.decisions.target import EndOfArchive
 from pgregent.operations.backups.restore.messages import (
     ArchiveWal,

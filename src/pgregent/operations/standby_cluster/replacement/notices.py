@@ -9,13 +9,14 @@ from ssl import SSLContext
 
 from aiohttp import web
 
+from pgregent.common.client.client import Client
 from pgregent.common.periodic.runner import Runner
 from pgregent.common.periodic.work import WorkPlan
 from pgregent.common.ports.keyring import Key
 from pgregent.common.utilities import state_files
 from pgregent.common.utilities.api_urls import api_address
 from pgregent.common.utilities.atomic_files import remove_file
-from pgregent.core.errors import Unavailable
+from pgregent.core.errors import Refused, Unavailable
 from pgregent.core.replacement import (
     after_notice,
     announcement,
@@ -26,7 +27,6 @@ from pgregent.core.replacement import (
 from pgregent.core.types.observation import Problem
 from pgregent.core.types.problem_kinds import REPLACED
 from pgregent.core.types.replacement import Replacement
-from pgregent.member.api.exchange import Endpoint
 from pgregent.member.api.node import Node
 from pgregent.member.api.signed.route import Served, signed_route
 from pgregent.member.config.dynamic import Dcs
@@ -169,12 +169,13 @@ class ReplacementNotices:
         return [host for host, _ in each_host(hosts, "") if host]
 
     async def _send(self, address: Address, message: Message) -> None:
-        agent = Endpoint(address[0], address, self._tls)
         with suppress(Unavailable):
-            reply = await agent.post(self._key, message, _ANSWER_S)
-            if reply.status != 503:
-                pause = REPEAT_S if reply.status == 200 else REFUSED_PAUSE_S
-                self._due_at[address, message] = time.monotonic() + pause
+            try:
+                await Client(self._key, self._tls).ask(address[0], address, message, _ANSWER_S)
+                pause = REPEAT_S
+            except Refused:
+                pause = REFUSED_PAUSE_S
+            self._due_at[address, message] = time.monotonic() + pause
 
 
 def routes(key: Key, notices: ReplacementNotices) -> list[web.RouteDef]:

@@ -6,6 +6,7 @@ from contextlib import suppress
 from pathlib import Path
 from ssl import SSLContext
 
+from pgregent.common.client.client import Client
 from pgregent.common.ports.keyring import Key
 from pgregent.common.ports.time_limits import time_limit
 from pgregent.common.utilities import state_files
@@ -13,7 +14,6 @@ from pgregent.common.utilities.api_urls import api_address
 from pgregent.core.errors import Refused, Unavailable
 from pgregent.core.state.agent import SecondSite
 from pgregent.core.types.replacement import Replacement
-from pgregent.member.api.exchange import Endpoint, parse_answer
 from pgregent.operations.standby_cluster.replacement.messages import (
     AskForNotice,
     IntroduceStandbyCluster,
@@ -62,9 +62,8 @@ class SecondSites:
     async def _ask_agent(
         self, address: tuple[str, int], on_notice: Callable[[Replacement], None]
     ) -> None:
-        request = AskForNotice()
+        client = Client(self._key, self._tls)
         with suppress(Refused, Unavailable):
-            reply = await Endpoint(address[0], address, self._tls).post(self._key, request, _ASK_S)
-            answer = parse_answer(reply.name, request, reply.expect_success().document)
+            answer = await client.ask(address[0], address, AskForNotice(), _ASK_S)
             if answer.notice is not None:
                 on_notice(answer.notice)

@@ -4,7 +4,6 @@ from collections.abc import Iterator
 
 from pgregent.common.messages.operations import FindUnloggedTables
 from pgregent.member.server.slots.logical_rules import TABLE_SYNC_SLOT
-from pgregent.operations.client.agent_requests import ask_agent
 from pgregent.operations.standby_cluster.decisions.readiness import PGREGENT
 from pgregent.operations.standby_cluster.readiness import check_readiness
 from pgregent.operations.standby_cluster.switch.decisions import obstacles
@@ -49,4 +48,4 @@ def _unanswered(failures: dict[str, str]) -> Iterator[Obstacle]:
 
 def _unlogged(new: Reading, old: Reading | None) -> Iterator[Obstacle]:
     asked, request = (old, FindUnloggedTables()) if old else (new, FindUpstreamUnlogged())
-    return obstacles.of_unlogged(ask_agent(asked.target, asked.site.leader, request, ANSWER_S))
+    return obstacles.of_unlogged(asked.target.ask(asked.site.leader, request, ANSWER_S))

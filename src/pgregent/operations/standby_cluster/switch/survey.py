@@ -1,13 +1,11 @@
 """Asks the agents of both sites, and changes neither site's role or configuration."""
 
 from collections.abc import Iterable
-from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass, replace
 
+from pgregent.common.client.statuses import Statuses
 from pgregent.common.messages.request import Request
-from pgregent.core.errors import Refused, Unavailable
-from pgregent.member.api.client import Statuses
-from pgregent.operations.client.agent_requests import ask_agent
+from pgregent.core.errors import Unavailable
 from pgregent.operations.client.dynamic_config import StoredConfig, read_stored
 from pgregent.operations.client.target import Target, poll_agents_or_fail
 from pgregent.operations.standby_cluster.switch.decisions.situation import Site, Situation
@@ -119,15 +117,5 @@ def ask_each[A](
     gave none."""
     by_node = reading.statuses.by_node
     asked = [name for name in (by_node if names is None else names) if by_node.get(name)]
-    answers: dict[str, A] = {}
-    failures: dict[str, str] = {}
-
-    def ask(name: str) -> None:
-        try:
-            answers[name] = ask_agent(reading.target, name, request, ANSWER_S)
-        except (Refused, Unavailable) as error:
-            failures[name] = str(error)
-
-    with ThreadPoolExecutor(max(1, len(asked))) as pool:
-        list(pool.map(ask, asked))
-    return answers, failures
+    results = reading.target.ask_all(asked, request, ANSWER_S)
+    return results.answers, {name: str(error) for name, error in results.failures.items()}

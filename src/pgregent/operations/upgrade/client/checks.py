@@ -5,13 +5,13 @@ import secrets
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 
+from pgregent.common.client.client import ANSWER_S
+from pgregent.common.client.statuses import Statuses
 from pgregent.common.messages.status import Status
 from pgregent.core.errors import Refused
 from pgregent.core.minor_releases import old_release_refusal
 from pgregent.core.reasons import code_of
-from pgregent.member.api.client import Statuses
 from pgregent.member.config.types import version_number
-from pgregent.operations.client.agent_requests import TIMEOUT_S
 from pgregent.operations.client.output import Steps, listed, say
 from pgregent.operations.client.target import Target, poll_agents_or_fail
 from pgregent.operations.jobs.follower import Follower
@@ -48,7 +48,7 @@ def check_members(target: Target, bin_dir: str, *, accepts_collations: bool = Fa
         if status is not None
     }
     jobs = Follower(
-        target=target, show=Steps().show_of, answer_s=TIMEOUT_S, repeat_s=_NETWORK_FAULT_S
+        target=target, show=Steps().show_of, answer_s=ANSWER_S, repeat_s=_NETWORK_FAULT_S
     )
     with jobs.on_interrupt(requests, CancelCheck(run=run)):
         reports = jobs.run_all(requests)

@@ -3,12 +3,11 @@
 import time
 from collections.abc import Callable, Iterator
 
+from pgregent.common.client.statuses import Statuses
 from pgregent.common.messages.status import MemberStatus, Status, UpgradeStatus
 from pgregent.common.ports.time_limits import time_limit
 from pgregent.core.errors import Bug, Refused, Unavailable
 from pgregent.core.types.register import ANALYZING, CANCELLED, FINISHED, PREPARING, UPGRADED
-from pgregent.member.api.client import Statuses
-from pgregent.operations.client.agent_requests import ask_agent
 from pgregent.operations.client.follow import IdleClock, polls, require_commits
 from pgregent.operations.client.members import require_register
 from pgregent.operations.client.output import Steps, say
@@ -43,7 +42,7 @@ def run(
     request = StartMajorUpgrade(
         id=upgrade_id, bin_dir=bin_dir, major=major, terminate=terminate, keep=keep
     )
-    ask_agent(target, str(status.primary), request)
+    target.ask(str(status.primary), request)
     status = _follow(target, upgrade_id)
     try:
         _report_end(target, status)
@@ -61,7 +60,7 @@ def abort(target: Target) -> None:
     """Cancel the running upgrade, and wait until the old version accepts writes."""
     status, upgrade = _last_upgrade(target)
     if upgrade.pending:
-        ask_agent(target, str(status.primary), AbortMajorUpgrade(id=upgrade.id))
+        target.ask(str(status.primary), AbortMajorUpgrade(id=upgrade.id))
         status = _follow(target, upgrade.id, until_decided=True)
         upgrade = _upgrade_of(status)
     if upgrade.is_rollback:
@@ -88,7 +87,7 @@ def finish(target: Target, confirm: Callable[[str], None]) -> None:
         if kept := upgrade.kept:
             say(f"{kept} will be cloned, and `--rollback` will no longer be possible")
         confirm(f"{target.scope}: remove the old version's data directories?")
-        ask_agent(target, str(status.primary), FinishMajorUpgrade(id=upgrade.id))
+        target.ask(str(status.primary), FinishMajorUpgrade(id=upgrade.id))
     steps = Steps()
     for statuses in _polls(target):
         own = {n: one for n, s in statuses.by_node.items() if s and (one := s.upgrade)}

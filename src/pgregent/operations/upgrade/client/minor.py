@@ -1,10 +1,9 @@
 """A minor update: a rolling restart of the standbys, and one switchover. A primary whose unlogged
 tables have rows is restarted too."""
 
+from pgregent.common.client.statuses import Statuses
 from pgregent.common.messages.status import Status
 from pgregent.core.errors import Refused, Unavailable
-from pgregent.member.api.client import Statuses
-from pgregent.operations.client.agent_requests import ask_agent
 from pgregent.operations.client.follow import Operation
 from pgregent.operations.client.members import require_status
 from pgregent.operations.client.output import say, warn
@@ -38,7 +37,7 @@ def run(target: Target, bin_dir: str, plan: UpgradePlan, terminate: bool) -> Non
 
     def update(target: Target, name: str, statuses: Statuses) -> bool:
         status = require_status(name, statuses.by_node.get(name))
-        ask_agent(target, name, UseBinDir(bin_dir=bin_dir, started_at=status.started_at))
+        target.ask(name, UseBinDir(bin_dir=bin_dir, started_at=status.started_at))
         try:
             may_switch = name == statuses.primary and status.candidates
             # After a switchover, its PostgreSQL comes back as a standby, from the new directory.

@@ -1,7 +1,6 @@
 """Tells the operator how to rebuild what an upgrade has left stale."""
 
 from pgregent.core.errors import Refused, Unavailable
-from pgregent.operations.client.agent_requests import ask_agent
 from pgregent.operations.client.output import listed, say, warn
 from pgregent.operations.client.target import Target, poll_agents_or_fail
 from pgregent.operations.upgrade.check.report import ChangedCollation
@@ -36,7 +35,7 @@ def record_stale_indexes(target: Target, plan: UpgradePlan) -> bool:
                 collations=[one.name for one in found if not one.built_by],
                 built_by=max(one.built_by for one in found),
             )
-            ask_agent(target, primary, request, _RECORD_S)
+            target.ask(primary, request, _RECORD_S)
     except (Refused, Unavailable) as error:
         warn(
             f"could not record the affected indexes ({error}), so `pgregent doctor` reports only "

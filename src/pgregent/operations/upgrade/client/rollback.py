@@ -6,7 +6,6 @@ from datetime import UTC, datetime
 from pgregent.common.messages.status import UpgradeStatus
 from pgregent.core.errors import Refused, Unavailable
 from pgregent.core.types.register import ANALYZING, UPGRADED
-from pgregent.operations.client.agent_requests import ask_agent
 from pgregent.operations.client.follow import Operation
 from pgregent.operations.client.members import require_member, require_status
 from pgregent.operations.client.output import say
@@ -24,7 +23,7 @@ def check_kept(target: Target, name: str) -> list[str]:
     require_member("--keep", name, statuses)
     if statuses.primary is None:
         raise Refused("--keep: there is no primary: see `pgregent why`", "no_primary")
-    ask_agent(target, statuses.primary, CheckKeptMember(id=0, keep=name))
+    target.ask(statuses.primary, CheckKeptMember(id=0, keep=name))
     notes = [f"{name} stays stopped until --finish; then it needs room for a clone"]
     if len(statuses.by_node) == 2:
         notes.append("until then there is no standby: new commits are on one disk only")
@@ -59,7 +58,7 @@ def run(target: Target, confirm: Callable[[str], None]) -> None:
         )
     _print_loss(name, upgrade, statuses.unreachable)
     confirm(f"{target.scope}: give up these commits, and go back to the old version?")
-    ask_agent(target, name, RollBackMajorUpgrade(id=upgrade.id))
+    target.ask(name, RollBackMajorUpgrade(id=upgrade.id))
     rollback = Operation(target, name, _TIMEOUT_S)
     for status in rollback:
         if status.upgrade and status.upgrade.is_rollback:

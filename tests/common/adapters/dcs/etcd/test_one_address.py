@@ -7,7 +7,7 @@ from pathlib import Path
 import pytest
 
 from pgregent.common.adapters.dcs.etcd.servers import FILE
-from pgregent.member.api.client import FORECAST_PATH
+from pgregent.common.client.statuses import FORECAST_PATH
 from tests.rigs.cluster.configured import ConfiguredCluster
 from tests.rigs.dcs.etcd_servers import EtcdServer
 from tests.rigs.ports import free_ports

@@ -3,19 +3,18 @@
 A fetch takes at most TIMEOUT_S times the timeout factor, once the hosts' names have been resolved.
 """
 
-import asyncio
 import ssl
 from collections.abc import Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, replace
 
+from pgregent.common.client.client import TIMEOUT_S, Client
 from pgregent.common.messages.status import MemberStatus, ProblemStatus, Status, read_status
 from pgregent.core.errors import Refused, Unavailable
 from pgregent.core.types.problem_kinds import REPLACED
 from pgregent.core.types.register import Register
-from pgregent.member.api.exchange import Endpoint
 
-TIMEOUT_S = 1.0
+STATUS_PATH = "/pgregent/status"
 FORECAST_PATH = "/pgregent/forecast"
 RENEW = "renew"
 """The query of a reader who would like newer findings next time."""
@@ -113,11 +112,11 @@ async def fetch_statuses(
 ) -> Statuses:
     """Fetch the status of all agents, given by name and address. With `renew`, they then repeat
     their checks if those are old."""
-    path = f"/pgregent/status?{RENEW}" if renew else "/pgregent/status"
-    documents = await asyncio.gather(*(get_json(n, agents[n], path, tls) for n in agents))
+    path = f"{STATUS_PATH}?{RENEW}" if renew else STATUS_PATH
+    documents = await Client(tls=tls).get_all(agents, path, TIMEOUT_S)
     by_node: dict[str, Status | None] = dict.fromkeys(agents)
     unsupported: dict[str, str] = {}
-    for name, document in zip(agents, documents, strict=True):
+    for name, document in documents.answers.items():
         if document.get("name") == name:
             try:
                 by_node[name] = read_status(document)
@@ -138,23 +137,8 @@ async def with_checked_dcs(
     best = statuses.best
     if name is None or best is None or not best.hosts or not best.dcs.ok:
         return statuses
-    document = await get_json(name, agents[name], FORECAST_PATH, tls, seconds)
-    with suppress(Refused):
+    with suppress(Refused, Unavailable):
+        document = await Client(tls=tls).get(name, agents[name], FORECAST_PATH, seconds)
         if (status := read_status(document)).name == name:
             return replace(statuses, by_node={**statuses.by_node, name: status})
     return statuses
-
-
-async def get_json(
-    name: str,
-    address: tuple[str, int],
-    path: str,
-    tls: ssl.SSLContext | None,
-    seconds: float = TIMEOUT_S,
-) -> Mapping[str, object]:
-    """Return an agent's JSON response to GET `path`; empty on any failure."""
-    try:
-        reply = await Endpoint(name, address, tls).send("GET", path, seconds)
-        return reply.expect_success().document
-    except Refused, Unavailable:
-        return {}
