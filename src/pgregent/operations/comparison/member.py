@@ -20,7 +20,7 @@ from pgregent.member.config.parse_thread import run_in_parse_thread
 from pgregent.member.config.shown_values import is_harmless_parameter, without_options
 from pgregent.member.server.conf import access_files, manual_edits, remote_files
 from pgregent.member.server.local_server import LocalServer
-from pgregent.member.server.server_config import ServerConfig
+from pgregent.member.server.server_config import ServerConfig, UpstreamCluster
 from pgregent.member.server.standby import upstream_host
 from pgregent.operations.comparison.decisions import setup
 from pgregent.operations.comparison.decisions.setup import HBA, IDENT, Rule, Rules, Setup
@@ -73,7 +73,7 @@ class DescribedMember:
         }
         found = await run_in_parse_thread(self._originals, parameters, files, names)
         sources = {name: one.file for name, one in parameters.items() if one.file}
-        hosts = await _upstream_hosts(self.server.config)
+        hosts = await _upstream_hosts(self.server.config.upstream_cluster)
         return replace(found, setup=replace(found.setup, sources=sources, hosts=hosts))
 
     def _with_files(
@@ -171,9 +171,8 @@ class DescribedMember:
         return self._file or ""
 
 
-async def _upstream_hosts(config: ServerConfig) -> tuple[str, ...]:
+async def _upstream_hosts(cluster: UpstreamCluster | None) -> tuple[str, ...]:
     """Return the names in standby_cluster.host, and their addresses."""
-    cluster = config.upstream_cluster
     listed = upstream_host.each_host(cluster.host, cluster.port) if cluster else []
     hosts = {host for host, _ in listed}
     for host in list(hosts):

@@ -10,7 +10,7 @@ from typing import LiteralString
 from pgregent.common.ports.time_limits import time_limit
 from pgregent.core.errors import Refused, Unavailable
 from pgregent.member.server.conf import remote_files
-from pgregent.member.server.server_config import ServerConfig
+from pgregent.member.server.server_config import ServerConfig, UpstreamCluster
 from pgregent.member.server.slots.logical_rules import slots_to_preserve
 from pgregent.member.server.standby import upstream_host
 from pgregent.operations.comparison.member import DescribedMember
@@ -76,7 +76,7 @@ class UpstreamReader:
             if status.system_identifier != system_id:
                 raise Refused("standby_cluster.host names a server with another system identifier")
             progress = await _progress(conn, status)
-            slots = slots_to_preserve(config, await slot_queries.logical_slots(conn))
+            slots = slots_to_preserve(config.slots, await slot_queries.logical_slots(conn))
             facts = UpstreamFacts(
                 setup=(await self.described.describe_upstream(conn)).setup,
                 is_standby=status.in_recovery,
@@ -90,7 +90,7 @@ class UpstreamReader:
                     )
                     for name, slot in sorted(slots.items())
                 ),
-                streaming_slot=await _streaming_slot(conn, config),
+                streaming_slot=await _streaming_slot(conn, config.upstream_cluster),
             )
         return facts, progress
 
@@ -103,8 +103,10 @@ async def _progress(conn: sql.Connection, status: status_queries.PgStatus) -> Pr
     )
 
 
-async def _streaming_slot(conn: sql.Connection, config: ServerConfig) -> StreamingSlot | None:
-    if config.upstream_cluster is None or not (name := config.upstream_cluster.slot):
+async def _streaming_slot(
+    conn: sql.Connection, upstream_cluster: UpstreamCluster | None
+) -> StreamingSlot | None:
+    if upstream_cluster is None or not (name := upstream_cluster.slot):
         return None
     query = t"""
         SELECT count(*) > 0 AS exists, count(*) FILTER (WHERE wal_status = 'lost') > 0 AS is_lost,

@@ -70,7 +70,7 @@ def _back_up_files(scope: Scope, server: Directories) -> None:
 
 
 def lock_state_dir(scope: Scope, server: Directories) -> None:
-    """Raises Refused."""
+    """Lock the state directory, and warn of a data_dir that is a mount point. Raises Refused."""
     if not scope.locked:
         scope.lock()
         if scope.store.exists():

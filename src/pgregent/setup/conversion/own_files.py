@@ -119,8 +119,8 @@ def original(file: Path) -> Path:
 
 
 def _base_folders(handover: Handover, server: Directories) -> set[Path]:
-    """Clones take the file from the data directory. Where the server's own file stays in use, the
-    agent makes that the base file."""
+    """Return the folders that get the base file. Clones take it from the data directory. Where the
+    server's own file stays in use, the agent makes that the base file."""
     return {server.data_dir} if handover.stays_in_use else {server.data_dir, server.conf_dir}
 
 

@@ -278,7 +278,7 @@ async def test_the_slot_gives_way_to_those_of_members_and_consumers(trio: RealTr
         async def retain(watermark: int, *, use_slots: bool = True, **seen: int) -> int | None:
             status = replace(await archive_queries.status(conn), **seen)
             config = config_with(n1.config, use_slots=use_slots)
-            await standby_slot.retain_wal(conn, config, status, watermark)
+            await standby_slot.retain_wal(conn, config.slots, status, watermark)
             return (await archive_queries.status(conn)).slot_lsn
 
         least = standby_slot.MIN_FREE_SLOTS

@@ -73,7 +73,7 @@ async def test_a_standby_that_has_replayed_a_catalog_lock_can_take_over(members:
     await sql.close(holder)
     await standby.seal(1, NOBODY)
     async with standby._observer.connection() as conn:
-        await logical.drop_copies_beyond_wal(conn, standby.config)
+        await logical.drop_copies_beyond_wal(conn, standby.config.slots)
     await standby.promote(2, NOBODY, ("n1",))
     await run(standby, "SELECT 1")
 

@@ -457,7 +457,7 @@ async def with_a_copy_ahead(trio: RealTrio) -> tuple[LocalServer, LocalServer]:
 
 async def copies_for_promotion(standby: LocalServer) -> set[str]:
     async with standby.config.local_session() as conn:
-        await logical.drop_copies_beyond_wal(conn, standby.config)
+        await logical.drop_copies_beyond_wal(conn, standby.config.slots)
     return set(await slots(standby))
 
 

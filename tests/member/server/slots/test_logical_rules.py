@@ -57,7 +57,7 @@ def slot(name: str = "cdc", **changes: Any) -> dict[str, LogicalSlot]:
 def test_only_complete_valid_and_lasting_slots_must_survive() -> None:
     found = slot() | slot("unfinished", confirmed_lsn=0) | slot("invalid", lost=True)
     found |= slot("pg_16390_sync_16385_7301") | slot("pg_1_sync_2_3_mine")
-    assert rules.slots_to_preserve(CONFIG, found).keys() == {"cdc", "pg_1_sync_2_3_mine"}
+    assert rules.slots_to_preserve(CONFIG.slots, found).keys() == {"cdc", "pg_1_sync_2_3_mine"}
 
 
 @pytest.mark.parametrize(
@@ -73,9 +73,9 @@ def test_a_slot_is_ignored_if_all_of_one_entry_matches_unless_it_is_listed(
     entry: dict[str, str], survives: bool
 ) -> None:
     entries = ({"name": "another"}, entry)
-    kept = rules.slots_to_preserve(config_with(CONFIG, ignore_entries=entries), slot())
+    kept = rules.slots_to_preserve(config_with(CONFIG, ignore_entries=entries).slots, slot())
     assert bool(kept) == survives
-    assert rules.slots_to_preserve(config_with(LISTING, ignore_entries=entries), slot())
+    assert rules.slots_to_preserve(config_with(LISTING, ignore_entries=entries).slots, slot())
 
 
 def missing(**given: Any) -> tuple[frozenset[str], ...]:
@@ -100,13 +100,13 @@ def test_an_unlisted_slot_counts_as_lost_only_after_a_change_of_primary() -> Non
 
 
 def test_lost_and_invalidated_slots_are_reported_unless_they_are_ignored() -> None:
-    assert rules.loss_problems(CONFIG, slot(), NONE) == ()
+    assert rules.loss_problems(CONFIG.slots, slot(), NONE) == ()
     invalid = slot("old", lost=True) | slot("fine")
-    lost, invalidated = rules.loss_problems(CONFIG, invalid, CDC)
+    lost, invalidated = rules.loss_problems(CONFIG.slots, invalid, CDC)
     assert lost.kind == invalidated.kind == SLOT_LOST
     assert "cdc" in lost.text and "old" in invalidated.text and "fine" not in invalidated.text
     ignoring = config_with(CONFIG, ignore_entries=({"name": "old"},))
-    assert rules.loss_problems(ignoring, invalid, NONE) == ()
+    assert rules.loss_problems(ignoring.slots, invalid, NONE) == ()
 
 
 def test_consumers_can_wait_from_17_on_if_the_standbys_slots_are_named() -> None:
@@ -205,7 +205,7 @@ def test_a_logical_slot_takes_no_room_that_other_slots_need() -> None:
 
 def test_listed_slots_are_copied_first_and_then_those_with_the_least_wal() -> None:
     found = slot("old", restart_lsn=2) | slot("new", restart_lsn=3) | slot("cdc", restart_lsn=1)
-    assert in_order(LISTING, found.values()) == ["cdc", "new", "old"]
+    assert in_order(LISTING.slots, found.values()) == ["cdc", "new", "old"]
 
 
 def test_slots_are_in_use_if_they_are_listed_or_tracked(tmp_path: Path) -> None:

@@ -25,5 +25,5 @@ async def test_an_unlisted_primary_and_the_history_of_a_promoted_standby_are_fou
     await n2.admit()
     history = (n2.config.data_dir / "pg_wal/00000002.history").read_bytes()
     for timeline, expected in ((1, b""), (2, history), (3, b"")):
-        [promoted] = await former_upstream.ask(config, *listed, timeline)
+        [promoted] = await former_upstream.ask(config.replication, *listed, timeline)
         assert (promoted.accepts_writes, promoted.history) == (True, expected)

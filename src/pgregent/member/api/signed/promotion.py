@@ -114,7 +114,9 @@ class SignedPromotion:
         may follow another standby cluster, whose timeline can even have the same number."""
         config = self.server.config
         host = promotion.upstream_host
-        servers = await former_upstream.ask(config, host, promotion.upstream_port, promotion.term)
+        servers = await former_upstream.ask(
+            config.replication, host, promotion.upstream_port, promotion.term
+        )
         histories = {server.history for server in servers} - {b""}
         if not histories or any(server.accepts_writes for server in servers):
             return False

@@ -74,7 +74,7 @@ class PrimaryActions(ServerLifecycle):
             async with self._observer.connection(sealed=True) as conn:
                 status = await promotion.finish_replay(conn, self._observer, self._replay)
                 if has_consumers:
-                    await logical.drop_copies_beyond_wal(conn, config)
+                    await logical.drop_copies_beyond_wal(conn, config.slots)
                 replayed = Position(max(1, newest), status.replay_lsn)
                 has_unlogged = await self._prepare_unlogged(replayed)
                 early = config.slots.use_slots and promotion.can_stream_during_promotion(

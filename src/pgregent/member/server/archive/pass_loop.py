@@ -74,9 +74,9 @@ class PassLoop:
                 await asyncio.to_thread(saved_state.write, config.state_dir, outcome.to_save)
         except Refused:
             # The disk may be full, and only the slot's advance frees it.
-            await standby_slot.retain_wal(conn, config, status, outcome.keep_from)
+            await standby_slot.retain_wal(conn, config.slots, status, outcome.keep_from)
             raise
-        await standby_slot.retain_wal(conn, config, status, outcome.keep_from)
+        await standby_slot.retain_wal(conn, config.slots, status, outcome.keep_from)
         return status.mode
 
     async def _disconnect(self) -> None:

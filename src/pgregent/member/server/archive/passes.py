@@ -144,7 +144,7 @@ class Passes:
             self._wake_archiver()
 
     async def _is_switch_due(self, dirs: Directories) -> bool:
-        """An idle server archives nothing, so it would never show that the archive works."""
+        """True if an idle server has to switch segments, to show that the archive works."""
         is_idle = self._needs_success and not await _has_ready_files(dirs)
         return is_idle and self._progress.take_switch(self._clock())
 

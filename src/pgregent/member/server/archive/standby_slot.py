@@ -12,6 +12,7 @@ from pgregent.member.server.archive.saved_state import ArchiveState
 from pgregent.member.server.queries import archive as archive_queries
 from pgregent.member.server.queries.archive import Status
 from pgregent.member.server.server_config import ARCHIVE_SLOT, ServerConfig
+from pgregent.member.server.settings import SlotSettings
 from pgregent.postgres.connections import sql
 from pgregent.postgres.queries import slots as slot_queries
 
@@ -91,10 +92,10 @@ class Watermark:
 
 
 async def retain_wal(
-    conn: sql.Connection, config: ServerConfig, status: Status, watermark: int
+    conn: sql.Connection, settings: SlotSettings, status: Status, watermark: int
 ) -> None:
     """Keep WAL from the segment `watermark` on; none if that is 0. Raises Refused, Unavailable."""
-    wanted = watermark > 0 and config.slots.use_slots
+    wanted = watermark > 0 and settings.use_slots
     if status.slot_lsn is None:
         if wanted and status.free_slots >= MIN_FREE_SLOTS:
             await slot_queries.create_slot(conn, ARCHIVE_SLOT)

@@ -17,7 +17,7 @@ async def prepare_tools_login(
 ) -> conf_format.Upstream:
     """Write `passfile`, and return the settings for connecting to `upstream` as `role`."""
     if role.other_password and upstream.host:
-        role = replace(role, password=await _accepted_password(config, upstream, role))
+        role = replace(role, password=await _accepted_password(config.replication, upstream, role))
     write_file(passfile, conf_format.pass_file(pass_entries(upstream, role)), config.owner)
     options = {**role.options, **sql.Server(upstream.host, upstream.port).options}
     return conf_format.Upstream(
@@ -31,12 +31,12 @@ async def prepare_tools_login(
 
 
 async def _accepted_password(
-    config: ServerConfig, upstream: Upstream, role: sql.Credentials
+    replication: sql.Credentials, upstream: Upstream, role: sql.Credentials
 ) -> str:
     """Find out which of the role's two passwords is valid: a program can try only one."""
     server = sql.Server(upstream.host, upstream.port)
     database = ""
-    if role is config.replication:
+    if role is replication:
         role = role.for_replication()
         database = "replication"
     with contextlib.suppress(Unavailable):

@@ -358,7 +358,7 @@ class Supervisor:
         # The next observation needs pg_controldata, which can run while the walsenders finish.
         with contextlib.suppress(Refused):
             self._observer.control_file.read(config.bin_dir, config.data_dir)
-        return may_hand_over(config, postmaster)
+        return may_hand_over(config.slots, postmaster)
 
     async def _lift_leases(self, guard: Guard) -> None:
         """Let a postmaster that can commit nothing any more exit, although nobody renews its

@@ -45,7 +45,7 @@ async def create_replica(
             "`basebackup`"
         )
     method = await backup_check.choose_backup(config, method, source, fresh)
-    arguments, environ = _parameters(config, fresh, login)
+    arguments, environ = _parameters(config.scope, fresh, login)
     await run(config, method, fresh, arguments, environ, output_file=_OUTPUT_FILE)
     await own_files.replace_in_clone(config, fresh, source)
     if source.host:  # Otherwise PostgreSQL itself restores all WAL from the archive.
@@ -58,19 +58,19 @@ async def update_replica(
 ) -> None:
     """Run the command on the existing files in `place`. It inherits the descriptor `lock`. Raises
     Refused, Unavailable."""
-    arguments, environ = _parameters(config, place, login)
+    arguments, environ = _parameters(config.scope, place, login)
     await _call(
         config, method, place, arguments, environ, output_file=_OUTPUT_FILE, pass_fds=(lock,)
     )
 
 
 def _parameters(
-    config: ServerConfig, place: Path, login: conf_format.Upstream
+    scope: str, place: Path, login: conf_format.Upstream
 ) -> tuple[dict[str, str], dict[str, str]]:
     """Return the arguments and the variables that Patroni gives a replica method."""
     target = conf_format.script_conninfo(conf_format.upstream_options(login)) if login.host else ""
     arguments = {
-        "scope": config.scope,
+        "scope": scope,
         "role": "replica",
         "datadir": str(place),
         "connstring": target,

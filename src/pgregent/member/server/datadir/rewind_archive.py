@@ -41,7 +41,9 @@ async def check_source_wal(config: ServerConfig, source: Upstream, control: Cont
     try:
         fetched = await restore_command.fetch(config, config.data_dir, name)
     except Refused as error:
-        raise _lacking(config, f"{source.name} has removed WAL segment {name}", error) from error
+        raise _lacking(
+            config.restore_command, f"{source.name} has removed WAL segment {name}", error
+        ) from error
     await asyncio.to_thread(remove_file, fetched)
 
 
@@ -87,7 +89,7 @@ class _OwnWal:
         try:
             await self._restore(missing.segment)
         except Refused as error:
-            raise _lacking(self._config, str(missing), error) from error
+            raise _lacking(self._config.restore_command, str(missing), error) from error
         number = segment_number(missing.segment, self._lineage.segment_size)
         with contextlib.suppress(NotArchived):
             later = number + 1
@@ -114,6 +116,6 @@ class _OwnWal:
         return self._config.data_dir / "pg_wal" / name
 
 
-def _lacking(config: ServerConfig, need: str, error: Refused) -> Refused:
+def _lacking(restore_command: str, need: str, error: Refused) -> Refused:
     """Return the error for missing WAL. It is retried if there is an archive, which may be down."""
-    return Refused(f"{need}, and {error}", "" if config.restore_command else CANNOT_REWIND)
+    return Refused(f"{need}, and {error}", "" if restore_command else CANNOT_REWIND)

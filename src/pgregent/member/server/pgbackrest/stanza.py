@@ -69,7 +69,7 @@ def _require_no_override(instance: Instance) -> None:
 
 
 async def read_own_stanza(instance: Instance, system_id: str) -> Stanza:
-    """Like `read_stanza`, but refuse the stanza of another cluster."""
+    """Return the server's stanza, or refuse it if it belongs to another cluster."""
     stanza = await read_stanza(instance)
     if not stanza.accepts(system_id):
         raise Refused(

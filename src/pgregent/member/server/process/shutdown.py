@@ -16,6 +16,7 @@ from typing import Any, Protocol
 from pgregent.member.server.process import archiver
 from pgregent.member.server.process.guard_client import Guard
 from pgregent.member.server.server_config import ServerConfig
+from pgregent.member.server.settings import SlotSettings
 from pgregent.postgres.instance import Directories
 from pgregent.postgres.programs.progress import wait_while_progressing
 from pgregent.postgres.system.postmaster import children_titled
@@ -132,11 +133,11 @@ def _limit_archiver(dirs: Directories, postmaster: int, exit_wait: ArchiverWait 
         archiver.stop(dirs, postmaster)
 
 
-def may_hand_over(config: ServerConfig, postmaster: int) -> bool:
+def may_hand_over(settings: SlotSettings, postmaster: int) -> bool:
     """True if no child but the archiver has work left. Without slots, the successor cannot wait for
     the archiver, so that must have ended too. Call this only after the shutdown checkpoint."""
     titles = _working_children(postmaster)
-    if titles and not config.slots.use_slots:
+    if titles and not settings.use_slots:
         return False
     return titles is not None and all(map(_ARCHIVER.match, titles))
 

@@ -13,6 +13,7 @@ from pgregent.core.types.observation import Problem
 from pgregent.core.types.problem_kinds import SLOT_LOST, WORK_FAILING
 from pgregent.member.server.saved import incidents, slot_files
 from pgregent.member.server.server_config import ServerConfig
+from pgregent.member.server.settings import SlotSettings
 from pgregent.member.server.slots import logical_consumers, logical_record
 from pgregent.member.server.slots import logical_rules as rules
 from pgregent.member.server.slots.logical_rules import TABLE_SYNC_SLOT, slots_to_preserve
@@ -87,7 +88,7 @@ class LogicalSlots:
             for name in sorted(missing.new):
                 failures += await _create(config, name, timeout)
             existing = await slot_queries.logical_slots(conn)
-        preserved = slots_to_preserve(config, existing)
+        preserved = slots_to_preserve(config.slots, existing)
         # The creation of the others has not finished, and may fail.
         complete = frozenset(name for name, slot in existing.items() if slot.confirmed_lsn)
         self._not_preserved = complete.difference(preserved)
@@ -95,7 +96,11 @@ class LogicalSlots:
         unprotected, problems = await logical_consumers.make_wait(
             conn, config, preserved, self._files
         )
-        self.problems = (*problems, *failures, *rules.loss_problems(config, existing, missing.lost))
+        self.problems = (
+            *problems,
+            *failures,
+            *rules.loss_problems(config.slots, existing, missing.lost),
+        )
         tracked = slot_files.Tracked(
             names=frozenset(preserved.keys() | (complete & listed)),
             timeline=status.timeline,
@@ -117,7 +122,7 @@ class LogicalSlots:
             async with config.local_session() as conn:
                 if (await status_queries.observe(conn)).timeline == noted.timeline:
                     await self._skip_discarded_lsns(conn, config, noted)
-                    slots = slots_to_preserve(config, await slot_queries.logical_slots(conn))
+                    slots = slots_to_preserve(config.slots, await slot_queries.logical_slots(conn))
                     for name in slots.keys() & noted.unusable:
                         await slot_queries.drop_slot(conn, name, _UNUSABLE)
             # A prepared transaction can block a new slot for ever, and clients wait meanwhile.
@@ -134,7 +139,7 @@ class LogicalSlots:
         discarded commit resumes after its LSN, and would miss all new commits with a lower one."""
         forks = await self._files(timelines.forks, config.data_dir)
         fork = forks[noted.timeline].switch_lsn
-        slots = slots_to_preserve(config, await slot_queries.logical_slots(conn))
+        slots = slots_to_preserve(config.slots, await slot_queries.logical_slots(conn))
         unsent = rules.first_unsent_lsn(fork=fork, sent=noted.sent)
         incident = rules.discarded_wal_incident(
             noted,
@@ -147,7 +152,7 @@ class LogicalSlots:
             await self._files(incidents.add, config.state_dir, incident)
 
 
-async def drop_copies_beyond_wal(conn: sql.Connection, config: ServerConfig) -> None:
+async def drop_copies_beyond_wal(conn: sql.Connection, settings: SlotSettings) -> None:
     """Drop a sealed standby's slot copies that start after its end of WAL. After the promotion they
     would look like slots whose consumers had read that far. Raises Refused, Unavailable."""
     until = time.monotonic() + COPIES_REPLAY_TIMEOUT
@@ -156,7 +161,7 @@ async def drop_copies_beyond_wal(conn: sql.Connection, config: ServerConfig) -> 
         end = (await status_queries.observe(conn)).replay_lsn
         if not await slot_queries.has_logical_slot_after(conn, end):
             return
-        slots = slots_to_preserve(config, await slot_queries.logical_slots(conn))
+        slots = slots_to_preserve(settings, await slot_queries.logical_slots(conn))
         if ended or all(slot.restart_lsn <= end for slot in slots.values()):
             break
         await asyncio.sleep(0.01)

@@ -163,7 +163,7 @@ class LogicalCopies:
             return {}
         async with restore_command.primary_session(config, source) as primary:
             found = await slot_queries.logical_slots(primary.conn)
-        there = slots_to_preserve(config, found)
+        there = slots_to_preserve(config.slots, found)
         listed_here = config.slots.logical_slots.keys()
         self._invalidated = frozenset(n for n in found.keys() & listed_here if found[n].lost)
         others = there.keys() - listed_here - before
@@ -284,7 +284,7 @@ class LogicalCopies:
         here = await self._files(slot_state.two_phase_flags, config.data_dir)
         absent = (n for n in sorted(wanted.keys() - foreign) if here.get(n) != wanted[n].two_phase)
         self._outdated = frozenset[str]()
-        return logical_install.in_order(config, (wanted[name] for name in absent))
+        return logical_install.in_order(config.slots, (wanted[name] for name in absent))
 
     async def _stop_holding(self) -> None:
         if self._hold_task is not None:

@@ -20,6 +20,7 @@ from pgregent.core.errors import Refused, Unavailable
 from pgregent.member.server.archive import restore_command
 from pgregent.member.server.archive.restore_command import Primary
 from pgregent.member.server.server_config import COPY_PREFIX, ServerConfig
+from pgregent.member.server.settings import SlotSettings
 from pgregent.postgres.connections import sql
 from pgregent.postgres.datadir import slot_state
 from pgregent.postgres.instance import Directories, Instance
@@ -83,12 +84,10 @@ class Copy:
     displaced: list[str]
 
 
-def in_order(config: ServerConfig, slots: Iterable[LogicalSlot]) -> list[str]:
+def in_order(settings: SlotSettings, slots: Iterable[LogicalSlot]) -> list[str]:
     """Return the names in the order of copying, which matters if room or time runs out: the listed
     slots first, and then those that need the least WAL."""
-    ordered = sorted(
-        slots, key=lambda s: (s.name not in config.slots.logical_slots, -s.restart_lsn)
-    )
+    ordered = sorted(slots, key=lambda s: (s.name not in settings.logical_slots, -s.restart_lsn))
     return [slot.name for slot in ordered]
 
 

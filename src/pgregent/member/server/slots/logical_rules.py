@@ -11,6 +11,7 @@ from pgregent.core.types.observation import Problem
 from pgregent.core.types.problem_kinds import CONSUMER_GONE, SLOT_LOST, SLOT_UNPROTECTED
 from pgregent.member.server.saved.slot_files import Disconnection, Promotion, Tracked
 from pgregent.member.server.server_config import ServerConfig
+from pgregent.member.server.settings import SlotSettings
 from pgregent.postgres.queries.slots import LogicalSlot
 
 TABLE_SYNC_SLOT = re.compile(r"pg_\d+_sync_\d+_\d+")
@@ -29,20 +30,20 @@ def format_names(names: Iterable[str]) -> str:
     return ", ".join(sorted(names))
 
 
-def slots_to_preserve(config: ServerConfig, slots: Slots) -> dict[str, LogicalSlot]:
+def slots_to_preserve(settings: SlotSettings, slots: Slots) -> dict[str, LogicalSlot]:
     """Return those of a primary's logical slots that must survive a failover."""
     return {
         name: slot
         for name, slot in slots.items()
-        if slot.confirmed_lsn and not slot.lost and not _is_ignored(config, slot)
+        if slot.confirmed_lsn and not slot.lost and not _is_ignored(settings, slot)
     }
 
 
-def _is_ignored(config: ServerConfig, slot: LogicalSlot) -> bool:
-    if slot.name in config.slots.logical_slots:
+def _is_ignored(settings: SlotSettings, slot: LogicalSlot) -> bool:
+    if slot.name in settings.logical_slots:
         return False
     has = {"name": slot.name, "type": "logical", "database": slot.database, "plugin": slot.plugin}
-    matched = any(entry.items() <= has.items() for entry in config.slots.ignore_entries)
+    matched = any(entry.items() <= has.items() for entry in settings.ignore_entries)
     return matched or bool(TABLE_SYNC_SLOT.fullmatch(slot.name))
 
 
@@ -93,7 +94,7 @@ def loss_incident(names: Iterable[str], timeline: int) -> Problem:
     return Problem(kind=SLOT_LOST, text=text)
 
 
-def loss_problems(config: ServerConfig, existing: Slots, lost: Set[str]) -> tuple[Problem, ...]:
+def loss_problems(settings: SlotSettings, existing: Slots, lost: Set[str]) -> tuple[Problem, ...]:
     """Return what lasts until the operator has replaced the lost and the invalidated slots."""
     texts: list[str] = []
     if lost:
@@ -104,7 +105,7 @@ def loss_problems(config: ServerConfig, existing: Slots, lost: Set[str]) -> tupl
             "consumers, or remove them from `slots`"
         )
     if invalid := [
-        n for n, slot in existing.items() if slot.lost and not _is_ignored(config, slot)
+        n for n, slot in existing.items() if slot.lost and not _is_ignored(settings, slot)
     ]:
         texts.append(
             f"PostgreSQL has invalidated logical slots {format_names(invalid)} (see "

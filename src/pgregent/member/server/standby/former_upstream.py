@@ -23,11 +23,11 @@ class UpstreamServer:
 
 
 async def ask(
-    config: ServerConfig, host: str, port: str, timeline: int = 0
+    replication: sql.Credentials, host: str, port: str, timeline: int = 0
 ) -> list[UpstreamServer]:
     """Return the servers that answer, of these lists of hosts and ports."""
     servers = (sql.Server(*one) for one in each_host(host, port) if host)
-    answers = await asyncio.gather(*(_ask_one(config, server, timeline) for server in servers))
+    answers = await asyncio.gather(*(_ask_one(replication, server, timeline) for server in servers))
     return [answer for answer in answers if answer is not None]
 
 
@@ -38,13 +38,13 @@ async def ask_with_senders(
     Also return whether there are servers, and all have answered."""
     found: dict[sql.Server, UpstreamServer] = {}
     asked = {sql.Server(*one) for one in each_host(host, port) if host}
-    servers = await ask(config, host, port)
+    servers = await ask(config.replication, host, port)
     while new := {one.server: one for one in servers if one.server not in found}:
         found |= new
         senders = await asyncio.gather(*(_sender_of(config, server) for server in new))
         unknown = {one for one in senders if one is not None and one not in found}
         asked |= unknown
-        answers = await asyncio.gather(*(_ask_one(config, one, 0) for one in unknown))
+        answers = await asyncio.gather(*(_ask_one(config.replication, one, 0) for one in unknown))
         servers = [answer for answer in answers if answer is not None]
     return list(found.values()), bool(asked) and asked <= found.keys()
 
@@ -61,9 +61,9 @@ async def _sender_of(instance: Instance, server: sql.Server) -> sql.Server | Non
 
 
 async def _ask_one(
-    config: ServerConfig, server: sql.Server, timeline: int
+    replication: sql.Credentials, server: sql.Server, timeline: int
 ) -> UpstreamServer | None:
-    role = config.replication.for_replication()
+    role = replication.for_replication()
     with suppress(Refused, Unavailable):
         async with sql.session(server, role, timeout=_TIMEOUT_S, dbname="replication") as conn:
             history = b""

@@ -103,7 +103,7 @@ class Inspection:
         return fault
 
     def prepare_start(self, instance: Instance) -> Storage | None:
-        """Like `run`, and give each wiped tablespace for temporary files its directory again."""
+        """Inspect the disks, and give each wiped tablespace for temporary files its directory."""
         if (fault := self.run(instance, running=False, marks=False)) and not fault.allows_start:
             return fault
         parts = self._find_parts(instance, markers.read_list(instance), running=False)

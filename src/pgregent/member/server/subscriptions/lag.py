@@ -9,7 +9,7 @@ from pgregent.core.errors import Refused, Unavailable
 from pgregent.core.types.observation import PgState, Postgres, Problem
 from pgregent.core.types.problem_kinds import SUBSCRIPTION_LAG
 from pgregent.member.server.monitor.observer import Observer
-from pgregent.member.server.server_config import ServerConfig
+from pgregent.member.server.settings import SubscriptionSettings
 from pgregent.member.server.subscriptions.catalog import (
     Subscription,
     read_subscriptions,
@@ -69,7 +69,7 @@ class SubscriptionLag:
                 self._trends[one.oid] = with_sample(self._trends[one.oid], sample, PERIOD)
             self._work.note_progress()
         self.problems = tuple(
-            _problem(one, self._trends[one.oid], self._observer.config)
+            _problem(one, self._trends[one.oid], self._observer.config.subscriptions)
             for one in subscriptions
             if self._trends[one.oid].is_growing
         )
@@ -91,16 +91,13 @@ class SubscriptionLag:
         )
 
 
-def _problem(subscription: Subscription, trend: Trend, config: ServerConfig) -> Problem:
-    """The text has no figures, because each new text is announced."""
+def _problem(subscription: Subscription, trend: Trend, settings: SubscriptionSettings) -> Problem:
+    """Describe a growing lag. The text has no figures, because each new text is announced."""
     if not trend.has_advanced:
         cause = "it applies no changes; look for its errors in PostgreSQL's log, and for locks"
     elif is_weak(subscription.synchronous_commit):
         cause = "it applies changes too slowly, although its commits do not wait for a standby"
-    elif (
-        config.subscriptions.is_synchronous
-        and subscription.name not in config.subscriptions.asynchronous_subscriptions
-    ):
+    elif settings.is_synchronous and subscription.name not in settings.asynchronous_subscriptions:
         cause = "each of its commits waits for a standby"
     else:
         cause = (

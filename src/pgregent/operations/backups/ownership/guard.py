@@ -27,7 +27,7 @@ from pgregent.member.health.finding_kinds import KINDS
 from pgregent.member.server.archive.admission import Admission, load_admission, save_admission
 from pgregent.member.server.local_server import LocalServer
 from pgregent.member.server.pgbackrest.stanza import require_call
-from pgregent.member.server.server_config import ServerConfig
+from pgregent.member.server.server_config import Rehearsal
 from pgregent.operations.backups.decisions.ownership import (
     Archive,
     Claim,
@@ -180,7 +180,7 @@ class ArchiveGuard:
     async def require_own(self) -> None:
         """Raise Refused or Unavailable unless this cluster may back up and expire now."""
         require_call(self._server.config)
-        _refuse_rehearsal(self._server.config)
+        _refuse_rehearsal(self._server.config.rehearsal)
         found = await self._refresh()
         self._refuse_if_replaced()
         if found.ownership is Ownership.FOREIGN:
@@ -210,7 +210,7 @@ class ArchiveGuard:
     async def claim(self) -> None:
         """Take the archive over, whoever owns it. Raises Refused, Unavailable."""
         config = self._server.config
-        _refuse_rehearsal(config)
+        _refuse_rehearsal(config.rehearsal)
         if not has_records(config):
             raise Refused(
                 "there is nothing to claim: archive_command is no plain call of pgBackRest, and "
@@ -464,7 +464,8 @@ class ArchiveGuard:
         return replacement.bars_archiving(self._node.replacement, self._node.state.register)
 
     def holds_as_replaced(self, instance: Instance) -> bool:
-        """No member can tell whether an archive_command writes where the successor's does."""
+        """True if the WAL has to be held, because another cluster has replaced this one."""
+        # No member can tell whether an archive_command writes where the successor's does.
         return self._is_replaced and bool(instance.parameters.get("archive_command"))
 
     @property
@@ -483,8 +484,8 @@ class ArchiveGuard:
         return _key_at(self._own_fingerprint, instance)
 
 
-def _refuse_rehearsal(config: ServerConfig) -> None:
-    if config.rehearsal is not None:
+def _refuse_rehearsal(rehearsal: Rehearsal | None) -> None:
+    if rehearsal is not None:
         raise Refused(
             "a rehearsal leaves the archive alone; if this cluster is to replace its upstream, run "
             "`pgregent promote-cluster --replace` first",

@@ -35,7 +35,8 @@ class Conclusion:
     async def run(
         self, instance: Instance, on_step: Callable[[str], None], *, analyze: bool
     ) -> None:
-        """Do all that can be done. Raises Refused with what has failed, and Unavailable."""
+        """Complete an upgrade as far as possible. Raises Refused with what has failed, and
+        Unavailable."""
         failures = dict[str, str]()
         async with instance.local_session() as conn:
             command = (await facts.cluster(conn)).settings["archive_command"]
