@@ -10,7 +10,7 @@ from pathlib import Path
 import psycopg
 import pytest
 
-from pgregent.member.server.queries.running_work import find_running_work
+from pgregent.postgres.queries.running_work import find_running_work
 from tests.rigs.cluster.command import run_cli
 from tests.rigs.cluster.configured import ConfiguredCluster
 from tests.rigs.postgresql import pg

@@ -9,8 +9,8 @@ import pytest
 import yaml
 
 from pgregent.common.messages.operations import ExpectRestart
-from pgregent.member.server.queries.unlogged import NAMES_MAX
 from pgregent.operations.client.target import find_target
+from pgregent.postgres.queries.unlogged import NAMES_MAX
 from tests.rigs.cluster import servers
 from tests.rigs.cluster.command import Finished, run_cli
 from tests.rigs.cluster.configured import ConfiguredCluster

@@ -26,8 +26,6 @@ from pgregent.member.api.signed.promotion import SignedPromotion
 from pgregent.member.api.switchover import SwitchoverService, forward_switchover
 from pgregent.member.loss_reports import sharing
 from pgregent.member.server.local_server import LocalServer
-from pgregent.member.server.queries.running_work import find_running_work
-from pgregent.member.server.queries.unlogged import find_unlogged_tables
 from pgregent.member.warmup.cache.endpoints import CacheEndpoints
 from pgregent.member.warmup.cache.service import CacheWarmer
 from pgregent.operations.backups.endpoints import SignedBackup
@@ -48,6 +46,8 @@ from pgregent.operations.standby_cluster.replacement import notices
 from pgregent.operations.web_page import doctor_report
 from pgregent.operations.web_page.manual import Manual
 from pgregent.operations.web_page.site import Site
+from pgregent.postgres.queries.running_work import find_running_work
+from pgregent.postgres.queries.unlogged import find_unlogged_tables
 from pgregent.setup.hosts.proxy_choice import what_is_open
 lazy from pgregent.operations.backups.restore.endpoints import SignedRestore
 lazy from pgregent.operations.standby_cluster.switch.endpoints import SignedSwitch

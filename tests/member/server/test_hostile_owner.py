@@ -11,7 +11,6 @@ from psycopg.conninfo import make_conninfo
 
 from pgregent.core.errors import Unavailable
 from pgregent.member.server.local_server import LocalServer
-from pgregent.member.server.queries.unlogged import find_unlogged_tables
 from pgregent.operations.backups import verify
 from pgregent.operations.backups.restore.local_copy import LocalCopy
 from pgregent.operations.drill.table import MARK, SCHEMA, TABLE, Table
@@ -19,6 +18,7 @@ from pgregent.operations.drill.writers import Client, Writers
 from pgregent.operations.upgrade.client import sort_orders
 from pgregent.postgres.collations import stale
 from pgregent.postgres.connections import sql
+from pgregent.postgres.queries.unlogged import find_unlogged_tables
 from tests.rigs.postgresql import pg
 from tests.rigs.postgresql.members import SMALL, Members, run, shown
 from tests.rigs.waiting import until

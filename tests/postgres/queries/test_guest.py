@@ -11,12 +11,12 @@ import pytest
 
 from pgregent.common.ports.unchecked import Unchecked
 from pgregent.core.errors import Unavailable
-from pgregent.member.server.queries.unlogged import find_unlogged_tables
 from pgregent.member.server.server_config import ServerConfig
 from pgregent.operations.doctor.probes.databases import visit_databases
 from pgregent.operations.doctor.probes.rotation import Rotation
 from pgregent.postgres.connections import sql
 from pgregent.postgres.queries.guest import GaveWay, Guest, Obstacle
+from pgregent.postgres.queries.unlogged import find_unlogged_tables
 from tests.operations.upgrade.check.examples import config_of
 from tests.rigs.cluster.plain import PlainCluster
 from tests.rigs.waiting import LIMIT_S, eventually

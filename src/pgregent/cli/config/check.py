@@ -127,7 +127,7 @@ def _server_to_test(config: AgentConfig) -> tuple[ServerConfig, bool, str]:
     return server, True, WOULD_START
 
 
-def _has_cluster(server: ServerConfig) -> bool:
+def _has_cluster(server: Instance) -> bool:
     """Whether the member's saved state belongs to a cluster."""
     with suppress(Refused, OSError):  # The agent reports a state that it cannot read.
         register = StateFile(server.state_dir).load(server.name).register
@@ -135,7 +135,7 @@ def _has_cluster(server: ServerConfig) -> bool:
     return False
 
 
-def _state_warnings(document: Document, server: ServerConfig) -> Iterator[Finding]:
+def _state_warnings(document: Document, server: Instance) -> Iterator[Finding]:
     """Warn if a member without data still belongs to a cluster, and so will not create one."""
     if _has_cluster(server):
         text = (

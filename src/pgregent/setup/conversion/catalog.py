@@ -8,8 +8,8 @@ from typing import LiteralString
 
 from pgregent.core.errors import Refused, Unavailable
 from pgregent.member.server.control import unmanaged
-from pgregent.member.server.server_config import ServerConfig
 from pgregent.postgres.connections import sql
+from pgregent.postgres.instance import Instance
 from pgregent.postgres.needs.model import Needs
 from pgregent.postgres.needs.read import read_needs, read_spaces
 from pgregent.postgres.queries.databases import OpenSession
@@ -50,7 +50,7 @@ class Catalog:
     roles: Mapping[str, Role] | None = None
 
 
-async def find_login(server: ServerConfig, running: RunningServer) -> ServerConfig:
+async def find_login[T: Instance](server: T, running: RunningServer) -> T:
     """Return `server` with a superuser's login that the plain server accepts: that of its system
     user through the Unix socket, or else the agent's. Call this as that user. Raises Refused."""
     user = pwd.getpwuid(os.geteuid())

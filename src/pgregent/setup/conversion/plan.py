@@ -32,6 +32,7 @@ from pgregent.postgres.conf import plain_files
 from pgregent.postgres.conf.plain_files import Setup, Start
 from pgregent.postgres.conf.setting_lines import format_settings, parse_settings
 from pgregent.postgres.formats import conf_format
+from pgregent.postgres.instance import Directories
 from pgregent.postgres.needs.model import Needs
 from pgregent.postgres.needs.settings import for_copy
 from pgregent.postgres.system.plain_server import RunningServer, running_server
@@ -345,7 +346,7 @@ def _of_the_restart(server: ServerConfig, found: _Found, log_file: Path) -> Iter
 
 
 def _obstacles(
-    server: ServerConfig,
+    server: Directories,
     setup: Setup,
     found: _Found,
     handover: Handover | None,

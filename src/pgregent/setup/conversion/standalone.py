@@ -25,6 +25,7 @@ from pgregent.member.server.datadir import roles
 from pgregent.member.server.datadir.preflight import check_start
 from pgregent.member.server.server_config import ServerConfig
 from pgregent.operations.client.output import say
+from pgregent.postgres.instance import Instance
 from pgregent.postgres.needs.model import Needs
 from pgregent.postgres.queries import roles as role_queries
 from pgregent.postgres.system.plain_server import running_server
@@ -208,7 +209,7 @@ async def _complete(scope: Scope, take_over: TakeOver, file: Path) -> None:
         raise Unavailable("conversion", f"{error}. {advice}", "unfinished") from error
 
 
-async def _create_superuser(server: ServerConfig) -> None:
+async def _create_superuser(server: Instance) -> None:
     """Let the agent log in. It creates its other roles itself."""
     if (running := running_server(server.data_dir)) is None:
         return

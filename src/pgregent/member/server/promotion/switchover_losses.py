@@ -8,10 +8,10 @@ from pgregent.common.ports.postgres import Upstream
 from pgregent.core.effects import FindLosses
 from pgregent.core.errors import Refused, Unavailable
 from pgregent.core.events import LossesFound
-from pgregent.member.server.queries.unlogged import find_unlogged_tables
 from pgregent.member.server.server_config import ServerConfig
 from pgregent.postgres.connections.sql import Connection
 from pgregent.postgres.queries.backups import find_backup
+from pgregent.postgres.queries.unlogged import find_unlogged_tables
 
 log = logging.getLogger("pgregent")
 

@@ -23,7 +23,6 @@ from pgregent.core.types.settings import site_key
 from pgregent.core.types.warmup_status import WarmupStatus
 from pgregent.member.api.node import Node, primary_record
 from pgregent.member.config.sections.warmup import Warmup
-from pgregent.member.server.server_config import ServerConfig
 from pgregent.member.warmup.cache import block_map, newest_wal, shared_buffers
 from pgregent.member.warmup.cache.loading import Loading
 from pgregent.member.warmup.cache.memory import find_room
@@ -31,6 +30,7 @@ from pgregent.member.warmup.cache.survey import write_map
 from pgregent.member.warmup.cache.transfer import fetch_map
 from pgregent.member.warmup.pace import Interrupted, Pace
 from pgregent.postgres.connections import sql
+from pgregent.postgres.instance import Instance
 
 _CPU_S_PER_INTERVAL = 0.24
 """Costly rounds become rarer. By default, this is 0.8 % of a core."""
@@ -98,7 +98,7 @@ class CacheWarmer:
     def __init__(
         self,
         node: Node,
-        config: Callable[[], ServerConfig],
+        config: Callable[[], Instance],
         settings: Callable[[], Warmup],
         client: Client,
         runner: Runner,

@@ -19,7 +19,6 @@ from pgregent.member.api.node import Node
 from pgregent.member.api.signed.route import Served, signed_route
 from pgregent.member.server.archive import archive_status
 from pgregent.member.server.local_server import LocalServer
-from pgregent.member.server.queries.unlogged import find_unlogged_tables
 from pgregent.member.server.server_config import ServerConfig
 from pgregent.member.server.slots.logical_copies import advance_to
 from pgregent.member.server.standby import upstream_host
@@ -40,6 +39,7 @@ from pgregent.postgres.datadir import slot_state
 from pgregent.postgres.instance import Directories, Instance
 from pgregent.postgres.queries import slots as slot_queries
 from pgregent.postgres.queries import status as status_queries
+from pgregent.postgres.queries.unlogged import find_unlogged_tables
 from pgregent.postgres.wal.records import shutdown_checkpoint_before
 from pgregent.postgres.wal.timelines import wal_timeline_at
 
