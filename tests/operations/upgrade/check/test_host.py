@@ -7,9 +7,9 @@ from types import SimpleNamespace
 
 import pytest
 
+from pgregent.member.health.findings import Finding
 from pgregent.member.server.datadir import debian_clusters
 from pgregent.operations.upgrade.check import host
-from pgregent.operations.upgrade.check.report import Remark
 from tests.operations.upgrade.check.examples import cluster, config, database, expect
 
 MB = 1 << 20
@@ -36,7 +36,7 @@ def leave_free(monkeypatch: pytest.MonkeyPatch, *, wal: int, data: int) -> None:
     monkeypatch.setattr(shutil, "disk_usage", disk_usage)
 
 
-def remarks(place: Path) -> list[Remark]:
+def remarks(place: Path) -> list[Finding]:
     databases = [database(catalog_size=7 * MB)]
     return host.remarks(config(data_dir=place / "data"), place / "bin", 18, cluster(), databases)
 

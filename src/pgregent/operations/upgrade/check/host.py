@@ -6,10 +6,11 @@ import shutil
 from collections.abc import Iterator, Sequence
 from pathlib import Path
 
+from pgregent.member.health.findings import Finding
 from pgregent.member.server.datadir import debian_clusters
 from pgregent.member.server.server_config import ServerConfig
 from pgregent.member.server.storage import tablespaces
-from pgregent.operations.upgrade.check.report import Blocker, Remark
+from pgregent.operations.upgrade.policy import blocker
 from pgregent.operations.upgrade.steps import directories, facts
 from pgregent.postgres.instance import Directories
 
@@ -33,23 +34,23 @@ def remarks(
     major: int,
     cluster: facts.Cluster,
     databases: Sequence[facts.Database],
-) -> list[Remark]:
+) -> list[Finding]:
     return [
-        *map(Blocker, directories.obstacles(config, major)),
+        *map(blocker, directories.obstacles(config, major)),
         *_of_programs(bin_dir),
         *_of_space(config, cluster, databases),
-        *map(Blocker, debian_clusters.purge_risks(config, major)),
+        *map(blocker, debian_clusters.purge_risks(config, major)),
     ]
 
 
-def _of_programs(bin_dir: Path) -> Iterator[Remark]:
+def _of_programs(bin_dir: Path) -> Iterator[Finding]:
     if missing := [name for name in _NEW_PROGRAMS if not os.access(bin_dir / name, os.X_OK)]:
-        yield Blocker(f"{bin_dir} lacks {', '.join(missing)}: install the client, too")
+        yield blocker(f"{bin_dir} lacks {', '.join(missing)}: install the client, too")
 
 
 def _of_space(
     dirs: Directories, cluster: facts.Cluster, databases: Sequence[facts.Database]
-) -> Iterator[Remark]:
+) -> Iterator[Finding]:
     data = tablespaces.real_data_dir(dirs)
     logs = (f for name in ("pg_xact", "pg_multixact") for f in (data / name).rglob("*"))
     size = sum(d.catalog_size for d in databases) + sum(f.stat().st_size for f in logs)
@@ -57,7 +58,7 @@ def _of_space(
     places = {data / "pg_wal": wal, data.parent: _COPIES * (size + wal) + SPARE_BYTES}
     for place, needed in places.items():
         if (free := shutil.disk_usage(place).free) < needed:
-            yield Blocker(
+            yield blocker(
                 f"{place} has {free >> 20} MB free, and the upgrade needs {needed >> 20} MB: "
                 "free some space"
             )

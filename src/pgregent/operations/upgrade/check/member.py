@@ -7,6 +7,7 @@ from dataclasses import dataclass, replace
 from pathlib import Path
 
 from pgregent.core.errors import Refused, Unavailable
+from pgregent.member.health.obstacles import note
 from pgregent.member.server.archive import archive_status
 from pgregent.member.server.saved import slot_files
 from pgregent.member.server.server_config import LogicalSlotConfig, ServerConfig
@@ -19,7 +20,7 @@ from pgregent.operations.upgrade.check import (
     rehearsal,
     sort_orders,
 )
-from pgregent.operations.upgrade.check.report import Note, Report
+from pgregent.operations.upgrade.check.report import Report
 from pgregent.operations.upgrade.steps import buffercache, facts
 from pgregent.operations.upgrade.steps.programs import Installed, Programs, workspace
 from pgregent.postgres.collations import computed, trial
@@ -186,7 +187,7 @@ class _Check:
             f"PostgreSQL {self.report.version} lacks pg_buffercache, so the upgrade drops that "
             f"extension in database {buffercache.DATABASE}"
         )
-        self.report.add([Note(text)])
+        self.report.add([note(text)])
         return True
 
     async def _try_sessions(self, programs: Programs, server: _Server) -> None:

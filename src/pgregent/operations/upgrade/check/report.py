@@ -3,22 +3,8 @@
 from collections.abc import Iterable
 from dataclasses import dataclass, field
 
-
-@dataclass(frozen=True, slots=True)
-class Blocker:
-    """Something that prevents the upgrade."""
-
-    text: str
-
-
-@dataclass(frozen=True, slots=True)
-class Note:
-    """Something that needs the operator's attention."""
-
-    text: str
-
-
-Remark = Blocker | Note
+from pgregent.member.health.findings import Finding
+from pgregent.operations.upgrade.policy import UPGRADE
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -72,6 +58,7 @@ class Report:
     sort_orders: SortOrders | None = None
     """None if a blocker has ended the check early."""
 
-    def add(self, remarks: Iterable[Remark]) -> None:
-        for remark in remarks:
-            (self.blockers if isinstance(remark, Blocker) else self.notes).append(remark.text)
+    def add(self, findings: Iterable[Finding]) -> None:
+        """Add findings in the form that the commands of release 0.7 read too."""
+        for one in findings:
+            (self.blockers if UPGRADE.blocking([one]) else self.notes).append(one.text)

@@ -4,13 +4,10 @@ I/O."""
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import replace
 
-from pgregent.operations.upgrade.check.report import (
-    Blocker,
-    ChangedCollation,
-    Note,
-    Remark,
-    SortOrders,
-)
+from pgregent.member.health.findings import Finding
+from pgregent.member.health.obstacles import note
+from pgregent.operations.upgrade.check.report import ChangedCollation, SortOrders
+from pgregent.operations.upgrade.policy import blocker
 from pgregent.postgres.collations import changes
 from pgregent.postgres.collations.changes import CollationChange
 from pgregent.postgres.collations.in_use import NAMED
@@ -63,21 +60,23 @@ def judge(
     )
 
 
-def remarks(collations: Sequence[Collation], tried: Mapping[Definition, Tried]) -> Iterator[Remark]:
+def remarks(
+    collations: Sequence[Collation], tried: Mapping[Definition, Tried]
+) -> Iterator[Finding]:
     """Report the collations that the new programs lack, and those that cannot be compared."""
     comparison = changes.compare(collations, tried)
     users: dict[str, list[Collation]] = {}
     for collation, error in comparison.unusable:
         users.setdefault(error, []).append(collation)
     for error, found in users.items():
-        yield Blocker(f"the new programs could not use {_first_of(found)}: {error}")
+        yield blocker(f"the new programs could not use {_first_of(found)}: {error}")
     if found := comparison.unknown:
-        yield Note(
+        yield note(
             f"PostgreSQL has no version for {_first_of(found)}, so its sort order was not "
             "compared: rebuild its indexes if the C library has changed since they were built"
         )
     if found := [one for one in collations if one.stand_in and one.orders_data]:
-        yield Note(
+        yield note(
             f"PostgreSQL 14 records no version for {_first_of(found)}, so that of "
             f"{found[0].stand_in} was compared: also rebuild the indexes if the C library has "
             "changed before an earlier pg_upgrade"
