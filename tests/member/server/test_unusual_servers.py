@@ -7,7 +7,7 @@ import pytest
 from pgregent.core.errors import Unavailable
 from pgregent.core.types.problem_kinds import DURABILITY_REDUCED, LOCALE_MISSING
 from pgregent.member.server.local_server import LocalServer
-from pgregent.member.server.monitor import catalog_locks, locales, safety_settings
+from pgregent.member.server.monitor import catalog_locks, locales, unsafe_settings
 from pgregent.operations.doctor.queries import server_facts
 from pgregent.postgres.connections import sql
 from tests.rigs.postgresql import pg
@@ -90,8 +90,8 @@ async def test_background_queries_do_not_wait_for_a_locked_catalog(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     """The monitoring connection must survive, because the same lock blocks every login."""
-    monkeypatch.setattr(safety_settings, "CHECK_AFTER", 0.0)
-    monkeypatch.setattr(safety_settings, "CHECK_EVERY", 0.0)
+    monkeypatch.setattr(unsafe_settings, "CHECK_AFTER", 0.0)
+    monkeypatch.setattr(unsafe_settings, "CHECK_EVERY", 0.0)
     monkeypatch.delitem(catalog_locks.SESSION_SETTINGS, "log_min_messages")
     server = await members.add("n1")
     await members.start_primary(server)

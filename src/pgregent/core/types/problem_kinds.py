@@ -1,8 +1,8 @@
 """The kinds of a `Problem`. Scripts, metrics and other releases know them by these values.
 
-A problem is a finding that the agent notices at once, and sends in its heartbeats. It needs its
-kind here, a monitor that reports it, called from server/monitor/health.py, and an entry
-in member/health/finding_kinds.py, but no check function.
+A problem is a finding that the core must know, or `pgregent why` at once. The agent sends it in
+its heartbeats, where anybody can read it. It needs its kind here, an entry in
+member/health/finding_kinds.py, and a `Check` with `is_announced` in server/monitor/checks.py.
 
 A problem also prevents a failback to its member, unless core/operations/failback.py exempts its
 kind. A primary of an older release does not know a new exemption.

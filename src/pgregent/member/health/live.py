@@ -4,6 +4,7 @@ from collections.abc import Collection, Iterator, Mapping, Sequence
 
 from pgregent.common.messages.status import MemberStatus, ProblemStatus, Status
 from pgregent.common.utilities.sizes import format_size
+from pgregent.core.types.observation import Problem
 from pgregent.core.types.problem_kinds import REPLACED
 from pgregent.core.types.register import ANALYZING, UPGRADED
 from pgregent.member.health.finding_kinds import KINDS, NOTE, WARNING
@@ -116,7 +117,7 @@ def dcs_findings(name: str, status: Status) -> Iterator[Finding]:
         yield finding("dcs_unreachable", name, f"its agent cannot use the DCS: {dcs.why}")
 
 
-def problem_finding(member: str, problem: ProblemStatus) -> Finding:
+def problem_finding(member: str, problem: Problem | ProblemStatus) -> Finding:
     """Return a problem's finding, also for a kind that only a newer release knows."""
     kind = problem.kind
     if kind in KINDS:

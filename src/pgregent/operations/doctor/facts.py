@@ -13,6 +13,7 @@ from pgregent.common.ports.unchecked import Unchecked
 from pgregent.core.fitness.wraparound import OldestId
 from pgregent.core.types.backup_status import BackupStatus
 from pgregent.core.types.gate_status import GateStatus
+from pgregent.core.types.observation import Problem
 from pgregent.core.types.register import Register
 from pgregent.core.types.warmup_status import WarmupStatus
 from pgregent.member.stalls.decisions.record import Summary
@@ -142,6 +143,9 @@ class Facts:
     """True once the agent has run for so long that every gate that reaches it has subscribed."""
     probes: Probes | None = None
     """The results of the agent's last regular probes; only in the answer to the regular checks."""
+    findings: tuple[Problem, ...] = ()
+    """What the member's own checks have found. The answer to the regular checks leaves out what the
+    heartbeats carry, because the verdict must drop that as soon as they do."""
     ignored: tuple[str, ...] = ()
     """The kinds in the member's pgregent.doctor.ignore."""
     unchecked: tuple[Unchecked, ...] = ()

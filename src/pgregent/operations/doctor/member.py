@@ -38,6 +38,8 @@ from pgregent.operations.standby_cluster.readiness_facts import UpstreamReader
 
 OVERDUE_S = 600.0
 """Seconds by which the probes may be late."""
+CHECKS_S = 5.0
+"""Seconds for which `pgregent doctor` waits for the member's checks."""
 GATES_RETURN_S = 60.0
 BACKUPS_EVERY = 5
 """The number of intervals for which a reading of the backup repository serves."""
@@ -79,9 +81,19 @@ class ExaminedMember:
         return self.reload.config.pgregent.doctor
 
     async def current_facts(self) -> Facts:
-        """Return the facts, after reading the backup repository again."""
-        facts, backups = await asyncio.gather(self._gathering.get(), self.backups.refresh())
-        return self._with_backups(replace(facts, work=self.runner.statuses), backups)
+        """Return the facts, after running the member's checks and reading the backups again."""
+        checks = self.server.checks
+        facts, backups, unchecked = await asyncio.gather(
+            self._gathering.get(), self.backups.refresh(), checks.renew(CHECKS_S)
+        )
+        facts = replace(
+            facts,
+            work=self.runner.statuses,
+            findings=(*checks.findings(announced=True), *checks.findings(announced=False)),
+            # Without an answer of the server, the facts already say that it was not checked.
+            unchecked=(*facts.unchecked, *(unchecked if facts.server else ())),
+        )
+        return self._with_backups(facts, backups)
 
     async def regular_facts(self) -> Facts:
         """Return the facts with the last probes. The backup repository is read only seldom.
@@ -93,7 +105,12 @@ class ExaminedMember:
         pause = 3 * settings.interval if self.latest_probes is None else settings.probe_interval
         if time.monotonic() - self._probed_at > pause + OVERDUE_S:
             unchecked.append(Unchecked(what="starts and logins", why="the probes are overdue"))
-        facts = replace(facts, probes=self._shared_probes(), unchecked=tuple(unchecked))
+        facts = replace(
+            facts,
+            probes=self._shared_probes(),
+            findings=self.server.checks.findings(announced=False),
+            unchecked=tuple(unchecked),
+        )
         facts = self._with_backups(facts, backups)
         # Thousands of access rules would hold up the event loop.
         return await run_in_parse_thread(with_masked_sentences, facts, self.node.texts.mask)

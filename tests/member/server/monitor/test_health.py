@@ -3,15 +3,13 @@ responds."""
 
 import os
 import signal
-from typing import Any
 
 import psycopg
 import pytest
 
-from pgregent.common.periodic.runner import Runner
-from pgregent.core.types.observation import PgState, Problem
+from pgregent.core.types.observation import PgState
 from pgregent.core.types.problem_kinds import CHECKSUM_FAILURE, DURABILITY_REDUCED, MEMBER_UNFIT
-from pgregent.member.server.monitor import checksums, safety_settings
+from pgregent.member.server.monitor import checksums, unsafe_settings
 from pgregent.postgres.conf.auto_conf import read_owned_settings
 from pgregent.postgres.formats import conf_format
 from tests.member.server.monitor.health_helpers import has_fault, reports
@@ -26,8 +24,8 @@ __all__ = ["soon"]
 
 @pytest.fixture(autouse=True)
 def often(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(safety_settings, "CHECK_EVERY", 0.1)
-    monkeypatch.setattr(safety_settings, "CHECK_AFTER", 0.0)
+    monkeypatch.setattr(unsafe_settings, "CHECK_EVERY", 0.1)
+    monkeypatch.setattr(unsafe_settings, "CHECK_AFTER", 0.0)
 
 
 async def test_unsafe_settings_are_reverted_or_reported(members: Members) -> None:
@@ -131,20 +129,6 @@ async def test_a_failed_checksum_is_reported_until_the_count_is_reset(
         os.pwrite(file.fileno(), b"damage", 8000)
     with pytest.raises(psycopg.errors.DataCorrupted):
         await run(server, "SELECT count(*) FROM public.damaged")
-    await reports(server, CHECKSUM_FAILURE, "checksums")
+    await reports(server, CHECKSUM_FAILURE, '1 in database "postgres"')
     await run(server, "SELECT pg_stat_reset()")
     await reports(server, CHECKSUM_FAILURE, "")
-
-
-def test_a_checksum_failure_is_checked_again_soon_after_a_restart(
-    monkeypatch: pytest.MonkeyPatch,
-) -> None:
-    monkeypatch.setattr(checksums, "RECHECK_AFTER", 0.0)
-    unused: Any = None
-    monitor = checksums.ChecksumMonitor(unused, runner := Runner())
-    (work,) = runner.work
-    monitor.cancel()
-    assert not work.is_due()
-    monitor.problems = (Problem(kind=CHECKSUM_FAILURE, text=""),)
-    monitor.cancel()
-    assert work.is_due()

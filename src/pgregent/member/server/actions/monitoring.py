@@ -4,6 +4,7 @@ import asyncio
 import contextlib
 import time
 from dataclasses import replace
+from typing import Protocol
 
 from pgregent.common.periodic.runner import Runner
 from pgregent.common.ports.postgres import Answer, Upstream
@@ -16,9 +17,13 @@ from pgregent.core.types.observation import PgState, Postgres
 from pgregent.member.server.actions.lifecycle import ServerLifecycle
 from pgregent.member.server.control.hooks import ServerHooks
 from pgregent.member.server.control.passwords import PasswordChange
+from pgregent.member.server.monitor.check import Checks
+from pgregent.member.server.monitor.checks import member_checks
 from pgregent.member.server.monitor.collations import CollationMonitor
-from pgregent.member.server.monitor.health import HealthChecks
+from pgregent.member.server.monitor.disks import DiskMonitor
+from pgregent.member.server.monitor.health import with_faults
 from pgregent.member.server.monitor.installed_version import InstalledVersion
+from pgregent.member.server.monitor.safety_settings import OwnSettings
 from pgregent.member.server.monitor.server_certificates import ServerCertificates
 from pgregent.member.server.monitor.stuck_standby import StuckStandbyMonitor
 from pgregent.member.server.monitor.upstream_login import UpstreamLogin
@@ -38,6 +43,14 @@ OTHER_PASSWORD_AFTER = 2.0
 """Seconds between a standby's attempts to stream with its old and its new password."""
 
 
+class Monitor(Protocol):
+    """Background work that the server's state calls for. One that only reports is a `Check`."""
+
+    def start_due_task(self, seen: Postgres, /) -> None: ...
+
+    def cancel(self) -> None: ...
+
+
 class Monitoring(ServerLifecycle):
     """Each observation also drives the monitors, so that they need no timers of their own."""
 
@@ -46,9 +59,10 @@ class Monitoring(ServerLifecycle):
     ) -> None:
         super().__init__(config, hooks, runner, lease)
         self._stuck = StuckStandbyMonitor(self._observer)
-        self._health = HealthChecks(self._observer, runner, self._files, self._supervisor.reload)
+        self._disks = DiskMonitor()
+        self.checks = Checks(member_checks(), self._observer, runner)
         self._collations = CollationMonitor(self._observer, runner, hooks.has_other_libraries)
-        self._installed = InstalledVersion(runner)
+        self._installed = InstalledVersion(self._observer, runner)
         self._idle_readers = IdleReaders(self._observer, runner)
         self.certificates = ServerCertificates(self._observer, runner, self._supervisor.reload)
         self.passwords = PasswordChange(
@@ -59,26 +73,37 @@ class Monitoring(ServerLifecycle):
             self._files,
             find_obstacle=hooks.find_password_obstacle,
         )
-        self._subscription_durability = SubscriptionDurability(self._observer, runner)
         self._subscription_lag = SubscriptionLag(self._observer, runner)
         self._other_subscriptions = OtherSubscriptions(self._observer, runner)
         self._upstream_login = UpstreamLogin(runner)
+        self._monitors: tuple[Monitor, ...] = (
+            OwnSettings(
+                self._observer,
+                runner,
+                self._files,
+                self._supervisor.reload,
+                lambda: self._live.role.names,
+            ),
+            self.checks,
+            self._installed,
+            self.certificates,
+            self.passwords,
+            SubscriptionDurability(self._observer, runner),
+            self._subscription_lag,
+            self._other_subscriptions,
+            self.subscription_gaps,
+        )
         self.upgrade_progress = 0
         """Grows while this standby builds its upgraded cluster, which keeps the primary waiting."""
         self._password_tried_at = float("-inf")
 
     def _cancel_tasks(self) -> None:
         super()._cancel_tasks()
-        self._health.close()
+        for monitor in self._monitors:
+            monitor.cancel()
+        self._disks.close()
         self._collations.cancel()
-        self._installed.cancel()
         self._idle_readers.cancel()
-        self.certificates.cancel()
-        self.passwords.cancel()
-        self._subscription_durability.cancel()
-        self._subscription_lag.cancel()
-        self._other_subscriptions.cancel()
-        self.subscription_gaps.cancel()
         self._upstream_login.cancel()
 
     async def observe(self) -> Postgres:
@@ -96,9 +121,9 @@ class Monitoring(ServerLifecycle):
         observed = self._live.commit_release.without_stand_in(observed)
         if observed.state is PgState.PRIMARY and observed.position is not None:
             await self._correct_history(observed.position.timeline)
-        self._health.start_due_tasks(observed, self._live.role.names)
+        for monitor in self._monitors:
+            monitor.start_due_task(observed)
         await self._collations.start_due_tasks(observed)
-        self._installed.start_due_task(self.config)
         observed = updated(
             observed,
             collations=self._collations.found,
@@ -106,9 +131,8 @@ class Monitoring(ServerLifecycle):
             installed_version=self._installed.number,
         )
         self._idle_readers.withdraw_if_unwanted()
-        self.certificates.start_due_task(self.config, observed)
-        self.passwords.start_due_task(observed)
-        observed = self._watch_subscriptions(observed)
+        if self._other_subscriptions.origins:  # The subscriptions of extensions count too.
+            observed = updated(observed, runs_subscriptions=True)
         self.tuning.start_due_tasks(observed)
         self._upstream_login.start_due_task(self.config, observed, self._live.role.upstream)
         if self._upstream_login.error:
@@ -137,16 +161,6 @@ class Monitoring(ServerLifecycle):
         observed = await self.storage.with_finding(observed)
         return self._replay.with_findings(await self._stuck.with_finding(observed))
 
-    def _watch_subscriptions(self, observed: Postgres) -> Postgres:
-        """Start the work that is due, and count the subscriptions of extensions too."""
-        self._subscription_durability.start_due_task(observed)
-        self._subscription_lag.start_due_task(observed)
-        self._other_subscriptions.start_due_task(observed)
-        self.subscription_gaps.start_due_task(observed)
-        if self._other_subscriptions.origins:
-            return updated(observed, runs_subscriptions=True)
-        return observed
-
     async def _correct_history(self, timeline: int) -> None:
         """Correct the history file before anybody learns of a promotion, whose reply may be lost:
         standbys then fetch that file, and only once."""
@@ -162,6 +176,7 @@ class Monitoring(ServerLifecycle):
         present += self._observer.problems + self._supervisor.problems
         present += self.passwords.problems + long_scripts.problems(self.config.state_dir)
         present += self._subscription_lag.problems + self._other_subscriptions.problems
+        present += self.checks.findings(announced=True)
         steps = observed.promotion_steps + self.upgrade_progress
         supervisor = self._supervisor
         observed = updated(
@@ -172,7 +187,9 @@ class Monitoring(ServerLifecycle):
             watchdog_limits=supervisor.watchdog.limits,
         )
         watchdog_error = supervisor.watchdog.attempts.report
-        observed = self._health.with_findings(observed, watchdog_error, closing=supervisor.closing)
+        observed = with_faults(
+            observed, self._observer, self._disks, watchdog_error, closing=supervisor.closing
+        )
         return updated(observed, problems=(*observed.problems, *past))
 
     async def _use_role(self, role: sql.Credentials) -> None:

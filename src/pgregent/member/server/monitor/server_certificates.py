@@ -55,14 +55,14 @@ class ServerCertificates:
         names = (name for name in _DEFAULTS if name != "ssl" and settings[name])
         return {name: instance.data_dir / settings[name] for name in names}
 
-    def start_due_task(self, instance: Instance, seen: Postgres) -> None:
+    def start_due_task(self, seen: Postgres) -> None:
         """Start a comparison, if one is due."""
         is_up = seen.state in (PgState.PRIMARY, PgState.STANDBY) or self._observer.login_error
         if self._observer.postmaster is None or not is_up:
             self._work.forget_failures()
             self._work.make_due(after=CHECK_EVERY)  # Nothing here may delay a start.
         else:
-            self._work.start_if_due(self._check, instance)
+            self._work.start_if_due(self._check, self._observer.config)
 
     def cancel(self) -> None:
         self._work.cancel()

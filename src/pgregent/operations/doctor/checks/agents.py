@@ -2,7 +2,7 @@
 
 from collections.abc import Iterator
 
-from pgregent.core.types.problem_kinds import CHECKSUM_FAILURE, READ_ONLY, WRAPAROUND
+from pgregent.core.types.problem_kinds import READ_ONLY, WRAPAROUND
 from pgregent.member.health.finding_kinds import NOTE
 from pgregent.member.health.findings import Finding, finding
 from pgregent.member.health.live import problem_finding
@@ -10,16 +10,17 @@ from pgregent.operations.doctor.facts import Cluster
 
 
 def check_problems(cluster: Cluster) -> Iterator[Finding]:
-    """Yield a finding for each problem that an agent's own monitoring reports."""
+    """Pass on what each member has found by itself, from its heartbeats and from its facts."""
     # The leader's facts have the exact ages, which `check_wraparound` reports.
     checked = WRAPAROUND if cluster.leader in cluster.servers() else None
-    for name, problems in cluster.problems.items():
-        # `check_databases` says which databases have checksum failures.
-        catalog = cluster.probes[name].catalog if name in cluster.probes else None
-        skipped = [checked, CHECKSUM_FAILURE if catalog and catalog.checksum_failures else None]
+    for name in dict.fromkeys((*cluster.problems, *cluster.facts)):
+        skipped = [checked]
         # `check_read_only` says in which file the parameter is set.
+        catalog = cluster.probes[name].catalog if name in cluster.probes else None
         if catalog and any(one.is_in_file for one in catalog.read_only):
             skipped.append(READ_ONLY)
+        own = cluster.facts[name].findings if name in cluster.facts else ()
+        problems = (*cluster.problems.get(name, ()), *own)
         yield from (problem_finding(name, p) for p in problems if p.kind not in skipped)
 
 
