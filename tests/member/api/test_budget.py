@@ -15,7 +15,8 @@ from aiohttp import web
 from pgregent.common.adapters.listener import connection
 from pgregent.common.adapters.listener.budget import CONNECTION_BYTES, Budget, Claim
 from pgregent.common.adapters.listener.turns import Turns
-from pgregent.common.adapters.peers.channel import PATH, PeerChannel
+from pgregent.common.adapters.peers.channel import PeerChannel
+from pgregent.common.adapters.peers.websocket import PATH
 from pgregent.common.client.client import Client
 from pgregent.common.messages.operations import StartSwitchover
 from pgregent.common.messages.signing import HEADER, SWITCHOVER, sign, sign_request
@@ -49,7 +50,7 @@ def small_budget_without_timeouts(monkeypatch: pytest.MonkeyPatch) -> None:
     for name in ("IDLE_S", "WRITE_S"):
         monkeypatch.setattr(server, name, 3600.0)
     monkeypatch.setattr(body, "BODY_S", 3600.0)
-    monkeypatch.setattr("pgregent.common.adapters.peers.channel.HANDSHAKE_S", 3600.0)
+    monkeypatch.setattr("pgregent.common.adapters.peers.timers.HANDSHAKE_S", 3600.0)
 
 
 async def start(_: StartSwitchover) -> web.Response:
@@ -145,7 +146,7 @@ async def test_a_channel_counts_only_until_its_handshake_ends(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     for name in ("STUCK_AFTER_S", "SUBSCRIBER_SILENCE_S"):
-        monkeypatch.setattr(f"pgregent.common.adapters.peers.channel.{name}", 3600.0)
+        monkeypatch.setattr(f"pgregent.common.adapters.peers.timers.{name}", 3600.0)
     events: list[PeerEvent] = []
     agent = PeerChannel("n1", KEY, lambda _: None)
     watcher = PeerChannel("watcher", KEY, events.append, subscriber=True)

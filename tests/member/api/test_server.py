@@ -195,7 +195,7 @@ async def test_a_silent_channel_is_not_an_idle_connection(monkeypatch: pytest.Mo
     monkeypatch.setattr(server, "IDLE_S", IDLE_S)
     monkeypatch.setattr(server, "WRITE_S", IDLE_S)
     for name in ("STUCK_AFTER_S", "SUBSCRIBER_SILENCE_S"):
-        monkeypatch.setattr(f"pgregent.common.adapters.peers.channel.{name}", 3600.0)
+        monkeypatch.setattr(f"pgregent.common.adapters.peers.timers.{name}", 3600.0)
     key = derive_key("secret", "demo")
     received: list[PeerEvent] = []
 

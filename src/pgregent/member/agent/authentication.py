@@ -3,8 +3,8 @@
 from collections.abc import Callable, Iterable
 
 from pgregent.common.adapters.peers.auth import derive_key
-from pgregent.common.adapters.peers.channel import PATH as CHANNEL
 from pgregent.common.adapters.peers.keys import derive_keys
+from pgregent.common.adapters.peers.websocket import PATH as CHANNEL
 from pgregent.common.messages.signing import SIGNED
 from pgregent.common.ports.keyring import AgentKeys, Keyring
 from pgregent.common.utilities.api_urls import api_address

@@ -23,8 +23,9 @@ import uvloop
 from aiohttp import WSMsgType, web
 from yarl import URL
 
-from pgregent.common.adapters.peers import auth, channel
-from pgregent.common.adapters.peers.channel import MAX_PAYLOAD_BYTES, PATH, PeerChannel
+from pgregent.common.adapters.peers import auth, dialing, timers
+from pgregent.common.adapters.peers.channel import MAX_PAYLOAD_BYTES, PeerChannel
+from pgregent.common.adapters.peers.websocket import PATH
 from pgregent.common.ports.keyring import AgentKeys, Key, Keyring
 from pgregent.common.ports.peers import (
     Evidence,
@@ -49,7 +50,7 @@ ENDLESS = ("STUCK_AFTER_S", "HANDSHAKE_S", "STALLED_S", "PEER_SILENCE_S", "SUBSC
 def quiet_links_stay(monkeypatch: pytest.MonkeyPatch) -> None:
     """These peers do not publish all the time. test_reconnect.py has those that do."""
     for name in ENDLESS:
-        monkeypatch.setattr(channel, name, 3600.0)
+        monkeypatch.setattr(timers, name, 3600.0)
 
 
 @pytest.fixture
@@ -142,9 +143,9 @@ async def child_main(config: dict) -> None:
         print(json.dumps(fact), flush=True)
 
     for name in ENDLESS:
-        setattr(channel, name, 3600.0)
+        setattr(timers, name, 3600.0)
     node = Node(config["name"], bytes.fromhex(config["key"]))
-    node.channel._on_event = (lambda _: None) if config.get("quiet") else tell
+    node.channel._links._on_event = (lambda _: None) if config.get("quiet") else tell
     node.know(**config["peers"])
     await node.start()
     print(json.dumps({"port": node.port, "pid": os.getpid()}), flush=True)
@@ -238,7 +239,7 @@ async def test_only_a_watcher_of_the_previous_release_gets_a_payload_again(nodes
     for watcher in watchers:
         watcher.know(n1=agent.port)
         await eventually("it connects", lambda watcher=watcher: watcher.connected("n1"))
-        monkeypatch.setattr(channel, "URL", WithoutQuery)
+        monkeypatch.setattr(dialing, "URL", WithoutQuery)
     new, old = watchers
     agent.channel.publish(b"one")
     await eventually("the payload is repeated", lambda: old.payloads("n1") == [b"one"] * 2)
@@ -247,7 +248,7 @@ async def test_only_a_watcher_of_the_previous_release_gets_a_payload_again(nodes
 
 @pytest.mark.parametrize("role", ["peer", "subscriber"])
 async def test_a_silent_connection_is_reopened(nodes, monkeypatch, role):
-    monkeypatch.setattr(channel, f"{role.upper()}_SILENCE_S", 0.3)
+    monkeypatch.setattr(timers, f"{role.upper()}_SILENCE_S", 0.3)
     two = await nodes("n2")
     two.know(n1=1)
     one = await nodes("n1", subscriber=role == "subscriber")
@@ -315,7 +316,7 @@ async def test_redialing_is_paced(nodes):
         # aiohttp's client connects twice where the server hangs up before it answers.
         await eventually("n1 dials again", lambda: accepted >= 10)
         elapsed_s = time.monotonic() - start
-    assert elapsed_s >= 4 * channel.RETRY_S[0]
+    assert elapsed_s >= 4 * timers.RETRY_S[0]
     assert "could not connect" in one.channel.reasons()["n2"]
 
 
@@ -650,12 +651,12 @@ async def test_an_unauthenticated_client_gets_one_frame_and_a_limited_time(nodes
             await ws.send_bytes(b"x")
             await ws.send_bytes(b"y")
             assert (await ws.receive(LIMIT_S)).type is WSMsgType.CLOSE
-        monkeypatch.setattr(channel, "HANDSHAKE_S", 0.3)
+        monkeypatch.setattr(timers, "HANDSHAKE_S", 0.3)
         start = time.monotonic()
         async with session.ws_connect(url, autoclose=False) as ws:
             await ws.receive(LIMIT_S)
             assert (await ws.receive(LIMIT_S)).type is WSMsgType.CLOSE
-        assert time.monotonic() - start > 0.9 * channel.HANDSHAKE_S
+        assert time.monotonic() - start > 0.9 * timers.HANDSHAKE_S
         response = await session.get(url)
         assert response.status == 400
     assert two.events == []
@@ -671,7 +672,7 @@ async def test_a_flood_of_idle_connections_delays_nobody(nodes):
                 *(session.ws_connect(url, autoclose=False) for _ in range(200)),
                 return_exceptions=True,
             )
-            unauthenticated = two.channel._unauthenticated
+            unauthenticated = two.channel._acceptor._unauthenticated
             one = await nodes("n1")
             two.know(n1=one.port)
             one.know(n2=two.port)
@@ -736,7 +737,7 @@ async def test_a_frozen_process_costs_nothing_and_resumes(nodes, children, child
 
 @pytest.mark.slow
 async def test_a_peer_that_stays_frozen_is_closed_in_the_end(nodes, children, monkeypatch):
-    monkeypatch.setattr(channel, "STALLED_S", 0.5)
+    monkeypatch.setattr(timers, "STALLED_S", 0.5)
     two = await nodes("n2")
     two.know(n3=1)
     child = await children("n3", {"n2": two.port}, interval_s=0.02)
@@ -863,7 +864,7 @@ async def test_a_connection_is_replaced_before_its_key_is_revoked(
     def key_in_use() -> bytes | None:
         for node in (one, two):
             node.channel.publish(str(time.monotonic()).encode())
-        return next((link.key for link in two.channel._links.values()), None)
+        return next((link.key for link in two.channel._links), None)
 
     await eventually("they connect", lambda: key_in_use() == KEY)
     rings["n2"].agree(STRONG)
@@ -876,8 +877,8 @@ async def test_a_connection_is_replaced_before_its_key_is_revoked(
 
 
 async def test_a_connection_with_a_revoked_key_ends(nodes, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("pgregent.common.adapters.peers.channel.REVOKED_S", 0.0)
-    monkeypatch.setattr("pgregent.common.adapters.peers.channel.STALLED_S", 0.05)
+    monkeypatch.setattr("pgregent.common.adapters.peers.timers.REVOKED_S", 0.0)
+    monkeypatch.setattr("pgregent.common.adapters.peers.timers.STALLED_S", 0.05)
     keyring = upgraded(AgentKeys.weak(KEY))
     claimant, agent = await nodes("n1", KEY), await nodes("n2", keyring)
     claimant.know(n2=agent.port)

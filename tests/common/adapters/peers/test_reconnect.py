@@ -18,7 +18,7 @@ from aiohttp.test_utils import TestServer
 
 from pgregent.common.adapters import round_trips
 from pgregent.common.adapters.dcs import network
-from pgregent.common.adapters.peers import auth, channel
+from pgregent.common.adapters.peers import auth, timers, websocket
 from pgregent.common.ports.dcs import CasDone
 from pgregent.common.ports.peers import Evidence
 from pgregent.common.ports.postgres import Answer
@@ -179,7 +179,7 @@ async def dialer(monkeypatch: pytest.MonkeyPatch) -> AsyncIterator[tuple[Node, l
     """n1, and its connections to a peer that answers hellos only when the test says so. No time
     limit ends a connection, so only redialing can open another."""
     for name in ("CONNECT_S", "HANDSHAKE_S", "PEER_SILENCE_S"):
-        monkeypatch.setattr(channel, name, 3600.0)
+        monkeypatch.setattr(timers, name, 3600.0)
     accepted: list[Accepted] = []
 
     async def accept(request: web.Request) -> web.WebSocketResponse:
@@ -194,7 +194,7 @@ async def dialer(monkeypatch: pytest.MonkeyPatch) -> AsyncIterator[tuple[Node, l
         return ws
 
     app = web.Application()
-    app.add_routes([web.get(channel.PATH, accept)])
+    app.add_routes([web.get(websocket.PATH, accept)])
     async with TestServer(app) as server:
         node = await Node("n1").start()
         node.know(n2=server.port or 0)
@@ -222,8 +222,8 @@ async def test_a_reset_after_a_long_silence_is_no_crash(
     await eventually("n1 dials", lambda: accepted)
     await accepted[0].welcome(b"last")
     await eventually("n1 is connected", lambda: node.payloads("n2"))
-    (link,) = node.channel._links.values()
-    link.received_at -= channel.PEER_SILENCE_S - 1
+    (link,) = node.channel._links
+    link.received_at -= timers.PEER_SILENCE_S - 1
     accepted[0].reset()
     await eventually("n1 sees the reset", node.closed)
     assert node.closed()[0][1] is not Evidence.PEER_CLOSED
@@ -250,7 +250,7 @@ async def test_redialing_does_not_repeat_the_last_heartbeat_of_a_stalled_agent(
 ) -> None:
     """An agent whose main loop is held up publishes nothing, but still accepts connections."""
     for name in ("STUCK_AFTER_S", "REDIAL_S"):
-        monkeypatch.setattr(channel, name, getattr(channel, name) / 10)
+        monkeypatch.setattr(timers, name, getattr(timers, name) / 10)
     one, two = await Node("n1", subscriber=subscriber).start(), await Node("n2").start()
     try:
         two.channel.publish(b"last")
@@ -284,11 +284,11 @@ async def test_the_timeout_factor_lets_a_slow_peer_answer(monkeypatch: pytest.Mo
     prepare = web.WebSocketResponse.prepare
 
     async def prepare_slowly(self: web.WebSocketResponse, request: web.Request) -> object:
-        await asyncio.sleep(2 * channel.CONNECT_S)
+        await asyncio.sleep(2 * timers.CONNECT_S)
         return await prepare(self, request)
 
     monkeypatch.setenv(FACTOR_VARIABLE, "100")
-    monkeypatch.setattr(channel, "CONNECT_S", 0.1)
+    monkeypatch.setattr(timers, "CONNECT_S", 0.1)
     monkeypatch.setattr(web.WebSocketResponse, "prepare", prepare_slowly)
     gate = await Node("gate", subscriber=True).start()
     member = await Node("n1").start()
@@ -304,7 +304,7 @@ async def test_the_timeout_factor_lets_a_slow_peer_answer(monkeypatch: pytest.Mo
 async def test_attempts_on_a_frozen_peer_overlap_and_end(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setenv(FACTOR_VARIABLE, "1")
     for name in ("CONNECT_S", "REDIAL_S"):
-        monkeypatch.setattr(channel, name, getattr(channel, name) / 20)
+        monkeypatch.setattr(timers, name, getattr(timers, name) / 20)
     node, counts = await Node("n1").start(), list[int]()
     with socket.create_server(("127.0.0.1", 0)) as frozen:
         frozen.setblocking(False)

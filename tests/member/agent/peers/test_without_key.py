@@ -4,8 +4,8 @@ so the agent checks the client's address."""
 import re
 from typing import Any, cast
 
-from pgregent.common.adapters.peers.channel import PATH
 from pgregent.common.adapters.peers.keys import derive_keys
+from pgregent.common.adapters.peers.websocket import PATH
 from pgregent.common.messages.signing import SIGNED
 from pgregent.common.ports.keyring import Keyring
 from pgregent.member.agent import authentication

@@ -20,8 +20,8 @@ import pytest
 import yaml
 
 from pgregent.common.adapters.peers import auth
-from pgregent.common.adapters.peers.channel import PATH as CHANNEL
 from pgregent.common.adapters.peers.keys import derive_keys
+from pgregent.common.adapters.peers.websocket import PATH as CHANNEL
 from pgregent.common.client.encryption import AnswerCipher
 from pgregent.common.messages.signing import ASKS_FOR_STATUS, ENCRYPTED_HEADER, HEADER, sign
 from pgregent.common.ports.keyring import Secrets

@@ -13,6 +13,10 @@ from aiohttp import WSMsgType, web
 
 from pgregent.common.ports.peers import Evidence
 
+PATH = "/pgregent/channel"
+"""Where an agent's HTTP port accepts the channel's WebSockets."""
+PATIENT = "patient"
+"""The query with which a dialer says that it needs no repeated payloads. Release 0.7 lacks it."""
 MAX_FRAME_BYTES = 256 * 1024
 RECEIVE_BUFFER_BYTES = 128 * 1024
 CLOSE_TIMEOUT_S = 0.5
