@@ -39,6 +39,8 @@ class IdleClock:
 
     def __init__(self, matters: Matters = lambda _: True) -> None:
         self.seconds = 0.0
+        self.has_seen_work = False
+        """Whether a member was at such work at the last `advance`, which therefore counted none."""
         self._matters = matters
         self._counted_until = time.monotonic()
         self._replayed: dict[str, int] = {}
@@ -54,7 +56,8 @@ class IdleClock:
                 elif work.under_way:
                     self._counted_until = max(self._counted_until, now)
                 self._replayed[name] = work.replayed
-        if now > self._counted_until:
+        self.has_seen_work = now <= self._counted_until
+        if not self.has_seen_work:
             self.seconds = self.seconds + now - self._counted_until
             self._counted_until = now
         return self.seconds

@@ -73,6 +73,7 @@ class OwnServer:
         self.resumed_at = inf
 
     def _note_poll(self, state: State) -> None:
+        """Note when a newly answered poll began, and whether the WAL has grown since the last."""
         postgres = state.postgres
         if postgres.state is not PgState.PRIMARY or postgres.queried_at <= self._queries[-1]:
             return
@@ -82,26 +83,30 @@ class OwnServer:
         self._queries = (*self._queries[1:], postgres.queried_at)
 
     def _note_stop(self, found: Stop) -> None:
-        """The first sign of a stop dates it. Only a stall leaves something for a later one."""
+        """Take a sign that writes have stopped into account. The first sign dates the stop."""
         if self.stop is None:
             earliest = max(found.earliest, self._began_at)
-            self.stop = replace(found, earliest=earliest, latest=max(found.latest, earliest))
         elif self.stop.cause is Cause.STALL:
+            # An agent that was frozen knows neither whether writes stopped, nor why. So the next
+            # sign supplies the cause and the latest time, and only the earliest time stays.
             earliest = self.stop.earliest
-            self.stop = replace(found, earliest=earliest, latest=max(found.latest, earliest))
+        else:
+            return
+        self.stop = replace(found, earliest=earliest, latest=max(found.latest, earliest))
 
     def _note_suspension(self, began: float, now: float) -> None:
-        """A guard that has acted in time shows that the host was not frozen, so PostgreSQL ran
-        until then, even if its agent did not."""
+        """Take the guard's report into account that it had suspended the server since `began`."""
         exact = Stop(earliest=began, latest=began, cause=Cause.SUSPENDED)
         known = self.stop
         if known and known.cause is Cause.SUSPENDED and began <= known.latest + 2 * GUARD_TIME:
+            # A guard that has acted in time shows that the host was not frozen. So PostgreSQL ran
+            # until then, even if its agent did not, and the exact time replaces the estimate.
             self.stop = None
         self._note_stop(exact)
         self.failed_at = self.resumed_at = now
 
     def _present_stop(self, state: State) -> Stop | None:
-        """Why writes do not work in this state, if they do not."""
+        """Return why and since when writes do not work in this state; None if they work."""
         if self._guard_acts_at <= state.now:
             return Stop(earliest=self.worked_at, latest=self._guard_acts_at, cause=Cause.SUSPENDED)
         if state.is_suspended or not serving(state):
@@ -127,6 +132,7 @@ class OwnServer:
 
 
 def _why_not_serving(state: State) -> Cause:
+    """Return why a primary does not serve its clients."""
     operations = state.operations
     planned = (
         (operations.upgrade, Cause.UPGRADE),

@@ -147,9 +147,12 @@ def _is_at_work(survey: Survey, clocks: tuple[IdleClock, IdleClock]) -> bool:
     """Whether the wait may take any time: for an operator, a checkpoint or a recovery."""
     if survey.situation.servers:
         return True
-    readings = zip(clocks, (survey.new, survey.old), strict=True)
-    idle = [(clock.seconds, clock.advance(one.statuses)) for clock, one in readings if one]
-    return any(before == after for before, after in idle)
+    is_at_work = False
+    for clock, reading in zip(clocks, (survey.new, survey.old), strict=True):
+        if reading is not None:
+            clock.advance(reading.statuses)
+            is_at_work |= clock.has_seen_work
+    return is_at_work
 
 
 def _change_for(step: Step, survey: Survey) -> tuple[Reading, changes.Config]:

@@ -64,7 +64,7 @@ class Sites:
         record = new.site.record
         if record is None:
             section = new.site.section
-        elif record.term:
+        elif record.has_upstream_agents:
             section = {"host": record.host, "port": record.port}
         else:
             return  # The upstream has no agents, or this cluster is the old site.
@@ -102,7 +102,7 @@ def _with_progress(survey: Survey) -> Survey:
         theirs = replace(old.site, progress=ask_each(old, ReportProgress(), names)[0])
         situation = replace(situation, old=theirs)
         originals = theirs.logical_slots
-    elif (record := new.site.record) is not None and not record.term:
+    elif (record := new.site.record) is not None and not record.has_upstream_agents:
         look = LookAround(host=record.host, port=record.port)
         for seen in ask_each(new, look, [new.site.leader])[0].values():
             situation = replace(situation, servers=seen.servers)

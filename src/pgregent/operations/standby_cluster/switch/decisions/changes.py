@@ -27,30 +27,37 @@ def addresses(site: Site) -> tuple[str, str]:
 
 
 def listed_slots(config: Mapping[str, Any]) -> Mapping[str, Any]:
+    """Return the permanent slots of a dynamic configuration."""
     return config.get(_slots_key(config)) or {}
 
 
 def _slots_key(config: Mapping[str, Any]) -> str:
+    """Return the key under which the configuration lists its permanent slots."""
     return next((key for key in _SLOTS_KEYS if key in config), _SLOTS_KEYS[0])
 
 
 def _with_slot(config: Mapping[str, Any], new: Site) -> Config:
-    """List the slot that connects the sites, for both kinds of cluster. Whichever site is the
-    standby cluster then advances its slot with the other's, so neither retains WAL for nobody."""
+    """Return the configuration with the slot that connects the sites among its permanent slots."""
+    # Both sites list it. Whichever is the standby cluster then advances its slot with the other's,
+    # so neither retains WAL for nobody.
     if not (name := new.section.get("primary_slot_name")):
         return dict(config)
     return {**config, _slots_key(config): {**listed_slots(config), name: {"type": "physical"}}}
 
 
 def _with_record(config: Mapping[str, Any], record: SwitchRecord) -> Config:
+    """Return the configuration with this record of the switch."""
     return {**config, RECORD: {key: value for key, value in asdict(record).items() if value}}
 
 
 def without_record(site: Site) -> Config:
+    """Return a site's configuration without its record of the switch."""
     return {key: value for key, value in site.config.items() if key != RECORD}
 
 
 def begun(new: Site, old: Site | None, switch_id: str) -> Config:
+    """Return the new site's configuration that records the beginning of a switch. `old` is None for
+    an upstream without agents."""
     record = SwitchRecord(
         id=switch_id,
         phase=Phase.BEGUN,
@@ -66,22 +73,27 @@ def begun(new: Site, old: Site | None, switch_id: str) -> Config:
 
 
 def after_restart(new: Site, servers: Sequence[ServerState], record: SwitchRecord) -> Config:
-    """Only a later shutdown checkpoint counts from now on."""
+    """Return the new site's configuration that notes a restart of an upstream without agents."""
+    # The upstream may have commits after its last shutdown, so only a shutdown checkpoint after
+    # this LSN counts.
     return _with_record(new.config, replace(record, lsn=max(one.written for one in servers)))
 
 
 def _old_record(new: Site, record: SwitchRecord, phase: Phase) -> SwitchRecord:
+    """Return the old site's record of this switch, which names the new site's members."""
     host, port = addresses(new)
     return SwitchRecord(id=record.id, phase=phase, host=host, port=port)
 
 
 def prepared(old: Site, new: Site, record: SwitchRecord) -> Config:
-    """This write precedes the demotion so that a cancellation has something to remove, which makes
-    a delayed demotion fail."""
+    """Return the old site's configuration that records the switch, and lists its slot."""
+    # This write precedes the demotion so that a cancellation has something to remove, which makes a
+    # delayed demotion fail.
     return _with_record(_with_slot(old.config, new), _old_record(new, record, Phase.PREPARED))
 
 
 def demoted(old: Site, new: Site, record: SwitchRecord, *, shares_archive: bool) -> Config:
+    """Return the old site's configuration that makes it a standby cluster of the new site."""
     ours = _old_record(new, record, Phase.DEMOTED)
     inherited = ["primary_slot_name", *["restore_command"] * shares_archive]
     section = {key: new.section[key] for key in inherited if new.section.get(key)}
@@ -90,15 +102,19 @@ def demoted(old: Site, new: Site, record: SwitchRecord, *, shares_archive: bool)
 
 
 def promoted(new: Site, record: SwitchRecord) -> Config:
-    """The LSN binds the agents, because the leader may be lost before it is promoted."""
+    """Return the new site's configuration that requests its promotion."""
     leader = new.progress[new.leader]
+    # The leader may be lost before it is promoted, and its successor may lack the last commits. So
+    # the record says where those end, and no agent promotes a member with less WAL.
     record = replace(record, phase=Phase.PROMOTED, lsn=leader.shutdown_lsn or leader.replayed)
     return _with_record({**new.config, SECTION: {}}, record)
 
 
 def cancelled(new: Site, record: SwitchRecord) -> Config:
+    """Return the new site's configuration that marks the switch as cancelled."""
     return _with_record(new.config, replace(record, phase=Phase.CANCELLED))
 
 
 def reopened(old: Site) -> Config:
+    """Return the old site's configuration that lets it accept writes again."""
     return {**without_record(old), SECTION: {}}

@@ -25,6 +25,12 @@ class SwitchRecord:
     lsn: int = 0
     abandoned_slots: tuple[str, ...] = ()
 
+    @property
+    def has_upstream_agents(self) -> bool:
+        """Whether this is the new site's record, and agents run its upstream. Only such a record
+        has the upstream's `term`."""
+        return self.term > 0
+
     @classmethod
     def stored_in(cls, config: Mapping[str, Any]) -> Self | None:
         stored: Mapping[str, Any] = config.get(RECORD) or {}

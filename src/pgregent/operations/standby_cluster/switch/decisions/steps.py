@@ -89,7 +89,7 @@ def upstream_accepts_writes(situation: Situation) -> bool:
         return True
     if not situation.new.has_upstream:
         return False
-    if not record.term:
+    if not record.has_upstream_agents:
         return any(not server.failure for server in situation.servers)
     if situation.old is None:
         raise Unavailable("the switch cannot continue", situation.why_no_old)
@@ -121,7 +121,7 @@ def _before_promotion(
     promotion = new.register.promotion
     if promotion is not None and promotion.kind not in ("", REPLACEMENT):
         return Step.DECLARE_REPLACEMENT  # A rehearsal was asked for once, and never took place.
-    if not record.term:
+    if not record.has_upstream_agents:
         if has_restarted(new, situation.servers, record):
             return Step.NOTE_RESTART
         why = why_not_stopped(new, situation.servers, record)
@@ -185,7 +185,7 @@ def _after_promotion(situation: Situation, record: SwitchRecord) -> Step | Wait:
     promotion = new.register.promotion
     if promotion is not None and promotion.kind != REPLACEMENT:
         return Step.DECLARE_REPLACEMENT
-    if not record.term:
+    if not record.has_upstream_agents:
         return Step.CLEAR_NEW
     return Wait(situation.why_no_old) if old is None else _finish(new, old, record)
 
@@ -222,7 +222,7 @@ def next_cancelling_step(situation: Situation) -> Step | Wait:
         return Step.MARK_CANCELLED
     if not new.register.is_standby_cluster:  # The operator has promoted and demoted it meanwhile.
         return Wait(f"waiting for this cluster's demotion; {new.leader_state}")
-    if not record.term:
+    if not record.has_upstream_agents:
         return Step.CLEAR_NEW
     return Wait(situation.why_no_old) if old is None else _reopen(old, record)
 
