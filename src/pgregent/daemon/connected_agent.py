@@ -19,7 +19,7 @@ from pgregent.core.events import ReadersDiverted, Restart, RestartAgent
 from pgregent.core.fitness.collations import has_other_libraries
 from pgregent.core.state import State
 from pgregent.core.synchronous.site_problems import settings_refusal
-from pgregent.core.types.observation import PgState
+from pgregent.core.types.observation import PgState, Problem
 from pgregent.daemon.apply_config import RunningMember
 from pgregent.daemon.start_checks import check_scope_unused
 from pgregent.member.agent import event_log
@@ -55,7 +55,6 @@ from pgregent.member.stalls.recorder import StallRecorder
 from pgregent.operations.backups.ownership.cluster_keys import ClusterKeys
 from pgregent.operations.backups.ownership.guard import ArchiveGuard
 from pgregent.operations.backups.restore import cut_over
-from pgregent.operations.backups.running_test import RunningTest
 from pgregent.operations.backups.saved_config import BackupConfig
 from pgregent.operations.standby_cluster.isolation import Isolation
 from pgregent.operations.standby_cluster.replacement.notices import ReplacementNotices
@@ -63,6 +62,7 @@ from pgregent.operations.standby_cluster.switch.problems import switch_problems
 from pgregent.operations.upgrade.fetch_catalogs import fetch_bundle
 from pgregent.operations.upgrade.steps.upgrader import Upgrader
 from pgregent.postgres.connections.sql import Server
+from pgregent.postgres.instance import Instance
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -99,7 +99,6 @@ class ConnectedAgent:
         self.tls = client_context(config.restapi, config.ctl)
         self.key_agreement = KeyAgreement(self.key, state_dir, start.state, self.tls)
         self.client = Client(self.key, self.tls)
-        self.backup_test = RunningTest()
         self._build_server()
         self._build_loop(clock)
         self._follow_configuration()
@@ -119,29 +118,17 @@ class ConnectedAgent:
             on_kill=partial(self.events.note_kill, start.state),
             before_start=self._before_start,
             must_hold_wal=lambda wanted: self.archive_guard.must_hold(wanted),
-            is_replaced=lambda config: self.archive_guard.holds_as_replaced(config),
-            agent_problems=lambda: (
-                *self.replacements.problems,
-                *self.archive_guard.problems,
-                *self.isolation.problems,
-                *self.incidents.problems,
-                *switch_problems(start.state, self.dynamic_config.current),
-            ),
             fetch_wal=partial(fetch_wal, self.client),
             cut_over=cut_over.set_aside,
             restored_bin_dir=cut_over.restored_bin_dir,
-            without_backup_test=self.backup_test.excluded,
             request_restart=lambda why: _restart_standby(self.agent, why),
             restart_agent=lambda: self.agent.post(RestartAgent()),
             find_password_obstacle=lambda user, new: passwords.find_obstacle(
                 self.node, self.client, user, new
             ),
-            awaits_promotion=partial(_awaits_promotion, start.state),
-            awaits_former_archiver=partial(awaits_former_archiver, start.state),
-            has_other_libraries=partial(has_other_libraries, start.state),
         )
         lease = start.config.pgregent.lease
-        self.server = LocalServer(start.server_config, hooks, self.runner, lease)
+        self.server = LocalServer(start.server_config, _AgentView(self), hooks, self.runner, lease)
         self.upgrader = Upgrader(self.server, partial(fetch_bundle, self.client))
 
     async def _before_start(self, standby: bool) -> None:
@@ -261,11 +248,37 @@ class ConnectedAgent:
             keep_etcd_compact(runner, config.etcd3)
 
 
-def _awaits_promotion(state: State) -> bool:
-    if (register := state.register) is None or register.is_standby_cluster:
-        return False
-    elected = state.recent_record(register.primary.name)
-    return elected is not None and elected.state is PgState.STANDBY
+class _AgentView:
+    """Implements `hooks.AgentView`, which documents the methods."""
+
+    def __init__(self, parts: ConnectedAgent) -> None:
+        self._parts = parts
+        self._state = parts.start.state
+
+    def problems(self) -> tuple[Problem, ...]:
+        parts = self._parts
+        return (
+            *parts.replacements.problems,
+            *parts.archive_guard.problems,
+            *parts.isolation.problems,
+            *parts.incidents.problems,
+            *switch_problems(self._state, parts.dynamic_config.current),
+        )
+
+    def awaits_promotion(self) -> bool:
+        if (register := self._state.register) is None or register.is_standby_cluster:
+            return False
+        elected = self._state.recent_record(register.primary.name)
+        return elected is not None and elected.state is PgState.STANDBY
+
+    def awaits_former_archiver(self) -> bool:
+        return awaits_former_archiver(self._state)
+
+    def has_other_libraries(self) -> bool:
+        return has_other_libraries(self._state)
+
+    def holds_as_replaced(self, instance: Instance) -> bool:
+        return self._parts.archive_guard.holds_as_replaced(instance)
 
 
 def _restart_standby(agent: Agent, why: str) -> None:

@@ -85,7 +85,7 @@ class Features:
             parts.runner,
         )
         self._watch = BackupWatch(server, node, is_playground=config.local is not None)
-        backups = BackupService(node, server, parts.client, parts.archive_guard, parts.backup_test)
+        backups = BackupService(node, server, parts.client, parts.archive_guard)
         self._backup_jobs = SignedBackup(backups, parts.key)
         self._site = Site(node, Events(node, parts.events, parts.tls), parts.client)
         self._promotion = SignedPromotion(node, parts.key, server, post)

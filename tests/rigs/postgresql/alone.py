@@ -1,6 +1,5 @@
 """A member's server without the rest of its agent."""
 
-from contextlib import nullcontext
 from dataclasses import replace
 from pathlib import Path
 from typing import Any
@@ -29,6 +28,18 @@ async def same_programs(bin_dir: Path) -> None:
     raise AssertionError(f"the programs were changed to {bin_dir}")
 
 
+class _NoAgent:
+    """An `AgentView` with nothing to tell."""
+
+    def problems(self) -> tuple[()]:
+        return ()
+
+    def _never(self, *_: object) -> bool:
+        return False
+
+    awaits_promotion = awaits_former_archiver = has_other_libraries = holds_as_replaced = _never
+
+
 def server_alone(config: ServerConfig, **hooks: Any) -> LocalServer:
     """The hooks that are not given do nothing."""
     idle = ServerHooks(
@@ -37,20 +48,14 @@ def server_alone(config: ServerConfig, **hooks: Any) -> LocalServer:
         on_kill=_nothing,
         before_start=_no,
         must_hold_wal=_no,
-        is_replaced=lambda _: False,
-        agent_problems=tuple,
         fetch_wal=_no_peers,
         cut_over=_nothing,
         restored_bin_dir=lambda config: config.bin_dir,
-        without_backup_test=nullcontext,
         request_restart=_nothing,
         restart_agent=_nothing,
         find_password_obstacle=_no_peers,
-        awaits_promotion=bool,
-        awaits_former_archiver=bool,
-        has_other_libraries=bool,
     )
-    return LocalServer(config, replace(idle, **hooks), Runner())
+    return LocalServer(config, _NoAgent(), replace(idle, **hooks), Runner())
 
 
 def replace_hooks(server: LocalServer, **hooks: Any) -> None:

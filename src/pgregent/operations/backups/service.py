@@ -35,7 +35,6 @@ from pgregent.operations.backups.messages import (
 from pgregent.operations.backups.ownership.guard import ArchiveGuard
 from pgregent.operations.backups.restore.workspace import directory_of_test
 from pgregent.operations.backups.results import add_tests
-from pgregent.operations.backups.running_test import RunningTest
 from pgregent.operations.backups.runs import BackupRuns
 from pgregent.operations.jobs.messages import JobState
 from pgregent.postgres.instance import Instance
@@ -54,10 +53,8 @@ class BackupService:
         server: LocalServer,
         client: Client,
         guard: ArchiveGuard,
-        running_test: RunningTest,
     ) -> None:
         self._guard = guard
-        self._running_test = running_test
         self._node = node
         self._server = server
         self._client = client
@@ -138,7 +135,7 @@ class BackupService:
         if self._copy.locked():
             raise Refused(f"another backup test is in progress on {self._server.config.name}")
         async with self._copy:
-            test = await self._running_test.run(partial(self._test, progress))
+            test = await self._server.backup_test.run(partial(self._test, progress))
         await self.save_tests(BackupTests(last=test))
         await self.exchange_results()
         return test
@@ -175,7 +172,7 @@ class BackupService:
 
 
 async def _remove_any_copy(instance: Instance) -> None:
-    """Blocks."""
+    """Remove the copy that a backup test has left, if there is one. Blocks."""
     if os.path.exists(directory_of_test(instance)):
         await asyncio.to_thread(importlib.import_module, "pgregent.operations.backups.verify")
         from pgregent.operations.backups.verify import remove_copy

@@ -7,7 +7,6 @@ import os
 import shutil
 import subprocess
 from collections.abc import Iterator
-from contextlib import nullcontext
 from dataclasses import dataclass, replace
 from pathlib import Path
 from types import SimpleNamespace
@@ -21,6 +20,7 @@ from pgregent.common.utilities.timeline_history import STUB, history_name
 from pgregent.common.utilities.typed_times import parse_time
 from pgregent.core.state import State
 from pgregent.core.types.observation import PgState, Postgres
+from pgregent.member.server.datadir.running_test import RunningTest
 from pgregent.member.server.server_config import ServerConfig
 from pgregent.operations.backups.decisions.archiver import digest
 from pgregent.operations.backups.restore import local_copy, ownership, prepare, workspace
@@ -112,7 +112,7 @@ class Member(Site):
 
     @property
     def service(self) -> RestoreService:
-        server = cast(Any, SimpleNamespace(config=self.config, without_backup_test=nullcontext))
+        server = cast(Any, SimpleNamespace(config=self.config, backup_test=RunningTest()))
         return RestoreService(node_of(self.state), server, print)
 
     def set_parameters(self, **parameters: str) -> None:

@@ -1,7 +1,6 @@
 """Creates, rewinds and replaces the data directory, and chooses the programs for it."""
 
 import logging
-from contextlib import AbstractAsyncContextManager
 from functools import partial
 
 from pgregent.common.ports.postgres import Donor, Upstream
@@ -18,9 +17,6 @@ log = logging.getLogger("pgregent")
 
 class DataActions(ServerLifecycle):
     """An action that changes the data first stops a server that runs without the guard."""
-
-    def without_backup_test(self) -> AbstractAsyncContextManager[None]:
-        return self._hooks.without_backup_test()
 
     async def initdb(self) -> str:
         return await self._replacement.create(self.config)
@@ -54,7 +50,7 @@ class DataActions(ServerLifecycle):
         self, source: Upstream, donor: Donor | None = None, basebackup: bool = False
     ) -> None:
         config = await self._clone_config(source, basebackup)
-        async with self.without_backup_test():
+        async with self.backup_test.excluded():
             await self._replacement.prepare_clone(config, source, donor, reuse=not basebackup)
 
     async def clone(
@@ -68,7 +64,7 @@ class DataActions(ServerLifecycle):
         config = await self._clone_config(source, basebackup)
         stop = self._supervisor.stop_unguarded
         self._archiving.forget_data()
-        async with self.without_backup_test():
+        async with self.backup_test.excluded():
             await self._replacement.replace_with_clone(
                 config,
                 source,
@@ -84,14 +80,14 @@ class DataActions(ServerLifecycle):
     ) -> None:
         await self._supervisor.stop_unguarded()
         self._archiving.forget_data()
-        async with self.without_backup_test():
+        async with self.backup_test.excluded():
             await self._replacement.begin_repair(
                 self.config, source, basebackup=basebackup, may_be_only_copy=may_be_only_copy
             )
         self.storage.forget()
 
     async def restore_backup(self, system_id: str, newest: int) -> None:
-        async with self.without_backup_test():
+        async with self.backup_test.excluded():
             await self._replacement.restore_backup(self.config, system_id, newest)
 
     async def set_aside(self, restore: Restore, install: bool) -> None:

@@ -20,13 +20,14 @@ from pgregent.member.server.conf import conf_files
 from pgregent.member.server.conf.conf_files import RoleSettings
 from pgregent.member.server.control import guard_kills, unmanaged
 from pgregent.member.server.control.background import BackgroundTasks
-from pgregent.member.server.control.hooks import ServerHooks
+from pgregent.member.server.control.hooks import AgentView, ServerHooks
 from pgregent.member.server.control.live_config import LiveConfig
 from pgregent.member.server.control.supervisor import Supervisor
 from pgregent.member.server.control.walreceiver_tuning import WalreceiverTuning
 from pgregent.member.server.datadir.preflight import current_custom_conf, without_parameters
 from pgregent.member.server.datadir.replacement import Replacement
 from pgregent.member.server.datadir.rewind import Rewinder
+from pgregent.member.server.datadir.running_test import RunningTest
 from pgregent.member.server.monitor.observer import Observer
 from pgregent.member.server.monitor.stalled_replay import ReplayMonitor
 from pgregent.member.server.process import upgraded_bin_dir
@@ -50,15 +51,23 @@ class ServerLifecycle:
     """The base of the other actions, with the parts that they share."""
 
     def __init__(
-        self, config: ServerConfig, hooks: ServerHooks, runner: Runner, lease: float = 5.0
+        self,
+        config: ServerConfig,
+        agent: AgentView,
+        hooks: ServerHooks,
+        runner: Runner,
+        lease: float = 5.0,
     ) -> None:
         self.config = config
         self._config_dir = config.config_dir
+        self._agent = agent
         self._hooks = hooks
         self._runner = runner
         self._files = FileRunner("files")
         self._observer = Observer(config, runner)
-        self._supervisor = Supervisor(self._config, self._observer, lease, self._use_start_config)
+        self._supervisor = Supervisor(
+            self._config, self._observer, lease, self._use_start_config, on_kill=hooks.on_kill
+        )
         self._live = LiveConfig(
             self._config,
             self.followed,
@@ -74,13 +83,14 @@ class ServerLifecycle:
         self._filler = SegmentFiller()
         self._replay = ReplayMonitor(self._observer, runner)
         self._replacement = Replacement(self._files, hooks.on_set_aside, self.use_bin_dir)
+        self.backup_test = RunningTest()
         self._rewinder = Rewinder(self._files)
         self._background = BackgroundTasks(self._observer, runner, self._files)
         self._archiving = Archiving(
-            self._observer, runner, self._files, hooks.awaits_former_archiver
+            self._observer, runner, self._files, agent.awaits_former_archiver
         )
         self.storage = StorageMonitor(self._observer, hooks.restart_agent)
-        self.tuning = WalreceiverTuning(self._observer, runner, self._live, hooks.awaits_promotion)
+        self.tuning = WalreceiverTuning(self._observer, runner, self._live, agent.awaits_promotion)
         self._primary: Upstream | None = None
         """The primary, as of the last `keep_slots` call."""
         self.slots = MemberSlots(self._observer, self._files, runner)
@@ -92,7 +102,6 @@ class ServerLifecycle:
     ) -> None:
         self._supervisor.on_suspension = on_suspension
         self._supervisor.on_exit = on_exit
-        self._supervisor.on_kill = self._hooks.on_kill
         await unmanaged.shut_down(self.config, self._hooks.on_kill)
         await self._supervisor.connect()
         if kill := await asyncio.to_thread(guard_kills.last_kill, self.config.state_dir):
@@ -290,8 +299,9 @@ class ServerLifecycle:
         await self.reload()
 
     async def _hold_wal_if_replaced(self) -> None:
-        """A replaced primary stops at once, and its shutdown would archive its last WAL."""
-        if not self.config.holds_wal and self._hooks.is_replaced(self.config):
+        """Stop a replaced primary from archiving. It stops at once, and its shutdown would archive
+        its last WAL."""
+        if not self.config.holds_wal and self._agent.holds_as_replaced(self.config):
             with contextlib.suppress(Refused, Unavailable):
                 await self.hold_wal(True)
 

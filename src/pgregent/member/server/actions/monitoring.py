@@ -15,7 +15,7 @@ from pgregent.core.replacement import without_consequences
 from pgregent.core.types.large_value import updated
 from pgregent.core.types.observation import PgState, Postgres
 from pgregent.member.server.actions.lifecycle import ServerLifecycle
-from pgregent.member.server.control.hooks import ServerHooks
+from pgregent.member.server.control.hooks import AgentView, ServerHooks
 from pgregent.member.server.control.passwords import PasswordChange
 from pgregent.member.server.monitor.check import Checks
 from pgregent.member.server.monitor.checks import member_checks
@@ -55,13 +55,18 @@ class Monitoring(ServerLifecycle):
     """Each observation also drives the monitors, so that they need no timers of their own."""
 
     def __init__(
-        self, config: ServerConfig, hooks: ServerHooks, runner: Runner, lease: float = 5.0
+        self,
+        config: ServerConfig,
+        agent: AgentView,
+        hooks: ServerHooks,
+        runner: Runner,
+        lease: float = 5.0,
     ) -> None:
-        super().__init__(config, hooks, runner, lease)
+        super().__init__(config, agent, hooks, runner, lease)
         self._stuck = StuckStandbyMonitor(self._observer)
         self._disks = DiskMonitor()
         self.checks = Checks(member_checks(), self._observer, runner)
-        self._collations = CollationMonitor(self._observer, runner, hooks.has_other_libraries)
+        self._collations = CollationMonitor(self._observer, runner, agent.has_other_libraries)
         self._installed = InstalledVersion(self._observer, runner)
         self._idle_readers = IdleReaders(self._observer, runner)
         self.certificates = ServerCertificates(self._observer, runner, self._supervisor.reload)
@@ -156,7 +161,7 @@ class Monitoring(ServerLifecycle):
         else:
             self._password_tried_at = time.monotonic()
         observed = await asyncio.to_thread(self._with_slots_and_problems, observed)
-        of_agent = (*self._hooks.agent_problems(), *self._runner.problems)
+        of_agent = (*self._agent.problems(), *self._runner.problems)
         observed = updated(observed, problems=without_consequences((*of_agent, *observed.problems)))
         observed = await self.storage.with_finding(observed)
         return self._replay.with_findings(await self._stuck.with_finding(observed))

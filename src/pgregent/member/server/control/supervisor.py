@@ -65,12 +65,14 @@ class Supervisor:
         observer: Observer,
         lease: float,
         on_found_running: Callable[[ServerConfig], None],
+        *,
+        on_kill: unmanaged.OnKill,
     ) -> None:
         self._config = config
         self._observer = observer
         self._on_found_running = on_found_running
+        self._on_kill = on_kill
         self.on_exit: OnExit = lambda why, *, data_at_fault=True: None
-        self.on_kill: Callable[[str, float | None], None] = lambda why, at: None
         self.on_suspension: Callable[[SuspensionChanged], None] = lambda event: None
         self.watchdog = Watchdog(lease)
         self._is_suspended = False
@@ -196,10 +198,10 @@ class Supervisor:
 
     def _report_kill(self, cause: str | None) -> None:
         if why := guard_kills.REASONS.get(cause or ""):
-            self.on_kill(why, None)
+            self._on_kill(why, None)
         elif cause == "kill" and not self._is_kill_explained:
             limit = self._config().limits.stop_timeout
-            self.on_kill(f"the shutdown made no progress for {limit:g} s (pg_ctl_timeout)", None)
+            self._on_kill(f"the shutdown made no progress for {limit:g} s (pg_ctl_timeout)", None)
         self._is_kill_explained = False
 
     def _report_suspension(self, is_suspended: bool, resumed_after: float = 0.0) -> None:
@@ -304,7 +306,7 @@ class Supervisor:
         disk, so this does not wait for them."""
         status = await (guard or await self.connect()).status()
         if not status.descendants:
-            return await unmanaged.shut_down_manually_started(self._config(), self.on_kill)
+            return await unmanaged.shut_down_manually_started(self._config(), self._on_kill)
         if not status.killing:
             raise Unavailable("postgres", "the server is still running")
         return None

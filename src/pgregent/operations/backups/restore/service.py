@@ -155,7 +155,7 @@ class RestoreService:
             check_replaceable(config)
             return await prepare_undo(config, _old_data(config, last), above, show)
 
-        async with self._server.without_backup_test():
+        async with self._server.backup_test.excluded():
             new = replace(await in_own_loop(config.data_dir, work), original_is_gone=is_gone)
         # The configuration may have changed during hours of recovery, or since an earlier attempt.
         has_its_files = self._node.state.postgres.system_id == new.system_id

@@ -4,8 +4,8 @@ import asyncio
 
 import pytest
 
-from pgregent.operations.backups import running_test
-from pgregent.operations.backups.running_test import RunningTest
+from pgregent.member.server.datadir import running_test
+from pgregent.member.server.datadir.running_test import RunningTest
 from tests.rigs.refusals import refused
 from tests.rigs.waiting import LIMIT_S
 
